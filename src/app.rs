@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 use crate::api_key::{self, KeyError, SCOPES, last_use};
 use crate::collector;
 use crate::config::{self, Config, CorsOrigins};
-use crate::connection::{Connection, Destination};
+use crate::connection::{Connection, Destination, NO_ERP};
 use crate::db::{self, Db, MigrateError, OpenError, Pool, Pools, Usage};
 use crate::desk;
 use crate::erp::{Failure, Gateway, Gateways, sandbox};
@@ -23,7 +23,7 @@ use crate::http::{self, State, outgoing, trace, unread};
 use crate::mail::{self, Mailers};
 use crate::metrics::{Metrics, PoolConnections};
 use crate::outbox;
-use crate::outbox::Relay;
+use crate::outbox::{Relay, ToShop};
 use crate::retention::Cleaner;
 use crate::sync::Inbox;
 
@@ -159,6 +159,7 @@ pub async fn ping(config: &Config, connection: &Connection, now: db::Instant) ->
     match connection.channel {
         Destination::Erp | Destination::Refunds => gateway(config, connection)?.ping(now).await,
         Destination::Mail => mailers(config).open(connection)?.ping(config.erp_timeout).await,
+        Destination::Shop(_) => ToShop::open(&gateways(config), connection)?.ping(now).await,
     }
 }
 
@@ -176,7 +177,7 @@ pub async fn deliver(config: &Config, tenant_id: &str, channel: Destination) {
 pub async fn choices(config: &Config, connection: &Connection) -> Result<Vec<String>, Failure> {
     match connection.channel {
         Destination::Erp | Destination::Refunds => gateway(config, connection)?.choices().await,
-        Destination::Mail => Ok(Vec::new()),
+        Destination::Mail | Destination::Shop(_) => Ok(Vec::new()),
     }
 }
 
@@ -197,6 +198,8 @@ pub fn check_connection(config: &Config, wanted: &Connection) -> Result<(), Fail
     match wanted.channel {
         Destination::Erp | Destination::Refunds => gateway(config, wanted).map(drop),
         Destination::Mail => mailers(config).open(wanted).map(drop),
+        Destination::Shop(_) if wanted.kind == NO_ERP => Ok(()),
+        Destination::Shop(_) => ToShop::open(&gateways(config), wanted).map(drop),
     }
 }
 

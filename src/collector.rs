@@ -11,12 +11,12 @@ use diesel::prelude::*;
 use diesel::sql_types::{Nullable, Text, Timestamp};
 
 use crate::connection::outcome::Outcome;
-use crate::db::schema::{connections, tenants};
+use crate::db::schema::tenants;
 use crate::db::{self, Db, Fault, Pool};
 use crate::metrics::Metrics;
 use crate::metrics::figure::{self, Figure, Reading};
 use crate::outbox::{self, stuck};
-use crate::{on_db, shop};
+use crate::{connection, on_db, shop};
 
 /// How long the figures are shown before they are read again.
 const INTERVAL: Duration = Duration::from_mins(1);
@@ -64,7 +64,7 @@ pub fn read(db: &mut Db) -> Result<Vec<Reading>, Fault> {
             readings.push(reading(&figure::SHOP_FAULT, labels, seconds(since)));
         }
     }
-    for (tenant_id, channel, since, changed, why) in resting(db)? {
+    for (tenant_id, channel, since, changed, why) in connection::resting(db)? {
         let why = why.map_or("unknown", Outcome::as_str).to_owned();
         let labels = [names.of(&tenant_id), channel, why];
         readings.push(reading(&figure::RESTING, labels, seconds(since.unwrap_or(changed))));
@@ -106,23 +106,6 @@ impl Names {
     fn of(&self, tenant_id: &str) -> String {
         if self.named.contains(tenant_id) { tenant_id.to_owned() } else { OTHER.to_owned() }
     }
-}
-
-/// A connection that sends nothing for now: tenant, destination, since when, when it changed last, and why.
-type Resting = (String, String, Option<db::Instant>, db::Instant, Option<Outcome>);
-
-fn resting(db: &mut Db) -> Result<Vec<Resting>, Fault> {
-    let found = on_db!(db, conn => connections::table
-        .filter(connections::paused_until.is_not_null())
-        .select((
-            connections::tenant_id,
-            connections::channel,
-            connections::resting_since,
-            connections::updated_at,
-            connections::pause_outcome,
-        ))
-        .load(conn));
-    Ok(found?)
 }
 
 /// When a channel sold last.

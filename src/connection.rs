@@ -1,4 +1,4 @@
-//! The connection of a tenant to its ERP, or to the server that takes its mails: a row for each, so that it can be changed while
+//! The connection of a tenant to its ERP, its mail server or one of its shops: a row for each, so that it can be changed while
 //! the service runs. It names the variable that holds the secret, and never holds the secret.
 //!
 //! Below it is what an ERP and a mail server have in common: the address that may be connected to, and the
@@ -9,48 +9,51 @@ use diesel::prelude::*;
 use crate::connection::outcome::Outcome;
 use crate::db::schema::connections;
 use crate::db::{self, Clock, Db, Fault};
-use crate::{locked_on_db, on_db, text_enum};
+use crate::{locked_on_db, on_db};
 
 pub(crate) mod address;
+mod destination;
 pub mod outcome;
 pub(crate) mod public_address;
 
-text_enum! {
-    /// Where a message goes. Each destination has a connection, a pace and a pause of its own, and neither waits for the other.
-    pub enum Destination {
-        /// The tenant's ERP.
-        Erp = "erp",
-        /// The customer, by e-mail.
-        Mail = "mail",
-        /// The tenant's ERP, for refunds alone: an ERP that takes no credit notes takes orders all the same. They go by its
-        /// connection. The version before passes them over.
-        Refunds = "erp.refund",
-    }
+pub use destination::Destination;
+
+/// Runs a statement about `connections`, or the same about `shop_connections`, which has the same columns. Shops have that table because
+/// version 0.1.0 fails on a row of `connections` whose destination it does not know.
+macro_rules! in_table {
+    ($of_shops:expr, $statement:expr) => {
+        if $of_shops {
+            use crate::db::schema::shop_connections as connections;
+            $statement
+        } else {
+            $statement
+        }
+    };
 }
 
-impl Destination {
-    /// Those that people connect.
-    pub const CONNECTED: &[Destination] = &[Destination::Erp, Destination::Mail];
-
-    /// The destination whose connection leads there.
-    #[must_use]
-    pub fn connection(self) -> Destination {
-        match self {
-            Destination::Erp | Destination::Refunds => Destination::Erp,
-            Destination::Mail => Destination::Mail,
-        }
-    }
-
-    /// All that goes by the connection of this one.
-    #[must_use]
-    pub fn sharing(self) -> Vec<Destination> {
-        Destination::ALL.iter().copied().filter(|other| other.connection() == self.connection()).collect()
-    }
+/// The columns of a [`Connection`], in either table.
+macro_rules! columns {
+    () => {
+        (
+            connections::tenant_id,
+            connections::channel,
+            connections::kind,
+            connections::url,
+            connections::secret_name,
+            connections::options,
+            connections::failures,
+            connections::paused_until,
+            connections::pause_reason,
+            connections::pause_outcome,
+            connections::resting_since,
+            connections::restored_at,
+            connections::created_at,
+        )
+    };
 }
 
 /// How the other side is reached, and how it does.
-#[derive(Clone, Debug, PartialEq, Eq, Queryable, Selectable)]
-#[diesel(table_name = connections)]
+#[derive(Clone, Debug, PartialEq, Eq, Queryable)]
 pub struct Connection {
     /// The tenant whose connection it is.
     pub tenant_id: String,
@@ -86,32 +89,74 @@ pub const NO_ERP: &str = "none";
 
 /// The connection of the tenant.
 pub fn find(db: &mut Db, tenant_id: &str, channel: Destination) -> Result<Option<Connection>, Fault> {
-    let found = on_db!(db, conn => connections::table
+    let found = in_table!(
+        channel.is_shop(),
+        on_db!(db, conn => connections::table
         .find((tenant_id, channel))
-        .select(Connection::as_select())
+        .select(columns!())
         .first(conn)
-        .optional());
+        .optional())
+    );
     Ok(found?)
 }
 
-/// The connections of the tenant, the ERP's first.
+/// The connections of the tenant: to the ERP, to the mail server, then to its shops.
 pub fn all(db: &mut Db, tenant_id: &str) -> Result<Vec<Connection>, Fault> {
-    let found = on_db!(db, conn => connections::table
-        .filter(connections::tenant_id.eq(tenant_id))
-        // A newer version may know another destination.
-        .filter(connections::channel.eq_any(Destination::ALL))
-        .order(connections::channel)
-        .select(Connection::as_select())
-        .load(conn));
-    Ok(found?)
+    let mut found = Vec::new();
+    for of_shops in [false, true] {
+        found.extend(in_table!(
+            of_shops,
+            on_db!(&mut *db, conn => connections::table
+            .filter(connections::tenant_id.eq(tenant_id))
+            // A newer version may know another destination.
+            .filter(connections::channel.eq_any(Destination::FIXED).or(connections::channel.like("shop:%")))
+            .order(connections::channel)
+            .select(columns!())
+            .load::<Connection>(conn))
+        )?);
+    }
+    Ok(found)
+}
+
+/// The destinations that people are shown, given [`all`] connections: ERP and mail server, connected or not, and the shops that are told.
+pub fn shown(all: &[Connection]) -> impl Iterator<Item = Destination> {
+    let shops = all.iter().filter(|connection| connection.channel.is_shop() && connection.kind != NO_ERP);
+    Destination::CONNECTED.iter().copied().chain(shops.map(|connection| connection.channel))
+}
+
+/// A connection that sends nothing for now: tenant, destination, since when, when it changed last, and why.
+pub type Resting = (String, String, Option<db::Instant>, db::Instant, Option<Outcome>);
+
+/// The connections of all tenants that send nothing for now.
+pub fn resting(db: &mut Db) -> Result<Vec<Resting>, Fault> {
+    let mut found = Vec::new();
+    for of_shops in [false, true] {
+        found.extend(in_table!(
+            of_shops,
+            on_db!(&mut *db, conn => connections::table
+            .filter(connections::paused_until.is_not_null())
+            .select((
+                connections::tenant_id,
+                connections::channel,
+                connections::resting_since,
+                connections::updated_at,
+                connections::pause_outcome,
+            ))
+            .load::<Resting>(conn))
+        )?);
+    }
+    Ok(found)
 }
 
 /// The connection that leads to `channel`, with the database's clock; keeps relays from leasing for it until the transaction ends.
 pub fn lock(db: &mut Db, tenant_id: &str, channel: Destination) -> Result<Option<(Connection, db::Instant)>, Fault> {
-    let found = locked_on_db!(
-        db,
-        connections::table.find((tenant_id, channel.connection())).select((Connection::as_select(), Clock)),
-        (conn, rows) => rows.first(conn).optional()
+    let found = in_table!(
+        channel.is_shop(),
+        locked_on_db!(
+            db,
+            connections::table.find((tenant_id, channel.connection())).select((columns!(), Clock)),
+            (conn, rows) => rows.first(conn).optional()
+        )
     );
     Ok(found?.map(|(connection, now): (Connection, _)| (Connection { channel, ..connection }, now)))
 }
@@ -153,7 +198,9 @@ impl Connection {
 pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, Fault> {
     // Only a transaction that begins with a write keeps its place on SQLite; the clock is asked for after it.
     type Before = (String, Option<String>, String, Option<db::Instant>, Option<db::Instant>);
-    let before: Option<Before> = on_db!(&mut *db, conn => diesel::delete(
+    let before: Option<Before> = in_table!(
+        wanted.channel.is_shop(),
+        on_db!(&mut *db, conn => diesel::delete(
         connections::table.find((&wanted.tenant_id, wanted.channel)))
         .returning((
             connections::kind,
@@ -163,9 +210,12 @@ pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, Fault> {
             connections::restored_at,
         ))
         .get_result(conn)
-        .optional())?;
+        .optional())
+    )?;
     let now = db.now()?;
-    let row = (
+    in_table!(
+        wanted.channel.is_shop(),
+        on_db!(db, conn => diesel::insert_into(connections::table).values((
         connections::tenant_id.eq(&wanted.tenant_id),
         connections::channel.eq(wanted.channel),
         connections::kind.eq(&wanted.kind),
@@ -176,8 +226,8 @@ pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, Fault> {
         connections::restored_at.eq(before.as_ref().and_then(|(.., at)| *at)),
         connections::created_at.eq(now),
         connections::updated_at.eq(now),
-    );
-    on_db!(db, conn => diesel::insert_into(connections::table).values(row).execute(conn))?;
+    )).execute(conn))
+    )?;
     let leads_to = |kind: &str, url: &Option<String>, options: &str| (kind.to_owned(), url.clone(), database(options));
     Ok(before.is_some_and(|(kind, url, options, ..)| {
         leads_to(&kind, &url, &options) != leads_to(&wanted.kind, &wanted.url, &wanted.options)
@@ -193,7 +243,9 @@ fn database(options: &str) -> Option<String> {
 /// Writes down how the connection does after an attempt: its failures and its pause.
 pub fn report(db: &mut Db, connection: &Connection, now: db::Instant) -> Result<(), Fault> {
     let its_row = (&connection.tenant_id, connection.channel.connection());
-    on_db!(db, conn => diesel::update(connections::table.find(its_row))
+    in_table!(
+        connection.channel.is_shop(),
+        on_db!(db, conn => diesel::update(connections::table.find(its_row))
         .set((
             connections::failures.eq(connection.failures),
             connections::paused_until.eq(connection.paused_until),
@@ -202,18 +254,24 @@ pub fn report(db: &mut Db, connection: &Connection, now: db::Instant) -> Result<
             connections::resting_since.eq(connection.resting_since),
             connections::updated_at.eq(now),
         ))
-        .execute(conn))?;
+        .execute(conn))
+    )?;
     Ok(())
 }
 
 /// Ends the pause of every misconfigured connection. What was wrong may have been a setting, and a process that has just started
 /// has read the settings anew.
 pub fn try_misconfigured(db: &mut Db) -> Result<(), Fault> {
-    on_db!(db, conn => diesel::update(connections::table
+    for of_shops in [false, true] {
+        in_table!(
+            of_shops,
+            on_db!(&mut *db, conn => diesel::update(connections::table
         .filter(connections::pause_outcome.eq(Outcome::Misconfigured))
         .filter(connections::paused_until.gt(Clock.nullable())))
         .set(connections::paused_until.eq(Clock.nullable()))
-        .execute(conn))?;
+        .execute(conn))
+        )?;
+    }
     Ok(())
 }
 

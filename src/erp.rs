@@ -236,7 +236,7 @@ impl Delivery {
 /// The way to every ERP: what the gateways of a process share.
 #[allow(missing_debug_implementations, reason = "it holds secrets")]
 pub struct Gateways {
-    access: Access,
+    pub(crate) access: Access,
     drivers: Vec<Box<dyn Driver>>,
 }
 

@@ -1,6 +1,6 @@
-//! The outbox: every message to an ERP or a customer. A message is delivered at least once, and has its effect once.
+//! The outbox: every message to an ERP, a customer or a shop. A message is delivered at least once, and has its effect once.
 //!
-//! 1. **Enqueue.** A command writes its message in its own transaction ([`hand_over`], [`announce`], [`mail`]). If the command rolls
+//! 1. **Enqueue.** A command writes its message in its own transaction ([`hand_over`], [`announce`], [`mail`], [`tell_shop`]). If the command rolls
 //!    back, there is no message.
 //! 2. **Lease.** The [`Relay`] asks which connections have something due (`due::connections`) and leases messages of each (`lease::lease`): of
 //!    one order one after the other (`ordering`), none while the circuit breaker of the connection is open (`circuit_breaker`).
@@ -23,7 +23,6 @@ use diesel::dsl::sql;
 use diesel::expression::{AsExpression, SqlLiteral};
 use diesel::sql_types::Text;
 
-use crate::connection::Destination;
 use crate::erp::Notice;
 use crate::{text_column, text_enum};
 
@@ -46,9 +45,10 @@ pub mod stuck;
 mod transition;
 
 pub use connect::connect;
+pub use destination::shop::ToShop;
 pub use enqueue::{
-    Backlog, Cause, announce, backlog, forget, hand_over, is_handed_over, mail, payload, refund, repeat, waiting,
-    withdraw_hand_over, withdraw_rest,
+    Backlog, Cause, announce, backlog, forget, hand_over, is_handed_over, mail, payload, refund, repeat, tell_shop,
+    waiting, withdraw_hand_over, withdraw_rest,
 };
 pub use relay::Relay;
 pub use retry::Plan;
@@ -89,7 +89,7 @@ impl State {
 /// What a message tells, and whom.
 ///
 /// A newer version of the program may write kinds and destinations that this one does not know. They are passed over: this version
-/// reads `kind` and `channel` as types only of rows that it has filtered by [`Kind::known`] or [`Destination::ALL`].
+/// reads `kind` and `channel` as types only of rows that it has filtered, as by [`Kind::known`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, AsExpression, FromSqlRow)]
 #[diesel(sql_type = Text)]
 pub enum Kind {
@@ -97,6 +97,10 @@ pub enum Kind {
     Erp(Notice),
     /// The order's customer gets a mail.
     Mail,
+    /// The shop hears of a shipment as it stands now: when it leaves, and again when its tracking changes.
+    Shipped,
+    /// The shop hears that people have cancelled the order in the ERP.
+    CancelledAtErp,
 }
 
 text_column!(Kind);
@@ -105,7 +109,7 @@ impl Kind {
     /// Every kind that this version of the program can deliver.
     #[must_use]
     pub fn known() -> Vec<Kind> {
-        Notice::ALL.iter().copied().map(Kind::Erp).chain([Kind::Mail]).collect()
+        Notice::ALL.iter().copied().map(Kind::Erp).chain([Kind::Mail, Kind::Shipped, Kind::CancelledAtErp]).collect()
     }
 
     /// Whether it hands a whole order over.
@@ -113,7 +117,7 @@ impl Kind {
     pub fn is_hand_over(self) -> bool {
         match self {
             Kind::Erp(notice) => notice.is_hand_over(),
-            Kind::Mail => false,
+            Kind::Mail | Kind::Shipped | Kind::CancelledAtErp => false,
         }
     }
 
@@ -129,14 +133,17 @@ impl Kind {
         match self {
             Kind::Erp(notice) => notice.as_str(),
             Kind::Mail => "message.requested",
+            Kind::Shipped => "order.shipped",
+            Kind::CancelledAtErp => "order.cancelled_at_erp",
         }
     }
 
-    /// The text of the column `kind`. Version 0.1.0 cannot show a list that holds a kind which it does not know. So a refund stands there
-    /// as a payment, and its destination tells the two apart.
+    /// The text of the column `kind`. Version 0.1.0 cannot show a list that holds a kind which it does not know. So a newer kind stands
+    /// there as an older one that changes no order, and its destination tells the two apart.
     fn column(self) -> &'static str {
         match self {
-            Kind::Erp(Notice::RefundCreated) => Notice::PaymentReceived.as_str(),
+            Kind::Erp(Notice::RefundCreated) | Kind::Shipped => Notice::PaymentReceived.as_str(),
+            Kind::CancelledAtErp => Kind::Mail.as_str(),
             other => other.as_str(),
         }
     }
@@ -147,18 +154,17 @@ impl Kind {
         Kind::known().into_iter().find(|kind| kind.as_str() == text)
     }
 
-    /// Where it goes.
+    /// Whether it goes to a shop.
     #[must_use]
-    pub fn destination(self) -> Destination {
-        match self {
-            Kind::Erp(Notice::RefundCreated) => Destination::Refunds,
-            Kind::Erp(_) => Destination::Erp,
-            Kind::Mail => Destination::Mail,
-        }
+    pub fn is_for_shop(self) -> bool {
+        matches!(self, Kind::Shipped | Kind::CancelledAtErp)
     }
 }
 
 /// What a message of the table `outbox` tells: its column `kind`, unless its destination says more.
 pub fn kind() -> SqlLiteral<Text> {
-    sql("CASE outbox.channel WHEN 'erp.refund' THEN 'refund.created' ELSE outbox.kind END")
+    sql(
+        "CASE WHEN outbox.channel = 'erp.refund' THEN 'refund.created' WHEN outbox.channel NOT LIKE 'shop:%' THEN outbox.kind \
+         WHEN outbox.kind = 'payment.received' THEN 'order.shipped' ELSE 'order.cancelled_at_erp' END",
+    )
 }

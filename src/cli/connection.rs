@@ -1,4 +1,4 @@
-//! What the tasks `erp` and `mail` share: a connection is checked before it is written down, and asked when a person wants to
+//! What the tasks `erp`, `mail` and `shop` share: a connection is checked before it is written down, and asked when a person wants to
 //! know.
 
 use order_service::config::{Config, SECRET_PREFIX};
@@ -24,7 +24,8 @@ pub(super) fn set(config: &Config, db: &mut Db, wanted: &Connection) -> Result<(
     if wanted.kind == NO_ERP {
         // Another ERP may be connected at once, before any relay has come by, and is not to get what waited.
         actix_web::rt::System::new().block_on(app::deliver(config, tenant, wanted.channel));
-        println!("tenant '{tenant}' has no ERP; {waiting} messages that waited for one end, and nobody is told");
+        let what = if wanted.channel.is_shop() { "connection to this shop" } else { "ERP" };
+        println!("tenant '{tenant}' has no {what}; {waiting} messages that waited for one end, and nobody is told");
     } else {
         println!("tenant '{tenant}' is connected by '{}'; {waiting} messages wait for it", wanted.kind);
     }
@@ -66,6 +67,7 @@ pub(super) fn check(config: &Config, db: &mut Db, (tenant, channel): (&str, Dest
             format!("tenant '{tenant}' has no ERP; 'erp set' makes the connection")
         }
         Destination::Mail => format!("tenant '{tenant}' has no mail server; 'mail set' makes the connection"),
+        Destination::Shop(_) => format!("tenant '{tenant}' has no connection to {channel}; 'shop tell' makes it"),
     })?;
     if let (Some(until), Some(reason)) = (found.paused_until, &found.pause_reason) {
         println!("paused until {}: {}", db::rfc3339(until), printable(reason));

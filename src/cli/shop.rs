@@ -1,4 +1,4 @@
-//! `order-service shop`: which shops send their orders by themselves, and by which address.
+//! `order-service shop`: which shops send their orders by themselves, by which address, and which are told of shipments.
 
 use std::io::{Write, stdout};
 
@@ -6,17 +6,20 @@ use chrono::{NaiveDate, NaiveTime};
 use clap::{Args, Subcommand, ValueEnum};
 use order_service::api_key;
 use order_service::config::{Config, SECRET_PREFIX};
+use order_service::connection::{Connection, Destination, NO_ERP};
 use order_service::db::{self, Db};
 use order_service::shop::{self, Kind, Shop, delivery, woocommerce};
 use order_service::sync;
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::{Failure, open_existing, printable};
+use super::{Failure, connection, open_existing, printable};
 
 #[derive(Subcommand)]
 pub(crate) enum Task {
     /// Connect a shop, or change how it is connected. Prints its address alone; its address never changes.
     Set(Set),
+    /// Tell a shop from now on what was shipped of its orders, and what people have cancelled in the ERP.
+    Tell(Tell),
     /// Say how a shop does: its secret, what it sent last, and whether it answers where it is to be asked.
     Check(Place),
     /// List the shops: tenant, channel, kind, path, and whether it is paused.
@@ -66,6 +69,28 @@ pub(crate) struct Set {
     settings: String,
 }
 
+#[derive(Args)]
+pub(crate) struct Tell {
+    #[command(flatten)]
+    place: Place,
+    /// woocommerce: by its REST API. webhook: by a signed POST, for any other shop. none: it is told nothing any more.
+    #[arg(long, value_parser = ["woocommerce", "webhook", NO_ERP])]
+    kind: String,
+    /// Where the WooCommerce is, such as <https://shop.example>; or where the webhook goes.
+    #[arg(long, required_if_eq_any = [("kind", "woocommerce"), ("kind", "webhook")], requires = "secret_env")]
+    url: Option<String>,
+    /// The variable that holds a key of WooCommerce that may write, as ck_…:cs_…, or the secret of the webhook; its name begins with
+    /// `ORDERS_SECRET_`.
+    #[arg(long, value_name = "NAME", requires = "url")]
+    secret_env: Option<String>,
+    /// woocommerce: how a note to the customer begins, in the language of the shop. Without it: Shipped.
+    #[arg(long, value_name = "WORDS")]
+    note: Option<String>,
+    /// webhook: what follows when nobody knows whether a message arrived, as with 'erp set'. Without it: lookup.
+    #[arg(long, value_parser = ["lookup", "resend", "hold"])]
+    unknown_outcome: Option<String>,
+}
+
 /// The kinds of shops, as they are typed.
 #[derive(Clone, Copy, ValueEnum)]
 enum Program {
@@ -76,7 +101,16 @@ pub(crate) fn run(config: &Config, task: Task) -> Result<(), Failure> {
     let mut db = open_existing(&config.database)?;
     match task {
         Task::Set(asked) => set(config, &mut db, asked)?,
+        Task::Tell(asked) => tell(config, &mut db, asked)?,
         Task::Check(place) => {
+            let told = order_service::connection::find(&mut db, &place.tenant, destination(&place)?)?;
+            if let Some(told) = told.filter(|told| told.kind != NO_ERP) {
+                connection::check(config, &mut db, (&place.tenant, told.channel))?;
+                // A home-made shop is only told: it sends its orders as any client does.
+                if shop::find(&mut db, &place.tenant, &place.channel)?.is_none() {
+                    return Ok(());
+                }
+            }
             let shop = find(&mut db, &place)?;
             check(config, &mut db, &shop)?;
         }
@@ -101,6 +135,28 @@ pub(crate) fn run(config: &Config, task: Task) -> Result<(), Failure> {
 fn find(db: &mut Db, Place { tenant, channel }: &Place) -> Result<Shop, Failure> {
     let found = shop::find(db, tenant, channel)?;
     Ok(found.ok_or_else(|| format!("tenant '{tenant}' has no shop '{channel}'; 'shop list' shows them"))?)
+}
+
+fn destination(place: &Place) -> Result<Destination, Failure> {
+    Ok(Destination::shop(&place.channel).ok_or("--channel has at most 64 bytes")?)
+}
+
+fn tell(config: &Config, db: &mut Db, asked: Tell) -> Result<(), Failure> {
+    let Tell { place, kind, url, secret_env: secret_name, note, unknown_outcome } = asked;
+    let strangers = [
+        ("url", url.is_some() && kind == NO_ERP),
+        ("note", note.is_some() && kind != "woocommerce"),
+        ("unknown-outcome", unknown_outcome.is_some() && kind != "webhook"),
+    ];
+    let strangers = strangers.into_iter().filter(|(_, is_strange)| *is_strange).map(|(name, _)| name.to_owned());
+    connection::refuse_strangers(&kind, strangers.collect())?;
+    let options = match (note, unknown_outcome) {
+        (Some(note), _) => json!({ "note": note }),
+        (_, Some(unknown_outcome)) => json!({ "unknownOutcome": unknown_outcome }),
+        _ => json!({}),
+    };
+    let bare = Connection::new(&place.tenant, destination(&place)?, &kind);
+    connection::set(config, db, &Connection { url, secret_name, options: options.to_string(), ..bare })
 }
 
 fn set(config: &Config, db: &mut Db, asked: Set) -> Result<(), Failure> {

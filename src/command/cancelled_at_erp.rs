@@ -1,8 +1,8 @@
-//! `orders.cancelled`: people at the ERP have cancelled the order there. It is cancelled here, too, and the ERP is not asked.
+//! `orders.cancelled`: people at the ERP have cancelled the order there. It is cancelled here and in the shop, and the ERP is not asked.
 //!
 //! No client can send this: what was found at the ERP becomes this command, by [`Service::submit`](super::Service::submit).
 
-use super::{Command, Method, Spec, lock_order};
+use super::{Command, Method, Spec, cause, lock_order};
 use crate::body::{Body, Nothing};
 use crate::idempotency::Tx;
 use crate::idempotency::answer::{Done, Stop};
@@ -10,6 +10,7 @@ use crate::idempotency::fingerprint::Intent;
 use crate::order::Status;
 use crate::order::id::ORDER_ID;
 use crate::order::rows::{self, Change};
+use crate::outbox::{self, Kind};
 use crate::problem::{Code, Problem};
 use crate::stock::reservation;
 
@@ -49,6 +50,7 @@ impl Command for CancelledAtErp {
         let change = Change { status: Some(Status::Cancelled), ..Change::default() };
         rows::change(tx.db, &tx.call.tenant_id, &order, &change, tx.now)?;
         reservation::release_of_order(tx.db, &tx.call.tenant_id, &order.order_id, tx.now)?;
+        let goes_on = outbox::tell_shop(tx.db, cause(tx), Kind::CancelledAtErp, &order, &[])?;
         Ok(Done {
             status: 200,
             state: Status::Cancelled.as_str(),
@@ -56,7 +58,7 @@ impl Command for CancelledAtErp {
             path: rows::order_path(&order.order_id),
             order_id: Some(order.order_id.clone()),
             id: order.order_id,
-            goes_on: false,
+            goes_on,
         })
     }
 }

@@ -1,12 +1,15 @@
 //! `shipments.create`: the ERP tells that an order, or a part of it, has left the warehouse.
 
-use super::{Command, Method, Spec, Success, lock_order};
+use super::{Command, Method, Spec, Success, cause, lock_order};
 use crate::body::Body;
+use crate::db::Fault;
 use crate::idempotency::Tx;
 use crate::idempotency::answer::{Done, Stop};
 use crate::idempotency::fingerprint::Intent;
+use crate::json::Json;
 use crate::order::Fulfilment;
 use crate::order::rows::{self, Change, OrderRow};
+use crate::outbox::{self, Kind};
 use crate::problem::{Code, Links, Problem};
 use crate::shipment::{self, Shipment, ShipmentRow};
 
@@ -27,7 +30,8 @@ impl Command for CreateShipment {
             (`open`, `partly`, `shipped`) tell of it, and its `ETag` changes. Without `items` it is all that is open. \
             `externalShipmentId` makes a shipment for ever unique in its order, whatever key it comes with. More of a line than \
             is open is `ShippedTooMuch`, which names each such line in `details`. A tracking number that comes later is put to \
-            the shipment. An order in any state takes a shipment: what has left has left.",
+            the shipment. An order in any state takes a shipment: what has left has left. Where the shop of the order is connected, \
+            the operation goes on until the shop has heard of it.",
         examples: &[
             (
                 "a part",
@@ -72,8 +76,24 @@ impl Command for CreateShipment {
         shipment::insert(tx.db, row)?;
         let change = Change { fulfilment: Some(fulfilment), ..Change::default() };
         rows::change(tx.db, tenant_id, &order, &change, tx.now)?;
-        Ok(done(201, shipment_id, order.order_id))
+        let order = OrderRow { fulfilment, ..order };
+        let goes_on = tell_shop(tx, &order, &shipment, None)?;
+        Ok(Done { goes_on, ..done(201, shipment_id, order.order_id) })
     }
+}
+
+/// Leaves the shipment for the shop, and says whether there is one to tell. `replaced` is a tracking number that was wrong.
+pub(super) fn tell_shop(
+    tx: &mut Tx<'_>,
+    order: &OrderRow,
+    shipment: &Shipment,
+    replaced: Option<String>,
+) -> Result<bool, Fault> {
+    let (fulfilment, shipment, replaced) =
+        (order.fulfilment.as_str().into(), shipment.to_json(), replaced.map(Json::Text));
+    let mut content = vec![("fulfilment", &fulfilment), ("shipment", &shipment)];
+    content.extend(replaced.as_ref().map(|number| ("replacedTrackingNumber", number)));
+    outbox::tell_shop(tx.db, cause(tx), Kind::Shipped, order, &content)
 }
 
 /// The path of a shipment.

@@ -1,6 +1,6 @@
 //! `shipments.put`: the ERP tells how a shipment can be followed. Often the carrier gives the number only later.
 
-use super::create_shipment::done;
+use super::create_shipment::{done, tell_shop};
 use super::{Command, Method, Spec, Success, lock_order};
 use crate::body::Body;
 use crate::idempotency::Tx;
@@ -30,8 +30,8 @@ impl Command for PutShipment {
         body_may_be_empty: false,
         summary: "Say how a shipment can be followed",
         description: "Replaces carrier, tracking number, tracking address and time of a shipment: send all that you know, because \
-            what is left out is gone. Its `items` and its `externalShipmentId` never change. The order's `ETag` changes, unless \
-            the shipment already is what was sent.",
+            what is left out is gone. Its `items` and its `externalShipmentId` never change. The order's `ETag` changes, and a \
+            connected shop is told, unless the shipment already is what was sent.",
         examples: &[(
             "number",
             r#"{"carrier":"DHL","trackingNumber":"JD014600003SE","trackingUrl":"https://carrier.example/JD014600003SE"}"#,
@@ -58,10 +58,16 @@ impl Command for PutShipment {
         let known = shipment::find(tx.db, tenant_id, &self.shipment_id)?.ok_or_else(not_found)?;
         let before: Shipment = rows::read(&known.document)?;
         let after = before.clone().followed_by(self.tracking);
-        if after != before {
-            shipment::replace(tx.db, &known, &after, tx.now)?;
-            rows::change(tx.db, tenant_id, &order, &Change::default(), tx.now)?;
+        if after == before {
+            return Ok(done(200, self.shipment_id, order.order_id));
         }
-        Ok(done(200, self.shipment_id, order.order_id))
+        shipment::replace(tx.db, &known, &after, tx.now)?;
+        rows::change(tx.db, tenant_id, &order, &Change::default(), tx.now)?;
+        // A wrong number may be the right one of another parcel.
+        let all = shipment::read(&shipment::of_orders(tx.db, tenant_id, &[&order.order_id])?)?;
+        let replaced =
+            before.tracking_number.filter(|number| all.iter().all(|one| one.tracking_number.as_ref() != Some(number)));
+        let goes_on = tell_shop(tx, &order, &after, replaced)?;
+        Ok(Done { goes_on, ..done(200, self.shipment_id, order.order_id) })
     }
 }

@@ -34,7 +34,7 @@ crate::body! {
     struct Resolution {
         /// What a person found, or decided.
         outcome: Outcome,
-        /// The ERP's own name of the order; required with `delivered`, not allowed with `abandoned` nor of a mail.
+        /// The ERP's own name of the order; required with `delivered`, not allowed with `abandoned` nor of a message to a customer or a shop.
         erp_reference: Option<Text<1, 255>>,
         /// Why it is given up, for those who ask later; required with `abandoned`, allowed with `delivered`.
         reason: Option<Text<1, 500>>,
@@ -99,12 +99,14 @@ impl Command for ResolveOperation {
 }
 
 impl Resolution {
-    /// An order that the ERP has is known there by a name; a mail has none. Which of the two it is, only the target tells.
+    /// An order that the ERP has is known there by a name; other messages have none. Which it is, only the target tells.
     fn check_name(&self, kind: outbox::Kind) -> Result<(), Problem> {
-        let is_mail = kind == outbox::Kind::Mail;
+        let is_for_erp = matches!(kind, outbox::Kind::Erp(_));
         let (code, message) = match (self.outcome, &self.erp_reference) {
-            (Outcome::Delivered, None) if !is_mail => (code::REQUIRED, "Say under which name the ERP has it."),
-            (Outcome::Delivered, Some(_)) if is_mail => (code::UNKNOWN_MEMBER, "A mail has no name at the ERP."),
+            (Outcome::Delivered, None) if is_for_erp => (code::REQUIRED, "Say under which name the ERP has it."),
+            (Outcome::Delivered, Some(_)) if !is_for_erp => {
+                (code::UNKNOWN_MEMBER, "What a customer or a shop is told has no name at the ERP.")
+            }
             (Outcome::Delivered | Outcome::Abandoned, _) => return Ok(()),
         };
         Err(Problem::invalid(vec![Violation::new("/erpReference", code, message)]))

@@ -64,8 +64,8 @@ pub enum Failure {
         /// When it wants to be asked again, as it said it.
         retry_after: Option<Duration>,
     },
-    /// The tenant has no ERP, and is to have none.
-    #[error("the tenant has no ERP, so nobody is told")]
+    /// The tenant has no ERP, and is to have none; or a shop is not to be told.
+    #[error("the connection is of the kind 'none', so nobody is told")]
     NobodyThere,
     /// Nobody here knows whether it was done.
     #[error("{0}")]

@@ -178,6 +178,25 @@ diesel::table! {
 }
 
 diesel::table! {
+    shop_connections (tenant_id, channel) {
+        tenant_id -> Text,
+        channel -> Text,
+        kind -> Text,
+        url -> Nullable<Text>,
+        secret_name -> Nullable<Text>,
+        options -> Text,
+        failures -> Integer,
+        paused_until -> Nullable<Timestamp>,
+        pause_reason -> Nullable<Text>,
+        created_at -> Timestamp,
+        updated_at -> Timestamp,
+        resting_since -> Nullable<Timestamp>,
+        pause_outcome -> Nullable<Text>,
+        restored_at -> Nullable<Timestamp>,
+    }
+}
+
+diesel::table! {
     interventions (tenant_id, operation_id) {
         tenant_id -> Text,
         operation_id -> Text,

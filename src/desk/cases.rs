@@ -8,8 +8,8 @@ use super::words::{Moment, subject};
 use crate::connection::{self, Connection, Destination};
 use crate::db::{Db, Fault};
 use crate::erp::{Gateways, Verification};
-use crate::outbox::Kind;
 use crate::outbox::stuck::{Reason, Stuck};
+use crate::outbox::{Kind, ToShop};
 
 /// Something that waits for a person.
 pub struct Case {
@@ -28,37 +28,45 @@ pub struct Case {
 /// What was read of the cases, before the gateway was asked how it removes a doubt.
 pub struct Found {
     stuck: Vec<(Stuck, Entry)>,
-    /// The connection to the ERP.
-    pub erp: Option<Connection>,
+    connections: Vec<Connection>,
 }
 
 impl Found {
-    /// Reads the orders of what waits, and the connection to the ERP.
+    /// Reads the orders of what waits, and the connections.
     pub fn read(db: &mut Db, tenant_id: &str, stuck: Vec<Stuck>) -> Result<Found, Fault> {
         let ids: Vec<&str> = stuck.iter().map(|stuck| stuck.order_id.as_str()).collect();
         let orders = queries::entries(db, tenant_id, &ids)?;
         let with_order = |stuck: Stuck| Some((orders.get(&stuck.order_id)?.clone(), stuck));
         let stuck = stuck.into_iter().filter_map(with_order).map(|(order, stuck)| (stuck, order)).collect();
-        Ok(Found { stuck, erp: connection::find(db, tenant_id, Destination::Erp)? })
+        Ok(Found { stuck, connections: connection::all(db, tenant_id)? })
+    }
+
+    /// The connection that leads there.
+    pub fn connection(&self, destination: Destination) -> Option<&Connection> {
+        self.connections.iter().find(|connection| connection.channel == destination)
     }
 
     /// Judges each of them. Nobody outside is asked: a gateway knows by itself how a doubt about it is removed.
     pub fn judge(self, gateways: &web::Data<Gateways>) -> Vec<Case> {
-        let gateway = self.erp.and_then(|connection| gateways.open(&connection).ok());
-        let how = |kind: Kind| -> Option<Verification> {
+        let gateway = self.connection(Destination::Erp).and_then(|connection| gateways.open(connection).ok());
+        let how = |kind: Kind, channel: &str| -> Option<Verification> {
             match kind {
                 Kind::Erp(notice) => Some(gateway.as_ref()?.verification(notice)),
                 Kind::Mail => None,
+                Kind::Shipped | Kind::CancelledAtErp => {
+                    let connection = self.connection(Destination::shop(channel)?)?;
+                    Some(ToShop::open(gateways, connection).ok()?.verification_of(kind))
+                }
             }
         };
         let case = |(stuck, order): (Stuck, Entry)| {
-            let verdict = Verdict::of(&stuck, order.status, how(stuck.kind));
+            let verdict = Verdict::of(&stuck, order.status, how(stuck.kind, &order.channel));
             Case { cause: cause(&stuck.detail), stuck, order, verdict, is_below: false }
         };
-        let all = self.stuck.into_iter().map(case);
+        let all = self.stuck.iter().cloned().map(case);
         let (followers, mut cases): (Vec<_>, Vec<_>) = all.partition(|case| case.verdict == Verdict::OrderFirst);
         for follower in followers {
-            let is_its_order = |case: &Case| case.order.order_id == follower.order.order_id && !case.is_mail();
+            let is_its_order = |case: &Case| case.order.order_id == follower.order.order_id && case.is_for_erp();
             match cases.iter().position(is_its_order) {
                 Some(at) => {
                     let below = Case { cause: cases[at].cause.clone(), is_below: true, ..follower };
@@ -90,6 +98,10 @@ impl Case {
         let what = subject(self.stuck.kind);
         match (self.stuck.reason, self.stuck.unknown_since) {
             _ if self.verdict == Verdict::Conflict => "The ERP has something else under this name".to_owned(),
+            (_, Some(_)) if self.stuck.kind.is_for_shop() => {
+                format!("Nobody knows whether the shop has heard of {what}")
+            }
+            (_, None) if self.stuck.kind.is_for_shop() => format!("The shop could not be told of {what}"),
             (Reason::Refused, _) => "The ERP refused the order".to_owned(),
             (Reason::Unresolved, Some(_)) => format!("Nobody knows whether {what} arrived"),
             (Reason::Unresolved, None) => format!("It was not possible to deliver {what}"),
@@ -106,8 +118,8 @@ impl Case {
         self.stuck.reason == Reason::Refused
     }
 
-    /// Whether it is about a mail, which has no name at the ERP.
-    pub fn is_mail(&self) -> bool {
-        self.stuck.kind == Kind::Mail
+    /// Whether the ERP was to hear it: only then it has a name there.
+    pub fn is_for_erp(&self) -> bool {
+        matches!(self.stuck.kind, Kind::Erp(_))
     }
 }

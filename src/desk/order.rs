@@ -10,7 +10,7 @@ use super::frame::Frame;
 use super::queries::{self, Entry};
 use super::timeline::{self, Line};
 use super::words::Moment;
-use crate::connection::Connection;
+use crate::connection::{Connection, Destination};
 use crate::db::{Db, Fault};
 use crate::erp::Gateways;
 use crate::history::{self, Event};
@@ -78,7 +78,7 @@ pub async fn show(visit: Visit) -> Result<HttpResponse, Problem> {
     let found = found.ok_or_else(|| Problem::new(Code::OrderNotFound, "There is no order with this id."))?;
     let gateways = visit.request.app_data::<web::Data<Gateways>>().expect("the app is built with them");
     let Read { entry, row, order, shipments, events, cases } = found;
-    let erp = cases.erp.clone();
+    let erp = cases.connection(Destination::Erp).cloned();
     let cases = cases.judge(gateways);
     Ok(html(&Page {
         headline: headline(&entry, &cases, &events),
@@ -108,7 +108,7 @@ fn read(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<Read>, Fa
 fn headline(entry: &Entry, cases: &[Case], events: &[Event]) -> Headline {
     let since = timeline::arrival(events).map(Moment);
     let named = entry.erp_reference.as_ref().map(|name| format!(" as {name}")).unwrap_or_default();
-    let open = cases.iter().find(|case| !case.is_mail());
+    let open = cases.iter().find(|case| case.is_for_erp());
     let (words, since, is_well) = match entry.status {
         Status::Confirmed => (format!("The ERP has it{named}"), since, true),
         Status::Accepted => match open {

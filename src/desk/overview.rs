@@ -55,6 +55,7 @@ impl Health {
         let name = match destination {
             Destination::Erp | Destination::Refunds => "ERP".to_owned(),
             Destination::Mail => "mail server".to_owned(),
+            Destination::Shop(_) => format!("way back to {destination}"),
         };
         let Some(found) = all.iter().find(|connection| connection.channel == destination) else {
             let detail = "Nobody has connected one. What is to go there waits.".to_owned();
@@ -107,7 +108,8 @@ struct Found {
 pub async fn show(visit: Visit) -> Result<HttpResponse, Problem> {
     let (frame, found) = visit.look(read).await?;
     let now = frame.now;
-    let connections = Destination::CONNECTED.iter().map(|destination| Health::of(*destination, &found.connections));
+    let connections =
+        connection::shown(&found.connections).map(|destination| Health::of(destination, &found.connections));
     let connections = connections.chain(found.shops.iter().map(Health::from)).collect();
     Ok(html(&Page {
         sentence: sentence(found.tally.count),

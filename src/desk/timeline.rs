@@ -80,7 +80,11 @@ fn line(event: Event) -> Line {
             Line { title: "Mail to the customer".to_owned(), by: client_id, detail: template, ..plain }
         }
         What::Attempt { kind, number, ended_at, outcome: ended, detail } => {
-            let other = if kind == Kind::Mail { "Mail server" } else { "ERP" };
+            let other = match kind {
+                Kind::Erp(_) => "ERP",
+                Kind::Mail => "Mail server",
+                Kind::Shipped | Kind::CancelledAtErp => "Shop",
+            };
             let took = ended_at.map(|end| format!(" ({})", span(end - event.at))).unwrap_or_default();
             Line {
                 title: format!("{other}, attempt {number}: {} {}", subject(kind), outcome(ended)),

@@ -17,7 +17,7 @@ pub enum Verdict {
     Refused,
     /// It surely did not arrive.
     Absent,
-    /// It may have arrived, and the ERP is asked first.
+    /// It may have arrived, and the other side is asked first.
     AskedFirst,
     /// It may have arrived, and the receiver drops a second one.
     Dropped,
@@ -66,7 +66,7 @@ impl Verdict {
             Verdict::Conflict => "The ERP has something else under this name. A retry will not help.",
             Verdict::Refused => "It was refused. A retry is safe, and helps once the cause is gone.",
             Verdict::Absent => "It surely did not arrive. A retry is safe.",
-            Verdict::AskedFirst => "It may have arrived. A retry is safe: the ERP is asked first.",
+            Verdict::AskedFirst => "It may have arrived. A retry is safe: the other side is asked first.",
             Verdict::Dropped => "It may have arrived. A retry is safe: the receiver promised to drop a second one.",
             Verdict::LookFirst => "It may have arrived, and a retry sends it again. Look there first.",
         }

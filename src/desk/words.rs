@@ -47,6 +47,8 @@ pub fn subject(kind: Kind) -> &'static str {
         Kind::Erp(Notice::PaymentReceived) => "the payment",
         Kind::Erp(Notice::RefundCreated) => "the refund",
         Kind::Mail => "the mail",
+        Kind::Shipped => "the shipment",
+        Kind::CancelledAtErp => "the ERP's cancel",
     }
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::header::{CONTENT_TYPE, HeaderMap, RETRY_AFTER};
-use reqwest::{Request, RequestBuilder, redirect, retry};
+use reqwest::{Method, Request, RequestBuilder, redirect, retry};
 use url::Url;
 
 use super::Failure;
@@ -28,13 +28,13 @@ const MAX_ANSWER: usize = 64 * 1024;
 /// What it takes to reach an ERP by HTTP: the client, shared by all gateways that speak it, and the secrets.
 #[allow(missing_debug_implementations, reason = "it holds secrets")]
 pub struct Access {
-    pub(super) client: Client,
+    pub(crate) client: Client,
     pub(super) secrets: Secrets,
 }
 
 impl Access {
     /// The URL of a connection, checked, and its secret behind the name of the variable that holds it.
-    pub(super) fn of<'a>(&'a self, connection: &'a Connection) -> Result<(Url, (&'a str, &'a str)), Failure> {
+    pub(crate) fn of<'a>(&'a self, connection: &'a Connection) -> Result<(Url, (&'a str, &'a str)), Failure> {
         let wrong = |text: &str| Failure::Misconfigured(text.to_owned());
         let url = connection.url.as_deref().ok_or_else(|| wrong("the connection has no URL"))?;
         let name = connection.secret_name.as_deref().ok_or_else(|| wrong("the connection has no secret"))?;
@@ -121,6 +121,29 @@ impl Client {
         self.send_up_to(request, MAX_ANSWER).await
     }
 
+    /// Sends a request with a key of WooCommerce, and perhaps with JSON. Some hosts take the `Authorization` header away: then the key goes
+    /// into the address, which HTTPS hides. A request that was answered 401 has done nothing.
+    pub(crate) async fn send_with_consumer_key(
+        &self,
+        (method, mut url, json): (&str, Url, Option<String>),
+        (key, secret): (&str, &str),
+        most: usize,
+    ) -> Result<Answer, Failure> {
+        let request = |url: Url| {
+            let request = self.http.request(method.parse::<Method>().expect("the method is a constant"), url);
+            match &json {
+                Some(json) => request.header(CONTENT_TYPE, "application/json").body(json.clone()),
+                None => request,
+            }
+        };
+        let answer = self.send_up_to(request(url.clone()).basic_auth(key, Some(secret)), most).await?;
+        if answer.status != 401 {
+            return Ok(answer);
+        }
+        url.query_pairs_mut().append_pair("consumer_key", key).append_pair("consumer_secret", secret);
+        self.send_up_to(request(url), most).await
+    }
+
     /// As [`Client::send`], for answers of up to `most` bytes.
     pub(crate) async fn send_up_to(&self, request: RequestBuilder, most: usize) -> Result<Answer, Failure> {
         let request: Request = request.build().map_err(|error| Failure::Misconfigured(plain(&error)))?;
@@ -181,7 +204,7 @@ fn plain(error: &reqwest::Error) -> String {
 }
 
 /// A step before the sale is sent, or a question, has made no sale, whatever became of it.
-pub(super) fn nothing_changed(failure: Failure) -> Failure {
+pub(crate) fn nothing_changed(failure: Failure) -> Failure {
     match failure {
         Failure::Unknown(detail) => Failure::NotDelivered(detail),
         known => known,

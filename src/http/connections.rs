@@ -45,7 +45,7 @@ crate::token_enum! {
 /// The connections of a tenant.
 #[derive(Serialize, ToSchema)]
 struct Connections {
-    /// The ERP, then the mail server.
+    /// The ERP, the mail server, then each shop that is told of shipments.
     #[schema(inline)]
     connections: Vec<View>,
     /// The shops that send their orders by themselves, by channel.
@@ -84,8 +84,8 @@ struct FaultView {
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 struct View {
-    #[schema(schema_with = DESTINATION)]
-    destination: &'static str,
+    /// Where messages go by it: `erp`, `mail`, or `shop:` and the channel of a shop.
+    destination: String,
     /// Which way it is, such as `webhook` or `smtp`; `null` where there is none.
     #[schema(required)]
     kind: Option<String>,
@@ -102,8 +102,6 @@ struct View {
     next_attempt_at: Option<String>,
 }
 
-const DESTINATION: Shown =
-    || one_of(&Destination::CONNECTED.iter().map(|one| one.as_str()).collect::<Vec<_>>(), "Where messages go by it.");
 const WAY: Shown = || {
     one_of(
         Way::TEXTS,
@@ -121,7 +119,7 @@ async fn list(reader: Reader) -> Result<HttpResponse, Problem> {
         |db: &mut db::Db, tenant_id: &str| Ok((connection::all(db, tenant_id)?, shop::of_tenant(db, tenant_id)?));
     let (found, shops) = reader.run(read).await?;
     let of = |destination| found.iter().find(|connection| connection.channel == destination);
-    let connections = Destination::CONNECTED.iter().map(|destination| view(*destination, of(*destination))).collect();
+    let connections = connection::shown(&found).map(|destination| view(destination, of(destination))).collect();
     Ok(HttpResponse::Ok().json(Connections { connections, shops: shops.iter().map(view_shop).collect() }))
 }
 
@@ -147,7 +145,7 @@ fn view(destination: Destination, connection: Option<&Connection>) -> View {
         (_, None) => State::Working,
     };
     View {
-        destination: destination.as_str(),
+        destination: destination.to_string(),
         kind: connection.map(|connection| connection.kind.clone()),
         state: state.as_str(),
         resting_since: resting.and_then(|connection| connection.resting_since).map(db::rfc3339),

@@ -27,7 +27,7 @@ use crate::{behind, on_db};
 mod delivery;
 
 pub(super) use delivery::OUTCOME;
-use delivery::{Delivery, ErpDelivery, MailDelivery};
+use delivery::{Delivery, ErpDelivery, MessageDelivery};
 
 /// The scope that shows the operations of every client of the tenant; each client sees its own without it.
 pub(super) const SCOPE: &str = "operations:read";
@@ -138,7 +138,11 @@ struct View {
     /// How far the mail is; only of a message to a customer.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    mail: Option<MailDelivery>,
+    mail: Option<MessageDelivery>,
+    /// How far the message to the shop is; only where a shop is told.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    shop: Option<MessageDelivery>,
     /// The code of the refusal, when the operation failed.
     #[schema(required)]
     error: Option<String>,
@@ -182,10 +186,11 @@ struct Row {
 impl Row {
     fn view(self, delivery: Option<Delivery>) -> View {
         // A tenant without an ERP has messages that nobody delivers: of an operation that is final all the same nothing is told.
-        let (erp, mail) = match delivery.filter(|delivery| !self.status.is_final() || !delivery.is_untouched()) {
-            Some(Delivery::Erp(erp)) => (Some(erp), None),
-            Some(Delivery::Mail(mail)) => (None, Some(mail)),
-            None => (None, None),
+        let (erp, mail, shop) = match delivery.filter(|delivery| !self.status.is_final() || !delivery.is_untouched()) {
+            Some(Delivery::Erp(erp)) => (Some(erp), None, None),
+            Some(Delivery::Mail(mail)) => (None, Some(mail), None),
+            Some(Delivery::Shop(shop)) => (None, None, Some(shop)),
+            None => (None, None, None),
         };
         let mut links = Links::default().with("self", operation_path(&self.operation_id));
         if let Some(order_id) = &self.order_id {
@@ -205,6 +210,7 @@ impl Row {
             expires_at: self.replay_until.map(db::rfc3339),
             erp,
             mail,
+            shop,
             error: self.error,
             links,
         }

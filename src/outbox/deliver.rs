@@ -176,7 +176,7 @@ async fn look_first<W: Way>(
         Ok(None) if verification == Verification::LookThenSend => Ok(leased.unknown_since),
         Ok(None) if window_ends <= leased.leased_at => Ok(None),
         Ok(None) => {
-            let report = Report::still_unknown(leased, "not found yet, but the ERP may still be working on it");
+            let report = Report::still_unknown(leased, "not found yet, but the other side may still be working on it");
             Err(Box::new(Report { not_before: Some(window_ends), ..report }))
         }
         // A look that fails has changed nothing, and says nothing about the message.

@@ -15,6 +15,7 @@ use crate::mail::Mailers;
 
 mod erp;
 mod mail;
+pub(super) mod shop;
 
 /// What the ways of a process share.
 pub(super) struct Destinations {
@@ -27,6 +28,7 @@ pub(super) struct Destinations {
 pub(super) enum OpenWay {
     Erp(Arc<erp::ToErp>),
     Mail(Arc<mail::ToMail>),
+    Shop(Arc<shop::ToShop>),
 }
 
 impl Destinations {
@@ -47,6 +49,7 @@ impl Destinations {
                 erp::ToErp::open(&self.gateways, connection).map(Arc::new).map(OpenWay::Erp)
             }
             Destination::Mail => mail::ToMail::open(&self.mailers, connection).map(Arc::new).map(OpenWay::Mail),
+            Destination::Shop(_) => shop::ToShop::open(&self.gateways, connection).map(Arc::new).map(OpenWay::Shop),
         }
     }
 }
@@ -56,6 +59,7 @@ impl OpenWay {
     pub(super) async fn deliver(&self, leased: &Leased, rules: &Rules, leased_at: Instant) -> Report {
         match self {
             OpenWay::Erp(way) => deliver::deliver(&**way, leased, rules, leased_at).await,
+            OpenWay::Shop(way) => deliver::deliver(&**way, leased, rules, leased_at).await,
             OpenWay::Mail(way) => deliver::deliver(&**way, leased, rules, leased_at).await,
         }
     }

@@ -52,26 +52,30 @@ fn due_of(db: &mut Db, tenant_id: Option<&str>, longest: Duration) -> Result<Vec
         Some(_) => ("connections.tenant_id = $1 AND ", "$1"),
     };
     // No planner turns a UNION into a join. So each connection costs a few looks at the index, however many messages are due.
-    let due_at = |destination: &Destination| {
+    let due_at = |destination: &str, table: &str, is_its_row: &str| {
         let looks = [State::Waiting, State::Leased].into_iter().flat_map(|state| {
             [format!("<= {now}"), format!("> {too_far}")].map(|is_due| {
                 format!(
-                    "SELECT 1 FROM outbox WHERE outbox.tenant_id = {of_message} AND outbox.channel = '{destination}' \
+                    "SELECT 1 FROM outbox WHERE outbox.tenant_id = {of_message} AND outbox.channel = {destination} \
                      AND {TO_BE_DONE} AND outbox.state = '{}' AND outbox.next_attempt_at {is_due}",
                     state.as_str()
                 )
             })
         });
         format!(
-            "SELECT connections.tenant_id, '{destination}' AS channel FROM connections \
-             WHERE {of_connection}connections.channel = '{}' \
+            "SELECT connections.tenant_id, {destination} AS channel FROM {table} AS connections \
+             WHERE {of_connection}{is_its_row} \
              AND (connections.paused_until IS NULL OR connections.paused_until <= {now} OR connections.paused_until > {too_far}) \
              AND EXISTS ({})",
-            destination.connection(),
             looks.collect::<Vec<_>>().join(" UNION ALL ")
         )
     };
-    let query = Destination::ALL.iter().map(due_at).collect::<Vec<_>>().join(" UNION ALL ");
+    let fixed = Destination::FIXED.iter().map(|destination| {
+        let is_its_row = format!("connections.channel = '{}'", destination.connection());
+        due_at(&format!("'{destination}'"), "connections", &is_its_row)
+    });
+    let shops = due_at("connections.channel", "shop_connections", "1 = 1");
+    let query = fixed.chain([shops]).collect::<Vec<_>>().join(" UNION ALL ");
     let rows: Vec<DueConnection> = match tenant_id {
         None => on_db!(db, conn => diesel::sql_query(query).load(conn))?,
         Some(tenant_id) => on_db!(db, conn => diesel::sql_query(query).bind::<Text, _>(tenant_id).load(conn))?,

@@ -9,7 +9,7 @@ use diesel::sql_types::Bool;
 use super::lease::TO_BE_DONE;
 use super::{Kind, State, kind};
 use crate::body::Body;
-use crate::connection::Destination;
+use crate::connection::{self, Destination, NO_ERP};
 use crate::db::schema::outbox;
 use crate::db::{self, Db, Fault};
 use crate::erp::Notice;
@@ -46,7 +46,8 @@ pub fn announce(
 ) -> Result<bool, Fault> {
     let is_heard = is_heard_of(db, cause, order)?;
     if is_heard {
-        append(db, cause, Kind::Erp(notice), (&order.order_id, &order.reference, order.version + 1), content)?;
+        let to = if notice == Notice::RefundCreated { Destination::Refunds } else { Destination::Erp };
+        append(db, cause, (Kind::Erp(notice), to), (&order.order_id, &order.reference, order.version + 1), content)?;
     }
     Ok(is_heard)
 }
@@ -99,7 +100,32 @@ pub fn is_handed_over(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<bo
 
 /// Leaves a mail to the customer of an order, behind those that wait already, and returns the message's id.
 pub fn mail(db: &mut Db, cause: Cause<'_>, order: &OrderRow, mail: &Json) -> Result<String, Fault> {
-    append(db, cause, Kind::Mail, (&order.order_id, &order.reference, order.version + 1), &[("mail", mail)])
+    append(
+        db,
+        cause,
+        (Kind::Mail, Destination::Mail),
+        (&order.order_id, &order.reference, order.version + 1),
+        &[("mail", mail)],
+    )
+}
+
+/// Leaves a message for the shop that sold an order, behind those that wait already. `false`, and nothing is written, where nobody has
+/// connected that shop: it may ask for itself.
+pub fn tell_shop(
+    db: &mut Db,
+    cause: Cause<'_>,
+    kind: Kind,
+    order: &OrderRow,
+    content: &[(&str, &Json)],
+) -> Result<bool, Fault> {
+    let Some(shop) = Destination::shop(&order.channel) else { return Ok(false) };
+    if connection::find(db, cause.tenant_id, shop)?.is_none_or(|connection| connection.kind == NO_ERP) {
+        return Ok(false);
+    }
+    let external_id = order.external_order_id.as_deref().map_or(Json::Null, Json::from);
+    let content = [&[("externalOrderId", &external_id)], content].concat();
+    append(db, cause, (kind, shop), (&order.order_id, &order.reference, order.version + 1), &content)?;
+    Ok(true)
 }
 
 /// Leaves the message that hands a whole order over. Whatever version it is of, it comes before all else that is told of the
@@ -110,7 +136,13 @@ pub fn hand_over(db: &mut Db, cause: Cause<'_>, notice: Notice, order_id: &str, 
         return Ok(false);
     }
     let reference = reference(order_id, order);
-    append(db, cause, Kind::Erp(notice), (order_id, &reference, FIRST_VERSION), &[("order", &order.to_json())])?;
+    append(
+        db,
+        cause,
+        (Kind::Erp(notice), Destination::Erp),
+        (order_id, &reference, FIRST_VERSION),
+        &[("order", &order.to_json())],
+    )?;
     Ok(true)
 }
 
@@ -138,7 +170,7 @@ struct NewMessage {
 fn append(
     db: &mut Db,
     cause: Cause<'_>,
-    kind: Kind,
+    (kind, channel): (Kind, Destination),
     (order_id, reference, position): (&str, &str, i64),
     content: &[(&str, &Json)],
 ) -> Result<String, Fault> {
@@ -147,7 +179,7 @@ fn append(
         tenant_id: cause.tenant_id.to_owned(),
         message_id: message_id.clone(),
         operation_id: cause.operation_id.to_owned(),
-        channel: kind.destination(),
+        channel,
         kind: kind.column(),
         order_id: order_id.to_owned(),
         position,
@@ -293,15 +325,15 @@ pub fn backlog(db: &mut Db) -> Result<Vec<Backlog>, Fault> {
 /// Leaves a message that is over once more, the same bytes under a new name, for another operation. It counts as one that may have
 /// arrived, so that it is looked for first. The row of its order must be locked.
 pub fn repeat(db: &mut Db, cause: Cause<'_>, message_id: &str) -> Result<(), Fault> {
-    let (kind, order_id, position, payload): (Kind, String, i64, String) = on_db!(&mut *db, conn => outbox::table
+    let (kind, channel, order_id, position, payload): (Kind, Destination, String, i64, String) = on_db!(&mut *db, conn => outbox::table
         .find((cause.tenant_id, message_id))
-        .select((self::kind(), outbox::order_id, outbox::position, outbox::payload))
+        .select((self::kind(), outbox::channel, outbox::order_id, outbox::position, outbox::payload))
         .first(conn))?;
     let row = NewMessage {
         tenant_id: cause.tenant_id.to_owned(),
         message_id: new_message_id(),
         operation_id: cause.operation_id.to_owned(),
-        channel: kind.destination(),
+        channel,
         kind: kind.column(),
         order_id,
         position,

@@ -56,6 +56,8 @@ pub struct Leased {
     pub operation_id: String,
     /// What it tells.
     pub kind: Kind,
+    /// Where it goes.
+    pub destination: Destination,
     /// The order that it is about.
     pub order_id: String,
     /// The JSON text that is sent.
@@ -317,6 +319,7 @@ fn begin(
         tenant_id: tenant_id.to_owned(),
         token: format!("{token}{}", due.message_id),
         kind: due.kind,
+        destination: connection.channel,
         message_id: due.message_id,
         operation_id: due.operation_id,
         order_id: due.order_id,

@@ -105,6 +105,7 @@ fn record<'a>(
             operation_id: &leased.operation_id,
             message_id: &leased.message_id,
             kind: leased.kind,
+            destination: leased.destination,
             state: plan.state,
             erp_reference: answer.as_ref().ok().and_then(|taken| taken.erp_reference.as_deref()),
         });

@@ -8,6 +8,7 @@ use diesel::sql_types::Text;
 use super::audit_log::{self, Entry};
 use super::transition::{self, Transition};
 use super::{Kind, State, kind, refused};
+use crate::connection::Destination;
 use crate::db::schema::{operations, outbox};
 use crate::db::{self, Db, Fault};
 use crate::idempotency::Tx;
@@ -137,6 +138,7 @@ impl Target {
             operation_id: &self.operation_id,
             message_id,
             kind: self.message.kind,
+            destination: self.message.channel,
             state,
             erp_reference,
         };
@@ -168,6 +170,7 @@ pub struct Undelivered {
     /// What it tells.
     #[diesel(select_expression = kind(), select_expression_type = SqlLiteral<Text>)]
     pub kind: Kind,
+    channel: Destination,
 }
 
 /// The undelivered message of an operation. It stands still while the row of its order is locked.

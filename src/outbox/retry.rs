@@ -29,11 +29,13 @@ pub(super) fn plan(report: &Report, leased: &Leased, retry: &Retry, random: u64,
     let in_state = |state| Plan { state, next_attempt_at: now, unknown_since: report.unknown_since, counts: false };
     match &report.answer {
         Ok(_) => in_state(State::Delivered),
+        // What happened in the ERP stays true whatever the shop says, and no client is there to hear of a refusal.
+        Err(Failure::Refused(_)) if leased.destination.is_shop() => in_state(State::Parked),
         Err(Failure::Refused(_)) => in_state(State::Refused),
         Err(Failure::Conflict(_)) => in_state(State::Parked),
         Err(Failure::NobodyThere) => in_state(State::Withdrawn),
         // The message is not to blame, so it keeps its whole budget. It is tried again when the circuit breaker lets it.
-        Err(Failure::Misconfigured(_)) if leased.kind.destination() != Destination::Refunds => in_state(State::Waiting),
+        Err(Failure::Misconfigured(_)) if leased.destination != Destination::Refunds => in_state(State::Waiting),
         // The connection may be well, and only the right to make credit notes be missing. So the refund alone rests.
         Err(Failure::Misconfigured(_)) => Plan { next_attempt_at: now + retry.cap, ..in_state(State::Waiting) },
         Err(failure @ (Failure::NotDelivered(_) | Failure::Unavailable { .. } | Failure::Unknown(_))) => {

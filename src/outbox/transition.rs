@@ -1,9 +1,10 @@
 //! What the new state of a message does to its order and its operation. The relay calls this after an attempt, and a command after a
 //! person has decided about a dead letter. A hand-over makes its order `confirmed` or `rejected`; a cancel makes it `cancelled`, or `confirmed`
-//! again. A mail changes no order.
+//! again. What a customer or a shop is told changes no order.
 
 use super::enqueue::{self, Cause};
 use super::{Kind, State, ordering};
+use crate::connection::Destination;
 use crate::db::{self, Db, Fault};
 use crate::erp::Notice;
 use crate::idempotency::operation::{self, Status};
@@ -31,6 +32,7 @@ pub(super) struct Transition<'a> {
     pub(super) message_id: &'a str,
     /// What it was to tell.
     pub(super) kind: Kind,
+    pub(super) destination: Destination,
     /// Its new state.
     pub(super) state: State,
     /// The ERP's own name of the order, where it told one.
@@ -45,7 +47,7 @@ pub(super) fn conclude(
     retention: Retention,
     now: db::Instant,
 ) -> Result<(), Fault> {
-    let Some(Transition { tenant_id, kind, .. }) = transitions.first() else { return Ok(()) };
+    let Some(Transition { tenant_id, destination, .. }) = transitions.first() else { return Ok(()) };
     let mut succeeded = Vec::new();
     for transition in transitions {
         let mut context = Context { db: &mut *db, tenant_id, order: transition.order, retention, now };
@@ -60,6 +62,7 @@ pub(super) fn conclude(
         match transition.kind {
             Kind::Mail => message::set_status(context.db, (tenant_id, transition.message_id), of_mail(status), now)?,
             Kind::Erp(notice) => context.erp_heard(notice, transition.state, transition.erp_reference)?,
+            Kind::Shipped | Kind::CancelledAtErp => {}
         }
     }
     operation::update(db, (tenant_id, &succeeded), (Status::Succeeded, None), retention, now)?;
@@ -69,7 +72,7 @@ pub(super) fn conclude(
         |transition: &&Transition<'_>| transition.order.version > FIRST_VERSION || !transition.kind.is_hand_over();
     let followed = transitions.iter().filter(may_be_followed);
     let order_ids: Vec<&str> = followed.map(|transition| transition.order.order_id.as_str()).collect();
-    for destination in kind.destination().sharing() {
+    for destination in destination.sharing() {
         // An order that has just arrived lets its refunds go.
         ordering::make_next_due(db, (tenant_id, destination), &order_ids, now)?;
     }
@@ -95,6 +98,8 @@ fn of_operation(kind: Kind, state: State) -> (Status, Option<Code>) {
             Status::Failed,
             Some(match kind {
                 Kind::Mail => Code::RefusedByMailServer,
+                // What a shop refuses is a dead letter: only a person makes it fail.
+                Kind::Shipped | Kind::CancelledAtErp => Code::Abandoned,
                 // An ERP that refuses to cancel says that it is too late.
                 Kind::Erp(Notice::OrderCancelled) => Code::OrderNotCancellable,
                 Kind::Erp(

@@ -23,6 +23,7 @@ use crate::order::Order;
 pub mod api;
 mod lines;
 mod order;
+pub mod parcel;
 mod read;
 mod totals;
 

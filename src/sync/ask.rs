@@ -89,17 +89,11 @@ impl Asker {
         Asker { client, secrets: config.secrets.clone() }
     }
 
-    /// What the shop answers to a question. Some hosts take the `Authorization` header away: then the key goes into the address, which
-    /// HTTPS hides.
+    /// What the shop answers to a question.
     pub(super) async fn ask(&self, shop: &Shop, question: &str) -> Result<String, NoAnswer> {
         let (url, user, password) = self.way(shop, question)?;
-        let request = self.client.get(url.clone()).basic_auth(user, Some(password));
-        let mut answer = self.client.send_up_to(request, MAX_ANSWER).await?;
-        if answer.status == 401 {
-            let mut url = url.clone();
-            url.query_pairs_mut().append_pair("consumer_key", user).append_pair("consumer_secret", password);
-            answer = self.client.send_up_to(self.client.get(url), MAX_ANSWER).await?;
-        }
+        let answer =
+            self.client.send_with_consumer_key(("GET", url.clone(), None), (user, password), MAX_ANSWER).await?;
         read(&url, answer)
     }
 

@@ -1,6 +1,6 @@
 //! The commands: what each one does, alone and against rivals for the same stock or the same order.
 
-mod cancelled_at_erp;
+pub mod cancelled_at_erp;
 pub mod every_command;
 pub mod model;
 mod orders;

@@ -42,6 +42,12 @@ async fn signed_in(world: &World, scopes: &[&str]) -> (Caller, String) {
     (browser, token)
 }
 
+/// A page of the desk, as somebody sees it who may look.
+pub async fn page_at(world: &World, path: &str) -> String {
+    let (browser, cookie) = signed_in(world, LOOK).await;
+    ask(&browser, Method::GET, path, &cookie, &[]).await.expect(200).text()
+}
+
 async fn status(browser: &Caller, cookie: &str) -> u16 {
     ask(browser, Method::GET, "/desk/stuck", cookie, &[]).await.status.as_u16()
 }

@@ -14,5 +14,6 @@ pub mod plans;
 mod refunds;
 mod refused;
 mod retry;
+mod shops;
 pub mod stuck;
 mod without_erp;

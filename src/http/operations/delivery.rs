@@ -1,15 +1,16 @@
-//! How far an operation's message is: the members `erp` and `mail` of an operation.
+//! How far an operation's message is: the members `erp`, `mail` and `shop` of an operation.
 
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 
 use diesel::prelude::*;
 use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa::openapi::schema::{SchemaType, Type};
 
-use crate::connection::Destination;
 use crate::connection::outcome::Outcome;
-use crate::db::schema::{connections, orders, outbox};
+use crate::connection::{self, Destination};
+use crate::db::schema::{orders, outbox};
 use crate::db::{self, Db, Fault};
 use crate::http::document::schemas::{Shown, one_of};
 use crate::outbox::State;
@@ -43,13 +44,17 @@ pub enum Delivery {
     /// To the ERP.
     Erp(ErpDelivery),
     /// To the customer.
-    Mail(MailDelivery),
+    Mail(MessageDelivery),
+    /// To the shop.
+    Shop(MessageDelivery),
 }
 
 impl Delivery {
     /// Whether nothing was ever tried: what a tenant without a connection shows.
     pub fn is_untouched(&self) -> bool {
-        let (Delivery::Erp(ErpDelivery { state, .. }) | Delivery::Mail(MailDelivery { state, .. })) = self;
+        let (Delivery::Erp(ErpDelivery { state, .. })
+        | Delivery::Mail(MessageDelivery { state, .. })
+        | Delivery::Shop(MessageDelivery { state, .. })) = self;
         *state == Progress::Waiting.as_str()
     }
 }
@@ -73,13 +78,13 @@ pub struct ErpDelivery {
     attempts: Vec<AttemptView>,
 }
 
-/// How far the mail to the customer is.
+/// How far a message to the customer or to the shop is.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct MailDelivery {
+pub struct MessageDelivery {
     #[schema(schema_with = STATE)]
     state: &'static str,
-    /// The message. The `Message-ID` of the mail is this name at the sender's domain.
+    /// The message. The `Message-ID` of a mail is this name at the sender's domain; a shop gets it as `webhook-id`.
     pub message_id: String,
     /// When it is tried next, while it waits: at its own time, or when the connection's pause is over.
     #[schema(format = DateTime, required)]
@@ -88,7 +93,7 @@ pub struct MailDelivery {
     attempts: Vec<AttemptView>,
 }
 
-/// One attempt to bring a message to the ERP or to the mail server.
+/// One attempt to bring a message to the ERP, the mail server or a shop.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = Attempt)]
@@ -147,18 +152,19 @@ pub fn of_operations(db: &mut Db, tenant_id: &str, operation_ids: &[&str]) -> Re
         .inner_join(orders::table.on(its_order))
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::operation_id.eq_any(operation_ids))
-        .filter(outbox::channel.eq_any(Destination::ALL))
+        .filter(outbox::channel.eq_any(Destination::FIXED).or(outbox::channel.like("shop:%")))
         .select((MessageRow::as_select(), orders::reference, orders::erp_reference))
         .load(conn))?;
     if messages.is_empty() {
         return Ok(HashMap::new());
     }
-    let pauses: Vec<(Destination, Option<db::Instant>)> = on_db!(&mut *db, conn => connections::table
-        .filter(connections::tenant_id.eq(tenant_id))
-        .filter(connections::channel.eq_any(Destination::CONNECTED))
-        .select((connections::channel, connections::paused_until))
-        .load(conn))?;
-    let pauses: HashMap<_, _> = pauses.into_iter().collect();
+    let mut pauses = HashMap::new();
+    for (message, ..) in messages.iter().filter(|(message, ..)| message.state == State::Waiting) {
+        if let Entry::Vacant(pause) = pauses.entry(message.channel.connection()) {
+            let found = connection::find(db, tenant_id, *pause.key())?;
+            pause.insert(found.and_then(|connection| connection.paused_until));
+        }
+    }
     let message_ids: Vec<String> = messages.iter().map(|(message, ..)| message.message_id.clone()).collect();
     let mut attempts: HashMap<String, Vec<AttemptView>> = HashMap::new();
     for attempt in attempt::of_messages(db, tenant_id, &message_ids)? {
@@ -176,8 +182,11 @@ pub fn of_operations(db: &mut Db, tenant_id: &str, operation_ids: &[&str]) -> Re
             Destination::Erp | Destination::Refunds => {
                 Delivery::Erp(ErpDelivery { state, reference, erp_reference, next_attempt_at, attempts })
             }
+            Destination::Shop(_) => {
+                Delivery::Shop(MessageDelivery { state, message_id: message.message_id, next_attempt_at, attempts })
+            }
             Destination::Mail => {
-                Delivery::Mail(MailDelivery { state, message_id: message.message_id, next_attempt_at, attempts })
+                Delivery::Mail(MessageDelivery { state, message_id: message.message_id, next_attempt_at, attempts })
             }
         };
         (message.operation_id, delivery)

@@ -57,7 +57,8 @@ pub const WEBHOOKS: &str = "/wp-json/wc/v3/webhooks?per_page=100";
 const MAX_TRIES: usize = 100;
 
 /// The JSON in an answer. Before it there may be a byte order mark, and the warnings of a PHP that shows them.
-fn read(answer: &str) -> Option<Json> {
+#[must_use]
+pub fn read(answer: &str) -> Option<Json> {
     // What begins within a line is a part of something that is not whole.
     let is_begin = |place: &usize| answer[..*place].trim_end_matches([' ', '\u{feff}']).ends_with(['\n', '>']);
     let begins = answer.match_indices(['[', '{']).map(|(place, _)| place);

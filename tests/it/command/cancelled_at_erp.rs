@@ -18,7 +18,7 @@ use crate::harness::settings::config;
 use crate::harness::world::{TENANT, World, on_both_databases};
 
 /// Hands the command in as the room does that asks the ERP.
-async fn cancelled(world: &World, order_id: &str, key: &[u8]) -> Answer {
+pub async fn cancelled(world: &World, order_id: &str, key: &[u8]) -> Answer {
     let config = config(world.database().url(), &[]);
     let mut db = Db::open(&config.database).expect("the database takes connections");
     let api_key = api_key::issue(&mut db, TENANT, "erp", &["orders:write"]).expect("a key can be issued");

@@ -1,0 +1,267 @@
+//! To a shop of a tenant: what was shipped, and what people have cancelled in the ERP. A WooCommerce is told by its REST API. Any other
+//! shop gets the signed webhook that a home-made ERP gets, and is asked for a message by its `webhook-id`.
+
+use std::time::Instant;
+
+use serde_json::{Value, json};
+
+use super::Way;
+use crate::body::Body;
+use crate::connection::outcome::{Failure, Taken, shortened};
+use crate::connection::{Connection, NO_ERP};
+use crate::db;
+use crate::erp::http::{Client, nothing_changed};
+use crate::erp::{Delivery, Gateway, Gateways, Notice, Verification, retry_after};
+use crate::json::{self, Json};
+use crate::order::Fulfilment;
+use crate::outbox::Kind;
+use crate::outbox::lease::Leased;
+use crate::shipment::Shipment;
+use crate::shop::woocommerce::api;
+use crate::shop::woocommerce::parcel::{self, ShownIn, Write};
+
+/// The most bytes of an answer: a large order, or all its notes.
+const MAX_ANSWER: usize = 4 * 1024 * 1024;
+
+const TAKEN: Taken = Taken { erp_reference: None, before: false, detail: "the shop has taken it" };
+const TAKEN_BEFORE: Taken = Taken { erp_reference: None, before: true, detail: "the shop had it already" };
+
+/// The way to one shop.
+#[allow(missing_debug_implementations, reason = "it holds secrets")]
+pub struct ToShop(Program);
+
+enum Program {
+    Woocommerce(Woocommerce),
+    Webhook(Box<dyn Gateway>),
+}
+
+impl ToShop {
+    /// Opens the way of a connection, without asking the shop.
+    pub fn open(gateways: &Gateways, connection: &Connection) -> Result<ToShop, Failure> {
+        match connection.kind.as_str() {
+            NO_ERP => Err(Failure::NobodyThere),
+            "woocommerce" => Woocommerce::open(gateways, connection).map(Program::Woocommerce).map(ToShop),
+            _ => gateways.open(connection).map(Program::Webhook).map(ToShop),
+        }
+    }
+
+    /// What follows when nobody knows whether the shop has heard this.
+    #[must_use]
+    pub fn verification_of(&self, kind: Kind) -> Verification {
+        self.verification_by(notice(kind))
+    }
+
+    fn verification_by(&self, notice: Notice) -> Verification {
+        match &self.0 {
+            // PHP goes on with a request whose caller has left.
+            Program::Woocommerce(_) => Verification::LookAndWait,
+            Program::Webhook(webhook) => webhook.verification(notice),
+        }
+    }
+
+    /// Asks whether the shop is there and lets us in. Changes nothing.
+    pub async fn ping(&self, now: db::Instant) -> Result<String, Failure> {
+        let answered = match &self.0 {
+            Program::Woocommerce(shop) => shop.get(&api::these(&["0".to_owned()]), now).await.map(drop),
+            Program::Webhook(webhook) => webhook.ping(now).await.map(drop),
+        };
+        answered.map(|()| "the shop answers where it is told of shipments".to_owned()).map_err(of_the_shop)
+    }
+}
+
+/// The rules of the webhook that a message follows. A shipment is made once and can be looked for, as an order at an ERP.
+fn notice(kind: Kind) -> Notice {
+    if kind == Kind::CancelledAtErp { Notice::OrderCancelled } else { Notice::OrderCreated }
+}
+
+impl Way for ToShop {
+    type Message = Delivery;
+
+    fn read(leased: &Leased) -> Result<Delivery, Failure> {
+        Ok(Delivery {
+            message_id: leased.message_id.clone(),
+            notice: notice(leased.kind),
+            reference: leased.message_id.clone(),
+            payload: leased.payload.clone(),
+            document: json::parse(leased.payload.as_bytes()).map_err(|_| unreadable())?,
+            trace_id: leased.trace_id.clone(),
+            number: leased.number,
+            now: leased.leased_at,
+        })
+    }
+
+    fn verification(&self, message: &Delivery) -> Verification {
+        self.verification_by(message.notice)
+    }
+
+    async fn look(&self, message: &Delivery, until: Instant) -> Result<Option<Taken>, Failure> {
+        let is_there = match &self.0 {
+            Program::Woocommerce(shop) => in_time(until, shop.missing(message)).await?.1.is_empty(),
+            Program::Webhook(webhook) => in_time(until, webhook.find(message)).await?.is_some(),
+        };
+        Ok(is_there.then_some(TAKEN_BEFORE))
+    }
+
+    async fn send(&self, message: &Delivery, until: Instant) -> Result<Taken, Failure> {
+        let taken = match &self.0 {
+            Program::Woocommerce(shop) => in_time(until, shop.tell(message)).await?,
+            Program::Webhook(webhook) => in_time(until, webhook.tell(message)).await?,
+        };
+        Ok(if taken.before { TAKEN_BEFORE } else { TAKEN })
+    }
+
+    async fn advance(&self, message: &Delivery, until: Instant) -> Result<Option<String>, Failure> {
+        if let Program::Woocommerce(shop) = &self.0
+            && message.document.text("fulfilment") == Some(Fulfilment::Shipped.as_str())
+        {
+            in_time(until, shop.complete(message)).await?;
+        }
+        Ok(None)
+    }
+}
+
+/// Several requests together must not outlive the lease.
+async fn in_time<T>(until: Instant, answer: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    let answered = tokio::time::timeout_at(until.into(), answer).await;
+    answered
+        .unwrap_or_else(|_| Err(Failure::Unknown("the shop did not answer in time".to_owned())))
+        .map_err(of_the_shop)
+}
+
+/// The HTTP client and the webhook speak of an ERP.
+fn of_the_shop(mut failure: Failure) -> Failure {
+    match &mut failure {
+        Failure::Refused(detail)
+        | Failure::Conflict(detail)
+        | Failure::Misconfigured(detail)
+        | Failure::NotDelivered(detail)
+        | Failure::Unavailable { detail, .. }
+        | Failure::Unknown(detail) => *detail = detail.replace("the ERP", "the shop"),
+        Failure::NobodyThere => {}
+    }
+    failure
+}
+
+fn unreadable() -> Failure {
+    Failure::Conflict("the stored message cannot be read".to_owned())
+}
+
+struct Woocommerce {
+    client: Client,
+    home: String,
+    key: (String, String),
+    /// How a note to the customer begins.
+    heading: String,
+}
+
+impl Woocommerce {
+    fn open(gateways: &Gateways, connection: &Connection) -> Result<Woocommerce, Failure> {
+        let (url, (name, key)) = gateways.access.of(connection)?;
+        let no_key = || Failure::Misconfigured(format!("{name} holds no key of the shop's API: set it to ck_…:cs_…"));
+        let (key, secret) = key.trim().split_once(':').ok_or_else(no_key)?;
+        let options: Value = serde_json::from_str(&connection.options).unwrap_or_default();
+        Ok(Woocommerce {
+            client: gateways.access.client.clone(),
+            home: url.as_str().trim_end_matches('/').to_owned(),
+            key: (key.to_owned(), secret.to_owned()),
+            heading: options["note"].as_str().unwrap_or("Shipped").to_owned(),
+        })
+    }
+
+    /// The requests that are missing for the shop to show what the message tells, and the path with which they begin.
+    async fn missing(&self, message: &Delivery) -> Result<(String, Vec<Write>), Failure> {
+        let order_id = order_id(message)?;
+        if message.notice == Notice::OrderCancelled {
+            let path = api::one(order_id);
+            return match self.get(&path, message.now).await?.text("status") {
+                Some("cancelled" | "refunded" | "trash") => Ok((path, Vec::new())),
+                Some("completed") => {
+                    Err(Failure::Refused("the shop has completed the order; cancel or refund it there".to_owned()))
+                }
+                _ => Ok((path, vec![("PUT", String::new(), Some(json!({ "status": "cancelled" })))])),
+            };
+        }
+        let shipment = message.document.get("shipment").and_then(Shipment::read).ok_or_else(unreadable)?;
+        for list in ShownIn::fitting(&shipment) {
+            let path = list.path(order_id);
+            let Some(listed) = self.ask("GET", &path, None, message.now).await.map_err(nothing_changed)? else {
+                continue;
+            };
+            let listed =
+                listed.as_array().ok_or_else(|| Failure::NotDelivered(format!("{path} of the shop is no list")))?;
+            let writes = match list {
+                ShownIn::Fulfillments => Vec::from_iter(parcel::fulfillment(listed, &shipment)),
+                ShownIn::Trackings => {
+                    parcel::trackings(listed, &shipment, message.document.text("replacedTrackingNumber"))
+                }
+                ShownIn::Notes => Vec::from_iter(parcel::note(listed, &shipment, &self.heading)),
+            };
+            return Ok((path, writes));
+        }
+        Err(no_woocommerce())
+    }
+
+    /// Even the first attempt looks: only the shop knows which lists it has.
+    async fn tell(&self, message: &Delivery) -> Result<Taken, Failure> {
+        let (path, writes) = self.missing(message).await?;
+        let taken = if writes.is_empty() { TAKEN_BEFORE } else { TAKEN };
+        for (method, rest, body) in writes {
+            self.ask(method, &format!("{path}{rest}"), body, message.now).await?.ok_or_else(no_woocommerce)?;
+        }
+        Ok(taken)
+    }
+
+    async fn complete(&self, message: &Delivery) -> Result<(), Failure> {
+        let path = api::one(order_id(message)?);
+        if parcel::may_be_completed(&self.get(&path, message.now).await?) {
+            self.ask("PUT", &path, Some(json!({ "status": "completed" })), message.now)
+                .await?
+                .ok_or_else(no_woocommerce)?;
+        }
+        Ok(())
+    }
+
+    async fn get(&self, path: &str, now: db::Instant) -> Result<Json, Failure> {
+        self.ask("GET", path, None, now).await.map_err(nothing_changed)?.ok_or_else(no_woocommerce)
+    }
+
+    /// One request. `None`: this shop has no such route.
+    async fn ask(
+        &self,
+        method: &str,
+        path: &str,
+        body: Option<Value>,
+        now: db::Instant,
+    ) -> Result<Option<Json>, Failure> {
+        let request =
+            (method, self.client.check(&format!("{}{path}", self.home))?, body.as_ref().map(Value::to_string));
+        let answer = self.client.send_with_consumer_key(request, (&self.key.0, &self.key.1), MAX_ANSWER).await?;
+        let detail = || format!("the shop answered {} '{}'", answer.status, shortened(&api::words(&answer.body)));
+        match (answer.status, api::read(&answer.body)) {
+            (200..=299, Some(said)) => Ok(Some(said)),
+            (404, Some(said)) if said.text("code") == Some("rest_no_route") => Ok(None),
+            (300..=399, _) | (404, None) => Err(no_woocommerce()),
+            (401, _) | (403, Some(_)) => {
+                Err(Failure::Misconfigured(format!("{}; the key needs the permission Read/Write", detail())))
+            }
+            // Without JSON it is a firewall that speaks.
+            (408 | 429 | 503, _) | (400..=499, None) => {
+                Err(Failure::Unavailable { detail: detail(), retry_after: retry_after(&answer.headers, now) })
+            }
+            (400..=499, Some(_)) => Err(Failure::Refused(detail())),
+            _ => Err(Failure::Unknown(detail())),
+        }
+    }
+}
+
+/// The id becomes a part of a path, and any client may have chosen it.
+fn order_id(message: &Delivery) -> Result<&str, Failure> {
+    let id = message.document.text("externalOrderId").filter(|id| id.bytes().all(|byte| byte.is_ascii_digit()));
+    id.ok_or_else(|| Failure::Refused("the externalOrderId of the order is no id of WooCommerce's".to_owned()))
+}
+
+fn no_woocommerce() -> Failure {
+    Failure::Misconfigured(
+        "no WooCommerce answers at this address: give 'shop tell' the --url that the shop has now".to_owned(),
+    )
+}

@@ -1,0 +1,71 @@
+//! The REST API of a WooCommerce with one order. Like the real one, it makes a second shipment of a request that comes twice.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use crate::harness::erp::{Request, answer};
+use crate::harness::scripted::Behaviour;
+
+/// What the shop has.
+#[derive(Default)]
+pub struct Woocommerce {
+    /// Its order.
+    pub order: Value,
+    /// The lists of the order that this shop has, by the last part of their paths.
+    pub lists: BTreeMap<&'static str, Vec<Value>>,
+    made: u32,
+}
+
+/// The parts of the path behind `/orders/`: the order, a list, an entry.
+fn parts(request: &Request) -> Vec<&str> {
+    let path = request.path.split('?').next().unwrap_or_default();
+    path.split_once("/orders/").expect("all is about an order").1.split('/').collect()
+}
+
+impl Behaviour for Woocommerce {
+    fn name(request: &Request) -> String {
+        format!("{} {}", request.method, parts(request).get(1).unwrap_or(&"order"))
+    }
+
+    fn truth(&mut self, request: &Request) -> String {
+        let (parts, mut body) = (parts(request), serde_json::from_str::<Value>(&request.body).unwrap_or_default());
+        assert_eq!(
+            (parts[0].parse().ok(), request.header("authorization")),
+            (self.order["id"].as_u64(), "Basic Y2s6Y3M=")
+        );
+        let Some(name) = parts.get(1) else {
+            if request.method == "PUT" {
+                self.order["status"] = body["status"].take();
+                self.order["date_modified_gmt"] = "2026-12-18T10:00:00".into();
+                if self.order["status"] == "completed" && self.order["date_paid_gmt"].is_null() {
+                    self.order["date_paid_gmt"] = "2026-12-18T10:00:00".into();
+                }
+            }
+            return answer(200, "", &self.order.to_string());
+        };
+        let Some(list) = self.lists.get_mut(*name) else { return answer(404, "", r#"{"code":"rest_no_route"}"#) };
+        let id = if *name == "shipment-trackings" { "tracking_id" } else { "id" };
+        let place = list.iter().position(|entry| entry[id].as_u64() == parts.get(2).and_then(|id| id.parse().ok()));
+        match (request.method.as_str(), place) {
+            ("GET", None) => return answer(200, "", &json!(list).to_string()),
+            ("POST", None) => {
+                self.made += 1;
+                body[id] = self.made.into();
+                list.push(body);
+            }
+            ("PUT", Some(place)) => list[place]["meta_data"] = body["meta_data"].take(),
+            ("DELETE", Some(place)) => drop(list.remove(place)),
+            _ => return Self::refusal(""),
+        }
+        answer(200, "", "{}")
+    }
+
+    fn refusal(_: &str) -> String {
+        answer(404, "", r#"{"code":"woocommerce_rest_order_invalid_id","message":"Invalid order ID."}"#)
+    }
+
+    fn nothing() -> String {
+        answer(200, "", "[]")
+    }
+}
