@@ -3,7 +3,7 @@
 
 use diesel::dsl::sql;
 use diesel::prelude::*;
-use diesel::sql_types::{Bool, Integer};
+use diesel::sql_types::{BigInt, Bool, Text};
 
 use crate::command::{Command, CommandVisitor, visit_commands};
 use crate::db::schema::{clients, operations, orders};
@@ -39,6 +39,8 @@ pub struct Filter {
     pub from: Option<db::Instant>,
     /// Only those made before this moment.
     pub to: Option<db::Instant>,
+    /// Only those that changed after they were made, at this moment or later.
+    pub changed_since: Option<db::Instant>,
     /// Only those behind this one.
     pub after: Option<Cursor>,
 }
@@ -64,10 +66,17 @@ pub fn page(db: &mut Db, tenant_id: &str, filter: &Filter, limit: i64) -> Result
     let of_shop = filter.external_order_id.as_ref().map(|id| names::by_shop_id(db, tenant_id, id)).transpose()?;
     let end =
         filter.status.map(|status| last_look(db, tenant_id, status, filter.after.as_ref())).transpose()?.flatten();
-    let mut found: Vec<(String, db::Instant, i32)> = on_db!(db, conn => {
+    // An entry shows its shipments, so they count, too.
+    let bytes = sql::<BigInt>(
+        "octet_length(orders.document) + CASE orders.fulfilment WHEN 'open' THEN 0 ELSE (SELECT \
+         coalesce(sum(octet_length(shipments.document)), 0) FROM shipments WHERE shipments.order_id = orders.order_id \
+         AND shipments.tenant_id = ",
+    );
+    let bytes = bytes.bind::<Text, _>(tenant_id).sql(") END");
+    let mut found: Vec<(String, db::Instant, i64)> = on_db!(db, conn => {
         let mut rows = orders::table
             .filter(orders::tenant_id.eq(tenant_id))
-            .select((orders::order_id, orders::created_at, sql::<Integer>("octet_length(orders.document)")))
+            .select((orders::order_id, orders::created_at, bytes))
             .into_boxed();
         behind!(rows, &filter.after, (orders::created_at, orders::order_id));
         if let Some(Cursor { created_at, id }) = &end {
@@ -91,10 +100,14 @@ pub fn page(db: &mut Db, tenant_id: &str, filter: &Filter, limit: i64) -> Result
         if let Some(to) = filter.to {
             rows = rows.filter(orders::created_at.lt(to));
         }
+        if let Some(since) = filter.changed_since {
+            // In the words of the index `orders_changed`. SQLite prefers it to the one that sorts only for a range with two ends.
+            rows = rows.filter(sql::<Bool>("orders.version > 1 AND orders.updated_at < '9999-12-31'")).filter(orders::updated_at.ge(since));
+        }
         PlannedAnew(rows.order((orders::created_at.desc(), orders::order_id.desc())).limit(limit + 1)).load(conn)
     })?;
     let mut bytes = 0;
-    let fits = |(_, _, length): &&(String, db::Instant, i32)| {
+    let fits = |(_, _, length): &&(String, db::Instant, i64)| {
         let is_first = bytes == 0;
         bytes += usize::try_from(*length).unwrap_or_default();
         is_first || bytes <= PAGE_BYTES

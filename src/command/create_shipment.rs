@@ -13,6 +13,9 @@ use crate::outbox::{self, Kind};
 use crate::problem::{Code, Links, Problem};
 use crate::shipment::{self, Shipment, ShipmentRow};
 
+/// The most shipments of an order: each read of the order loads them all.
+const MAX_SHIPMENTS: usize = 100;
+
 /// The shipment that has left.
 #[derive(Clone, Debug)]
 pub struct CreateShipment(Shipment);
@@ -31,7 +34,8 @@ impl Command for CreateShipment {
             `externalShipmentId` makes a shipment for ever unique in its order, whatever key it comes with. More of a line than \
             is open is `ShippedTooMuch`, which names each such line in `details`. A tracking number that comes later is put to \
             the shipment. An order in any state takes a shipment: what has left has left. Where the shop of the order is connected, \
-            the operation goes on until the shop has heard of it.",
+            the operation goes on until the shop has heard of it. An order has at most 100 shipments: the last one must hold all \
+            that is open, else it is `ShippedTooMuch`, too.",
         examples: &[
             (
                 "a part",
@@ -143,6 +147,11 @@ impl CreateShipment {
             let detail = "More of the lines in 'details' would be shipped than is open.";
             Problem { details, ..too_much(detail) }
         })?;
+        if fulfilment != Fulfilment::Shipped && known.len() + 1 >= MAX_SHIPMENTS {
+            let detail =
+                format!("An order has at most {MAX_SHIPMENTS} shipments. Tell of the rest as one, without 'items'.");
+            return Err(too_much(&detail).into());
+        }
         Ok((Shipment { items, ..self.0 }, fulfilment))
     }
 }

@@ -88,6 +88,12 @@ pub static LIST: Read = Read {
         },
         Parameter { name: "createdFrom", doc: "Only orders made at this moment or later.", values: Values::Instant },
         Parameter { name: "createdTo", doc: "Only orders made before this moment.", values: Values::Instant },
+        Parameter {
+            name: "changedSince",
+            doc: "Only orders that changed after they were made, at this moment or later: by the ERP's answer, a payment, a refund, a \
+                shipment or a cancel. Ask from five minutes before your last question began, because a change shows only when it commits.",
+            values: Values::Instant,
+        },
     ],
     headers: &[],
     answer: |schemas| {
@@ -131,6 +137,10 @@ struct View {
     /// What has left the warehouse, the oldest first.
     #[schema(ignore)]
     shipments: Vec<shipments::View>,
+    /// What is still to be shipped. Only while `fulfilment` is `partly`, and not in lists.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(inline)]
+    open_items: Vec<shipments::OpenItem>,
     /// The operation that wrote the order.
     operation_id: String,
     /// When the order was written down, in UTC.
@@ -223,6 +233,10 @@ impl Row {
             paid_amount: self.paid_amount,
             refunded_amount: self.refunded_amount,
             fulfilment: self.fulfilment.as_str(),
+            open_items: match (self.fulfilment, lines) {
+                (Fulfilment::Partly, Some(lines)) => shipments::open_items(lines, &shipped)?,
+                _ => Vec::new(),
+            },
             shipments: shipped.into_iter().map(shipments::View::of).collect::<Result<_, _>>()?,
             operation_id: self.operation_id,
             created_at: db::rfc3339(self.created_at),
@@ -300,6 +314,7 @@ async fn list(reader: Reader) -> Result<HttpResponse, Problem> {
             customer_id: text("customerId"),
             from: query.instant("createdFrom"),
             to: query.instant("createdTo"),
+            changed_since: query.instant("changedSince"),
             after: query.cursor(),
         };
         let page = search::page(db, tenant_id, &filter, query.limit())?;

@@ -13,7 +13,8 @@ use crate::command::create_shipment::shipment_path;
 use crate::db::{self, Fault};
 use crate::idempotency::answer::operation_path;
 use crate::json::{self, Json};
-use crate::order::rows::order_path;
+use crate::order::rows::{self, order_path};
+use crate::order::{Fulfilment, OrderLine};
 use crate::problem::{Code, Links, Problem};
 use crate::shipment::{self, Shipment, ShipmentRow};
 
@@ -98,4 +99,31 @@ async fn get(reader: Reader) -> Result<HttpResponse, Problem> {
     let found = reader.find(shipment::find, Code::ShipmentNotFound, "There is no shipment with this id.").await?;
     let view = View::of(found).map_err(|fault| problem_of(&reader.request, &fault))?;
     Ok(HttpResponse::Ok().json(view))
+}
+
+/// What is still to be shipped of a line.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct OpenItem {
+    /// The `lineId` of the line, where it has one.
+    #[schema(required)]
+    line_id: Option<String>,
+    /// Its `sku`, where it has one.
+    #[schema(required)]
+    sku: Option<String>,
+    /// How much, as a decimal.
+    qty: String,
+}
+
+/// What is open of the stored lines of an order that has left in part.
+pub(super) fn open_items(lines: &[String], shipped: &[ShipmentRow]) -> Result<Vec<OpenItem>, Fault> {
+    let (shipped, mut open) = (shipment::read(shipped)?, Vec::new());
+    for line in lines {
+        let line: OrderLine = rows::read(line)?;
+        let qty = shipment::open_of(&line, &shipped, Fulfilment::Partly);
+        if !qty.is_zero() {
+            open.push(OpenItem { line_id: line.line_id, sku: line.sku, qty: qty.normalize().to_string() });
+        }
+    }
+    Ok(open)
 }

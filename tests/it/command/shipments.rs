@@ -40,6 +40,20 @@ fn shipped(order: &Value) -> Value {
 }
 
 on_both_databases! {
+    async fn an_order_has_at_most_a_hundred_shipments_and_tells_what_is_open(world: World) {
+        let (warehouse, order_id, gram) = (warehouse(&world), order(&world).await, json!([{"lineId": "b", "qty": "0.001"}]));
+        for number in (1..100).map(|number| number.to_string()) {
+            ship(&warehouse, &number, &order_id, &number, &gram).await.expect(201);
+        }
+        assert_eq!(ship(&warehouse, "100", &order_id, "100", &gram).await.expect(409).error(), "ShippedTooMuch");
+        let open = json!([{"lineId": "a", "sku": "ABC", "qty": "2"}, {"lineId": "b", "sku": "DEF", "qty": "0.401"}]);
+        assert_eq!(read(&world, &order_id).await.1["openItems"], open);
+        let page = crate::desk::page_at(&world, &format!("/desk/orders/{order_id}")).await;
+        assert!(page.contains("0.401 open") && page.contains("Shipped in part"), "{page}");
+        ship(&warehouse, "rest", &order_id, "100", &json!([])).await.expect(201);
+        assert_eq!((world.count("shipments"), read(&world, &order_id).await.1.get("openItems")), (100, None));
+    }
+
     async fn an_order_leaves_in_parts_and_tells_each(world: World) {
         let warehouse = warehouse(&world);
         let order_id = order(&world).await;

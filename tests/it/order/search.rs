@@ -182,6 +182,24 @@ on_both_databases! {
         assert_eq!(found_in(&shop, &[("externalOrderId", "id-0")]).await, [old.as_str()], "an index finds a name at once");
     }
 
+    async fn a_shop_finds_what_has_changed_since_by_an_index(world: World) {
+        world.shop();
+        orders_by_hand(world.database(), 5_000);
+        let shop = world.caller(TENANT, "both", &["orders:write", "orders:read", "shipments:write"]);
+        let shipped = text(&shop.post("/v1/orders", "old", &order(0)).await.expect(201).json()["orderId"]);
+        world.database().execute("UPDATE orders SET version = 2, created_at = '2020-01-01 00:00:00', updated_at = '2020-01-01 00:00:00'");
+        shop.post("/v1/orders", "new", &order(1)).await.expect(201);
+        shop.post("/v1/shipments", "s", &json!({"orderId": shipped, "externalShipmentId": "OUT/1"})).await.expect(201);
+        assert_eq!(found_in(&shop, &[("changedSince", "2021-01-01T00:00:00Z")]).await, [shipped.as_str()]);
+        // PostgreSQL chooses by the moment that is asked for. SQLite has to choose without it.
+        if world.dialect() == Dialect::Sqlite {
+            let filter = search::Filter { changed_since: "2021-01-01T00:00:00".parse().ok(), ..search::Filter::default() };
+            let statements = statements_of(world.database(), |db| drop(search::page(db, TENANT, &filter, 50).expect("it works")));
+            let plan = plan(world.database(), &statements[0]).join("\n");
+            assert!(plan.contains("orders_changed"), "{plan}");
+        }
+    }
+
     async fn a_search_reads_no_table_from_end_to_end(world: World) {
         world.shop();
         orders_by_hand(world.database(), 20_000);
