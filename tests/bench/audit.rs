@@ -28,7 +28,9 @@ pub struct Findings {
     pub intents: u64,
     /// Answers that were asked for again at the end, and were replays.
     pub replays: u64,
-    /// Orders, in the rows or in the ERP, beyond one for each intent.
+    /// Shipments that the shop has to show.
+    pub shipments: u64,
+    /// Orders, in the rows or in the ERP, and shipments at the shop, beyond one for each intent.
     pub duplicates: u64,
     /// Intents without an answer, and answers without their effect, in the rows or in the ERP.
     pub lost: u64,
@@ -64,6 +66,7 @@ pub fn audit(stage: &mut Stage, shop: &Shop) -> Findings {
     rows::orders_are_the_intents(&look, &answered, &mut findings);
     rows::nothing_is_half(&look, &answered, &mut findings);
     the_erp_has_each_order_once(stage, &mut findings);
+    the_shop_has_each_shipment_once(stage, &answered, &mut findings);
     answers_are_replayed(stage, shop, &answered, &mut findings);
     rows::no_transaction_is_open(&look, &mut findings);
     findings
@@ -183,6 +186,24 @@ fn the_erp_has_each_order_once(stage: &Stage, findings: &mut Findings) {
     for reference in made.keys() {
         findings.duplicates += 1;
         findings.wrong(format!("{reference}: the ERP has it, and the service has not"));
+    }
+}
+
+/// The shop shows each shipment of the journal exactly once, and no other.
+fn the_shop_has_each_shipment_once(stage: &Stage, answered: &[&Entry], findings: &mut Findings) {
+    let mut shown = stage.erp.parcels();
+    for entry in answered.iter().filter(|entry| entry.command == "shipments.create") {
+        findings.shipments += 1;
+        if let Some(place) = shown.iter().position(|name| *name == entry.key) {
+            shown.swap_remove(place);
+        } else {
+            findings.lost += 1;
+            findings.wrong(format!("{}: the shop lacks this shipment", entry.key));
+        }
+    }
+    for name in shown {
+        findings.duplicates += 1;
+        findings.wrong(format!("{name}: the shop has a shipment too many"));
     }
 }
 

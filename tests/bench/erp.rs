@@ -1,5 +1,6 @@
 //! An ERP in a process of its own, so that it can be killed: it writes every document that it makes to a file, and makes one
-//! of every message that it takes, unless it has promised to look at the keys.
+//! of every message that it takes, unless it has promised to look at the keys. The same process takes what the shop is told of
+//! shipments, so that the way back meets the same broken wire and the same kills.
 
 use std::collections::{BTreeMap, HashSet};
 use std::fs::{self, File, OpenOptions};
@@ -18,6 +19,9 @@ use crate::http::{self, Message};
 use crate::progress::comes_true;
 
 const LIMIT: Duration = Duration::from_secs(20);
+
+/// The type of the message that tells the shop of a shipment.
+const SHIPPED: &str = "order.shipped";
 
 /// What the ERP promises, and so what follows an answer that was lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,12 +84,21 @@ impl Erp {
     pub fn orders(&self) -> BTreeMap<String, u32> {
         let mut orders = BTreeMap::new();
         for (kind, reference, _) in documents(&self.file) {
-            if kind.starts_with("order.") && kind != "order.cancelled" {
+            if is_order(&kind) {
                 *orders.entry(reference).or_insert(0) += 1;
             }
         }
         orders
     }
+
+    /// The name of each parcel that the shop shows, as often as it shows it.
+    pub fn parcels(&self) -> Vec<String> {
+        documents(&self.file).into_iter().filter(|(kind, ..)| kind == SHIPPED).map(|(_, name, _)| name).collect()
+    }
+}
+
+fn is_order(kind: &str) -> bool {
+    ["order.created", "order.replaced"].contains(&kind)
 }
 
 impl Drop for Erp {
@@ -133,7 +146,7 @@ pub fn serve(port: u16, path: &Path, promise: Promise) -> std::io::Result<()> {
     let file = OpenOptions::new().create(true).append(true).open(path)?;
     let mut books = Books { file, orders: HashSet::new(), keys: HashSet::new(), promise };
     for (kind, reference, key) in documents(path) {
-        if kind != "order.cancelled" {
+        if is_order(&kind) {
             books.orders.insert(reference);
         }
         books.keys.insert(key);
@@ -155,10 +168,18 @@ fn act(books: &Mutex<Books>, request: &Message) -> (u16, Value) {
     let mut books = books.lock().unwrap_or_else(PoisonError::into_inner);
     if request.word(0) == "GET" {
         let wanted = request.word(1).rsplit('/').next().map(decoded).unwrap_or_default();
-        return if books.orders.contains(&wanted) { (200, name(&wanted)) } else { (404, json!({})) };
+        // An ERP is asked for an order, a shop for a message.
+        return if books.orders.contains(&wanted) || books.keys.contains(&wanted) {
+            (200, name(&wanted))
+        } else {
+            (404, json!({}))
+        };
     }
     let Ok(message) = serde_json::from_str::<Value>(&request.body()) else { return (400, json!({})) };
-    let (kind, reference) = (message["type"].as_str(), message["reference"].as_str());
+    let (kind, reference) = (
+        message["type"].as_str(),
+        message["shipment"]["externalShipmentId"].as_str().or(message["reference"].as_str()),
+    );
     let (Some(kind), Some(reference), Some(key)) = (kind, reference, request.header("idempotency-key")) else {
         return (400, json!({}));
     };
@@ -170,7 +191,7 @@ fn act(books: &Mutex<Books>, request: &Message) -> (u16, Value) {
         return (500, json!({}));
     }
     books.keys.insert(key);
-    if kind.starts_with("order.") && kind != "order.cancelled" {
+    if is_order(kind) {
         books.orders.insert(reference.to_owned());
     }
     (200, name(reference))

@@ -144,11 +144,12 @@ fn round(arguments: &Arguments, seed: u64, report: &mut Report, in_time: impl Fn
             }
             let (counts, findings) = (&outcome.counts, &outcome.findings);
             println!(
-                "{} on {name}, seed {seed}: {} strikes, {:?} broken, {} intents, {} sent, {} failed ({} by a 5xx), recovery {:.1?}, took {:.1?}: {}",
+                "{} on {name}, seed {seed}: {} strikes, {:?} broken, {} intents, {} shipments, {} sent, {} failed ({} by a 5xx), recovery {:.1?}, took {:.1?}: {}",
                 fault.name,
                 outcome.strikes,
                 outcome.broken,
                 findings.intents,
+                findings.shipments,
                 counts.sent,
                 counts.failed,
                 counts.unavailable,

@@ -10,7 +10,7 @@ use crate::progress::Progress;
 use crate::shop::Shop;
 use crate::shop::intent::Intent;
 use crate::shop::journal::Journal;
-use crate::stage::Stage;
+use crate::stage::{CHANNEL, Stage};
 
 /// Enough for one order of each kind.
 const FAMILIES: usize = 12;
@@ -98,7 +98,29 @@ pub fn the_audit_sees_what_is_wrong(seed: u64) {
     }
     fs::write(&file, &documents).expect("the directory is ours");
     assert_eq!(said(&mut stage), "", "what was spoilt was mended");
+    it_sees_a_shipment_that_is_lost_or_double(&mut stage, &shop);
     shop.journal.intend(&Intent::smallest("never sent"));
     let found = audit(&mut stage, &shop);
     assert!(found.lost == 1 && found.wrong == ["never sent: no answer"], "{found:?}");
+}
+
+fn it_sees_a_shipment_that_is_lost_or_double(stage: &mut Stage, shop: &Shop) {
+    let (look, file) = (stage.look(), stage.erp.file().to_owned());
+    let documents = || fs::read_to_string(&file).expect("the ERP has its file");
+    let before = documents();
+    look.execute(&format!("UPDATE orders SET channel = '{CHANNEL}'"));
+    let order = look.rows("SELECT order_id FROM orders").remove(0);
+    shop.carry_out(
+        &Intent::shipment("parcel", order["order_id"].as_str().expect("an id")),
+        stage.front.address(),
+        "worker",
+    );
+    assert_eq!(audit(stage, shop).shipments, 1);
+    let after = documents();
+    for (shown, wanted) in [(before, (1, 0)), (format!("{after}order.shipped\tparcel\tkey\n"), (0, 1)), (after, (0, 0))]
+    {
+        fs::write(&file, shown).expect("the directory is ours");
+        let found = audit(stage, shop);
+        assert_eq!((found.lost, found.duplicates), wanted, "{found:?}");
+    }
 }

@@ -16,6 +16,7 @@ struct Line {
     runs: u64,
     strikes: u64,
     intents: u64,
+    shipments: u64,
     sent: u64,
     replays: u64,
     duplicates: u64,
@@ -57,6 +58,7 @@ impl Report {
         line.runs += 1;
         line.strikes += outcome.strikes;
         line.intents += findings.intents;
+        line.shipments += findings.shipments;
         line.sent += counts.sent;
         line.replays += counts.replays + findings.replays;
         line.duplicates += findings.duplicates;
@@ -100,12 +102,13 @@ impl Report {
             cores()
         )
         .expect("a text takes all that is written");
-        page += "| fault | database | runs | strikes | intents | requests sent | replays | duplicates | lost | longest time to recover |\n";
-        page += "|---|---|--:|--:|--:|--:|--:|--:|--:|--:|\n";
+        page += "| fault | database | runs | strikes | intents | shipments | requests sent | replays | duplicates | lost | longest time to recover |\n";
+        page += "|---|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|\n";
         let sum = self.lines.iter().fold(Line::default(), |sum, line| Line {
             runs: sum.runs + line.runs,
             strikes: sum.strikes + line.strikes,
             intents: sum.intents + line.intents,
+            shipments: sum.shipments + line.shipments,
             sent: sum.sent + line.sent,
             replays: sum.replays + line.replays,
             duplicates: sum.duplicates + line.duplicates,
@@ -132,6 +135,8 @@ Read it so:
   one recorded refusal; every order has an intent; claims, results, orders, lines and messages fit together; the ERP has each order
   once; no transaction is open; every process is ready. Of two bodies under one key (`rivals`) both are counted: one is carried out,
   the other hears of a conflict.
+- *shipments*: those of the intents that the shop has to hear of, over the wire of the ERP. One that it shows twice, or never, counts
+  among *duplicates* or *lost*.
 - *requests sent*: by the shop, each a connection of its own. A doubled request counts once.
 - *replays*: answers with `Idempotent-Replayed: true`, among them every recorded answer, asked for again at the end of its run and
   compared byte for byte.
@@ -147,11 +152,12 @@ Read it so:
 fn row(page: &mut String, name: &str, line: &Line) {
     writeln!(
         page,
-        "| {name} | {} | {} | {} | {} | {} | {} | {} | {} | {:.1} s |",
+        "| {name} | {} | {} | {} | {} | {} | {} | {} | {} | {} | {:.1} s |",
         line.database,
         line.runs,
         line.strikes,
         line.intents,
+        line.shipments,
         line.sent,
         line.replays,
         line.duplicates,

@@ -22,8 +22,11 @@ use crate::wire::Wire;
 
 /// The tenant of every run.
 pub const TENANT: &str = "acme";
+/// The channel whose shop is told of shipments.
+pub const CHANNEL: &str = "web";
 const CLIENT: &str = "shop";
-const SCOPES: &str = "orders:write,orders:read,payments:write,payments:read,stock:write,stock:read,operations:read";
+const SCOPES: &str =
+    "orders:write,orders:read,payments:write,payments:read,stock:write,stock:read,operations:read,shipments:write";
 const SECRET: (&str, &str) = ("ORDERS_SECRET_HOOK", "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw");
 
 /// Waits short enough for a bench, and in the proportions of production: a request to the ERP ends before its lease, and
@@ -207,7 +210,7 @@ impl Premises {
     }
 }
 
-/// Migrates the database, makes the shop's API key and connects the ERP, all by the program itself.
+/// Migrates the database, makes the shop's API key and connects the ERP and the shop, all by the program itself.
 fn prepare(url: &str, hook: &str, promise: Promise) -> String {
     let settings = [SECRET, ("ORDERS_ERP_ALLOW_PRIVATE", "on")];
     let run = |arguments: &[&str]| {
@@ -217,20 +220,9 @@ fn prepare(url: &str, hook: &str, promise: Promise) -> String {
     };
     run(&["migrate"]);
     let api_key = run(&["key", "add", "--tenant", TENANT, "--client", CLIENT, "--scopes", SCOPES]);
-    run(&[
-        "erp",
-        "set",
-        "--tenant",
-        TENANT,
-        "--kind",
-        "webhook",
-        "--url",
-        hook,
-        "--secret-env",
-        SECRET.0,
-        "--unknown-outcome",
-        promise.word(),
-    ]);
+    let webhook = ["--kind", "webhook", "--url", hook, "--secret-env", SECRET.0, "--unknown-outcome", promise.word()];
+    run(&[&["erp", "set", "--tenant", TENANT], &webhook[..]].concat());
+    run(&[&["shop", "tell", "--tenant", TENANT, "--channel", CHANNEL], &webhook[..]].concat());
     api_key
 }
 

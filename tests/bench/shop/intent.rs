@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::Answer;
 use crate::chance;
+use crate::stage::CHANNEL;
 
 const SHAPES: [&str; 5] = [
     include_str!("../../payloads/order_in_yen.json"),
@@ -41,6 +42,7 @@ enum Follows {
     SameOrderUnderAnotherKey,
     Payment,
     Cancel,
+    Shipment,
 }
 
 impl Intent {
@@ -85,6 +87,17 @@ impl Intent {
         }
     }
 
+    /// The shipment of all of an order. Its key is its name, too.
+    pub fn shipment(key: &str, order_id: &str) -> Self {
+        Self {
+            key: key.to_owned(),
+            command: "shipments.create",
+            method: "POST",
+            path: "/v1/shipments".to_owned(),
+            body: json!({"orderId": order_id, "externalShipmentId": key, "trackingNumber": key}).to_string(),
+        }
+    }
+
     /// The stock of a SKU.
     pub fn stock(key: &str, sku: &str, on_hand: u32) -> Self {
         Self {
@@ -125,6 +138,10 @@ impl Family {
             0..8 if has_identity => Follows::SameOrderUnderAnotherKey,
             8..23 if pays => Follows::Payment,
             23..33 => Follows::Cancel,
+            33..58 => {
+                body["channel"] = CHANNEL.into();
+                Follows::Shipment
+            }
             _ => Follows::Nothing,
         };
         Self { order: Intent::create(&key, &body), order_body: body, follows }
@@ -142,6 +159,7 @@ impl Family {
                 let currency = self.order_body["currency"].as_str()?.to_uppercase();
                 Some(Intent::payment(&key("paid"), order_id, &currency))
             }
+            Follows::Shipment => Some(Intent::shipment(&key("shipped"), order_id)),
             Follows::Cancel => Some(Intent::cancel(&key("cancelled"), order_id)),
         }
     }
