@@ -49,6 +49,16 @@ groups:
             `missing` wants an `erp set`. If all are `working`, see that a relay runs (ORDERS_RELAY, or `order-service relay`) and
             what its log says.
 
+      - alert: OrdersErpNotPolled
+        expr: time() - max by (tenant) (orders_erp_polled_timestamp_seconds) > 1800
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.tenant }}: shipments have not come back from the ERP for {{ $value | humanizeDuration }}"
+          description: >-
+            Customers do not hear of their parcels. `order-service erp check --tenant {{ $labels.tenant }}` says why, such as a missing
+            right. Nothing is lost: the next poll that works goes on where the last one ended.
+
       - alert: OrdersChannelSilent
         expr: time() - max by (tenant, channel) (orders_channel_last_order_timestamp_seconds) > 86400
         labels:

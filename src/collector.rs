@@ -11,6 +11,7 @@ use diesel::prelude::*;
 use diesel::sql_types::{Nullable, Text, Timestamp};
 
 use crate::connection::outcome::Outcome;
+use crate::connection::poll;
 use crate::db::schema::tenants;
 use crate::db::{self, Db, Fault, Pool};
 use crate::metrics::Metrics;
@@ -68,6 +69,9 @@ pub fn read(db: &mut Db) -> Result<Vec<Reading>, Fault> {
         let why = why.map_or("unknown", Outcome::as_str).to_owned();
         let labels = [names.of(&tenant_id), channel, why];
         readings.push(reading(&figure::RESTING, labels, seconds(since.unwrap_or(changed))));
+    }
+    for (tenant_id, until) in poll::progress(db)? {
+        readings.extend(until.map(|until| reading(&figure::ERP_POLLED, [names.of(&tenant_id)], seconds(until))));
     }
     for (index, last) in last_orders(db)?.into_iter().enumerate() {
         let channel = if index < NAMED { last.channel } else { OTHER.to_owned() };

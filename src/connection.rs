@@ -14,6 +14,7 @@ use crate::{locked_on_db, on_db};
 pub(crate) mod address;
 mod destination;
 pub mod outcome;
+pub mod poll;
 pub(crate) mod public_address;
 
 pub use destination::Destination;
@@ -47,10 +48,13 @@ macro_rules! columns {
             connections::pause_outcome,
             connections::resting_since,
             connections::restored_at,
+            connections::polled_until,
+            connections::poll_fault,
             connections::created_at,
         )
     };
 }
+use columns;
 
 /// How the other side is reached, and how it does.
 #[derive(Clone, Debug, PartialEq, Eq, Queryable)]
@@ -79,6 +83,10 @@ pub struct Connection {
     pub resting_since: Option<db::Instant>,
     /// When the database was last brought back from a copy. The ERP may have orders that the copy lacks.
     pub restored_at: Option<db::Instant>,
+    /// Until when the shipments and cancelled sales of the ERP are known.
+    pub polled_until: Option<db::Instant>,
+    /// Why the last poll of the ERP failed, for people. Messages are sent all the same.
+    pub poll_fault: Option<String>,
     /// When it was made or last changed by a person.
     pub created_at: db::Instant,
 }
@@ -188,6 +196,8 @@ impl Connection {
             pause_outcome: None,
             resting_since: None,
             restored_at: None,
+            polled_until: None,
+            poll_fault: None,
             created_at: db::Instant::default(),
         }
     }
@@ -197,22 +207,16 @@ impl Connection {
 /// it. Says whether the one before led elsewhere.
 pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, Fault> {
     // Only a transaction that begins with a write keeps its place on SQLite; the clock is asked for after it.
-    type Before = (String, Option<String>, String, Option<db::Instant>, Option<db::Instant>);
-    let before: Option<Before> = in_table!(
+    let before: Option<Connection> = in_table!(
         wanted.channel.is_shop(),
         on_db!(&mut *db, conn => diesel::delete(
         connections::table.find((&wanted.tenant_id, wanted.channel)))
-        .returning((
-            connections::kind,
-            connections::url,
-            connections::options,
-            connections::resting_since,
-            connections::restored_at,
-        ))
+        .returning(columns!())
         .get_result(conn)
         .optional())
     )?;
     let now = db.now()?;
+    let same_kind = before.as_ref().filter(|before| before.kind == wanted.kind);
     in_table!(
         wanted.channel.is_shop(),
         on_db!(db, conn => diesel::insert_into(connections::table).values((
@@ -222,16 +226,15 @@ pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, Fault> {
         connections::url.eq(&wanted.url),
         connections::secret_name.eq(&wanted.secret_name),
         connections::options.eq(&wanted.options),
-        connections::resting_since.eq(before.as_ref().and_then(|(.., since, _)| *since)),
-        connections::restored_at.eq(before.as_ref().and_then(|(.., at)| *at)),
+        connections::resting_since.eq(before.as_ref().and_then(|before| before.resting_since)),
+        connections::restored_at.eq(before.as_ref().and_then(|before| before.restored_at)),
+        connections::polled_until.eq(same_kind.and_then(|before| before.polled_until)),
         connections::created_at.eq(now),
         connections::updated_at.eq(now),
     )).execute(conn))
     )?;
-    let leads_to = |kind: &str, url: &Option<String>, options: &str| (kind.to_owned(), url.clone(), database(options));
-    Ok(before.is_some_and(|(kind, url, options, ..)| {
-        leads_to(&kind, &url, &options) != leads_to(&wanted.kind, &wanted.url, &wanted.options)
-    }))
+    let leads_to = |one: &Connection| (one.kind.clone(), one.url.clone(), database(&one.options));
+    Ok(before.is_some_and(|before| leads_to(&before) != leads_to(wanted)))
 }
 
 /// The database of the ERP that the options name: one address of Odoo may serve several.

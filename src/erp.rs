@@ -19,6 +19,7 @@ use crate::json::{self, Json};
 use crate::order::Order;
 use crate::text_enum;
 
+mod changes;
 mod comparison;
 pub(crate) mod http;
 mod listing;
@@ -37,6 +38,7 @@ mod value;
 mod webhook;
 mod words;
 
+pub use changes::{ChangedSale, Changes, Contents};
 pub use http::{Access, retry_after};
 pub use listing::{Listed, Listing};
 pub use sale_options::Target;
@@ -62,6 +64,11 @@ pub trait Driver: Send + Sync {
     /// Whether a tenant reaches it at a URL of its own, with a secret.
     fn is_remote(&self) -> bool {
         true
+    }
+
+    /// Whether its gateway answers [`Gateway::changes`]. Any other ERP sends its shipments as commands.
+    fn is_polled(&self) -> bool {
+        false
     }
 
     /// Adds its own options to those of `erp set`: the arguments of a struct that derives [`clap::Args`].
@@ -117,6 +124,13 @@ pub trait Gateway: Send + Sync {
     fn list<'a>(&'a self, since: db::Instant, after: Option<&'a str>) -> Pending<'a, Listing> {
         let _ = (since, after);
         Box::pin(async { Ok(Listing::CannotList) })
+    }
+
+    /// Lists our sales that were shipped or cancelled since a moment, page by page: `after` is 0, or what the page before named as the
+    /// next. Changes nothing.
+    fn changes(&self, since: db::Instant, after: i64) -> Pending<'_, Changes> {
+        let _ = (since, after);
+        Box::pin(async { Ok(Changes::default()) })
     }
 }
 

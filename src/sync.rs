@@ -34,10 +34,12 @@ use crate::shop::{self, Shop};
 mod ask;
 mod catch_up;
 mod changes;
+mod erp;
 mod known;
 
 use ask::Asker;
 pub use ask::{NoAnswer, check, from_day, webhooks};
+pub use erp::ErpPoller;
 use known::{DELETED_BEFORE, Known};
 
 /// The most deliveries of a shop that are read at a time.
@@ -55,6 +57,7 @@ pub struct Inbox {
     pools: Pools,
     service: Service,
     asker: Asker,
+    erps: ErpPoller,
     /// How long a delivery is kept after it was dealt with.
     keep_for: Duration,
     interval: Duration,
@@ -68,6 +71,7 @@ impl Inbox {
             pools: pools.clone(),
             service: Service::new(config, pools),
             asker: Asker::new(config),
+            erps: ErpPoller::new(config, pools),
             keep_for: config.replay_window,
             interval: config.relay_interval,
         }
@@ -75,7 +79,11 @@ impl Inbox {
 
     /// Works until the future is dropped, which may be at any moment. A shop that answers slowly holds up no delivery.
     pub async fn run(self) {
-        tokio::join!(self.repeat(self.interval, || self.run_once()), self.repeat(LOOK_OUT, || self.look()));
+        tokio::join!(
+            self.repeat(self.interval, || self.run_once()),
+            self.repeat(LOOK_OUT, || self.look()),
+            self.erps.run()
+        );
     }
 
     async fn repeat<F: Future<Output = Result<(), Fault>>>(&self, interval: Duration, work: impl Fn() -> F) {

@@ -72,6 +72,9 @@ pub(super) fn check(config: &Config, db: &mut Db, (tenant, channel): (&str, Dest
     if let (Some(until), Some(reason)) = (found.paused_until, &found.pause_reason) {
         println!("paused until {}: {}", db::rfc3339(until), printable(reason));
     }
+    if let Some(fault) = &found.poll_fault {
+        println!("{}", printable(fault));
+    }
     let now = db.now()?;
     let said = actix_web::rt::System::new().block_on(app::ping(config, &found, now));
     println!("{}", printable(&said.map_err(|failure| printable(&failure.to_string()))?));

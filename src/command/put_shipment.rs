@@ -11,7 +11,7 @@ use crate::problem::{Code, Problem};
 use crate::shipment::{self, Shipment, Tracking};
 
 /// The path parameter that names the shipment.
-const SHIPMENT_ID: &str = "shipmentId";
+pub const SHIPMENT_ID: &str = "shipmentId";
 
 /// How a shipment can be followed from now on.
 #[derive(Clone, Debug)]

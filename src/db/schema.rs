@@ -174,6 +174,9 @@ diesel::table! {
         resting_since -> Nullable<Timestamp>,
         pause_outcome -> Nullable<Text>,
         restored_at -> Nullable<Timestamp>,
+        next_poll_at -> Nullable<Timestamp>,
+        polled_until -> Nullable<Timestamp>,
+        poll_fault -> Nullable<Text>,
     }
 }
 
@@ -193,6 +196,8 @@ diesel::table! {
         resting_since -> Nullable<Timestamp>,
         pause_outcome -> Nullable<Text>,
         restored_at -> Nullable<Timestamp>,
+        polled_until -> Nullable<Timestamp>,
+        poll_fault -> Nullable<Text>,
     }
 }
 

@@ -61,9 +61,10 @@ impl Health {
             let detail = "Nobody has connected one. What is to go there waits.".to_owned();
             return Health { name, state: "missing", is_well: false, detail, until: None };
         };
-        match found.paused_until {
-            None => Health { name, state: "works", is_well: true, detail: found.kind.clone(), until: None },
-            Some(until) => {
+        match (found.paused_until, found.poll_fault.clone()) {
+            (None, Some(detail)) => Health { name, state: "has a fault", is_well: false, detail, until: None },
+            (None, None) => Health { name, state: "works", is_well: true, detail: found.kind.clone(), until: None },
+            (Some(until), _) => {
                 let detail = found.pause_reason.clone().unwrap_or_default();
                 Health { name, state: "rests", is_well: false, detail, until: Some(Moment(until)) }
             }

@@ -10,7 +10,9 @@ use serde_json::json;
 
 use super::options::GatewayOptions;
 use super::sale_options::{Payments, Target};
-use super::{Access, Delivery, Driver, Failure, Gateway, Notice, Pending, Taken, Verification, comparison, value};
+use super::{
+    Access, Changes, Delivery, Driver, Failure, Gateway, Notice, Pending, Taken, Verification, comparison, value,
+};
 use crate::connection::Connection;
 use crate::db;
 use crate::json::Json;
@@ -18,6 +20,7 @@ use crate::money::exact;
 use crate::order::Order;
 
 mod api;
+mod changes;
 mod check;
 mod customer;
 mod external_id;
@@ -48,6 +51,10 @@ pub(super) struct Odoos;
 impl Driver for Odoos {
     fn name(&self) -> &'static str {
         "odoo"
+    }
+
+    fn is_polled(&self) -> bool {
+        true
     }
 
     fn declare(&self, command: Command) -> Command {
@@ -367,6 +374,10 @@ impl Gateway for Odoo {
                 Notice::RefundCreated => session.refund(delivery).await,
             }
         })
+    }
+
+    fn changes(&self, since: db::Instant, after: i64) -> Pending<'_, Changes> {
+        Box::pin(async move { self.session(since).changes(since, after).await })
     }
 
     fn advance<'a>(&'a self, delivery: &'a Delivery) -> Pending<'a, Option<String>> {

@@ -10,13 +10,14 @@ use clap::{ArgMatches, Args, Command};
 
 use super::options::GatewayOptions;
 use super::sale_options::Payments;
-use super::{Access, Delivery, Driver, Failure, Gateway, Listing, Notice, Pending, Taken, Verification, tax};
+use super::{Access, Changes, Delivery, Driver, Failure, Gateway, Listing, Notice, Pending, Taken, Verification, tax};
 use crate::connection::Connection;
 use crate::db;
 use crate::json::Json;
 use crate::order::Order;
 
 mod advance;
+mod changes;
 mod known;
 mod listing;
 mod options;
@@ -49,6 +50,10 @@ pub(super) struct Trytons {
 impl Driver for Trytons {
     fn name(&self) -> &'static str {
         "tryton"
+    }
+
+    fn is_polled(&self) -> bool {
+        true
     }
 
     fn declare(&self, command: Command) -> Command {
@@ -157,7 +162,12 @@ impl Session<'_> {
     /// Makes sure that the user of the key may do what the gateway does. Tryton refuses what is not allowed as it refuses a bad
     /// order, and no order must be lost to a right that lacks.
     async fn check_rights(&self) -> Result<(), Failure> {
-        let question = Json::object([("models", value::list(MODELS.map(Json::from)))]);
+        self.require(&MODELS, &["read", "create", "write"], "Sales").await
+    }
+
+    /// Makes sure that the user of the key has these rights on these models. `group` gives them.
+    async fn require(&self, models: &[&str], rights: &[&str], group: &str) -> Result<(), Failure> {
+        let question = Json::object([("models", value::list(models.iter().copied().map(Json::from)))]);
         let Said::Done(access) = self.rest.call("ir.model.access", "get_access", &question).await? else {
             return Err(Failure::Misconfigured("the user of the key may not ask for its rights".to_owned()));
         };
@@ -165,11 +175,11 @@ impl Session<'_> {
         let allowed = |answer: &Json| {
             answer.as_bool().unwrap_or_else(|| answer.as_number().is_some_and(|number| number.as_str() != "0"))
         };
-        for model in MODELS {
-            for right in ["read", "create", "write"] {
+        for model in models {
+            for right in rights {
                 if !value::at(&access, &[model, right]).is_some_and(allowed) {
                     return Err(Failure::Misconfigured(format!(
-                        "the user of the key may not {right} {model}; add the group Sales to it"
+                        "the user of the key may not {right} {model}; add the group {group} to it"
                     )));
                 }
             }
@@ -333,6 +343,10 @@ impl Gateway for Tryton {
                 Notice::RefundCreated => session.refund(delivery).await,
             }
         })
+    }
+
+    fn changes(&self, since: db::Instant, after: i64) -> Pending<'_, Changes> {
+        Box::pin(async move { self.session(None).await?.changes(since, after).await })
     }
 
     fn advance<'a>(&'a self, delivery: &'a Delivery) -> Pending<'a, Option<String>> {

@@ -4,6 +4,7 @@
 use rust_decimal::Decimal;
 
 use crate::json::{Json, Number};
+use crate::money::exact;
 
 /// The text, or `null` where there is none.
 pub(super) fn optional(value: Option<&str>) -> Json {
@@ -36,4 +37,19 @@ pub(super) fn at<'a>(record: &'a Json, path: &[&str]) -> Option<&'a Json> {
 /// The id of a record, or any other whole number, at the end of a path.
 pub(super) fn id(record: &Json, path: &[&str]) -> Option<i64> {
     at(record, path)?.as_number()?.as_str().parse().ok()
+}
+
+/// The records in a field; none where the field is empty.
+pub(super) fn records<'a>(record: &'a Json, field: &str) -> &'a [Json] {
+    record.get(field).and_then(Json::as_array).unwrap_or_default()
+}
+
+/// The text at the end of a path, unless it is blank.
+pub(super) fn text<'a>(record: &'a Json, path: &[&str]) -> Option<&'a str> {
+    super::words::said(at(record, path)?.as_text()?)
+}
+
+/// A quantity. An ERP keeps it as a binary float, which shows digits that nobody meant.
+pub(super) fn quantity(record: &Json, field: &str) -> Option<Decimal> {
+    Some(exact(record.get(field)?.as_number()?.as_str())?.round_dp(6))
 }

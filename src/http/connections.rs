@@ -100,6 +100,10 @@ struct View {
     /// Nothing is sent before this time; then one message tries.
     #[schema(format = DateTime, required)]
     next_attempt_at: Option<String>,
+    /// Why the ERP does not tell its shipments and cancelled sales; absent where it does. Orders go there all the same.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    poll_fault: Option<String>,
 }
 
 const WAY: Shown = || {
@@ -151,5 +155,6 @@ fn view(destination: Destination, connection: Option<&Connection>) -> View {
         resting_since: resting.and_then(|connection| connection.resting_since).map(db::rfc3339),
         reason: resting.and_then(|connection| connection.pause_reason.clone()),
         next_attempt_at: resting.and_then(|connection| connection.paused_until).map(db::rfc3339),
+        poll_fault: connection.and_then(|connection| connection.poll_fault.clone()),
     }
 }

@@ -66,6 +66,10 @@ figures! {
     SHOP_FAULT = "orders_shop_fault_since_timestamp_seconds",
         "Since when something is wrong with the way on which a shop's orders come; no value where all is well.",
         ["tenant", "channel", "way"], i64::min;
+    /// Whether shipments come back.
+    ERP_POLLED = "orders_erp_polled_timestamp_seconds",
+        "Until when the shipments and cancelled sales of an ERP are known; no value for an ERP that is not polled.",
+        ["tenant"], i64::min;
     /// Whether a shop still sells.
     LAST_ORDER = "orders_channel_last_order_timestamp_seconds",
         "When the last order of a channel came in.",

@@ -3,6 +3,7 @@
 mod any_order;
 mod catch_up;
 mod docs;
+mod erp;
 mod life;
 mod mapping;
 mod money;

@@ -56,9 +56,14 @@ pub fn relay(world: &World, tryton: &Tryton, settings: &[(&str, &str)]) -> HandR
 
 /// A relay that is moved by hand and holds this key.
 pub fn relay_with_key(world: &World, key: &str, settings: &[(&str, &str)]) -> HandRelay {
+    HandRelay::of(&config(world, key, settings))
+}
+
+/// The configuration of a process that holds this key.
+pub fn config(world: &World, key: &str, settings: &[(&str, &str)]) -> Config {
     let settings: Vec<(&str, &str)> = LONG_TIMEOUT.iter().chain(settings).copied().collect();
     let secrets = Secrets::from_iter([(KEY.to_owned(), key.to_owned())]);
-    HandRelay::of(&Config { secrets, ..relay_config(world.database(), &settings) })
+    Config { secrets, ..relay_config(world.database(), &settings) }
 }
 
 /// The settings of a relay that is a process, or of the command line.

@@ -22,6 +22,7 @@ mod connection;
 mod crowd;
 mod doubt;
 mod money;
+mod poll;
 mod promises;
 mod reconcile;
 mod tryton;

@@ -98,19 +98,75 @@ impl Tryton {
         sqlite_rows(&mut self.open(), query).unwrap_or_else(|error| panic!("{query}: {error}"))
     }
 
-    /// All records of a model with one of their fields, as the ERP shows them to the user of the key, in the order of their ids.
+    /// All records of a model with one of their fields, as the ERP shows them to its staff, in the order of their ids.
     pub fn shown(&self, model: &str, field: &str) -> Vec<Value> {
-        let context = URL_SAFE.encode(json!({"company": self.key["company"]}).to_string());
-        let mut connection = RawConnection::open(self.address());
-        let question = format!(
-            "GET /erp/rest/model/{model}?f={field} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {}\r\n\
-             X-Tryton-Context: {context}\r\nConnection: close\r\n\r\n",
-            self.bearer()
-        );
-        connection.send(question.as_bytes());
-        let mut rows: Vec<Value> = serde_json::from_slice(&connection.answer().body).expect("the ERP answers in JSON");
+        let rows = self.staff(&format!("GET {model}?f={field}"), &json!({}));
+        let mut rows = rows.as_array().cloned().expect("the ERP answers with a list");
         rows.sort_by_key(|row| row["id"].as_u64());
         rows
+    }
+
+    /// A request of a member of the staff, such as `POST sale.sale/1/cancel`. It must succeed.
+    pub fn staff(&self, request: &str, body: &Value) -> Value {
+        let (method, path) = request.split_once(' ').expect("a method and a path");
+        let context = URL_SAFE.encode(json!({"company": self.key["company"]}).to_string());
+        let (key, body) = (self.key["staff"].as_str().expect("the key is text"), body.to_string());
+        let mut connection = RawConnection::open(self.address());
+        let question = format!(
+            "{method} /erp/rest/model/{path} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {key}\r\n\
+             X-Tryton-Context: {context}\r\nAccept: application/json\r\nContent-Type: application/json\r\n\
+             Content-Length: {}\r\nConnection: close\r\n\r\n{body}",
+            body.len()
+        );
+        connection.send(question.as_bytes());
+        let answer = connection.answer();
+        assert_eq!(answer.status, Some(200), "{request}: {}", String::from_utf8_lossy(&answer.body));
+        serde_json::from_slice(&answer.body).expect("the ERP answers in JSON")
+    }
+
+    /// The warehouse ships so many pieces of each open line of a confirmed sale, by DHL. Tryton plans a new shipment for the rest.
+    /// Returns the id of the shipment.
+    pub fn ship(&self, reference: &str, qty: u32, tracking_number: Option<&str>) -> u64 {
+        let (id, moves) = self.open_shipment(reference);
+        let shipment = format!("stock.shipment.out/{id}");
+        self.staff(&format!("POST {shipment}/draft"), &json!({}));
+        for one in moves {
+            self.staff(&format!("PUT stock.move/{}", one["id"]), &json!({"quantity": qty}));
+        }
+        self.staff(&format!("PUT {shipment}"), &json!({"carrier": 1, "shipping_reference": tracking_number}));
+        for button in ["wait", "assign_force", "pick", "pack", "do"] {
+            self.staff(&format!("POST {shipment}/{button}"), &json!({}));
+        }
+        id
+    }
+
+    /// The staff cancel a sale. Of a confirmed one they cancel the shipment, and ignore its moves as "Handle Shipment Exception" does.
+    pub fn cancel(&self, reference: &str) {
+        let sale = self.rows(&format!("SELECT id, state FROM sale_sale WHERE web_id = '{reference}'")).remove(0);
+        let is_confirmed = sale["state"] != "draft" && sale["state"] != "quotation";
+        if is_confirmed {
+            let (id, moves) = self.open_shipment(reference);
+            self.staff(&format!("POST stock.shipment.out/{id}/cancel"), &json!({}));
+            for one in moves {
+                self.staff(
+                    &format!("PUT sale.line/{}", one["line"]),
+                    &json!({"moves_ignored": [["add", [one["id"]]]]}),
+                );
+            }
+        }
+        let button = if is_confirmed { "process" } else { "cancel" };
+        self.staff(&format!("POST sale.sale/{}/{button}", sale["id"]), &json!({}));
+    }
+
+    /// Waits for the shipment that Tryton plans for a sale; returns its id and its moves.
+    fn open_shipment(&self, reference: &str) -> (u64, Vec<Value>) {
+        let open = format!(
+            "stock_move m JOIN sale_line l ON m.origin = 'sale.line,' || l.id JOIN sale_sale s ON s.id = l.sale \
+             JOIN stock_shipment_out o ON m.shipment = 'stock.shipment.out,' || o.id WHERE s.web_id = '{reference}' AND o.state = 'waiting'"
+        );
+        self.until(&open, 1);
+        let moves = self.rows(&format!("SELECT m.id AS id, l.id AS line, o.id AS shipment FROM {open}"));
+        (moves[0]["shipment"].as_u64().expect("an id is a number"), moves)
     }
 
     /// How many rows a table, or a table and a condition, has.

@@ -12,6 +12,7 @@ tests:
       - { series: 'orders_stuck{instance="a",tenant="acme"}', values: "0x1500" }
       - { series: 'orders_messages_oldest_timestamp_seconds{instance="a",tenant="acme",destination="erp"}', values: "0+60x1500" }
       - { series: 'orders_channel_last_order_timestamp_seconds{instance="a",tenant="acme",channel="web"}', values: "0+60x1500" }
+      - { series: 'orders_erp_polled_timestamp_seconds{instance="a",tenant="acme"}', values: "0+60x1500" }
       - { series: 'orders_cleaner_oldest_due_timestamp_seconds{instance="a"}', values: "600000x1500" }
       - { series: 'orders_http_requests_total{instance="a",method="POST",route="/v1/orders",status="201"}', values: "0+60x1500" }
       - { series: 'orders_pool_connections{instance="a",state="in_use"}', values: "7x1500" }
@@ -31,6 +32,7 @@ tests:
       - { series: 'orders_stuck{instance="a",tenant="acme"}', values: "3x1500" }
       - { series: 'orders_messages_oldest_timestamp_seconds{instance="a",tenant="acme",destination="erp"}', values: "0x1500" }
       - { series: 'orders_channel_last_order_timestamp_seconds{instance="a",tenant="acme",channel="web"}', values: "0x1500" }
+      - { series: 'orders_erp_polled_timestamp_seconds{instance="a",tenant="acme"}', values: "0x1500" }
       - { series: 'orders_cleaner_oldest_due_timestamp_seconds{instance="a"}', values: "0x1500" }
       - { series: 'orders_http_requests_total{instance="a",method="POST",route="/v1/orders",status="503"}', values: "0+60x1500" }
       - { series: 'orders_pool_connections{instance="a",state="in_use"}', values: "8x1500" }
@@ -52,6 +54,7 @@ tests:
           - { labels: '{alertname="OrdersBlind"}', value: 1 }
           - { labels: '{alertname="OrdersChannelSilent"}', value: 1 }
           - { labels: '{alertname="OrdersCleanerBehind"}', value: 1 }
+          - { labels: '{alertname="OrdersErpNotPolled"}', value: 1 }
           - { labels: '{alertname="OrdersConnectionRests"}', value: 1 }
           - { labels: '{alertname="OrdersFaults"}', value: 1 }
           - { labels: '{alertname="OrdersNeedAPerson"}', value: 1 }

@@ -80,13 +80,13 @@ uri = sqlite://
 path = $home
 list = False
 CONF
-    # Nobody logs in as the administrator: the tests use the key of a user who may only sell.
+    # Nobody logs in as the administrator: the tests use the keys of the service and of a member of the staff.
     (umask 077 && python3 -c 'import secrets; print(secrets.token_urlsafe(24))' >"$home/password")
     : >"$home/erp.sqlite"
     export TRYTONPASSFILE="$home/password"
     quietly "$home/venv/bin/trytond-admin" --config "$home/trytond.conf" --database erp --all --email admin@example.org
     quietly "$home/venv/bin/trytond-admin" --config "$home/trytond.conf" --database erp \
-        --update sale web_shop --activate-dependencies
+        --update sale web_shop stock_package_shipping sale_payment account_payment_clearing --activate-dependencies
     quietly "$home/venv/bin/python" "$here/tryton/master_data.py" "$home/trytond.conf" "$home/key.json"
     # Written last: a build without it is no build.
     stamp >"$home/stamp"

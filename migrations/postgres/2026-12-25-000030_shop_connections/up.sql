@@ -16,6 +16,8 @@ CREATE TABLE shop_connections (
     resting_since TIMESTAMP,
     pause_outcome TEXT,
     restored_at   TIMESTAMP,
+    polled_until  TIMESTAMP,
+    poll_fault    TEXT,
     PRIMARY KEY (tenant_id, channel),
     FOREIGN KEY (tenant_id) REFERENCES tenants (tenant_id)
 );

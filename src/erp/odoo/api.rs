@@ -10,8 +10,8 @@ use crate::erp::http::{Answer, Client, bearer_key, nothing_changed, retry_after}
 use crate::erp::{Failure, value};
 use crate::json::{self, Json};
 
-/// The most bytes of an answer: a few hundred taxes or products are far smaller.
-const MAX_ANSWER: usize = 1024 * 1024;
+/// The most bytes of an answer: a page of changed sales fits, with a thousand lines each.
+const MAX_ANSWER: usize = 8 * 1024 * 1024;
 
 /// How Odoo begins to say that there is no such external id. It has no other sign for it, and does not translate it.
 const NO_SUCH_ID: &str = "External ID not found in the system";

@@ -15,8 +15,8 @@ use crate::erp::Failure;
 use crate::erp::http::{Answer, Client, bearer_key, nothing_changed, retry_after};
 use crate::json::{self, Json};
 
-/// The most bytes of an answer. A sale of a thousand lines, or a page of them, is far smaller.
-const MAX_ANSWER: usize = 1024 * 1024;
+/// The most bytes of an answer. A page of changed sales fits, with a thousand lines each.
+const MAX_ANSWER: usize = 8 * 1024 * 1024;
 
 /// One Tryton database, as the user of a key sees it.
 #[derive(Clone)]

@@ -77,6 +77,8 @@ pub struct Odoo {
     external: BTreeMap<String, (String, usize)>,
     /// Its sales orders.
     pub orders: Vec<Value>,
+    /// The sales orders that were shipped or cancelled, with their lines and deliveries.
+    pub changed: Vec<Value>,
     /// Its credit notes, with their totals.
     pub credit_notes: Vec<Value>,
     /// Its contacts, as they were sent.
@@ -181,6 +183,12 @@ impl Odoo {
                     json!([model, if self.is_writing { json!(false) } else { json!(found) }])
                 };
                 self.external.get(&id).map(shown).ok_or_else(|| no(500, "builtins.ValueError", &words))
+            }
+            "fields_get" => Ok(json!({"carrier_id": {"type": "many2one"}})),
+            "web_search_read" => {
+                let (after, since) = (sent["domain"][0][2].as_u64(), text(&sent["domain"][6][2]));
+                let is_asked = |sale: &&Value| sale["id"].as_u64() > after && text(&sale["write_date"]) >= since;
+                Ok(json!({"records": self.changed.iter().filter(is_asked).take(10).collect::<Vec<_>>()}))
             }
             "load" => self.load(model, sent),
             "read" if model == "account.move" => {

@@ -6,10 +6,11 @@ use std::time::Duration;
 use order_service::config::{Config, Secrets};
 use order_service::connection::Connection;
 use order_service::connection::Destination;
-use order_service::db::{Db, Fault, Pool};
+use order_service::db::{Db, Fault, Pool, Pools};
 use order_service::metrics::{Metrics, PoolConnections};
 use order_service::outbox;
 use order_service::outbox::Relay;
+use order_service::sync::ErpPoller;
 use serde_json::Value;
 
 use super::database::Database;
@@ -87,6 +88,13 @@ impl HandRelay {
         }
         panic!("the relay still finds work after 200 rounds");
     }
+}
+
+/// Polls every ERP now for its shipments and cancelled sales.
+pub async fn poll_erps(world: &World, config: &Config) {
+    world.database().execute("UPDATE connections SET next_poll_at = NULL");
+    let pools = Pools::of(&Pool::single(&config.database, Duration::from_secs(10)));
+    ErpPoller::new(config, &pools).run_once().await.expect("the database of the test works");
 }
 
 /// What waits for its next attempt, and a connection that rests, need wait no longer.

@@ -7,6 +7,7 @@ import json
 import os
 import secrets
 import sys
+from datetime import date
 from decimal import Decimal
 
 from proteus import Model, Wizard, config
@@ -24,12 +25,17 @@ PRODUCTS = (
     ("MUG-01", "Mug", "goods", "9.50", "19"),
     ("SHIPPING", "Shipping", "service", "4.90", "19"),
 )
-GROUPS = (
-    ("sale", "group_sale"),
-    ("party", "group_party_admin"),
-    ("product", "group_product_admin"),
-    ("account", "group_account"),
+# What docs/tryton.md asks for: to sell, to see packages, to book payments.
+GROUPS = ("sale.group_sale", "stock.group_stock", "account_payment.group_payment")
+STAFF_GROUPS = (
+    *GROUPS,
+    "sale.group_sale_admin",
+    "stock.group_stock_force_assignment",
+    "account.group_account",
+    "account.group_account_admin",
 )
+# The year in which the tests post invoices.
+YEAR = 2026
 
 connection = config.set_trytond(DATABASE, config_file=CONFIGURATION)
 new = Model.get
@@ -45,8 +51,11 @@ def by_xml_id(model, xml_id):
 
 def make_company():
     euro = new("currency.currency")(name="Euro", code="EUR", numeric_code="978", symbol="€", rounding=Decimal("0.01"))
-    euro.rates.new(rate=Decimal(1))
+    euro.rates.new(rate=Decimal(1), date=date.min)
     euro.save()
+    dollar = new("currency.currency")(name="Dollar", code="USD", symbol="$", rounding=Decimal("0.01"))
+    dollar.rates.new(rate=Decimal("1.1"), date=date.min)
+    dollar.save()
     for code, name in COUNTRIES.items():
         new("country.country")(name=name, code=code).save()
     party = new("party.party")(name="Demo Shop GmbH")
@@ -120,10 +129,40 @@ def make_web_shop(company, euro):
     return shop
 
 
-def make_api_key(company):
-    user = new("res.user")(name="Order service", login="order-service", password=secrets.token_urlsafe(24))
-    for module, group in GROUPS:
-        user.groups.append(by_xml_id("res.group", f"{module}.{group}"))
+def make_year(company):
+    def sequence(name):
+        kind = find("ir.sequence.type", ("name", "=", name))
+        made = new("ir.sequence.strict")(name=name, sequence_type=kind, company=company)
+        made.save()
+        return made
+
+    year = new("account.fiscalyear")(name=str(YEAR), company=company, move_sequence=sequence("Account Move"))
+    year.start_date, year.end_date = date(YEAR, 1, 1), date(YEAR, 12, 31)
+    numbers = sequence("Invoice")
+    for kind in ("out_invoice", "out_credit_note", "in_invoice", "in_credit_note"):
+        setattr(year.invoice_sequences[0], f"{kind}_sequence", numbers)
+    year.save()
+    Wizard("account.fiscalyear.create_periods", [year]).execute("create_periods")
+
+
+def make_payment_journal(euro):
+    cash = find("account.account", ("name", "ilike", "Cash%"), ("type", "!=", None), ("closed", "!=", True))
+    journal = new("account.payment.journal")(name="Cards", process_method="manual", currency=euro)
+    journal.clearing_journal, journal.clearing_account = find("account.journal", ("type", "=", "cash")), cash
+    journal.save()
+
+
+def make_carrier():
+    party = new("party.party")(name="DHL")
+    party.save()
+    new("carrier")(party=party, carrier_product=find("product.product", ("code", "=", "SHIPPING"))).save()
+    new("stock.package.type")(name="Box").save()
+
+
+def make_api_key(company, login, groups):
+    user = new("res.user")(name=login, login=login, password=secrets.token_urlsafe(24))
+    for group in groups:
+        user.groups.append(by_xml_id("res.group", group))
     user.companies.append(new("company.company")(company.id))
     user.company = new("company.company")(company.id)
     user.save()
@@ -136,9 +175,13 @@ company, euro = make_company()
 make_accounts(company)
 taxes = make_taxes()
 make_products(company, taxes)
+make_year(company)
+make_payment_journal(euro)
+make_carrier()
 shop = make_web_shop(company, euro)
 answer = {
-    "bearer": make_api_key(company),
+    "bearer": make_api_key(company, "order-service", GROUPS),
+    "staff": make_api_key(company, "staff", STAFF_GROUPS),
     "company": company.id,
     "web_shop": shop.id,
     "taxes": {rate: tax.id for rate, tax in taxes.items()},

@@ -1,0 +1,57 @@
+//! When an ERP is polled for its changes, and how far the last poll came. Both stand in the row of the connection, so that one of several
+//! processes polls, and the next goes on where it ended.
+
+use std::time::Duration;
+
+use diesel::prelude::*;
+
+use super::{Connection, Destination};
+use crate::db::schema::connections::{self, channel, kind, next_poll_at, poll_fault, polled_until, table, tenant_id};
+use crate::db::{Db, Fault, Instant};
+use crate::on_db;
+
+/// How often an ERP is polled.
+const INTERVAL: Duration = Duration::from_secs(30);
+
+/// A poll that lies further ahead than two intervals was planned by a clock that has jumped back since.
+#[diesel::dsl::auto_type(no_type_alias)]
+fn is_due(now: Instant) -> _ {
+    let too_far: Instant = now + 2 * INTERVAL;
+    next_poll_at.is_null().or(next_poll_at.le(now)).or(next_poll_at.gt(too_far))
+}
+
+/// The connections to ERPs of these kinds whose poll is due.
+pub fn due(db: &mut Db, kinds: &[&str]) -> Result<Vec<Connection>, Fault> {
+    let now = db.now()?;
+    let found = on_db!(db, conn => table
+        .filter(channel.eq(Destination::Erp))
+        .filter(kind.eq_any(kinds))
+        .filter(is_due(now))
+        .select(super::columns!())
+        .load(conn));
+    Ok(found?)
+}
+
+/// Begins a poll, unless another process was faster. Returns until when the changes are known, and the time. The first poll begins at
+/// the present: no customer wants to hear of a parcel of last year.
+pub fn begin(db: &mut Db, erp: &Connection) -> Result<Option<(Instant, Instant)>, Fault> {
+    let now = db.now()?;
+    let since = erp.polled_until.unwrap_or(now).min(now);
+    let taken = on_db!(db, conn => diesel::update(table.find((&erp.tenant_id, Destination::Erp)).filter(is_due(now)))
+        .set((next_poll_at.eq(now + INTERVAL), polled_until.eq(since)))
+        .execute(conn))?;
+    Ok((taken == 1).then_some((since, now)))
+}
+
+/// Ends a poll: until when the changes are known now, and why the poll failed.
+pub fn end(db: &mut Db, erp: &Connection, until: Instant, fault: Option<&str>) -> Result<(), Fault> {
+    on_db!(db, conn => diesel::update(table.find((&erp.tenant_id, Destination::Erp)).filter(kind.eq(&erp.kind)))
+        .set((polled_until.eq(until), poll_fault.eq(fault)))
+        .execute(conn))?;
+    Ok(())
+}
+
+/// Each tenant whose ERP is polled, and until when the changes are known.
+pub fn progress(db: &mut Db) -> Result<Vec<(String, Option<Instant>)>, Fault> {
+    Ok(on_db!(db, conn => table.filter(polled_until.is_not_null()).select((tenant_id, polled_until)).load(conn))?)
+}

@@ -1,0 +1,137 @@
+//! What became of our sales in an ERP: their parcels, and whether the staff have cancelled them. A gateway reports them in the ERP's own
+//! lines; this file finds the lines of the order in them.
+
+use rust_decimal::Decimal;
+use url::Url;
+
+use super::units::counts_pieces;
+use super::value;
+use crate::db;
+use crate::json::Json;
+use crate::order::{LineKind, Order, OrderLine};
+use crate::shipment::{ShippedLine, Tracking};
+
+/// The sales of one page.
+pub(super) const PAGE: usize = 10;
+
+/// The most characters of a tracking number.
+const MAX_NUMBER: usize = 255;
+
+/// One page of the sales that have changed.
+#[derive(Clone, Debug, Default)]
+pub struct Changes {
+    /// The sales of the page.
+    pub sales: Vec<ChangedSale>,
+    /// What the next page is asked with; `None` after the last.
+    pub next: Option<i64>,
+}
+
+impl Changes {
+    /// The page that an ERP has answered with these rows.
+    pub(super) fn page(rows: &[Json], sales: Vec<ChangedSale>) -> Changes {
+        Changes { sales, next: rows.last().filter(|_| rows.len() >= PAGE).and_then(|row| value::id(row, &["id"])) }
+    }
+}
+
+/// A sale as it is now.
+#[derive(Clone, Debug)]
+pub struct ChangedSale {
+    /// Our permanent name of the order.
+    pub reference: String,
+    /// Whether the sale is cancelled.
+    pub cancelled: bool,
+    /// Its lines that have a product.
+    pub(super) lines: Vec<SoldLine>,
+    /// All that has left the warehouse.
+    pub(super) parcels: Vec<Parcel>,
+}
+
+/// A line of a sale.
+#[derive(Clone, Debug)]
+pub(super) struct SoldLine {
+    pub(super) id: i64,
+    /// The code of its product.
+    pub(super) sku: String,
+    pub(super) qty: Decimal,
+    /// No parcel ever holds a service.
+    pub(super) is_service: bool,
+    /// The id of a parcel, and how much of the line it holds.
+    pub(super) moves: Vec<(i64, Decimal)>,
+}
+
+/// A shipment as the ERP has it.
+#[derive(Clone, Debug)]
+pub(super) struct Parcel {
+    pub(super) id: i64,
+    /// The ERP's number of it.
+    pub(super) number: String,
+    pub(super) tracking: Tracking,
+}
+
+/// What a parcel holds of an order.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Contents {
+    /// All that was open.
+    Rest,
+    /// These lines. A line without a `lineId` cannot be among them, nor can goods that nobody ordered.
+    Lines(Vec<ShippedLine>),
+}
+
+impl ChangedSale {
+    /// The number, the tracking and the contents of each parcel, the oldest first. A parcel never holds more than was open.
+    #[must_use]
+    pub fn shipments(mut self, order: &Order) -> Vec<(String, Tracking, Contents)> {
+        self.lines.sort_by_key(|sold| sold.id);
+        self.parcels.sort_by_key(|parcel| (parcel.tracking.shipped_at, parcel.id));
+        // The staff may add and delete lines, so places do not count: the second line of a SKU here is its second line there.
+        let mut goods = Vec::new();
+        for line in order.items.iter().filter(|line| line.kind == LineKind::Product && line.sku.is_some()) {
+            let place = self.lines.iter().position(|sold| line.sku.as_ref() == Some(&sold.sku));
+            let sold = place.map(|place| self.lines.remove(place));
+            if !sold.as_ref().is_some_and(|sold| sold.is_service) {
+                goods.push((line, sold, line.qty));
+            }
+        }
+        let shipment = |parcel: Parcel| {
+            let mut items = Vec::new();
+            for (line, sold, open) in &mut goods {
+                let qty = sold.as_ref().and_then(|sold| sold.shipped(parcel.id, line)).unwrap_or_default().min(*open);
+                if qty > Decimal::ZERO {
+                    *open -= qty;
+                    items.extend(line.line_id.clone().map(|line_id| ShippedLine { line_id, qty }));
+                }
+            }
+            let is_last = goods.iter().all(|(.., open)| open.is_zero());
+            (parcel.number, parcel.tracking, if is_last { Contents::Rest } else { Contents::Lines(items) })
+        };
+        self.parcels.into_iter().map(shipment).collect()
+    }
+}
+
+impl SoldLine {
+    /// How much a parcel holds, in the unit of the order's line: the ERP may count kilograms where the shop sold grams.
+    fn shipped(&self, parcel: i64, line: &OrderLine) -> Option<Decimal> {
+        let mut moves = self.moves.iter().filter(|(id, _)| *id == parcel);
+        let qty = moves.try_fold(Decimal::ZERO, |sum, (_, qty)| sum.checked_add(*qty))?;
+        let qty = if counts_pieces(&line.unit) { qty } else { qty.checked_mul(line.qty)?.checked_div(self.qty)? };
+        Some(qty.round_dp(6).normalize())
+    }
+}
+
+/// How a parcel can be followed. Of many packages it names as many as fit, and an address only where it is one: the shop must hear of
+/// the parcel all the same.
+pub(super) fn tracking(
+    carrier: Option<&str>,
+    numbers: &[&str],
+    url: Option<&str>,
+    shipped_at: Option<db::Instant>,
+) -> Tracking {
+    let first = (1..=numbers.len()).map(|count| numbers[..count].join(", "));
+    let is_address = |text: &&str| Url::parse(text).is_ok_and(|url| ["https", "http"].contains(&url.scheme()));
+    Tracking {
+        carrier: carrier.map(str::to_owned),
+        tracking_number: first.take_while(|text| text.len() <= MAX_NUMBER).last(),
+        tracking_url: url.filter(is_address).map(str::to_owned),
+        shipped_at,
+    }
+}

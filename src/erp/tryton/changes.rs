@@ -1,0 +1,109 @@
+//! The sales of the web shop that were shipped or cancelled since a moment, each with its lines and shipments in one answer.
+
+use super::rest::Said;
+use super::value::{self, condition, id, list, quantity, records, text};
+use super::{SALE, Session, state};
+use crate::db;
+use crate::erp::changes::{self, PAGE, Parcel, SoldLine};
+use crate::erp::{ChangedSale, Changes, Failure};
+use crate::json::Json;
+
+const SHIPMENT: &str = "stock.shipment.out";
+
+/// The states of a shipment that has left the warehouse.
+const LEFT: [&str; 2] = ["shipped", "done"];
+
+const FIELDS: &[&str] = &[
+    "web_id",
+    "state",
+    "shipment_state",
+    "lines.quantity",
+    "lines.product.code",
+    "lines.product.type",
+    "lines.moves_ignored",
+    "lines.moves.quantity",
+    "lines.moves.shipment",
+    "lines.moves.state",
+    "shipments.number",
+    "shipments.state",
+];
+
+/// The fields that the module `stock_package_shipping` brings.
+const TRACKING: &[&str] = &[
+    "shipments.carrier.party.name",
+    "shipments.shipping_reference",
+    "shipments.packages.shipping_reference",
+    "shipments.packages.shipping_tracking_url",
+];
+
+impl Session<'_> {
+    pub(super) async fn changes(&self, since: db::Instant, after: i64) -> Result<Changes, Failure> {
+        // Tryton leaves out in silence what the user may not read.
+        self.require(&[SHIPMENT, "stock.move"], &["read"], "Sales").await?;
+        let changed = |field| condition(field, ">=", value::instant(since));
+        let (mut fields, mut touched) = (FIELDS.to_vec(), vec![Json::from("OR"), changed("shipments.write_date")]);
+        if self.has_tracking().await? {
+            self.require(&["stock.package"], &["read"], "Stock").await?;
+            fields.extend(TRACKING);
+            touched.push(changed("shipments.packages.write_date"));
+        }
+        let shipped = list([condition("shipments.state", "in", list(LEFT.map(Json::from))), list(touched)]);
+        let nothing_to_ship = list([condition("shipment_state", "=", Json::from("none")), changed("write_date")]);
+        let domain = list([
+            condition("web_shop", "=", value::integer(i64::from(self.options.web_shop))),
+            condition("id", ">", value::integer(after)),
+            list([Json::from("OR"), shipped, nothing_to_ship]),
+        ]);
+        let rows = self.rest.page(SALE, domain, &fields, Some(PAGE)).await?;
+        Ok(Changes::page(&rows, rows.iter().filter_map(changed_sale).collect()))
+    }
+
+    async fn has_tracking(&self) -> Result<bool, Failure> {
+        let question = Json::object([("fields_names", list([Json::from("shipping_reference")]))]);
+        match self.rest.call(SHIPMENT, "fields_get", &question).await? {
+            Said::Done(fields) => Ok(fields.get("shipping_reference").is_some()),
+            _ => Err(Failure::Misconfigured("the ERP does not show the fields of its shipments".to_owned())),
+        }
+    }
+}
+
+fn changed_sale(sale: &Json) -> Option<ChangedSale> {
+    let lines = records(sale, "lines");
+    // A confirmed sale has no button to cancel it. The staff cancel all its shipments, and tell Tryton not to make them again.
+    let is_given_up = sale.text("shipment_state") == Some("none")
+        && lines.iter().any(|line| !records(line, "moves_ignored").is_empty());
+    Some(ChangedSale {
+        reference: sale.text("web_id")?.to_owned(),
+        cancelled: state(sale) == "cancelled" || is_given_up,
+        lines: lines.iter().filter_map(sold_line).collect(),
+        parcels: records(sale, "shipments")
+            .iter()
+            .filter(|one| LEFT.contains(&state(one)))
+            .filter_map(parcel)
+            .collect(),
+    })
+}
+
+fn sold_line(line: &Json) -> Option<SoldLine> {
+    let shipment = |one: &Json| one.text("shipment")?.strip_prefix(SHIPMENT)?.strip_prefix(',')?.parse::<i64>().ok();
+    let moves = records(line, "moves").iter().filter(|one| state(one) != "cancelled");
+    Some(SoldLine {
+        id: id(line, &["id"])?,
+        sku: text(line, &["product", "code"])?.to_owned(),
+        qty: quantity(line, "quantity")?,
+        is_service: text(line, &["product", "type"]) == Some("service"),
+        moves: moves.filter_map(|one| shipment(one).zip(quantity(one, "quantity"))).collect(),
+    })
+}
+
+/// The tracking numbers are those of the packages, else that of the shipment. Tryton knows only the day on which it left.
+fn parcel(shipment: &Json) -> Option<Parcel> {
+    let packages = records(shipment, "packages");
+    let mut numbers: Vec<&str> = packages.iter().filter_map(|one| text(one, &["shipping_reference"])).collect();
+    if numbers.is_empty() {
+        numbers.extend(text(shipment, &["shipping_reference"]));
+    }
+    let url = packages.iter().find_map(|one| text(one, &["shipping_tracking_url"]));
+    let tracking = changes::tracking(text(shipment, &["carrier", "party", "name"]), &numbers, url, None);
+    Some(Parcel { id: id(shipment, &["id"])?, number: shipment.text("number")?.to_owned(), tracking })
+}

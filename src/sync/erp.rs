@@ -1,0 +1,229 @@
+//! Polls ERPs for what became of our sales: shipments, tracking numbers, and cancels by the staff. Each sale is compared with the order here,
+//! and each difference becomes a command. So a second poll changes nothing, and a poll that fails is simply repeated.
+
+use std::collections::HashSet;
+use std::panic::AssertUnwindSafe;
+use std::time::Duration;
+
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use sha2::{Digest, Sha256};
+
+use crate::api_key::inner;
+use crate::body::Body;
+use crate::command::cancelled_at_erp::CancelledAtErp;
+use crate::command::create_shipment::CreateShipment;
+use crate::command::put_shipment::{PutShipment, SHIPMENT_ID};
+use crate::command::{Command, CommandRequest, Service};
+use crate::config::Config;
+use crate::connection::{Connection, poll};
+use crate::db::{Db, Fault, Instant, Pools};
+use crate::erp::{self, ChangedSale, Contents, Gateways};
+use crate::idempotency::answer::Answer;
+use crate::idempotency::key::IdempotencyKey;
+use crate::order::id::ORDER_ID;
+use crate::order::{Status, names, rows};
+use crate::problem::Problem;
+use crate::shipment::{self, Shipment, ShipmentRow, Tracking};
+
+/// How often the database is asked which polls are due.
+const TICK: Duration = Duration::from_secs(1);
+
+/// How far back a poll begins. An ERP dates a change by the begin of its transaction, and by its own clock.
+const OVERLAP: Duration = Duration::from_mins(10);
+
+/// The most pages of one poll: an ERP that never comes to an end has a fault.
+const MAX_PAGES: usize = 20_000;
+
+/// The client whose commands these are, and what it may do.
+const CLIENT: &str = "erp/poll";
+const SCOPES: &[&str] = &[CancelledAtErp::SPEC.scope, CreateShipment::SPEC.scope];
+
+/// Polls the ERPs of all tenants.
+#[allow(missing_debug_implementations, reason = "the pools have no Debug")]
+pub struct ErpPoller {
+    pools: Pools,
+    service: Service,
+    gateways: Gateways,
+}
+
+impl ErpPoller {
+    /// A poller on this database.
+    #[must_use]
+    pub fn new(config: &Config, pools: &Pools) -> ErpPoller {
+        let gateways = Gateways::new(config.secrets.clone(), config.erp_timeout, config.erp_allow_private);
+        ErpPoller { pools: pools.clone(), service: Service::new(config, pools), gateways }
+    }
+
+    /// Polls until the future is dropped. A slow ERP holds up no other, and is not asked twice at a time.
+    pub(super) async fn run(&self) {
+        let (mut polls, mut busy) = (FuturesUnordered::new(), HashSet::new());
+        let mut ticks = tokio::time::interval(TICK);
+        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                Some(tenant_id) = polls.next() => { busy.remove(&tenant_id); }
+                // The relay tells the log of a database that is away.
+                _ = ticks.tick() => for erp in self.due().await.unwrap_or_default() {
+                    if busy.insert(erp.tenant_id.clone()) {
+                        polls.push(self.contained(erp));
+                    }
+                }
+            }
+        }
+    }
+
+    /// Polls each ERP that is due, once.
+    pub async fn run_once(&self) -> Result<(), Fault> {
+        for erp in self.due().await? {
+            self.poll(erp).await?;
+        }
+        Ok(())
+    }
+
+    async fn due(&self) -> Result<Vec<Connection>, Fault> {
+        let kinds: Vec<&str> = erp::drivers().iter().filter(|kind| kind.is_polled()).map(|kind| kind.name()).collect();
+        self.pools.reads.run(move |db| poll::due(db, &kinds)).await
+    }
+
+    /// A poll whose failure ends no other. Returns the tenant.
+    async fn contained(&self, erp: Connection) -> String {
+        let tenant_id = erp.tenant_id.clone();
+        match AssertUnwindSafe(self.poll(erp)).catch_unwind().await {
+            Ok(Ok(())) => {}
+            Ok(Err(fault)) => log::warn!("tenant={tenant_id}: the ERP is polled later: {fault}"),
+            Err(_) => log::error!("tenant={tenant_id}: a fault of the program ended the poll of the ERP"),
+        }
+        tenant_id
+    }
+
+    async fn poll(&self, erp: Connection) -> Result<(), Fault> {
+        let due = erp.clone();
+        let Some((since, now)) = self.pools.writes.run(move |db| poll::begin(db, &due)).await? else { return Ok(()) };
+        let fault = Box::pin(self.follow_changes(&erp, since - OVERLAP)).await.err();
+        let fault = fault.map(|why| format!("Shipments and cancelled sales do not come back from the ERP: {why}"));
+        if let (Some(fault), None) = (&fault, &erp.poll_fault) {
+            log::warn!("tenant={} reason={fault:?}", erp.tenant_id);
+        }
+        let until = if fault.is_some() { since } else { now };
+        self.pools.writes.run(move |db| poll::end(db, &erp, until, fault.as_deref())).await
+    }
+
+    async fn follow_changes(&self, erp: &Connection, since: Instant) -> Result<(), String> {
+        let gateway = self.gateways.open(erp).map_err(|failure| failure.to_string())?;
+        let mut after = 0;
+        for _ in 0..MAX_PAGES {
+            let page = gateway.changes(since, after).await.map_err(|failure| failure.to_string())?;
+            for sale in page.sales {
+                self.follow(erp, sale).await.map_err(|problem| problem.detail)?;
+            }
+            match page.next {
+                Some(next) if next > after => after = next,
+                Some(_) => break,
+                None => return Ok(()),
+            }
+        }
+        Err("its list of sales has no end".to_owned())
+    }
+
+    /// Brings an order to where its sale is.
+    async fn follow(&self, erp: &Connection, sale: ChangedSale) -> Result<(), Problem> {
+        let (tenant_id, reference, cancelled) = (erp.tenant_id.clone(), sale.reference.clone(), sale.cancelled);
+        let read = move |db: &mut Db| {
+            let Some(row) = names::by_reference(db, &tenant_id, &reference)? else { return Ok(None) };
+            Ok(Some((rows::whole(db, &tenant_id, &row)?, shipment::of_orders(db, &tenant_id, &[&row.order_id])?, row)))
+        };
+        // A sale without an order is a matter of `erp reconcile`.
+        let Some((order, known, row)) = self.pools.reads.run(read).await.map_err(|fault| fault.problem(""))? else {
+            return Ok(());
+        };
+        for (number, tracking, contents) in sale.shipments(&order) {
+            match known.iter().find(|known| known.external_shipment_id == number) {
+                // What was erased for a customer does not come back.
+                Some(_) if row.erased_at.is_some() => {}
+                Some(known) => self.track(erp, known, tracking).await?,
+                None => self.ship(erp, &row.order_id, (number, tracking, contents)).await?,
+            }
+        }
+        // While a hand-over or a cancel of ours is on its way, its own attempt finds the cancelled sale.
+        if cancelled && row.status == Status::Confirmed {
+            let asked = CommandRequest {
+                parameters: vec![(ORDER_ID.to_owned(), row.order_id.clone())],
+                ..CommandRequest::default()
+            };
+            self.submit::<CancelledAtErp>(erp, &format!("{}:cancelled", row.order_id), asked).await?;
+        }
+        Ok(())
+    }
+
+    async fn ship(
+        &self,
+        erp: &Connection,
+        order_id: &str,
+        (number, tracking, contents): (String, Tracking, Contents),
+    ) -> Result<(), Problem> {
+        let items = match contents {
+            Contents::Rest => Vec::new(),
+            Contents::Lines(items) if items.is_empty() => {
+                log::warn!(
+                    "tenant={} order={order_id} shipment={number:?}: left out, it holds no open line with a lineId",
+                    erp.tenant_id
+                );
+                return Ok(());
+            }
+            Contents::Lines(items) => items,
+        };
+        let (name, order_id) = (format!("{order_id}:{number}"), order_id.to_owned());
+        let Tracking { carrier, tracking_number, tracking_url, shipped_at } = tracking;
+        let shipment = Shipment {
+            order_id,
+            external_shipment_id: number,
+            carrier,
+            tracking_number,
+            tracking_url,
+            shipped_at,
+            items,
+        };
+        self.submit::<CreateShipment>(erp, &name, super::asked(&shipment.to_json())).await
+    }
+
+    async fn track(&self, erp: &Connection, known: &ShipmentRow, tracking: Tracking) -> Result<(), Problem> {
+        let before: Shipment = rows::read(&known.document).map_err(|fault| fault.problem(""))?;
+        let parameters = vec![(SHIPMENT_ID.to_owned(), known.shipment_id.clone())];
+        let asked = CommandRequest { parameters, ..super::asked(&tracking.to_json()) };
+        if before.clone().followed_by(tracking) == before {
+            return Ok(());
+        }
+        // The time of the last change makes a new key for a number that the staff put back.
+        let changed = known.updated_at.and_utc().timestamp_micros();
+        self.submit::<PutShipment>(erp, &format!("{}:{}:{changed}", known.order_id, known.external_shipment_id), asked)
+            .await
+    }
+
+    /// Submits a command. Its key is `name` and a digest of what the ERP says, such as `ord_…:WH/OUT/00017:9f86d081`. A refusal is recorded
+    /// like any other, and holds up nothing.
+    async fn submit<C: Command + Clone>(
+        &self,
+        erp: &Connection,
+        name: &str,
+        asked: CommandRequest,
+    ) -> Result<(), Problem> {
+        let (tenant_id, connected_at) = (erp.tenant_id.clone(), erp.created_at);
+        let who =
+            self.pools.writes.run(move |db| inner::of_client(db, (&tenant_id, CLIENT), SCOPES, connected_at)).await;
+        let who = who.map_err(|fault| fault.problem(""))?;
+        let digest = Sha256::new().chain_update(name).chain_update(&asked.body).finalize();
+        let name: String = name.chars().filter(char::is_ascii_graphic).take(200).collect();
+        let key = IdempotencyKey::from_headers(&[format!("{name}:{}", hex::encode(&digest[..4])).as_bytes()])?;
+        let asked = CommandRequest { trace_id: uuid::Uuid::new_v4().simple().to_string(), ..asked };
+        match self.service.submit::<C>(&who, &key, asked).await? {
+            Answer::Replay { .. } | Answer::Expired(_) => {}
+            answer => {
+                if let Some(refusal) = answer.recorded()?.refusal() {
+                    log::warn!("tenant={} command={} key={key}: {}", erp.tenant_id, C::SPEC.name, refusal.detail);
+                }
+            }
+        }
+        Ok(())
+    }
+}
