@@ -20,11 +20,12 @@ use crate::money::exact;
 use crate::order::Order;
 
 mod api;
+mod cancel;
+mod catalogue;
 mod changes;
 mod check;
 mod customer;
 mod external_id;
-mod known;
 mod options;
 mod payment;
 mod price;
@@ -32,8 +33,8 @@ mod refund;
 mod sale;
 
 use api::{Api, Said};
+use catalogue::{Catalogue, Units};
 use external_id::{ExternalId, MODULE};
-use known::{Catalogue, Units};
 use options::Options;
 use sale::{FIELDS, Mapping};
 
@@ -112,7 +113,7 @@ impl Session<'_> {
     }
 
     /// Finds the sales order of an order, and makes sure that it is the same, but for the rounding of a draft.
-    async fn known(&self, reference: &str, order: &Order) -> Result<Option<Taken>, Failure> {
+    async fn find_order(&self, reference: &str, order: &Order) -> Result<Option<Taken>, Failure> {
         let Some(sale) = self.find(reference, FIELDS).await? else { return Ok(None) };
         if state(&sale) == "cancel" {
             return Err(cancelled(&sale));
@@ -131,11 +132,11 @@ impl Session<'_> {
 
     async fn make(&self, delivery: &Delivery) -> Result<Taken, Failure> {
         let (order, reference) = (delivery.order()?, &delivery.reference);
-        if let Some(taken) = self.known(reference, &order).await? {
+        if let Some(taken) = self.find_order(reference, &order).await? {
             return Ok(taken);
         }
         let catalogue = Catalogue::ask(&self.api).await?;
-        let products = known::products(&self.api, &order, self.options).await?;
+        let products = catalogue::products(&self.api, &order, self.options).await?;
         let units = Units::ask(&self.api, &order, &products, self.options).await?;
         let (products, units, catalogue) = (&products, &units, &catalogue);
         let mapping = Mapping { order: &order, products, units, catalogue, options: self.options };
@@ -145,16 +146,7 @@ impl Session<'_> {
         // The first line stands in the row of the order.
         rows[0].splice(0..0, mapping.head(&self.external_id(reference), delivery, &buyer, pricelist));
         let said = self.api.load(SALE, &rows).await?;
-        match (self.known(reference, &order).await, said) {
-            (Ok(Some(taken)), Said::Done(_)) => Ok(Taken::now(taken.erp_reference)),
-            // Another request was faster.
-            (Ok(Some(taken)), Said::Refused(_)) => Ok(taken),
-            (Ok(None), Said::Refused(text)) => Err(refused_at_last(delivery, text)),
-            (Err(failure @ Failure::Conflict(_)), _) | (Err(failure), Said::Refused(_)) => Err(failure),
-            // It is there, whatever keeps us from seeing it.
-            (Err(failure), Said::Done(_)) => Err(Failure::Unknown(failure.to_string())),
-            (Ok(None), Said::Done(_)) => Err(not_shown()),
-        }
+        imported(delivery, said, self.find_order(reference, &order).await)
     }
 
     /// The price list of a currency; `None` where the company's own currency needs none.
@@ -210,7 +202,7 @@ impl Session<'_> {
         sale: &Json,
         rounding: &Order,
     ) -> Result<(), Failure> {
-        let products = known::products(&self.api, rounding, self.options).await?;
+        let products = catalogue::products(&self.api, rounding, self.options).await?;
         let (units, catalogue) = (Units::default(), Catalogue::default());
         let (products, units, catalogue) = (&products, &units, &catalogue);
         let mapping = Mapping { order: rounding, products, units, catalogue, options: self.options };
@@ -230,41 +222,19 @@ impl Session<'_> {
             Said::Refused(text) => Err(why(&text)),
         }
     }
-
-    /// Odoo cancels what is shipped or invoiced, too, and says that all is well: it is looked at before and after.
-    async fn cancel(&self, reference: &str) -> Result<Taken, Failure> {
-        let Some(id) = self.id_of(reference).await? else { return Ok(Taken::NOTHING_TO_CANCEL) };
-        let Some(sale) = self.api.read(SALE, id, IS_TOO_LATE).await? else { return Ok(Taken::NOTHING_TO_CANCEL) };
-        let name = sale::name(&sale).unwrap_or_default();
-        if state(&sale) == "cancel" {
-            return Ok(Taken::CANCELLED_BEFORE);
-        }
-        if let Some(why) = too_late(&sale) {
-            return Err(Failure::Refused(format!("the sale {name} is {why} in the ERP")));
-        }
-        let said = self.api.call((SALE, "action_cancel"), &json!({"ids": [id]})).await?;
-        let now = self.api.read(SALE, id, IS_TOO_LATE).await;
-        let now = now.map_err(|failure| Failure::Unknown(failure.to_string()))?;
-        let Some(now) = now.filter(|sale| state(sale) == "cancel") else {
-            let words = if let Said::Refused(text) = said { text } else { "it gave no reason".to_owned() };
-            return Err(Failure::Refused(format!("the ERP does not cancel the sale {name}: {words}")));
-        };
-        match too_late(&now) {
-            None => Ok(Taken::CANCELLED),
-            Some(why) => Err(Failure::Conflict(format!("the sale {name} was cancelled, but it is {why} in the ERP"))),
-        }
-    }
 }
 
-/// Why an order cannot be cancelled any more.
-fn too_late(sale: &Json) -> Option<&'static str> {
-    let has_invoice = sale.get("invoice_ids").and_then(Json::as_array).is_some_and(|invoices| !invoices.is_empty());
-    match (sale.text("delivery_status"), sale.text("invoice_status")) {
-        (Some("started" | "partial" | "full"), _) => Some("on its way to the customer"),
-        (_, Some("invoiced" | "upselling")) => Some("invoiced"),
-        _ if has_invoice => Some("invoiced"),
-        _ if sale.get("locked").and_then(Json::as_bool) == Some(true) => Some("locked"),
-        _ => None,
+/// What an import came to, by Odoo's answer and by the look for the record after it.
+fn imported(delivery: &Delivery, said: Said, found: Result<Option<Taken>, Failure>) -> Result<Taken, Failure> {
+    match (found, said) {
+        (Ok(Some(taken)), Said::Done(_)) => Ok(Taken::now(taken.erp_reference)),
+        // Another request was faster.
+        (Ok(Some(taken)), Said::Refused(_)) => Ok(taken),
+        (Ok(None), Said::Refused(text)) => Err(refused_at_last(delivery, text)),
+        (Err(failure @ Failure::Conflict(_)), _) | (Err(failure), Said::Refused(_)) => Err(failure),
+        // It is there, whatever keeps us from seeing it.
+        (Err(failure), Said::Done(_)) => Err(Failure::Unknown(failure.to_string())),
+        (Ok(None), Said::Done(_)) => Err(not_shown()),
     }
 }
 
@@ -288,7 +258,7 @@ fn cancelled(sale: &Json) -> Failure {
 }
 
 fn not_shown() -> Failure {
-    Failure::Unknown("the ERP does not show the sale that it has taken".to_owned())
+    Failure::Unknown("the ERP does not show the record that it has taken".to_owned())
 }
 
 fn state(sale: &Json) -> &str {
@@ -351,7 +321,7 @@ impl Gateway for Odoo {
             let session = self.session(delivery.now);
             match delivery.notice {
                 Notice::OrderCreated | Notice::OrderReplaced => {
-                    session.known(&delivery.reference, &delivery.order()?).await
+                    session.find_order(&delivery.reference, &delivery.order()?).await
                 }
                 Notice::PaymentReceived => session.find_note(delivery).await,
                 Notice::RefundCreated => session.find_refund(delivery).await,

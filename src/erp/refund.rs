@@ -12,8 +12,8 @@ use crate::money::Currency;
 use crate::order::{Order, OrderLine, Tax, Totals};
 use crate::refund::{Refund, RefundedLine};
 
-/// A refund that an ERP is told.
-pub(super) struct Told {
+/// The credit note that an ERP is to write for a refund.
+pub(super) struct CreditNote {
     /// Our name of it.
     pub(super) refund_id: String,
     /// What was sent of it.
@@ -23,13 +23,13 @@ pub(super) struct Told {
 }
 
 /// Reads the refund of a message. The message holds the order, too.
-pub(super) fn read(delivery: &Delivery) -> Result<Told, Failure> {
+pub(super) fn read(delivery: &Delivery) -> Result<CreditNote, Failure> {
     let told = delivery.document.get("refund");
     let unreadable = || Failure::Conflict("the stored message has no refund that can be read".to_owned());
     let refund = told.and_then(Refund::read).ok_or_else(unreadable)?;
     let refund_id = told.and_then(|told| told.text("refundId")).ok_or_else(unreadable)?.to_owned();
     let order = given_back(&refund, &delivery.order()?)?;
-    Ok(Told { refund_id, refund, order })
+    Ok(CreditNote { refund_id, refund, order })
 }
 
 /// What a line cost, tax included.

@@ -17,8 +17,8 @@ use crate::json::Json;
 use crate::order::Order;
 
 mod advance;
+mod catalogue;
 mod changes;
-mod known;
 mod listing;
 mod options;
 mod party;
@@ -30,7 +30,7 @@ mod sale;
 mod tests;
 mod value;
 
-use known::{Asking, Memory, Shelf};
+use catalogue::{Asking, Memory, Shelf};
 use options::Options;
 use rest::{Rest, Said};
 use sale::{FIELDS, Mapping};
@@ -197,7 +197,7 @@ impl Session<'_> {
     }
 
     /// Finds the sale of an order, and makes sure that it is the same, but for the rounding of a draft.
-    async fn known(&self, reference: &str, order: &Order) -> Result<Option<Taken>, Failure> {
+    async fn find_order(&self, reference: &str, order: &Order) -> Result<Option<Taken>, Failure> {
         let Some(sale) = self.find(reference).await? else { return Ok(None) };
         if state(&sale) == "cancelled" {
             return Err(cancelled(&sale));
@@ -217,16 +217,16 @@ impl Session<'_> {
     /// The loop that is safe: look, make, and look once more when it is refused.
     async fn make(&self, delivery: &Delivery) -> Result<Taken, Failure> {
         let order = delivery.order()?;
-        if let Some(taken) = self.known(&delivery.reference, &order).await? {
+        if let Some(taken) = self.find_order(&delivery.reference, &order).await? {
             return Ok(taken);
         }
-        let known = known::gather(&self.asking(), &order).await?;
-        let mapping = Mapping { order: &order, known: &known, options: self.options, shop: &self.shop };
+        let catalogue = catalogue::gather(&self.asking(), &order).await?;
+        let mapping = Mapping { order: &order, catalogue: &catalogue, options: self.options, shop: &self.shop };
         // What cannot become a sale leaves no customer behind.
         mapping.currency()?;
         mapping.lines()?;
         let code = party::code(&order, self.options.web_shop, &delivery.reference);
-        let buyer = party::buyer(&self.rest, &order, &code, &known.countries).await?;
+        let buyer = party::buyer(&self.rest, &order, &code, &catalogue.countries).await?;
         let sale = mapping.sale(&delivery.reference, delivery.document.text("occurredAt"), &buyer)?;
         match self.rest.create(SALE, &sale, FIELDS).await? {
             Said::Done(sale) => {
@@ -234,7 +234,7 @@ impl Session<'_> {
                 Ok(Taken::now(sale::name(&sale)))
             }
             // It may be refused because it is there: an earlier request, or a rival's, has been faster.
-            Said::Refused(text) => match self.known(&delivery.reference, &order).await? {
+            Said::Refused(text) => match self.find_order(&delivery.reference, &order).await? {
                 Some(taken) => Ok(taken),
                 None => Err(Failure::Refused(text)),
             },
@@ -318,7 +318,7 @@ impl Gateway for Tryton {
             let session = self.session(Some(delivery.now)).await?;
             match delivery.notice {
                 Notice::OrderCreated | Notice::OrderReplaced => {
-                    session.known(&delivery.reference, &delivery.order()?).await
+                    session.find_order(&delivery.reference, &delivery.order()?).await
                 }
                 Notice::PaymentReceived => session.find_note(delivery).await,
                 Notice::RefundCreated => session.find_refund(delivery).await,

@@ -6,15 +6,14 @@
 use serde_json::json;
 
 use super::api::{Row, Said};
+use super::catalogue::{self, Catalogue, Units};
 use super::external_id::{ExternalId, MODULE};
-use super::known::{self, Catalogue, Units};
-use super::sale::Mapping;
-use super::{Session, decimal, html, linked_id, linked_name, refused_at_last};
+use super::sale::{self, Mapping};
+use super::{Session, html, imported, linked_id};
 use crate::erp::comparison::{self, Sale};
-use crate::erp::refund::{self, Told};
+use crate::erp::refund::{self, CreditNote};
 use crate::erp::{Delivery, Failure, Taken};
 use crate::json::Json;
-use crate::money::Currency;
 
 const MODEL: &str = "account.move";
 
@@ -30,15 +29,15 @@ impl Session<'_> {
 
     pub(super) async fn refund(&self, delivery: &Delivery) -> Result<Taken, Failure> {
         self.check_right().await?;
-        let told = refund::read(delivery)?;
-        if let Some(taken) = self.credit_note(&told).await? {
+        let credit = refund::read(delivery)?;
+        if let Some(taken) = self.credit_note(&credit).await? {
             return Ok(taken);
         }
         let sale = self.find(&delivery.reference, &["name", "partner_invoice_id", "currency_id"]).await?;
         let sale = sale.ok_or_else(|| Failure::Refused("the ERP has no sale of this order any more".to_owned()))?;
-        let order = &told.order;
+        let order = &credit.order;
         let (catalogue, products) =
-            (Catalogue::ask(&self.api).await?, known::products(&self.api, order, self.options).await?);
+            (Catalogue::ask(&self.api).await?, catalogue::products(&self.api, order, self.options).await?);
         let units = Units::default();
         let mapping =
             Mapping { order, products: &products, units: &units, catalogue: &catalogue, options: self.options };
@@ -46,49 +45,33 @@ impl Session<'_> {
         let text = |field: &str| sale.text(field).unwrap_or_default().to_owned();
         let linked = |field: &str| linked_id(&sale, field).map(|id| id.to_string()).unwrap_or_default();
         let head = [
-            ("id", self.refund_id(&told).to_string()),
+            ("id", self.refund_id(&credit).to_string()),
             ("move_type", "out_refund".to_owned()),
             ("partner_id/.id", linked("partner_invoice_id")),
             ("currency_id/.id", linked("currency_id")),
             ("invoice_origin", text("name")),
-            ("ref", told.refund.external_refund_id.clone().unwrap_or_else(|| told.refund_id.clone())),
+            ("ref", credit.refund.external_refund_id.clone().unwrap_or_else(|| credit.refund_id.clone())),
             ("narration", html(order.note.as_deref().unwrap_or_default())),
         ];
         // The first line stands in the row of the credit note.
         rows[0].splice(0..0, head);
         let said = self.api.load(MODEL, &rows).await?;
-        match (self.credit_note(&told).await, said) {
-            (Ok(Some(taken)), Said::Done(_)) => Ok(Taken { before: false, ..taken }),
-            // Another request was faster.
-            (Ok(Some(taken)), Said::Refused(_)) => Ok(taken),
-            (Ok(None), Said::Refused(text)) => Err(refused_at_last(delivery, text)),
-            (Err(failure @ Failure::Conflict(_)), _) | (Err(failure), Said::Refused(_)) => Err(failure),
-            (Err(failure), Said::Done(_)) => Err(Failure::Unknown(failure.to_string())),
-            (Ok(None), Said::Done(_)) => Err(super::not_shown()),
-        }
+        imported(delivery, said, self.credit_note(&credit).await)
     }
 
-    fn refund_id(&self, told: &Told) -> ExternalId {
-        ExternalId::of(&[self.tenant, "refund", &told.refund_id])
+    fn refund_id(&self, credit: &CreditNote) -> ExternalId {
+        ExternalId::of(&[self.tenant, "refund", &credit.refund_id])
     }
 
     /// Finds the credit note of a refund, and makes sure that it is the same.
-    async fn credit_note(&self, told: &Told) -> Result<Option<Taken>, Failure> {
-        let Some(id) = self.api.find((MODULE, self.refund_id(told).name())).await? else { return Ok(None) };
+    async fn credit_note(&self, credit: &CreditNote) -> Result<Option<Taken>, Failure> {
+        let Some(id) = self.api.find((MODULE, self.refund_id(credit).name())).await? else { return Ok(None) };
         let Some(note) = self.api.read(MODEL, id, FIELDS).await? else { return Ok(None) };
-        let digits = Currency::from_code(&told.order.currency).map_or(2, Currency::minor_digits);
-        let amount = |field| decimal(&note, field).map(|amount| amount.round_dp(digits).normalize());
-        let theirs = Sale {
-            currency: linked_name(&note, "currency_id"),
-            lines: note.get("invoice_line_ids").and_then(Json::as_array).map_or(0, <[Json]>::len),
-            untaxed: amount("amount_untaxed"),
-            total: amount("amount_total"),
-            is_draft: false,
-        };
+        let theirs = Sale { is_draft: false, ..sale::totals(&note, "invoice_line_ids", &credit.order) };
         // A draft has no number yet.
         let name = note.text("name").filter(|name| !["", "/"].contains(name)).map(str::to_owned);
         let differs = |difference| Failure::Conflict(format!("the ERP's credit note (id {id}) has {difference}"));
-        comparison::rounding(&theirs, &told.order).map_err(differs)?;
+        comparison::rounding(&theirs, &credit.order).map_err(differs)?;
         Ok(Some(Taken::before(name)))
     }
 

@@ -6,9 +6,9 @@ use std::collections::HashMap;
 use rust_decimal::Decimal;
 
 use super::api::Row;
+use super::catalogue::{Catalogue, Product, Units};
 use super::customer::Buyer;
 use super::external_id::ExternalId;
-use super::known::{Catalogue, Product, Units};
 use super::options::Options;
 use super::price::unit_price;
 use super::{decimal, html, is_draft, linked_name};
@@ -194,17 +194,22 @@ pub(super) fn name(sale: &Json) -> Option<String> {
 
 /// What a sales order lacks of being the order, for a line for the rounding; an error says in what the two differ.
 pub(super) fn rounding(sale: &Json, order: &Order) -> Result<Option<Decimal>, Failure> {
-    // Odoo's amounts are binary floats, which show digits that nobody meant.
-    let digits = Currency::from_code(&order.currency).map_or(2, Currency::minor_digits);
-    let amount = |field| decimal(sale, field).map(|amount| amount.round_dp(digits).normalize());
-    let theirs = Sale {
-        currency: linked_name(sale, "currency_id"),
-        lines: sale.get("order_line").and_then(Json::as_array).map_or(0, <[Json]>::len),
-        untaxed: amount("amount_untaxed"),
-        total: amount("amount_total"),
-        is_draft: is_draft(sale),
-    };
+    let theirs = totals(sale, "order_line", order);
     let told =
         |difference| Failure::Conflict(format!("the ERP's sale ({}) has {difference}", name(sale).unwrap_or_default()));
     comparison::rounding(&theirs, order).map_err(told)
+}
+
+/// What is compared of a sales order or a credit note. `lines` is the field that holds its lines.
+pub(super) fn totals<'a>(sale: &'a Json, lines: &str, order: &Order) -> Sale<'a> {
+    // Odoo's amounts are binary floats, which show digits that nobody meant.
+    let digits = Currency::from_code(&order.currency).map_or(2, Currency::minor_digits);
+    let amount = |field| decimal(sale, field).map(|amount| amount.round_dp(digits).normalize());
+    Sale {
+        currency: linked_name(sale, "currency_id"),
+        lines: sale.get(lines).and_then(Json::as_array).map_or(0, <[Json]>::len),
+        untaxed: amount("amount_untaxed"),
+        total: amount("amount_total"),
+        is_draft: is_draft(sale),
+    }
 }

@@ -1,6 +1,6 @@
 //! A sale that Tryton has, driven to the state that is wanted of it: first it has to be the order, to the cent.
 
-use super::known;
+use super::catalogue;
 use super::rest::Said;
 use super::sale::{self, FIELDS, Mapping};
 use super::{SALE, Session, cancelled, gone, no_id, state, value};
@@ -13,8 +13,8 @@ impl Session<'_> {
     /// Adds the only line of `rounding` to a draft, and returns what the sale is then. Nothing keeps a second one away: should an earlier
     /// request have added it, too, the sale is not the order, and a line the other way makes it right at the next attempt.
     async fn add_rounding(&self, sale: &Json, rounding: &Order) -> Result<Json, Failure> {
-        let known = known::gather(&self.asking(), rounding).await?;
-        let mapping = Mapping { order: rounding, known: &known, options: self.options, shop: &self.shop };
+        let catalogue = catalogue::gather(&self.asking(), rounding).await?;
+        let mapping = Mapping { order: rounding, catalogue: &catalogue, options: self.options, shop: &self.shop };
         let change = Json::object([("lines", value::made(mapping.lines()?))]);
         let id = value::id(sale, &["id"]).ok_or_else(no_id)?;
         match self.rest.update((SALE, id), &change, FIELDS).await? {

@@ -4,8 +4,8 @@
 use super::advance::next_step;
 use super::rest::Said;
 use super::sale::{self, Buyer, Mapping};
-use super::{SALE, Session, known, no_id, value};
-use crate::erp::refund::{self, Told};
+use super::{SALE, Session, catalogue, no_id, value};
+use crate::erp::refund::{self, CreditNote};
 use crate::erp::{Delivery, Failure, Taken};
 use crate::json::Json;
 use crate::order::{LineKind, Order, OrderLine, Totals};
@@ -13,16 +13,16 @@ use crate::order::{LineKind, Order, OrderLine, Totals};
 impl Session<'_> {
     /// The sale of a refund, once it is driven as far as it is wanted.
     pub(super) async fn find_refund(&self, delivery: &Delivery) -> Result<Option<Taken>, Failure> {
-        let told = refund::read(delivery)?;
-        let sale = self.find(&refund::reference(&told.refund_id)).await?;
+        let credit = refund::read(delivery)?;
+        let sale = self.find(&refund::reference(&credit.refund_id)).await?;
         let Some(sale) = sale else { return Ok(None) };
         let is_done = next_step(&sale, self.options.sales.target)?.is_none();
         Ok(is_done.then(|| Taken::before(sale::name(&sale))))
     }
 
     pub(super) async fn refund(&self, delivery: &Delivery) -> Result<Taken, Failure> {
-        let told = refund::read(delivery)?;
-        let (reference, order) = (refund::reference(&told.refund_id), negative(&told));
+        let credit = refund::read(delivery)?;
+        let (reference, order) = (refund::reference(&credit.refund_id), negative(&credit));
         let before = self.find(&reference).await?.is_some();
         if !before {
             self.give_back(delivery, &reference, &order).await?;
@@ -44,8 +44,8 @@ impl Session<'_> {
             invoice_address: invoice_address.ok_or_else(no_id)?,
             shipment_address: shipment_address.or(invoice_address).ok_or_else(no_id)?,
         };
-        let known = known::gather(&self.asking(), order).await?;
-        let mapping = Mapping { order, known: &known, options: self.options, shop: &self.shop };
+        let catalogue = catalogue::gather(&self.asking(), order).await?;
+        let mapping = Mapping { order, catalogue: &catalogue, options: self.options, shop: &self.shop };
         let mut sale = mapping.sale(reference, delivery.document.text("occurredAt"), &buyer)?;
         if let Json::Object(members) = &mut sale {
             members.push(("origin".into(), Json::from(format!("{SALE},{origin}"))));
@@ -63,7 +63,7 @@ impl Session<'_> {
 }
 
 /// What is given back, as a sale has it: with amounts below zero, and without products, which would come back into the stock.
-fn negative(told: &Told) -> Order {
+fn negative(credit: &CreditNote) -> Order {
     let line = |line: &OrderLine| OrderLine {
         kind: LineKind::Product,
         sku: None,
@@ -71,8 +71,8 @@ fn negative(told: &Told) -> Order {
         ..line.clone()
     };
     Order {
-        items: told.order.items.iter().map(line).collect(),
-        totals: Some(Totals { gross: Some(-told.refund.amount), net: None, tax: None, rounding: None }),
-        ..told.order.clone()
+        items: credit.order.items.iter().map(line).collect(),
+        totals: Some(Totals { gross: Some(-credit.refund.amount), net: None, tax: None, rounding: None }),
+        ..credit.order.clone()
     }
 }

@@ -3,7 +3,7 @@
 
 use rust_decimal::Decimal;
 
-use super::known::{Known, Product, Unit};
+use super::catalogue::{Catalogue, Product, Unit};
 use super::options::Options;
 use super::{Shop, value};
 use crate::db;
@@ -33,7 +33,7 @@ pub(super) struct Buyer {
 #[derive(Clone, Copy)]
 pub(super) struct Mapping<'a> {
     pub(super) order: &'a Order,
-    pub(super) known: &'a Known,
+    pub(super) catalogue: &'a Catalogue,
     pub(super) options: &'a Options,
     pub(super) shop: &'a Shop,
 }
@@ -89,7 +89,7 @@ impl Mapping<'_> {
     /// The currency of the sale.
     pub(super) fn currency(&self) -> Result<i64, Failure> {
         let unknown = || Failure::Refused(format!("the ERP does not know the currency {}", self.order.currency));
-        self.known.currency.ok_or_else(unknown)
+        self.catalogue.currency.ok_or_else(unknown)
     }
 
     /// The lines of the sale, one for each of the order's and in their order.
@@ -152,7 +152,7 @@ impl One<'_> {
 
     fn product(&self) -> Result<Option<&Product>, Failure> {
         let Some(code) = self.mapping.options.sales.skus.code_of(self.line) else { return Ok(None) };
-        match self.mapping.known.products.get(code).map(Vec::as_slice) {
+        match self.mapping.catalogue.products.get(code).map(Vec::as_slice) {
             Some([product]) => Ok(Some(product)),
             None | Some([]) => Err(refused(format!("unknown SKU {code}: the ERP has no product of this code"))),
             Some(several) => Err(refused(format!("the ERP has {} products of the code {code}", several.len()))),
@@ -161,7 +161,7 @@ impl One<'_> {
 
     fn unit(&self, product: Option<&Product>) -> Result<Option<Unit>, Failure> {
         let code = self.line.unit.as_str();
-        match self.mapping.known.units.get(code).map(Vec::as_slice) {
+        match self.mapping.catalogue.units.get(code).map(Vec::as_slice) {
             Some([unit]) => Ok(Some(*unit)),
             None | Some([]) if counts_pieces(code) => Ok(product.map(|product| product.unit)),
             None | Some([]) => {
@@ -203,7 +203,7 @@ impl One<'_> {
             return product.taxes.clone().ok_or_else(|| Failure::Misconfigured(hidden.to_owned()));
         }
         let country = tax::country(self.mapping.order);
-        let (taxes, choices) = (&self.mapping.known.taxes, &self.mapping.options.sales.taxes);
+        let (taxes, choices) = (&self.mapping.catalogue.taxes, &self.mapping.options.sales.taxes);
         let mut ids = Vec::new();
         for rate in tax_rates(self.line)? {
             match tax::of_rate(taxes, (rate, false), country, choices)? {

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use rust_decimal::Decimal;
 
 use super::Shop;
-use super::known::{Known, Product, Unit};
+use super::catalogue::{Catalogue, Product, Unit};
 use super::options::Options;
 use super::sale::{Buyer, Mapping};
 use crate::body::Body;
@@ -23,7 +23,7 @@ fn amount(text: &str) -> Decimal {
     exact(text).expect("the test writes decimals")
 }
 
-fn known() -> Known {
+fn catalogue() -> Catalogue {
     let product = |id, price: &str| Product { id, unit: PIECE, price: exact(price), taxes: Some(vec![7]) };
     let products = HashMap::from([
         ("TEE".to_owned(), vec![product(11, "19.9")]),
@@ -34,7 +34,7 @@ fn known() -> Known {
     ]);
     let units = [("C62", vec![]), ("KGM", vec![Unit { id: 2, digits: 3 }]), ("XBX", vec![])];
     let tax = |id, rate: &str| Tax { id, name: format!("Tax {id}"), rate: amount(rate), included: false };
-    Known {
+    Catalogue {
         products,
         units: units.into_iter().map(|(code, units)| (code.to_owned(), units)).collect(),
         taxes: vec![tax(7, "19"), tax(8, "7"), tax(9, "7")],
@@ -51,8 +51,8 @@ fn mapped(order: &Order) -> Result<Json, Failure> {
     let options = Options::read(r#"{"webShop":5,"skus":{"shipping":"SHIP"}}"#).expect("they can be read");
     let shop =
         Shop { name: "Shop".to_owned(), company: 4, company_name: "Acme".to_owned(), currency: "EUR".to_owned() };
-    let known = known();
-    let mapping = Mapping { order, known: &known, options: &options, shop: &shop };
+    let catalogue = catalogue();
+    let mapping = Mapping { order, catalogue: &catalogue, options: &options, shop: &shop };
     let buyer = Buyer { party: 21, invoice_address: 22, shipment_address: 23 };
     mapping.sale("web/1", Some("2026-03-01T23:59:59.000Z"), &buyer)
 }

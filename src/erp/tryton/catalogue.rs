@@ -87,7 +87,7 @@ pub(super) struct Product {
 
 /// What Tryton knows of that which one order speaks of.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Known {
+pub(super) struct Catalogue {
     /// By their code; a code is not unique in Tryton.
     pub(super) products: HashMap<String, Vec<Product>>,
     /// By their UN/ECE code, without pieces.
@@ -101,25 +101,25 @@ pub(super) struct Known {
 }
 
 /// Asks for all that an order speaks of. Changes nothing.
-pub(super) async fn gather(asking: &Asking<'_>, order: &Order) -> Result<Known, Failure> {
+pub(super) async fn gather(asking: &Asking<'_>, order: &Order) -> Result<Catalogue, Failure> {
     let options = asking.options;
     let codes = order.items.iter().filter_map(|line| options.sales.skus.code_of(line)).map(str::to_owned).collect();
-    let mut known = Known { products: asking.products(codes).await?, ..Known::default() };
+    let mut catalogue = Catalogue { products: asking.products(codes).await?, ..Catalogue::default() };
     for code in order.items.iter().map(|line| &line.unit).collect::<BTreeSet<_>>() {
-        known.units.insert(code.clone(), asking.units(code).await?);
+        catalogue.units.insert(code.clone(), asking.units(code).await?);
     }
     if order.items.iter().any(|line| !line.taxes.is_empty()) {
-        known.taxes = asking.taxes().await?;
+        catalogue.taxes = asking.taxes().await?;
     }
     let addresses = [&order.billing_address, &order.shipping_address].into_iter().flatten();
     let countries = addresses.filter_map(|address| address.country.clone()).collect();
     let found = asking.by_text(("country.country", "code"), countries, &["code"]).await?;
-    known.countries =
+    catalogue.countries =
         found.into_iter().filter_map(|(code, rows)| Some((code, value::id(rows.first()?, &["id"])?))).collect();
     let currency = BTreeSet::from([order.currency.clone()]);
     let found = asking.by_text(("currency.currency", "code"), currency, &["code"]).await?;
-    known.currency = found.values().flatten().find_map(|row| value::id(row, &["id"]));
-    Ok(known)
+    catalogue.currency = found.values().flatten().find_map(|row| value::id(row, &["id"]));
+    Ok(catalogue)
 }
 
 /// Questions to one Tryton at one moment.

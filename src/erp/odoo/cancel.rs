@@ -1,0 +1,46 @@
+//! Cancels a sales order, unless it is too late.
+
+use serde_json::json;
+
+use super::api::Said;
+use super::{IS_TOO_LATE, SALE, Session, sale, state};
+use crate::erp::{Failure, Taken};
+use crate::json::Json;
+
+impl Session<'_> {
+    /// Odoo cancels what is shipped or invoiced, too, and says that all is well: it is looked at before and after.
+    pub(super) async fn cancel(&self, reference: &str) -> Result<Taken, Failure> {
+        let Some(id) = self.id_of(reference).await? else { return Ok(Taken::NOTHING_TO_CANCEL) };
+        let Some(sale) = self.api.read(SALE, id, IS_TOO_LATE).await? else { return Ok(Taken::NOTHING_TO_CANCEL) };
+        let name = sale::name(&sale).unwrap_or_default();
+        if state(&sale) == "cancel" {
+            return Ok(Taken::CANCELLED_BEFORE);
+        }
+        if let Some(why) = too_late(&sale) {
+            return Err(Failure::Refused(format!("the sale {name} is {why} in the ERP")));
+        }
+        let said = self.api.call((SALE, "action_cancel"), &json!({"ids": [id]})).await?;
+        let now = self.api.read(SALE, id, IS_TOO_LATE).await;
+        let now = now.map_err(|failure| Failure::Unknown(failure.to_string()))?;
+        let Some(now) = now.filter(|sale| state(sale) == "cancel") else {
+            let words = if let Said::Refused(text) = said { text } else { "it gave no reason".to_owned() };
+            return Err(Failure::Refused(format!("the ERP does not cancel the sale {name}: {words}")));
+        };
+        match too_late(&now) {
+            None => Ok(Taken::CANCELLED),
+            Some(why) => Err(Failure::Conflict(format!("the sale {name} was cancelled, but it is {why} in the ERP"))),
+        }
+    }
+}
+
+/// Why an order cannot be cancelled any more.
+fn too_late(sale: &Json) -> Option<&'static str> {
+    let has_invoice = sale.get("invoice_ids").and_then(Json::as_array).is_some_and(|invoices| !invoices.is_empty());
+    match (sale.text("delivery_status"), sale.text("invoice_status")) {
+        (Some("started" | "partial" | "full"), _) => Some("on its way to the customer"),
+        (_, Some("invoiced" | "upselling")) => Some("invoiced"),
+        _ if has_invoice => Some("invoiced"),
+        _ if sale.get("locked").and_then(Json::as_bool) == Some(true) => Some("locked"),
+        _ => None,
+    }
+}
