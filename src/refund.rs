@@ -90,22 +90,6 @@ pub fn replace(db: &mut Db, old: &RefundRow, new: &Refund) -> Result<(), Fault> 
     Ok(())
 }
 
-/// The refund of an order that the shop knows by this id, by our own.
-pub fn with_external_id(
-    db: &mut Db,
-    (tenant_id, order_id): (&str, &str),
-    external_refund_id: &str,
-) -> Result<Option<String>, Fault> {
-    let found = on_db!(db, conn => refunds::table
-        .filter(refunds::tenant_id.eq(tenant_id))
-        .filter(refunds::order_id.eq(order_id))
-        .filter(refunds::external_refund_id.eq(external_refund_id))
-        .select(refunds::refund_id)
-        .first(conn)
-        .optional());
-    Ok(found?)
-}
-
 /// The refund of this id.
 pub fn find(db: &mut Db, tenant_id: &str, refund_id: &str) -> Result<Option<RefundRow>, Fault> {
     let found = on_db!(db, conn => refunds::table

@@ -17,6 +17,10 @@ use crate::outbox;
 use crate::problem::{Code, Links, Problem};
 use crate::refund::{self, Refund, RefundRow};
 
+/// The most refunds of an order, and the most lines that they name together: each message to the ERP holds the refunds before it.
+const MAX_REFUNDS: usize = 100;
+const MAX_REFUNDED_LINES: usize = 2_000;
+
 /// The refund that was made.
 #[derive(Clone, Debug)]
 pub struct CreateRefund(Refund);
@@ -35,7 +39,7 @@ impl Command for CreateRefund {
             `externalRefundId` makes a refund for ever unique in its order, whatever key it comes with; a refund without one is \
             guarded by its idempotency key alone, for as long as that is remembered. All refunds together are at most the \
             order's `totals.gross`, or what was paid where the order has none (`RefundTooHigh`). A `lineId` that the order does \
-            not have is `InvalidRequest`.",
+            not have is `InvalidRequest`. An order takes 100 refunds, which name 2,000 lines together (`RefundTooHigh`).",
         examples: &[
             (
                 "a line",
@@ -59,7 +63,9 @@ impl Command for CreateRefund {
     fn execute(self, tx: &mut Tx<'_>) -> Result<Done, Stop> {
         // The lock makes refunds of one order come one after the other: each sees what went back before.
         let order = lock_order(tx, &self.0.order_id)?;
-        self.refuse_duplicate(tx, &order)?;
+        let known = refund::of_order(tx.db, &tx.call.tenant_id, &order.order_id)?;
+        self.refuse_duplicate(&order, &known)?;
+        let earlier = self.earlier(&order, &known)?;
         self.refuse_other_currency(&order)?;
         self.refuse_unknown_lines(tx, &order)?;
         let refunded = self.refunded_with(&order)?;
@@ -80,7 +86,7 @@ impl Command for CreateRefund {
         rows::change(tx.db, &tx.call.tenant_id, &order, &change, tx.now)?;
         let mut told = vec![("refundId".into(), refund_id.as_str().into())];
         told.extend(self.0.to_json().members_but("refundId"));
-        let goes_on = outbox::refund(tx.db, cause(tx), &order, &Json::Object(told))?;
+        let goes_on = outbox::refund(tx.db, cause(tx), &order, &Json::Object(told), &earlier)?;
         Ok(Done {
             status: 201,
             state: "refunded",
@@ -101,14 +107,27 @@ pub fn refund_path(refund_id: &str) -> String {
 
 impl CreateRefund {
     /// Looked at before the amount: a refund that is told twice would else be too high.
-    fn refuse_duplicate(&self, tx: &mut Tx<'_>, order: &OrderRow) -> Result<(), Stop> {
+    fn refuse_duplicate(&self, order: &OrderRow, known: &[RefundRow]) -> Result<(), Stop> {
         let Some(external_id) = &self.0.external_refund_id else { return Ok(()) };
-        let existing = refund::with_external_id(tx.db, (&tx.call.tenant_id, &order.order_id), external_id)?;
+        let existing = known.iter().find(|known| known.external_refund_id.as_ref() == Some(external_id));
         let Some(existing) = existing else { return Ok(()) };
         let detail = "The order has a refund with this externalRefundId; it came with another idempotency key.";
         let problem = Problem::about_order(Code::DuplicateRefund, detail, &order.order_id);
-        let links: Links = problem.links.clone().with("refund", refund_path(&existing));
+        let links: Links = problem.links.clone().with("refund", refund_path(&existing.refund_id));
         Err(Problem { links, ..problem }.into())
+    }
+
+    /// The refunds before this one, without their reasons, which may name a person. Refuses a refund for which the order has no room.
+    fn earlier(&self, order: &OrderRow, known: &[RefundRow]) -> Result<Json, Stop> {
+        let earlier = known.iter().map(|row| rows::read(&row.document)).collect::<Result<Vec<Refund>, Fault>>()?;
+        let lines: usize = earlier.iter().chain([&self.0]).map(|refund| refund.items.len()).sum();
+        if earlier.len() >= MAX_REFUNDS || lines > MAX_REFUNDED_LINES {
+            let detail = format!(
+                "An order takes {MAX_REFUNDS} refunds, which name {MAX_REFUNDED_LINES} lines together. Write this credit note in the ERP."
+            );
+            return Err(Problem::about_order(Code::RefundTooHigh, detail, &order.order_id).into());
+        }
+        Ok(Json::Array(earlier.into_iter().map(|refund| Refund { reason: None, ..refund }.to_json()).collect()))
     }
 
     fn refuse_other_currency(&self, order: &OrderRow) -> Result<(), Stop> {

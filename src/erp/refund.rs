@@ -1,15 +1,16 @@
 //! A refund as an ERP writes it down: as an order of what is given back. Its prices include tax, and its lines are those that the refund
-//! names; what it does not say of lines is spread over the order, one line for each tax.
+//! names; what it does not say of lines is spread over what earlier refunds have left of the order, one line for each tax.
 
 use std::collections::BTreeMap;
 
 use rust_decimal::Decimal;
 
 use super::price::{amount, leaves_taxes_to_the_erp, rounded, tax};
+use super::value::records;
 use super::{Delivery, Failure};
 use crate::body::Body;
 use crate::money::Currency;
-use crate::order::{Order, OrderLine, Tax, Totals};
+use crate::order::{LineKind, Order, OrderLine, Tax, Totals};
 use crate::refund::{Refund, RefundedLine};
 
 /// The credit note that an ERP is to write for a refund.
@@ -28,7 +29,8 @@ pub(super) fn read(delivery: &Delivery) -> Result<CreditNote, Failure> {
     let unreadable = || Failure::Conflict("the stored message has no refund that can be read".to_owned());
     let refund = told.and_then(Refund::read).ok_or_else(unreadable)?;
     let refund_id = told.and_then(|told| told.text("refundId")).ok_or_else(unreadable)?.to_owned();
-    let order = given_back(&refund, &delivery.order()?)?;
+    let earlier: Option<Vec<Refund>> = records(&delivery.document, "earlierRefunds").iter().map(Refund::read).collect();
+    let order = given_back(&refund, &earlier.ok_or_else(unreadable)?, &delivery.order()?)?;
     Ok(CreditNote { refund_id, refund, order })
 }
 
@@ -39,30 +41,21 @@ fn gross(line: &OrderLine, order: &Order) -> Option<Decimal> {
 }
 
 /// The order of what is given back.
-fn given_back(refund: &Refund, order: &Order) -> Result<Order, Failure> {
+fn given_back(refund: &Refund, earlier: &[Refund], order: &Order) -> Result<Order, Failure> {
     if leaves_taxes_to_the_erp(order)? {
         let text =
             "the order tells no taxes, and so nobody knows those of its refund; write the credit note in the ERP";
         return Err(Failure::Conflict(text.to_owned()));
     }
-    let digits = Currency::from_code(&order.currency).map_or(2, Currency::minor_digits);
-    let mut items = Vec::new();
-    for RefundedLine { line_id, qty, amount } in &refund.items {
-        let Some(line) = order.items.iter().find(|line| line.line_id.as_ref() == Some(line_id)) else { continue };
-        let part = || gross(line, order)?.checked_mul(*qty)?.checked_div(line.qty);
-        let name = line.name.as_deref().or(line.sku.as_deref()).unwrap_or(line.kind.as_str());
-        let text = format!("{} × {name}", qty.normalize());
-        // A line without a price has cost nothing that is known; what is left is spread below.
-        if let Some(amount) = amount.or_else(part).map(|amount| rounded(amount, digits)).filter(|it| !it.is_zero()) {
-            items.push(back(line, text, amount));
-        }
+    let mut credited = Vec::new();
+    for earlier in earlier {
+        credited.extend(lines(earlier, order, &credited));
     }
-    let named: Decimal = items.iter().filter_map(|line: &OrderLine| line.total).sum();
-    let rest = refund.amount - named;
-    match items.first_mut() {
-        // A cent or two that the shop has rounded.
-        Some(first) if rest.abs() <= Decimal::new(5, digits) => first.total = first.total.map(|total| total + rest),
-        _ => items.extend(spread(rest, order, digits)?),
+    let items = lines(refund, order, &credited);
+    if total(&items) != refund.amount {
+        let text =
+            "the order tells no prices, so that nobody knows the tax of its refund; write the credit note in the ERP";
+        return Err(Failure::Conflict(text.to_owned()));
     }
     Ok(Order {
         items,
@@ -73,6 +66,59 @@ fn given_back(refund: &Refund, order: &Order) -> Result<Order, Failure> {
         payment: None,
         ..order.clone()
     })
+}
+
+fn total(lines: &[OrderLine]) -> Decimal {
+    lines.iter().filter_map(|line| line.total).sum()
+}
+
+/// The lines of a refund's credit note. `credited` are those of the credit notes before it.
+fn lines(refund: &Refund, order: &Order, credited: &[OrderLine]) -> Vec<OrderLine> {
+    let digits = Currency::from_code(&order.currency).map_or(2, Currency::minor_digits);
+    let mut items = Vec::new();
+    for RefundedLine { line_id, qty, amount } in &refund.items {
+        let Some(line) = order.items.iter().find(|line| line.line_id.as_ref() == Some(line_id)) else { continue };
+        let part = || gross(line, order)?.checked_mul(*qty)?.checked_div(line.qty);
+        let name = line.name.as_deref().or(line.sku.as_deref()).unwrap_or(line.kind.as_str());
+        let text = if qty.is_zero() { name.to_owned() } else { format!("{} × {name}", qty.normalize()) };
+        // A line without a price has cost nothing that is known; the rest is spread below.
+        if let Some(amount) = amount.or_else(part).map(|amount| rounded(amount, digits)).filter(|it| !it.is_zero()) {
+            items.push(back(line, text, amount));
+        }
+    }
+    let rest = refund.amount - total(&items);
+    // A cent or two that the shop has rounded.
+    if let Some(first) = items.first_mut().filter(|_| rest.abs() <= Decimal::new(5, digits)) {
+        first.total = first.total.map(|total| total + rest);
+        return items;
+    }
+    let sold = order.items.iter().map(|line| (line, gross(line, order).unwrap_or_default()));
+    let open = by_tax(sold.chain(credited.iter().chain(&items).map(|line| (line, -line.total.unwrap_or_default()))));
+    let card = open.iter().find(|(line, paid)| line.kind == LineKind::GiftCard && *paid <= rest);
+    let parts = match card {
+        // The named goods cost more than the money that goes back: a gift card has paid the difference.
+        Some((card, _)) if rest < Decimal::ZERO => vec![(*card, rest)],
+        // The last money undoes the sale with all its tax, and what a gift card has paid, too.
+        _ if order.gross() == Some(total(credited) + refund.amount) && !open.is_empty() => open,
+        // The shop keeps a part of the price of the named goods.
+        _ if rest < Decimal::ZERO => {
+            spread(rest, by_tax(items.iter().map(|line| (line, line.total.unwrap_or_default()))))
+        }
+        _ => spread(rest, open),
+    };
+    let name = format!("Refund {}", order.external_order_number.as_deref().unwrap_or_default());
+    let line = |(line, part): Part<'_>| {
+        let own = line.name.as_deref().filter(|_| line.kind == LineKind::GiftCard);
+        back(line, own.unwrap_or(name.trim_end()).to_owned(), rounded(part, digits))
+    };
+    let mut more: Vec<OrderLine> = parts.into_iter().map(line).collect();
+    // Nothing is lost to rounding.
+    let lacks = rest - total(&more);
+    if let Some(largest) = more.iter_mut().max_by_key(|line| line.total) {
+        largest.total = largest.total.map(|total| total + lacks);
+    }
+    items.extend(more.into_iter().filter(|line| line.total != Some(Decimal::ZERO)));
+    items
 }
 
 /// A line that gives an amount back, with the product and the taxes of a line of the order.
@@ -93,29 +139,24 @@ fn back(line: &OrderLine, name: String, amount: Decimal) -> OrderLine {
     }
 }
 
-/// An amount for the order as a whole: for each tax its part of what the order cost.
-fn spread(amount: Decimal, order: &Order, digits: u32) -> Result<Vec<OrderLine>, Failure> {
-    let mut parts = BTreeMap::<Vec<Option<Decimal>>, (Decimal, &OrderLine)>::new();
-    for line in &order.items {
-        let rates = line.taxes.iter().map(|tax| tax.rate.map(|rate| rate.normalize())).collect();
-        parts.entry(rates).or_insert((Decimal::ZERO, line)).0 += gross(line, order).unwrap_or_default();
+/// An amount with tax, and a line that has its product and its taxes.
+type Part<'a> = (&'a OrderLine, Decimal);
+
+/// Adds amounts up by their tax rates. Gift cards stay apart: they pay, and are not sold.
+fn by_tax<'a>(amounts: impl Iterator<Item = Part<'a>>) -> Vec<Part<'a>> {
+    let mut parts = BTreeMap::new();
+    for (line, amount) in amounts {
+        let rates: Vec<Option<Decimal>> = line.taxes.iter().map(|tax| tax.rate).collect();
+        parts.entry((line.kind == LineKind::GiftCard, rates)).or_insert((line, Decimal::ZERO)).1 += amount;
     }
-    parts.retain(|_, (cost, _)| *cost > Decimal::ZERO);
-    let whole: Decimal = parts.values().map(|(cost, _)| *cost).sum();
-    let number = order.external_order_number.as_deref().unwrap_or_default();
-    let (mut left, mut lines, count) = (amount, Vec::new(), parts.len());
-    for (place, (cost, line)) in (1..).zip(parts.into_values()) {
-        // The last has what is left, so that nothing is lost to rounding.
-        let part = if place == count { left } else { rounded(amount * cost / whole, digits) };
-        left -= part;
-        lines.push(back(line, format!("Refund {number}").trim_end().to_owned(), part));
-    }
-    if lines.is_empty() {
-        let text =
-            "the order tells no prices, so that nobody knows the tax of its refund; write the credit note in the ERP";
-        return Err(Failure::Conflict(text.to_owned()));
-    }
-    Ok(lines)
+    parts.into_values().filter(|(_, amount)| !amount.is_zero()).collect()
+}
+
+/// Spreads an amount over the parts that cost something, in proportion.
+fn spread(amount: Decimal, mut parts: Vec<Part<'_>>) -> Vec<Part<'_>> {
+    parts.retain(|(_, cost)| *cost > Decimal::ZERO);
+    let whole: Decimal = parts.iter().map(|(_, cost)| *cost).sum();
+    parts.into_iter().map(|(line, cost)| (line, cost / whole * amount)).collect()
 }
 
 /// The reference of a refund in an ERP that keeps it beside orders. No order has such a name: theirs have a slash, or no colon.
@@ -142,34 +183,46 @@ mod tests {
         {"lineId":"b","sku":"BOOK","qty":1,"total":"10","taxes":[{"rate":7}]},
         {"lineId":"s","kind":"shipping","name":"DHL","qty":1,"total":"5","taxes":[{"rate":19}]}],"totals":{"gross":"52.35"}}"#;
 
-    /// What is given back: the text, the amount and the rate of each line.
-    fn lines(refund: &str) -> Vec<(String, String, String)> {
-        let refund = format!(r#"{{"orderId":"o","currency":"EUR",{refund}}}"#);
-        let refund = Refund::parse(&json::parse(refund.as_bytes()).expect("JSON")).expect("it is a refund");
-        let order = Order::read(&json::parse(ORDER.as_bytes()).expect("JSON")).expect("it is an order");
-        let back = given_back(&refund, &order).expect("it can be said");
-        assert_eq!(back.items.iter().filter_map(|line| line.total).sum::<rust_decimal::Decimal>(), refund.amount);
-        let text = |line: &crate::order::OrderLine| {
-            let rate = line.taxes[0].rate.map(|rate| rate.to_string());
-            (
-                line.name.clone().unwrap_or_default(),
-                line.total.unwrap_or_default().normalize().to_string(),
-                rate.unwrap_or_default(),
-            )
+    const WITH_CARD: &str = r#"{"customerId":"c","currency":"EUR","pricesIncludeTax":true,"items":[
+        {"lineId":"a","sku":"TEE","qty":2,"total":"39.80","taxes":[{"rate":19}]},
+        {"kind":"gift_card","name":"Card","qty":1,"total":"-15"}],"totals":{"gross":"24.80"}}"#;
+
+    /// The credit note of the last of these refunds, each an amount and its items: text, amount and rate of each line.
+    fn lines(order: &str, refunds: &[(&str, &str)]) -> Vec<String> {
+        let refund = |(amount, items): &(&str, &str)| {
+            let text = format!(r#"{{"orderId":"o","currency":"EUR","amount":"{amount}","items":[{items}]}}"#);
+            Refund::parse(&json::parse(text.as_bytes()).expect("JSON")).expect("it is a refund")
         };
-        back.items.iter().map(text).collect()
+        let refunds: Vec<Refund> = refunds.iter().map(refund).collect();
+        let (last, earlier) = refunds.split_last().expect("there is one");
+        let order = Order::read(&json::parse(order.as_bytes()).expect("JSON")).expect("it is an order");
+        let text = |line: crate::order::OrderLine| {
+            let rate = line.taxes.first().and_then(|tax| tax.rate).unwrap_or_default();
+            format!("{}: {} at {rate}", line.name.unwrap_or_default(), line.total.unwrap_or_default().normalize())
+        };
+        given_back(last, earlier, &order).expect("it can be said").items.into_iter().map(text).collect()
     }
 
     #[test]
     fn what_is_given_back_has_the_taxes_of_what_was_sold() {
-        let line = |name: &str, amount: &str, rate: &str| (name.to_owned(), amount.to_owned(), rate.to_owned());
-        let whole = [line("Refund 7", "10.7", "7"), line("Refund 7", "41.65", "19")];
-        assert_eq!(lines(r#""amount":"52.35""#), whole);
-        assert_eq!(lines(r#""amount":"10""#), [line("Refund 7", "2.04", "7"), line("Refund 7", "7.96", "19")]);
-        assert_eq!(lines(r#""amount":"11.90","items":[{"lineId":"a","qty":1}]"#), [line("1 × T-shirt", "11.9", "19")]);
+        let book = r#"{"lineId":"b","qty":1}"#;
+        assert_eq!(lines(ORDER, &[("52.35", "")]), ["Refund 7: 10.7 at 7", "Refund 7: 41.65 at 19"]);
+        assert_eq!(lines(ORDER, &[("10", "")]), ["Refund 7: 2.04 at 7", "Refund 7: 7.96 at 19"]);
+        assert_eq!(lines(ORDER, &[("11.90", r#"{"lineId":"a","qty":1}"#)]), ["1 × T-shirt: 11.9 at 19"]);
         // Of shipping alone, and a cent that the shop has rounded.
-        assert_eq!(lines(r#""amount":"5.96","items":[{"lineId":"s","qty":1}]"#), [line("1 × DHL", "5.96", "19")]);
-        let more = [line("1 × BOOK", "4", "7"), line("Refund 7", "1.23", "7"), line("Refund 7", "4.77", "19")];
-        assert_eq!(lines(r#""amount":"10","items":[{"lineId":"b","qty":1,"amount":"4.00"}]"#), more);
+        assert_eq!(lines(ORDER, &[("5.96", r#"{"lineId":"s","qty":1}"#)]), ["1 × DHL: 5.96 at 19"]);
+        assert_eq!(lines(ORDER, &[("8.70", book)]), ["1 × BOOK: 10.7 at 7", "Refund 7: -2 at 7"]);
+        // The tax of the book goes back once.
+        assert_eq!(lines(ORDER, &[("15.70", book)]), ["1 × BOOK: 10.7 at 7", "Refund 7: 5 at 19"]);
+        assert_eq!(lines(ORDER, &[("10.70", book), ("41.65", "")]), ["Refund 7: 41.65 at 19"]);
+    }
+
+    #[test]
+    fn a_gift_card_takes_nothing_off_the_tax_that_goes_back() {
+        let card = "Card: -15 at 0";
+        assert_eq!(lines(WITH_CARD, &[("24.80", "")]), ["Refund: 39.8 at 19", card]);
+        assert_eq!(lines(WITH_CARD, &[("24.80", r#"{"lineId":"a","qty":2}"#)]), ["2 × TEE: 39.8 at 19", card]);
+        assert_eq!(lines(WITH_CARD, &[("5", "")]), ["Refund: 5 at 19"]);
+        assert_eq!(lines(WITH_CARD, &[("5", ""), ("19.80", "")]), ["Refund: 34.8 at 19", card]);
     }
 }

@@ -60,13 +60,19 @@ fn is_heard_of(db: &mut Db, cause: Cause<'_>, order: &OrderRow) -> Result<bool, 
 
 /// Leaves a refund for the ERP. It waits until the ERP has the order. `false`, and nothing is written, where no ERP has the order or
 /// will get it.
-pub fn refund(db: &mut Db, cause: Cause<'_>, order: &OrderRow, refund: &Json) -> Result<bool, Fault> {
+pub fn refund(db: &mut Db, cause: Cause<'_>, order: &OrderRow, refund: &Json, earlier: &Json) -> Result<bool, Fault> {
     let is_over = order.status == Status::Cancelled || order.status == Status::Rejected && !order.is_refused();
     if is_over && !was_taken(db, cause.tenant_id, order)? {
         return Ok(false);
     }
     let whole = rows::whole(db, cause.tenant_id, order)?.to_json();
-    announce(db, cause, Notice::RefundCreated, order, &[("refund", refund), ("order", &whole)])
+    announce(
+        db,
+        cause,
+        Notice::RefundCreated,
+        order,
+        &[("refund", refund), ("earlierRefunds", earlier), ("order", &whole)],
+    )
 }
 
 /// Whether the ERP has taken an order that is over by now.

@@ -1,88 +1,106 @@
-//! A table of orders as shops sell: the total of the shop is that of the sale, and that of its invoice, to the cent.
+//! A table of orders as shops sell. The total of the shop is that of the sale and of its posted invoice, and its refunds are the posted
+//! credit notes, to the cent.
 
-use std::time::Duration;
-
-use order_service::config::Secrets;
 use order_service::connection::Connection;
-use order_service::erp::{Delivery, Gateway, Gateways, Notice, Target};
+use order_service::erp::Target;
+use rust_decimal::Decimal;
 use serde_json::{Value, json};
 
-use crate::bench::{KEY, connection};
+use crate::bench::{connection, create, relay, shop};
+use crate::harness::relay::set;
+use crate::harness::world::{World, on_both_databases};
 use crate::tryton::Tryton;
+use crate::wire::Wire;
 
-/// The gateway alone, with more time than a busy machine needs for 200 lines.
-fn gateway(tryton: &Tryton) -> Box<dyn Gateway> {
-    let secrets = Secrets::from_iter([(KEY.to_owned(), tryton.bearer().to_owned())]);
-    let connection: Connection = connection(tryton, tryton.address(), Target::Confirmed);
-    Gateways::new(secrets, Duration::from_mins(2), true).open(&connection).expect("it is well configured")
-}
+/// More time than a busy machine needs for 200 lines.
+const SETTINGS: &[(&str, &str)] = &[("ORDERS_ERP_TIMEOUT", "4m"), ("ORDERS_LEASE", "10m"), ("ORDERS_ERP_SETTLE", "0s")];
 
-fn message(notice: Notice, reference: &str, content: &[(&str, &Value)]) -> Delivery {
-    let mut payload =
-        json!({"type": notice.as_str(), "reference": reference, "occurredAt": "2026-03-02T08:00:00.000Z"});
-    for (member, value) in content {
-        payload[*member] = (*value).clone();
-    }
-    let now = chrono::NaiveDate::from_ymd_opt(2026, 3, 2).and_then(|day| day.and_hms_opt(8, 0, 0)).expect("a date");
-    Delivery::new(&format!("msg_{reference}"), &payload.to_string(), "trace", (1, now)).expect("it can be read")
-}
-
-fn line(qty: &str, price: &str, rate: u32) -> Value {
-    json!({"sku": "MUG-01", "qty": qty, "unitPrice": price, "taxes": [{"rate": rate}]})
-}
-
-#[actix_web::test]
-async fn the_total_of_the_shop_is_that_of_the_sale_and_of_its_invoice() {
-    let tryton = Tryton::start();
-    tryton.execute("UPDATE product_uom SET digits = 2, rounding = 0.01 WHERE symbol = 'u'");
-    let gateway = gateway(&tryton);
+/// Name, total and the other members of each order.
+fn table() -> Vec<(&'static str, &'static str, Value)> {
+    let line = |qty: &str, price: &str, rate: u32| json!({"sku": "MUG-01", "qty": qty, "unitPrice": price, "taxes": [{"rate": rate}]});
+    let (net, gross) = (
+        |items: &[Value]| json!({"items": items}),
+        |items: &[Value]| json!({"items": items, "pricesIncludeTax": true}),
+    );
+    let to =
+        |country: &str| json!({"items": [line("1", "10", 20)], "shippingAddress": {"city": "X", "country": country}});
     let discount = json!({"kind": "discount", "name": "SPRING", "qty": 1, "total": "-5", "taxes": [{"rate": 19}]});
     let gift_card = json!({"kind": "gift_card", "name": "Gift card", "qty": 1, "total": "-10"});
-    for (name, includes_tax, items, gross) in [
-        ("without tax, two rates", false, json!([line("2", "19.90", 19), line("1", "4.90", 7)]), "52.60"),
-        ("with tax, two rates", true, json!([line("3", "19.99", 19), line("1", "12.99", 7)]), "72.96"),
-        ("discount and gift card", true, json!([line("1", "19.99", 19), discount, gift_card]), "4.99"),
-        ("half a piece", false, json!([line("0.5", "19.90", 19)]), "11.84"),
-        ("300 pieces", true, json!([line("300", "0.99", 19)]), "297.00"),
-        ("a price between two others", true, json!([line("1", "0.47", 19)]), "0.47"),
-        ("tax rounded once", false, json!(vec![line("1", "0.83", 19); 7]), "6.91"),
-        ("200 lines", true, json!(vec![line("1", "1.99", 19); 200]), "398.00"),
-    ] {
-        let order = json!({"customerId": "c", "currency": "EUR", "pricesIncludeTax": includes_tax, "items": items, "totals": {"gross": gross}});
-        let sent = message(Notice::OrderCreated, name, &[("order", &order)]);
-        gateway.tell(&sent).await.unwrap_or_else(|failure| panic!("{name}: {failure}"));
-        gateway.advance(&sent).await.unwrap_or_else(|failure| panic!("{name}: {failure}"));
-        let sale = tryton.rows(&format!(
-            "SELECT id, printf('%.2f', total_amount_cache) AS total FROM sale_sale WHERE web_id = '{name}'"
-        ));
-        let invoice = tryton.shown("account.invoice", "total_amount").pop().expect("a confirmed sale has an invoice");
-        assert_eq!((&sale[0]["total"], &invoice["total_amount"]["decimal"]), (&json!(gross), &json!(gross)), "{name}");
-    }
+    vec![
+        ("without-tax", "52.60", net(&[line("2", "19.90", 19), line("1", "4.90", 7)])),
+        ("with-tax", "72.96", gross(&[line("3", "19.99", 19), line("1", "12.99", 7)])),
+        ("austria", "12.00", to("AT")),
+        ("france", "12.00", to("FR")),
+        ("discount-and-gift-card", "4.99", gross(&[line("1", "19.99", 19), discount, gift_card])),
+        ("half-a-piece", "11.84", net(&[line("0.5", "19.90", 19)])),
+        ("dollars", "23.80", json!({"items": [line("2", "10", 19)], "currency": "USD"})),
+        ("300-pieces", "297.00", gross(&[line("300", "0.99", 19)])),
+        ("between-two-prices", "0.47", gross(&[line("1", "0.47", 19)])),
+        ("tax-rounded-once", "6.91", net(&vec![line("1", "0.83", 19); 7])),
+        ("200-lines", "398.00", gross(&vec![line("1", "1.99", 19); 200])),
+    ]
 }
 
-/// What went back is what the credit notes say, each a draft, before and after the invoice is posted; the answer to one is lost.
-#[actix_web::test]
-async fn each_refund_is_one_draft_of_a_credit_note() {
-    let tryton = Tryton::start();
-    let gateway = gateway(&tryton);
-    let order = json!({"customerId": "c", "currency": "EUR", "pricesIncludeTax": true, "totals": {"gross": "72.96"}, "items": [
-        {"lineId": "1", "sku": "TEE-BLK-M", "qty": 3, "total": "59.97", "taxes": [{"rate": 19}]},
-        {"lineId": "2", "sku": "MUG-01", "qty": 1, "total": "12.99", "taxes": [{"rate": 7}]}]});
-    let sent = message(Notice::OrderCreated, "web/1", &[("order", &order)]);
-    gateway.tell(&sent).await.unwrap_or_else(|failure| panic!("{failure}"));
-    gateway.advance(&sent).await.unwrap_or_else(|failure| panic!("{failure}"));
-    let pieces = tryton.count("stock_move");
-    for (number, (amount, items)) in (1..).zip([("19.99", json!([{"lineId": "1", "qty": 1}])), ("52.97", json!([]))]) {
-        let refund = json!({"refundId": format!("ref_{number}"), "orderId": "o", "amount": amount, "currency": "EUR", "items": items});
-        let sent = message(Notice::RefundCreated, "web/1", &[("order", &order), ("refund", &refund)]);
-        assert_eq!(gateway.find(&sent).await, Ok(None));
-        let taken = gateway.tell(&sent).await.unwrap_or_else(|failure| panic!("{failure}"));
-        let again = gateway.tell(&sent).await.unwrap_or_else(|failure| panic!("{failure}"));
-        assert_eq!((taken.before, again.before), (false, true));
-        let note = tryton.shown("account.invoice", "total_amount").pop().expect("it has a credit note");
-        assert_eq!(note["total_amount"]["decimal"], format!("-{amount}"));
-        assert_eq!(tryton.count("account_invoice WHERE state = 'draft'"), 1 + number);
+/// The bookkeeper posts the oldest draft of an invoice or credit note. Returns its total and its tax.
+fn post(tryton: &Tryton) -> [Decimal; 2] {
+    let drafts = "account_invoice WHERE state = 'draft'";
+    tryton.until(drafts, 1);
+    let id = tryton.rows(&format!("SELECT min(id) AS id FROM {drafts}"))[0]["id"].clone();
+    let day = json!({"__class__": "date", "year": 2026, "month": 3, "day": 2});
+    tryton.staff(&format!("PUT account.invoice/{id}?f=id"), &json!({"invoice_date": day}));
+    let posted = tryton.staff(&format!("POST account.invoice/{id}/post?f=total_amount&f=tax_amount"), &json!({}));
+    ["total_amount", "tax_amount"].map(|field| decimal(posted[field]["decimal"].as_str().expect("an amount")))
+}
+
+fn decimal(text: &str) -> Decimal {
+    text.parse().expect("a decimal")
+}
+
+on_both_databases! {
+    async fn sale_invoice_and_credit_notes_have_the_amounts_of_the_shop(world: World) {
+        let tryton = Tryton::start();
+        tryton.execute("UPDATE product_uom SET digits = 2, rounding = 0.01 WHERE symbol = 'u'");
+        let (wire, relay, shop) = (Wire::to(tryton.address()), relay(&world, &tryton, SETTINGS), shop(&world, &tryton, Target::Confirmed));
+        let account = tryton.rows("SELECT invoice_account AS id FROM account_tax")[0]["id"].clone();
+        let [austria, france] = ["AT", "FR"].map(|name| {
+            let tax = json!({"name": name, "description": name, "type": "percentage", "rate": {"__class__": "Decimal", "decimal": "0.2"},
+                "invoice_account": account, "credit_note_account": account});
+            tryton.staff("POST account.tax?f=id", &tax)["id"].clone()
+        });
+        let options = json!({"webShop": tryton.web_shop(), "taxes": {"AT:20": austria, "FR:20": france}}).to_string();
+        set(&world, &Connection { options, ..connection(&tryton, wire.address(), Target::Confirmed) });
+        for (name, gross, mut order) in table() {
+            let currency = order["currency"].as_str().unwrap_or("EUR").to_owned();
+            (order["externalOrderId"], order["customerId"], order["currency"]) = (json!(name), json!("c"), json!(currency));
+            (order["totals"], order["items"][0]["lineId"]) = (json!({"gross": gross}), json!("a"));
+            let (order_id, _) = create(&shop, &order).await;
+            relay.drain(&world).await;
+            let sale = tryton.rows(&format!("SELECT printf('%.2f', total_amount_cache) AS total FROM sale_sale WHERE reference = '{name}'"));
+            assert_eq!(sale, [json!({"total": gross})], "{name}");
+            let refund = async |id: &str, amount: Decimal, items: Value| {
+                let refund = json!({"orderId": order_id, "amount": amount.to_string(), "currency": currency, "items": items});
+                shop.post("/v1/refunds", &format!("{name}-{id}"), &refund).await.expect(201);
+                wire.lose_the_answer_to("/sale.sale");
+                relay.drain(&world).await;
+            };
+            // A part, with its line, before the invoice is posted; the rest after it.
+            let gross = decimal(gross);
+            let part = (gross / Decimal::from(3)).round_dp(2);
+            refund("part", part, json!([{"lineId": "a", "qty": 0, "amount": part.to_string()}])).await;
+            let [invoice, first] = [post(&tryton), post(&tryton)];
+            refund("rest", gross - part, json!([])).await;
+            let last = post(&tryton);
+            assert_eq!([invoice[0], -first[0], -last[0]], [gross, part, gross - part], "{name}");
+            // Tryton rounds the tax of each line.
+            let rounding = Decimal::new(5, 3) * Decimal::from(order["items"].as_array().map_or(0, Vec::len) + 2);
+            assert!((invoice[1] + first[1] + last[1]).abs() <= rounding, "{name}: {invoice:?} {first:?} {last:?}");
+        }
+        assert_eq!((wire.lost(), tryton.count("sale_sale WHERE origin IS NOT NULL"), tryton.count("account_invoice")), (22, 22, 33));
+        for (tax, name) in [(austria, "austria"), (france, "france")] {
+            let taxed = format!("account_invoice_tax t JOIN account_invoice_line i ON i.invoice = t.invoice \
+                JOIN sale_line l ON i.origin = 'sale.line,' || l.id JOIN sale_sale s ON s.id = l.sale WHERE t.tax = {tax}");
+            assert_eq!(tryton.rows(&format!("SELECT DISTINCT s.reference AS name FROM {taxed}")), [json!({"name": name})]);
+        }
+        assert_eq!(tryton.count("stock_shipment_out_return"), 0, "nothing comes back into the stock by itself");
     }
-    assert_eq!(tryton.count("sale_sale WHERE origin = 'sale.sale,1'"), 2);
-    assert_eq!(tryton.count("stock_move"), pieces, "nothing comes back into the stock by itself");
 }

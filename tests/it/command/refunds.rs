@@ -61,6 +61,16 @@ on_both_databases! {
         assert_eq!(world.count("refunds"), 2);
     }
 
+    async fn an_order_takes_a_hundred_refunds(world: World) {
+        let teller = teller(&world);
+        let order_id = order(&world, "o1", "39.90").await;
+        for number in 0..100 {
+            refund(&teller, &number.to_string(), &order_id, "0.01", None).await.expect(201);
+        }
+        assert_eq!(refund(&teller, "more", &order_id, "0.01", None).await.expect(409).error(), "RefundTooHigh");
+        assert_eq!(world.count("refunds"), 100);
+    }
+
     async fn a_refused_refund_leaves_nothing_but_its_claim_and_its_answer(world: World) {
         let teller = teller(&world);
         let order_id = order(&world, "o1", "39.90").await;

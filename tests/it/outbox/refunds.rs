@@ -40,7 +40,7 @@ on_both_databases! {
         // What the credit note is made of.
         assert_eq!(message.as_object_mut().and_then(|message| message.remove("order")).expect("it has it")["items"][0]["sku"], "ABC");
         let refund_id = world.rows("SELECT refund_id FROM refunds")[0]["refund_id"].clone();
-        assert_eq!(message, json!({"type": "refund.created", "reference": "web/one", "orderId": order_id,
+        assert_eq!(message, json!({"type": "refund.created", "reference": "web/one", "orderId": order_id, "earlierRefunds": [],
             "refund": {"refundId": refund_id, "orderId": order_id, "amount": "5", "currency": "EUR", "externalRefundId": "r1"}}));
         // The version before passes over this destination, and can read this kind.
         assert_eq!(world.rows("SELECT channel, kind FROM outbox WHERE channel <> 'erp'"), [json!({"channel": "erp.refund", "kind": "payment.received"})]);
