@@ -26,6 +26,7 @@ mod listing;
 mod none;
 mod odoo;
 mod options;
+mod payment;
 mod price;
 mod refund;
 mod sale_options;

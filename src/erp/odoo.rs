@@ -9,7 +9,7 @@ use rust_decimal::Decimal;
 use serde_json::json;
 
 use super::options::GatewayOptions;
-use super::sale_options::{Payments, Target};
+use super::sale_options::Target;
 use super::{
     Access, Changes, Delivery, Driver, Failure, Gateway, Notice, Pending, Taken, Verification, comparison, value,
 };
@@ -296,7 +296,7 @@ impl Gateway for Odoo {
             Notice::OrderCreated | Notice::OrderReplaced | Notice::OrderCancelled | Notice::RefundCreated => {
                 Verification::LookThenSend
             }
-            Notice::PaymentReceived => self.options.sales.payments.verification(),
+            Notice::PaymentReceived => self.options.sales.payment_verification(),
         }
     }
 
@@ -323,7 +323,7 @@ impl Gateway for Odoo {
                 Notice::OrderCreated | Notice::OrderReplaced => {
                     session.find_order(&delivery.reference, &delivery.order()?).await
                 }
-                Notice::PaymentReceived => session.find_note(delivery).await,
+                Notice::PaymentReceived => session.find_payment(delivery).await,
                 Notice::RefundCreated => session.find_refund(delivery).await,
                 Notice::OrderCancelled => {
                     let sale = session.find(&delivery.reference, FIELDS).await?;
@@ -339,8 +339,7 @@ impl Gateway for Odoo {
             match delivery.notice {
                 Notice::OrderCreated | Notice::OrderReplaced => session.create(delivery).await,
                 Notice::OrderCancelled => session.cancel(&delivery.reference).await,
-                Notice::PaymentReceived if self.options.sales.payments == Payments::Ignore => Ok(Taken::now(None)),
-                Notice::PaymentReceived => session.note_payment(delivery).await,
+                Notice::PaymentReceived => session.pay(delivery).await,
                 Notice::RefundCreated => session.refund(delivery).await,
             }
         })

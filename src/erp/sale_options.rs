@@ -16,9 +16,14 @@ pub(super) struct SaleOptions {
     /// How far a sale is driven.
     #[arg(long, value_enum, default_value_t)]
     pub(super) target: Target,
-    /// What becomes of payments: a note at the sale, or nothing.
+    /// What becomes of payments without a journal: a note at the sale, or nothing.
     #[arg(long, value_enum, default_value_t)]
     pub(super) payments: Payments,
+    /// A journal of the ERP in which the payments of a method are booked, such as card=7, or those in one currency, such as
+    /// USD:card=8; may be repeated.
+    #[arg(long = "journal", value_name = "[CURRENCY:]METHOD=ID")]
+    #[serde(skip_serializing_if = "Vec::is_empty", with = "Named")]
+    pub(super) journals: Vec<Named>,
     /// A unit of the ERP for a UN/ECE code, such as KGM=2; may be repeated. Default: pieces in the unit of the product, common
     /// units by themselves.
     #[arg(long = "unit", value_name = "CODE=ID")]
@@ -38,10 +43,21 @@ pub(super) struct SaleOptions {
 impl SaleOptions {
     /// Says what is wrong where the types cannot tell.
     pub(super) fn check(&self) -> Result<(), String> {
+        check_names("--journal", &self.journals)?;
         check_names("--unit", &self.units)?;
         check_names("--tax", &self.taxes)?;
         tax::check(&self.taxes)?;
         self.skus.check()
+    }
+
+    /// What follows when nobody knows whether the ERP has heard of a payment. Nothing keeps a second note away, nor a second payment in
+    /// Tryton, so that "not found" has to wait.
+    pub(super) fn payment_verification(&self) -> Verification {
+        if self.payments == Payments::Ignore && self.journals.is_empty() {
+            Verification::SendAgain
+        } else {
+            Verification::LookAndWait
+        }
     }
 }
 
@@ -58,7 +74,7 @@ pub enum Target {
     Confirmed,
 }
 
-/// What becomes of payments. A sale has no place for them: an ERP books them where its accounting is set up for it.
+/// What becomes of payments whose method has no journal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Payments {
@@ -67,17 +83,6 @@ pub(super) enum Payments {
     Note,
     /// The ERP is told nothing of them.
     Ignore,
-}
-
-impl Payments {
-    /// What follows when nobody knows whether the ERP has heard of a payment. Nothing keeps a second note away, so that "not
-    /// found" has to wait.
-    pub(super) fn verification(self) -> Verification {
-        match self {
-            Payments::Note => Verification::LookAndWait,
-            Payments::Ignore => Verification::SendAgain,
-        }
-    }
 }
 
 /// Products by the kind of line: the codes of the ERP's products.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use clap::{ArgMatches, Args, Command};
 
 use super::options::GatewayOptions;
-use super::sale_options::Payments;
+use super::payment::{Entry, entry};
 use super::{Access, Changes, Delivery, Driver, Failure, Gateway, Listing, Notice, Pending, Taken, Verification, tax};
 use crate::connection::Connection;
 use crate::db;
@@ -105,7 +105,7 @@ impl Tryton {
     async fn session(&self, now: Option<db::Instant>) -> Result<Session<'_>, Failure> {
         let rest = now.map_or_else(|| self.rest.clone(), |now| self.rest.at(now));
         let shop = self.shop(&rest, now).await?;
-        let rest = rest.of_company(shop.company);
+        let rest = rest.with("company", value::integer(shop.company));
         Ok(Session { rest, shop, options: &self.options, shelf: &self.shelf, now })
     }
 
@@ -297,7 +297,7 @@ impl Gateway for Tryton {
             Notice::OrderCreated | Notice::OrderReplaced | Notice::OrderCancelled | Notice::RefundCreated => {
                 Verification::LookThenSend
             }
-            Notice::PaymentReceived => self.options.sales.payments.verification(),
+            Notice::PaymentReceived => self.options.sales.payment_verification(),
         }
     }
 
@@ -320,7 +320,7 @@ impl Gateway for Tryton {
                 Notice::OrderCreated | Notice::OrderReplaced => {
                     session.find_order(&delivery.reference, &delivery.order()?).await
                 }
-                Notice::PaymentReceived => session.find_note(delivery).await,
+                Notice::PaymentReceived => session.find_payment(delivery).await,
                 Notice::RefundCreated => session.find_refund(delivery).await,
                 Notice::OrderCancelled => {
                     let sale = session.find(&delivery.reference).await?.filter(|sale| state(sale) == "cancelled");
@@ -332,14 +332,16 @@ impl Gateway for Tryton {
 
     fn tell<'a>(&'a self, delivery: &'a Delivery) -> Pending<'a, Taken> {
         Box::pin(async {
-            if delivery.notice == Notice::PaymentReceived && self.options.sales.payments == Payments::Ignore {
+            if delivery.notice == Notice::PaymentReceived
+                && matches!(entry(delivery, &self.options.sales)?, Entry::Nothing)
+            {
                 return Ok(Taken::now(None));
             }
             let session = self.session(Some(delivery.now)).await?;
             match delivery.notice {
                 Notice::OrderCreated | Notice::OrderReplaced => session.create(delivery).await,
                 Notice::OrderCancelled => session.cancel(&delivery.reference).await,
-                Notice::PaymentReceived => session.note_payment(delivery).await,
+                Notice::PaymentReceived => session.pay(delivery).await,
                 Notice::RefundCreated => session.refund(delivery).await,
             }
         })

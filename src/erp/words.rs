@@ -3,9 +3,7 @@
 use chrono::SecondsFormat;
 
 use super::{Delivery, Failure};
-use crate::body::Body;
 use crate::order::{Address, Order, OrderLine, OrderPayment};
-use crate::payment::Payment;
 
 /// What people at the ERP should read: the customer's note, the pick-up point, how it is paid.
 pub(super) fn comment(order: &Order) -> Option<String> {
@@ -85,8 +83,7 @@ pub(super) fn each_line<T>(order: &Order, make: impl Fn(&OrderLine) -> Result<T,
 /// The same in every attempt: what was paid, and the name of the message, by which the note is found again.
 pub(super) fn payment(delivery: &Delivery) -> Result<String, Failure> {
     let told = delivery.document.get("payment");
-    let unreadable = || Failure::Conflict("the stored message has no payment that can be read".to_owned());
-    let payment = told.and_then(Payment::read).ok_or_else(unreadable)?;
+    let payment = super::payment::read(delivery)?;
     let lines = [
         Some(format!("Payment received: {} {}", payment.amount, payment.currency)),
         Some(format!("Method: {}", payment.method)),

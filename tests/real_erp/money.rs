@@ -6,7 +6,7 @@ use order_service::erp::Target;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 
-use crate::bench::{connection, create, relay, shop};
+use crate::bench::{connection, create, order, relay, shop};
 use crate::harness::relay::set;
 use crate::harness::world::{World, on_both_databases};
 use crate::tryton::Tryton;
@@ -57,6 +57,34 @@ fn decimal(text: &str) -> Decimal {
 }
 
 on_both_databases! {
+    async fn a_payment_is_booked_once_in_the_journal_of_its_method_and_pays_the_invoice(world: World) {
+        let tryton = Tryton::start();
+        let (wire, relay, shop) = (Wire::to(tryton.address()), relay(&world, &tryton, SETTINGS), shop(&world, &tryton, Target::Confirmed));
+        let options = json!({"webShop": tryton.web_shop(), "journals": {"card": 1, "wrong": 99}}).to_string();
+        set(&world, &Connection { options, ..connection(&tryton, wire.address(), Target::Confirmed) });
+        let pay = async |order_id: &str, method: &str, reference: &str| {
+            let payment = json!({"orderId": order_id, "amount": "11.84", "currency": "EUR", "method": method, "reference": reference,
+                "paidAt": "2026-03-02T08:00:00Z"});
+            shop.post("/v1/payments", reference, &payment).await.expect(201);
+            relay.drain(&world).await;
+        };
+        let (order_id, _) = create(&shop, &order("1")).await;
+        for step in ["/account.payment.group", "/submit", "/proceed", "/succeed"] {
+            wire.lose_the_answer_to(step);
+            pay(&order_id, "card", step).await;
+        }
+        let booked = tryton.count("account_payment WHERE state = 'succeeded' AND clearing_move IS NOT NULL");
+        assert_eq!((wire.lost(), booked), (4, 4), "{:?}", world.rows("SELECT detail FROM attempts"));
+        post(&tryton);
+        tryton.until("account_invoice WHERE state = 'paid'", 1);
+
+        let (order_id, _) = create(&shop, &order("2")).await;
+        pay(&order_id, "cod", "a").await;
+        pay(&order_id, "wrong", "b").await;
+        assert_eq!((tryton.count("account_payment"), tryton.count("ir_note")), (4, 1));
+        assert_eq!((world.count("outbox WHERE state = 'parked'"), world.count("connections WHERE failures > 0")), (1, 0));
+    }
+
     async fn sale_invoice_and_credit_notes_have_the_amounts_of_the_shop(world: World) {
         let tryton = Tryton::start();
         tryton.execute("UPDATE product_uom SET digits = 2, rounding = 0.01 WHERE symbol = 'u'");

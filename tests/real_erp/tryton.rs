@@ -98,14 +98,6 @@ impl Tryton {
         sqlite_rows(&mut self.open(), query).unwrap_or_else(|error| panic!("{query}: {error}"))
     }
 
-    /// All records of a model with one of their fields, as the ERP shows them to its staff, in the order of their ids.
-    pub fn shown(&self, model: &str, field: &str) -> Vec<Value> {
-        let rows = self.staff(&format!("GET {model}?f={field}"), &json!({}));
-        let mut rows = rows.as_array().cloned().expect("the ERP answers with a list");
-        rows.sort_by_key(|row| row["id"].as_u64());
-        rows
-    }
-
     /// A request of a member of the staff, such as `POST sale.sale/1/cancel`. It must succeed.
     pub fn staff(&self, request: &str, body: &Value) -> Value {
         let (method, path) = request.split_once(' ').expect("a method and a path");

@@ -34,6 +34,16 @@ impl Session<'_> {
         Ok(format!("Odoo answers: {names}, and the key may write orders"))
     }
 
+    /// Makes sure that the user of the key may write into the books. Without the right this message waits for a person, and orders go on.
+    pub(super) async fn check_accounting_right(&self, model: &str, what: &str) -> Result<(), Failure> {
+        match self.api.ask((model, "has_access"), &json!({"operation": "create"})).await? {
+            Said::Done(Json::Bool(false)) => Err(Failure::Conflict(format!(
+                "the user of the key may not write {what}; add the group account.group_account_invoice to it, and retry"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
     /// Makes sure that nothing is missing that every order needs. Odoo refuses what is not allowed as it refuses a bad order, and no
     /// order must be lost to that.
     pub(super) async fn check_rights(&self) -> Result<(), Failure> {

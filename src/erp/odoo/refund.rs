@@ -3,9 +3,7 @@
 //!
 //! This user of Odoo's may have no right to it. That stops refunds, one by one, and never the orders.
 
-use serde_json::json;
-
-use super::api::{Row, Said};
+use super::api::Row;
 use super::catalogue::{self, Catalogue, Units};
 use super::external_id::{ExternalId, MODULE};
 use super::sale::{self, Mapping};
@@ -13,7 +11,6 @@ use super::{Session, html, imported, linked_id};
 use crate::erp::comparison::{self, Sale};
 use crate::erp::refund::{self, CreditNote};
 use crate::erp::{Delivery, Failure, Taken};
-use crate::json::Json;
 
 const MODEL: &str = "account.move";
 
@@ -23,12 +20,12 @@ const FIELDS: &[&str] = &["name", "amount_untaxed", "amount_total", "currency_id
 impl Session<'_> {
     /// The credit note of a refund.
     pub(super) async fn find_refund(&self, delivery: &Delivery) -> Result<Option<Taken>, Failure> {
-        self.check_right().await?;
+        self.check_accounting_right(MODEL, "credit notes").await?;
         self.credit_note(&refund::read(delivery)?).await
     }
 
     pub(super) async fn refund(&self, delivery: &Delivery) -> Result<Taken, Failure> {
-        self.check_right().await?;
+        self.check_accounting_right(MODEL, "credit notes").await?;
         let credit = refund::read(delivery)?;
         if let Some(taken) = self.credit_note(&credit).await? {
             return Ok(taken);
@@ -73,17 +70,6 @@ impl Session<'_> {
         let differs = |difference| Failure::Conflict(format!("the ERP's credit note (id {id}) has {difference}"));
         comparison::rounding(&theirs, &credit.order).map_err(differs)?;
         Ok(Some(Taken::before(name)))
-    }
-
-    /// Makes sure that the user of the key may write credit notes.
-    async fn check_right(&self) -> Result<(), Failure> {
-        match self.api.ask((MODEL, "has_access"), &json!({"operation": "create"})).await? {
-            Said::Done(Json::Bool(false)) => Err(Failure::Conflict(
-                "the user of the key may not write credit notes; add the group account.group_account_invoice to it, and retry"
-                    .to_owned(),
-            )),
-            _ => Ok(()),
-        }
     }
 }
 

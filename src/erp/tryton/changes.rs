@@ -1,6 +1,5 @@
 //! The sales of the web shop that were shipped or cancelled since a moment, each with its lines and shipments in one answer.
 
-use super::rest::Said;
 use super::value::{self, condition, id, list, quantity, records, text};
 use super::{SALE, Session, state};
 use crate::db;
@@ -42,7 +41,7 @@ impl Session<'_> {
         self.require(&[SHIPMENT, "stock.move"], &["read"], "Sales").await?;
         let changed = |field| condition(field, ">=", value::instant(since));
         let (mut fields, mut touched) = (FIELDS.to_vec(), vec![Json::from("OR"), changed("shipments.write_date")]);
-        if self.has_tracking().await? {
+        if self.rest.has_field(SHIPMENT, "shipping_reference").await? {
             self.require(&["stock.package"], &["read"], "Stock").await?;
             fields.extend(TRACKING);
             touched.push(changed("shipments.packages.write_date"));
@@ -56,14 +55,6 @@ impl Session<'_> {
         ]);
         let rows = self.rest.page(SALE, domain, &fields, Some(PAGE)).await?;
         Ok(Changes::page(&rows, rows.iter().filter_map(changed_sale).collect()))
-    }
-
-    async fn has_tracking(&self) -> Result<bool, Failure> {
-        let question = Json::object([("fields_names", list([Json::from("shipping_reference")]))]);
-        match self.rest.call(SHIPMENT, "fields_get", &question).await? {
-            Said::Done(fields) => Ok(fields.get("shipping_reference").is_some()),
-            _ => Err(Failure::Misconfigured("the ERP does not show the fields of its shipments".to_owned())),
-        }
     }
 }
 

@@ -4,7 +4,7 @@ use clap::Args;
 use serde::{Deserialize, Serialize};
 
 use crate::erp::options::GatewayOptions;
-use crate::erp::sale_options::SaleOptions;
+use crate::erp::sale_options::{SaleOptions, Target};
 
 /// The options of a connection.
 #[derive(Clone, Debug, PartialEq, Eq, Args, Serialize, Deserialize)]
@@ -29,6 +29,12 @@ impl GatewayOptions for Options {
         let ids = [("webShop", self.web_shop)].into_iter().chain(self.company.map(|id| ("company", id)));
         if let Some((name, _)) = ids.into_iter().find(|(_, id)| *id == 0) {
             return Err(format!("'{name}' is an id in the ERP, 1 or more, and not 0"));
+        }
+        if !self.sales.journals.is_empty() && self.sales.target != Target::Confirmed {
+            return Err(
+                "--journal needs --target confirmed: Tryton takes no payment of a draft, and confirms a paid quotation"
+                    .to_owned(),
+            );
         }
         self.sales.check()
     }

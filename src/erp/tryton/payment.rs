@@ -1,25 +1,95 @@
-//! Payments as notes at the sale. A sale has no place for a payment, and a note changes nothing of it: a comment would be
-//! printed for the customer, and to write it would undo what a person writes at the same time.
+//! Payments. One that has a journal becomes a succeeded payment of the sale (module `sale_payment`). Any other is a note at the sale: a
+//! comment would be printed for the customer. Tryton keeps neither unique, so that each is looked for before it is made.
 
 use super::rest::Said;
-use super::{Session, value};
+use super::{SALE, Session, gone, no_id, state, value};
+use crate::erp::payment::{Booking, Entry, entry, not_booked};
 use crate::erp::{Delivery, Failure, Taken, words};
 use crate::json::Json;
 
 const NOTE: &str = "ir.note";
+const PAYMENT: &str = "account.payment";
+const GROUP: &str = "account.payment.group";
+
+/// The states of a payment on its way, and the button that leads out of each.
+const STEPS: [(&str, &str); 3] = [("draft", "submit"), ("submitted", "proceed"), ("processing", "succeed")];
 
 impl Session<'_> {
-    /// The note of a payment, by the message's name in it.
-    pub(super) async fn find_note(&self, delivery: &Delivery) -> Result<Option<Taken>, Failure> {
-        match self.sale_of_note(delivery).await? {
-            Some(sale) => self.note_of(sale, delivery).await,
-            None => Ok(None),
+    /// The succeeded payment, or its note.
+    pub(super) async fn find_payment(&self, delivery: &Delivery) -> Result<Option<Taken>, Failure> {
+        let Some(sale) = self.sale_id(delivery).await? else { return Ok(None) };
+        let Entry::Booking(booking) = entry(delivery, &self.options.sales)? else {
+            return self.note_of(sale, delivery).await;
+        };
+        let payment = self.payment(sale, &booking).await?;
+        Ok(payment.filter(|payment| state(payment) == "succeeded").map(|_| Taken::before(None)))
+    }
+
+    pub(super) async fn pay(&self, delivery: &Delivery) -> Result<Taken, Failure> {
+        let sale = self.sale_id(delivery).await?;
+        let sale = sale.ok_or_else(|| Failure::Refused("the ERP has no sale of this order any more".to_owned()))?;
+        let Entry::Booking(booking) = entry(delivery, &self.options.sales)? else {
+            return self.note(sale, delivery).await;
+        };
+        let mut payment = match self.payment(sale, &booking).await? {
+            Some(payment) if state(&payment) == "succeeded" => return Ok(Taken::before(None)),
+            Some(payment) => payment,
+            None => self.make_payment(sale, &booking).await?,
+        };
+        let id = value::id(&payment, &["id"]).ok_or_else(no_id)?;
+        // Else Tryton books it on the day of the request.
+        let rest = self.rest.with("clearing_date", value::date(booking.day));
+        for (from, button) in STEPS {
+            if state(&payment) == from {
+                payment = done(rest.press((PAYMENT, id), button, &["state"]).await?)?;
+            }
+        }
+        match state(&payment) {
+            "succeeded" => Ok(Taken::now(None)),
+            other => Err(not_booked(&format!("its state there is '{other}'"))),
         }
     }
 
-    pub(super) async fn note_payment(&self, delivery: &Delivery) -> Result<Taken, Failure> {
-        let sale = self.sale_of_note(delivery).await?;
-        let sale = sale.ok_or_else(|| Failure::Refused("the ERP has no sale of this order any more".to_owned()))?;
+    /// Looks for a payment. Without the module or the right this message waits for a person, and orders go on.
+    async fn payment(&self, sale: i64, booking: &Booking) -> Result<Option<Json>, Failure> {
+        if !self.rest.has_field(SALE, "payments").await? {
+            return Err(not_booked(
+                "activate its module sale_payment, and add the group Payment to the user of the key",
+            ));
+        }
+        self.require(&[PAYMENT, GROUP], &["read", "create", "write"], "Payment").await.map_err(
+            |failure| match failure {
+                Failure::Misconfigured(text) => not_booked(&text),
+                other => other,
+            },
+        )?;
+        let domain = value::list([
+            value::condition("origin", "=", Json::from(resource(sale))),
+            // Tryton stores a text without the blanks at its ends.
+            value::condition("reference", "=", Json::from(booking.name.trim())),
+        ]);
+        Ok(self.rest.search(PAYMENT, domain, &["state"]).await?.into_iter().next())
+    }
+
+    /// Tryton processes payments in groups: one request makes a group with this payment in it.
+    async fn make_payment(&self, sale: i64, booking: &Booking) -> Result<Json, Failure> {
+        let sold = self.rest.record(SALE, sale, &["party"]).await?.ok_or_else(gone)?;
+        let (journal, kind) = (("journal", value::integer(booking.journal)), ("kind", Json::from("receivable")));
+        let payment = Json::object([
+            journal.clone(),
+            kind.clone(),
+            ("party", value::integer(value::id(&sold, &["party"]).ok_or_else(no_id)?)),
+            ("origin", Json::from(resource(sale))),
+            ("reference", Json::from(booking.name.trim())),
+            ("amount", value::amount(booking.amount)),
+            ("date", value::date(booking.day)),
+        ]);
+        let group = Json::object([journal, kind, ("payments", value::made([payment]))]);
+        let group = done(self.rest.create(GROUP, &group, &["payments.state"]).await?)?;
+        value::records(&group, "payments").first().cloned().ok_or_else(no_id)
+    }
+
+    async fn note(&self, sale: i64, delivery: &Delivery) -> Result<Taken, Failure> {
         if let Some(taken) = self.note_of(sale, delivery).await? {
             return Ok(taken);
         }
@@ -34,7 +104,7 @@ impl Session<'_> {
         }
     }
 
-    async fn sale_of_note(&self, delivery: &Delivery) -> Result<Option<i64>, Failure> {
+    async fn sale_id(&self, delivery: &Delivery) -> Result<Option<i64>, Failure> {
         Ok(self.find(&delivery.reference).await?.and_then(|sale| value::id(&sale, &["id"])))
     }
 
@@ -51,6 +121,14 @@ impl Session<'_> {
     }
 }
 
+fn done(said: Said) -> Result<Json, Failure> {
+    match said {
+        Said::Done(record) => Ok(record),
+        Said::Refused(text) => Err(not_booked(&text)),
+        Said::Missing => Err(not_booked("it has just been deleted")),
+    }
+}
+
 fn resource(sale: i64) -> String {
-    format!("{},{sale}", super::SALE)
+    format!("{SALE},{sale}")
 }

@@ -26,7 +26,7 @@ pub(super) struct Rest {
     key: String,
     /// Where the key comes from, for messages.
     key_name: String,
-    company: Option<i64>,
+    context: Vec<(json::Name, Json)>,
     /// The time of the attempt: a `Retry-After` may be a date.
     now: Option<db::Instant>,
 }
@@ -55,12 +55,14 @@ impl Rest {
             ));
         }
         let (key, key_name) = (bearer_key((key_name, key), "Tryton")?, key_name.to_owned());
-        Ok(Rest { client: client.clone(), base: url, key, key_name, company: None, now: None })
+        Ok(Rest { client: client.clone(), base: url, key, key_name, context: Vec::new(), now: None })
     }
 
-    /// The same, in the context of a company: its accounts, its prices.
-    pub(super) fn of_company(&self, company: i64) -> Rest {
-        Rest { company: Some(company), ..self.clone() }
+    /// The same, with one more member in the context of its requests, such as the company whose accounts and prices count.
+    pub(super) fn with(&self, name: &'static str, value: Json) -> Rest {
+        let mut rest = self.clone();
+        rest.context.push((name.into(), value));
+        rest
     }
 
     /// The same, at the time of an attempt.
@@ -138,6 +140,15 @@ impl Rest {
         self.send(request, arguments).await.map_err(nothing_changed)
     }
 
+    /// Whether a model has a field, and so whether the module that brings it is activated.
+    pub(super) async fn has_field(&self, model: &str, field: &str) -> Result<bool, Failure> {
+        let question = Json::object([("fields_names", value::list([Json::from(field)]))]);
+        match self.call(model, "fields_get", &question).await? {
+            Said::Done(fields) => Ok(fields.get(field).is_some()),
+            _ => Err(Failure::Misconfigured(format!("the ERP does not show the fields of {model}"))),
+        }
+    }
+
     async fn ask(&self, request: RequestBuilder) -> Result<Said, Failure> {
         let answer = self.client.send_up_to(self.signed(request), MAX_ANSWER).await.map_err(nothing_changed)?;
         match answer.status {
@@ -154,15 +165,10 @@ impl Rest {
     }
 
     fn signed(&self, request: RequestBuilder) -> RequestBuilder {
-        let request =
-            request.header("authorization", format!("Bearer {}", self.key)).header("accept", "application/json");
-        match self.company {
-            Some(company) => {
-                let context = Json::object([("company", value::integer(company))]);
-                request.header("x-tryton-context", encoded(&context))
-            }
-            None => request,
-        }
+        request
+            .header("authorization", format!("Bearer {}", self.key))
+            .header("accept", "application/json")
+            .header("x-tryton-context", encoded(&Json::Object(self.context.clone())))
     }
 
     fn url(&self, path: &[&str], fields: Fields<'_>) -> Result<Url, Failure> {

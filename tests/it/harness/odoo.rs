@@ -54,6 +54,11 @@ const COLUMNS: &[&str] = &[
     "price_unit",
     "discount",
     "tax_ids/.id",
+    "payment_type",
+    "journal_id/.id",
+    "amount",
+    "date",
+    "memo",
     "move_type",
     "partner_id/.id",
     "currency_id/.id",
@@ -81,6 +86,8 @@ pub struct Odoo {
     pub changed: Vec<Value>,
     /// Its credit notes, with their totals.
     pub credit_notes: Vec<Value>,
+    /// Its payments.
+    pub payments: Vec<Value>,
     /// Its contacts, as they were sent.
     pub partners: Vec<Value>,
     /// What was written at orders.
@@ -191,6 +198,13 @@ impl Odoo {
                 Ok(json!({"records": self.changed.iter().filter(is_asked).take(10).collect::<Vec<_>>()}))
             }
             "load" => self.load(model, sent),
+            "read" | "action_post" if model == "account.payment" => {
+                let payment = self.payments.iter_mut().find(|one| one["id"] == sent["ids"][0]).expect("it is there");
+                if method == "action_post" {
+                    payment["state"] = json!("in_process");
+                }
+                Ok(json!([payment]))
+            }
             "read" if model == "account.move" => {
                 let id = sent["ids"][0].clone();
                 Ok(self.credit_notes.iter().filter(|note| note["id"] == id).cloned().collect())
@@ -340,11 +354,14 @@ impl Odoo {
                 "invoice_line_ids": (1..=lines.len()).collect::<Vec<_>>(), "sent": [head, lines]
             }));
             id
+        } else if model == "account.payment" {
+            self.payments.push(json!({"id": self.payments.len() + 1, "state": "draft", "sent": head}));
+            self.payments.len()
         } else if model == "sale.order" {
             let id = self.orders.len() + 1;
             self.orders.push(json!({
                 "id": id, "name": format!("S{id:05}"), "state": "draft", "locked": false, "currency_id": [126, "EUR"],
-                "partner_invoice_id": [2, "Acme"],
+                "partner_id": [1, "Acme"], "partner_invoice_id": [2, "Acme"],
                 "delivery_status": false, "invoice_status": "no", "invoice_ids": [], "sent": [head, lines]
             }));
             self.add_up(id - 1);

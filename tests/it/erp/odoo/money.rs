@@ -133,3 +133,30 @@ async fn the_tax_is_that_of_the_country() {
         assert_eq!((&line["order_line/tax_ids/.id"], &line["order_line/price_unit"]), (&json!(tax), &json!(price)));
     }
 }
+
+#[actix_web::test]
+async fn a_payment_is_booked_once_in_the_journal_of_its_method_and_else_is_a_note() {
+    let odoo = FakeOdoo::start();
+    let gateway = sales::gateway(&connection(&odoo, r#"{"database":"shop","journals":{"card":6,"EUR:card":7}}"#));
+    gateway.tell(&created(&sales::small(1))).await.expect("it is taken");
+    let paid = |method: &str| {
+        let payment =
+            json!({"paymentId": "pay_1", "amount": "9.5", "currency": "EUR", "method": method, "reference": "pi_1"});
+        delivery(Notice::PaymentReceived, "web/1", &payment)
+    };
+    odoo.with(|odoo| odoo.forbidden = Some("account.payment"));
+    assert!(matches!(gateway.tell(&paid("card")).await, Err(Failure::Conflict(_))), "the connection does not rest");
+    odoo.with(|odoo| odoo.forbidden = None);
+    for (step, is_booked) in [("account.payment/load", false), ("account.payment/action_post", true)] {
+        odoo.script(step, &[Say::TruthThenCut]);
+        assert!(matches!(gateway.tell(&paid("card")).await, Err(Failure::Unknown(_))), "{step}");
+        assert_eq!(gateway.find(&paid("card")).await.map(|found| found.is_some()), Ok(is_booked), "{step}");
+    }
+    assert!(gateway.tell(&paid("card")).await.is_ok_and(|taken| taken.before));
+    gateway.tell(&paid("cod")).await.expect("it is noted");
+    let (payments, notes) = odoo.with(|odoo| (odoo.payments.clone(), odoo.notes.len()));
+    assert_eq!((payments.len(), notes), (1, 1));
+    let sent =
+        ["journal_id/.id", "partner_id/.id", "amount", "date", "memo"].map(|column| &payments[0]["sent"][column]);
+    assert_eq!(sent, ["7", "1", "9.5", "2026-03-02", "S00001 pi_1"]);
+}
