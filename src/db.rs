@@ -213,13 +213,21 @@ impl Db {
         match self {
             // One round trip. The limit is rounded up, so that it never ends before the caller's timeout; zero would
             // mean "wait for ever".
-            Db::Postgres(postgres) | Db::Citus(postgres) => AnsiTransactionManager::begin_transaction_sql(
+            Db::Postgres(postgres) => AnsiTransactionManager::begin_transaction_sql(
                 postgres.connection(),
                 &format!(
                     "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = {}",
                     lock_wait.as_millis() + 1
                 ),
             ),
+            // Citus passes the whole text of a SET on to its workers, a BEGIN in it too.
+            Db::Citus(postgres) => {
+                AnsiTransactionManager::begin_transaction_sql(
+                    postgres.connection(),
+                    "BEGIN ISOLATION LEVEL READ COMMITTED",
+                )?;
+                return self.wait_for_locks(lock_wait + Duration::from_millis(1));
+            }
             Db::Sqlite(conn) => AnsiTransactionManager::begin_transaction_sql(conn, "BEGIN IMMEDIATE"),
         }?;
         Ok(())

@@ -70,7 +70,8 @@ fn in_turn<T>(
     change: impl FnOnce(&mut PgConnection) -> Result<T, MigrateError>,
 ) -> Result<T, MigrateError> {
     conn.transaction(|conn| {
-        conn.batch_execute("SET LOCAL statement_timeout = 0; SET LOCAL lock_timeout = 0")?;
+        conn.batch_execute("SET LOCAL statement_timeout = 0")?;
+        conn.batch_execute("SET LOCAL lock_timeout = 0")?;
         conn.batch_execute("LOCK TABLE __diesel_schema_migrations IN SHARE ROW EXCLUSIVE MODE")?;
         conn.batch_execute(citus::ONE_AFTER_THE_OTHER)?;
         change(conn)
@@ -107,8 +108,8 @@ pub fn revert(url: &DatabaseUrl) -> Result<Vec<String>, MigrateError> {
     match &mut db {
         Db::Postgres(postgres) | Db::Citus(postgres) => {
             let conn = postgres.connection();
-            conn.batch_execute("SET statement_timeout = 0; SET lock_timeout = 0")?;
-            names(conn.revert_all_migrations(POSTGRES))
+            make_bookkeeping_table(conn)?;
+            in_turn(conn, |conn| names(conn.revert_all_migrations(POSTGRES)))
         }
         Db::Sqlite(conn) => names(conn.revert_all_migrations(SQLITE)),
     }

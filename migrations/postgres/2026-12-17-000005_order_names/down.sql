@@ -1,2 +1,4 @@
-DROP TABLE orders_to_name;
-DROP TABLE order_names;
+DO $$ BEGIN
+    DROP TABLE orders_to_name;
+    DROP TABLE order_names;
+END $$;

@@ -1,4 +1,6 @@
 -- No shop is connected any more, and what waits of them is lost.
 
-DROP TABLE deliveries;
-DROP TABLE shops;
+DO $$ BEGIN
+    DROP TABLE deliveries;
+    DROP TABLE shops;
+END $$;

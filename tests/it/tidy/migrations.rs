@@ -22,8 +22,8 @@ const FORBIDDEN: [&str; 9] = [
     "CONCURRENTLY",
 ];
 
-/// The last migration that no Citus has seen: it has none of the tables before the first start.
-const LAST_OF_THE_FIRST_SCHEMA: &str = "2026-12-17-000006_desk_sessions";
+/// The last migration that never meets a spread table: the first start of version 0.1.0 spreads them after it.
+const LAST_OF_THE_FIRST_SCHEMA: &str = "2026-12-18-000010_create_order";
 
 /// What breaks the rules in one migration.
 fn faults(name: &str, text: &str) -> Vec<String> {
@@ -31,8 +31,13 @@ fn faults(name: &str, text: &str) -> Vec<String> {
     let plain = plain.join(" ").split_whitespace().collect::<Vec<_>>().join(" ");
     // What a function does is no statement of the migration.
     let outside = plain.split("$$").step_by(2).collect::<Vec<_>>().join("$$");
-    let statements: Vec<&str> = outside.split(';').map(str::trim).filter(|statement| !statement.is_empty()).collect();
-    let made: Vec<&str> = statements.iter().filter_map(|statement| table_after(statement, "CREATE TABLE ")).collect();
+    let statements: Vec<&str> = plain
+        .strip_prefix("DO $$ BEGIN")
+        .unwrap_or(&outside)
+        .split(';')
+        .map(str::trim)
+        .filter(|statement| !statement.is_empty())
+        .collect();
     let mut faults: Vec<String> = FORBIDDEN
         .iter()
         .filter(|word| plain.to_uppercase().contains(*word))
@@ -51,11 +56,10 @@ fn faults(name: &str, text: &str) -> Vec<String> {
         if is_index && has_tenant && !statement.contains(" (tenant_id") {
             faults.push((*statement).to_owned());
         }
-        // Citus sends the whole text to its other servers, and they take one statement at a time.
-        let is_about_new_table = table.is_some_and(|table| made.contains(&table));
-        if name > LAST_OF_THE_FIRST_SCHEMA && statements.len() > 1 && !is_about_new_table {
-            faults.push(format!("give it a migration of its own: {statement}"));
-        }
+    }
+    // Citus sends the whole text to its other servers, and they take one statement at a time. Of a block it sends each by itself.
+    if name > LAST_OF_THE_FIRST_SCHEMA && outside.trim_end_matches(';').contains(';') {
+        faults.push("put its statements into one block: DO $$ BEGIN ... END $$;".to_owned());
     }
     faults
 }
@@ -74,6 +78,8 @@ fn the_migrations_keep_the_rules_for_the_schema() {
         let name = migration.file_name().to_string_lossy().into_owned();
         let text = fs::read_to_string(migration.path().join("up.sql")).expect("each has an up.sql");
         assert_eq!(faults(&name, &text), [] as [&str; 0], "{name}");
+        let text = fs::read_to_string(migration.path().join("down.sql")).expect("each has a down.sql");
+        assert_eq!(faults("after all others", &text), [] as [&str; 0], "{name}, down");
     }
 }
 
@@ -86,14 +92,15 @@ fn each_rule_for_the_schema_can_fail() {
         "CREATE TABLE a (tenant_id TEXT, id TEXT, UNIQUE (id, tenant_id))",
         "CREATE INDEX a_by_id ON a (id)",
         "ALTER TABLE a ADD COLUMN b TEXT; ALTER TABLE a ADD COLUMN c TEXT;",
-        "CREATE TABLE a (tenant_id TEXT); CREATE INDEX b_by_id ON b (tenant_id, id);",
+        "CREATE TABLE a (tenant_id TEXT); CREATE INDEX a_by_id ON a (tenant_id, id);",
+        "DO $$ BEGIN CREATE INDEX a_by_id ON a (id); END $$;",
         "CREATE FUNCTION f() RETURNS VOID LANGUAGE plpgsql AS $$ BEGIN RETURN; END $$; DROP TABLE a;",
     ] {
         assert_ne!(faults(later, bad), [] as [&str; 0], "{bad}");
     }
     for good in [
         "-- One; two.\nALTER TABLE a ADD COLUMN b TEXT;\n",
-        "CREATE TABLE a (tenant_id TEXT, PRIMARY KEY (tenant_id)); CREATE INDEX a_by_id ON a (tenant_id, id);",
+        "DO $$ BEGIN CREATE TABLE a (tenant_id TEXT, PRIMARY KEY (tenant_id)); CREATE INDEX a_by_id ON a (tenant_id, id); END $$;",
         "CREATE FUNCTION f() RETURNS VOID LANGUAGE plpgsql AS $$ BEGIN DELETE FROM a; DELETE FROM b; END $$;",
     ] {
         assert_eq!(faults(later, good), [] as [&str; 0], "{good}");
