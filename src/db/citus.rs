@@ -5,7 +5,7 @@ use diesel::connection::SimpleConnection;
 use diesel::pg::PgConnection;
 use diesel::prelude::*;
 use diesel::sql_query;
-use diesel::sql_types::{Bool, Text};
+use diesel::sql_types::Text;
 
 /// Set before the schema changes. Else a table that points to another one cannot be spread or changed in the same transaction.
 /// It means nothing where there is no Citus.
@@ -19,45 +19,56 @@ pub(super) fn set_up(conn: &mut PgConnection) -> QueryResult<()> {
     conn.batch_execute("SET citus.propagate_set_commands = 'local'; SET plan_cache_mode = 'force_custom_plan'")
 }
 
-/// Whether no table is left on one server alone. Asks no other server.
+/// Whether nothing is left on the coordinator alone. Asks no other server.
 pub(super) fn is_spread(conn: &mut PgConnection) -> QueryResult<bool> {
-    Ok(left(conn)?.is_empty())
+    Ok(tables(conn, NEXT_TO_SPREAD)?.is_empty() && tables(conn, WITH_OLD_ROWS)?.is_empty())
 }
 
 /// Spreads the tables that are not spread yet, inside the caller's transaction.
 pub(super) fn spread(conn: &mut PgConnection) -> QueryResult<()> {
-    for Table { name, is_everywhere } in left(conn)? {
+    while let Some(Table { name }) = tables(conn, NEXT_TO_SPREAD)?.pop() {
         let statement = match name.as_str() {
-            _ if is_everywhere => "SELECT create_reference_table($1::regclass)",
+            // Every server gets a copy of what is asked before anybody knows the tenant. These tables are small.
+            "tenants" | "clients" | "api_keys" | "desk_sessions" | "shops" => {
+                "SELECT create_reference_table($1::regclass)"
+            }
             "orders" => "SELECT create_distributed_table($1::regclass, 'tenant_id', colocate_with => 'none')",
             _ => "SELECT create_distributed_table($1::regclass, 'tenant_id', colocate_with => 'orders')",
         };
         sql_query(statement).bind::<Text, _>(name).execute(conn)?;
     }
+    for Table { name } in tables(conn, WITH_OLD_ROWS)? {
+        sql_query("SELECT truncate_local_data_after_distributing_table($1::regclass)")
+            .bind::<Text, _>(name)
+            .execute(conn)?;
+    }
     Ok(())
 }
+
+/// A table that points to none that is still to be spread. Their age says nothing: a restore makes them in the order of their names.
+const NEXT_TO_SPREAD: &str = "NOT is_spread ORDER BY EXISTS ( \
+        SELECT FROM pg_constraint JOIN ours AS target ON target.oid = confrelid WHERE conrelid = ours.oid AND NOT target.is_spread \
+    ), name <> 'orders', name LIMIT 1";
+
+/// Citus copies the rows of a table to the workers, and leaves the old ones where no statement sees them, `erase` neither.
+const WITH_OLD_ROWS: &str = "is_spread AND pg_relation_size(oid) > 0";
 
 #[derive(QueryableByName)]
 struct Table {
     #[diesel(sql_type = Text)]
     name: String,
-    /// Whether every server gets a copy: the tables that are asked before anybody knows the tenant. They are small.
-    #[diesel(sql_type = Bool)]
-    is_everywhere: bool,
 }
 
-/// The tables that are still on one server alone, in the order in which they can be spread: one that others point to comes before
-/// them. The table of the migrations stays where it is, so that a process can start while a server is away.
-fn left(conn: &mut PgConnection) -> QueryResult<Vec<Table>> {
-    sql_query(
-        "SELECT relname::text AS name, is_everywhere \
-         FROM pg_class, \
-             LATERAL (SELECT relname IN ('tenants', 'clients', 'api_keys', 'desk_sessions', 'shops') AS is_everywhere) AS kind \
-         WHERE relkind = 'r' AND relnamespace = current_schema()::regnamespace AND relname <> '__diesel_schema_migrations' \
-             AND NOT EXISTS ( \
+/// Some of our tables. That of the migrations stays where it is, so that a process can start while a server is away.
+fn tables(conn: &mut PgConnection, which: &str) -> QueryResult<Vec<Table>> {
+    sql_query(format!(
+        "WITH ours AS ( \
+             SELECT oid, relname::text AS name, EXISTS ( \
                  SELECT FROM pg_dist_partition WHERE logicalrelid = pg_class.oid AND (partkey IS NOT NULL OR repmodel = 't') \
-             ) \
-         ORDER BY is_everywhere DESC, relname <> 'orders', pg_class.oid",
-    )
+             ) AS is_spread \
+             FROM pg_class \
+             WHERE relkind = 'r' AND relnamespace = current_schema()::regnamespace AND relname <> '__diesel_schema_migrations' \
+         ) SELECT name FROM ours WHERE {which}"
+    ))
     .load(conn)
 }

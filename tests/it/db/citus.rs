@@ -26,6 +26,9 @@ const STAND_IN: &str = "CREATE SCHEMA stand_in; \
         $$ INSERT INTO stand_in.pg_dist_partition (logicalrelid, repmodel) VALUES ($1, 't') $$; \
     CREATE FUNCTION stand_in.create_distributed_table(REGCLASS, TEXT, colocate_with TEXT) RETURNS VOID LANGUAGE SQL AS \
         $$ INSERT INTO stand_in.pg_dist_partition (logicalrelid, partkey, repmodel, beside) VALUES ($1, $2, 's', $3) $$; \
+    CREATE TABLE stand_in.truncated (name TEXT); \
+    CREATE FUNCTION stand_in.truncate_local_data_after_distributing_table(REGCLASS) RETURNS VOID LANGUAGE SQL AS \
+        $$ INSERT INTO stand_in.truncated VALUES ($1::text) $$; \
     DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET search_path = public, stand_in', current_database()); END $$";
 
 /// How each table is spread, in the order in which it was done.
@@ -40,8 +43,10 @@ fn a_migration_spreads_each_table_once_by_its_tenant() {
     let url = config(database.url(), &[]).database;
     assert!(!migrate(&url).expect("the migrations apply").is_empty());
     let tables = spread(&database);
-    let everywhere = ["tenants", "clients", "api_keys", "desk_sessions", "shops"];
-    let (copied, by_tenant) = tables.split_at(everywhere.len());
+    let everywhere = ["api_keys", "clients", "desk_sessions", "shops", "tenants"];
+    let (mut copied, by_tenant): (Vec<_>, Vec<_>) =
+        tables.iter().cloned().partition(|table| table["partkey"].is_null());
+    copied.sort_by_key(Value::to_string);
     assert_eq!(copied, everywhere.map(|name| json!({"name": name, "partkey": null, "beside": null})));
     assert_eq!(by_tenant[0], json!({"name": "orders", "partkey": "tenant_id", "beside": "none"}));
     assert!(by_tenant.len() > 10);
@@ -50,10 +55,15 @@ fn a_migration_spreads_each_table_once_by_its_tenant() {
         "{by_tenant:?}"
     );
 
-    database.execute("CREATE TABLE later (tenant_id TEXT)");
+    // As a restore makes them: the table that points to the other one is older, and has rows.
+    database.execute(
+        "CREATE TABLE child (tenant_id TEXT); CREATE TABLE parent (tenant_id TEXT PRIMARY KEY); INSERT INTO child VALUES (NULL); \
+         ALTER TABLE child ADD FOREIGN KEY (tenant_id) REFERENCES parent",
+    );
     assert_eq!(migrate(&url).expect("nothing is pending"), [] as [&str; 0]);
-    let more = spread(&database);
-    assert_eq!((more.len(), &more[tables.len()]["name"]), (tables.len() + 1, &json!("later")));
+    let more: Vec<Value> = spread(&database)[tables.len()..].iter().map(|table| table["name"].clone()).collect();
+    assert_eq!(more, ["parent", "child"]);
+    assert_eq!(database.rows("SELECT name FROM stand_in.truncated"), [json!({"name": "child"})]);
 }
 
 on_postgres! {
