@@ -7,17 +7,17 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use diesel::dsl::min;
 use diesel::prelude::*;
-use diesel::sql_types::{Nullable, Text, Timestamp};
 
 use crate::connection::outcome::Outcome;
 use crate::connection::poll;
-use crate::db::schema::tenants;
+use crate::db::schema::{operations, tenants};
 use crate::db::{self, Db, Fault, Pool};
 use crate::metrics::Metrics;
 use crate::metrics::figure::{self, Figure, Reading};
 use crate::outbox::{self, stuck};
-use crate::{connection, on_db, shop};
+use crate::{connection, on_db, search, shop};
 
 /// How long the figures are shown before they are read again.
 const INTERVAL: Duration = Duration::from_mins(1);
@@ -28,8 +28,8 @@ const NAMED: usize = 100;
 /// The name that the others share.
 const OTHER: &str = "other";
 
-/// The most channels that are looked at: a client may invent one for each order.
-const CHANNELS: i64 = 1_000;
+/// The most channels of a tenant that are looked at.
+const CHANNELS: usize = 2 * NAMED;
 
 /// Reads the figures now and once a minute, until the future is dropped. While the database is away, the figures stay as they are.
 pub async fn run(pool: Pool, metrics: Arc<Metrics>) {
@@ -54,7 +54,11 @@ pub fn read(db: &mut Db) -> Result<Vec<Reading>, Fault> {
         readings.push(reading(&figure::WAITING, labels.clone(), backlog.messages));
         readings.extend(backlog.oldest.map(|oldest| reading(&figure::OLDEST, labels, seconds(oldest))));
     }
+    let (mut channels, mut due) = (Vec::new(), Vec::new());
     for tenant_id in &names.tenants {
+        let found = search::channels(db, tenant_id, CHANNELS)?;
+        channels.extend(found.into_iter().enumerate().map(|(rank, channel)| (rank, tenant_id, channel)));
+        due.extend(oldest_due(db, tenant_id)?);
         let (stuck, labels) = (stuck::tally(db, tenant_id)?, [names.of(tenant_id)]);
         readings.push(reading(&figure::STUCK, labels.clone(), stuck.count));
         readings.extend(stuck.oldest.map(|oldest| reading(&figure::STUCK_SINCE, labels, seconds(oldest))));
@@ -73,12 +77,14 @@ pub fn read(db: &mut Db) -> Result<Vec<Reading>, Fault> {
     for (tenant_id, until) in poll::progress(db)? {
         readings.extend(until.map(|until| reading(&figure::ERP_POLLED, [names.of(&tenant_id)], seconds(until))));
     }
-    for (index, last) in last_orders(db)?.into_iter().enumerate() {
-        let channel = if index < NAMED { last.channel } else { OTHER.to_owned() };
-        let labels = [names.of(&last.tenant_id), channel];
-        readings.extend(last.created_at.map(|at| reading(&figure::LAST_ORDER, labels, seconds(at))));
+    // Each tenant's first channel gets a name before anybody's second.
+    channels.sort_by_key(|(rank, ..)| *rank);
+    for (index, (_, tenant_id, channel)) in channels.into_iter().enumerate() {
+        let last = search::last_order(db, tenant_id, &channel)?;
+        let labels = [names.of(tenant_id), if index < NAMED { channel } else { OTHER.to_owned() }];
+        readings.extend(last.map(|at| reading(&figure::LAST_ORDER, labels, seconds(at))));
     }
-    readings.extend(oldest_due(db)?.map(|due| reading(&figure::OLDEST_DUE, [], seconds(due))));
+    readings.extend(due.into_iter().min().map(|due| reading(&figure::OLDEST_DUE, [], seconds(due))));
     Ok(readings)
 }
 
@@ -112,46 +118,17 @@ impl Names {
     }
 }
 
-/// When a channel sold last.
-#[derive(QueryableByName)]
-struct LastOrder {
-    #[diesel(sql_type = Text)]
-    tenant_id: String,
-    #[diesel(sql_type = Text)]
-    channel: String,
-    #[diesel(sql_type = Nullable<Timestamp>)]
-    created_at: Option<db::Instant>,
-}
-
-/// Jumps in the index from one channel to the next, and reads the last entry of each.
-const LAST_ORDERS: &str = "WITH RECURSIVE found (tenant_id, channel) AS ( \
-    SELECT tenant_id, (SELECT min(channel) FROM orders WHERE orders.tenant_id = tenants.tenant_id) FROM tenants \
-    UNION ALL \
-    SELECT tenant_id, (SELECT min(channel) FROM orders WHERE orders.tenant_id = found.tenant_id AND orders.channel > found.channel) \
-    FROM found WHERE channel IS NOT NULL) \
-    SELECT tenant_id, channel, \
-    (SELECT max(created_at) FROM orders WHERE orders.tenant_id = found.tenant_id AND orders.channel = found.channel) AS created_at \
-    FROM found WHERE channel IS NOT NULL LIMIT ";
-
-fn last_orders(db: &mut Db) -> Result<Vec<LastOrder>, Fault> {
-    Ok(on_db!(db, conn => diesel::sql_query(format!("{LAST_ORDERS}{CHANNELS}")).load(conn))?)
-}
-
-#[derive(QueryableByName)]
-struct OldestDue {
-    #[diesel(sql_type = Nullable<Timestamp>)]
-    due: Option<db::Instant>,
-}
-
-/// The first entry of each index that the cleaner works by, of every tenant.
-const OLDEST_DUE: &str = "SELECT min(due) AS due FROM ( \
-    SELECT (SELECT min(replay_until) FROM operations WHERE operations.tenant_id = tenants.tenant_id \
-    AND reply_body IS NOT NULL AND replay_until IS NOT NULL) AS due FROM tenants \
-    UNION ALL \
-    SELECT (SELECT min(remember_until) FROM operations WHERE operations.tenant_id = tenants.tenant_id \
-    AND remember_until IS NOT NULL) FROM tenants) AS first";
-
-fn oldest_due(db: &mut Db) -> Result<Option<db::Instant>, Fault> {
-    let found: OldestDue = on_db!(db, conn => diesel::sql_query(OLDEST_DUE).get_result(conn))?;
-    Ok(found.due)
+/// When the cleaner's oldest work for a tenant is due: the first entry of each index that it works by.
+fn oldest_due(db: &mut Db, tenant_id: &str) -> Result<Option<db::Instant>, Fault> {
+    let of_tenant = operations::table.filter(operations::tenant_id.eq(tenant_id));
+    let body: Option<db::Instant> = on_db!(&mut *db, conn => of_tenant
+        .filter(operations::reply_body.is_not_null())
+        .filter(operations::replay_until.is_not_null())
+        .select(min(operations::replay_until))
+        .first(conn))?;
+    let key: Option<db::Instant> = on_db!(db, conn => of_tenant
+        .filter(operations::remember_until.is_not_null())
+        .select(min(operations::remember_until))
+        .first(conn))?;
+    Ok(body.into_iter().chain(key).min())
 }

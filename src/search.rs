@@ -1,7 +1,7 @@
 //! Finds orders: that of the customer who calls, by whatever name the customer, the shop or the ERP has for it, and the pages of the
 //! lists that the API and the desk show.
 
-use diesel::dsl::sql;
+use diesel::dsl::{max, min, sql};
 use diesel::prelude::*;
 use diesel::sql_types::{BigInt, Bool, Text};
 
@@ -176,6 +176,37 @@ fn of_operations(db: &mut Db, tenant_id: &str, name: &str, keys: Keys<'_>) -> Re
         .select(operations::order_id))
         .load(conn))?;
     Ok(found.into_iter().flatten().collect())
+}
+
+/// The names of the channels: from one to the next by the index, so that their orders are not read. A client may invent one
+/// for each order, so only the first `most`.
+pub fn channels(db: &mut Db, tenant_id: &str, most: usize) -> Result<Vec<String>, Fault> {
+    let mut found: Vec<String> = Vec::new();
+    while found.len() < most {
+        let next: Option<String> = on_db!(&mut *db, conn => {
+            let mut rows =
+                orders::table.filter(orders::tenant_id.eq(tenant_id)).select(min(orders::channel)).into_boxed();
+            if let Some(last) = found.last() {
+                rows = rows.filter(orders::channel.gt(last));
+            }
+            rows.first(conn)
+        })?;
+        match next {
+            Some(next) => found.push(next),
+            None => break,
+        }
+    }
+    Ok(found)
+}
+
+/// The last order of a channel.
+pub fn last_order(db: &mut Db, tenant_id: &str, channel: &str) -> Result<Option<db::Instant>, Fault> {
+    let found = on_db!(db, conn => orders::table
+        .filter(orders::tenant_id.eq(tenant_id))
+        .filter(orders::channel.eq(channel))
+        .select(max(orders::created_at))
+        .first(conn));
+    Ok(found?)
 }
 
 /// The names of all commands.

@@ -15,7 +15,11 @@ use crate::connection::{self, Connection, Destination};
 use crate::db::{self, Db, Fault};
 use crate::outbox::stuck::{self, Tally};
 use crate::problem::Problem;
+use crate::search;
 use crate::shop::{self, Shop};
+
+/// The most channels that are looked at.
+const MOST_CHANNELS: usize = 50;
 
 /// How many hours the pictures show.
 const HOURS: i64 = 24;
@@ -162,13 +166,13 @@ fn channels(db: &mut Db, tenant_id: &str, now: db::Instant) -> Result<Vec<Channe
             of_channel[at] += found.orders;
         }
     }
-    for channel in queries::channels(db, tenant_id)? {
+    for channel in search::channels(db, tenant_id, MOST_CHANNELS)? {
         counts.entry(channel).or_insert_with(|| vec![0; hours.len()]);
     }
     let most = counts.values().flatten().copied().max().unwrap_or_default();
     let mut channels = Vec::new();
     for (name, counts) in counts {
-        let last = queries::last_order(db, tenant_id, &name)?;
+        let last = search::last_order(db, tenant_id, &name)?;
         let Some(last) = last.filter(|last| now - *last < TimeDelta::days(8)) else { continue };
         let week = TimeDelta::days(7);
         let is_silent = queries::sold(db, (tenant_id, &name), (last - week, now - week), MISSED)?;

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 
 use chrono::TimeDelta;
-use diesel::dsl::{max, min, sql};
+use diesel::dsl::sql;
 use diesel::prelude::*;
 use diesel::sql_types::{BigInt, Bool, Text, Timestamp};
 
@@ -176,39 +176,6 @@ pub fn hours(db: &mut Db, tenant_id: &str, since: db::Instant) -> Result<Vec<Hou
             .bind::<Timestamp, _>(since)
             .load(conn),
     };
-    Ok(found?)
-}
-
-/// The most channels that are looked at: a client may invent one for each order.
-const CHANNELS: usize = 50;
-
-/// The names of the channels: from one to the next by the index, so that their orders are not read.
-pub fn channels(db: &mut Db, tenant_id: &str) -> Result<Vec<String>, Fault> {
-    let mut found: Vec<String> = Vec::new();
-    while found.len() < CHANNELS {
-        let next: Option<String> = on_db!(&mut *db, conn => {
-            let mut rows =
-                orders::table.filter(orders::tenant_id.eq(tenant_id)).select(min(orders::channel)).into_boxed();
-            if let Some(last) = found.last() {
-                rows = rows.filter(orders::channel.gt(last));
-            }
-            rows.first(conn)
-        })?;
-        match next {
-            Some(next) => found.push(next),
-            None => break,
-        }
-    }
-    Ok(found)
-}
-
-/// The last order of a channel.
-pub fn last_order(db: &mut Db, tenant_id: &str, channel: &str) -> Result<Option<db::Instant>, Fault> {
-    let found = on_db!(db, conn => orders::table
-        .filter(orders::tenant_id.eq(tenant_id))
-        .filter(orders::channel.eq(channel))
-        .select(max(orders::created_at))
-        .first(conn));
     Ok(found?)
 }
 
