@@ -132,7 +132,8 @@ impl App {
         housekeeping.abort();
         // It can be stopped anywhere: what was not written down as done is done again, and has one effect.
         inbox.inspect(rt::task::JoinHandle::abort);
-        write_used_keys(&self.state).await;
+        // A database that stands still must not hold up the end.
+        let _ = tokio::time::timeout(self.state.config.pool_timeout, write_used_keys(&self.state)).await;
         collecting.inspect(rt::task::JoinHandle::abort);
         // It can be stopped anywhere: a batch that has begun still commits, or is undone with the process.
         cleaning.inspect(rt::task::JoinHandle::abort);

@@ -22,6 +22,7 @@ mod pool;
 mod postgres;
 pub mod schema;
 mod text_enum;
+mod workers;
 
 pub use clock::Clock;
 pub use cursor::Cursor;

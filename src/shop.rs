@@ -174,16 +174,18 @@ pub fn of_tenant(db: &mut Db, tenant_id: &str) -> Result<Vec<Shop>, Fault> {
     Ok(found?)
 }
 
-/// The shops that have sent something that is still to be done, and are not paused.
-pub fn with_work(db: &mut Db) -> Result<Vec<Shop>, Fault> {
+/// The shops that have sent something that is still to be done, and are not paused: those of some tenants, or of all.
+pub fn with_work(db: &mut Db, tenants: Option<&[String]>) -> Result<Vec<Shop>, Fault> {
     let its_shop = shops::tenant_id.eq(deliveries::tenant_id).and(shops::channel.eq(deliveries::channel));
-    let found = on_db!(db, conn => deliveries::table
+    let all = deliveries::table
         .inner_join(shops::table.on(its_shop))
         .filter(delivery::is_waiting())
         .filter(shops::paused_at.is_null())
-        .select(Shop::as_select())
-        .distinct()
-        .load(conn));
+        .distinct();
+    let found = on_db!(db, conn => match tenants {
+        None => all.select(Shop::as_select()).load(conn),
+        Some(tenants) => all.filter(deliveries::tenant_id.eq_any(tenants)).select(Shop::as_select()).load(conn),
+    });
     Ok(found?)
 }
 

@@ -106,7 +106,7 @@ impl Inbox {
 
     /// Does once what is to be done of every shop. One that cannot go on holds up no other.
     pub async fn run_once(&self) -> Result<(), Fault> {
-        let shops = self.pools.reads.run(shop::with_work).await?;
+        let shops = self.pools.reads.across("what shops have sent", shop::with_work).await?;
         join_all(shops.into_iter().map(async |shop| {
             if let Err(problem) = self.work_for(&shop).await {
                 log::warn!("tenant={} shop={}: it goes on later: {}", shop.tenant_id, shop.channel, problem.detail);
@@ -121,25 +121,25 @@ impl Inbox {
         let of_shop = shop.clone();
         let read =
             move |db: &mut Db| Ok((inner::owner(db, &of_shop.key_hash)?, delivery::waiting(db, &of_shop, BATCH)?));
-        let (who, waiting) = self.read(read).await?;
+        let (who, waiting) = self.read(shop, read).await?;
         let settings = Settings::read(&shop.settings).map_err(|error| Problem::unavailable(error, 1))?;
         for delivery in waiting {
             let trace_id = uuid::Uuid::new_v4().simple().to_string();
             let task = Task { inbox: self, shop, who: &who, settings: &settings, delivery: &delivery, trace_id };
             let outcome = Box::pin(contained(task.outcome())).await?;
             let keep_for = self.keep_for;
-            let recorded =
-                self.pools.writes.run(move |db| delivery::record_outcome(db, &delivery, &outcome, keep_for)).await;
-            recorded.map_err(|fault| fault.problem(""))?;
+            let record = move |db: &mut Db| delivery::record_outcome(db, &delivery, &outcome, keep_for);
+            self.pools.writes.run_for(&shop.tenant_id, record).await.map_err(|fault| fault.problem(""))?;
         }
         Ok(())
     }
 
     async fn read<T: Send + 'static>(
         &self,
+        shop: &Shop,
         query: impl FnOnce(&mut Db) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, Problem> {
-        self.pools.reads.run(query).await.map_err(|fault| fault.problem(""))
+        self.pools.reads.run_for(&shop.tenant_id, query).await.map_err(|fault| fault.problem(""))
     }
 }
 
@@ -225,7 +225,7 @@ impl Task<'_> {
             let (before, last_done) = (delivery::newest(db, &delivery)?, delivery::last_done(db, &delivery)?);
             Ok((before, last_done, shop::order(db, &delivery.tenant_id, name)?))
         };
-        let (before, last_done, order) = self.inbox.read(read).await?;
+        let (before, last_done, order) = self.inbox.read(self.shop, read).await?;
         let is_outdated = before.as_ref().is_some_and(|before| before.is_newer_than(self.delivery));
         let is_deleted_before = before.as_ref().is_some_and(|before| before.reason.as_deref() == Some(DELETED_BEFORE));
         let is_as_old = before.as_ref().is_some_and(|before| before.modified_at == self.delivery.modified_at);

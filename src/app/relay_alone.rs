@@ -7,10 +7,9 @@ use std::sync::Arc;
 use actix_web::dev::Server;
 use actix_web::{rt, web};
 
-use super::{Relaying, StartError, connections_of, serve_metrics, stop_signal};
+use super::{Relaying, StartError, metrics_of, serve_metrics, stop_signal};
 use crate::config::Config;
-use crate::db::{Pool, Pools};
-use crate::metrics::Metrics;
+use crate::db::Pools;
 use crate::outbox::Relay;
 use crate::sync::Inbox;
 
@@ -30,11 +29,10 @@ impl RelayAlone {
     /// # Errors
     /// [`StartError::Bind`], displayed as one line. Two processes of one host need two addresses.
     pub fn build(config: Config) -> Result<RelayAlone, StartError> {
-        let pool = Pool::single(&config.database, config.pool_timeout);
-        let used = pool.clone();
-        let metrics = web::Data::new(Metrics::new(move || connections_of(used.usage())));
-        let inbox = Inbox::new(&config, &Pools::of(&pool));
-        let relay = Arc::new(Relay::new(&config, pool, metrics.clone().into_inner()));
+        let pools = Pools::single(&config.database, config.pool_timeout)?;
+        let metrics = web::Data::new(metrics_of(&pools));
+        let inbox = Inbox::new(&config, &pools);
+        let relay = Arc::new(Relay::new(&config, pools.writes, metrics.clone().into_inner()));
         let (metrics_server, metrics_address) =
             config.metrics_bind.map(|bind| serve_metrics(bind, metrics)).transpose()?.unzip();
         Ok(RelayAlone { relay, inbox, metrics_server, metrics_address, config })

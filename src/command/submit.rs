@@ -146,7 +146,7 @@ impl Service {
             let _place = place;
             work(db)
         };
-        self.pools.writes.run(work).await
+        self.pools.writes.run_for(tenant_id, work).await
     }
 
     /// Parses and normalises a request. This needs only the processor; a large body is parsed on a blocking thread, a few at

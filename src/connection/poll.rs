@@ -20,15 +20,14 @@ fn is_due(now: Instant) -> _ {
     next_poll_at.is_null().or(next_poll_at.le(now)).or(next_poll_at.gt(too_far))
 }
 
-/// The connections to ERPs of these kinds whose poll is due.
-pub fn due(db: &mut Db, kinds: &[&str]) -> Result<Vec<Connection>, Fault> {
+/// The connections to ERPs of these kinds whose poll is due: those of some tenants, or of all.
+pub fn due(db: &mut Db, tenants: Option<&[String]>, kinds: &[&str]) -> Result<Vec<Connection>, Fault> {
     let now = db.now()?;
-    let found = on_db!(db, conn => table
-        .filter(channel.eq(Destination::Erp))
-        .filter(kind.eq_any(kinds))
-        .filter(is_due(now))
-        .select(super::columns!())
-        .load(conn));
+    let all = table.filter(channel.eq(Destination::Erp)).filter(kind.eq_any(kinds)).filter(is_due(now));
+    let found = on_db!(db, conn => match tenants {
+        None => all.select(super::columns!()).load(conn),
+        Some(tenants) => all.filter(tenant_id.eq_any(tenants)).select(super::columns!()).load(conn),
+    });
     Ok(found?)
 }
 

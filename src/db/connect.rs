@@ -1,5 +1,8 @@
 //! How a connection to the database is made, what has to be true of the database for that, and whether a connection is still good.
 
+use std::fs::File;
+use std::os::unix::fs::OpenOptionsExt;
+
 use diesel::connection::{CacheSize, SimpleConnection};
 use diesel::pg::PgConnection;
 use diesel::prelude::*;
@@ -8,7 +11,8 @@ use diesel::sqlite::SqliteConnection;
 use diesel::{ConnectionError, sql_query};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use super::{Db, Postgres, citus};
+use super::pool::{one_line, require_directory};
+use super::{Db, OpenError, Postgres, citus};
 use crate::config::DatabaseUrl;
 
 /// How libpq finds the server that writes, and finds out that one is gone which says nothing more: in ten seconds, instead of the
@@ -50,6 +54,30 @@ diesel::define_sql_function! {
 }
 
 impl Db {
+    /// Opens one connection outside any pool, for the commands of the command line and for tests. A SQLite file that is not
+    /// there is not made: a command in the wrong directory would write where no service ever looks.
+    ///
+    /// # Errors
+    /// When there is no such database, or it cannot be reached.
+    pub fn open(url: &DatabaseUrl) -> Result<Db, OpenError> {
+        match url {
+            DatabaseUrl::Sqlite(path) if !path.exists() => {
+                Err(OpenError::NoFile(std::path::absolute(path).unwrap_or_else(|_| path.clone())))
+            }
+            _ => Db::open_or_make(url),
+        }
+    }
+
+    /// Opens one connection, to a new SQLite file where there is none.
+    pub(super) fn open_or_make(url: &DatabaseUrl) -> Result<Db, OpenError> {
+        require_directory(url)?;
+        if let DatabaseUrl::Sqlite(path) = url {
+            // The files that SQLite puts beside it get the same rights. What goes wrong here goes wrong below, and is told there.
+            let _ = File::options().write(true).create_new(true).mode(0o600).open(path);
+        }
+        Db::connect(url).map_err(|error| OpenError::Connect(one_line(&error.to_string())))
+    }
+
     /// Opens a connection and sets it up.
     pub(super) fn connect(url: &DatabaseUrl) -> Result<Db, ConnectionError> {
         match url {

@@ -37,6 +37,9 @@ pub enum Fault {
     /// The connection was lost at COMMIT: the transaction is whole or absent, and nobody here knows which.
     #[error("the outcome of COMMIT is not known: {0}")]
     CommitUnknown(#[source] DieselError),
+    /// A worker of Citus did not answer in time. The work may still come to its end.
+    #[error("a server of the database does not answer")]
+    Unanswered,
     /// The program or the data contradicts itself, or the work panicked.
     #[error("{0}")]
     Bug(String),
@@ -90,6 +93,9 @@ impl Fault {
             Fault::Serialization(_) => unavailable("Too many rivals changed the same rows. Nothing happened."),
             Fault::CommitUnknown(_) => {
                 unavailable("The database failed while it committed: the outcome is not known. The same key finds out.")
+            }
+            Fault::Unanswered => {
+                unavailable("The database does not answer: the outcome is not known. The same key finds out.")
             }
             Fault::AlreadyExists(_) | Fault::Bug(_) => {
                 Problem::new(Code::InternalError, "The service failed in a way that it did not expect.")

@@ -2,13 +2,13 @@
 //! exhaust neither the threads nor the memory.
 
 use std::fs::File;
-use std::os::unix::fs::OpenOptionsExt;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::runtime::{self, Runtime};
 use tokio::task::JoinHandle;
 
+use super::workers::Workers;
 use super::{Db, Fault};
 use crate::config::DatabaseUrl;
 
@@ -70,10 +70,12 @@ pub struct Pool {
     connections: r2d2::Pool<Manager>,
     threads: Arc<Threads>,
     timeout: Duration,
+    /// Only on Citus.
+    pub(super) workers: Option<Arc<Workers>>,
 }
 
 impl Pool {
-    fn new(url: &DatabaseUrl, size: u32, timeout: Duration) -> Pool {
+    pub(super) fn new(url: &DatabaseUrl, size: u32, timeout: Duration) -> Pool {
         Pool {
             connections: r2d2::Pool::builder()
                 .max_size(size)
@@ -83,6 +85,7 @@ impl Pool {
                 .build_unchecked(Manager(url.clone())),
             threads: Arc::new(Threads::new(size)),
             timeout,
+            workers: None,
         }
     }
 
@@ -192,7 +195,8 @@ pub struct Usage {
 }
 
 /// The two ways to the database. On PostgreSQL they are one pool. SQLite has one writer by nature: a pool of one for
-/// writing makes rivals queue in order instead of failing with "database is locked".
+/// writing makes rivals queue in order instead of failing with "database is locked". On Citus a write that names no tenant
+/// needs every worker, and must not hold up the reads.
 #[derive(Clone)]
 #[allow(missing_debug_implementations, reason = "it would print nothing that helps")]
 pub struct Pools {
@@ -201,6 +205,7 @@ pub struct Pools {
     /// For work that writes.
     pub writes: Pool,
     /// SQLite: the lock that keeps a second serving process away from the file, held as long as the pools live.
+    #[expect(dead_code, reason = "only its end matters")]
     serving: Option<Arc<File>>,
 }
 
@@ -239,19 +244,26 @@ impl Pools {
             }
             DatabaseUrl::Postgres(_) => None,
         };
-        Db::open_or_make(url)?;
-        let reads = Pool::new(url, size, timeout);
-        let writes = match url {
-            DatabaseUrl::Sqlite(_) => Pool::new(url, 1, timeout),
-            DatabaseUrl::Postgres(_) => reads.clone(),
-        };
-        Ok(Pools { reads, writes, serving })
+        Ok(Pools { serving, ..Pools::on(&Db::open_or_make(url)?, url, size, timeout) })
     }
 
-    /// The one pool of a program that serves nobody, such as a relay alone: another process may serve the same SQLite file.
+    /// The pools of a program that serves nobody, such as a relay alone: another process may serve the same SQLite file.
+    pub fn single(url: &DatabaseUrl, timeout: Duration) -> Result<Pools, OpenError> {
+        Ok(Pools::on(&Db::open(url)?, url, 1, timeout))
+    }
+
+    fn on(db: &Db, url: &DatabaseUrl, size: u32, timeout: Duration) -> Pools {
+        let workers = matches!(db, Db::Citus(_)).then(|| Arc::new(Workers::new(url, size, timeout)));
+        let pool = |size| Pool { workers: workers.clone(), ..Pool::new(url, size, timeout) };
+        let reads = pool(size);
+        let writes = if matches!(db, Db::Postgres(_)) { reads.clone() } else { pool(1) };
+        Pools { reads, writes, serving: None }
+    }
+
+    /// The pool by which to tell whether the process can work. On Citus a worker that is away does not speak for all.
     #[must_use]
-    pub fn of(pool: &Pool) -> Pools {
-        Pools { reads: pool.clone(), writes: pool.clone(), serving: None }
+    pub fn vital(&self) -> &Pool {
+        if self.reads.workers.is_some() { &self.reads } else { &self.writes }
     }
 
     /// For work that goes on beside the requests: on PostgreSQL one further connection, on SQLite the one with which they write. Two
@@ -267,38 +279,13 @@ impl Pools {
     /// The connections of both ways together.
     #[must_use]
     pub fn usage(&self) -> Usage {
-        let reads = self.reads.usage();
-        if self.serving.is_none() {
-            return reads;
-        }
-        let writes = self.writes.usage();
-        Usage { max: reads.max + writes.max, open: reads.open + writes.open, idle: reads.idle + writes.idle }
-    }
-}
-
-impl Db {
-    /// Opens one connection outside any pool, for the commands of the command line and for tests. A SQLite file that is not
-    /// there is not made: a command in the wrong directory would write where no service ever looks.
-    ///
-    /// # Errors
-    /// When there is no such database, or it cannot be reached.
-    pub fn open(url: &DatabaseUrl) -> Result<Db, OpenError> {
-        match url {
-            DatabaseUrl::Sqlite(path) if !path.exists() => {
-                Err(OpenError::NoFile(std::path::absolute(path).unwrap_or_else(|_| path.clone())))
-            }
-            _ => Db::open_or_make(url),
-        }
-    }
-
-    /// Opens one connection, to a new SQLite file where there is none.
-    pub(super) fn open_or_make(url: &DatabaseUrl) -> Result<Db, OpenError> {
-        require_directory(url)?;
-        if let DatabaseUrl::Sqlite(path) = url {
-            // The files that SQLite puts beside it get the same rights. What goes wrong here goes wrong below, and is told there.
-            let _ = File::options().write(true).create_new(true).mode(0o600).open(path);
-        }
-        Db::connect(url).map_err(|error| OpenError::Connect(one_line(&error.to_string())))
+        let writes = (!Arc::ptr_eq(&self.reads.threads, &self.writes.threads)).then(|| self.writes.usage());
+        let others = self.reads.workers.iter().flat_map(|workers| workers.usage()).chain(writes);
+        others.fold(self.reads.usage(), |a, b| Usage {
+            max: a.max + b.max,
+            open: a.open + b.open,
+            idle: a.idle + b.idle,
+        })
     }
 }
 
@@ -331,7 +318,7 @@ pub(super) fn lock_file(path: &std::path::Path) -> Result<File, OpenError> {
 }
 
 /// Messages of the database client have line breaks; a start that fails says one line.
-fn one_line(text: &str) -> String {
+pub(super) fn one_line(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 

@@ -50,7 +50,7 @@ fn state(word: &str) -> ObjectBuilder {
 
 async fn ready(request: HttpRequest, state: web::Data<State>) -> Result<HttpResponse, ProblemError> {
     // A database that stands still answers nothing, and the caller wants to know it soon.
-    let looked = tokio::time::timeout(state.config.pool_timeout, state.pools.writes.run(look)).await;
+    let looked = tokio::time::timeout(state.config.pool_timeout, state.pools.vital().run(look)).await;
     let problem = match looked.unwrap_or(Err(Fault::Busy)) {
         Ok(true) => return Ok(HttpResponse::Ok().json(json!({ "status": "ready" }))),
         Ok(false) => Problem::unavailable("The database lacks migrations; run 'order-service migrate'.", 5),

@@ -56,7 +56,8 @@ pub async fn receive(
     // What is signed is kept, whatever it is. No text of a database holds U+0000.
     let text = String::from_utf8_lossy(&body).replace('\0', "\u{fffd}");
     let topic = header(&request, woocommerce::TOPIC).unwrap_or_default().to_owned();
-    let kept = state.pools.writes.run(move |db| {
+    let tenant_id = shop.tenant_id.clone();
+    let kept = state.pools.writes.run_for(&tenant_id, move |db| {
         let mut delivery = Delivery::new(&shop, &topic, text, db.now()?);
         woocommerce::label(&mut delivery);
         delivery::keep(db, &delivery)?;

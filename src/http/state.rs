@@ -99,12 +99,12 @@ impl State {
     ) -> Result<T, Fault> {
         let share = tokio::time::timeout(self.config.pool_timeout, self.reads.take(tenant_id)).await;
         let share = share.map_err(|_| Fault::Busy)?;
-        let tenant_id = tenant_id.to_owned();
+        let tenant = tenant_id.to_owned();
         let work = move |db: &mut Db| {
             let _share = share;
-            query(db, &tenant_id)
+            query(db, &tenant)
         };
-        self.pools.reads.run(work).await
+        self.pools.reads.run_for(tenant_id, work).await
     }
 
     /// Waits until a tenant may send the body of this request. A small one is never waited for.

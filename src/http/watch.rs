@@ -67,7 +67,7 @@ impl Watch {
         for (tenant_id, operation_ids) in self.still_watched() {
             for batch in operation_ids.chunks(BATCH) {
                 let (tenant, batch) = (tenant_id.clone(), batch.to_vec());
-                match pool.run(move |db| last_changes(db, &tenant, &batch)).await {
+                match pool.run_for(&tenant_id, move |db| last_changes(db, &tenant, &batch)).await {
                     Ok(changes) => self.tell(&tenant_id, changes),
                     // The clients go on waiting; a client that reads the operation itself gets the fault.
                     Err(fault) => log::warn!("watching operations: {fault}"),

@@ -3,36 +3,13 @@
 use std::time::Duration;
 
 use diesel::prelude::*;
-use diesel::sql_types::Text;
+use diesel::sql_types::{Array, Text};
 
 use super::State;
 use super::lease::TO_BE_DONE;
 use crate::connection::Destination;
 use crate::db::{Db, Fault};
-use crate::{api_key, on_db};
-
-/// The connections whose circuit breaker is not open and that have something due. The one question across tenants: a relay serves each
-/// by itself. `longest` is that of [`Terms`](super::lease::Terms).
-///
-/// On Citus one question goes to every server, however many tenants there are. If a server is away, each tenant is asked for by itself, so
-/// that only the tenants of that server stop.
-pub fn connections(db: &mut Db, longest: Duration) -> Result<Vec<(String, Destination)>, Fault> {
-    let found = due_of(db, None, longest);
-    if found.is_ok() || !matches!(db, Db::Citus(_)) {
-        return found;
-    }
-    let (mut due, mut away) = (Vec::new(), None);
-    for tenant_id in api_key::tenants(db)? {
-        match due_of(db, Some(&tenant_id), longest) {
-            Ok(found) => due.extend(found),
-            Err(fault) => away = Some((tenant_id, fault)),
-        }
-    }
-    if let Some((tenant_id, fault)) = away {
-        log::warn!("the relay cannot see what is due of some tenants, '{tenant_id}' among them: {fault}");
-    }
-    Ok(due)
-}
+use crate::on_db;
 
 /// A connection with something due.
 #[derive(QueryableByName)]
@@ -43,13 +20,18 @@ struct DueConnection {
     channel: String,
 }
 
-/// As [`connections`], of one tenant or of all.
-fn due_of(db: &mut Db, tenant_id: Option<&str>, longest: Duration) -> Result<Vec<(String, Destination)>, Fault> {
+/// The connections whose circuit breaker is not open and that have something due, of all tenants or, on Citus, of some. The one question across
+/// tenants: a relay serves each by itself. `longest` is that of [`Terms`](super::lease::Terms).
+pub fn connections(
+    db: &mut Db,
+    tenants: Option<&[String]>,
+    longest: Duration,
+) -> Result<Vec<(String, Destination)>, Fault> {
     let (now, too_far) = (db.clock(Duration::ZERO), db.clock(longest));
-    // Citus sends a statement to one server only where each of its tables is compared with the tenant's name.
-    let (of_connection, of_message) = match tenant_id {
+    // Citus sends a statement to one server only where each of its tables is compared with the names of its tenants.
+    let (of_connection, of_message) = match tenants {
         None => ("", "connections.tenant_id"),
-        Some(_) => ("connections.tenant_id = $1 AND ", "$1"),
+        Some(_) => ("connections.tenant_id = ANY($1) AND ", "connections.tenant_id AND outbox.tenant_id = ANY($1)"),
     };
     // No planner turns a UNION into a join. So each connection costs a few looks at the index, however many messages are due.
     let due_at = |destination: &str, table: &str, is_its_row: &str| {
@@ -76,9 +58,11 @@ fn due_of(db: &mut Db, tenant_id: Option<&str>, longest: Duration) -> Result<Vec
     });
     let shops = due_at("connections.channel", "shop_connections", "1 = 1");
     let query = fixed.chain([shops]).collect::<Vec<_>>().join(" UNION ALL ");
-    let rows: Vec<DueConnection> = match tenant_id {
-        None => on_db!(db, conn => diesel::sql_query(query).load(conn))?,
-        Some(tenant_id) => on_db!(db, conn => diesel::sql_query(query).bind::<Text, _>(tenant_id).load(conn))?,
+    let rows: Vec<DueConnection> = match (db, tenants) {
+        (Db::Citus(postgres), Some(tenants)) => {
+            diesel::sql_query(query).bind::<Array<Text>, _>(tenants).load(postgres.connection())?
+        }
+        (db, _) => on_db!(db, conn => diesel::sql_query(query).load(conn))?,
     };
     let known = |row: DueConnection| Some((row.tenant_id, Destination::from_text(&row.channel)?));
     Ok(rows.into_iter().filter_map(known).collect())

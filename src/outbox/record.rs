@@ -197,8 +197,8 @@ pub(super) async fn record_alone(
 ) -> Result<Vec<String>, Fault> {
     let mut tries_left = TRIES;
     loop {
-        let (place, attempt) = (place.clone(), ended.clone());
-        let recorded = pool.run(move |db| exchange(db, &place, &[attempt], &rules, None)).await;
+        let (key, attempt) = (place.clone(), ended.clone());
+        let recorded = pool.run_for(&place.0, move |db| exchange(db, &key, &[attempt], &rules, None)).await;
         tries_left -= 1;
         match recorded {
             // A record whose COMMIT is in doubt is tried again like the others: the lease's token decides. One that did
@@ -217,6 +217,7 @@ fn passes_by_waiting(fault: &Fault) -> bool {
     match fault {
         Fault::Busy
         | Fault::Unreachable(_)
+        | Fault::Unanswered
         | Fault::Database(_)
         | Fault::Serialization(_)
         | Fault::CommitUnknown(_) => true,

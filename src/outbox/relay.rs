@@ -42,6 +42,9 @@ type Place = (String, Destination);
 /// Attempts that end within this time of each other are written down together. The time is about that of one commit.
 const TOGETHER: Duration = Duration::from_millis(2);
 
+/// How long the first statement is waited for: on Citus it needs every worker.
+const START: Duration = Duration::from_secs(5);
+
 impl Relay {
     /// A relay that works with connections of `pool`.
     #[must_use]
@@ -69,7 +72,8 @@ impl Relay {
     /// Works until `stop` is ready, and then until the attempts under way have ended: they end within the lease. A fault of
     /// the database is logged and waited out; no message is lost to it, because its lease ends.
     pub async fn run(self: Arc<Relay>, stop: impl Future<Output = ()>) {
-        if let Err(fault) = self.pool.run(connection::try_misconfigured).await {
+        let tried = tokio::time::timeout(START, self.pool.run(connection::try_misconfigured)).await;
+        if let Err(fault) = tried.unwrap_or(Err(Fault::Unanswered)) {
             log::warn!("misconfigured connections stay paused until their pause is over: {fault}");
         }
         let mut serving = JoinSet::new();
@@ -104,7 +108,7 @@ impl Relay {
 
     async fn due(&self) -> Result<Vec<Place>, Fault> {
         let longest = self.terms.longest;
-        self.pool.run(move |db| due::connections(db, longest)).await
+        self.pool.across("what is due", move |db, tenants| due::connections(db, tenants, longest)).await
     }
 
     /// Attempts, once, what is due of every tenant. Returns how many attempts were made.
@@ -181,7 +185,7 @@ impl Relay {
         let Some(terms) = self.terms() else { return Vec::new() };
         let asked_at = Instant::now();
         let (key, channel) = (tenant_id.clone(), *channel);
-        match self.pool.run(move |db| lease::lease(db, &key, channel, terms)).await {
+        match self.pool.run_for(tenant_id, move |db| lease::lease(db, &key, channel, terms)).await {
             Ok(leased) => self.jobs(leased, asked_at),
             Err(fault) => {
                 log::warn!("the relay cannot lease for {tenant_id}: {fault}");
@@ -195,7 +199,7 @@ impl Relay {
     async fn record(&self, place: &Place, ended: &[Ended], terms: Option<Terms>) -> Option<Vec<Job>> {
         let asked_at = Instant::now();
         let (rules, key, attempts) = (self.rules, place.clone(), ended.to_vec());
-        match self.pool.run(move |db| record::exchange(db, &key, &attempts, &rules, terms)).await {
+        match self.pool.run_for(&place.0, move |db| record::exchange(db, &key, &attempts, &rules, terms)).await {
             Ok(done) => {
                 self.tell_lost(&done.lost);
                 Some(self.jobs(done.next, asked_at))

@@ -149,7 +149,7 @@ async fn compare(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnsw
         let after = of_shop.compared_until.map_or(oldest, |until| until.max(oldest));
         Ok((shop::open_orders(db, &of_shop, after, COMPARED)?, delivery::left_to_people(db, &of_shop, LEFT_TO_PEOPLE)?))
     };
-    let (open, left_to_people) = pools.reads.run(read).await?;
+    let (open, left_to_people) = pools.reads.run_for(&shop.tenant_id, read).await?;
     let is_full = i64::try_from(open.len()) == Ok(COMPARED);
     let until = open.last().filter(|_| is_full).map(|(at, _)| *at);
     let ids: BTreeSet<String> = open.into_iter().map(|(_, id)| id).chain(left_to_people).collect();
@@ -158,7 +158,7 @@ async fn compare(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnsw
         let answer = asker.ask(shop, &api::these(&ids)).await?;
         let there = api::statuses(&answer).ok_or_else(|| unreadable(&answer))?;
         let of_shop = shop.clone();
-        let differ = pools.reads.run(move |db| differing(db, &of_shop, &ids, &there)).await?;
+        let differ = pools.reads.run_for(&shop.tenant_id, move |db| differing(db, &of_shop, &ids, &there)).await?;
         for id in differ.into_iter().take(ASKED_FOR) {
             let body = match asker.ask(shop, &api::one(&id)).await {
                 Err(NoAnswer::Status { status: 404, .. }) => json!({ "id": id }).to_string(),

@@ -82,8 +82,12 @@ impl ErpPoller {
     }
 
     async fn due(&self) -> Result<Vec<Connection>, Fault> {
-        let kinds: Vec<&str> = erp::drivers().iter().filter(|kind| kind.is_polled()).map(|kind| kind.name()).collect();
-        self.pools.reads.run(move |db| poll::due(db, &kinds)).await
+        let due = |db: &mut Db, tenants: Option<&[String]>| {
+            let kinds: Vec<&str> =
+                erp::drivers().iter().filter(|kind| kind.is_polled()).map(|kind| kind.name()).collect();
+            poll::due(db, tenants, &kinds)
+        };
+        self.pools.reads.across("which ERP is to be polled", due).await
     }
 
     /// A poll whose failure ends no other. Returns the tenant.
@@ -99,14 +103,17 @@ impl ErpPoller {
 
     async fn poll(&self, erp: Connection) -> Result<(), Fault> {
         let due = erp.clone();
-        let Some((since, now)) = self.pools.writes.run(move |db| poll::begin(db, &due)).await? else { return Ok(()) };
+        let Some((since, now)) = self.pools.writes.run_for(&erp.tenant_id, move |db| poll::begin(db, &due)).await?
+        else {
+            return Ok(());
+        };
         let fault = Box::pin(self.follow_changes(&erp, since - OVERLAP)).await.err();
         let fault = fault.map(|why| format!("Shipments and cancelled sales do not come back from the ERP: {why}"));
         if let (Some(fault), None) = (&fault, &erp.poll_fault) {
             log::warn!("tenant={} reason={fault:?}", erp.tenant_id);
         }
         let until = if fault.is_some() { since } else { now };
-        self.pools.writes.run(move |db| poll::end(db, &erp, until, fault.as_deref())).await
+        self.pools.writes.run_for(&erp.tenant_id.clone(), move |db| poll::end(db, &erp, until, fault.as_deref())).await
     }
 
     async fn follow_changes(&self, erp: &Connection, since: Instant) -> Result<(), String> {
@@ -134,7 +141,9 @@ impl ErpPoller {
             Ok(Some((rows::whole(db, &tenant_id, &row)?, shipment::of_orders(db, &tenant_id, &[&row.order_id])?, row)))
         };
         // A sale without an order is a matter of `erp reconcile`.
-        let Some((order, known, row)) = self.pools.reads.run(read).await.map_err(|fault| fault.problem(""))? else {
+        let Some((order, known, row)) =
+            self.pools.reads.run_for(&erp.tenant_id, read).await.map_err(|fault| fault.problem(""))?
+        else {
             return Ok(());
         };
         for (number, tracking, contents) in sale.shipments(&order) {
@@ -209,8 +218,11 @@ impl ErpPoller {
         asked: CommandRequest,
     ) -> Result<(), Problem> {
         let (tenant_id, connected_at) = (erp.tenant_id.clone(), erp.created_at);
-        let who =
-            self.pools.writes.run(move |db| inner::of_client(db, (&tenant_id, CLIENT), SCOPES, connected_at)).await;
+        let who = self
+            .pools
+            .writes
+            .run_for(&erp.tenant_id, move |db| inner::of_client(db, (&tenant_id, CLIENT), SCOPES, connected_at))
+            .await;
         let who = who.map_err(|fault| fault.problem(""))?;
         let digest = Sha256::new().chain_update(name).chain_update(&asked.body).finalize();
         let name: String = name.chars().filter(char::is_ascii_graphic).take(200).collect();

@@ -5,7 +5,7 @@ use std::time::Duration;
 use order_service::api_key;
 use order_service::command::cancelled_at_erp::CancelledAtErp;
 use order_service::command::{CommandRequest, Service};
-use order_service::db::{Db, Pool, Pools};
+use order_service::db::{Db, Pools};
 use order_service::idempotency::answer::Answer;
 use order_service::idempotency::key::IdempotencyKey;
 use reqwest::Method;
@@ -23,7 +23,8 @@ pub async fn cancelled(world: &World, order_id: &str, key: &[u8]) -> Answer {
     let mut db = Db::open(&config.database).expect("the database takes connections");
     let api_key = api_key::issue(&mut db, TENANT, "erp", &["orders:write"]).expect("a key can be issued");
     let owner = api_key::authenticate(&mut db, &api_key).expect("the database answers").expect("the key is valid");
-    let service = Service::new(&config, &Pools::of(&Pool::single(&config.database, Duration::from_secs(10))));
+    let service =
+        Service::new(&config, &Pools::single(&config.database, Duration::from_secs(10)).expect("the database opens"));
     let parameters = vec![("orderId".to_owned(), order_id.to_owned())];
     let asked = CommandRequest { parameters, trace_id: "0".repeat(32), ..CommandRequest::default() };
     let key = IdempotencyKey::from_headers(&[key]).expect("it is a key");

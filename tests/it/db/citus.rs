@@ -6,7 +6,7 @@ use std::time::Duration;
 use diesel::RunQueryDsl;
 use diesel::dsl::sql;
 use diesel::sql_types::Text;
-use order_service::connection::Destination;
+use futures_util::future::join_all;
 use order_service::db::{Db, migrate};
 use order_service::outbox::due;
 use serde_json::{Value, json};
@@ -14,8 +14,9 @@ use serde_json::{Value, json};
 use crate::harness::database::{Database, Dialect};
 use crate::harness::erp::FakeErp;
 use crate::harness::orders::{Tally, smallest};
-use crate::harness::relay::{HandRelay, connect, create, shop_with};
+use crate::harness::relay::{HandRelay, SECRET, connect, create, shop_with};
 use crate::harness::settings::config;
+use crate::harness::wait::eventually;
 use crate::harness::world::{TENANT, World, on_postgres};
 use crate::retention::plans::statements_of;
 
@@ -29,6 +30,9 @@ const STAND_IN: &str = "CREATE SCHEMA stand_in; \
     CREATE TABLE stand_in.truncated (name TEXT); \
     CREATE FUNCTION stand_in.truncate_local_data_after_distributing_table(REGCLASS) RETURNS VOID LANGUAGE SQL AS \
         $$ INSERT INTO stand_in.truncated VALUES ($1::text) $$; \
+    CREATE VIEW stand_in.pg_dist_shard_placement (shardid, nodename, nodeport) AS VALUES (0, 'first', 5432), (1, 'second', 5432); \
+    CREATE FUNCTION stand_in.get_shard_id_for_distribution_column(REGCLASS, TEXT) RETURNS INT LANGUAGE SQL AS \
+        $$ SELECT ($2 = 'other')::int $$; \
     DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET search_path = public, stand_in', current_database()); END $$";
 
 /// How each table is spread, in the order in which it was done.
@@ -66,6 +70,49 @@ fn a_migration_spreads_each_table_once_by_its_tenant() {
     assert_eq!(database.rows("SELECT name FROM stand_in.truncated"), [json!({"name": "child"})]);
 }
 
+/// Every statement that reads the connection of the tenant `other` meets `trouble`, until the test ends it.
+async fn only_the_other_tenant_stops(world: &World, trouble: &str) {
+    world.database().execute(STAND_IN);
+    let erp = FakeErp::start();
+    for tenant in [TENANT, "other"] {
+        world.caller(tenant, "shop", &["orders:write"]);
+        connect(world, tenant, &erp, "lookup");
+    }
+    world.restart(&[]).await;
+    world.database().execute(&format!(
+        "CREATE TABLE stand_in.away AS SELECT 'other' AS tenant_id; ALTER TABLE connections RENAME TO all_connections; \
+         CREATE FUNCTION answers(tenant TEXT) RETURNS BOOLEAN LANGUAGE plpgsql COST 10000 AS \
+             $$ BEGIN WHILE tenant IN (TABLE stand_in.away) LOOP {trouble}; END LOOP; RETURN TRUE; END $$; \
+         CREATE VIEW connections AS SELECT * FROM all_connections WHERE answers(tenant_id)"
+    ));
+    let settings = [
+        ("ORDERS_POOL_SIZE", "2"),
+        ("ORDERS_POOL_TIMEOUT", "3s"),
+        ("ORDERS_RELAY", "on"),
+        ("ORDERS_ERP_ALLOW_PRIVATE", "on"),
+        SECRET,
+    ];
+    world.restart(&settings).await;
+    let (shop, other, order) = (world.shop(), world.caller("other", "shop", &["orders:write"]), smallest());
+    for answer in join_all(["1", "2", "3"].map(|key| other.post("/v1/orders", key, &order))).await {
+        answer.expect(503);
+    }
+    shop.get("/readyz").await.expect(200);
+    create(&shop, "1").await;
+    let arrived = async |count| {
+        eventually(Duration::from_mins(1), "orders", async || (erp.orders().len() == count).then_some(())).await
+    };
+    arrived(1).await;
+
+    world.database().execute("DELETE FROM stand_in.away");
+    let other = world.caller("other", "shop", &["orders:write"]);
+    for key in ["1", "2", "3"] {
+        other.post("/v1/orders", key, &order).await.expect(201);
+    }
+    arrived(4).await;
+    assert_eq!(world.count("orders"), 4);
+}
+
 on_postgres! {
     async fn orders_come_in_and_go_out(world: World) {
         world.database().execute(STAND_IN);
@@ -82,38 +129,28 @@ on_postgres! {
         // One question, however many tenants there are.
         let due = |db: &mut Db| {
             assert!(matches!(db, Db::Citus(_)));
-            due::connections(db, Duration::from_mins(15)).expect("it works")
+            due::connections(db, None, Duration::from_mins(15)).expect("it works")
         };
         assert_eq!(statements_of(world.database(), |db| assert_eq!(due(db).len(), 2)).len(), 1);
         HandRelay::new(&world, &[]).drain(&world).await;
         assert_eq!(erp.orders().len(), 2);
     }
 
-    /// The rows of the tenant `other` are on a server that does not answer.
     async fn a_server_that_is_away_stops_only_its_own_tenants(world: World) {
+        only_the_other_tenant_stops(&world, "RAISE EXCEPTION 'the server is away'").await;
+    }
+
+    async fn a_server_that_is_frozen_stops_only_its_own_tenants(world: World) {
+        only_the_other_tenant_stops(&world, "PERFORM pg_sleep(0.1)").await;
+    }
+
+    /// Citus sends a statement to one server if each table is compared with the names themselves.
+    async fn the_question_for_some_tenants_names_them_at_each_table(world: World) {
         world.database().execute(STAND_IN);
-        world.restart(&[]).await;
-        let erp = FakeErp::start();
-        let shop = shop_with(&world, &erp, "lookup");
-        world.caller("other", "shop", &["orders:write"]);
-        connect(&world, "other", &erp, "lookup");
-        create(&shop, "1").await;
-        world.database().execute(
-            "ALTER TABLE connections RENAME TO all_connections; \
-             CREATE FUNCTION answers(tenant TEXT) RETURNS BOOLEAN LANGUAGE plpgsql AS \
-                 $$ BEGIN IF tenant = 'other' THEN RAISE EXCEPTION 'the server is away'; END IF; RETURN TRUE; END $$; \
-             CREATE VIEW connections AS SELECT * FROM all_connections WHERE answers(tenant_id)",
-        );
-        let statements = statements_of(world.database(), |db| {
-            let due = due::connections(db, Duration::from_mins(15)).expect("the others are seen");
-            assert_eq!(due, [(TENANT.to_owned(), Destination::Erp)]);
-        });
-        let of_tenants: Vec<&String> = statements.iter().filter(|sql| sql.contains("EXISTS") && sql.contains("$1")).collect();
-        assert!(!of_tenants.is_empty(), "{statements:#?}");
-        // Citus sends it to one server if each table is compared with the tenant's name itself.
-        for sql in of_tenants {
-            assert_eq!(sql.matches("outbox.tenant_id = $1").count(), sql.matches("FROM outbox").count(), "{sql}");
-        }
+        let due = |db: &mut Db| drop(due::connections(db, Some(&[TENANT.to_owned()]), Duration::from_mins(15)).expect("it works"));
+        let sql = statements_of(world.database(), due).concat();
+        assert!(sql.contains("connections.tenant_id = ANY($1)"), "{sql}");
+        assert_eq!(sql.matches("outbox.tenant_id = ANY($1)").count(), sql.matches("FROM outbox").count(), "{sql}");
     }
 
     async fn a_connection_is_set_up_for_citus_where_there_is_one_and_only_there(world: World) {

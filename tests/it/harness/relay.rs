@@ -93,7 +93,7 @@ impl HandRelay {
 /// Polls every ERP now for its shipments and cancelled sales.
 pub async fn poll_erps(world: &World, config: &Config) {
     world.database().execute("UPDATE connections SET next_poll_at = NULL");
-    let pools = Pools::of(&Pool::single(&config.database, Duration::from_secs(10)));
+    let pools = Pools::single(&config.database, Duration::from_secs(10)).expect("the database opens");
     ErpPoller::new(config, &pools).run_once().await.expect("the database of the test works");
 }
 

@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
 use order_service::config::Config;
-use order_service::db::{Pool, Pools};
+use order_service::db::Pools;
 use order_service::sync::Inbox;
 use reqwest::{Method, RequestBuilder};
 use serde_json::Value;
@@ -128,8 +128,8 @@ impl Woo {
 pub fn inbox(world: &World, settings: &[(&str, &str)]) -> Inbox {
     let all: Vec<(&str, &str)> = FAST.iter().chain(settings).copied().collect();
     let config: Config = config(world.database().url(), &all);
-    let pool = Pool::single(&config.database, Duration::from_secs(10));
-    Inbox::new(&config, &Pools::of(&pool))
+    let pools = Pools::single(&config.database, Duration::from_secs(10)).expect("the database opens");
+    Inbox::new(&config, &pools)
 }
 
 /// Has everything dealt with that the shop has sent.

@@ -1,0 +1,139 @@
+//! Bulkheads for Citus: each of its workers has a pool of its own. A statement for a frozen worker cannot even be cancelled, and keeps
+//! its connection until the worker goes on. In one pool for all, such statements would stop every tenant within a second.
+//!
+//! All these connections lead to the coordinator. Without Citus, [`Pool::run_for`] and [`Pool::across`] are [`Pool::run`].
+
+use std::collections::HashMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use diesel::prelude::*;
+use diesel::sql_types::{Array, Text};
+use futures_util::future::join_all;
+
+use super::schema::tenants;
+use super::{Db, Fault, Pool, Usage};
+use crate::config::DatabaseUrl;
+
+/// After this time the coordinator is asked again where a tenant is: it may have been moved.
+const PLACED_FOR: Duration = Duration::from_mins(1);
+
+impl Pool {
+    /// As [`Pool::run`], for work on the rows of one tenant.
+    pub async fn run_for<T: Send + 'static>(
+        &self,
+        tenant_id: &str,
+        work: impl FnOnce(&mut Db) -> Result<T, Fault> + Send + 'static,
+    ) -> Result<T, Fault> {
+        let Some(workers) = &self.workers else { return self.run(work).await };
+        let pool = workers.pool(&Box::pin(workers.of(tenant_id)).await?, workers.size);
+        // The wait for a turn, that for a rival of the same key, and the work itself.
+        tokio::time::timeout(3 * workers.timeout, pool.run(work)).await.unwrap_or(Err(Fault::Unanswered))
+    }
+
+    /// Asks a question about all tenants (`None`): once, however many they are. Only while a worker does not answer is each worker
+    /// asked by itself, with the names of its tenants. `what` names the question, which one task asks again and again.
+    pub async fn across<T: Send + 'static>(
+        &self,
+        what: &str,
+        question: impl Fn(&mut Db, Option<&[String]>) -> Result<Vec<T>, Fault> + Copy + Send + Sync + 'static,
+    ) -> Result<Vec<T>, Fault> {
+        let Some(workers) = &self.workers else { return self.run(move |db| question(db, None)).await };
+        if let Ok(found) = workers.ask(what, workers.timeout / 2, move |db| question(db, None)).await {
+            return Ok(found);
+        }
+        let mut tenants: HashMap<String, Vec<String>> = HashMap::new();
+        for Placement { tenant_id, worker } in workers.placements(None).await? {
+            tenants.entry(format!("{what} at {worker}")).or_default().push(tenant_id);
+        }
+        let found = join_all(tenants.into_iter().map(|(what, tenants)| async move {
+            let found = workers.ask(&what, workers.timeout, move |db| question(db, Some(&tenants))).await;
+            found.inspect_err(|fault| log::warn!("nobody can see {what}: {fault}")).unwrap_or_default()
+        }));
+        Ok(found.await.into_iter().flatten().collect())
+    }
+}
+
+/// The pools of the workers, and which tenant is at which.
+pub(super) struct Workers {
+    url: DatabaseUrl,
+    size: u32,
+    timeout: Duration,
+    pools: Mutex<HashMap<String, Pool>>,
+    placed: Mutex<HashMap<String, (String, Instant)>>,
+}
+
+/// Where the rows of a tenant are.
+#[derive(QueryableByName)]
+struct Placement {
+    #[diesel(sql_type = Text)]
+    tenant_id: String,
+    #[diesel(sql_type = Text)]
+    worker: String,
+}
+
+/// The coordinator answers this alone. It cannot join its catalogue with `tenants`, so the names come as a list.
+const PLACEMENTS: &str = "SELECT tenant_id, nodename || ':' || nodeport AS worker FROM unnest($1) AS tenant_id \
+    JOIN pg_dist_shard_placement ON shardid = get_shard_id_for_distribution_column('orders', tenant_id)";
+
+impl Workers {
+    /// Each worker gets `size` connections.
+    pub(super) fn new(url: &DatabaseUrl, size: u32, timeout: Duration) -> Workers {
+        Workers { url: url.clone(), size, timeout, pools: Mutex::default(), placed: Mutex::default() }
+    }
+
+    pub(super) fn usage(&self) -> Vec<Usage> {
+        lock(&self.pools).values().map(Pool::usage).collect()
+    }
+
+    fn pool(&self, name: &str, size: u32) -> Pool {
+        lock(&self.pools).entry(name.to_owned()).or_insert_with(|| Pool::new(&self.url, size, self.timeout)).clone()
+    }
+
+    /// The worker of a tenant.
+    async fn of(&self, tenant_id: &str) -> Result<String, Fault> {
+        if let Some((worker, _)) = lock(&self.placed).get(tenant_id).filter(|(_, at)| at.elapsed() < PLACED_FOR) {
+            return Ok(worker.clone());
+        }
+        let found = self.placements(Some(tenant_id.to_owned())).await?.pop();
+        let Placement { tenant_id, worker } =
+            found.ok_or_else(|| Fault::Bug(format!("no worker has '{tenant_id}'")))?;
+        lock(&self.placed).insert(tenant_id, (worker.clone(), Instant::now()));
+        Ok(worker)
+    }
+
+    /// Of one tenant, or of all.
+    async fn placements(&self, tenant_id: Option<String>) -> Result<Vec<Placement>, Fault> {
+        let read = move |db: &mut Db| {
+            let Db::Citus(postgres) = db else {
+                return Err(Fault::Bug("Citus is gone; start the service again".to_owned()));
+            };
+            let conn = postgres.connection();
+            let names = match tenant_id {
+                Some(tenant_id) => vec![tenant_id],
+                None => tenants::table.select(tenants::tenant_id).load(conn)?,
+            };
+            Ok(diesel::sql_query(PLACEMENTS).bind::<Array<Text>, _>(names).load(conn)?)
+        };
+        self.pool("coordinator", 1).run(read).await
+    }
+
+    /// Asks on the question's own connection. While that waits for the last answer, nobody waits again.
+    async fn ask<T: Send + 'static>(
+        &self,
+        what: &str,
+        timeout: Duration,
+        question: impl FnOnce(&mut Db) -> Result<T, Fault> + Send + 'static,
+    ) -> Result<T, Fault> {
+        let pool = self.pool(what, 1);
+        let Usage { open, idle, .. } = pool.usage();
+        if open > idle {
+            return Err(Fault::Unanswered);
+        }
+        tokio::time::timeout(timeout, pool.run(question)).await.unwrap_or(Err(Fault::Unanswered))
+    }
+}
+
+fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
+    shared.lock().unwrap_or_else(PoisonError::into_inner)
+}
