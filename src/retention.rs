@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::db::{Fault, Pool};
+use crate::db::{Db, Fault, Pool};
 use crate::metrics::Metrics;
 
 mod sweep;
@@ -27,6 +27,13 @@ const BATCH: u32 = 500;
 /// at most a quarter of the time, and less when the database is busy.
 const REST: u32 = 3;
 
+/// Work that is overdue by more than this means a clock that jumped ahead, or a cleaner that was off. The rows tell it, so that a
+/// process which starts under a wrong clock notices, too.
+const JUMP: Duration = Duration::from_hours(48);
+
+/// How long the cleaner then waits for the clock to come back. What it removes is gone; to wait costs only space.
+const DOUBT: Duration = Duration::from_hours(24);
+
 impl Cleaner {
     /// A cleaner on this connection.
     #[must_use]
@@ -39,9 +46,30 @@ impl Cleaner {
     ///
     /// A sweep that fails is logged and counted; the next one begins where it stopped.
     pub async fn run(self, interval: Duration, metrics: Arc<Metrics>) {
+        let mut sure_at = Instant::now();
         loop {
             tokio::time::sleep(interval).await;
-            let swept = self.run_once(|batch| metrics.count_cleaned(batch.step.as_str(), batch.rows)).await;
+            let begin = move |db: &mut Db| {
+                let sweep = Sweep::begin(db, BATCH)?;
+                let is_overdue = sweep.is_overdue(db, interval + JUMP)?;
+                Ok((sweep, is_overdue))
+            };
+            let swept = match self.connection.run(begin).await {
+                Ok((_, true)) if sure_at.elapsed() < interval + DOUBT => {
+                    log::warn!(
+                        "the cleaner waits for a day: its work is days overdue, so the database's clock may have jumped; if the \
+                         clock is right, 'order-service retention run' cleans now"
+                    );
+                    continue;
+                }
+                Ok((sweep, is_overdue)) => {
+                    if !is_overdue {
+                        sure_at = Instant::now();
+                    }
+                    self.finish(sweep, |batch| metrics.count_cleaned(batch.step.as_str(), batch.rows)).await
+                }
+                Err(fault) => Err(fault),
+            };
             metrics.count_sweep(swept.is_ok());
             if let Err(fault) = swept {
                 log::warn!("the cleaner could not finish its sweep, the next one goes on: {fault}");
@@ -53,8 +81,11 @@ impl Cleaner {
     ///
     /// # Errors
     /// A [`Fault`] ends the sweep; the batches before it are done.
-    pub async fn run_once(&self, mut seen: impl FnMut(&Batch)) -> Result<(), Fault> {
-        let mut sweep = self.connection.run(move |db| Sweep::begin(db, BATCH)).await?;
+    pub async fn run_once(&self, seen: impl FnMut(&Batch)) -> Result<(), Fault> {
+        self.finish(self.connection.run(move |db| Sweep::begin(db, BATCH)).await?, seen).await
+    }
+
+    async fn finish(&self, mut sweep: Sweep, mut seen: impl FnMut(&Batch)) -> Result<(), Fault> {
         loop {
             let began = Instant::now();
             let (rest, batch) = self

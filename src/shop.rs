@@ -195,7 +195,8 @@ pub fn take_looks(db: &mut Db, interval: Duration) -> Result<Vec<Shop>, Fault> {
     let found = on_db!(db, conn => diesel::update(shops::table
         .filter(shops::url.is_not_null())
         .filter(shops::paused_at.is_null())
-        .filter(shops::next_look_at.le(now)))
+        // A later time than any look sets was set by a wrong clock.
+        .filter(shops::next_look_at.le(now).or(shops::next_look_at.gt(now + 2 * interval))))
         .set(shops::next_look_at.eq(now + interval))
         .returning(Shop::as_select())
         .get_results(conn));

@@ -69,6 +69,16 @@ impl Sweep {
         Ok(Sweep { now, limit: limit as usize, waiting })
     }
 
+    /// Whether some of its work has been due for longer than `by`.
+    pub(super) fn is_overdue(&self, db: &mut Db, by: Duration) -> Result<bool, Fault> {
+        for (tenant_id, _) in &self.waiting {
+            if first_step(db, tenant_id, self.now - by)?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Cleans one batch of one tenant, in a transaction. The tenants take turns, so that one with years of rows does not
     /// hold up the others. `None`: nothing is left that was due and not locked.
     ///

@@ -278,8 +278,7 @@ pub const FAULTS: &[Fault] = &[
         ..strikes(
             "clock-jumped",
             "clock of a service's host a year ahead for a moment",
-            // On SQLite the clock of the service is that of the database: a replay window is over when that clock says so.
-            &[Ground { with: With::OwnClocks, ..POSTGRES.processes(2) }],
+            &[Ground { with: With::OwnClocks, ..SQLITE }, Ground { with: With::OwnClocks, ..POSTGRES.processes(2) }],
             &[Strike::JumpClock],
         )
     },

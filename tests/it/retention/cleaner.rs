@@ -104,6 +104,20 @@ on_both_databases! {
         }).await;
     }
 
+    async fn a_clock_that_is_a_year_ahead_costs_no_recorded_answer(world: World) {
+        let database = crate::harness::database::Database::migrated(world.dialect());
+        database.execute("INSERT INTO tenants (tenant_id) VALUES ('acme')");
+        seed(&database, "fresh", 3, -358 * DAY, 35 * DAY);
+        let mut service = crate::harness::process::Process::serve(database.url(), &[("ORDERS_CLEANER_INTERVAL", "100ms")]);
+        service.until_logged("clock may have jumped");
+
+        // The clock is right again, and the cleaner goes on.
+        database.execute(&format!("UPDATE operations SET replay_until = {}", crate::retention::clock_plus(&database, 7 * DAY)));
+        seed(&database, "old", 1, -DAY, -60);
+        eventually(LIMIT, "a sweep", async || (database.rows("SELECT command FROM claims").len() == 3).then_some(())).await;
+        assert_eq!(database.rows("SELECT reply_body FROM operations WHERE reply_body IS NOT NULL").len(), 3);
+    }
+
     async fn a_sweep_that_fails_is_counted_and_the_next_one_goes_on(world: World) {
         world.restart(&[("ORDERS_CLEANER_INTERVAL", "100ms"), ("ORDERS_METRICS_BIND", "127.0.0.1:0")]).await;
         world.shop();

@@ -164,7 +164,8 @@ on_both_databases! {
         // The first 150 were changed in one second, as by a click on many.
         let moment = |number| if number < 150 { "2026-12-17T07:00:00" } else { "2026-12-17T07:00:09" };
         api.with(|api| api.orders = (0..230).map(|number| order(number, moment(number))).collect());
-        world.database().execute("UPDATE shops SET next_look_at = '2000-01-01 00:00:00'");
+        // As after a look under a clock that was ahead.
+        world.database().execute("UPDATE shops SET next_look_at = '2100-01-01 00:00:00'");
         inbox(&world, &[SECRET, KEY]).look().await.expect("the database works");
         assert_eq!(world.count("deliveries"), 230);
 
