@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use super::deliver::{Ended, Rules};
-use super::retry::{backoff, random, wished_pause};
+use super::retry::{probe_after, random, wished_pause};
 use crate::config::Retry;
 use crate::connection::outcome::{self, Failure, Outcome, Taken};
 use crate::connection::{self, Connection, Destination, NO_ERP};
@@ -81,7 +81,7 @@ fn count(attempt: Attempt<'_>, before: Count, retry: &Retry, random: u64, now: d
         Outcome::Unknown | Outcome::NotDelivered | Outcome::Unavailable => before.failures.saturating_add(1),
     };
     let pauses = u32::try_from(failures - OPENS_AFTER + 1).unwrap_or_default();
-    let grown = (pauses > 0).then(|| backoff(retry, pauses, random));
+    let grown = (pauses > 0).then(|| probe_after(retry, pauses, random));
     let pause = wished.max(grown).map(|pause| now + pause);
     Count { failures, paused_until: pause.max(asked_for) }
 }
@@ -229,6 +229,7 @@ mod tests {
         for most in [1_000, 2_000, 4_000, 8_000, 16_000, 32_000, 64_000, 128_000, 256_000, 512_000, 900_000, 900_000] {
             let open = first(&wrong, breaker, most);
             assert_eq!(open.paused_until, Some(after_noon(most)), "the longest that it can be");
+            assert_eq!(first(&wrong, breaker, 0).paused_until, Some(after_noon(most / 2)), "the shortest");
             breaker = Count { paused_until: None, ..open };
         }
         // Sixteen that were under way when it opened are one failure, and not sixteen.

@@ -37,7 +37,10 @@ pub(super) fn plan(report: &Report, leased: &Leased, retry: &Retry, random: u64,
         // The message is not to blame, so it keeps its whole budget. It is tried again when the circuit breaker lets it.
         Err(Failure::Misconfigured(_)) if leased.destination != Destination::Refunds => in_state(State::Waiting),
         // The connection may be well, and only the right to make credit notes be missing. So the refund alone rests.
-        Err(Failure::Misconfigured(_)) => Plan { next_attempt_at: now + retry.cap, ..in_state(State::Waiting) },
+        Err(Failure::Misconfigured(_)) => {
+            let pause = probe_after(retry, leased.number.unsigned_abs(), random);
+            Plan { next_attempt_at: now + pause, ..in_state(State::Waiting) }
+        }
         Err(failure @ (Failure::NotDelivered(_) | Failure::Unavailable { .. } | Failure::Unknown(_))) => {
             // The connection was known to be down. So this failure does not count as an attempt; only the time of the
             // budget runs on.
@@ -81,9 +84,18 @@ pub(super) fn wished_pause(answer: &Result<Taken, Failure>, retry: &Retry) -> Op
 /// The pause after so many failures in a row, 1 or more: between nothing and twice the pause of the failure before, but
 /// never over the cap ("full jitter"), so that what failed together does not come back together.
 pub(super) fn backoff(retry: &Retry, failures: u32, random: u64) -> Duration {
+    Duration::from_millis(random % most_millis(retry, failures).saturating_add(1))
+}
+
+/// The pause before one tries whether the other side works again: as [`backoff`], and half of the most at least. Else a few short draws
+/// in a row would let a fault of three seconds end in a pause of thirty.
+pub(super) fn probe_after(retry: &Retry, failures: u32, random: u64) -> Duration {
+    backoff(retry, failures, random).max(Duration::from_millis(most_millis(retry, failures) / 2))
+}
+
+fn most_millis(retry: &Retry, failures: u32) -> u64 {
     let doubled = 1_u64.checked_shl(failures.saturating_sub(1)).unwrap_or(u64::MAX);
-    let most = millis(retry.base).saturating_mul(doubled).min(millis(retry.cap));
-    Duration::from_millis(random % most.saturating_add(1))
+    millis(retry.base).saturating_mul(doubled).min(millis(retry.cap))
 }
 
 /// A draw for [`backoff`].

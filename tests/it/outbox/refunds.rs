@@ -47,7 +47,7 @@ on_both_databases! {
     }
 
     async fn an_erp_that_lets_no_refund_in_still_gets_orders(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_CAP", "1h")]));
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_BASE", "1m"), ("ORDERS_RETRY_CAP", "1h")]));
         let shop = shop_with(&world, &erp, "lookup");
         let (order_id, _) = create(&shop, "one").await;
         relay.step().await;
@@ -59,6 +59,8 @@ on_both_databases! {
         assert_eq!((erp.orders(), erp.refunds()), (vec!["web/one".to_owned(), "web/two".to_owned()], vec![]));
         assert_eq!(status(&shop, &told).await, json!(["processing", null]));
         assert_eq!(world.rows("SELECT failures, paused_until FROM connections"), [json!({"failures": 0, "paused_until": null})]);
+        let late = format!("SELECT kind FROM outbox WHERE next_attempt_at > {}", crate::retention::clock_plus(world.database(), 61));
+        assert!(world.rows(&late).is_empty(), "its first pause is the shortest");
         erp.always("refund.created", Step::Accept);
         relay.drain(&world).await;
         assert_eq!(erp.refunds(), ["web/one 5"]);
