@@ -160,8 +160,10 @@ fn is_own(request: &HttpRequest) -> Result<(), Problem> {
     if header("sec-fetch-site").is_some_and(|site| site != "same-origin") {
         return refuse("This form was not sent by a page of the desk.");
     }
-    match header(ORIGIN.as_str()).and_then(|origin| origin.split_once("://")) {
-        Some((_, authority)) if Some(authority) == host(request) => Ok(()),
+    match header(ORIGIN.as_str()).map(|origin| origin.split_once("://")) {
+        Some(Some((_, authority))) if Some(authority) == host(request) => Ok(()),
+        // No page can set this header either.
+        None if header("sec-fetch-site").is_some() => Ok(()),
         _ => refuse(
             "This form was not sent by a page of the desk, or a proxy before the service does not pass the header 'Host' on \
              unchanged.",
@@ -289,7 +291,8 @@ mod tests {
             (&[own_origin], true),
             // A proxy put its own name for the service into `Host`.
             (&[("sec-fetch-site", "same-origin"), ("origin", "https://orders.example")], false),
-            (&[("sec-fetch-site", "same-origin")], false),
+            (&[("sec-fetch-site", "same-origin")], true),
+            (&[("sec-fetch-site", "same-origin"), ("origin", "null")], false),
             (&[("origin", "https://evil.example")], false),
             (&[("origin", "null")], false),
             (&[], false),
