@@ -11,7 +11,7 @@ use crate::db::{self, Cursor, Db, Fault, PlannedAnew};
 use crate::idempotency::claim;
 use crate::idempotency::operation::remembered;
 use crate::order::{Status, names};
-use crate::{behind, on_db};
+use crate::{behind, on_db, up_to};
 
 /// Whose operations and idempotency keys a search may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,8 +58,8 @@ pub struct Page {
 /// The most bytes of the stored documents of a page, if it has more than one order.
 const PAGE_BYTES: usize = 1024 * 1024;
 
-/// The most orders of which one page looks at the state, because no index helps.
-const LOOKS: i64 = 50_000;
+/// The most rows that one page looks at where no index helps.
+pub(crate) const LOOKS: i64 = 50_000;
 
 /// The next page of at most `limit` orders.
 pub fn page(db: &mut Db, tenant_id: &str, filter: &Filter, limit: i64) -> Result<Page, Fault> {
@@ -79,9 +79,7 @@ pub fn page(db: &mut Db, tenant_id: &str, filter: &Filter, limit: i64) -> Result
             .select((orders::order_id, orders::created_at, bytes))
             .into_boxed();
         behind!(rows, &filter.after, (orders::created_at, orders::order_id));
-        if let Some(Cursor { created_at, id }) = &end {
-            rows = rows.filter(orders::created_at.ge(created_at)).filter(orders::created_at.gt(created_at).or(orders::order_id.ge(id)));
-        }
+        up_to!(rows, &end, (orders::created_at, orders::order_id));
         for ids in [&filter.ids, &of_shop].into_iter().flatten() {
             rows = rows.filter(orders::order_id.eq_any(ids));
         }

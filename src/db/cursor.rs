@@ -50,6 +50,16 @@ macro_rules! behind {
     };
 }
 
+/// The opposite of [`behind!`](crate::behind): up to a cursor, and with its entry.
+#[macro_export]
+macro_rules! up_to {
+    ($rows:ident, $cursor:expr, ($created_at:expr, $id:expr)) => {
+        if let Some($crate::db::Cursor { created_at, id }) = $cursor {
+            $rows = $rows.filter($created_at.ge(created_at)).filter($created_at.gt(created_at).or($id.ge(id)));
+        }
+    };
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

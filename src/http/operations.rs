@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use actix_web::HttpResponse;
 use actix_web::http::header::RETRY_AFTER;
+use diesel::dsl::sql;
 use diesel::prelude::*;
+use diesel::sql_types::Bool;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -21,8 +23,10 @@ use crate::idempotency::answer::operation_path;
 use crate::idempotency::claim;
 use crate::idempotency::operation::{Status, remembered};
 use crate::order::rows::order_path;
+use crate::outbox::stuck::UNRESOLVED;
 use crate::problem::{Code, Links, Problem};
-use crate::{behind, on_db};
+use crate::search::LOOKS;
+use crate::{behind, on_db, up_to};
 
 mod delivery;
 
@@ -78,7 +82,8 @@ pub static LIST: Read = Read {
     summary: "List operations, or find the one of a key",
     description: "Newest first: the client's own, or with the scope `operations:read` those of its whole tenant. `command` and \
         `idempotencyKey` together find the one operation that a key of the asking client stands for, without sending the \
-        command again. `status=unresolved` is the duty desk's list.",
+        command again. `status=unresolved` is the duty desk's list. A page looks at 50,000 operations at most, so it may hold \
+        fewer than `limit`, and even none, with more behind it. The last page is the one whose `nextCursor` is `null`.",
     query: &[
         page::LIMIT,
         page::CURSOR,
@@ -287,6 +292,10 @@ fn read_page(
     (client_id, operation_id): (Option<&str>, Option<&str>),
     query: &Query,
 ) -> Result<Page, Fault> {
+    let is_unresolved = query.text("status") == Some(Status::Unresolved.as_str());
+    let has_index = is_unresolved || operation_id.or(query.text("orderId")).is_some();
+    let is_search = client_id.or(query.text("command")).or(query.text("status")).is_some();
+    let end = if is_search && !has_index { last_look(db, tenant_id, query.cursor().as_ref())? } else { None };
     let mut operations = on_db!(&mut *db, conn => {
         let mut rows = operations::table
             .filter(operations::tenant_id.eq(tenant_id))
@@ -294,6 +303,10 @@ fn read_page(
             .select(Row::as_select())
             .into_boxed();
         behind!(rows, query.cursor(), (operations::created_at, operations::operation_id));
+        up_to!(rows, &end, (operations::created_at, operations::operation_id));
+        if is_unresolved {
+            rows = rows.filter(sql::<Bool>(UNRESOLVED));
+        }
         narrow!(rows, operations::client_id, client_id);
         narrow!(rows, operations::operation_id, operation_id);
         narrow!(rows, operations::command, query.text("command"));
@@ -303,8 +316,9 @@ fn read_page(
             .limit(query.limit() + 1)
             .load::<Row>(conn)
     })?;
-    let next_cursor =
-        query.cut(&mut operations, |row| Cursor { created_at: row.created_at, id: row.operation_id.clone() });
+    let next_cursor = query
+        .cut(&mut operations, |row| Cursor { created_at: row.created_at, id: row.operation_id.clone() })
+        .or(end.as_ref().map(Cursor::encode));
     let ids: Vec<&str> = operations.iter().map(|row| row.operation_id.as_str()).collect();
     let mut deliveries = delivery::of_operations(db, tenant_id, &ids)?;
     let view = |row: Row| {
@@ -312,4 +326,15 @@ fn read_page(
         row.view(delivery)
     };
     Ok(Page { operations: operations.into_iter().map(view).collect(), next_cursor })
+}
+
+/// Where a page stops to look for what no index finds. `None`: the list ends before.
+fn last_look(db: &mut Db, tenant_id: &str, after: Option<&Cursor>) -> Result<Option<Cursor>, Fault> {
+    let (created_at, id) = (operations::created_at, operations::operation_id);
+    let found = on_db!(db, conn => {
+        let mut rows = operations::table.filter(operations::tenant_id.eq(tenant_id)).select((created_at, id)).into_boxed();
+        behind!(rows, after, (created_at, id));
+        rows.order((created_at.desc(), id.desc())).offset(LOOKS - 1).first::<(db::Instant, String)>(conn).optional()
+    })?;
+    Ok(found.map(|(created_at, id)| Cursor { created_at, id }))
 }

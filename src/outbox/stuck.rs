@@ -69,7 +69,7 @@ pub struct Tally {
 }
 
 /// What the index `operations_unresolved` holds. A database uses it only for a statement that says the same.
-const UNRESOLVED: &str = "operations.status = 'unresolved'";
+pub(crate) const UNRESOLVED: &str = "operations.status = 'unresolved'";
 
 /// What the index `orders_refused` holds.
 const REFUSED: &str = "orders.status = 'rejected' AND orders.given_up_at IS NULL";

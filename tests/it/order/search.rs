@@ -200,6 +200,19 @@ on_both_databases! {
         }
     }
 
+    async fn a_search_for_operations_ends(world: World) {
+        world.shop().post("/v1/orders", "old", &order(0)).await.expect(201);
+        world.database().execute("UPDATE operations SET status = 'unresolved', command = 'orders.put', created_at = '2020-01-01 00:00:00'");
+        crate::retention::seed(world.database(), "k", 50_000, 3_600, 3_600);
+        let shop = world.shop();
+        let page = async |query: &str| shop.get(&format!("/v1/operations?{query}")).await.expect(200).json();
+        let first = page("command=orders.put").await;
+        assert_eq!(first["operations"], json!([]));
+        let rest = page(&format!("command=orders.put&cursor={}", text(&first["nextCursor"]))).await;
+        assert_eq!((&rest["operations"][0]["status"], &rest["nextCursor"]), (&json!("unresolved"), &Value::Null));
+        assert_eq!(page("status=unresolved").await, rest, "an index finds at once what waits for people");
+    }
+
     async fn a_search_reads_no_table_from_end_to_end(world: World) {
         world.shop();
         orders_by_hand(world.database(), 20_000);
