@@ -296,11 +296,15 @@ fn whole_seconds(drain: Duration) -> u64 {
     drain.as_secs() + u64::from(drain.subsec_nanos() > 0)
 }
 
+/// The most connections to the metrics: each may hold a whole page, and takes a file from the API.
+const SCRAPERS: usize = 64;
+
 fn serve_metrics(bind: SocketAddr, metrics: web::Data<Metrics>) -> Result<(Server, SocketAddr), StartError> {
     let server = HttpServer::new(move || {
         actix_web::App::new().app_data(metrics.clone()).route("/metrics", web::get().to(metrics_page))
     })
     .workers(1)
+    .max_connections(SCRAPERS)
     .disable_signals()
     .on_connect(outgoing::limit_connection(outgoing::PATIENCE))
     .bind(bind)

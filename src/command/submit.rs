@@ -27,6 +27,8 @@ pub struct Service {
     large_bodies: Arc<Semaphore>,
     /// Where the commands of a tenant wait for a connection.
     places: Shares,
+    /// The same for those with a large body, each of which keeps a connection for as long as a hundred others.
+    large_places: Shares,
     pool_timeout: Duration,
     wait_limit: Duration,
     retention: Retention,
@@ -69,6 +71,7 @@ impl Service {
             gate: Gate::default(),
             large_bodies: Arc::new(Semaphore::new(config::cores())),
             places: Shares::new(PLACES * config.pool_size as usize),
+            large_places: Shares::new(1),
             pool_timeout: config.pool_timeout,
             wait_limit: config.wait_limit,
             retention: Retention { replay_window: config.replay_window, key_memory: config.key_memory },
@@ -90,13 +93,18 @@ impl Service {
         let arrived = Instant::now();
         let timeout = asked.wait.unwrap_or(self.wait_limit).min(self.wait_limit);
         let trace_id = asked.trace_id.clone();
+        let bytes = asked.body.len();
         let Parsed { intent, fingerprint, member_digests, command } = self.parse::<C>(asked).await?;
         let operation_id = claim::operation_id(&who.tenant_id, &who.client_id, C::SPEC.name, key.as_str());
         let mut turn = self.gate.enter(&operation_id, arrived).await;
         if turn.is_err() {
             // A caller without the right learns nothing of a key in use, not even by a wait.
             let key_hash = who.key_hash.clone();
-            let asked = self.pools.reads.run(move |db| api_key::confirm(db, &key_hash, Some(C::SPEC.scope))).await;
+            let asked = async {
+                let _place = self.places.take(&who.tenant_id).await;
+                self.pools.reads.run(move |db| api_key::confirm(db, &key_hash, Some(C::SPEC.scope))).await
+            };
+            let asked = tokio::time::timeout(self.pool_timeout, asked).await.unwrap_or(Err(Fault::Busy));
             asked.map_err(|fault| fault.problem(&trace_id))?;
             turn = self.gate.enter(&operation_id, arrived + timeout).await;
         }
@@ -129,18 +137,20 @@ impl Service {
             }
             Ok(answer)
         };
-        let answer = self.write(&who.tenant_id, work).await;
+        let answer = self.write(&who.tenant_id, bytes, work).await;
         answer.map_err(|fault| fault.problem(&trace_id))
     }
 
-    /// Does the work of a command on the database. A tenant has only so many places in the line before the pool, so that nobody else
+    /// Writes what a body of so many `bytes` asks for. A tenant has only so many places in the line before the pool, so that nobody else
     /// waits behind its crowd.
-    async fn write<T: Send + 'static>(
+    pub(crate) async fn write<T: Send + 'static>(
         &self,
         tenant_id: &str,
+        bytes: usize,
         work: impl FnOnce(&mut Db) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, Fault> {
-        let place = tokio::time::timeout(self.pool_timeout, self.places.take(tenant_id)).await;
+        let places = if bytes <= SMALL_BODY { &self.places } else { &self.large_places };
+        let place = tokio::time::timeout(self.pool_timeout, places.take(tenant_id)).await;
         let place = place.map_err(|_| Fault::Busy)?;
         let work = move |db: &mut Db| {
             let _place = place;

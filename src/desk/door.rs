@@ -131,7 +131,7 @@ pub fn may_look(who: &Principal) -> Result<(), Problem> {
 
 async fn signed_in(request: &HttpRequest, state: &State) -> Result<Option<Principal>, Problem> {
     let Some(token) = token(request) else { return Ok(None) };
-    let found = state.pools.reads.run(move |db| session::owner(db, &token)).await;
+    let found = state.identify(None, move |db| session::owner(db, &token)).await;
     found.map_err(|fault| fault.problem(TraceId::of(request).as_str()))
 }
 

@@ -6,6 +6,7 @@ use askama::Template;
 
 use super::door::{finish, go_to, html, is_local, may_look, own_path, read_form, set_cookie, token};
 use crate::api_key::{self, UNKNOWN_KEY, session};
+use crate::db::Fault;
 use crate::http::State;
 use crate::http::trace_id::TraceId;
 use crate::problem::{Code, Problem};
@@ -64,7 +65,7 @@ pub async fn sign_in(request: HttpRequest, payload: web::Payload, state: web::Da
 async fn open(request: &HttpRequest, state: &State, key: &str) -> Result<String, Problem> {
     let trace_id = TraceId::of(request);
     let key = key.to_owned();
-    let who = state.pools.reads.run(move |db| api_key::authenticate(db, &key)).await;
+    let who = state.identify(None, move |db| api_key::authenticate(db, &key)).await;
     let who = who.map_err(|fault| fault.problem(trace_id.as_str()))?;
     let who = who.ok_or_else(|| Problem::new(Code::Unauthenticated, UNKNOWN_KEY))?;
     may_look(&who)?;
@@ -73,13 +74,21 @@ async fn open(request: &HttpRequest, state: &State, key: &str) -> Result<String,
     begun.map_err(|fault| fault.problem(trace_id.as_str()))
 }
 
+/// Ends a session. A token that is nobody's costs no write.
+async fn close(state: &State, token: String) -> Result<(), Fault> {
+    match state.identify(None, move |db| Ok(session::owner(db, &token)?.map(|_| token))).await? {
+        Some(token) => state.pools.writes.run(move |db| session::end(db, &token)).await,
+        None => Ok(()),
+    }
+}
+
 /// `POST /desk/sign-out`.
 pub async fn sign_out(request: HttpRequest, payload: web::Payload, state: web::Data<State>) -> HttpResponse {
     if let Err(problem) = read_form(&request, payload, &state).await {
         return finish(&request, Err(problem));
     }
     if let Some(token) = token(&request)
-        && let Err(fault) = state.pools.writes.run(move |db| session::end(db, &token)).await
+        && let Err(fault) = close(&state, token).await
     {
         return finish(&request, Err(fault.problem(TraceId::of(&request).as_str())));
     }

@@ -31,7 +31,7 @@ impl FromRequest for KeyOwner {
             let known = &state(&request).known_keys;
             let principal = match known.owner(bearer_key(&request)?) {
                 Some(principal) => principal,
-                None => known.remember(authenticate(&request).await?),
+                None => Arc::new(authenticate(&request).await?),
             };
             match admit(&request, &principal) {
                 Ok(()) => Ok(KeyOwner(principal)),
@@ -50,7 +50,9 @@ pub async fn refuse(
     problem: Problem,
 ) -> Problem {
     let key_hash = principal.key_hash.clone();
-    let Err(fault) = state(request).pools.reads.run(move |db| api_key::confirm(db, &key_hash, scope)).await else {
+    let Err(fault) =
+        state(request).identify(Some(&principal.tenant_id), move |db| api_key::confirm(db, &key_hash, scope)).await
+    else {
         return problem;
     };
     let refusal = problem_of(request, &fault);
@@ -104,10 +106,17 @@ fn state(request: &HttpRequest) -> &State {
 
 async fn authenticate(request: &HttpRequest) -> Result<Principal, Problem> {
     let key = bearer_key(request)?.to_owned();
-    let principal = state(request).pools.reads.run(move |db| api_key::authenticate(db, &key)).await;
-    principal
-        .map_err(|fault| problem_of(request, &fault))?
-        .ok_or_else(|| Problem::new(Code::Unauthenticated, UNKNOWN_KEY))
+    let known_keys = &state(request).known_keys;
+    let known = known_keys.owner(&key);
+    let tenant_id = known.as_ref().map(|known| known.tenant_id.as_str());
+    let found = state(request).identify(tenant_id, move |db| api_key::authenticate(db, &key)).await;
+    let found = found.map_err(|fault| problem_of(request, &fault))?;
+    match (&known, &found) {
+        (None, Some(principal)) => drop(known_keys.remember(principal.clone())),
+        (Some(revoked), None) => known_keys.forget(revoked),
+        _ => {}
+    }
+    found.ok_or_else(|| Problem::new(Code::Unauthenticated, UNKNOWN_KEY))
 }
 
 /// The credentials of `Authorization: Bearer <key>` (RFC 6750, section 2.1). The scheme is compared without case.

@@ -1,7 +1,10 @@
 //! `/healthz`: the process is alive. `/readyz`: it can do its work.
 
+use std::time::Instant;
+
 use actix_web::{HttpRequest, HttpResponse, web};
 use serde_json::json;
+use tokio::sync::Mutex;
 use utoipa::openapi::schema::ObjectBuilder;
 
 use super::answer::{ProblemError, problem_of};
@@ -48,19 +51,34 @@ fn state(word: &str) -> ObjectBuilder {
     ObjectBuilder::new().property("status", one_of(&[word], "The one word of a good answer.")).required("status")
 }
 
+/// The last look at the database: when it began, and what it found.
+pub(super) type Readiness = Mutex<Option<(Instant, Result<(), Problem>)>>;
+
+/// A look writes, and anybody may ask. So one look answers all who asked before it began.
 async fn ready(request: HttpRequest, state: web::Data<State>) -> Result<HttpResponse, ProblemError> {
+    let asked_at = Instant::now();
+    let mut last = state.readiness.lock().await;
+    let (_, found) = match &*last {
+        Some(look) if look.0 > asked_at => look.clone(),
+        _ => last.insert((Instant::now(), check(&request, &state).await)).clone(),
+    };
+    found?;
+    Ok(HttpResponse::Ok().json(json!({ "status": "ready" })))
+}
+
+async fn check(request: &HttpRequest, state: &State) -> Result<(), Problem> {
     // A database that stands still answers nothing, and the caller wants to know it soon.
     let looked = tokio::time::timeout(state.config.pool_timeout, state.pools.vital().run(look)).await;
     let problem = match looked.unwrap_or(Err(Fault::Busy)) {
-        Ok(true) => return Ok(HttpResponse::Ok().json(json!({ "status": "ready" }))),
+        Ok(true) => return Ok(()),
         Ok(false) => Problem::unavailable("The database lacks migrations; run 'order-service migrate'.", 5),
         Err(Fault::Bug(message)) => {
             log::error!("readiness: {message}");
             Problem::unavailable("The database cannot be used right now.", 5)
         }
-        Err(fault) => problem_of(&request, &fault),
+        Err(fault) => problem_of(request, &fault),
     };
-    Err(problem.into())
+    Err(problem)
 }
 
 /// Whether the database has every migration, and takes a write.

@@ -25,7 +25,7 @@ pub async fn receive(
     state: web::Data<State>,
 ) -> Result<HttpResponse, ProblemError> {
     let path = path::param(&request)?;
-    let found = state.pools.reads.run(move |db| shop::at(db, &path)).await;
+    let found = state.identify(None, move |db| shop::at(db, &path)).await;
     let found = found.map_err(|fault| problem_of(&request, &fault))?;
     let shop = found.ok_or_else(|| Problem::new(Code::RouteNotFound, "No shop has this address."))?;
     caller_is_shop(&request, &shop);
@@ -49,6 +49,9 @@ pub async fn receive(
         }
     };
     if let Some(problem) = problem {
+        if shop.webhook_fault == fault {
+            return Err(problem.into());
+        }
         let told = state.pools.writes.run(move |db| shop::set_fault(db, &shop, Way::Webhook, fault.as_deref())).await;
         told.map_err(|fault| problem_of(&request, &fault))?;
         return Err(problem.into());
@@ -57,7 +60,7 @@ pub async fn receive(
     let text = String::from_utf8_lossy(&body).replace('\0', "\u{fffd}");
     let topic = header(&request, woocommerce::TOPIC).unwrap_or_default().to_owned();
     let tenant_id = shop.tenant_id.clone();
-    let kept = state.pools.writes.run_for(&tenant_id, move |db| {
+    let kept = state.service.write(&tenant_id, body.len(), move |db| {
         let mut delivery = Delivery::new(&shop, &topic, text, db.now()?);
         woocommerce::label(&mut delivery);
         delivery::keep(db, &delivery)?;

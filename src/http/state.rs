@@ -7,6 +7,7 @@ use actix_web::http::header::TRANSFER_ENCODING;
 use actix_web::web::Bytes;
 use actix_web::{HttpRequest, HttpResponse};
 
+use super::health::Readiness;
 use super::limit::Limit;
 use super::watch::Watch;
 use super::{body, outgoing};
@@ -39,6 +40,10 @@ pub struct State {
     pub watch: Watch,
     /// The database connections that a tenant may read with at a time.
     reads: Shares,
+    /// The places in the line before the pool for the question who asks. All strangers together count as one tenant.
+    look_ups: Shares,
+    /// The last answer of `/readyz`.
+    pub(super) readiness: Readiness,
     /// The large bodies that a tenant may send at a time.
     bodies: Shares,
     /// The large answers that a tenant may have on their way at a time.
@@ -65,6 +70,8 @@ impl State {
             sign_ins: Limit::of_sign_ins(),
             watch: Watch::default(),
             reads: Shares::new(config.pool_size as usize / 2),
+            look_ups: Shares::new(4 * config.pool_size as usize),
+            readiness: Readiness::default(),
             bodies: Shares::new(LARGE_BODIES),
             answers: Shares::new(LARGE_ANSWERS),
             downloads: Shares::new(DOWNLOADS),
@@ -105,6 +112,19 @@ impl State {
             query(db, &tenant)
         };
         self.pools.reads.run_for(tenant_id, work).await
+    }
+
+    /// Runs a query that finds out who asks: for a key of a tenant that this process has met, or for a stranger (`None`). So a crowd
+    /// of either waits for itself, and not in the line before the pool.
+    pub async fn identify<T: Send + 'static>(
+        &self,
+        tenant_id: Option<&str>,
+        query: impl FnOnce(&mut Db) -> Result<T, Fault> + Send + 'static,
+    ) -> Result<T, Fault> {
+        let share =
+            tokio::time::timeout(self.config.pool_timeout, self.look_ups.take(tenant_id.unwrap_or_default())).await;
+        let _share = share.map_err(|_| Fault::Busy)?;
+        self.pools.reads.run(query).await
     }
 
     /// Waits until a tenant may send the body of this request. A small one is never waited for.

@@ -10,11 +10,13 @@ use actix_web::dev::{Service, ServiceResponse};
 use actix_web::middleware::from_fn;
 use actix_web::test::{TestRequest, init_service};
 use actix_web::{App, rt, web};
+use futures_util::FutureExt;
 use futures_util::future::{LocalBoxFuture, join, join_all};
 use order_service::api_key;
 use order_service::db::Db;
 use order_service::http::{self, State, trace};
 use serde_json::{Value, json};
+use tokio::task::unconstrained;
 
 use crate::harness::database::{Database, Dialect};
 use crate::harness::orders::{Tally, smallest, with};
@@ -112,6 +114,8 @@ on_both_databases! {
         let settings = [("ORDERS_POOL_SIZE", "2"), ("ORDERS_POOL_TIMEOUT", "60s")];
         let inside = Inside::open(world.dialect(), &settings).await;
         let other = issue_api_key(&inside.database, "other", CLIENT, SCOPES);
+        // From its first order on the crowd is a tenant, and no stranger.
+        assert_eq!(inside.post("first").await.0, 201);
         let ended = Cell::new(0);
         let crowd = join_all((0..400).map(|number| {
             let order = inside.post(&format!("crowd-{number}"));
@@ -133,6 +137,36 @@ on_both_databases! {
         let (crowd, (status, before)) = join(crowd, others).await;
         assert!(status == 201 && crowd.iter().all(|status| *status == 201));
         assert!(before < 200, "{before} of 400 orders of the crowd came first");
+    }
+
+    async fn a_crowd_of_strangers_holds_up_no_client(world: World) {
+        let inside = Inside::open(world.dialect(), &[("ORDERS_POOL_SIZE", "2"), ("ORDERS_POOL_TIMEOUT", "60s")]).await;
+        let read = || (inside.call)(inside.with_api_key(TestRequest::get().uri("/v1/orders")));
+        assert_eq!(read().await.0, 200);
+        let strangers = (0..2_000).map(|number| match number % 2 {
+            0 => TestRequest::get().uri("/v1/orders").insert_header(("Authorization", format!("Bearer {}x", inside.api_key))),
+            _ => TestRequest::post().uri("/v1/shops/nobody"),
+        });
+        // Each has asked, and none goes on. Whoever stands in the line before the pool is served all the same.
+        let mut strangers: Vec<_> = strangers.map(|request| Box::pin(unconstrained((inside.call)(request)))).collect();
+        strangers.retain_mut(|stranger| stranger.now_or_never().is_none());
+        assert_eq!((read().await.0, inside.post("k").await.0), (200, 201));
+        assert!(strangers.pop().expect("they wait").now_or_never().is_none(), "the last stranger came first");
+    }
+
+    async fn large_bodies_of_a_tenant_are_read_a_few_at_a_time(world: World) {
+        let inside = Inside::open(world.dialect(), &[("ORDERS_POOL_TIMEOUT", "60s"), ("ORDERS_BODY_TIMEOUT", "1s")]).await;
+        assert_eq!(inside.post("first").await.0, 201);
+        let order = with(&json!({"discounts": vec![json!({"code": "€".repeat(255)}); 50]}));
+        let large = |number: u8| {
+            let request = TestRequest::post().uri("/v1/orders").insert_header(("Idempotency-Key", format!("large-{number}")));
+            Box::pin(unconstrained((inside.call)(inside.with_api_key(request.set_json(&order)))))
+        };
+        let mut begun: Vec<_> = (0..8).map(large).collect();
+        assert!(begun.iter_mut().all(|order| order.now_or_never().is_none()));
+        assert_eq!((large(8).await.0, inside.post("small").await.0), (429, 201));
+        assert!(join_all(begun).await.iter().all(|(status, _)| *status == 201));
+        assert_eq!(Tally::of(&inside.database), Tally::orders(10));
     }
 
     async fn a_tenant_that_reads_none_of_its_answers_gets_no_more_of_them(world: World) {
@@ -179,4 +213,35 @@ on_both_databases! {
         }
         assert_eq!(Tally::of(&inside.database), Tally::orders(21));
     }
+}
+
+#[actix_web::test]
+async fn one_trial_write_answers_a_crowd_that_asks_whether_the_service_is_ready() {
+    let inside = Inside::open(Dialect::Postgres, &[("ORDERS_POOL_TIMEOUT", "60s")]).await;
+    // A sequence counts also what is rolled back.
+    inside.database.execute("ALTER TABLE claims ADD COLUMN number SERIAL");
+    let answers = join_all((0..200).map(|_| (inside.call)(TestRequest::get().uri("/readyz")))).await;
+    assert!(answers.iter().all(|(status, _)| *status == 200));
+    assert_eq!(inside.database.rows("SELECT last_value < 10 AS few FROM claims_number_seq"), [json!({"few": true})]);
+}
+
+#[actix_web::test]
+async fn large_orders_of_a_tenant_take_one_connection() {
+    let settings = [("ORDERS_POOL_SIZE", "2"), ("ORDERS_POOL_TIMEOUT", "20s"), ("ORDERS_WAIT_LIMIT", "60s")];
+    let inside = Inside::open(Dialect::Postgres, &settings).await;
+    let order = with(&json!({"discounts": vec![json!({"code": "€".repeat(255)}); 50]}));
+    let rivals = ["a", "b"].map(|key| Rival::claims(&inside.database, "orders.create", key));
+    let large = join_all(["a", "b"].map(|key| {
+        let request = TestRequest::post().uri("/v1/orders").insert_header(("Idempotency-Key", key));
+        (inside.call)(inside.with_api_key(request.set_json(&order)))
+    }));
+    let small = async {
+        until_waiting(&inside.database, 1).await;
+        for number in 0..10 {
+            assert_eq!(inside.post(&format!("small-{number}")).await.0, 201);
+        }
+        rivals.into_iter().for_each(Rival::roll_back);
+    };
+    join(large, small).await;
+    assert_eq!(Tally::of(&inside.database), Tally::orders(12));
 }

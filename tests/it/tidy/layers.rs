@@ -98,6 +98,7 @@ const CLOCKS: &[&str] = &[
     "src/db/pool.rs",
     "src/db/workers.rs",
     "src/http/access.rs",
+    "src/http/health.rs",
     "src/http/outgoing.rs",
     "src/command/submit.rs",
     "src/idempotency.rs",
