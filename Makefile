@@ -42,7 +42,9 @@ release:
 bench-faults: ## break the service for MINUTES (30) and write docs/fault-report.md; SEED repeats a run
 	@sh tests/tools/need-postgres.sh
 	@sh tests/tools/need-bench.sh all
-	$(CARGO) test --locked --test bench -- --minutes $(or $(MINUTES),30) $(if $(SEED),--seed $(SEED)) --report docs/fault-report.md
+	$(CARGO) build --locked --release
+	TEST_PROGRAM=$(abspath $(or $(CARGO_TARGET_DIR),target))/release/order-service \
+		$(CARGO) test --locked --test bench -- --minutes $(or $(MINUTES),30) $(if $(SEED),--seed $(SEED)) --report docs/fault-report.md
 
 test-desk: ## use the desk in a real browser, as people do (installs Chromium and its driver where it may)
 	@sh tests/tools/need-postgres.sh

@@ -1,22 +1,29 @@
 //! One tenant and a crowd of strangers that take all they can get: lists and tables that nobody reads, searches that find nothing,
 //! large orders, sign-ins, Swagger UI. Meanwhile the shop of another tenant sends its orders, one after the other.
-//! How long they take goes into the report: it says something on a quiet machine, and with a release build, alone.
+//! How long they take is judged where `TEST_PROGRAM` names a release build: `make bench-faults` does.
 
-use std::fs;
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, iter};
 
+use crate::harness::process::release_build;
 use crate::http::{self, request};
 use crate::progress::pause;
 use crate::shop::intent::Intent;
 use crate::shop::{End, Shop};
 use crate::stage::Stage;
 
-/// The most memory of the process, in MiB.
+/// The most memory of the process, in MB.
 const MOST_MEMORY: u64 = 300;
+
+/// The longest that 99 of 100 orders of the other tenant may take.
+const MOST_P99: Duration = Duration::from_secs(1);
+
+/// The most new orders of each thread that sends large ones; then it repeats them. Together they take a gigabyte of the disk.
+const LARGE_ORDERS: usize = 80;
 
 /// How long they go on, of a whole run.
 const SECONDS: usize = 60;
@@ -49,12 +56,16 @@ pub fn meet(stage: &Stage, shop: &Shop, percent: usize) -> (String, Vec<String>)
                 get("/v1/orders?q=nobody"),
                 sign_in(&key),
                 request("GET", "/desk/orders.csv", &[("Cookie", &cookie)], ""),
-                large_order(&key, &format!("greedy-{worker}")),
+                get("/v1/operations?status=failed"),
+                request("GET", "/readyz", &[], ""),
             ];
+            let (over, key) = (&over, &key);
             for ask in asks {
-                let over = &over;
-                scope.spawn(move || take(service.address, &ask, over));
+                scope.spawn(move || take(service.address, iter::repeat(ask), over));
             }
+            let orders =
+                (0..LARGE_ORDERS).cycle().map(move |number| large_order(key, &format!("greedy-{worker}-{number}")));
+            scope.spawn(move || take(service.address, orders, over));
         }
         for number in 0.. {
             if Instant::now() >= end {
@@ -72,11 +83,14 @@ pub fn meet(stage: &Stage, shop: &Shop, percent: usize) -> (String, Vec<String>)
     clear(stage);
     took.sort_unstable();
     let late = took[took.len() * 99 / 100];
+    if late > MOST_P99 && release_build().is_some() {
+        wrong.push(format!("orders beside a greedy tenant had a p99 of {late:.2?}"));
+    }
     let memory = memory(service.id());
     if memory > MOST_MEMORY {
-        wrong.push(format!("the service took {memory} MiB for a greedy tenant"));
+        wrong.push(format!("the service took {memory} MB for a greedy tenant"));
     }
-    (format!("{} orders beside it, p99 {late:.0?}, the process had at most {memory} MiB", took.len()), wrong)
+    (format!("{} orders beside it, p99 {late:.2?}, the process had at most {memory} MB", took.len()), wrong)
 }
 
 /// Takes the tenant's orders away: the audit counts those of the shop.
@@ -116,16 +130,16 @@ fn sign_in(key: &str) -> Vec<u8> {
     .into_bytes()
 }
 
-/// Asks the same again and again. Every other answer is not read, and its connection stays open for a while.
-fn take(address: SocketAddr, ask: &[u8], over: &AtomicBool) {
+/// Asks each thing twice. Every other answer is not read, and its connection stays open for a while.
+fn take(address: SocketAddr, asks: impl Iterator<Item = Vec<u8>>, over: &AtomicBool) {
     let mut silent: Vec<TcpStream> = Vec::new();
-    while !over.load(Ordering::SeqCst) {
+    for ask in asks.take_while(|_| !over.load(Ordering::SeqCst)) {
         if let Some(mut stream) = http::connect(address)
-            && stream.write_all(ask).is_ok()
+            && stream.write_all(&ask).is_ok()
         {
             silent.push(stream);
         }
-        http::ask(address, ask, Duration::from_secs(2));
+        http::ask(address, &ask, Duration::from_secs(2));
         if silent.len() > 16 {
             silent.clear();
         }
@@ -149,9 +163,10 @@ fn strangers(address: SocketAddr, over: &AtomicBool) {
     }
 }
 
-/// The most memory that a process has had, in MiB.
+/// The most memory that a process has had, in MB.
 fn memory(process: u32) -> u64 {
     let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-    line.and_then(|line| line.trim().strip_suffix(" kB")?.parse::<u64>().ok()).unwrap_or_default() / 1024
+    line.and_then(|line| line.trim().strip_suffix(" kB")?.parse::<u64>().ok()).expect("Linux tells it") * 1024
+        / 1_000_000
 }

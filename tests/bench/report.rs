@@ -96,9 +96,10 @@ impl Report {
         let minutes = took.as_secs() / 60;
         write!(
             page,
-            "One run of `make bench-faults` on {day}: {minutes} minutes, rounds: {rounds}, seeds {seed} and up, a debug build on \
+            "One run of `make bench-faults` on {day}: {minutes} minutes, rounds: {rounds}, seeds {seed} and up, a {} build on \
              {} cores that ran the service, both databases, the ERP and the shop. What each fault does is in \
              `tests/bench/faults.rs`; `cargo test --test bench -- --only FAULT --seed SEED` repeats a run.\n\n",
+            if crate::harness::process::release_build().is_some() { "release" } else { "debug" },
             cores()
         )
         .expect("a text takes all that is written");

@@ -174,7 +174,13 @@ pub fn run(database_url: &str, arguments: &[&str], settings: &[(&str, &str)]) ->
 
 /// The program with an environment of its own: no setting of a developer's shell reaches it.
 fn program(home: &TempDir) -> Command {
-    let mut command = Command::new(PROGRAM);
+    let mut command = Command::new(release_build().unwrap_or_else(|| PROGRAM.into()));
     command.current_dir(home.path()).env_clear().env("RUST_LOG", "info").stdin(Stdio::null());
     command
+}
+
+/// The release build that `TEST_PROGRAM` names by its whole path. It runs in place of the debug build.
+#[expect(clippy::disallowed_methods, reason = "it is a setting of the tests, and none of the service")]
+pub fn release_build() -> Option<PathBuf> {
+    std::env::var_os("TEST_PROGRAM").map(PathBuf::from)
 }
