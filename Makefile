@@ -13,7 +13,7 @@ run: ## build the service and serve orders from a SQLite file, on http://127.0.0
 	@sh tests/tools/need-port.sh
 	$(CARGO) run --locked -- serve
 
-demo: ## open a shop before the service and an ERP behind it, to buy something and see it arrive (needs Node.js 20 and Python 3.11)
+demo: ## open a shop before the service and an ERP behind it, to buy something and see it arrive and be shipped (needs Node.js 20 and Python 3.11)
 	@sh tests/tools/need-tryton.sh
 	@sh tests/tools/need-shop.sh
 	@$(CARGO) test --locked --quiet --test demo
@@ -56,7 +56,7 @@ test-erp: ## run the tests against a real ERP, Tryton (sets it up below target; 
 	@sh tests/tools/need-tryton.sh
 	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test real_erp
 
-test-shop: ## sell in a real shop, Vendure, and find each order once in a real ERP (needs Node.js 20 and Python 3.11)
+test-shop: ## sell in a real shop, Vendure, ship in a real ERP, and find each sale and each parcel once (needs Node.js 20 and Python 3.11)
 	@sh tests/tools/need-postgres.sh
 	@sh tests/tools/need-tryton.sh
 	@sh tests/tools/need-shop.sh

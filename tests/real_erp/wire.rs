@@ -61,7 +61,8 @@ impl Wire {
         self.address
     }
 
-    /// The next `POST` whose first line holds `mark` reaches the server, and its answer is lost.
+    /// The next `POST` whose first line holds `mark` reaches the server, and its answer is lost. So it is with any request
+    /// whose first line begins with `mark`.
     pub fn lose_the_answer_to(&self, mark: &str) {
         self.shared.lock().loses = Some(mark.to_owned());
     }
@@ -138,7 +139,7 @@ impl Shared {
         let mut answer = Vec::new();
         server.read_to_end(&mut answer).ok()?;
         let mut state = self.lock();
-        if state.loses.take_if(|mark| is_post(&line, mark)).is_some() {
+        if state.loses.take_if(|mark| is_post(&line, mark) || line.starts_with(mark.as_str())).is_some() {
             state.lost += 1;
             return None;
         }

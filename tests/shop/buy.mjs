@@ -49,6 +49,13 @@ export async function buy(shop, basket) {
   return paid.addPaymentToOrder;
 }
 
+/** How far an order is, and its parcels. A guest may ask for two hours. */
+export async function follow(shop, code) {
+  const query = 'query ($code: String!) { orderByCode(code: $code) { state fulfillments { method trackingCode } } }';
+  const request = { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify({ query, variables: { code } }) };
+  return (await (await fetch(`${shop}/shop-api`, request)).json()).data.orderByCode;
+}
+
 if (globalThis.process) {
   const [shop, ...wanted] = process.argv.slice(2);
   const basket = {};

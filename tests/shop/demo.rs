@@ -21,7 +21,7 @@ use std::time::Duration;
 use it::harness;
 use it::harness::database::{Database, Dialect};
 use it::harness::wait::eventually;
-use trade::{Shop, new_key, serve};
+use trade::{Shop, new_key, poll_now, serve, tell};
 use tryton::Tryton;
 
 /// Longer than anybody looks.
@@ -34,23 +34,25 @@ async fn main() {
     let (service, key) = serve(&database, &tryton, tryton.address());
     let desk = new_key(&database, "desk", "orders:read,orders:write,operations:read,operations:manage");
     let shop = Shop::open(service.address(), &key);
+    tell(&database, shop.address());
     println!(
         "\n  Buy something   {shop}\n                  or: node tests/shop/buy.mjs {shop} MUG-01 2\n\n  \
          See the order   http://{service}/desk/sign-in#{desk}\n                  Press \"Sign in\". The link holds the key.\n\n  \
-         See the sale    here: each one is printed as soon as the ERP has it.\n\n\
+         See the sale    here: each one is printed as soon as the ERP has it.\n\n  \
+         See the parcel  the warehouse ships each sale in the ERP, and the page of the shop shows the tracking number.\n\n\
          Ctrl-C ends all three.\n",
         shop = shop.url,
         service = service.address(),
     );
     tokio::select! {
-        () = print_sales(&tryton) => {}
+        () = ship_sales(&tryton, &database, &shop) => {}
         _ = tokio::signal::ctrl_c() => println!("\nClosed."),
     }
 }
 
-/// Prints each confirmed sale that the tables of the ERP hold.
-async fn print_sales(tryton: &Tryton) {
-    let confirmed = "SELECT number, reference, printf('%.2f', total_amount_cache) AS total FROM sale_sale \
+/// Prints each confirmed sale that the tables of the ERP hold, and ships it.
+async fn ship_sales(tryton: &Tryton, database: &Database, shop: &Shop) {
+    let confirmed = "SELECT number, web_id, reference, printf('%.2f', total_amount_cache) AS total FROM sale_sale \
          WHERE state IN ('confirmed', 'processing', 'done') ORDER BY CAST(number AS INTEGER)";
     let mut printed = 0;
     loop {
@@ -65,6 +67,27 @@ async fn print_sales(tryton: &Tryton) {
                 text("total")
             );
             printed += 1;
+            ship(tryton, database, shop, &text("web_id")).await;
         }
+    }
+}
+
+/// Plays the warehouse: a first parcel with one piece of each line, then the rest. Prints what the shop shows after each.
+async fn ship(tryton: &Tryton, database: &Database, shop: &Shop, reference: &str) {
+    let lines = tryton.rows(&format!(
+        "SELECT CAST(l.quantity AS INTEGER) AS qty FROM sale_line l JOIN sale_sale s ON s.id = l.sale \
+         WHERE s.web_id = '{reference}' UNION SELECT 1 ORDER BY qty"
+    ));
+    let (number, mut shipped) = (reference.trim_start_matches("shop/"), 0);
+    for line in lines {
+        let qty = line["qty"].as_u64().and_then(|qty| u32::try_from(qty).ok()).expect("the shop sells whole pieces");
+        let tracking = format!("JD{:08}", database.count("shipments") + 1);
+        tryton.ship(reference, qty - shipped, Some(&tracking));
+        shipped = qty;
+        println!("Tryton: a parcel of {number} has left, DHL {tracking}");
+        poll_now(database);
+        let is_shown = async || Some(shop.shows(number)).filter(|order| order.to_string().contains(&tracking));
+        let order = eventually(A_YEAR, "the parcel in the shop", is_shown).await;
+        println!("Shop:   order {number} is {}, and shows {tracking}", order["state"].as_str().unwrap_or_default());
     }
 }

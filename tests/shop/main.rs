@@ -1,5 +1,5 @@
-//! A real shop sells to visitors, the service takes its orders to a real ERP, and both links lose answers: one purchase is one
-//! order is one sale. `make test-shop` sets both up and runs it.
+//! A real shop sells to visitors, the service takes its orders to a real ERP, and every link loses answers: one purchase is one
+//! order is one sale, and one shipment is one parcel in the shop. `make test-shop` sets both up and runs it.
 
 #[path = "../it"]
 mod it {
@@ -26,7 +26,7 @@ use it::harness::database::{Database, Dialect};
 use it::harness::wait::until;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
-use trade::{Shop, serve};
+use trade::{Shop, poll_now, serve, tell};
 use tryton::Tryton;
 use wire::Wire;
 
@@ -67,6 +67,41 @@ fn sell(dialect: Dialect) {
     let sales =
         "SELECT substr(web_id, 6) AS number, printf('%.2f', total_amount_cache) AS total FROM sale_sale ORDER BY id";
     assert_eq!(tryton.rows(sales), bought);
+
+    let numbers = [0, 1].map(|at| bought[at]["number"].as_str().expect("a number is text"));
+    ship_and_cancel((&tryton, &to_erp), &database, &shop, numbers);
+}
+
+/// The two mugs of one order leave one after the other, the second without its number at first. The staff cancel another order.
+fn ship_and_cancel((tryton, to_erp): (&Tryton, &Wire), database: &Database, shop: &Shop, [mugs, other]: [&str; 2]) {
+    let to_shop = Wire::to(shop.address());
+    tell(database, to_shop.address());
+    let heard = || database.count("outbox WHERE channel = 'shop:shop' AND state = 'delivered'");
+    let reaches_the_shop = |act: &mut dyn FnMut()| {
+        let (before, lost) = (heard(), to_erp.lost());
+        to_shop.lose_the_answer_to("/order-service");
+        act();
+        to_erp.lose_the_answer_to("GET ");
+        poll_now(database);
+        until(LIMIT, "an answer of the ERP is lost", || to_erp.lost() > lost);
+        poll_now(database);
+        until(LIMIT, "the shop has heard of it", || heard() > before);
+    };
+    let parcel = |number: &str| json!({"method": "DHL", "trackingCode": number, "lines": [{"quantity": 1}]});
+    let (sale, mut shipment) = (format!("shop/{mugs}"), 0);
+
+    reaches_the_shop(&mut || shipment = tryton.ship(&sale, 1, Some("JD01")));
+    assert_eq!(shop.shows(mugs), json!({"state": "PartiallyShipped", "fulfillments": [parcel("JD01")]}));
+    reaches_the_shop(&mut || shipment = tryton.ship(&sale, 1, None));
+    reaches_the_shop(&mut || {
+        tryton.staff(&format!("PUT stock.shipment.out/{shipment}"), &json!({"shipping_reference": "JD02"}));
+    });
+    reaches_the_shop(&mut || tryton.cancel(&format!("shop/{other}")));
+
+    assert_eq!(shop.shows(mugs), json!({"state": "Shipped", "fulfillments": [parcel("JD01"), parcel("JD02")]}));
+    assert_eq!(shop.shows(other), json!({"state": "Cancelled", "fulfillments": []}));
+    assert_eq!((to_shop.lost(), to_shop.posts("/order-service")), (4, 5), "only the cancel is sent twice");
+    assert_eq!((database.count("shipments"), database.count("orders WHERE status = 'cancelled'")), (2, 1));
 }
 
 /// The shop's number and the total of an order of the service.
@@ -77,7 +112,7 @@ fn order(row: &Value) -> Value {
     json!({"number": row["external_order_id"], "total": format!("{total:.2}")})
 }
 
-mod one_purchase_is_one_order_is_one_sale {
+mod each_sale_and_each_parcel_is_there_once {
     use super::{Dialect, sell};
 
     #[test]

@@ -1,7 +1,7 @@
 // A small shop that is really there: Vendure, with its data in memory. It sends every purchase to the order service by the client
-// of docs/clients, as a module.
+// of docs/clients, as a module, and hears of shipments at /order-service.
 //
-//     SHOP_KEY=osk_... NODE_PATH=target/shop/node_modules node tests/shop/shop.cjs 3000 http://127.0.0.1:8080
+//     SHOP_KEY=osk_... SHOP_SECRET=whsec_... NODE_PATH=target/shop/node_modules node tests/shop/shop.cjs 3000 http://127.0.0.1:8080
 //
 // It prints one line when it is open, and closes when its standard input ends.
 
@@ -14,10 +14,12 @@ const {
   OrderPlacedEvent, OrderService, TransactionalConnection,
 } = require('@vendure/core');
 const { populate } = require('@vendure/core/cli');
+const { customFields, receive } = require('./receiver.cjs');
 
 const [port, service] = process.argv.slice(2);
 const client = path.resolve(process.env.NODE_PATH, '../order-client.mjs');
 const pages = { '/': 'page.html', '/buy.mjs': 'buy.mjs' };
+let shop;
 
 const config = {
   apiOptions: {
@@ -26,8 +28,12 @@ const config = {
       route: '/',
       handler: (request, response, next) =>
         pages[request.path] ? response.sendFile(path.join(__dirname, pages[request.path])) : next(),
+    }, {
+      // Before Vendure parses the body: the signature is of its bytes.
+      route: '/order-service', beforeListen: true, handler: (request, response) => receive(shop, request, response),
     }],
   },
+  customFields,
   authOptions: { tokenMethod: 'bearer' },
   dbConnectionOptions: { type: 'sqljs', synchronize: true },
   paymentOptions: { paymentMethodHandlers: [dummyPaymentHandler] },
@@ -44,14 +50,14 @@ const catalogue = {
   shippingMethods: [{ name: 'Parcel', price: 490, taxRate: 19 }],
   paymentMethods: [{
     name: 'Invoice',
-    handler: { code: dummyPaymentHandler.code, arguments: [{ name: 'automaticSettle', value: 'false' }] },
+    handler: { code: dummyPaymentHandler.code, arguments: [{ name: 'automaticSettle', value: 'true' }] },
   }],
   collections: [],
 };
 
 /** Opens the shop, with prices in euro that include tax. */
 async function open() {
-  const shop = await bootstrap(config);
+  shop = await bootstrap(config);
   const channels = shop.get(TransactionalConnection).rawConnection.getRepository(Channel);
   const [{ id }] = await channels.find();
   await channels.save({ id, defaultCurrencyCode: 'EUR', availableCurrencyCodes: ['EUR'], pricesIncludeTax: true });
@@ -63,7 +69,7 @@ function body({ code, currencyCode, customer, shippingAddress, lines, shippingLi
   const money = cents => (cents / 100).toFixed(2);
   const taxes = ([{ taxRate }], withTax, without) => [{ rate: String(taxRate), amount: money(withTax - without) }];
   const goods = lines.map(line => ({
-    sku: line.productVariant.sku, name: line.productVariant.name, qty: line.quantity,
+    lineId: String(line.id), sku: line.productVariant.sku, name: line.productVariant.name, qty: line.quantity,
     unitPrice: money(line.proratedUnitPriceWithTax), total: money(line.proratedLinePriceWithTax),
     taxes: taxes(line.taxLines, line.proratedLinePriceWithTax, line.proratedLinePrice),
   }));
@@ -84,7 +90,7 @@ function body({ code, currencyCode, customer, shippingAddress, lines, shippingLi
 }
 
 async function main() {
-  const shop = await populate(open, catalogue, path.join(__dirname, 'products.csv'));
+  await populate(open, catalogue, path.join(__dirname, 'products.csv'));
   const { send } = await import(client);
   const jobs = shop.get(JobQueueService);
   const orders = await jobs.createQueue({

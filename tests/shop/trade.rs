@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use crate::harness::database::Database;
 use crate::harness::ports::free_port;
 use crate::harness::process::{self, Process};
+use crate::harness::raw::RawConnection;
 use crate::tryton::Tryton;
 
 /// The tenant that owns the shop and the ERP.
@@ -18,15 +19,32 @@ const TENANT: &str = "acme";
 /// The variable that holds the ERP's key.
 const ERP_KEY: &str = "ORDERS_SECRET_TRYTON";
 
+/// The variable that holds the secret which the service and the shop share, and what it holds.
+const SHOP_SECRET: (&str, &str) = ("ORDERS_SECRET_SHOP", crate::harness::relay::SECRET.1);
+
+const ON_THIS_MACHINE: (&str, &str) = ("ORDERS_ERP_ALLOW_PRIVATE", "on");
+
 /// Connects the tenant to the ERP, which is reached at `erp`, and starts the service. Returns it with the API key of the shop.
 pub fn serve(database: &Database, tryton: &Tryton, erp: SocketAddr) -> (Process, String) {
-    let settings = [(ERP_KEY, tryton.bearer()), ("ORDERS_ERP_ALLOW_PRIVATE", "on"), ("ORDERS_RELAY", "on")];
+    let settings = [(ERP_KEY, tryton.bearer()), SHOP_SECRET, ON_THIS_MACHINE, ("ORDERS_RELAY", "on")];
     let key = new_key(database, "shop", "orders:write");
     let (url, web_shop) = (format!("http://{erp}/erp"), tryton.web_shop().to_string());
     let connection = ["--kind", "tryton", "--url", &url, "--secret-env", ERP_KEY, "--web-shop", &web_shop];
     run(database, &["erp", "set", "--tenant", TENANT], &connection, &settings);
     run(database, &["mail", "set", "--tenant", TENANT], &["--kind", "sandbox"], &[]);
     (Process::serve(database.url(), &settings), key)
+}
+
+/// Has the shop, which is reached at `shop`, told of shipments and cancels.
+pub fn tell(database: &Database, shop: SocketAddr) {
+    let url = format!("http://{shop}/order-service");
+    let connection = ["--channel", "shop", "--kind", "webhook", "--url", &url, "--secret-env", SHOP_SECRET.0];
+    run(database, &["shop", "tell", "--tenant", TENANT], &connection, &[SHOP_SECRET, ON_THIS_MACHINE]);
+}
+
+/// Has the service ask the ERP now what has changed, and not at its time.
+pub fn poll_now(database: &Database) {
+    database.execute("UPDATE connections SET next_poll_at = NULL");
 }
 
 /// Makes an API key for a client of the tenant.
@@ -58,7 +76,7 @@ impl Shop {
         let port = free_port().to_string();
         let mut process = node("shop.cjs")
             .args([&port, &format!("http://{service}")])
-            .envs([("SHOP_KEY", key)])
+            .envs([("SHOP_KEY", key), ("SHOP_SECRET", SHOP_SECRET.1)])
             .env("NODE_PATH", installed.join("node_modules"))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -71,6 +89,24 @@ impl Shop {
             assert!(more > 0, "the shop did not open; `make test-shop` sets it up, and runs the tests:\n{said}");
         }
         Self { process, url: format!("http://127.0.0.1:{port}"), _output: output }
+    }
+
+    /// Where it listens.
+    pub fn address(&self) -> SocketAddr {
+        self.url.trim_start_matches("http://").parse().expect("it has no name")
+    }
+
+    /// What the visitor is shown of an order: its state and its parcels.
+    pub fn shows(&self, number: &str) -> Value {
+        let query = format!(
+            r#"{{ orderByCode(code: "{number}") {{ state fulfillments {{ method trackingCode lines {{ quantity }} }} }} }}"#
+        );
+        let body = json!({ "query": query }).to_string();
+        let head = "POST /shop-api HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nConnection: close";
+        let mut connection = RawConnection::open(self.address());
+        connection.send(format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).as_bytes());
+        let mut answer: Value = serde_json::from_slice(&connection.answer().body).expect("the shop answers in JSON");
+        answer["data"]["orderByCode"].take()
     }
 
     /// Buys these quantities as a visitor does. Returns the number and the total that the visitor is shown.
