@@ -27,7 +27,7 @@ use crate::order::id::ORDER_ID;
 use crate::order::rows::OrderRow;
 use crate::order::{Order, Status};
 use crate::problem::Problem;
-use crate::shop::delivery::{self, Delivery, Outcome};
+use crate::shop::delivery::{self, Delivery, Processed};
 use crate::shop::woocommerce::{Settings, Snapshot, Stage};
 use crate::shop::{self, Shop};
 
@@ -35,12 +35,12 @@ mod ask;
 mod catch_up;
 mod changes;
 mod erp;
-mod known;
+mod prior;
 
 use ask::Asker;
 pub use ask::{NoAnswer, check, from_day, webhooks};
 pub use erp::ErpPoller;
-use known::{DELETED_BEFORE, Known};
+use prior::{DELETED_BEFORE, Prior};
 
 /// The most deliveries of a shop that are read at a time.
 const BATCH: i64 = 100;
@@ -126,10 +126,10 @@ impl Inbox {
         for delivery in waiting {
             let trace_id = uuid::Uuid::new_v4().simple().to_string();
             let task = Task { inbox: self, shop, who: &who, settings: &settings, delivery: &delivery, trace_id };
-            let outcome = Box::pin(contained(task.outcome())).await?;
+            let processed = Box::pin(contained(task.process())).await?;
             let keep_for = self.keep_for;
-            let record = move |db: &mut Db| delivery::record_outcome(db, &delivery, &outcome, keep_for);
-            self.pools.writes.run_for(&shop.tenant_id, record).await.map_err(|fault| fault.problem(""))?;
+            let recorded = self.pools.writes.run(move |db| delivery::record(db, &delivery, &processed, keep_for)).await;
+            recorded.map_err(|fault| fault.problem(""))?;
         }
         Ok(())
     }
@@ -144,10 +144,10 @@ impl Inbox {
 }
 
 /// Lets a person look where the program itself fails, so that one delivery holds up no other.
-async fn contained(work: impl Future<Output = Result<Outcome, Problem>>) -> Result<Outcome, Problem> {
+async fn contained(work: impl Future<Output = Result<Processed, Problem>>) -> Result<Processed, Problem> {
     AssertUnwindSafe(work).catch_unwind().await.unwrap_or_else(|_| {
         let reason = "This service has a fault and cannot deal with it; its log says more. If it is to be delivered, make the order by hand.";
-        Ok(Outcome { reason: Some(reason.to_owned()), ..Outcome::default() })
+        Ok(Processed { reason: Some(reason.to_owned()), ..Processed::default() })
     })
 }
 
@@ -165,32 +165,32 @@ struct Task<'a> {
 type Reason = Option<String>;
 
 impl Task<'_> {
-    async fn outcome(&self) -> Result<Outcome, Problem> {
+    async fn process(&self) -> Result<Processed, Problem> {
         match Snapshot::read(self.delivery, self.settings) {
             Ok(Some(snapshot)) => self.catch_up_with(&snapshot).await,
-            Ok(None) => Ok(Outcome::default()),
-            Err(reason) => Ok(Outcome { reason: Some(reason), ..Outcome::default() }),
+            Ok(None) => Ok(Processed::default()),
+            Err(reason) => Ok(Processed { reason: Some(reason), ..Processed::default() }),
         }
     }
 
     /// Brings the order here to where it is in the shop.
-    async fn catch_up_with(&self, snapshot: &Snapshot) -> Result<Outcome, Problem> {
-        let mut known = self.known().await?;
-        let before = known.before.as_ref().map(|before| before.stage);
+    async fn catch_up_with(&self, snapshot: &Snapshot) -> Result<Processed, Problem> {
+        let mut prior = self.prior().await?;
+        let before = prior.before.as_ref().map(|before| before.stage);
         // A deletion does not tell that the order was cancelled before.
-        let counts = !known.is_outdated || (snapshot.stage, before) == (Stage::Cancelled, Some(Stage::Deleted));
-        let about = [Some(snapshot), known.before.as_ref()].into_iter().flatten().find_map(Snapshot::about);
+        let counts = !prior.is_outdated || (snapshot.stage, before) == (Stage::Cancelled, Some(Stage::Deleted));
+        let about = [Some(snapshot), prior.before.as_ref()].into_iter().flatten().find_map(Snapshot::about);
         let mut reason = None;
-        if known.order.is_none() {
-            reason = self.begin(snapshot, &known, counts).await?;
-            known = self.known().await?;
+        if prior.order.is_none() {
+            reason = self.begin(snapshot, &prior, counts).await?;
+            prior = self.prior().await?;
         }
-        let Some((row, order)) = known.order.as_ref().filter(|_| counts && reason.is_none()) else {
-            return Ok(Outcome { reason, is_newest: counts, refunds: None, about });
+        let Some((row, order)) = prior.order.as_ref().filter(|_| counts && reason.is_none()) else {
+            return Ok(Processed { reason, is_newest: counts, refunds: None, about });
         };
-        let reason = self.go_on(snapshot, (row, order), known.last_done.as_ref()).await?;
+        let reason = self.go_on(snapshot, (row, order), prior.last_done.as_ref()).await?;
         let refunds = (snapshot.stage != Stage::Deleted).then(|| snapshot.refunds());
-        Ok(Outcome { reason, is_newest: true, refunds, about })
+        Ok(Processed { reason, is_newest: true, refunds, about })
     }
 
     /// Brings an order that is here to where it is in the shop.
@@ -218,7 +218,7 @@ impl Task<'_> {
         }
     }
 
-    async fn known(&self) -> Result<Known, Problem> {
+    async fn prior(&self) -> Result<Prior, Problem> {
         let delivery = self.delivery.clone();
         let read = move |db: &mut Db| {
             let name = (delivery.channel.as_str(), delivery.external_order_id.as_deref().unwrap_or_default());
@@ -231,7 +231,7 @@ impl Task<'_> {
         let is_as_old = before.as_ref().is_some_and(|before| before.modified_at == self.delivery.modified_at);
         // What was erased, or was no order, says nothing.
         let snapshot = |delivery: Option<Delivery>| Snapshot::read(&delivery?, self.settings).ok()?;
-        Ok(Known {
+        Ok(Prior {
             before: snapshot(before),
             is_deleted_before,
             is_outdated,
@@ -242,8 +242,8 @@ impl Task<'_> {
     }
 
     /// Whether it was bought before the day from which on orders are taken. `None`: nobody can tell, not even the shop.
-    async fn is_from_before(&self, snapshot: &Snapshot, known: &Known) -> Result<Option<bool>, Problem> {
-        let found = snapshot.is_from_before(self.delivery, known.before.as_ref(), self.settings);
+    async fn is_from_before(&self, snapshot: &Snapshot, prior: &Prior) -> Result<Option<bool>, Problem> {
+        let found = snapshot.is_from_before(self.delivery, prior.before.as_ref(), self.settings);
         let (None, Some(order_id)) = (found, &self.delivery.external_order_id) else { return Ok(found) };
         let first_note = match self.inbox.asker.first_note(self.shop, order_id).await {
             Ok(first_note) => first_note,
@@ -256,18 +256,18 @@ impl Task<'_> {
     }
 
     /// Makes an order of a purchase that is not known here.
-    async fn begin(&self, snapshot: &Snapshot, known: &Known, counts: bool) -> Result<Reason, Problem> {
-        if snapshot.stage == Stage::Deleted && known.is_deleted_before {
+    async fn begin(&self, snapshot: &Snapshot, prior: &Prior, counts: bool) -> Result<Reason, Problem> {
+        if snapshot.stage == Stage::Deleted && prior.is_deleted_before {
             return Ok(Some(DELETED_BEFORE.to_owned()));
         }
         if self.delivery.topic == delivery::TAKEN && matches!(snapshot.stage, Stage::Bought | Stage::Unknown) {
             return self.create(snapshot).await;
         }
-        let doubt = known.doubt(snapshot);
+        let doubt = prior.doubt(snapshot);
         if !matches!(snapshot.stage, Stage::Bought | Stage::Unknown) || (doubt.is_none() && !counts) {
             return Ok(None);
         }
-        match self.is_from_before(snapshot, known).await? {
+        match self.is_from_before(snapshot, prior).await? {
             Some(true) => return Ok(None),
             // Without a way to ask the shop, a purchase of today still comes with its own topic.
             None if self.shop.url.is_none() => return Ok(None),
@@ -380,7 +380,7 @@ mod tests {
 
     #[actix_web::test]
     async fn a_fault_of_the_program_leaves_the_delivery_to_a_person() {
-        let outcome = contained(async { panic!("as arithmetic does that overflows") }).await.unwrap();
-        assert!(outcome.reason.is_some_and(|reason| reason.contains("by hand")));
+        let processed = contained(async { panic!("as arithmetic does that overflows") }).await.unwrap();
+        assert!(processed.reason.is_some_and(|reason| reason.contains("by hand")));
     }
 }

@@ -83,9 +83,9 @@ impl Command for ResolveDelivery {
     fn execute(self, tx: &mut Tx<'_>) -> Result<Done, Stop> {
         let call = tx.call;
         let (state, decision) = match self.resolution.outcome {
-            Outcome::Again => (delivery::State::Waiting, "retry"),
-            Outcome::Take => (delivery::State::Waiting, "take"),
-            Outcome::Done => (delivery::State::Done, "done"),
+            Outcome::Again => (delivery::DeliveryState::Waiting, "retry"),
+            Outcome::Take => (delivery::DeliveryState::Waiting, "take"),
+            Outcome::Done => (delivery::DeliveryState::Done, "done"),
         };
         if !delivery::decide(tx.db, (&call.tenant_id, &self.delivery_id), state, tx.now, call.retention.key_memory)? {
             let detail = "Nothing of a shop's waits for a person under this id.";

@@ -22,7 +22,7 @@ pub use stuck::{About, Stuck, decide, left_to_people, stuck, take, tally};
 
 text_enum! {
     /// How far a delivery is.
-    pub enum State {
+    pub enum DeliveryState {
         /// It is to be turned into commands.
         Waiting = "waiting",
         /// Nothing is left to do about it.
@@ -66,7 +66,7 @@ pub struct Delivery {
     /// The body as it was signed.
     pub body: String,
     /// How far it is.
-    pub state: State,
+    pub state: DeliveryState,
     /// Why a person has to look.
     pub reason: Option<String>,
     /// When it came.
@@ -101,7 +101,7 @@ impl Delivery {
             modified_at: now,
             topic: topic.to_owned(),
             body,
-            state: State::Waiting,
+            state: DeliveryState::Waiting,
             reason: None,
             received_at: now,
             updated_at: now,
@@ -138,7 +138,7 @@ impl Delivery {
             delivery_id: format!("dlv_{}", &hex::encode(Sha256::digest(name))[..32]),
             topic: REFUND.to_owned(),
             body: String::new(),
-            state: State::Stuck,
+            state: DeliveryState::Stuck,
             reason: Some(words.to_owned()),
             received_at: now,
             updated_at: now,
@@ -179,7 +179,7 @@ pub fn newest(db: &mut Db, delivery: &Delivery) -> Result<Option<Delivery>, Faul
         .filter(deliveries::external_order_id.eq(&delivery.external_order_id))
         .filter(deliveries::delivery_id.ne(&delivery.delivery_id))
         .filter(deliveries::topic.ne(REFUND))
-        .filter(deliveries::state.ne(State::Waiting).or(deliveries::modified_at.gt(delivery.modified_at)))
+        .filter(deliveries::state.ne(DeliveryState::Waiting).or(deliveries::modified_at.gt(delivery.modified_at)))
         .order((deliveries::modified_at.desc(), deliveries::delivery_id.desc()))
         .select(Delivery::as_select())
         .first(conn)
@@ -195,7 +195,7 @@ pub fn last_done(db: &mut Db, delivery: &Delivery) -> Result<Option<Delivery>, F
         .filter(deliveries::external_order_id.eq(&delivery.external_order_id))
         .filter(deliveries::delivery_id.ne(&delivery.delivery_id))
         .filter(deliveries::topic.ne(REFUND))
-        .filter(deliveries::state.eq(State::Done))
+        .filter(deliveries::state.eq(DeliveryState::Done))
         .filter(deliveries::reason.is_null().or(deliveries::reason.ne(ENDED)))
         .order((deliveries::modified_at.desc(), deliveries::delivery_id.desc()))
         .select(Delivery::as_select())
@@ -227,9 +227,9 @@ pub fn as_new_as(db: &mut Db, delivery: &Delivery) -> Result<Vec<Delivery>, Faul
     Ok(found?)
 }
 
-/// The outcome of a delivery.
+/// What came of a delivery.
 #[derive(Clone, Debug, Default)]
-pub struct Outcome {
+pub struct Processed {
     /// Why a person has to look, where one has to.
     pub reason: Option<String>,
     /// Whether nothing newer is known of the order: then all that older deliveries left to people is over.
@@ -240,18 +240,19 @@ pub struct Outcome {
     pub about: Option<About>,
 }
 
-/// Records the outcome of a delivery that still waits. An order is one line for people: the newest delivery ends what older ones
+/// Records what came of a delivery that still waits. An order is one line for people: the newest delivery ends what older ones
 /// left, and what a person has decided does not come back while the shop says the same. Each refund is told once. What is done is
 /// kept for `keep_for`.
-pub fn record_outcome(db: &mut Db, delivery: &Delivery, outcome: &Outcome, keep_for: Duration) -> Result<(), Fault> {
-    let reason: Option<String> = outcome.reason.as_ref().map(|reason| reason.chars().take(MAX_REASON).collect());
-    let about = outcome.about.as_ref().map(About::to_json);
+pub fn record(db: &mut Db, delivery: &Delivery, processed: &Processed, keep_for: Duration) -> Result<(), Fault> {
+    let reason: Option<String> = processed.reason.as_ref().map(|reason| reason.chars().take(MAX_REASON).collect());
+    let about = processed.about.as_ref().map(About::to_json);
     db.transaction(db::LOCK_WAIT, |db| {
         let now = db.now()?;
-        let is_known = reason.as_ref().map_or(Ok(false), |reason| is_told(db, delivery, reason, outcome.is_newest))?;
-        let state = if reason.is_some() && !is_known { State::Stuck } else { State::Done };
+        let is_known =
+            reason.as_ref().map_or(Ok(false), |reason| is_told(db, delivery, reason, processed.is_newest))?;
+        let state = if reason.is_some() && !is_known { DeliveryState::Stuck } else { DeliveryState::Done };
         // A delivery that was outdated when it came has decided nothing.
-        let kept = reason.as_deref().or((!outcome.is_newest).then_some(ENDED));
+        let kept = reason.as_deref().or((!processed.is_newest).then_some(ENDED));
         let is_mine = on_db!(&mut *db, conn => diesel::update(deliveries::table
             .find((&delivery.tenant_id, &delivery.delivery_id))
             .filter(is_waiting()))
@@ -259,19 +260,19 @@ pub fn record_outcome(db: &mut Db, delivery: &Delivery, outcome: &Outcome, keep_
                 deliveries::state.eq(state),
                 deliveries::reason.eq(kept),
                 deliveries::updated_at.eq(now),
-                deliveries::forget_at.eq((state == State::Done).then(|| now + keep_for)),
+                deliveries::forget_at.eq((state == DeliveryState::Done).then(|| now + keep_for)),
                 deliveries::about.eq(&about),
             ))
             .execute(conn))?;
         if is_mine == 0 {
             return Ok(());
         }
-        let told = outcome.refunds.as_deref().unwrap_or_default();
+        let told = processed.refunds.as_deref().unwrap_or_default();
         let told: Vec<Delivery> =
             told.iter().map(|(id, words)| delivery.refund(id, words, about.as_deref(), now)).collect();
-        if outcome.is_newest {
+        if processed.is_newest {
             end_older(db, delivery, reason.as_deref().unwrap_or(ENDED), now + keep_for)?;
-            if outcome.refunds.is_some() {
+            if processed.refunds.is_some() {
                 end_refunds(db, delivery, &told, now + keep_for)?;
             }
         }
@@ -281,7 +282,8 @@ pub fn record_outcome(db: &mut Db, delivery: &Delivery, outcome: &Outcome, keep_
 
 /// Whether people have been told the same: they have decided about it, or it still waits. In the place of the latter comes the newest.
 fn is_told(db: &mut Db, delivery: &Delivery, reason: &str, is_newest: bool) -> Result<bool, Fault> {
-    let told: &[State] = if is_newest { &[State::Done] } else { &[State::Done, State::Stuck] };
+    let told: &[DeliveryState] =
+        if is_newest { &[DeliveryState::Done] } else { &[DeliveryState::Done, DeliveryState::Stuck] };
     let same = deliveries::table
         .filter(deliveries::tenant_id.eq(&delivery.tenant_id))
         .filter(deliveries::channel.eq(&delivery.channel))
@@ -293,7 +295,7 @@ fn is_told(db: &mut Db, delivery: &Delivery, reason: &str, is_newest: bool) -> R
             .filter(deliveries::state.eq_any(told)))).get_result(conn)),
         None => on_db!(db, conn => diesel::select(exists(same
             .filter(deliveries::external_order_id.is_null())
-            .filter(deliveries::state.eq(State::Stuck)))).get_result(conn)),
+            .filter(deliveries::state.eq(DeliveryState::Stuck)))).get_result(conn)),
     };
     Ok(found?)
 }
@@ -306,11 +308,11 @@ fn end_older(db: &mut Db, delivery: &Delivery, reason: &str, forget_at: db::Inst
         .filter(deliveries::external_order_id.eq(&delivery.external_order_id))
         .filter(deliveries::delivery_id.ne(&delivery.delivery_id))
         .filter(deliveries::topic.ne(REFUND))
-        .filter(deliveries::state.ne(State::Waiting))
+        .filter(deliveries::state.ne(DeliveryState::Waiting))
         .filter(deliveries::reason.ne(ENDED))
-        .filter(deliveries::state.eq(State::Stuck).or(deliveries::reason.ne(reason))))
+        .filter(deliveries::state.eq(DeliveryState::Stuck).or(deliveries::reason.ne(reason))))
         .set((
-            deliveries::state.eq(State::Done),
+            deliveries::state.eq(DeliveryState::Done),
             deliveries::reason.eq(ENDED),
             deliveries::forget_at.eq(forget_at),
         ))
@@ -328,7 +330,7 @@ fn end_refunds(db: &mut Db, delivery: &Delivery, told: &[Delivery], forget_at: d
         .filter(deliveries::topic.eq(REFUND))
         .filter(is_stuck())
         .filter(deliveries::delivery_id.ne_all(names)))
-        .set((deliveries::state.eq(State::Done), deliveries::forget_at.eq(forget_at)))
+        .set((deliveries::state.eq(DeliveryState::Done), deliveries::forget_at.eq(forget_at)))
         .execute(conn))?;
     Ok(())
 }
@@ -339,7 +341,7 @@ pub fn is_open(db: &mut Db, tenant_id: &str, (channel, external_order_id): (&str
         .filter(deliveries::tenant_id.eq(tenant_id))
         .filter(deliveries::channel.eq(channel))
         .filter(deliveries::external_order_id.eq(external_order_id))
-        .filter(deliveries::state.ne(State::Done));
+        .filter(deliveries::state.ne(DeliveryState::Done));
     Ok(on_db!(db, conn => diesel::select(exists(open)).get_result(conn))?)
 }
 
@@ -352,7 +354,7 @@ pub fn open_about(db: &mut Db, tenant_id: &str, email: &str) -> Result<Option<St
             sql::<Bool>("LOWER(deliveries.body) LIKE ").bind::<Text, _>(format!("%{email}%")).sql(" ESCAPE '|'");
         let found: Option<(String, Option<String>)> = on_db!(&mut *db, conn => deliveries::table
             .filter(deliveries::tenant_id.eq(tenant_id))
-            .filter(deliveries::state.ne(State::Done))
+            .filter(deliveries::state.ne(DeliveryState::Done))
             .filter(names_it)
             .select((deliveries::channel, deliveries::external_order_id))
             .first(conn)

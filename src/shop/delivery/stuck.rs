@@ -9,7 +9,7 @@ use diesel::prelude::*;
 use diesel::sql_types::Bool;
 use serde::{Deserialize, Serialize};
 
-use super::{REFUND, State, TAKEN, is_stuck};
+use super::{DeliveryState, REFUND, TAKEN, is_stuck};
 use crate::db::schema::{deliveries, orders};
 use crate::db::{self, Db, Fault, PlannedAnew};
 use crate::on_db;
@@ -49,7 +49,7 @@ fn is_last_of_order() -> SqlLiteral<Bool> {
 pub fn decide(
     db: &mut Db,
     (tenant_id, delivery_id): (&str, &str),
-    state: State,
+    state: DeliveryState,
     now: db::Instant,
     keep_for: Duration,
 ) -> Result<bool, Fault> {
@@ -64,7 +64,7 @@ pub fn decide(
         .eq(delivery_id)
         .or(deliveries::channel.eq(&channel).and(deliveries::external_order_id.eq(&external_order_id)));
     // The names of refunds are no topic of a shop.
-    let spared = if state == State::Done { "" } else { REFUND };
+    let spared = if state == DeliveryState::Done { "" } else { REFUND };
     on_db!(db, conn => diesel::update(deliveries::table
         .filter(deliveries::tenant_id.eq(tenant_id))
         .filter(is_stuck())
@@ -73,7 +73,7 @@ pub fn decide(
         .set((
             deliveries::state.eq(state),
             deliveries::updated_at.eq(now),
-            deliveries::forget_at.eq((state == State::Done).then(|| now + keep_for)),
+            deliveries::forget_at.eq((state == DeliveryState::Done).then(|| now + keep_for)),
         ))
         .execute(conn))?;
     Ok(true)

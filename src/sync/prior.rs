@@ -8,7 +8,7 @@ use crate::shop::woocommerce::{Snapshot, Stage};
 pub(super) const DELETED_BEFORE: &str = "This was bought, and the shop deleted it before it was taken here. If it is to be delivered, make the order by hand.";
 
 /// What is known of an order when a delivery about it comes.
-pub(super) struct Known {
+pub(super) struct Prior {
     /// What the newest other delivery about it says.
     pub(super) before: Option<Snapshot>,
     /// Whether that left to people that a purchase was deleted before it was taken.
@@ -23,7 +23,7 @@ pub(super) struct Known {
     pub(super) order: Option<(OrderRow, Order)>,
 }
 
-impl Known {
+impl Prior {
     /// Why nobody can say whether a purchase that is not known here is still to be delivered.
     pub(super) fn doubt(&self, snapshot: &Snapshot) -> Option<&'static str> {
         match (snapshot.stage, self.before.as_ref()?.stage) {
