@@ -142,8 +142,10 @@ impl Settings {
 /// How far an order is in the shop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
-    /// Nobody has bought it yet, or its money went back.
+    /// Nobody has bought it yet.
     Open,
+    /// All its money went back.
+    Refunded,
     /// It was bought, and is to be delivered.
     Bought,
     /// It is not to be delivered.
@@ -154,8 +156,8 @@ pub enum Stage {
     Unknown,
 }
 
-/// The statuses of an order that nobody has bought yet, or whose money went back.
-const OPEN: [&str; 5] = ["checkout-draft", "auto-draft", "draft", "pending", "refunded"];
+/// The statuses of an order that nobody has bought yet. The last two are those of the rest after a deposit, before it is paid.
+const OPEN: [&str; 6] = ["checkout-draft", "auto-draft", "draft", "pending", "pending-deposit", "scheduled-payment"];
 
 /// The status of an order in the trash, from where it may come back.
 const TRASH: &str = "trash";
@@ -194,8 +196,9 @@ impl Snapshot {
                  made the webhook is gone: then save the webhook anew."
             ));
         }
-        let stage = match body.text("status") {
+        let stage = match text(&body, "status").as_deref() {
             None | Some(TRASH) => Stage::Deleted,
+            Some("refunded") => Stage::Refunded,
             Some(status) if settings.bought.iter().any(|bought| bought == status) => Stage::Bought,
             Some(status) if CANCELLED.contains(&status) => Stage::Cancelled,
             Some(status) if OPEN.contains(&status) => Stage::Open,
@@ -216,7 +219,7 @@ impl Snapshot {
     pub fn is_from_before(&self, delivery: &Delivery, before: Option<&Snapshot>, settings: &Settings) -> Option<bool> {
         let is_before = |moment: db::Instant| settings.is_before(moment);
         let begun = instant(&self.body, "date_created_gmt").unwrap_or(delivery.modified_at);
-        let was_open = before.is_some_and(|before| before.stage == Stage::Open && before.status() != "refunded");
+        let was_open = before.is_some_and(|before| before.stage == Stage::Open);
         let is_paid_at_once = !PAID_LATER.contains(&text(&self.body, "payment_method").unwrap_or_default().as_ref());
         let is_paid_since = instant(&self.body, "date_paid_gmt").is_some_and(|paid| !is_before(paid));
         if !is_before(begun) {

@@ -40,18 +40,19 @@ impl Tax {
 /// Reads the lines. `unit` is the smallest amount that the currency can pay.
 ///
 /// # Errors
-/// What of a product nobody can read, in words for people.
+/// What of a line nobody can read, in words for people.
 pub(super) fn read(shop: &Json, unit: Decimal, settings: &Settings) -> Result<Vec<Line>, String> {
     let mut lines = Vec::new();
-    for of in list(shop, "line_items") {
+    for of in lines_in(shop, "line_items")? {
         lines.extend(product(of, unit, settings)?);
     }
     let others = [("shipping_lines", LineKind::Shipping, "method_title"), ("fee_lines", LineKind::Fee, "name")];
     for (member, kind, name) in others {
-        lines.extend(list(shop, member).into_iter().map(|of| {
-            let total = number(of, "total").unwrap_or_default();
-            Line { kind: if total < Decimal::ZERO { LineKind::Discount } else { kind }, total, ..common(of, name) }
-        }));
+        for of in lines_in(shop, member)? {
+            let line = common(of, name);
+            let total = number(of, "total").ok_or_else(|| unread("what the customer pays for", &line))?;
+            lines.push(Line { kind: if total < Decimal::ZERO { LineKind::Discount } else { kind }, total, ..line });
+        }
     }
     let known: Vec<String> = lines.iter().filter_map(|line| line.id.clone()).collect();
     for line in &mut lines {
@@ -62,6 +63,22 @@ pub(super) fn read(shop: &Json, unit: Decimal, settings: &Settings) -> Result<Ve
     }
     name_rates(shop, &mut lines, unit);
     Ok(lines)
+}
+
+/// The lines of one kind. A text in the place of their list is not the same as no lines: goods would be left out.
+fn lines_in<'a>(shop: &'a Json, member: &str) -> Result<Vec<&'a Json>, String> {
+    let lines = list(shop, member);
+    if lines.is_empty() && text(shop, member).is_some() {
+        return Err(
+            "Nobody can read the lines of the order. Correct them in the shop, and save the order there.".to_owned()
+        );
+    }
+    Ok(lines)
+}
+
+fn unread(what: &str, line: &Line) -> String {
+    let name = line.name.as_deref().unwrap_or("a line");
+    format!("The shop does not say {what} '{name}'. Correct the line in the shop, and save the order there.")
 }
 
 /// What lines of every kind have.
@@ -89,13 +106,9 @@ fn common(of: &Json, name: &str) -> Line {
 /// A product, and beside it what lowers the order where its total is below zero: the goods stay goods.
 fn product(of: &Json, unit: Decimal, settings: &Settings) -> Result<Vec<Line>, String> {
     let line = common(of, "name");
-    let unread = |what| {
-        let name = line.name.as_deref().unwrap_or("a product");
-        format!("The shop does not say {what} '{name}'. Correct the line in the shop, and save the order there.")
-    };
     let quantity = number(of, "quantity").filter(|quantity| *quantity >= Decimal::ZERO);
-    let quantity = quantity.ok_or_else(|| unread("how many pieces were bought of"))?;
-    let total = number(of, "total").ok_or_else(|| unread("what the customer pays for"))?;
+    let quantity = quantity.ok_or_else(|| unread("how many pieces were bought of", &line))?;
+    let total = number(of, "total").ok_or_else(|| unread("what the customer pays for", &line))?;
     // Who paid a deposit pays the rest by a second order of the same goods.
     let is_rest = list(of, "meta_data").iter().any(|entry| entry.text("key") == Some("_original_order_id"));
     // A line of which nothing is left says something only if it still costs something.
@@ -120,7 +133,7 @@ fn product(of: &Json, unit: Decimal, settings: &Settings) -> Result<Vec<Line>, S
 
 /// The line of the bundle or composite product that a line is a part of, as the plugins for these name it.
 fn parent(of: &Json) -> Option<String> {
-    let names = ["bundled_by", "composite_parent", "mnm_container"];
+    let names = ["bundled_by", "composite_parent", "mnm_child_of"];
     names.into_iter().find_map(|name| id_in(of, name).filter(|id| id != "0"))
 }
 
@@ -131,7 +144,7 @@ fn sku(line: &Json, settings: &Settings) -> Option<String> {
     names.find_map(|name| settings.skus.get(&name).cloned()).or(own)
 }
 
-/// Gives each tax its rate in percent. The shop lists them, but leaves some out: when two customers buy at the same moment, or
+/// Gives each tax its rate in percent. The shop lists them, but leaves some out or says 0: when two customers buy at the same moment, or
 /// where a plugin computes the tax. Then the rate follows from the amounts of all lines that have it.
 fn name_rates(shop: &Json, lines: &mut [Line], unit: Decimal) {
     let listed = list(shop, "tax_lines").into_iter();
@@ -139,7 +152,7 @@ fn name_rates(shop: &Json, lines: &mut [Line], unit: Decimal) {
     let mut rates: BTreeMap<Option<String>, Decimal> = listed.map(|(id, rate)| (Some(id), rate)).collect();
     let mut amounts: BTreeMap<Option<String>, [Decimal; 3]> = BTreeMap::new();
     for line in &*lines {
-        for tax in line.taxes.iter().filter(|tax| !rates.contains_key(&tax.id)) {
+        for tax in line.taxes.iter().filter(|tax| rates.get(&tax.id).is_none_or(Decimal::is_zero)) {
             let [total, amount, count] = amounts.entry(tax.id.clone()).or_default();
             (*total, *amount, *count) = (*total + line.total, *amount + tax.amount, *count + Decimal::ONE);
         }
@@ -149,13 +162,17 @@ fn name_rates(shop: &Json, lines: &mut [Line], unit: Decimal) {
             .into_iter()
             .filter_map(|(id, [total, amount, count])| Some((id, rate_of(total, amount, unit * count)?))),
     );
-    for tax in lines.iter_mut().flat_map(|line| &mut line.taxes) {
-        tax.rate = rates.get(&tax.id).copied();
+    for line in lines {
+        for tax in &mut line.taxes {
+            // Taxes without an id need not be of one rate.
+            tax.rate =
+                if tax.id.is_some() { rates.get(&tax.id).copied() } else { rate_of(line.total, tax.amount, unit) };
+        }
     }
 }
 
 /// The roundest rate in percent that explains a tax. `slack` is how much the two amounts are rounded by, together.
-fn rate_of(total: Decimal, tax: Decimal, slack: Decimal) -> Option<Decimal> {
+pub(super) fn rate_of(total: Decimal, tax: Decimal, slack: Decimal) -> Option<Decimal> {
     let hundred = Decimal::ONE_HUNDRED;
     let exact = tax.checked_mul(hundred)?.checked_div(total).filter(|rate| *rate >= Decimal::ZERO)?;
     let explains = |rate: &Decimal| {

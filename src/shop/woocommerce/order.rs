@@ -25,6 +25,9 @@ pub(super) fn body(shop: &Json, channel: &str, settings: &Settings) -> Result<Va
     lines.extend(totals.difference(shop, &lines));
     let customer = id_in(shop, "customer_id").filter(|id| id != "0");
     let billing = shop.get("billing").unwrap_or(&Json::Null);
+    let shipping = shop.get("shipping").unwrap_or(&Json::Null);
+    let pickup_point =
+        [shop].into_iter().chain(list(shop, "shipping_lines")).find_map(|of| number(of, &[], PICKUP_POINT));
     let number = |given, known| number(shop, given, known);
     let business = filled(json!({
         "name": text(billing, "company"),
@@ -51,13 +54,15 @@ pub(super) fn body(shop: &Json, channel: &str, settings: &Settings) -> Result<Va
         "totals": totals.to_json(),
         "discounts": list(shop, "coupon_lines").into_iter().map(discount).collect::<Vec<_>>(),
         "billingAddress": address(billing, None),
-        "shippingAddress": address(shop.get("shipping").unwrap_or(&Json::Null), number(&[], PICKUP_POINT).as_deref()),
+        "shippingAddress": address(shipping, pickup_point.as_deref()),
         "payment": filled(json!({ "method": text(shop, "payment_method") })),
         "note": text(shop, "customer_note"),
     });
-    let buyer_number = number(&settings.buyer_order_number, BUYER_NUMBER);
-    let beside = buyer_number.map(|number| ("buyerOrderNumber".to_owned(), Value::from(number.into_owned())));
-    fit(&mut body, beside.into_iter().collect());
+    let beside = [
+        ("buyerOrderNumber", number(&settings.buyer_order_number, BUYER_NUMBER)),
+        ("shippingPhone", text(shipping, "phone").filter(|phone| Some(phone) != text(billing, "phone").as_ref())),
+    ];
+    fit(&mut body, beside.into_iter().filter_map(|(name, text)| Some((name.to_owned(), text?.into()))).collect());
     Ok(body)
 }
 

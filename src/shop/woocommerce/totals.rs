@@ -4,7 +4,7 @@
 use rust_decimal::{Decimal, RoundingStrategy};
 use serde_json::{Value, json};
 
-use super::lines::{Line, Tax};
+use super::lines::{Line, Tax, rate_of};
 use super::read::{list, number, text};
 use crate::json::Json;
 use crate::money::Currency;
@@ -24,13 +24,12 @@ impl Totals {
         let code = text(shop, "currency").unwrap_or_default();
         let currency = Currency::from_code(&code.to_ascii_uppercase())
             .ok_or_else(|| format!("The shop names a currency '{code}' that is none. Correct it in the shop."))?;
-        let amount = |name| {
-            let amount = number(shop, name)?;
-            Some(amount.round_dp_with_strategy(currency.minor_digits(), RoundingStrategy::MidpointAwayFromZero))
-        };
+        let amount = |name| number(shop, name).map(|amount| payable(amount, currency));
         let gross =
             amount("total").ok_or("The shop does not say what the customer pays. Save the order there anew.")?;
-        Ok(Totals { currency, tax: amount("total_tax").unwrap_or_default(), gross })
+        let tax =
+            amount("total_tax").ok_or("The shop does not say the tax of the order. Save the order there anew.")?;
+        Ok(Totals { currency, tax, gross })
     }
 
     /// As the service takes them.
@@ -52,14 +51,19 @@ impl Totals {
         let missing_tax = if tax.abs() <= rounding { Decimal::ZERO } else { tax };
         let missing = missing_net + tax;
         let (kind, name) = match missing {
+            missing if missing < -rounding && pays_with_credit(shop) => {
+                (LineKind::GiftCard, "Gift card or store credit")
+            }
             missing if missing.abs() < Decimal::ONE => (LineKind::Rounding, "Rounding"),
             missing if missing > Decimal::ZERO => (LineKind::Fee, "Difference to the shop's total"),
-            _ if pays_with_credit(shop) => (LineKind::GiftCard, "Gift card or store credit"),
             _ => (LineKind::Discount, "Difference to the shop's total"),
         };
         let (total, is_reduction) = (missing - missing_tax, kind.may_be_negative());
         let is_taxed = !missing_tax.is_zero();
-        let rate = taxes().find_map(|tax| tax.rate);
+        let explains = |rate: &Decimal| {
+            total.checked_mul(*rate).is_some_and(|tax| (tax / Decimal::ONE_HUNDRED - missing_tax).abs() <= rounding)
+        };
+        let rate = taxes().filter_map(|tax| tax.rate).find(explains).or_else(|| rate_of(total, missing_tax, rounding));
         Some(Line {
             id: None,
             parent: None,
@@ -78,6 +82,11 @@ impl Totals {
     }
 }
 
+/// An amount as the currency can pay it.
+pub(super) fn payable(amount: Decimal, currency: Currency) -> Decimal {
+    amount.round_dp_with_strategy(currency.minor_digits(), RoundingStrategy::MidpointAwayFromZero)
+}
+
 /// Parts of the names under which plugins write down that a gift card or store credit paid.
 const CREDIT: &[&str] =
     &["gift_card", "giftcard", "store_credit", "funds_used", "wallet", "smart_coupons_contribution"];
@@ -88,5 +97,5 @@ fn pays_with_credit(shop: &Json) -> bool {
         let name = entry.text("key").unwrap_or_default().to_ascii_lowercase();
         CREDIT.iter().any(|credit| name.contains(credit)) && text(entry, "value").is_some_and(|value| value != "0")
     });
-    of_plugins || !list(shop, "gift_cards").is_empty()
+    of_plugins || ["gift_cards", "pw_gift_cards_redeemed"].into_iter().any(|name| !list(shop, name).is_empty())
 }

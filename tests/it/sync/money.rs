@@ -65,6 +65,8 @@ on_both_databases! {
             (none(), none(), "2 product 20 +20% = 24"),
             (json!({"total": "14.00", "gift_cards": [{"id": 1, "code": "AAAA", "amount": 10}]}), none(), "2 product 20 +20%, 1 gift_card -10 = 14"),
             (json!({"total": "14.00", "meta_data": [{"key": "_store_credit_used", "value": "10"}]}), none(), "2 product 20 +20%, 1 gift_card -10 = 14"),
+            (json!({"total": "23.50", "pw_gift_cards_redeemed": [{"number": "A", "amount": 0.5}]}), none(), "2 product 20 +20%, 1 gift_card -0.5 = 23.5"),
+            (json!({"total": "35.00", "total_tax": "5.00"}), none(), "2 product 20 +20%, 1 fee 10 +10% = 35"),
             (json!({"total": "20.00"}), none(), "2 product 20 +20%, 1 discount -4 = 20"),
             (json!({"total": "30.00", "total_tax": "5.00"}), none(), "2 product 20 +20%, 1 fee 5 +20% = 30"),
             (json!({"total": "24.50"}), none(), "2 product 20 +20%, 1 rounding 0.5 = 24.5"),
@@ -79,6 +81,9 @@ on_both_databases! {
             (json!({"tax_lines": [{"rate_id": "AVATAX-SK", "rate_percent": "20"}]}),
                 json!({"taxes": [{"id": "AVATAX-SK", "total": 4}]}), "2 product 20 +20% = 24"),
             (json!({"tax_lines": null}), json!({"taxes": []}), "2 product 20 +20% = 24"),
+            (json!({"tax_lines": [{"rate_id": 1, "rate_percent": 0}]}), none(), "2 product 20 +20% = 24"),
+            (json!({"total": "34.50", "total_tax": "4.50", "fee_lines": [{"id": 3, "name": "Fee", "total": "10", "total_tax": "0.50"}]}),
+                json!({"taxes": []}), "2 product 20 +20%, 1 fee 10 +5% = 34.5"),
             (none(), json!({"quantity": "2.5"}), "2.5 product 20 +20% = 24"),
             (none(), json!({"quantity": "2"}), "2 product 20 +20% = 24"),
         ];
@@ -129,13 +134,38 @@ on_both_databases! {
         assert_eq!((summary(&taken[1]), &taken[1]["items"][0]["sku"]), ("1 fee 20 +20% = 24".to_owned(), &Value::Null));
     }
 
-    async fn what_nobody_can_read_of_a_product_waits_for_a_person(world: World) {
+    /// A renewal is an order of its own, with a copy of what the first one had. The subscription itself is none.
+    async fn a_renewal_in_another_currency_is_an_order_and_what_is_only_planned_is_none(world: World) {
+        let mut renewal = order(101, json!({
+            "created_via": "subscription", "currency": "CZK",
+            "meta_data": [{"key": "_subscription_renewal", "value": "99"}, {"key": "_wcpay_multi_currency_order_exchange_rate", "value": "25.1"}],
+            "shipping_lines": [{"id": 5, "method_title": "Locker", "total": "0", "meta_data": [{"key": "pickup_point_id", "value": "BA-7"}]}],
+        }), json!({}));
+        renewal["shipping"]["phone"] = json!("+421 900 111 222");
         let shop = Woo::connect(&world, &[]).await;
-        shop.send_order(&order(100, json!({}), json!({"quantity": null}))).await;
-        shop.send_order(&order(101, json!({"line_items": []}), json!({}))).await;
-        work(&world, &inbox(&world, &[])).await;
-        let reasons = reasons(&world);
-        assert!(matches!(&reasons[..], [one, two] if one.contains("no lines") && two.contains("how many pieces were bought of 'Mug'")), "{reasons:?}");
+        shop.try_send(&Capture::signed("subscription.updated", &order(99, json!({"status": "on-hold"}), json!({})))).await.expect(200);
+        shop.send_order(&order(102, json!({"status": "scheduled-payment"}), json!({}))).await;
+        let taken = taken(&world, &[order(100, json!({}), json!({})), renewal]).await;
+        let told = ["/currency", "/totals/gross", "/shippingAddress/pickupPointId", "/extensions/shop/shippingPhone"];
+        assert_eq!(json!(told.map(|place| taken[1].pointer(place))), json!(["CZK", "24", "BA-7", "+421 900 111 222"]));
+        assert_eq!(world.count("orders"), 2);
+    }
+
+    async fn what_nobody_can_read_waits_for_a_person(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        let post = |total| json!([{"id": 5, "method_title": "Post", "total": total}]);
+        for (id, changes, line, words) in [
+            (100, json!({}), json!({"quantity": null}), "how many pieces were bought of 'Mug'"),
+            (101, json!({"line_items": []}), json!({}), "no lines"),
+            (102, json!({"line_items": "a:1:{i:0;}", "shipping_lines": post("3")}), json!({}), "read the lines"),
+            (103, json!({"shipping_lines": post("3,50")}), json!({}), "pays for 'Post'"),
+            (104, json!({"total_tax": "4,00"}), json!({}), "the tax of the order"),
+        ] {
+            shop.send_order(&order(id, changes, line)).await;
+            work(&world, &inbox(&world, &[])).await;
+            assert!(reasons(&world).iter().any(|reason| reason.contains(words)), "{words}: {:?}", reasons(&world));
+        }
+        assert_eq!(world.count("orders"), 0);
     }
 
     async fn a_payment_is_less_by_what_was_refunded_before(world: World) {
