@@ -28,7 +28,7 @@ groups:
             and `order-service shop check --tenant {{ $labels.tenant }} --channel {{ $labels.channel }}` say why, and what to do.
 
       - alert: OrdersNeedAPerson
-        expr: max by (tenant) (orders_stuck) > 0
+        expr: max by (tenant) (orders_stuck - orders_stuck_refunds or orders_stuck) > 0
         for: 5m
         labels:
           severity: critical
@@ -37,6 +37,16 @@ groups:
           description: >-
             Nothing here goes on by itself. `GET /v1/stuck` lists them with the reason. Mend the cause first, such as an unknown SKU,
             then retry or resolve each; docs/erp.md, "Manual resolution", says when a retry is safe.
+
+      - alert: OrdersRefundsWait
+        expr: max by (tenant) (orders_stuck_refunds) > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.tenant }}: {{ $value }} refunds wait for a decision"
+          description: >-
+            The customers have their money, and the ERP lacks the credit notes. `GET /v1/stuck` lists them with the reason.
 
       - alert: OrdersWaitTooLong
         expr: time() - min by (tenant, destination) (orders_messages_oldest_timestamp_seconds) > 1800

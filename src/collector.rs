@@ -61,6 +61,7 @@ pub fn read(db: &mut Db) -> Result<Vec<Reading>, Fault> {
         due.extend(oldest_due(db, tenant_id)?);
         let (stuck, labels) = (stuck::tally(db, tenant_id)?, [names.of(tenant_id)]);
         readings.push(reading(&figure::STUCK, labels.clone(), stuck.count));
+        readings.push(reading(&figure::STUCK_REFUNDS, labels.clone(), stuck::refunds(db, tenant_id)?));
         readings.extend(stuck.oldest.map(|oldest| reading(&figure::STUCK_SINCE, labels, seconds(oldest))));
     }
     for shop in shop::all(db)? {

@@ -9,7 +9,7 @@ use crate::api_key::{self, inner};
 use crate::db::schema::{deliveries, orders, shops};
 use crate::db::{self, Db, Fault};
 use crate::order::rows::{self, OrderRow};
-use crate::order::{Order, Status};
+use crate::order::{Fulfilment, Order, Status};
 use crate::{on_db, text_enum};
 
 pub mod delivery;
@@ -96,11 +96,11 @@ pub fn is_channel(name: &str) -> bool {
     (1..=MAX_CHANNEL).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
-/// A shop that nobody has connected yet, with a new address and with rights of its own.
+/// A shop that nobody has connected yet, with a new address. [`save`] gives it rights of its own.
 pub fn new(db: &mut Db, (tenant_id, channel): (&str, &str), kind: Kind, secret_name: &str) -> Result<Shop, Fault> {
     let now = db.now()?;
     Ok(Shop {
-        key_hash: inner::issue(db, tenant_id, channel, SCOPES)?,
+        key_hash: String::new(),
         tenant_id: tenant_id.to_owned(),
         channel: channel.to_owned(),
         path: uuid::Uuid::new_v4().simple().to_string(),
@@ -267,6 +267,7 @@ pub fn open_orders(
         .filter(orders::channel.eq(&shop.channel))
         .filter(orders::created_at.gt(after))
         .filter(orders::status.eq_any([Status::Accepted, Status::Confirmed]))
+        .filter(orders::fulfilment.ne(Fulfilment::Shipped))
         .filter(orders::external_order_id.is_not_null())
         .order(orders::created_at)
         .limit(limit)

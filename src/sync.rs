@@ -1,6 +1,6 @@
 //! The inbox: what shops have sent becomes commands, by `Service::submit` like every request. A shop sends the whole order each time, so that
 //! each delivery is compared with what is known: a purchase that nobody knows is a new order, and a later one says that it was
-//! changed, paid or cancelled. What cannot be turned into a command waits for a person, and holds up nothing.
+//! changed, paid, refunded or cancelled. What cannot be turned into a command waits for a person, and holds up nothing.
 //!
 //! A delivery is done when its row says so. If the process dies before that, or another process does the same work, all
 //! commands come again: their keys are made of shop, order and try, and have one effect.
@@ -15,7 +15,6 @@ use serde_json::json;
 use crate::api_key::{Principal, inner};
 use crate::body::Body;
 use crate::command::cancel_order::CancelOrder;
-use crate::command::create_order::CreateOrder;
 use crate::command::create_payment::CreatePayment;
 use crate::command::put_order::PutOrder;
 use crate::command::{Command, CommandRequest, Service};
@@ -25,10 +24,10 @@ use crate::idempotency::answer::Answer;
 use crate::idempotency::key::IdempotencyKey;
 use crate::order::id::ORDER_ID;
 use crate::order::rows::OrderRow;
-use crate::order::{Order, Status};
+use crate::order::{Fulfilment, Order, Status};
 use crate::problem::Problem;
 use crate::shop::delivery::{self, Delivery, Processed};
-use crate::shop::woocommerce::{Settings, Snapshot, Stage};
+use crate::shop::woocommerce::{Settings, ShopRefund, Snapshot, Stage};
 use crate::shop::{self, Shop};
 
 mod ask;
@@ -36,11 +35,12 @@ mod catch_up;
 mod changes;
 mod erp;
 mod prior;
+mod refunds;
 
 use ask::Asker;
 pub use ask::{NoAnswer, check, from_day, webhooks};
 pub use erp::ErpPoller;
-use prior::{DELETED_BEFORE, Prior};
+use refunds::Refunds;
 
 /// The most deliveries of a shop that are read at a time.
 const BATCH: i64 = 100;
@@ -60,6 +60,8 @@ pub struct Inbox {
     erps: ErpPoller,
     /// How long a delivery is kept after it was dealt with.
     keep_for: Duration,
+    /// How long it is remembered that a refund was dealt with.
+    key_memory: Duration,
     interval: Duration,
 }
 
@@ -73,6 +75,7 @@ impl Inbox {
             asker: Asker::new(config),
             erps: ErpPoller::new(config, pools),
             keep_for: config.replay_window,
+            key_memory: config.key_memory,
             interval: config.relay_interval,
         }
     }
@@ -99,8 +102,11 @@ impl Inbox {
         }
     }
 
-    /// Asks the shops whose time has come what has changed.
+    /// Asks the shops whose time has come what has changed, and looks whether lines for people have lost their cause here.
     pub async fn look(&self) -> Result<(), Fault> {
+        for shop in self.pools.reads.run(shop::all).await? {
+            self.pools.writes.run(move |db| delivery::revisit(db, &shop)).await?;
+        }
         catch_up::look(&self.pools, &self.asker).await
     }
 
@@ -127,7 +133,7 @@ impl Inbox {
             let trace_id = uuid::Uuid::new_v4().simple().to_string();
             let task = Task { inbox: self, shop, who: &who, settings: &settings, delivery: &delivery, trace_id };
             let processed = Box::pin(contained(task.process())).await?;
-            let keep_for = self.keep_for;
+            let keep_for = (self.keep_for, self.key_memory);
             let recorded = self.pools.writes.run(move |db| delivery::record(db, &delivery, &processed, keep_for)).await;
             recorded.map_err(|fault| fault.problem(""))?;
         }
@@ -188,8 +194,10 @@ impl Task<'_> {
         let Some((row, order)) = prior.order.as_ref().filter(|_| counts && reason.is_none()) else {
             return Ok(Processed { reason, is_newest: counts, refunds: None, about });
         };
-        let reason = self.go_on(snapshot, (row, order), prior.last_done.as_ref()).await?;
-        let refunds = (snapshot.stage != Stage::Deleted).then(|| snapshot.refunds());
+        // The payment and the cancel go first: they depend on which refunds are new, also after a crash.
+        let refunds = self.refunds(snapshot, row).await?;
+        let reason = self.go_on(snapshot, (row, order), prior.last_done.as_ref(), &refunds).await?;
+        let refunds = if snapshot.stage == Stage::Deleted { None } else { Some(self.refund(snapshot, refunds).await?) };
         Ok(Processed { reason, is_newest: true, refunds, about })
     }
 
@@ -199,101 +207,32 @@ impl Task<'_> {
         snapshot: &Snapshot,
         (row, order): (&OrderRow, &Order),
         last_done: Option<&Snapshot>,
+        refunds: &Refunds,
     ) -> Result<Reason, Problem> {
         let is_open = matches!(row.status, Status::Accepted | Status::Confirmed) || row.is_refused();
+        // An order that was cancelled only here is no news, nor is the delivery that made it.
+        let was_bought = last_done.map_or(self.delivery.received_at < row.created_at, |last_done| {
+            matches!(last_done.stage, Stage::Bought | Stage::Unknown)
+        });
+        let is_unsent = row.fulfilment == Fulfilment::Open && !snapshot.was_completed();
         match snapshot.stage {
-            Stage::Bought if is_open => {
-                let reasons = [self.revise(snapshot, (row, order), last_done).await?, self.pay(snapshot, row).await?];
-                Ok(reasons.into_iter().flatten().reduce(|one, other| format!("{one} {other}")))
-            }
-            Stage::Bought if last_done.is_some_and(|last_done| last_done.stage == Stage::Cancelled) => Ok(Some(
+            Stage::Bought if !is_open && !was_bought && row.erased_at.is_none() => Ok(Some(
                 "The shop has opened the order again, and it is cancelled here. If it is to be delivered, make a new order of it in the shop."
                     .to_owned(),
             )),
-            Stage::Cancelled if is_open => self.cancel(row).await,
-            Stage::Deleted if is_open => Ok(Some(
-                "The shop has deleted the order, and it is on its way here. If nobody is to get it, cancel it here.".to_owned(),
-            )),
-            _ => Ok(None),
-        }
-    }
-
-    async fn prior(&self) -> Result<Prior, Problem> {
-        let delivery = self.delivery.clone();
-        let read = move |db: &mut Db| {
-            let name = (delivery.channel.as_str(), delivery.external_order_id.as_deref().unwrap_or_default());
-            let (before, last_done) = (delivery::newest(db, &delivery)?, delivery::last_done(db, &delivery)?);
-            Ok((before, last_done, shop::order(db, &delivery.tenant_id, name)?))
-        };
-        let (before, last_done, order) = self.inbox.read(self.shop, read).await?;
-        let is_outdated = before.as_ref().is_some_and(|before| before.is_newer_than(self.delivery));
-        let is_deleted_before = before.as_ref().is_some_and(|before| before.reason.as_deref() == Some(DELETED_BEFORE));
-        let is_as_old = before.as_ref().is_some_and(|before| before.modified_at == self.delivery.modified_at);
-        // What was erased, or was no order, says nothing.
-        let snapshot = |delivery: Option<Delivery>| Snapshot::read(&delivery?, self.settings).ok()?;
-        Ok(Prior {
-            before: snapshot(before),
-            is_deleted_before,
-            is_outdated,
-            is_as_old,
-            last_done: snapshot(last_done),
-            order,
-        })
-    }
-
-    /// Whether it was bought before the day from which on orders are taken. `None`: nobody can tell, not even the shop.
-    async fn is_from_before(&self, snapshot: &Snapshot, prior: &Prior) -> Result<Option<bool>, Problem> {
-        let found = snapshot.is_from_before(self.delivery, prior.before.as_ref(), self.settings);
-        let (None, Some(order_id)) = (found, &self.delivery.external_order_id) else { return Ok(found) };
-        let first_note = match self.inbox.asker.first_note(self.shop, order_id).await {
-            Ok(first_note) => first_note,
-            Err(error) => {
-                log::warn!("shop={} order={order_id}: nobody knows when it was bought: {error}", self.shop.channel);
-                None
+            _ if !is_open => Ok(None),
+            Stage::Cancelled => self.cancel(row, "cancelled").await,
+            // To give all the money back is how a shop calls off an order that is paid.
+            Stage::Refunded if is_unsent && refunds.has_commands => self.cancel(row, "refunded").await,
+            // Shops tidy up what is shipped. But a line that stands does not end because the goods left all the same.
+            Stage::Deleted => Ok((row.fulfilment != Fulfilment::Shipped || self.delivery.reason.is_some()).then(|| {
+                "The shop has deleted the order, and it is on its way here. If nobody is to get it, cancel it here.".to_owned()
+            })),
+            // People set an order back to 'pending' to edit it.
+            Stage::Bought | Stage::Open | Stage::Refunded | Stage::Unknown => {
+                let reasons = [self.revise(snapshot, (row, order), last_done).await?, self.pay(snapshot, row, &refunds.new).await?];
+                Ok(reasons.into_iter().flatten().reduce(|one, other| format!("{one} {other}")))
             }
-        };
-        Ok(first_note.map(|noted| self.settings.is_before(noted)))
-    }
-
-    /// Makes an order of a purchase that is not known here.
-    async fn begin(&self, snapshot: &Snapshot, prior: &Prior, counts: bool) -> Result<Reason, Problem> {
-        if snapshot.stage == Stage::Deleted && prior.is_deleted_before {
-            return Ok(Some(DELETED_BEFORE.to_owned()));
-        }
-        if self.delivery.topic == delivery::TAKEN && matches!(snapshot.stage, Stage::Bought | Stage::Unknown) {
-            return self.create(snapshot).await;
-        }
-        let doubt = prior.doubt(snapshot);
-        if !matches!(snapshot.stage, Stage::Bought | Stage::Unknown) || (doubt.is_none() && !counts) {
-            return Ok(None);
-        }
-        match self.is_from_before(snapshot, prior).await? {
-            Some(true) => return Ok(None),
-            // Without a way to ask the shop, a purchase of today still comes with its own topic.
-            None if self.shop.url.is_none() => return Ok(None),
-            None => {
-                let reason = "The checkout was opened before the day from which on orders are taken, and the shop does not say when this was \
-                    bought. If it is to be delivered, take it.";
-                return Ok(Some(reason.to_owned()));
-            }
-            Some(false) => {}
-        }
-        if let Some(doubt) = doubt {
-            return Ok(Some(doubt.to_owned()));
-        }
-        if snapshot.stage == Stage::Unknown {
-            return Ok(Some(format!(
-                "Was this bought? The shop has a status '{}' of its own. If so, take it, and name the status in the settings of the shop.",
-                snapshot.status()
-            )));
-        }
-        self.create(snapshot).await
-    }
-
-    async fn create(&self, snapshot: &Snapshot) -> Result<Reason, Problem> {
-        match snapshot.order(&self.delivery.channel, self.settings) {
-            Ok(order) => self.submit::<CreateOrder>("create", asked(&order.to_json())).await,
-            Err(reason) => Ok(Some(reason)),
         }
     }
 
@@ -322,6 +261,7 @@ impl Task<'_> {
         let refused = self.submit::<PutOrder>(&format!("change-{}", row.version), asked).await?;
         Ok(refused.map(|refusal| {
             let changes = changes.join("; ");
+            let refusal = if row.status == Status::Confirmed { "The ERP has it as it was before." } else { &refusal };
             format!(
                 "The shop has changed the order: {changes}. {refusal} Change it in the ERP by hand, or cancel it here."
             )
@@ -329,16 +269,36 @@ impl Task<'_> {
     }
 
     /// Tells of the payment, once: a shop order is paid as a whole.
-    async fn pay(&self, snapshot: &Snapshot, row: &OrderRow) -> Result<Reason, Problem> {
-        let Some(payment) = snapshot.payment(&row.order_id).filter(|_| row.paid_amount == "0") else { return Ok(None) };
+    async fn pay(&self, snapshot: &Snapshot, row: &OrderRow, refunds: &[ShopRefund]) -> Result<Reason, Problem> {
+        let Some(payment) = snapshot.payment(&row.order_id, refunds).filter(|_| row.paid_amount == "0") else {
+            return Ok(None);
+        };
         let refused = self.submit::<CreatePayment>("paid", asked(&payment)).await?;
-        Ok(refused.map(|refusal| format!("The order is paid in the shop. {refusal}")))
+        let advice = if row.is_refused() {
+            "Decide about the order; the payment follows."
+        } else {
+            "Book the payment in the ERP by hand."
+        };
+        Ok(refused.map(|refusal| format!("The order is paid in the shop. {refusal} {advice}")))
     }
 
-    async fn cancel(&self, row: &OrderRow) -> Result<Reason, Problem> {
-        let reason = json!({ "reason": "It was cancelled in the shop." });
+    /// `how` says what the shop has done to the order.
+    async fn cancel(&self, row: &OrderRow, how: &str) -> Result<Reason, Problem> {
+        let reason = json!({ "reason": format!("It was {how} in the shop.") });
         let refused = self.submit::<CancelOrder>("cancel", about(row, &reason)).await?;
-        Ok(refused.map(|refusal| format!("The order is cancelled in the shop. {refusal}")))
+        // A replay does not tell that the ERP has said no since.
+        if self
+            .prior()
+            .await?
+            .order
+            .is_some_and(|(row, _)| matches!(row.status, Status::Cancelling | Status::Cancelled))
+        {
+            return Ok(None);
+        }
+        let refusal = refused.unwrap_or_else(|| "The ERP does not cancel it.".to_owned());
+        Ok(Some(format!(
+            "The order is {how} in the shop. {refusal} Stop the goods in the ERP, or ask the customer to send them back."
+        )))
     }
 
     /// Has a command carried out, or hears why not. The key is made of shop, order and try, such as

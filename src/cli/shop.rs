@@ -194,7 +194,10 @@ fn set(config: &Config, db: &mut Db, asked: Set) -> Result<(), Failure> {
     }
     eprintln!("{}", woocommerce::INSTRUCTIONS.replace("{secret}", &shop.secret_name));
     let address = format!("http://{}{}{}", config.bind, shop::ADDRESS, shop.path);
-    shop::save(db, shop)?;
+    shop::save(db, shop.clone())?;
+    if asked.from.is_some() && shop.url.is_some() {
+        delivery::forget_untaken(db, &shop)?;
+    }
     writeln!(stdout(), "{address}")?;
     Ok(())
 }

@@ -58,6 +58,10 @@ figures! {
     STUCK_SINCE = "orders_stuck_since_timestamp_seconds",
         "Since when the first of it waits for a person.",
         ["tenant"], i64::min;
+    /// What no customer waits for.
+    STUCK_REFUNDS = "orders_stuck_refunds",
+        "How much of what waits for a person is refunds.",
+        ["tenant"], i64::saturating_add;
     /// What gets nothing through.
     RESTING = "orders_connection_resting_since_timestamp_seconds",
         "Since when a connection rests; no value where it works. why is the outcome of its last attempt.",

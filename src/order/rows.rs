@@ -225,6 +225,8 @@ pub struct OrderRow {
     pub given_up_at: Option<db::Instant>,
     /// When what names a person was taken out of it. Nothing puts it back.
     pub erased_at: Option<db::Instant>,
+    /// When it came.
+    pub created_at: db::Instant,
 }
 
 impl OrderRow {

@@ -91,6 +91,17 @@ pub fn tally(db: &mut Db, tenant_id: &str) -> Result<Tally, Fault> {
     Ok(Tally { count: unresolved + refused + sent, oldest })
 }
 
+/// How much of the [`tally`] is refunds. The customer has the money, and only the books wait.
+pub fn refunds(db: &mut Db, tenant_id: &str) -> Result<i64, Fault> {
+    let unresolved: i64 = on_db!(&mut *db, conn => operations::table
+        .filter(operations::tenant_id.eq(tenant_id))
+        .filter(sql::<Bool>(UNRESOLVED))
+        .filter(operations::command.eq("refunds.create"))
+        .count()
+        .get_result(conn))?;
+    Ok(unresolved + shop::delivery::only_refunds(db, tenant_id)?)
+}
+
 /// At most `limit` of what waits for people of a tenant, the newest first, behind the place `after`.
 pub fn list(db: &mut Db, tenant_id: &str, after: Option<&Place>, limit: i64) -> Result<Vec<Stuck>, Fault> {
     read(db, tenant_id, Part { after, order_id: None, limit })

@@ -132,6 +132,9 @@ struct Context<'a> {
 impl Context<'_> {
     /// What the order becomes when the ERP has heard this, or will not.
     fn erp_heard(&mut self, notice: Notice, state: State, erp_reference: Option<&str>) -> Result<(), Fault> {
+        if state == State::Refused && matches!(notice, Notice::OrderCancelled | Notice::RefundCreated) {
+            crate::shop::delivery::reopen(self.db, self.tenant_id, &self.order.order_id)?;
+        }
         match (notice, state) {
             (_, State::Waiting | State::Leased | State::Parked)
             | (Notice::PaymentReceived | Notice::RefundCreated, _)

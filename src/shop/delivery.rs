@@ -9,16 +9,18 @@ use diesel::dsl::{exists, max, sql};
 use diesel::expression::SqlLiteral;
 use diesel::prelude::*;
 use diesel::sql_types::{Bool, Text};
-use sha2::{Digest, Sha256};
 
 use super::Shop;
 use crate::db::schema::deliveries;
 use crate::db::{self, Db, Fault};
 use crate::{email, on_db, text_enum};
 
+mod again;
+pub mod refund;
 mod stuck;
 
-pub use stuck::{About, Stuck, decide, left_to_people, stuck, take, tally};
+pub use again::{ASKED_AGAIN, forget_untaken, reopen, revisit, unanswered};
+pub use stuck::{About, Stuck, TAKE_IT, decide, left_to_people, only_refunds, stuck, take, tally};
 
 text_enum! {
     /// How far a delivery is.
@@ -32,7 +34,7 @@ text_enum! {
     }
 }
 
-/// The topic of a line for people that we make of a refund.
+/// The topic of the row of a [`refund`].
 const REFUND: &str = "refund";
 
 /// The topic of what a person has said to be bought.
@@ -129,24 +131,6 @@ impl Delivery {
     fn is_dated(&self) -> bool {
         self.modified_at != self.received_at
     }
-
-    /// A line for people about a refund that this delivery tells of. Its name is that of the refund, so that there is one of
-    /// it, in however many deliveries the refund stands.
-    fn refund(&self, refund_id: &str, words: &str, about: Option<&str>, now: db::Instant) -> Delivery {
-        let name = format!("{}/{}/{refund_id}", self.channel, self.external_order_id.as_deref().unwrap_or_default());
-        Delivery {
-            delivery_id: format!("dlv_{}", &hex::encode(Sha256::digest(name))[..32]),
-            topic: REFUND.to_owned(),
-            body: String::new(),
-            state: DeliveryState::Stuck,
-            reason: Some(words.to_owned()),
-            received_at: now,
-            updated_at: now,
-            forget_at: None,
-            about: about.map(str::to_owned),
-            ..self.clone()
-        }
-    }
 }
 
 /// Keeps a delivery. One whose name is known already is the same, and changes nothing.
@@ -234,16 +218,21 @@ pub struct Processed {
     pub reason: Option<String>,
     /// Whether nothing newer is known of the order: then all that older deliveries left to people is over.
     pub is_newest: bool,
-    /// The refunds that the shop has of the order: its id, and what people should know. `None`: the shop told nothing of them.
-    pub refunds: Option<Vec<(String, String)>>,
+    /// The refunds that the shop has of the order: the id of each, and why a person has to look. `None`: the shop told nothing of them.
+    pub refunds: Option<Vec<(String, Option<String>)>>,
     /// What people know the order by.
     pub about: Option<About>,
 }
 
 /// Records what came of a delivery that still waits. An order is one line for people: the newest delivery ends what older ones
-/// left, and what a person has decided does not come back while the shop says the same. Each refund is told once. What is done is
-/// kept for `keep_for`.
-pub fn record(db: &mut Db, delivery: &Delivery, processed: &Processed, keep_for: Duration) -> Result<(), Fault> {
+/// left, and what a person has decided does not come back while the shop says the same. What is done is kept for `keep_for`, the row of
+/// a refund for `key_memory`.
+pub fn record(
+    db: &mut Db,
+    delivery: &Delivery,
+    processed: &Processed,
+    (keep_for, key_memory): (Duration, Duration),
+) -> Result<(), Fault> {
     let reason: Option<String> = processed.reason.as_ref().map(|reason| reason.chars().take(MAX_REASON).collect());
     let about = processed.about.as_ref().map(About::to_json);
     db.transaction(db::LOCK_WAIT, |db| {
@@ -264,19 +253,17 @@ pub fn record(db: &mut Db, delivery: &Delivery, processed: &Processed, keep_for:
                 deliveries::about.eq(&about),
             ))
             .execute(conn))?;
+        let refunds = processed.refunds.as_ref();
         if is_mine == 0 {
-            return Ok(());
+            // Another process was quicker. If it is of version 0.1.0, it has left to people what is a command by now.
+            let mut commands = refunds.into_iter().flatten().filter(|(_, reason)| reason.is_none());
+            return commands.try_for_each(|(id, _)| refund::end(db, delivery, id, now + key_memory));
         }
-        let told = processed.refunds.as_deref().unwrap_or_default();
-        let told: Vec<Delivery> =
-            told.iter().map(|(id, words)| delivery.refund(id, words, about.as_deref(), now)).collect();
         if processed.is_newest {
             end_older(db, delivery, reason.as_deref().unwrap_or(ENDED), now + keep_for)?;
-            if processed.refunds.is_some() {
-                end_refunds(db, delivery, &told, now + keep_for)?;
-            }
         }
-        told.iter().try_for_each(|refund| keep(db, refund))
+        refunds
+            .map_or(Ok(()), |refunds| refund::record(db, delivery, refunds, about.as_deref(), (now, now + key_memory)))
     })
 }
 
@@ -316,21 +303,6 @@ fn end_older(db: &mut Db, delivery: &Delivery, reason: &str, forget_at: db::Inst
             deliveries::reason.eq(ENDED),
             deliveries::forget_at.eq(forget_at),
         ))
-        .execute(conn))?;
-    Ok(())
-}
-
-/// Ends the lines of refunds that the shop does not have any more.
-fn end_refunds(db: &mut Db, delivery: &Delivery, told: &[Delivery], forget_at: db::Instant) -> Result<(), Fault> {
-    let names: Vec<&str> = told.iter().map(|refund| refund.delivery_id.as_str()).collect();
-    on_db!(db, conn => diesel::update(deliveries::table
-        .filter(deliveries::tenant_id.eq(&delivery.tenant_id))
-        .filter(deliveries::channel.eq(&delivery.channel))
-        .filter(deliveries::external_order_id.eq(&delivery.external_order_id))
-        .filter(deliveries::topic.eq(REFUND))
-        .filter(is_stuck())
-        .filter(deliveries::delivery_id.ne_all(names)))
-        .set((deliveries::state.eq(DeliveryState::Done), deliveries::forget_at.eq(forget_at)))
         .execute(conn))?;
     Ok(())
 }

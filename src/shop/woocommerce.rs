@@ -15,9 +15,9 @@ use sha2::Sha256;
 
 use super::delivery::{About, Delivery};
 use crate::body::{Body, Violation};
-use crate::connection::outcome::shortened;
 use crate::db;
 use crate::json::{self, Json};
+use crate::money::Currency;
 use crate::order::Order;
 
 pub mod api;
@@ -25,16 +25,18 @@ mod lines;
 mod order;
 pub mod parcel;
 mod read;
+mod refund;
 mod totals;
 
 pub use read::plain;
-use read::{id, instant, list, number, text};
+use read::{id, instant, list, text};
+pub use refund::ShopRefund;
 use totals::Totals;
 
 /// What a person does in the shop. `{secret}` stands for the name of the variable that holds the secret.
 pub const INSTRUCTIONS: &str = "\
-In the shop, open WooCommerce > Settings > Advanced > Webhooks and add three webhooks, with the topics 'Order created', 'Order \
-updated' and 'Order deleted'. Each has the status 'Active', the secret that {secret} holds, and the delivery URL below.
+In the shop, open WooCommerce > Settings > Advanced > Webhooks and add four webhooks, with the topics 'Order created', 'Order \
+updated', 'Order deleted' and 'Order restored'. Each has the status 'Active', the secret that {secret} holds, and the delivery URL below.
 The shop must reach that address: put the public name of your proxy in the place of 'http://' and the host. WordPress sends only \
 to the ports 80, 443 and 8080, and not to private addresses.
 If the service ran already when {secret} was set, start it anew.";
@@ -86,6 +88,15 @@ pub fn label(delivery: &mut Delivery) {
     let modified_at =
         instant(&body, "date_modified_gmt").filter(|at| is_dated && *at <= delivery.received_at + FAST_CLOCK);
     delivery.modified_at = modified_at.unwrap_or(delivery.received_at);
+}
+
+/// Whether a delivery makes another one about the same order worthless. One that is as new as its arrival does not hide a later change
+/// in a shop whose clock is slow: the dates in the two orders tell.
+#[must_use]
+pub fn outdates(one: &Delivery, other: &Delivery) -> bool {
+    let date = |of: &Delivery| instant(&json::parse(of.body.as_bytes()).ok()?, "date_modified_gmt");
+    let is_later_change = || other.received_at > one.received_at && date(one).is_some_and(|at| date(other) >= Some(at));
+    one.is_newer_than(other) && !is_later_change()
 }
 
 /// What differs from shop to shop.
@@ -168,9 +179,6 @@ const PAID_LATER: [&str; 3] = ["bacs", "cheque", "cod"];
 /// The statuses of an order that is not to be delivered.
 const CANCELLED: [&str; 2] = ["cancelled", "failed"];
 
-/// The most refunds of an order that people are told of one by one.
-const MAX_REFUNDS: usize = 20;
-
 /// An order as it was in the shop at one moment.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
@@ -220,24 +228,38 @@ impl Snapshot {
         let is_before = |moment: db::Instant| settings.is_before(moment);
         let begun = instant(&self.body, "date_created_gmt").unwrap_or(delivery.modified_at);
         let was_open = before.is_some_and(|before| before.stage == Stage::Open);
-        let is_paid_at_once = !PAID_LATER.contains(&text(&self.body, "payment_method").unwrap_or_default().as_ref());
-        let is_paid_since = instant(&self.body, "date_paid_gmt").is_some_and(|paid| !is_before(paid));
+        let paid_at = instant(&self.body, "date_paid_gmt");
         if !is_before(begun) {
             Some(false)
-        } else if is_before(delivery.modified_at) {
+        } else if is_before(delivery.modified_at) || paid_at.is_some_and(is_before) {
             Some(true)
-        } else if was_open || delivery.topic == CREATED || (is_paid_at_once && is_paid_since) {
+        } else if was_open || delivery.topic == CREATED || (paid_at.is_some() && !self.is_paid_later()) {
             Some(false)
         } else {
             None
         }
     }
 
+    /// Whether the money comes long after the purchase. A plugin's cash on delivery is known by this: it counts as paid when the order
+    /// is completed, and no gateway names a transaction.
+    fn is_paid_later(&self) -> bool {
+        let text = |name| text(&self.body, name);
+        text("payment_method").is_some_and(|method| PAID_LATER.contains(&method.as_ref()))
+            || (text("transaction_id").is_none() && text("date_paid_gmt") == text("date_completed_gmt"))
+    }
+
+    /// Whether the shop has ever called it completed.
+    #[must_use]
+    pub fn was_completed(&self) -> bool {
+        text(&self.body, "date_completed_gmt").is_some()
+    }
+
     /// Whether it says the same as another one, for all that becomes of it. The shop changes much else from one delivery to the next.
     #[must_use]
     pub fn says_the_same(&self, other: &Snapshot, channel: &str, settings: &Settings) -> bool {
         self.status() == other.status()
-            && self.payment("") == other.payment("")
+            && self.body.text("date_modified_gmt") == other.body.text("date_modified_gmt")
+            && self.payment("", &[]) == other.payment("", &[])
             && self.refunds() == other.refunds()
             && self.order(channel, settings) == other.order(channel, settings)
     }
@@ -278,11 +300,17 @@ impl Snapshot {
         })
     }
 
-    /// The payment of the whole order, as the service takes it, if it was paid. What was refunded before is not in it.
+    /// The payment of the whole order, as the service takes it, if it was paid. What was refunded before is not in it. `dated`
+    /// are refunds whose dates may be known; of the others, the way to pay tells whether they were before.
     #[must_use]
-    pub fn payment(&self, order_id: &str) -> Option<Value> {
+    pub fn payment(&self, order_id: &str, dated: &[ShopRefund]) -> Option<Value> {
         let (paid_at, totals) = (instant(&self.body, "date_paid_gmt")?, Totals::read(&self.body).ok()?);
-        let refunded: Decimal = self.refunded().map(|(_, amount)| amount).sum();
+        let is_before = |refund: &ShopRefund| {
+            let at = dated.iter().find(|dated| dated.id == refund.id).and_then(|dated| dated.refunded_at);
+            at.filter(|at| *at != paid_at).map_or(self.is_paid_later(), |at| at < paid_at)
+        };
+        let refunded: Decimal =
+            self.refunds().into_iter().flatten().filter(is_before).map(|refund| refund.amount).sum();
         let amount = totals.gross - refunded;
         (amount > Decimal::ZERO).then(|| {
             json!({
@@ -297,36 +325,40 @@ impl Snapshot {
         })
     }
 
-    /// The refunds, and how much money each gave back.
-    fn refunded(&self) -> impl Iterator<Item = (&Json, Decimal)> {
-        let refunds = list(&self.body, "refunds").into_iter();
-        refunds.map(|refund| (refund, number(refund, "total").unwrap_or_default().abs()))
+    /// Its currency, if its money can be read.
+    #[must_use]
+    pub fn currency(&self) -> Option<Currency> {
+        Some(Totals::read(&self.body).ok()?.currency)
     }
 
-    /// Every refund so far: its id, and what people should know of it. Very many are one, which is another when one is added.
+    /// The ids of its refunds.
     #[must_use]
-    pub fn refunds(&self) -> Vec<(String, String)> {
-        let refunds: Vec<(&Json, Decimal)> = self.refunded().collect();
-        if refunds.len() > MAX_REFUNDS {
-            let ids: Vec<String> = refunds.iter().filter_map(|(refund, _)| id(refund)).collect();
-            let count = refunds.len();
-            let words = format!(
-                "The shop has {count} refunds of this order. Look at them there, and see that the ERP has a credit note for each."
-            );
-            return vec![(ids.join(","), words)];
-        }
-        let totals = Totals::read(&self.body).ok();
-        let told = refunds.into_iter().filter_map(|(refund, amount)| {
-            let is_whole = totals.as_ref().is_some_and(|totals| totals.gross == amount);
-            let amount = totals.as_ref().map_or_else(|| amount.to_string(), |totals| totals.currency.written(amount));
-            let why = text(refund, "reason").map(|why| format!(": {}", shortened(&why))).unwrap_or_default();
-            let what = if is_whole { "the whole order, " } else { "" };
-            let words = format!(
-                "The shop refunded {what}{amount}{why}. Write a credit note in the ERP, which nothing tells of it."
-            );
-            Some((id(refund)?, words))
-        });
-        told.collect()
+    pub fn refund_ids(&self) -> Vec<String> {
+        list(&self.body, "refunds").into_iter().map(|refund| id(refund).unwrap_or_default()).collect()
+    }
+
+    /// Its refunds, the newest first. `None`: one of them cannot be read.
+    #[must_use]
+    pub fn refunds(&self) -> Option<Vec<ShopRefund>> {
+        list(&self.body, "refunds").into_iter().map(|refund| ShopRefund::read(refund, self.currency()?)).collect()
+    }
+
+    /// One of its refunds with the lines, from the answer to [`api::refunds`].
+    #[must_use]
+    pub fn refund_in(&self, answer: &Json, refund_id: &str) -> Option<ShopRefund> {
+        let found = answer.as_array()?.iter().find(|refund| id(refund).as_deref() == Some(refund_id))?;
+        ShopRefund::read(found, self.currency()?)
+    }
+
+    /// One of its refunds as a sentence for people.
+    #[must_use]
+    pub fn tell_of(&self, ShopRefund { amount, reason, .. }: &ShopRefund) -> String {
+        let amount = match Totals::read(&self.body) {
+            Ok(totals) if totals.gross == *amount => format!("the whole order, {}", totals.currency.written(*amount)),
+            Ok(totals) => totals.currency.written(*amount),
+            Err(_) => amount.to_string(),
+        };
+        format!("The shop refunded {amount}{}.", reason.as_ref().map(|why| format!(": {why}")).unwrap_or_default())
     }
 }
 

@@ -7,6 +7,7 @@ use crate::config::{Config, Secrets};
 use crate::db::{self, Fault};
 use crate::erp::Failure;
 use crate::erp::http::{Answer, Client};
+use crate::json::Json;
 use crate::shop::woocommerce::api;
 use crate::shop::{self, Shop};
 
@@ -99,10 +100,13 @@ impl Asker {
 
     /// When the first note of an order was written; `None` where it has none.
     pub(super) async fn first_note(&self, shop: &Shop, order_id: &str) -> Result<Option<db::Instant>, NoAnswer> {
-        if shop.url.is_none() {
-            return Ok(None);
-        }
         Ok(api::first_note(&self.ask(shop, &api::notes(order_id)).await?))
+    }
+
+    /// The refunds of an order, with their lines.
+    pub(super) async fn refunds(&self, shop: &Shop, order_id: &str) -> Result<Json, NoAnswer> {
+        let answer = self.ask(shop, &api::refunds(order_id)).await?;
+        api::read(&answer).ok_or_else(|| unreadable(&answer))
     }
 
     /// The address of a question, and the two halves of the key.

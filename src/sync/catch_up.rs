@@ -32,11 +32,9 @@ const MIN_PAGE: i32 = 5;
 /// For how long an order that is on its way is compared with the shop's.
 const COMPARED_FOR: TimeDelta = TimeDelta::days(14);
 
-/// The most orders on their way, and the most that wait for people, that are compared in one look: together a page of the shop's. Then the
-/// most of them that are asked for one by one.
+/// The most orders on their way, and the most that wait for people, that are compared in one look: together a page of the shop's.
 const COMPARED: i64 = 80;
 const LEFT_TO_PEOPLE: i64 = 20;
-const ASKED_FOR: usize = 10;
 
 /// Asks each shop whose time has come, all at once, so that none waits for a slow one. Of several processes one does.
 pub(super) async fn look(pools: &Pools, asker: &Asker) -> Result<(), Fault> {
@@ -57,6 +55,9 @@ pub(super) async fn look(pools: &Pools, asker: &Asker) -> Result<(), Fault> {
 async fn look_at(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnswer> {
     catch_up(pools, asker, shop).await?;
     compare(pools, asker, shop).await?;
+    let of_shop = shop.clone();
+    let unanswered = pools.reads.run(move |db| delivery::unanswered(db, &of_shop, LEFT_TO_PEOPLE)).await?;
+    fetch(pools, asker, shop, unanswered).await?;
     // A key that may read orders need not see webhooks.
     let Ok(hooks) = hooks(asker, shop).await else { return Ok(()) };
     let off: Vec<String> = hooks.into_iter().filter(|(_, status)| status != "active").map(|(topic, _)| topic).collect();
@@ -132,7 +133,7 @@ fn keep_news(db: &mut Db, shop: &Shop, since: Instant, orders: Vec<String>) -> R
             snapshot.as_ref().zip(known).is_some_and(|(one, other)| one.says_the_same(&other, &shop.channel, &settings))
         };
         let known = delivery::as_new_as(db, &delivery)?;
-        if !known.iter().any(|known| known.is_newer_than(&delivery) || says_the_same(known)) {
+        if !known.iter().any(|known| woocommerce::outdates(known, &delivery) || says_the_same(known)) {
             delivery::keep(db, &delivery)?;
         }
     }
@@ -152,24 +153,36 @@ async fn compare(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnsw
     let (open, left_to_people) = pools.reads.run_for(&shop.tenant_id, read).await?;
     let is_full = i64::try_from(open.len()) == Ok(COMPARED);
     let until = open.last().filter(|_| is_full).map(|(at, _)| *at);
-    let ids: BTreeSet<String> = open.into_iter().map(|(_, id)| id).chain(left_to_people).collect();
-    let ids = Vec::from_iter(ids);
+    let mut ids: BTreeSet<String> = open.into_iter().map(|(_, id)| id).chain(left_to_people).collect();
     if !ids.is_empty() {
-        let answer = asker.ask(shop, &api::these(&ids)).await?;
-        let there = api::statuses(&answer).ok_or_else(|| unreadable(&answer))?;
+        let statuses = async |question: String| {
+            let answer = asker.ask(shop, &question).await?;
+            api::statuses(&answer).ok_or_else(|| unreadable(&answer))
+        };
+        let mut there = statuses(api::these(&Vec::from_iter(ids.clone()))).await?;
+        // A busy shop has too many orders to compare them all soon. What it has put into the trash is seen at once.
+        there.extend(statuses(api::trashed(shop.seen_until - OVERLAP)).await?);
+        ids.extend(there.iter().map(|(id, _)| id.clone()));
         let of_shop = shop.clone();
-        let differ = pools.reads.run_for(&shop.tenant_id, move |db| differing(db, &of_shop, &ids, &there)).await?;
-        for id in differ.into_iter().take(ASKED_FOR) {
-            let body = match asker.ask(shop, &api::one(&id)).await {
-                Err(NoAnswer::Status { status: 404, .. }) => json!({ "id": id }).to_string(),
-                answer => answer?,
-            };
-            let of_shop = shop.clone();
-            pools.writes.run(move |db| keep_present(db, &of_shop, body)).await?;
-        }
+        let differ = pools.reads.run(move |db| differing(db, &of_shop, &ids, &there)).await?;
+        fetch(pools, asker, shop, differ).await?;
     }
     let of_shop = shop.clone();
     Ok(pools.writes.run(move |db| shop::compared(db, &of_shop, until)).await?)
+}
+
+/// Asks for each of these orders as it is now.
+async fn fetch(pools: &Pools, asker: &Asker, shop: &Shop, ids: Vec<String>) -> Result<(), NoAnswer> {
+    for id in ids {
+        let body = match asker.ask(shop, &api::one(&id)).await {
+            Ok(answer) => api::read(&answer).ok_or_else(|| unreadable(&answer))?.to_string(),
+            Err(NoAnswer::Status { status: 404, .. }) => json!({ "id": id }).to_string(),
+            Err(error) => return Err(error),
+        };
+        let shop = shop.clone();
+        pools.writes.run(move |db| keep_present(db, &shop, body)).await?;
+    }
+    Ok(())
 }
 
 /// Keeps what the shop has at this moment.
@@ -180,7 +193,12 @@ fn keep_present(db: &mut Db, shop: &Shop, body: String) -> Result<(), Fault> {
 }
 
 /// Those of the orders that are elsewhere in the shop than it has said.
-fn differing(db: &mut Db, shop: &Shop, ids: &[String], there: &[(String, String)]) -> Result<Vec<String>, Fault> {
+fn differing(
+    db: &mut Db,
+    shop: &Shop,
+    ids: &BTreeSet<String>,
+    there: &[(String, String)],
+) -> Result<Vec<String>, Fault> {
     let (settings, now, mut differ) = (Settings::read(&shop.settings).unwrap_or_default(), db.now()?, Vec::new());
     for id in ids {
         let status = there.iter().find(|(known, _)| known == id).map(|(_, status)| status);

@@ -5,7 +5,7 @@
 use rust_decimal::Decimal;
 
 use crate::money::Currency;
-use crate::order::{Address, Order, OrderLine};
+use crate::order::{Address, LineKind, Order, OrderLine};
 use crate::shop::woocommerce::plain;
 
 /// What is new in an order, a part of a sentence for each; nothing where the ERP would do the same. `is_read_alike`: both were read by
@@ -15,7 +15,7 @@ pub(super) fn between(known: &Order, now: &Order, is_read_alike: bool) -> Vec<St
     let of_now = |line: &OrderLine| now.items.iter().find(|other| is_same_line(line, other));
     for line in &known.items {
         match of_now(line) {
-            Some(other) => changes.extend(of_line(line, other)),
+            Some(other) => changes.extend(of_line(line, other, is_read_alike)),
             None => changes.push(format!("{} is gone", name(line))),
         }
     }
@@ -68,19 +68,27 @@ pub(super) fn between(known: &Order, now: &Order, is_read_alike: bool) -> Vec<St
 }
 
 fn is_same_line(one: &OrderLine, other: &OrderLine) -> bool {
-    (&one.line_id, one.kind) == (&other.line_id, other.kind) && (one.line_id.is_some() || one.name == other.name)
+    one.line_id == other.line_id && (one.line_id.is_some() || one.name == other.name)
 }
 
 /// What is new in a line. What a plugin adds to the choices of the customer is for the shop; a choice that is another one is not.
-fn of_line(known: &OrderLine, now: &OrderLine) -> Vec<String> {
+fn of_line(known: &OrderLine, now: &OrderLine, is_read_alike: bool) -> Vec<String> {
     let mut changes = Vec::new();
-    if known.qty != now.qty {
+    // Version 0.1.0 read the rest after a deposit as goods.
+    if known.qty != now.qty && (is_read_alike || known.kind == now.kind) {
         changes.push(format!("{} of {} instead of {}", now.qty.normalize(), name(now), known.qty.normalize()));
     }
     if known.total != now.total && known.qty == now.qty {
         changes.push(format!("the price of {}", name(now)));
     }
-    if known.sku != now.sku {
+    if now.kind == LineKind::Shipping && name(known) != name(now) {
+        changes.push(format!("it goes by {} instead of {}", name(now), name(known)));
+    }
+    if known.kind != now.kind && is_read_alike {
+        changes.push(format!("{} is a {} now", name(now), now.kind.as_str()));
+    }
+    // The shop tells no SKU any more when a product has left its catalogue.
+    if now.sku.is_some() && known.sku.as_deref().map(words) != now.sku.as_deref().map(words) {
         changes.push(format!("the article of {}", name(now)));
     }
     let is_kept = |chosen: &crate::order::Attribute| {
@@ -88,7 +96,7 @@ fn of_line(known: &OrderLine, now: &OrderLine) -> Vec<String> {
             .iter()
             .any(|other| (words(&other.name), words(&other.value)) == (words(&chosen.name), words(&chosen.value)))
     };
-    if !known.attributes.iter().all(is_kept) {
+    if now.kind == LineKind::Product && !known.attributes.iter().all(is_kept) {
         changes.push(format!("what the customer chose for {}", name(now)));
     }
     changes

@@ -1,22 +1,29 @@
-//! What is known of an order when the shop tells of it once more, and what nobody can know.
+//! What is known of an order when the shop tells of it, and whether a purchase that is not known becomes an order.
 
+use super::{Reason, Task, asked};
+use crate::body::Body;
+use crate::command::create_order::CreateOrder;
+use crate::db::Db;
 use crate::order::Order;
 use crate::order::rows::OrderRow;
-use crate::shop::woocommerce::{Snapshot, Stage};
+use crate::problem::Problem;
+use crate::shop;
+use crate::shop::delivery::{self, ASKED_AGAIN, Delivery, TAKE_IT};
+use crate::shop::woocommerce::{self, Snapshot, Stage};
 
 /// What people are told of a purchase that the shop deleted before it was taken here.
-pub(super) const DELETED_BEFORE: &str = "This was bought, and the shop deleted it before it was taken here. If it is to be delivered, make the order by hand.";
+const DELETED_BEFORE: &str = "This was bought, and the shop deleted it before it was taken here. If it is to be delivered, restore it in the shop or make it anew there.";
 
 /// What is known of an order when a delivery about it comes.
 pub(super) struct Prior {
     /// What the newest other delivery about it says.
     pub(super) before: Option<Snapshot>,
     /// Whether that left to people that a purchase was deleted before it was taken.
-    pub(super) is_deleted_before: bool,
+    is_deleted_before: bool,
     /// Whether that is newer than this one.
     pub(super) is_outdated: bool,
     /// Whether it is of the same second, so that nobody can tell which was first.
-    pub(super) is_as_old: bool,
+    is_as_old: bool,
     /// What the shop said when the order was last taken here, or dealt with by a person.
     pub(super) last_done: Option<Snapshot>,
     /// The order as it stands here.
@@ -25,13 +32,90 @@ pub(super) struct Prior {
 
 impl Prior {
     /// Why nobody can say whether a purchase that is not known here is still to be delivered.
-    pub(super) fn doubt(&self, snapshot: &Snapshot) -> Option<&'static str> {
+    fn doubt(&self, snapshot: &Snapshot) -> Reason {
         match (snapshot.stage, self.before.as_ref()?.stage) {
-            (Stage::Bought, Stage::Deleted) if self.is_outdated => Some(DELETED_BEFORE),
-            (Stage::Bought, Stage::Cancelled) if self.is_as_old => Some(
-                "The shop had this as bought and as cancelled within one second. If it is to be delivered, take it.",
-            ),
+            (Stage::Bought, Stage::Deleted) if self.is_outdated => Some(DELETED_BEFORE.to_owned()),
+            (Stage::Bought, Stage::Cancelled) if self.is_as_old => {
+                Some(format!("The shop had this as bought and as cancelled within one second. {TAKE_IT}"))
+            }
             _ => None,
+        }
+    }
+}
+
+impl Task<'_> {
+    pub(super) async fn prior(&self) -> Result<Prior, Problem> {
+        let delivery = self.delivery.clone();
+        let read = move |db: &mut Db| {
+            let name = (delivery.channel.as_str(), delivery.external_order_id.as_deref().unwrap_or_default());
+            let (before, last_done) = (delivery::newest(db, &delivery)?, delivery::last_done(db, &delivery)?);
+            Ok((before, last_done, shop::order(db, &delivery.tenant_id, name)?))
+        };
+        let (before, last_done, order) = self.inbox.read(read).await?;
+        let is_outdated = before.as_ref().is_some_and(|before| woocommerce::outdates(before, self.delivery));
+        let is_deleted_before = before.as_ref().is_some_and(|before| before.reason.as_deref() == Some(DELETED_BEFORE));
+        let is_as_old = before.as_ref().is_some_and(|before| before.modified_at == self.delivery.modified_at);
+        // What was erased, or was no order, says nothing.
+        let snapshot = |delivery: Option<Delivery>| Snapshot::read(&delivery?, self.settings).ok()?;
+        Ok(Prior {
+            before: snapshot(before),
+            is_deleted_before,
+            is_outdated,
+            is_as_old,
+            last_done: snapshot(last_done),
+            order,
+        })
+    }
+
+    /// Whether it was bought before the day from which on orders are taken.
+    ///
+    /// # Errors
+    /// That nobody can tell, for people.
+    async fn is_from_before(&self, snapshot: &Snapshot, prior: &Prior) -> Result<bool, String> {
+        if let Some(is_before) = snapshot.is_from_before(self.delivery, prior.before.as_ref(), self.settings) {
+            return Ok(is_before);
+        }
+        // Without a way to ask the shop, a purchase of today still comes with its own topic.
+        let (Some(_), Some(order_id)) = (&self.shop.url, &self.delivery.external_order_id) else { return Ok(true) };
+        let doubt = "The checkout was opened before the day from which on orders are taken, and the shop does not say when this was bought";
+        match self.inbox.asker.first_note(self.shop, order_id).await {
+            Ok(Some(noted)) => Ok(self.settings.is_before(noted)),
+            Ok(None) => Err(format!("{doubt}. {TAKE_IT}")),
+            Err(error) => Err(format!("{doubt}: {error}. {TAKE_IT} {ASKED_AGAIN}")),
+        }
+    }
+
+    /// Makes an order of a purchase that is not known here.
+    pub(super) async fn begin(&self, snapshot: &Snapshot, prior: &Prior, counts: bool) -> Result<Reason, Problem> {
+        if snapshot.stage == Stage::Deleted && prior.is_deleted_before {
+            return Ok(Some(DELETED_BEFORE.to_owned()));
+        }
+        if self.delivery.topic == delivery::TAKEN && matches!(snapshot.stage, Stage::Bought | Stage::Unknown) {
+            return self.create(snapshot).await;
+        }
+        let doubt = prior.doubt(snapshot);
+        if !matches!(snapshot.stage, Stage::Bought | Stage::Unknown) || (doubt.is_none() && !counts) {
+            return Ok(None);
+        }
+        match self.is_from_before(snapshot, prior).await {
+            Ok(true) => return Ok(None),
+            Ok(false) if doubt.is_some() => return Ok(doubt),
+            Ok(false) => {}
+            Err(reason) => return Ok(Some(reason)),
+        }
+        if snapshot.stage == Stage::Unknown {
+            return Ok(Some(format!(
+                "Was this bought? The shop has a status '{}' of its own. {TAKE_IT} Then name the status in the settings of the shop.",
+                snapshot.status()
+            )));
+        }
+        self.create(snapshot).await
+    }
+
+    async fn create(&self, snapshot: &Snapshot) -> Result<Reason, Problem> {
+        match snapshot.order(&self.delivery.channel, self.settings) {
+            Ok(order) => self.submit::<CreateOrder>("create", asked(&order.to_json())).await,
+            Err(reason) => Ok(Some(reason)),
         }
     }
 }

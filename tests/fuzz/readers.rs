@@ -59,7 +59,7 @@ fn delivery(sent: &[u8]) {
     let Ok(Some(snapshot)) = Snapshot::read(&delivery, &settings) else { return };
     assert!(snapshot.says_the_same(&snapshot, &shop.channel, &settings));
     let _ = (snapshot.about(), snapshot.is_from_before(&delivery, None, &settings));
-    let _ = snapshot.payment("ord_1");
+    let _ = snapshot.payment("ord_1", &[]);
     drop(snapshot.refunds());
     if let Ok(order) = snapshot.order(&shop.channel, &settings) {
         assert_eq!(Order::read(&order.to_json()), Some(order));

@@ -4,16 +4,19 @@ mod any_order;
 mod catch_up;
 mod docs;
 mod erp;
+mod first_day;
 mod life;
 mod mapping;
 mod money;
 mod one_line;
 mod people;
+mod refunds;
 mod way_in;
 
 use serde_json::{Value, json};
 
 use crate::harness::world::World;
+use crate::retention::plans::statements_of;
 
 /// The shop's id, the state and the paid amount of every order.
 fn orders(world: &World) -> Vec<Value> {
@@ -26,4 +29,13 @@ fn orders(world: &World) -> Vec<Value> {
 fn reasons(world: &World) -> Vec<String> {
     let rows = world.rows("SELECT reason FROM deliveries WHERE state = 'stuck' ORDER BY reason");
     rows.iter().map(|row| row["reason"].as_str().expect("whatever waits says why").to_owned()).collect()
+}
+
+/// The value of a metric.
+fn figure(world: &World, name: &str) -> Option<i64> {
+    let mut readings = Vec::new();
+    statements_of(world.database(), |db| {
+        readings = order_service::collector::read(db).expect("the figures can be read")
+    });
+    readings.iter().find(|reading| reading.figure.name == name).map(|reading| reading.value)
 }

@@ -1,4 +1,4 @@
-# What docs/alerts.yaml makes of two days: one on which all is well, and one on which everything fails from its first moment. Times begin
+# What docs/alerts.yaml makes of three days: all is well, only refunds wait, and everything fails from its first moment. Times begin
 # at 0. Run by tests/tools/check-alerts.sh.
 rule_files: [../../docs/alerts.yaml]
 evaluation_interval: 1m
@@ -22,6 +22,18 @@ tests:
     promql_expr_test:
       - { expr: ALERTS, eval_time: 20m, exp_samples: [] }
       - { expr: ALERTS, eval_time: 25h, exp_samples: [] }
+
+  - name: only refunds wait
+    interval: 1m
+    input_series:
+      - { series: 'orders_figures_read_timestamp_seconds{instance="a"}', values: "0+60x1500" }
+      - { series: 'orders_stuck{instance="a",tenant="acme"}', values: "2x1500" }
+      - { series: 'orders_stuck_refunds{instance="a",tenant="acme"}', values: "2x1500" }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 2h
+        exp_samples:
+          - { labels: '{alertname="OrdersRefundsWait"}', value: 1 }
 
   - name: everything fails
     interval: 1m

@@ -15,6 +15,9 @@ use crate::db::{self, Db, Fault, PlannedAnew};
 use crate::on_db;
 use crate::shop::Shop;
 
+/// The advice in each reason that a person can end by taking the order as it is.
+pub const TAKE_IT: &str = "If it is to be delivered, take it.";
+
 /// What people know an order by.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -112,6 +115,20 @@ pub fn tally(db: &mut Db, tenant_id: &str) -> Result<(i64, Option<db::Instant>),
         .select((count_star(), min(deliveries::updated_at)))
         .first(conn));
     Ok(found?)
+}
+
+/// How many of these orders wait only because of refunds.
+pub fn only_refunds(db: &mut Db, tenant_id: &str) -> Result<i64, Fault> {
+    let found: Vec<(String, Option<String>, bool)> = on_db!(db, conn => deliveries::table
+        .filter(deliveries::tenant_id.eq(tenant_id))
+        .filter(is_stuck())
+        .select((deliveries::channel, deliveries::external_order_id, deliveries::topic.eq(REFUND)))
+        .load(conn))?;
+    let mut orders = HashMap::new();
+    for (channel, id, is_refund) in found {
+        *orders.entry((channel, id)).or_insert(true) &= is_refund;
+    }
+    Ok(orders.into_values().map(i64::from).sum())
 }
 
 /// What people are shown of an order that waits for them. The bodies are not: they may be large, and there may be many.

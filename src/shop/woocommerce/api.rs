@@ -29,6 +29,18 @@ pub fn these(ids: &[String]) -> String {
     format!("{ORDERS}?include={}&per_page={}&_fields=id,status", ids.join(","), ids.len())
 }
 
+/// The question for the orders that were put into the trash since a moment.
+#[must_use]
+pub fn trashed(since: db::Instant) -> String {
+    format!("{}&status=trash&_fields=id,status", changes(since, crate::shop::MAX_PAGE, 1))
+}
+
+/// The question for the refunds of an order, with their lines.
+#[must_use]
+pub fn refunds(order_id: &str) -> String {
+    format!("{ORDERS}/{order_id}/refunds?per_page=100&dp=6")
+}
+
 /// The question for one order.
 #[must_use]
 pub fn one(order_id: &str) -> String {

@@ -50,10 +50,12 @@ on_both_databases! {
             assert_eq!(others, expected, "a purchase is one order, and a draft is none");
             // It was bought, cancelled and deleted: if the cancel came first, nobody ever had to hear of it.
             assert!(of_30.is_empty() || of_30 == [json!(["30", "cancelled", "0"])], "{of_30:?}");
+            let refunded = world.rows("SELECT refunded_amount FROM orders WHERE external_order_id = '30'");
+            assert!(refunded.iter().all(|row| row["refunded_amount"] == "16.25"), "{refunded:?}");
             let lines = world.rows("SELECT 1 AS found FROM deliveries WHERE state = 'stuck' AND topic <> 'refund' \
                 GROUP BY channel, external_order_id HAVING count(*) > 1");
             assert!(lines.is_empty() && reasons(&world).iter().all(|reason| !reason.is_empty()), "an order is one line");
-            world.database().execute("DELETE FROM deliveries; DELETE FROM payments; DELETE FROM attempts; DELETE FROM outbox; \
+            world.database().execute("DELETE FROM deliveries; DELETE FROM payments; DELETE FROM refunds; DELETE FROM attempts; DELETE FROM outbox; \
                 DELETE FROM order_lines; DELETE FROM order_names; DELETE FROM orders; DELETE FROM operations; DELETE FROM claims");
         }
     }

@@ -15,17 +15,18 @@ use crate::harness::scripted::{Behaviour, Say, Scripted};
 use crate::harness::woocommerce::{CHANNEL, Capture, SECRET, Woo, inbox, work};
 use crate::harness::world::{TENANT, World, on_both_databases};
 
-const KEY: (&str, &str) = ("ORDERS_SECRET_WOO_API", "ck_1:cs_2");
+pub(super) const KEY: (&str, &str) = ("ORDERS_SECRET_WOO_API", "ck_1:cs_2");
 
 /// The REST API of a shop.
 #[derive(Default)]
-struct Api {
-    orders: Vec<Value>,
+pub(super) struct Api {
+    pub(super) orders: Vec<Value>,
+    pub(super) refunds: Vec<Value>,
     hook: String,
     hook_status: String,
     /// When the first note of each order was written.
     noted: String,
-    /// What PHP writes before each list of orders.
+    /// What PHP writes before its answers.
     warning: String,
     /// It gives its first page, whatever it is asked for.
     repeats: bool,
@@ -50,9 +51,17 @@ impl Behaviour for Api {
         if path.ends_with("/notes") {
             return answer(200, "", &json!([{"date_created_gmt": self.noted}]).to_string());
         }
+        if path.ends_with("/refunds") {
+            return answer(200, "", &json!(self.refunds).to_string());
+        }
+        if let Some(after) = query.split('&').find_map(|part| part.strip_prefix("after=")) {
+            let found = self.orders.iter().filter(|order| order["date_created_gmt"].as_str() > Some(after));
+            return answer(200, "", &found.cloned().collect::<Value>().to_string());
+        }
         if let Some(id) = path.strip_prefix("/wp-json/wc/v3/orders/") {
             let found = self.orders.iter().find(|order| order["id"].as_u64() == id.parse().ok());
-            return found.map_or_else(|| answer(404, "", "{}"), |order| answer(200, "", &order.to_string()));
+            return found
+                .map_or_else(|| answer(404, "", "{}"), |order| answer(200, "", &format!("{}{order}", self.warning)));
         }
         if let Some(ids) = query.split('&').find_map(|part| part.strip_prefix("include=")) {
             let is_meant = |order: &&Value| {
@@ -94,13 +103,16 @@ impl Api {
         if self.repeats {
             return self.orders.iter().take(size).cloned().collect();
         }
-        let found = self.orders.iter().filter(|order| modified(order) > since && order["status"] != "trash");
+        let found = self
+            .orders
+            .iter()
+            .filter(|order| modified(order) > since && (order["status"] == "trash") == path.contains("status=trash"));
         found.skip(size * (page - 1)).take(size).cloned().collect()
     }
 }
 
 /// A shop that is asked too, by a service that has seen its changes until some moment.
-async fn connect(world: &World, api: &Scripted<Api>) -> Woo {
+pub(super) async fn connect(world: &World, api: &Scripted<Api>) -> Woo {
     let url = format!("http://{}", api.address());
     let shop = Woo::connect_with(world, &["--url", &url, "--api-key-env", KEY.0], &[KEY, FAST[0]]).await;
     api.with(|api| {
@@ -120,7 +132,7 @@ fn order(number: usize, modified: &str) -> Value {
 }
 
 /// Asks the shop now, and deals with what it says.
-async fn look(world: &World) {
+pub(super) async fn look(world: &World) {
     world.database().execute("UPDATE shops SET next_look_at = '2000-01-01 00:00:00'");
     let inbox = inbox(world, &[SECRET, KEY]);
     inbox.look().await.expect("the database works");
@@ -246,6 +258,7 @@ on_both_databases! {
 
         // The first goes into the trash, and the second for good. None has a new date.
         let second = api.with(|api| {
+            "<b>Warning</b>: x<br />\n".clone_into(&mut api.warning);
             api.orders[0]["status"] = json!("trash");
             api.orders.pop().expect("there are two")
         });
@@ -260,6 +273,27 @@ on_both_databases! {
         });
         look(&world).await;
         assert_eq!(reasons(&world), Vec::<String>::new(), "the lines end with their cause");
+    }
+
+    async fn the_trash_is_seen_before_it_is_the_turn_of_its_order(world: World) {
+        let api = Scripted::<Api>::start();
+        connect(&world, &api).await;
+        api.with(|api| api.orders = vec![order(0, "2026-12-17T07:00:00"), order(1, "2026-12-17T07:00:01")]);
+        look(&world).await;
+        world.database().execute("UPDATE orders SET created_at = '2020-01-01 00:00:00' WHERE external_order_id = '1000'");
+        api.with(|api| api.orders[0]["status"] = json!("trash"));
+        look(&world).await;
+        assert!(matches!(&reasons(&world)[..], [one] if one.contains("has deleted the order")));
+    }
+
+    async fn a_key_that_the_running_service_lacks_is_told_by_the_check_and_the_metrics(world: World) {
+        let api = Scripted::<Api>::start();
+        connect(&world, &api).await;
+        inbox(&world, &[SECRET]).look().await.expect("the database works");
+        let check = ["shop", "check", "--tenant", TENANT, "--channel", CHANNEL];
+        let output = process::run(world.database().url(), &check, &[SECRET, KEY, FAST[0]]);
+        assert!(String::from_utf8_lossy(&output.stdout).contains("set the variable ORDERS_SECRET_WOO_API"), "{output:?}");
+        assert!(crate::sync::figure(&world, "orders_shop_fault_since_timestamp_seconds") > Some(0));
     }
 
     async fn an_order_counts_from_when_it_was_bought(world: World) {
@@ -281,6 +315,9 @@ on_both_databases! {
             api.orders = vec![late];
             "2026-12-24T00:09:58".clone_into(&mut api.noted);
         });
+        api.script("/wp-json/wc/v3/orders/320/notes", &[Say::Page(503)]);
+        look(&world).await;
+        assert!(matches!(&reasons(&world)[..], [one] if one.contains("the status 503")));
         look(&world).await;
         assert_eq!((orders(&world), reasons(&world)), (vec![json!(["320", "accepted", "0"])], Vec::new()));
     }

@@ -59,14 +59,10 @@ on_both_databases! {
         assert_eq!(reasons(&world), Vec::<String>::new());
 
         live(&world, &shop, &["05c", "05d", "05d"]).await;
-        let refunds = [
-            "The shop refunded 11.25 EUR: 1 kus späť. Write a credit note in the ERP, which nothing tells of it.",
-            "The shop refunded 5.00 EUR: Poškodené. Write a credit note in the ERP, which nothing tells of it.",
-        ];
-        assert_eq!(reasons(&world), refunds, "each refund waits once");
+        assert_eq!(world.rows("SELECT refunded_amount FROM orders"), [json!({"refunded_amount": "16.25"})]);
         live(&world, &shop, &["05e", "05f"]).await;
         assert_eq!(orders(&world), [json!(["30", "cancelled", "0"])]);
-        assert_eq!(reasons(&world), refunds);
+        assert_eq!((world.count("refunds"), reasons(&world)), (2, Vec::new()));
     }
 
     /// A paused shop, or a stopped relay, can leave hours between what came and the work on it.

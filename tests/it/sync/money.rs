@@ -170,12 +170,15 @@ on_both_databases! {
 
     async fn a_payment_is_less_by_what_was_refunded_before(world: World) {
         let shop = Woo::connect(&world, &[]).await;
-        let refunded = json!({"date_paid_gmt": null, "refunds": [{"id": 9, "reason": "", "total": "-5.00"}]});
+        let refunded = json!({"payment_method": "cod", "date_paid_gmt": null, "refunds": [{"id": 9, "reason": "", "total": "-5.00"}]});
         let mut sent = order(100, refunded, json!({}));
         shop.send_order(&sent).await;
         replace(&mut sent, json!({"date_paid_gmt": "2026-12-17T10:00:00", "date_modified_gmt": "2026-12-17T10:00:00", "status": "completed"}));
         shop.send_order(&sent).await;
+        // A card has paid the whole, also if we hear of payment and refund at once.
+        replace(&mut sent, json!({"id": 101, "payment_method": "stripe"}));
+        shop.send_order(&sent).await;
         work(&world, &inbox(&world, &[])).await;
-        assert_eq!(crate::sync::orders(&world), [json!(["100", "accepted", "19"])]);
+        assert_eq!(crate::sync::orders(&world), [json!(["100", "accepted", "19"]), json!(["101", "accepted", "24"])]);
     }
 }

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{orders, reasons};
-use crate::harness::erp::FakeErp;
+use crate::harness::erp::{FakeErp, Step};
 use crate::harness::relay::{HandRelay, connect};
 use crate::harness::woocommerce::{Capture, Woo, inbox, work};
 use crate::harness::world::{TENANT, World, on_both_databases};
@@ -11,7 +11,7 @@ use crate::harness::world::{TENANT, World, on_both_databases};
 const DESK: &[&str] = &["orders:read", "operations:read", "operations:manage"];
 
 /// The order of a capture, with these members in the place of its own.
-fn order(name: &str, members: Value) -> Value {
+pub(super) fn order(name: &str, members: Value) -> Value {
     let mut order = Capture::read(name).json();
     let Value::Object(members) = members else { panic!("members are an object") };
     order.as_object_mut().expect("an order is an object").extend(members);
@@ -19,7 +19,7 @@ fn order(name: &str, members: Value) -> Value {
 }
 
 /// Lets the shop send an order, and deals with it.
-async fn send(world: &World, shop: &Woo, order: &Value) {
+pub(super) async fn send(world: &World, shop: &Woo, order: &Value) {
     shop.send_order(order).await;
     work(world, &inbox(world, &[])).await;
 }
@@ -54,20 +54,77 @@ on_both_databases! {
         shop.send("05a").await;
         work(&world, &inbox(&world, &[])).await;
         relay.drain(&world).await;
-        for name in ["05b", "05c", "05d"] {
+        crate::sync::refunds::leave_to_people(&world);
+        for name in ["05c", "05d"] {
             shop.send(name).await;
             work(&world, &inbox(&world, &[])).await;
         }
-        assert_eq!(reasons(&world).len(), 3);
+        assert_eq!(reasons(&world).len(), 2);
         let desk = world.caller(TENANT, "anna", DESK);
         let page = desk.get("/v1/stuck").await.expect(200).json();
         let [line] = &page["deliveries"].as_array().expect("a list")[..] else { panic!("one line: {page}") };
-        for words in ["11.25 EUR", "5.00 EUR", "2 of 'Hrnček ručná výroba' instead of 3"] {
+        for words in ["5.00 EUR", "2 of 'Hrnček ručná výroba' instead of 3"] {
             assert!(line["detail"].as_str().is_some_and(|detail| detail.contains(words)), "{line}");
         }
         let path = format!("/v1/deliveries/{}/resolve", line["deliveryId"].as_str().expect("it has a name"));
         desk.post(&path, "done", &json!({"outcome": "done", "reason": "changed in the ERP"})).await.expect(200);
         assert_eq!(reasons(&world), Vec::<String>::new());
+    }
+
+    async fn the_line_of_an_empty_order_ends_when_its_goods_are_added(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        send(&world, &shop, &order("23a", json!({"line_items": [], "shipping_lines": []}))).await;
+        assert_eq!(reasons(&world).len(), 1);
+        send(&world, &shop, &order("23a", json!({}))).await;
+        assert_eq!((orders(&world).len(), reasons(&world)), (1, Vec::new()));
+    }
+
+    async fn a_line_ends_when_the_order_is_cancelled_here(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        send(&world, &shop, &Capture::read("20").json()).await;
+        send(&world, &shop, &json!({"id": 46})).await;
+        let line = world.caller(TENANT, "anna", DESK).get("/v1/stuck").await.expect(200).json()["deliveries"][0].take();
+        let path = format!("/v1/orders/{}/cancel", line["orderId"].as_str().expect("the order is here"));
+        world.shop().post(&path, "cancel", &json!({})).await.expect(200);
+        let inbox = inbox(&world, &[]);
+        inbox.look().await.expect("the database works");
+        work(&world, &inbox).await;
+        assert_eq!(reasons(&world), Vec::<String>::new());
+    }
+
+    async fn a_refund_or_a_cancel_that_the_erp_refuses_is_a_line(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        connect(&world, TENANT, &erp, "hold");
+        send(&world, &shop, &order("05a", json!({}))).await;
+        relay.drain(&world).await;
+        let refunds = json!([{"id": 31, "total": "-5.00"}]);
+        for (status, words) in [("processing", "5.00 EUR. The ERP refuses it."), ("cancelled", "The ERP does not cancel it.")] {
+            send(&world, &shop, &order("05a", json!({"status": status, "refunds": refunds}))).await;
+            erp.script(&[Step::Refuse("no")]);
+            relay.drain(&world).await;
+            work(&world, &inbox(&world, &[])).await;
+            assert!(reasons(&world)[0].contains(words), "{:?}", reasons(&world));
+        }
+        assert_eq!(["orders_stuck", "orders_stuck_refunds"].map(|name| crate::sync::figure(&world, name)), [Some(1), Some(0)]);
+    }
+
+    /// The shop lets people edit an order, and customers pay a second time, while it is 'pending'.
+    async fn a_detour_by_pending_hides_no_change_and_no_purchase(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        send(&world, &shop, &order("05a", json!({}))).await;
+        for status in ["pending", "processing"] {
+            send(&world, &shop, &order("05b", json!({"status": status}))).await;
+        }
+        assert_eq!(world.rows("SELECT qty FROM order_lines ORDER BY line_no")[0], json!({"qty": "2"}));
+        let mut by_courier = order("05b", json!({"status": "packed"}));
+        by_courier["shipping_lines"][0]["method_title"] = json!("Express");
+        send(&world, &shop, &by_courier).await;
+        assert_eq!(world.rows("SELECT version FROM orders"), [json!({"version": 3})]);
+        for status in ["failed", "pending", "processing"] {
+            send(&world, &shop, &order("05b", json!({"status": status}))).await;
+        }
+        assert!(matches!(&reasons(&world)[..], [one] if one.contains("opened the order again")));
     }
 
     async fn a_deletion_ends_when_the_order_comes_back(world: World) {
@@ -79,6 +136,10 @@ on_both_databases! {
         shop.try_send(&restored).await.expect(200);
         work(&world, &inbox(&world, &[])).await;
         assert_eq!((orders(&world).len(), reasons(&world)), (1, Vec::new()));
+
+        // The clock of the shop is slow: the cancel has a date before the arrival of the restore.
+        send(&world, &shop, &order("20", json!({"status": "cancelled", "date_modified_gmt": "2026-12-24T16:40:00"}))).await;
+        assert_eq!(orders(&world)[0][1], "cancelled");
     }
 
     async fn what_the_erp_need_not_know_is_no_change(world: World) {
@@ -96,6 +157,8 @@ on_both_databases! {
         }));
         let note = json!({"id": 9, "key": "Serial", "value": "77", "display_key": "Serial", "display_value": "77"});
         later["line_items"][0]["meta_data"].as_array_mut().expect("a list").push(note);
+        // The product has left the catalogue.
+        later["line_items"][0]["sku"] = Value::Null;
         send(&world, &shop, &later).await;
         assert_eq!((reasons(&world), world.rows("SELECT version FROM orders")), (Vec::new(), version));
     }
@@ -114,6 +177,9 @@ on_both_databases! {
         let shop = Woo::connect(&world, &["--settings", r#"{"since":"2026-12-24"}"#]).await;
         // An old order that was changed today.
         send(&world, &shop, &order("22", json!({"id": 7}))).await;
+        // Another one counts as paid since it was completed today.
+        let today = "2026-12-24T17:18:46";
+        send(&world, &shop, &order("22", json!({"id": 6, "payment_method": "dobirka", "date_paid_gmt": today, "date_completed_gmt": today}))).await;
         assert_eq!(orders(&world), Vec::<Value>::new());
         let created = Capture::signed("order.created", &Capture::read("22").json());
         shop.try_send(&created).await.expect(200);

@@ -65,9 +65,12 @@ on_both_databases! {
         assert_eq!((orders(&world), reasons(&world)), (vec![json!(["30", "accepted", "0"])], Vec::new()));
     }
 
-    async fn a_refund_that_is_dealt_with_never_comes_back(world: World) {
+    async fn a_refund_that_the_version_before_left_to_people_stays_theirs(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         let inbox = inbox(&world, &[]);
+        shop.send("05a").await;
+        work(&world, &inbox).await;
+        crate::sync::refunds::leave_to_people(&world);
         shop.send("05c").await;
         work(&world, &inbox).await;
         let desk = world.caller(TENANT, "anna", DESK);
@@ -82,7 +85,8 @@ on_both_databases! {
 
         shop.send("05d").await;
         work(&world, &inbox).await;
-        assert_eq!(reasons(&world), ["The shop refunded 11.25 EUR: 1 kus späť. Write a credit note in the ERP, which nothing tells of it."]);
+        let refunds = world.rows("SELECT external_refund_id FROM refunds");
+        assert_eq!((refunds, reasons(&world)), (vec![json!({"external_refund_id": "32"})], Vec::new()));
     }
 
     async fn what_a_shop_has_much_of_is_short(world: World) {
@@ -98,7 +102,7 @@ on_both_databases! {
             work(&world, &inbox).await;
             found.push(reasons(&world).len());
         }
-        assert_eq!(found, [20, 1, 1, 1], "very many refunds are one line, and it is that of the newest");
+        assert_eq!(found, [0, 1, 1, 1], "very many refunds are one line, and it is that of the newest");
         let reasons = reasons(&world);
         assert!(reasons.iter().any(|reason| reason.contains("1001 refunds")), "{reasons:?}");
         assert!(reasons.iter().all(|reason| reason.len() <= 500), "a shop's words are cut: {reasons:?}");

@@ -1,0 +1,89 @@
+//! When a delivery is dealt with once more though the shop has sent nothing new: so a line for people ends with its cause.
+
+use diesel::dsl::{exists, not};
+use diesel::prelude::*;
+
+use super::{DeliveryState, REFUND, is_stuck};
+use crate::db::schema::{deliveries, orders};
+use crate::db::{self, Db, Fault};
+use crate::on_db;
+use crate::shop::Shop;
+
+/// How a reason ends whose cause is a question that the shop did not answer.
+pub const ASKED_AGAIN: &str = "The shop is asked again every five minutes.";
+
+/// At most `limit` of the shop's orders about which it did not answer a question, by the shop's ids.
+pub fn unanswered(db: &mut Db, shop: &Shop, limit: i64) -> Result<Vec<String>, Fault> {
+    let found: Vec<Option<String>> = on_db!(db, conn => deliveries::table
+        .filter(deliveries::tenant_id.eq(&shop.tenant_id))
+        .filter(deliveries::channel.eq(&shop.channel))
+        .filter(is_stuck())
+        .filter(deliveries::reason.like(format!("%{ASKED_AGAIN}")))
+        .select(deliveries::external_order_id)
+        .distinct()
+        .limit(limit)
+        .load(conn))?;
+    Ok(found.into_iter().flatten().collect())
+}
+
+/// Has the stuck deliveries dealt with again whose orders have changed here since, such as by a cancel at the desk.
+pub fn revisit(db: &mut Db, shop: &Shop) -> Result<(), Fault> {
+    let now = db.now()?;
+    let changed = orders::table
+        .filter(orders::tenant_id.eq(&shop.tenant_id))
+        .filter(orders::tenant_id.eq(deliveries::tenant_id))
+        .filter(orders::channel.eq(&shop.channel))
+        .filter(orders::external_order_id.eq(deliveries::external_order_id))
+        .filter(orders::updated_at.gt(deliveries::updated_at))
+        .filter(orders::updated_at.le(now));
+    on_db!(db, conn => diesel::update(deliveries::table
+        .filter(deliveries::tenant_id.eq(&shop.tenant_id))
+        .filter(deliveries::channel.eq(&shop.channel))
+        .filter(is_stuck())
+        .filter(deliveries::topic.ne(REFUND))
+        .filter(exists(changed)))
+        .set(deliveries::state.eq(DeliveryState::Waiting))
+        .execute(conn))?;
+    Ok(())
+}
+
+/// Has the last delivery about an order dealt with again, because the ERP has refused what came of it. A shop reads no operation.
+pub fn reopen(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<(), Fault> {
+    let (channel, external_order_id): (String, Option<String>) = on_db!(&mut *db, conn => orders::table
+        .find((tenant_id, order_id))
+        .select((orders::channel, orders::external_order_id))
+        .first(conn))?;
+    let last: Option<String> = on_db!(&mut *db, conn => deliveries::table
+        .filter(deliveries::tenant_id.eq(tenant_id))
+        .filter(deliveries::channel.eq(&channel))
+        .filter(deliveries::external_order_id.eq(&external_order_id))
+        .filter(deliveries::topic.ne(REFUND))
+        .filter(deliveries::reason.is_null().or(is_stuck()))
+        .filter(deliveries::body.ne(""))
+        .order(deliveries::delivery_id.desc())
+        .select(deliveries::delivery_id)
+        .first(conn)
+        .optional())?;
+    let Some(last) = last else { return Ok(()) };
+    on_db!(db, conn => diesel::update(deliveries::table.find((tenant_id, &last)))
+        .set((deliveries::state.eq(DeliveryState::Waiting), deliveries::forget_at.eq(None::<db::Instant>)))
+        .execute(conn))?;
+    Ok(())
+}
+
+/// Forgets what a shop said of orders that were left alone. They are news again when orders are taken from an earlier day on.
+pub fn forget_untaken(db: &mut Db, shop: &Shop) -> Result<(), Fault> {
+    let taken = orders::table
+        .filter(orders::tenant_id.eq(&shop.tenant_id))
+        .filter(orders::tenant_id.eq(deliveries::tenant_id))
+        .filter(orders::channel.eq(&shop.channel))
+        .filter(orders::external_order_id.eq(deliveries::external_order_id));
+    on_db!(db, conn => diesel::delete(deliveries::table
+        .filter(deliveries::tenant_id.eq(&shop.tenant_id))
+        .filter(deliveries::channel.eq(&shop.channel))
+        .filter(deliveries::state.eq(DeliveryState::Done))
+        .filter(deliveries::reason.is_null())
+        .filter(not(exists(taken))))
+        .execute(conn))?;
+    Ok(())
+}

@@ -1,0 +1,90 @@
+//! Each refund of a shop has a row among the deliveries, named after the refund. The row is stuck while the refund waits for a person,
+//! and done when a person or a command has dealt with it. Version 0.1.0 leaves every refund without such a row to people: so the ERP
+//! gets one credit note, whichever version sees the refund first.
+
+use diesel::dsl::exists;
+use diesel::prelude::*;
+use sha2::{Digest, Sha256};
+
+use super::{Delivery, DeliveryState, REFUND, is_stuck, keep};
+use crate::db::schema::{deliveries, operations};
+use crate::db::{self, Db, Fault};
+use crate::on_db;
+use crate::problem::Code;
+use crate::refund::RefundRow;
+
+/// The `delivery_id` of the row of a refund that this delivery tells of.
+#[must_use]
+pub fn name(delivery: &Delivery, refund_id: &str) -> String {
+    let name =
+        format!("{}/{}/{refund_id}", delivery.channel, delivery.external_order_id.as_deref().unwrap_or_default());
+    format!("dlv_{}", &hex::encode(Sha256::digest(name))[..32])
+}
+
+/// The rows of the refunds of the order that this delivery is about.
+pub fn rows(db: &mut Db, delivery: &Delivery) -> Result<Vec<Delivery>, Fault> {
+    let found = on_db!(db, conn => deliveries::table
+        .filter(deliveries::tenant_id.eq(&delivery.tenant_id))
+        .filter(deliveries::channel.eq(&delivery.channel))
+        .filter(deliveries::external_order_id.eq(&delivery.external_order_id))
+        .filter(deliveries::topic.eq(REFUND))
+        .select(Delivery::as_select())
+        .load(conn));
+    Ok(found?)
+}
+
+/// The shop's ids of those of these refunds that the ERP has refused.
+pub fn refused(db: &mut Db, refunds: &[RefundRow]) -> Result<Vec<String>, Fault> {
+    let mut refused = Vec::new();
+    for refund in refunds {
+        let failed = operations::table
+            .find((&refund.tenant_id, &refund.operation_id))
+            .filter(operations::error.eq(Code::RefusedByErp.entry().name));
+        if on_db!(&mut *db, conn => diesel::select(exists(failed)).get_result(conn))? {
+            refused.extend(refund.external_refund_id.clone());
+        }
+    }
+    Ok(refused)
+}
+
+/// Ends the line of a refund that has become a command.
+pub(super) fn end(db: &mut Db, delivery: &Delivery, refund_id: &str, forget_at: db::Instant) -> Result<(), Fault> {
+    let row = deliveries::table.find((&delivery.tenant_id, name(delivery, refund_id)));
+    on_db!(db, conn => diesel::update(row.filter(is_stuck()))
+        .set((deliveries::state.eq(DeliveryState::Done), deliveries::forget_at.eq(forget_at)))
+        .execute(conn))?;
+    Ok(())
+}
+
+/// Writes the rows of all refunds of an order: the id of each, and why a person has to look. A row that is done stays as it is, and
+/// a stuck row goes when its refund is gone.
+pub(super) fn record(
+    db: &mut Db,
+    delivery: &Delivery,
+    refunds: &[(String, Option<String>)],
+    about: Option<&str>,
+    (now, forget_at): (db::Instant, db::Instant),
+) -> Result<(), Fault> {
+    for row in rows(db, delivery)? {
+        let stays = refunds.iter().any(|(id, reason)| name(delivery, id) == row.delivery_id && *reason == row.reason);
+        if row.state == DeliveryState::Stuck && !stays {
+            let place = deliveries::table.find((&row.tenant_id, &row.delivery_id));
+            on_db!(&mut *db, conn => diesel::delete(place.filter(is_stuck())).execute(conn))?;
+        }
+    }
+    refunds.iter().try_for_each(|(id, reason)| {
+        let row = Delivery {
+            delivery_id: name(delivery, id),
+            topic: REFUND.to_owned(),
+            body: String::new(),
+            state: if reason.is_some() { DeliveryState::Stuck } else { DeliveryState::Done },
+            reason: reason.clone(),
+            received_at: now,
+            updated_at: now,
+            forget_at: reason.is_none().then_some(forget_at),
+            about: reason.as_ref().and(about).map(str::to_owned),
+            ..delivery.clone()
+        };
+        keep(db, &row)
+    })
+}

@@ -1,0 +1,143 @@
+//! A refund in the shop becomes `refunds.create`, once. A refund that people were asked to book stays theirs: they may have written
+//! its credit note already.
+
+use serde_json::json;
+
+use super::{Reason, Task, asked};
+use crate::command::create_refund::CreateRefund;
+use crate::db::{self, Db};
+use crate::money::Currency;
+use crate::order::rows::OrderRow;
+use crate::problem::Problem;
+use crate::refund::{self, RefundedLine};
+use crate::shop::delivery::{self, ASKED_AGAIN, DeliveryState};
+use crate::shop::woocommerce::{ShopRefund, Snapshot, Stage};
+
+/// The most refunds of an order that are dealt with one by one.
+const MAX_REFUNDS: usize = 20;
+
+/// The refunds of an order, compared with those that are known here.
+#[derive(Default)]
+pub(super) struct Refunds {
+    /// Those that are to become commands, the oldest first.
+    pub(super) new: Vec<ShopRefund>,
+    /// The others: the id of each, and why a person has to look.
+    others: Vec<(String, Reason)>,
+    /// Whether one of them is a command, or is to become one. If none is, people have dealt with the order.
+    pub(super) has_commands: bool,
+}
+
+impl Task<'_> {
+    /// Finds the new refunds of an order, and asks the shop for their lines.
+    pub(super) async fn refunds(&self, snapshot: &Snapshot, row: &OrderRow) -> Result<Refunds, Problem> {
+        if snapshot.stage == Stage::Deleted {
+            return Ok(Refunds::default());
+        }
+        let ids = snapshot.refund_ids();
+        let Some(in_shop) = snapshot.refunds().filter(|refunds| refunds.len() <= MAX_REFUNDS) else {
+            let words = format!(
+                "The shop has {} refunds of this order: too many, or one that nobody can read. Look at them there, and see that the ERP \
+                 has a credit note for each.",
+                ids.len()
+            );
+            return Ok(Refunds { others: vec![(ids.join(","), Some(words))], ..Refunds::default() });
+        };
+        let (delivery, order_id) = (self.delivery.clone(), row.order_id.clone());
+        let read = move |db: &mut Db| {
+            let recorded = refund::of_order(db, &delivery.tenant_id, &order_id)?;
+            Ok((delivery::refund::rows(db, &delivery)?, delivery::refund::refused(db, &recorded)?, recorded))
+        };
+        let (told, refused, recorded) = self.inbox.read(read).await?;
+        let mut refunds = Refunds { has_commands: !recorded.is_empty(), ..Refunds::default() };
+        // A refund of nothing only puts goods back into the shop's stock.
+        for refund in in_shop.into_iter().rev().filter(|refund| !refund.amount.is_zero()) {
+            if refused.contains(&refund.id) {
+                let words = format!("{} The ERP refuses it. Write the credit note by hand.", snapshot.tell_of(&refund));
+                refunds.others.push((format!("{}/refused", refund.id), Some(words)));
+            }
+            let name = delivery::refund::name(self.delivery, &refund.id);
+            let is_recorded = recorded.iter().any(|recorded| recorded.external_refund_id.as_ref() == Some(&refund.id));
+            match told.iter().find(|told| told.delivery_id == name).map(|told| (told.state, &told.reason)) {
+                _ if is_recorded => refunds.others.push((refund.id, None)),
+                Some((DeliveryState::Stuck, Some(reason))) if reason.ends_with(ASKED_AGAIN) => refunds.new.push(refund),
+                Some((_, reason)) => refunds.others.push((refund.id, reason.clone())),
+                None => refunds.new.push(refund),
+            }
+        }
+        for recorded in recorded.into_iter().filter(|recorded| recorded.client_id == self.shop.channel) {
+            let Some(id) = recorded.external_refund_id.filter(|id| !ids.contains(id)) else { continue };
+            let words = format!("The shop has deleted its refund {id}. Delete the credit note for it in the ERP.");
+            refunds.others.push((format!("{id}/deleted"), Some(words)));
+        }
+        refunds.has_commands |= refunds.new.iter().any(|refund| !self.is_forgotten(refund, row));
+        if !refunds.new.is_empty() && self.shop.url.is_some() {
+            self.ask_for_lines(snapshot, &mut refunds).await;
+        }
+        Ok(refunds)
+    }
+
+    /// Without its lines a credit note could have the wrong tax: so a refund waits until the shop answers.
+    async fn ask_for_lines(&self, snapshot: &Snapshot, refunds: &mut Refunds) {
+        let order_id = self.delivery.external_order_id.as_deref().unwrap_or_default();
+        let answer = self.inbox.asker.refunds(self.shop, order_id).await;
+        for refund in std::mem::take(&mut refunds.new) {
+            let why = match answer.as_ref().map(|answer| snapshot.refund_in(answer, &refund.id)) {
+                Ok(Some(with_lines)) => {
+                    refunds.new.push(with_lines);
+                    continue;
+                }
+                Ok(None) => "its answer has no such refund that can be read".to_owned(),
+                Err(error) => error.to_string(),
+            };
+            let words = format!(
+                "{} It does not say for which lines: {why}. Choose Done only if you write the credit note yourself. {ASKED_AGAIN}",
+                snapshot.tell_of(&refund)
+            );
+            refunds.others.push((refund.id, Some(words)));
+        }
+    }
+
+    /// Makes a command of each new refund. Returns all refunds: the id of each, and why a person has to look.
+    pub(super) async fn refund(
+        &self,
+        snapshot: &Snapshot,
+        Refunds { new, others: mut all, .. }: Refunds,
+    ) -> Result<Vec<(String, Reason)>, Problem> {
+        for refund in new {
+            let refusal = self.create_refund(snapshot, &refund).await?;
+            let words =
+                |refusal| format!("{} {refusal} See that the ERP has a credit note for it.", snapshot.tell_of(&refund));
+            all.push((refund.id.clone(), refusal.map(words)));
+        }
+        Ok(all)
+    }
+
+    /// Whether a refund may be so old that nobody remembers whether a person has booked it.
+    fn is_forgotten(&self, refund: &ShopRefund, row: &OrderRow) -> bool {
+        refund.refunded_at.unwrap_or(row.created_at) + self.inbox.key_memory < self.delivery.received_at
+    }
+
+    async fn create_refund(&self, snapshot: &Snapshot, refund: &ShopRefund) -> Result<Reason, Problem> {
+        // The same delivery may just have changed the order.
+        let (row, order) = self.prior().await?.order.expect("no order is ever removed");
+        if self.is_forgotten(refund, &row) {
+            return Ok(Some("A person may have booked it long ago.".to_owned()));
+        }
+        let is_here = |line_id| order.items.iter().any(|line| line.line_id.as_ref() == Some(line_id));
+        if !refund.lines.iter().all(|line| is_here(&line.line_id)) {
+            return Ok(Some("It is for a line that the order here does not have.".to_owned()));
+        }
+        let line = |line: &RefundedLine| json!({ "lineId": line.line_id, "qty": line.qty.to_string(), "amount": line.amount.map(|it| it.to_string()) });
+        let body = json!({
+            "orderId": row.order_id,
+            "amount": refund.amount.to_string(),
+            "currency": snapshot.currency().map(Currency::code),
+            "externalRefundId": refund.id,
+            // What was erased for a customer does not come back.
+            "reason": refund.reason.as_ref().filter(|_| row.erased_at.is_none()),
+            "items": refund.lines.iter().map(line).collect::<Vec<_>>(),
+            "refundedAt": refund.refunded_at.map(db::rfc3339),
+        });
+        self.submit::<CreateRefund>(&format!("refund-{}", refund.id), asked(&body)).await
+    }
+}

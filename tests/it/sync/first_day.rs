@@ -1,0 +1,46 @@
+//! From which day on the orders of a shop are taken: `shop set`, and its `--from`.
+
+use serde_json::json;
+
+use super::catch_up::{Api, KEY, look};
+use super::one_line::order;
+use super::orders;
+use crate::harness::process;
+use crate::harness::relay::FAST;
+use crate::harness::scripted::Scripted;
+use crate::harness::woocommerce::{CHANNEL, SECRET};
+use crate::harness::world::{TENANT, World, on_both_databases};
+
+on_both_databases! {
+    async fn a_shop_begins_with_today_or_with_the_day_that_it_is_given_and_keeps_it(world: World) {
+        world.shop();
+        let api = Scripted::<Api>::start();
+        let sold = |day: u32| {
+            let at = format!("2020-03-{day}T10:00:00");
+            order("12c", json!({"id": day, "number": day, "date_created_gmt": at, "date_paid_gmt": at, "date_modified_gmt": "2020-03-20T10:00:00"}))
+        };
+        api.with(|api| api.orders = [10, 11, 12].map(sold).into());
+        let url = format!("http://{}", api.address());
+        let set = |options: &[&str]| {
+            let set = ["shop", "set", "--tenant", TENANT, "--channel", CHANNEL, "--kind", "woocommerce"];
+            let asked = ["--secret-env", SECRET.0, "--url", &url, "--api-key-env", KEY.0];
+            let output = process::run(world.database().url(), &[&set[..], &asked, options].concat(), &[SECRET, KEY, FAST[0]]);
+            assert!(output.status.success(), "{output:?}");
+            String::from_utf8(output.stderr).expect("it is text")
+        };
+        let before = world.database().everything();
+        let said = set(&["--from", "2020-03-11", "--dry-run"]);
+        assert!(said.contains("the shop has 2 orders, 11 to 12."), "{said}");
+        assert_eq!(world.database().everything(), before, "a dry run leaves nothing");
+
+        set(&[]);
+        world.database().execute("UPDATE shops SET seen_until = '2020-03-20 00:00:00'");
+        look(&world).await;
+        assert_eq!((world.count("deliveries"), world.count("orders")), (3, 0), "old orders that change are left alone");
+
+        assert!(set(&["--from", "2020-03-11"]).contains("the shop has 2 orders"));
+        set(&["--settings", r#"{"skus":{"A":"B"}}"#]);
+        look(&world).await;
+        assert_eq!(orders(&world), ["11", "12"].map(|id| json!([id, "accepted", "12.5"])));
+    }
+}

@@ -1,0 +1,85 @@
+//! A refund in the shop reaches the ERP by itself, with its lines and once. People hear only of what no command can say.
+
+use serde_json::{Value, json};
+
+use super::catch_up::{self, Api, look};
+use super::one_line::{order, send};
+use super::{figure, orders, reasons};
+use crate::harness::erp::FakeErp;
+use crate::harness::relay::{HandRelay, connect};
+use crate::harness::scripted::{Say, Scripted};
+use crate::harness::woocommerce::{Capture, Woo};
+use crate::harness::world::{TENANT, World, on_both_databases};
+
+/// What version 0.1.0 calls its line about the refund 31 of the order 30.
+const LINE: &str = "dlv_ff1c5fb4d3f9cf847623e7a4b6c27d5d";
+
+/// Writes that line as version 0.1.0 does.
+pub(super) fn leave_to_people(world: &World) {
+    world.database().execute(&format!(
+        "INSERT INTO deliveries (tenant_id, delivery_id, channel, external_order_id, modified_at, topic, body, state, reason, \
+         received_at, updated_at) SELECT tenant_id, '{LINE}', channel, '30', updated_at, 'refund', '', 'stuck', \
+         'The shop refunded 5.00 EUR. Nothing tells the ERP of it.', updated_at, updated_at FROM orders WHERE true ON CONFLICT DO NOTHING"
+    ));
+}
+
+on_both_databases! {
+    async fn a_refund_waits_for_its_lines_and_reaches_the_erp_once(world: World) {
+        let api = Scripted::<Api>::start();
+        let shop = catch_up::connect(&world, &api).await;
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        connect(&world, TENANT, &erp, "hold");
+        let of_piece = serde_json::from_str(include_str!("../../payloads/woocommerce/05g_refund_by_rest.json")).expect("JSON");
+        let of_shipping = json!({"id": 31, "amount": "5.00", "shipping_lines": [
+            {"total": "-4.065", "total_tax": "-0.935", "meta_data": [{"key": "_refunded_item_id", "value": "111"}]},
+        ]});
+        api.with(|api| (api.orders, api.refunds) = (vec![Capture::read("05d").json()], vec![of_piece, of_shipping]));
+        api.script("/wp-json/wc/v3/orders/30/refunds", &[Say::Page(503)]);
+        look(&world).await;
+        assert_eq!((world.count("refunds"), reasons(&world).len()), (0, 2));
+        assert_eq!(["orders_stuck", "orders_stuck_refunds"].map(|name| figure(&world, name)), [Some(1); 2], "no customer waits");
+
+        look(&world).await;
+        shop.send("05d").await;
+        look(&world).await;
+        leave_to_people(&world);
+        assert_eq!(reasons(&world), Vec::<String>::new(), "the version before asks nobody either");
+        let told = world.rows("SELECT document FROM refunds ORDER BY external_refund_id").into_iter().map(|row| {
+            let refund: Value = serde_json::from_str(row["document"].as_str().expect("it is text")).expect("JSON");
+            json!([refund["amount"], refund["reason"], refund["items"]])
+        });
+        assert_eq!(told.collect::<Value>(), json!([
+            ["5", null, [{"lineId": "111", "qty": "0", "amount": "5"}]],
+            ["11.25", "1 kus späť", [{"lineId": "108", "qty": "1", "amount": "11.24"}]],
+        ]));
+        relay.drain(&world).await;
+        assert_eq!(world.rows("SELECT state FROM outbox WHERE channel = 'erp.refund'"), vec![json!({"state": "delivered"}); 2]);
+    }
+
+    async fn an_order_that_is_refunded_whole_before_it_was_completed_is_cancelled(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        for (id, completed) in [(1, None), (2, Some("2026-12-17T06:28:27"))] {
+            send(&world, &shop, &order("12c", json!({"id": id}))).await;
+            let refunds = json!([{"id": 9, "total": "-12.50"}, {"id": 8, "total": "-0.00"}]);
+            send(&world, &shop, &order("12c", json!({"id": id, "status": "refunded", "date_completed_gmt": completed, "refunds": refunds}))).await;
+        }
+        assert_eq!(orders(&world), [json!(["1", "cancelled", "12.5"]), json!(["2", "accepted", "12.5"])]);
+        assert_eq!((world.count("refunds"), reasons(&world)), (2, Vec::new()));
+    }
+
+    async fn a_refund_that_no_command_can_say_is_a_line_while_its_cause_lasts(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        let refund = |id: u32, total: &str| json!({"id": id, "total": total});
+        let says = async |refunds: Value, words: &str| {
+            send(&world, &shop, &order("12c", json!({"refunds": refunds}))).await;
+            let reasons = reasons(&world);
+            assert!(matches!(&reasons[..], [one] if one.contains(words)), "{reasons:?}");
+        };
+        says(json!([refund(2, "-12.50"), refund(1, "-5")]), "the whole order, 12.50 EUR. Of the order's total 7.5 EUR can").await;
+        says(json!([refund(3, "-1,50"), refund(1, "-5")]), "nobody can read").await;
+        says(json!([]), "deleted its refund 1").await;
+        world.database().execute("UPDATE orders SET created_at = '2020-01-01 00:00:00'");
+        says(json!([refund(4, "-1"), refund(1, "-5")]), "booked it long ago").await;
+        assert_eq!(world.count("refunds"), 1);
+    }
+}
