@@ -24,10 +24,10 @@ use crate::idempotency::answer::Answer;
 use crate::idempotency::key::IdempotencyKey;
 use crate::order::id::ORDER_ID;
 use crate::order::rows::OrderRow;
-use crate::order::{Fulfilment, Order, Status};
+use crate::order::{Fulfilment, LineKind, Order, Status};
 use crate::problem::Problem;
 use crate::shop::delivery::{self, Delivery, Processed};
-use crate::shop::woocommerce::{Settings, ShopRefund, Snapshot, Stage};
+use crate::shop::woocommerce::{Settings, Snapshot, Stage};
 use crate::shop::{self, Shop};
 
 mod ask;
@@ -50,6 +50,9 @@ const TRIES: u32 = 100;
 
 /// How often the database is asked which shops are to be asked.
 const LOOK_OUT: Duration = Duration::from_secs(10);
+
+/// How the line begins of a payment that could not be told before the cancel.
+const PAID_BEFORE: &str = "The order was paid and then";
 
 /// Turns what shops have sent into commands.
 #[allow(missing_debug_implementations, reason = "the pools have no Debug")]
@@ -105,7 +108,10 @@ impl Inbox {
     /// Asks the shops whose time has come what has changed, and looks whether lines for people have lost their cause here.
     pub async fn look(&self) -> Result<(), Fault> {
         for shop in self.pools.reads.run(shop::all).await? {
-            self.pools.writes.run(move |db| delivery::revisit(db, &shop)).await?;
+            let tenant_id = shop.tenant_id.clone();
+            if let Err(fault) = self.pools.writes.run_for(&tenant_id, move |db| delivery::revisit(db, &shop)).await {
+                log::warn!("tenant={tenant_id}: the lines of its shop are looked at later: {fault}");
+            }
         }
         catch_up::look(&self.pools, &self.asker).await
     }
@@ -134,8 +140,8 @@ impl Inbox {
             let task = Task { inbox: self, shop, who: &who, settings: &settings, delivery: &delivery, trace_id };
             let processed = Box::pin(contained(task.process())).await?;
             let keep_for = (self.keep_for, self.key_memory);
-            let recorded = self.pools.writes.run(move |db| delivery::record(db, &delivery, &processed, keep_for)).await;
-            recorded.map_err(|fault| fault.problem(""))?;
+            let record = move |db: &mut Db| delivery::record(db, &delivery, &processed, keep_for);
+            self.pools.writes.run_for(&shop.tenant_id, record).await.map_err(|fault| fault.problem(""))?;
         }
         Ok(())
     }
@@ -220,17 +226,24 @@ impl Task<'_> {
                 "The shop has opened the order again, and it is cancelled here. If it is to be delivered, make a new order of it in the shop."
                     .to_owned(),
             )),
-            _ if !is_open => Ok(None),
-            Stage::Cancelled => self.cancel(row, "cancelled").await,
+            // What a cancel has left to people does not end with the cancel.
+            _ if !is_open => Ok(self.delivery.reason.clone().filter(|reason| reason.starts_with(PAID_BEFORE))),
+            Stage::Cancelled => self.cancel(snapshot, row, refunds).await,
             // To give all the money back is how a shop calls off an order that is paid.
-            Stage::Refunded if is_unsent && refunds.has_commands => self.cancel(row, "refunded").await,
+            Stage::Refunded if is_unsent && refunds.has_commands => {
+                if order.items.iter().any(|line| line.kind == LineKind::GiftCard) {
+                    let words = "The shop has refunded all but what a gift card paid. If nobody is to get the order, cancel it here.";
+                    return Ok(Some(words.to_owned()));
+                }
+                self.cancel(snapshot, row, refunds).await
+            }
             // Shops tidy up what is shipped. But a line that stands does not end because the goods left all the same.
             Stage::Deleted => Ok((row.fulfilment != Fulfilment::Shipped || self.delivery.reason.is_some()).then(|| {
                 "The shop has deleted the order, and it is on its way here. If nobody is to get it, cancel it here.".to_owned()
             })),
             // People set an order back to 'pending' to edit it.
             Stage::Bought | Stage::Open | Stage::Refunded | Stage::Unknown => {
-                let reasons = [self.revise(snapshot, (row, order), last_done).await?, self.pay(snapshot, row, &refunds.new).await?];
+                let reasons = [self.revise(snapshot, (row, order), last_done).await?, self.pay(snapshot, row, refunds).await?];
                 Ok(reasons.into_iter().flatten().reduce(|one, other| format!("{one} {other}")))
             }
         }
@@ -269,8 +282,14 @@ impl Task<'_> {
     }
 
     /// Tells of the payment, once: a shop order is paid as a whole.
-    async fn pay(&self, snapshot: &Snapshot, row: &OrderRow, refunds: &[ShopRefund]) -> Result<Reason, Problem> {
-        let Some(payment) = snapshot.payment(&row.order_id, refunds).filter(|_| row.paid_amount == "0") else {
+    async fn pay(&self, snapshot: &Snapshot, row: &OrderRow, refunds: &Refunds) -> Result<Reason, Problem> {
+        if refunds.is_unanswered && row.paid_amount == "0" && snapshot.is_paid() && snapshot.is_paid_later() {
+            return Ok(Some(format!(
+                "The order is paid in the shop, before its refund or after it. {}",
+                delivery::ASKED_AGAIN
+            )));
+        }
+        let Some(payment) = snapshot.payment(&row.order_id, &refunds.new).filter(|_| row.paid_amount == "0") else {
             return Ok(None);
         };
         let refused = self.submit::<CreatePayment>("paid", asked(&payment)).await?;
@@ -282,8 +301,10 @@ impl Task<'_> {
         Ok(refused.map(|refusal| format!("The order is paid in the shop. {refusal} {advice}")))
     }
 
-    /// `how` says what the shop has done to the order.
-    async fn cancel(&self, row: &OrderRow, how: &str) -> Result<Reason, Problem> {
+    async fn cancel(&self, snapshot: &Snapshot, row: &OrderRow, refunds: &Refunds) -> Result<Reason, Problem> {
+        // A cancelled order takes no payment any more. But no payment holds up a cancel.
+        let unpaid = if row.is_refused() { None } else { self.pay(snapshot, row, refunds).await? };
+        let how = if snapshot.stage == Stage::Refunded { "refunded" } else { "cancelled" };
         let reason = json!({ "reason": format!("It was {how} in the shop.") });
         let refused = self.submit::<CancelOrder>("cancel", about(row, &reason)).await?;
         // A replay does not tell that the ERP has said no since.
@@ -293,7 +314,7 @@ impl Task<'_> {
             .order
             .is_some_and(|(row, _)| matches!(row.status, Status::Cancelling | Status::Cancelled))
         {
-            return Ok(None);
+            return Ok(unpaid.map(|_| format!("{PAID_BEFORE} {how} in the shop. Book the payment in the ERP by hand.")));
         }
         let refusal = refused.unwrap_or_else(|| "The ERP does not cancel it.".to_owned());
         Ok(Some(format!(

@@ -242,10 +242,17 @@ impl Snapshot {
 
     /// Whether the money comes long after the purchase. A plugin's cash on delivery is known by this: it counts as paid when the order
     /// is completed, and no gateway names a transaction.
-    fn is_paid_later(&self) -> bool {
+    #[must_use]
+    pub fn is_paid_later(&self) -> bool {
         let text = |name| text(&self.body, name);
         text("payment_method").is_some_and(|method| PAID_LATER.contains(&method.as_ref()))
             || (text("transaction_id").is_none() && text("date_paid_gmt") == text("date_completed_gmt"))
+    }
+
+    /// Whether the shop calls it paid.
+    #[must_use]
+    pub fn is_paid(&self) -> bool {
+        text(&self.body, "date_paid_gmt").is_some()
     }
 
     /// Whether the shop has ever called it completed.

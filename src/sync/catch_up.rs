@@ -56,7 +56,8 @@ async fn look_at(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnsw
     catch_up(pools, asker, shop).await?;
     compare(pools, asker, shop).await?;
     let of_shop = shop.clone();
-    let unanswered = pools.reads.run(move |db| delivery::unanswered(db, &of_shop, LEFT_TO_PEOPLE)).await?;
+    let unanswered =
+        pools.reads.run_for(&shop.tenant_id, move |db| delivery::unanswered(db, &of_shop, LEFT_TO_PEOPLE)).await?;
     fetch(pools, asker, shop, unanswered).await?;
     // A key that may read orders need not see webhooks.
     let Ok(hooks) = hooks(asker, shop).await else { return Ok(()) };
@@ -164,7 +165,7 @@ async fn compare(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnsw
         there.extend(statuses(api::trashed(shop.seen_until - OVERLAP)).await?);
         ids.extend(there.iter().map(|(id, _)| id.clone()));
         let of_shop = shop.clone();
-        let differ = pools.reads.run(move |db| differing(db, &of_shop, &ids, &there)).await?;
+        let differ = pools.reads.run_for(&shop.tenant_id, move |db| differing(db, &of_shop, &ids, &there)).await?;
         fetch(pools, asker, shop, differ).await?;
     }
     let of_shop = shop.clone();

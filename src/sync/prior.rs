@@ -51,7 +51,7 @@ impl Task<'_> {
             let (before, last_done) = (delivery::newest(db, &delivery)?, delivery::last_done(db, &delivery)?);
             Ok((before, last_done, shop::order(db, &delivery.tenant_id, name)?))
         };
-        let (before, last_done, order) = self.inbox.read(read).await?;
+        let (before, last_done, order) = self.inbox.read(self.shop, read).await?;
         let is_outdated = before.as_ref().is_some_and(|before| woocommerce::outdates(before, self.delivery));
         let is_deleted_before = before.as_ref().is_some_and(|before| before.reason.as_deref() == Some(DELETED_BEFORE));
         let is_as_old = before.as_ref().is_some_and(|before| before.modified_at == self.delivery.modified_at);

@@ -25,6 +25,8 @@ pub(super) struct Refunds {
     others: Vec<(String, Reason)>,
     /// Whether one of them is a command, or is to become one. If none is, people have dealt with the order.
     pub(super) has_commands: bool,
+    /// Whether the shop owes the lines and the date of one of them.
+    pub(super) is_unanswered: bool,
 }
 
 impl Task<'_> {
@@ -47,7 +49,7 @@ impl Task<'_> {
             let recorded = refund::of_order(db, &delivery.tenant_id, &order_id)?;
             Ok((delivery::refund::rows(db, &delivery)?, delivery::refund::refused(db, &recorded)?, recorded))
         };
-        let (told, refused, recorded) = self.inbox.read(read).await?;
+        let (told, refused, recorded) = self.inbox.read(self.shop, read).await?;
         let mut refunds = Refunds { has_commands: !recorded.is_empty(), ..Refunds::default() };
         // A refund of nothing only puts goods back into the shop's stock.
         for refund in in_shop.into_iter().rev().filter(|refund| !refund.amount.is_zero()) {
@@ -94,6 +96,7 @@ impl Task<'_> {
                 snapshot.tell_of(&refund)
             );
             refunds.others.push((refund.id, Some(words)));
+            refunds.is_unanswered = true;
         }
     }
 

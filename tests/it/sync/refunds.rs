@@ -59,12 +59,30 @@ on_both_databases! {
     async fn an_order_that_is_refunded_whole_before_it_was_completed_is_cancelled(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         for (id, completed) in [(1, None), (2, Some("2026-12-17T06:28:27"))] {
-            send(&world, &shop, &order("12c", json!({"id": id}))).await;
+            send(&world, &shop, &order("12c", json!({"id": id, "date_paid_gmt": null}))).await;
             let refunds = json!([{"id": 9, "total": "-12.50"}, {"id": 8, "total": "-0.00"}]);
             send(&world, &shop, &order("12c", json!({"id": id, "status": "refunded", "date_completed_gmt": completed, "refunds": refunds}))).await;
         }
         assert_eq!(orders(&world), [json!(["1", "cancelled", "12.5"]), json!(["2", "accepted", "12.5"])]);
         assert_eq!((world.count("refunds"), reasons(&world)), (2, Vec::new()));
+
+        let mut by_card = order("12c", json!({"id": 3, "total": "5", "gift_cards": [{"id": 1}]}));
+        send(&world, &shop, &by_card).await;
+        (by_card["status"], by_card["refunds"]) = (json!("refunded"), json!([{"id": 9, "total": "-5"}]));
+        send(&world, &shop, &by_card).await;
+        assert!(orders(&world)[2][1] == "accepted" && reasons(&world)[0].contains("what a gift card paid"));
+    }
+
+    async fn a_transfer_is_not_less_by_a_later_refund_of_which_we_hear_at_once(world: World) {
+        let api = Scripted::<Api>::start();
+        catch_up::connect(&world, &api).await;
+        let refund = json!({"id": 9, "total": "-5", "date_created_gmt": "2026-12-18T10:00:00"});
+        let sent = order("12c", json!({"payment_method": "bacs", "refunds": [refund]}));
+        api.with(|api| (api.orders, api.refunds) = (vec![sent], vec![refund]));
+        api.script("/wp-json/wc/v3/orders/41/refunds", &[Say::Page(503)]);
+        look(&world).await;
+        look(&world).await;
+        assert_eq!((orders(&world), reasons(&world)), (vec![json!(["41", "accepted", "12.5"])], Vec::new()));
     }
 
     async fn a_refund_that_no_command_can_say_is_a_line_while_its_cause_lasts(world: World) {
