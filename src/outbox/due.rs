@@ -2,17 +2,19 @@
 
 use std::time::Duration;
 
+use diesel::dsl::sql;
 use diesel::prelude::*;
-use diesel::sql_types::{Array, Text};
+use diesel::sql_types::{Bool, Text};
 
 use super::State;
 use super::lease::TO_BE_DONE;
 use crate::connection::Destination;
+use crate::db::schema::outbox;
 use crate::db::{Db, Fault};
 use crate::on_db;
 
 /// A connection with something due.
-#[derive(QueryableByName)]
+#[derive(Queryable, QueryableByName)]
 struct DueConnection {
     #[diesel(sql_type = Text)]
     tenant_id: String,
@@ -20,25 +22,43 @@ struct DueConnection {
     channel: String,
 }
 
-/// The connections whose circuit breaker is not open and that have something due, of all tenants or, on Citus, of some. The one question across
-/// tenants: a relay serves each by itself. `longest` is that of [`Terms`](super::lease::Terms).
+/// The connections that have something due, of all tenants or of some. The one question across tenants: a relay serves each by itself.
+/// `longest` is that of [`Terms`](super::lease::Terms).
 pub fn connections(
     db: &mut Db,
     tenants: Option<&[String]>,
     longest: Duration,
 ) -> Result<Vec<(String, Destination)>, Fault> {
-    let (now, too_far) = (db.clock(Duration::ZERO), db.clock(longest));
-    // Citus sends a statement to one server only where each of its tables is compared with the names of its tenants.
-    let (of_connection, of_message) = match tenants {
-        None => ("", "connections.tenant_id"),
-        Some(_) => ("connections.tenant_id = ANY($1) AND ", "connections.tenant_id AND outbox.tenant_id = ANY($1)"),
+    let rows = match tenants {
+        None => of_all(db, longest)?,
+        Some(tenants) => of_some(db, tenants, longest)?,
     };
+    let known = |row: DueConnection| Some((row.tenant_id, Destination::from_text(&row.channel)?));
+    Ok(rows.into_iter().filter_map(known).collect())
+}
+
+/// For the tenants of one worker of Citus. Citus needs their names at every table of a statement, which is slow with many. So this
+/// reads one table, and leaves the circuit breakers to the lease.
+fn of_some(db: &mut Db, tenants: &[String], longest: Duration) -> Result<Vec<DueConnection>, Fault> {
+    let now = db.now()?;
+    Ok(on_db!(db, conn => outbox::table
+        .filter(outbox::tenant_id.eq_any(tenants))
+        .filter(sql::<Bool>(TO_BE_DONE))
+        .filter(outbox::next_attempt_at.le(now).or(outbox::next_attempt_at.gt(now + longest)))
+        .select((outbox::tenant_id, outbox::channel))
+        .distinct()
+        .load(conn))?)
+}
+
+/// Those whose circuit breaker is not open.
+fn of_all(db: &mut Db, longest: Duration) -> Result<Vec<DueConnection>, Fault> {
+    let (now, too_far) = (db.clock(Duration::ZERO), db.clock(longest));
     // No planner turns a UNION into a join. So each connection costs a few looks at the index, however many messages are due.
     let due_at = |destination: &str, table: &str, is_its_row: &str| {
         let looks = [State::Waiting, State::Leased].into_iter().flat_map(|state| {
             [format!("<= {now}"), format!("> {too_far}")].map(|is_due| {
                 format!(
-                    "SELECT 1 FROM outbox WHERE outbox.tenant_id = {of_message} AND outbox.channel = {destination} \
+                    "SELECT 1 FROM outbox WHERE outbox.tenant_id = connections.tenant_id AND outbox.channel = {destination} \
                      AND {TO_BE_DONE} AND outbox.state = '{}' AND outbox.next_attempt_at {is_due}",
                     state.as_str()
                 )
@@ -46,7 +66,7 @@ pub fn connections(
         });
         format!(
             "SELECT connections.tenant_id, {destination} AS channel FROM {table} AS connections \
-             WHERE {of_connection}{is_its_row} \
+             WHERE {is_its_row} \
              AND (connections.paused_until IS NULL OR connections.paused_until <= {now} OR connections.paused_until > {too_far}) \
              AND EXISTS ({})",
             looks.collect::<Vec<_>>().join(" UNION ALL ")
@@ -58,12 +78,5 @@ pub fn connections(
     });
     let shops = due_at("connections.channel", "shop_connections", "1 = 1");
     let query = fixed.chain([shops]).collect::<Vec<_>>().join(" UNION ALL ");
-    let rows: Vec<DueConnection> = match (db, tenants) {
-        (Db::Citus(postgres), Some(tenants)) => {
-            diesel::sql_query(query).bind::<Array<Text>, _>(tenants).load(postgres.connection())?
-        }
-        (db, _) => on_db!(db, conn => diesel::sql_query(query).load(conn))?,
-    };
-    let known = |row: DueConnection| Some((row.tenant_id, Destination::from_text(&row.channel)?));
-    Ok(rows.into_iter().filter_map(known).collect())
+    Ok(on_db!(db, conn => diesel::sql_query(query).load(conn))?)
 }

@@ -144,15 +144,6 @@ on_postgres! {
         only_the_other_tenant_stops(&world, "PERFORM pg_sleep(0.1)").await;
     }
 
-    /// Citus sends a statement to one server if each table is compared with the names themselves.
-    async fn the_question_for_some_tenants_names_them_at_each_table(world: World) {
-        world.database().execute(STAND_IN);
-        let due = |db: &mut Db| drop(due::connections(db, Some(&[TENANT.to_owned()]), Duration::from_mins(15)).expect("it works"));
-        let sql = statements_of(world.database(), due).concat();
-        assert!(sql.contains("connections.tenant_id = ANY($1)"), "{sql}");
-        assert_eq!(sql.matches("outbox.tenant_id = ANY($1)").count(), sql.matches("FROM outbox").count(), "{sql}");
-    }
-
     async fn a_connection_is_set_up_for_citus_where_there_is_one_and_only_there(world: World) {
         let settings = || {
             let mut db = Db::open(&config(world.database().url(), &[]).database).expect("it takes connections");
