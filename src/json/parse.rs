@@ -16,6 +16,9 @@ pub const MAX_LEVELS: usize = 64;
 /// a thousand digits, and a body of them would be a thousand times as large in memory as on the wire.
 const MAX_DIGITS_ADDED: usize = 64 * 1024;
 
+/// The most values of a text: as many as fit into a mebibyte. In memory each takes some forty times its two bytes.
+const MAX_VALUES: usize = 512 * 1024;
+
 /// How much of a member name a message repeats, in characters.
 const SHOWN_NAME: usize = 64;
 
@@ -45,7 +48,7 @@ pub fn parse(bytes: &[u8]) -> Result<Json, Malformed> {
         let valid = String::from_utf8_lossy(&bytes[..error.valid_up_to()]);
         malformed_at(&valid, valid.len(), "this byte is not valid UTF-8; send the body in UTF-8")
     })?;
-    let mut parser = Parser { text, at: 0, digits_added: 0 };
+    let mut parser = Parser { text, at: 0, digits_added: 0, values: 0 };
     if text.starts_with('\u{feff}') {
         return Err(parser.malformed("the body begins with a byte order mark; send it without one"));
     }
@@ -63,6 +66,7 @@ struct Parser<'a> {
     text: &'a str,
     at: usize,
     digits_added: usize,
+    values: usize,
 }
 
 impl Parser<'_> {
@@ -82,7 +86,11 @@ impl Parser<'_> {
 
     /// A value that stands inside `levels` objects and arrays.
     fn value(&mut self, levels: usize) -> Result<Json, Malformed> {
+        self.values += 1;
         match self.next() {
+            _ if self.values > MAX_VALUES => {
+                Err(self.malformed(format!("there are more than {MAX_VALUES} values; send fewer")))
+            }
             Some(b'{' | b'[') if levels == MAX_LEVELS => Err(self.malformed(format!(
                 "objects and arrays stand more than {MAX_LEVELS} levels within each other; send a flatter body"
             ))),

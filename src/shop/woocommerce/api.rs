@@ -66,29 +66,35 @@ pub fn notes(order_id: &str) -> String {
 pub const WEBHOOKS: &str = "/wp-json/wc/v3/webhooks?per_page=100";
 
 /// The most places where an answer is looked for behind what PHP wrote before it.
-const MAX_TRIES: usize = 100;
+const MAX_TRIES: usize = 5;
+
+/// The most orders of an answer: each costs a write. No question asks for more than half of it.
+const MAX_ORDERS: usize = 200;
 
 /// The JSON in an answer. Before it there may be a byte order mark, and the warnings of a PHP that shows them.
 #[must_use]
 pub fn read(answer: &str) -> Option<Json> {
+    let answer = answer.trim_start_matches([' ', '\u{feff}']);
     // What begins within a line is a part of something that is not whole.
     let is_begin = |place: &usize| answer[..*place].trim_end_matches([' ', '\u{feff}']).ends_with(['\n', '>']);
     let begins = answer.match_indices(['[', '{']).map(|(place, _)| place);
-    let begins = begins.filter(|place| answer[..*place].trim_matches([' ', '\u{feff}']).is_empty() || is_begin(place));
+    let begins = begins.filter(|place| *place == 0 || is_begin(place));
     begins.take(MAX_TRIES).find_map(|place| json::parse(&answer.as_bytes()[place..]).ok())
 }
 
-/// The orders of the answer, each as its webhook would send it. `None`: it is no list.
+/// The orders of the answer, each as its webhook would send it. `None`: it is no list, or longer than any page.
 #[must_use]
 pub fn orders(answer: &str) -> Option<Vec<String>> {
-    Some(read(answer)?.as_array()?.iter().map(Json::to_string).collect())
+    let answer = read(answer)?;
+    let orders = answer.as_array().filter(|orders| orders.len() <= MAX_ORDERS)?;
+    Some(orders.iter().map(Json::to_string).collect())
 }
 
 /// The id and the status of each order of the answer. `None`: it is no list.
 #[must_use]
 pub fn statuses(answer: &str) -> Option<Vec<(String, String)>> {
     let answer = read(answer)?;
-    let orders = answer.as_array()?.iter();
+    let orders = answer.as_array().filter(|orders| orders.len() <= MAX_ORDERS)?.iter();
     Some(orders.filter_map(|order| Some((id(order)?, order.text("status")?.to_owned()))).collect())
 }
 
@@ -125,6 +131,16 @@ pub fn numbers(answer: &str) -> Option<Vec<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_answer_of_a_shop_cannot_cost_without_end() {
+        let list = |count: usize| format!("[{}0]", "0,".repeat(count - 1));
+        assert!(orders(&list(MAX_ORDERS)).is_some());
+        assert!(orders(&list(MAX_ORDERS + 1)).is_none());
+        assert!(read(&list(600_000)).is_none());
+        // It takes hours where each bracket looks at all blanks.
+        assert!(read(&format!("{}x{}", " ".repeat(500_000), "[".repeat(500_000))).is_none());
+    }
 
     #[test]
     fn an_answer_is_read_behind_what_php_wrote_before_it() {
