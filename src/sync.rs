@@ -36,6 +36,7 @@ mod changes;
 mod erp;
 mod prior;
 mod refunds;
+mod side_by_side;
 
 use ask::Asker;
 pub use ask::{NoAnswer, check, from_day, webhooks};
@@ -85,46 +86,50 @@ impl Inbox {
 
     /// Works until the future is dropped, which may be at any moment. A shop that answers slowly holds up no delivery.
     pub async fn run(self) {
+        let name = |shop: &Shop| format!("tenant={} shop={}", shop.tenant_id, shop.channel);
+        let look = async |shop: Shop| catch_up::look(&self.pools, &self.asker, shop).await;
         tokio::join!(
-            self.repeat(self.interval, || self.run_once()),
-            self.repeat(LOOK_OUT, || self.look()),
+            side_by_side::run(
+                self.interval,
+                async || self.with_work().await,
+                name,
+                async |shop: Shop| self.serve(shop).await
+            ),
+            side_by_side::run(LOOK_OUT, async || self.due_for_a_look().await, name, look),
             self.erps.run()
         );
     }
 
-    async fn repeat<F: Future<Output = Result<(), Fault>>>(&self, interval: Duration, work: impl Fn() -> F) {
-        let mut ticks = tokio::time::interval(interval);
-        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        loop {
-            ticks.tick().await;
-            match AssertUnwindSafe(work()).catch_unwind().await {
-                Ok(Ok(())) => {}
-                Ok(Err(fault)) => log::warn!("nothing can be done for shops now: {fault}"),
-                Err(_) => log::error!("a fault of the program ended the work for shops; it begins again"),
-            }
-        }
+    /// Asks, once, the shops whose time has come what has changed.
+    pub async fn look(&self) -> Result<(), Fault> {
+        let shops = self.due_for_a_look().await?.into_iter();
+        join_all(shops.map(|shop| catch_up::look(&self.pools, &self.asker, shop))).await.into_iter().collect()
     }
 
-    /// Asks the shops whose time has come what has changed, and looks whether lines for people have lost their cause here.
-    pub async fn look(&self) -> Result<(), Fault> {
+    /// Looks whether lines for people have lost their cause here, and takes the shops whose time has come. Of several processes one does.
+    async fn due_for_a_look(&self) -> Result<Vec<Shop>, Fault> {
         for shop in self.pools.reads.run(shop::all).await? {
             let tenant_id = shop.tenant_id.clone();
             if let Err(fault) = self.pools.writes.run_for(&tenant_id, move |db| delivery::revisit(db, &shop)).await {
                 log::warn!("tenant={tenant_id}: the lines of its shop are looked at later: {fault}");
             }
         }
-        catch_up::look(&self.pools, &self.asker).await
+        self.pools.writes.run(|db| shop::take_looks(db, catch_up::INTERVAL)).await
     }
 
     /// Does once what is to be done of every shop. One that cannot go on holds up no other.
     pub async fn run_once(&self) -> Result<(), Fault> {
-        let shops = self.pools.reads.across("what shops have sent", shop::with_work).await?;
-        join_all(shops.into_iter().map(async |shop| {
-            if let Err(problem) = self.work_for(&shop).await {
-                log::warn!("tenant={} shop={}: it goes on later: {}", shop.tenant_id, shop.channel, problem.detail);
-            }
-        }))
-        .await;
+        join_all(self.with_work().await?.into_iter().map(|shop| self.serve(shop))).await.into_iter().collect()
+    }
+
+    async fn with_work(&self) -> Result<Vec<Shop>, Fault> {
+        self.pools.reads.across("what shops have sent", shop::with_work).await
+    }
+
+    async fn serve(&self, shop: Shop) -> Result<(), Fault> {
+        if let Err(problem) = self.work_for(&shop).await {
+            log::warn!("tenant={} shop={}: it goes on later: {}", shop.tenant_id, shop.channel, problem.detail);
+        }
         Ok(())
     }
 

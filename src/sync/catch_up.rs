@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chrono::TimeDelta;
-use futures_util::future::join_all;
 use serde_json::json;
 
 use super::ask::{Asker, NoAnswer, hooks, unreadable};
@@ -15,7 +14,7 @@ use crate::shop::woocommerce::{self, Settings, Snapshot, Stage, api};
 use crate::shop::{self, Shop, Way};
 
 /// How often a shop is asked.
-const INTERVAL: Duration = Duration::from_mins(5);
+pub(super) const INTERVAL: Duration = Duration::from_mins(5);
 
 /// How far back a look begins: an order can show in the shop some time after others that have a later date.
 const OVERLAP: TimeDelta = TimeDelta::minutes(5);
@@ -36,20 +35,14 @@ const COMPARED_FOR: TimeDelta = TimeDelta::days(14);
 const COMPARED: i64 = 80;
 const LEFT_TO_PEOPLE: i64 = 20;
 
-/// Asks each shop whose time has come, all at once, so that none waits for a slow one. Of several processes one does.
-pub(super) async fn look(pools: &Pools, asker: &Asker) -> Result<(), Fault> {
-    let shops = pools.writes.run(|db| shop::take_looks(db, INTERVAL)).await?;
-    join_all(shops.into_iter().map(async |shop| {
-        let found = look_at(pools, asker, &shop).await;
-        if let Err(error) = &found {
-            log::warn!("tenant={} shop={}: it cannot be asked what has changed: {error}", shop.tenant_id, shop.channel);
-        }
-        let fault = found.err().map(|error| format!("Nobody knows what has changed in the shop: {error}."));
-        pools.writes.run(move |db| shop::set_fault(db, &shop, Way::CatchUp, fault.as_deref())).await
-    }))
-    .await
-    .into_iter()
-    .collect()
+/// Asks a shop, and writes down whether it answered.
+pub(super) async fn look(pools: &Pools, asker: &Asker, shop: Shop) -> Result<(), Fault> {
+    let found = look_at(pools, asker, &shop).await;
+    if let Err(error) = &found {
+        log::warn!("tenant={} shop={}: it cannot be asked what has changed: {error}", shop.tenant_id, shop.channel);
+    }
+    let fault = found.err().map(|error| format!("Nobody knows what has changed in the shop: {error}."));
+    pools.writes.run(move |db| shop::set_fault(db, &shop, Way::CatchUp, fault.as_deref())).await
 }
 
 async fn look_at(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnswer> {

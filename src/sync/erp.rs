@@ -1,12 +1,8 @@
 //! Polls ERPs for what became of our sales: shipments, tracking numbers, and cancels by the staff. Each sale is compared with the order here,
 //! and each difference becomes a command. So a second poll changes nothing, and a poll that fails is simply repeated.
 
-use std::collections::HashSet;
-use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
-use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt, StreamExt};
 use sha2::{Digest, Sha256};
 
 use crate::api_key::inner;
@@ -57,20 +53,9 @@ impl ErpPoller {
 
     /// Polls until the future is dropped. A slow ERP holds up no other, and is not asked twice at a time.
     pub(super) async fn run(&self) {
-        let (mut polls, mut busy) = (FuturesUnordered::new(), HashSet::new());
-        let mut ticks = tokio::time::interval(TICK);
-        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        loop {
-            tokio::select! {
-                Some(tenant_id) = polls.next() => { busy.remove(&tenant_id); }
-                // The relay tells the log of a database that is away.
-                _ = ticks.tick() => for erp in self.due().await.unwrap_or_default() {
-                    if busy.insert(erp.tenant_id.clone()) {
-                        polls.push(self.contained(erp));
-                    }
-                }
-            }
-        }
+        let name = |erp: &Connection| format!("tenant={} destination=erp", erp.tenant_id);
+        super::side_by_side::run(TICK, async || self.due().await, name, async |erp: Connection| self.poll(erp).await)
+            .await;
     }
 
     /// Polls each ERP that is due, once.
@@ -88,17 +73,6 @@ impl ErpPoller {
             poll::due(db, tenants, &kinds)
         };
         self.pools.reads.across("which ERP is to be polled", due).await
-    }
-
-    /// A poll whose failure ends no other. Returns the tenant.
-    async fn contained(&self, erp: Connection) -> String {
-        let tenant_id = erp.tenant_id.clone();
-        match AssertUnwindSafe(self.poll(erp)).catch_unwind().await {
-            Ok(Ok(())) => {}
-            Ok(Err(fault)) => log::warn!("tenant={tenant_id}: the ERP is polled later: {fault}"),
-            Err(_) => log::error!("tenant={tenant_id}: a fault of the program ended the poll of the ERP"),
-        }
-        tenant_id
     }
 
     async fn poll(&self, erp: Connection) -> Result<(), Fault> {
