@@ -63,25 +63,25 @@ on_both_databases! {
         let options = json!({"webShop": tryton.web_shop(), "journals": {"card": 1, "wrong": 99}}).to_string();
         set(&world, &Connection { options, ..connection(&tryton, wire.address(), Target::Confirmed) });
         let pay = async |order_id: &str, method: &str, reference: &str| {
-            let payment = json!({"orderId": order_id, "amount": "11.84", "currency": "EUR", "method": method, "reference": reference,
+            let payment = json!({"orderId": order_id, "amount": "23.68", "currency": "EUR", "method": method, "reference": reference,
                 "paidAt": "2026-03-02T08:00:00Z"});
             shop.post("/v1/payments", reference, &payment).await.expect(201);
             relay.drain(&world).await;
         };
         let (order_id, _) = create(&shop, &order("1")).await;
-        for step in ["/account.payment.group", "/submit", "/proceed", "/succeed"] {
+        for step in ["/account.payment.group", "/succeed"] {
             wire.lose_the_answer_to(step);
             pay(&order_id, "card", step).await;
         }
         let booked = tryton.count("account_payment WHERE state = 'succeeded' AND clearing_move IS NOT NULL");
-        assert_eq!((wire.lost(), booked), (4, 4), "{:?}", world.rows("SELECT detail FROM attempts"));
+        assert_eq!((wire.lost(), booked), (2, 2), "{:?}", world.rows("SELECT detail FROM attempts"));
         post(&tryton);
         tryton.until("account_invoice WHERE state = 'paid'", 1);
 
         let (order_id, _) = create(&shop, &order("2")).await;
         pay(&order_id, "cod", "a").await;
         pay(&order_id, "wrong", "b").await;
-        assert_eq!((tryton.count("account_payment"), tryton.count("ir_note")), (4, 1));
+        assert_eq!((tryton.count("account_payment"), tryton.count("ir_note")), (2, 1));
         assert_eq!((world.count("outbox WHERE state = 'parked'"), world.count("connections WHERE failures > 0")), (1, 0));
     }
 

@@ -98,10 +98,10 @@ impl Tryton {
         sqlite_rows(&mut self.open(), query).unwrap_or_else(|error| panic!("{query}: {error}"))
     }
 
-    /// A request of a member of the staff, such as `POST sale.sale/1/cancel`. It must succeed.
+    /// A request of a member of the staff, such as `POST sale.sale/1/cancel`. It must succeed; warnings are accepted.
     pub fn staff(&self, request: &str, body: &Value) -> Value {
         let (method, path) = request.split_once(' ').expect("a method and a path");
-        let context = URL_SAFE.encode(json!({"company": self.key["company"]}).to_string());
+        let context = URL_SAFE.encode(json!({"company": self.key["company"], "_skip_warnings": true}).to_string());
         let (key, body) = (self.key["staff"].as_str().expect("the key is text"), body.to_string());
         let mut connection = RawConnection::open(self.address());
         let question = format!(

@@ -11,9 +11,6 @@ const NOTE: &str = "ir.note";
 const PAYMENT: &str = "account.payment";
 const GROUP: &str = "account.payment.group";
 
-/// The states of a payment on its way, and the button that leads out of each.
-const STEPS: [(&str, &str); 3] = [("draft", "submit"), ("submitted", "proceed"), ("processing", "succeed")];
-
 impl Session<'_> {
     /// The succeeded payment, or its note.
     pub(super) async fn find_payment(&self, delivery: &Delivery) -> Result<Option<Taken>, Failure> {
@@ -31,21 +28,18 @@ impl Session<'_> {
         let Entry::Booking(booking) = entry(delivery, &self.options.sales)? else {
             return self.note(sale, delivery).await;
         };
-        let mut payment = match self.payment(sale, &booking).await? {
-            Some(payment) if state(&payment) == "succeeded" => return Ok(Taken::before(None)),
+        let payment = match self.payment(sale, &booking).await? {
             Some(payment) => payment,
             None => self.make_payment(sale, &booking).await?,
         };
-        let id = value::id(&payment, &["id"]).ok_or_else(no_id)?;
-        // Else Tryton books it on the day of the request.
-        let rest = self.rest.with("clearing_date", value::date(booking.day));
-        for (from, button) in STEPS {
-            if state(&payment) == from {
-                payment = done(rest.press((PAYMENT, id), button, &["state"]).await?)?;
-            }
-        }
         match state(&payment) {
-            "succeeded" => Ok(Taken::now(None)),
+            "succeeded" => Ok(Taken::before(None)),
+            "processing" => {
+                // Else Tryton books it on the day of the request.
+                let rest = self.rest.with("clearing_date", value::date(booking.day));
+                let id = value::id(&payment, &["id"]).ok_or_else(no_id)?;
+                done(rest.press((PAYMENT, id), "succeed", &["state"]).await?).map(|_| Taken::now(None))
+            }
             other => Err(not_booked(&format!("its state there is '{other}'"))),
         }
     }
@@ -59,7 +53,7 @@ impl Session<'_> {
         }
         self.require(&[PAYMENT, GROUP], &["read", "create", "write"], "Payment").await.map_err(
             |failure| match failure {
-                Failure::Misconfigured(text) => not_booked(&text),
+                Failure::Misconfigured(text) => not_booked(&format!("{text}, and let that group create {GROUP}")),
                 other => other,
             },
         )?;
@@ -71,7 +65,7 @@ impl Session<'_> {
         Ok(self.rest.search(PAYMENT, domain, &["state"]).await?.into_iter().next())
     }
 
-    /// Tryton processes payments in groups: one request makes a group with this payment in it.
+    /// Makes a group with this payment in it, as the wizard "Process Payments" leaves them: the REST API has no wizards.
     async fn make_payment(&self, sale: i64, booking: &Booking) -> Result<Json, Failure> {
         let sold = self.rest.record(SALE, sale, &["party"]).await?.ok_or_else(gone)?;
         let (journal, kind) = (("journal", value::integer(booking.journal)), ("kind", Json::from("receivable")));
@@ -81,6 +75,7 @@ impl Session<'_> {
             ("party", value::integer(value::id(&sold, &["party"]).ok_or_else(no_id)?)),
             ("origin", Json::from(resource(sale))),
             ("reference", Json::from(booking.name.trim())),
+            ("state", Json::from("processing")),
             ("amount", value::amount(booking.amount)),
             ("date", value::date(booking.day)),
         ]);

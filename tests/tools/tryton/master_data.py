@@ -150,6 +150,8 @@ def make_payment_journal(euro):
     journal = new("account.payment.journal")(name="Cards", process_method="manual", currency=euro)
     journal.clearing_journal, journal.clearing_account = find("account.journal", ("type", "=", "cash")), cash
     journal.save()
+    group = by_xml_id("res.group", "account_payment.group_payment")
+    new("ir.model.access")(model="account.payment.group", group=group, perm_read=True, perm_create=True).save()
 
 
 def make_carrier():
