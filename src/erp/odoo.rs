@@ -169,7 +169,9 @@ impl Session<'_> {
         let read = async || self.api.read(SALE, id, FIELDS).await?.ok_or_else(not_shown);
         let mut sale = read().await?;
         if let Some(lacks) = sale::rounding(&sale, &order)? {
-            self.add_rounding((id, delivery), &sale, &comparison::rounding_line(&order, lacks)).await?;
+            let name = format!("sale ({})", sale::name(&sale).unwrap_or_default());
+            self.add_rounding((SALE, id, &name), &delivery.reference, &comparison::rounding_line(&order, lacks))
+                .await?;
             sale = read().await?;
             if let Some(lacks) = sale::rounding(&sale, &order)? {
                 let name = sale::name(&sale).unwrap_or_default();
@@ -195,11 +197,12 @@ impl Session<'_> {
         }
     }
 
-    /// Adds the only line of `rounding` to a sales order. It has an external id, so that a lost answer makes no second one.
+    /// Adds the only line of `rounding` to a sales order or a credit note. The line has an external id made of `reference`, so that a
+    /// lost answer makes no second one.
     async fn add_rounding(
         &self,
-        (id, delivery): (i64, &Delivery),
-        sale: &Json,
+        (model, id, name): (&str, i64, &str),
+        reference: &str,
         rounding: &Order,
     ) -> Result<(), Failure> {
         let products = catalogue::products(&self.api, rounding, self.options).await?;
@@ -208,15 +211,19 @@ impl Session<'_> {
         let mapping = Mapping { order: rounding, products, units, catalogue, options: self.options };
         let amount = rounding.gross().unwrap_or_default();
         let why = |text: &str| {
-            let name = sale::name(sale).unwrap_or_default();
-            Failure::Conflict(format!("the ERP's sale ({name}) lacks a line of {amount} for the rounding: {text}"))
+            Failure::Conflict(format!("the ERP's {name} lacks a line of {amount} for the rounding: {text}"))
         };
         let rows = mapping.lines().map_err(|failure| why(&failure.to_string()))?;
-        let own = ExternalId::of(&[self.tenant, "rounding", &delivery.reference, &amount.to_string()]);
-        let mut row = vec![("id", own.to_string()), ("order_id/.id", id.to_string())];
-        let of_line = |column: &'static str| column.strip_prefix("order_line/").unwrap_or(column);
-        row.extend(rows.into_iter().flatten().map(|(column, text)| (of_line(column), text)));
-        match self.api.load("sale.order.line", &[row]).await? {
+        let own = ExternalId::of(&[self.tenant, "rounding", reference, &amount.to_string()]);
+        let (parent, line) = if model == SALE {
+            ("order_id/.id", rows.concat())
+        } else {
+            ("move_id/.id", refund::of_credit_note(rows.concat()))
+        };
+        let mut row = vec![("id", own.to_string()), (parent, id.to_string())];
+        let of_line = |column: &'static str| column.split_once('/').map_or(column, |(_, own)| own);
+        row.extend(line.into_iter().map(|(column, text)| (of_line(column), text)));
+        match self.api.load(&format!("{model}.line"), &[row]).await? {
             Said::Done(_) => Ok(()),
             Said::Refused(text) if is_passing(&text) => Err(Failure::NotDelivered(text)),
             Said::Refused(text) => Err(why(&text)),

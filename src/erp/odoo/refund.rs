@@ -3,33 +3,48 @@
 //!
 //! This user of Odoo's may have no right to it. That stops refunds, one by one, and never the orders.
 
+use rust_decimal::Decimal;
+
 use super::api::Row;
 use super::catalogue::{self, Catalogue, Units};
 use super::external_id::{ExternalId, MODULE};
 use super::sale::{self, Mapping};
-use super::{Session, html, imported, linked_id};
-use crate::erp::comparison::{self, Sale};
+use super::{Session, html, imported, linked_id, not_shown};
+use crate::erp::comparison;
 use crate::erp::refund::{self, CreditNote};
 use crate::erp::{Delivery, Failure, Taken};
 
 const MODEL: &str = "account.move";
 
 /// What is asked of a credit note.
-const FIELDS: &[&str] = &["name", "amount_untaxed", "amount_total", "currency_id", "invoice_line_ids"];
+const FIELDS: &[&str] = &["name", "state", "amount_untaxed", "amount_total", "currency_id", "invoice_line_ids"];
 
 impl Session<'_> {
-    /// The credit note of a refund.
+    /// The credit note of a refund, once it has the amount of the shop.
     pub(super) async fn find_refund(&self, delivery: &Delivery) -> Result<Option<Taken>, Failure> {
         self.check_accounting_right(MODEL, "credit notes").await?;
-        self.credit_note(&refund::read(delivery)?).await
+        let found = self.credit_note(&refund::read(delivery)?).await?;
+        Ok(found.filter(|(.., lacks)| lacks.is_none()).map(|(_, taken, _)| taken))
     }
 
     pub(super) async fn refund(&self, delivery: &Delivery) -> Result<Taken, Failure> {
         self.check_accounting_right(MODEL, "credit notes").await?;
         let credit = refund::read(delivery)?;
-        if let Some(taken) = self.credit_note(&credit).await? {
-            return Ok(taken);
+        let taken = match self.credit_note(&credit).await? {
+            Some((_, taken, _)) => taken,
+            None => self.make_credit_note(delivery, &credit).await?,
+        };
+        if let (id, _, Some(lacks)) = self.credit_note(&credit).await?.ok_or_else(not_shown)? {
+            let (name, line) = (format!("credit note (id {id})"), comparison::rounding_line(&credit.order, lacks));
+            self.add_rounding((MODEL, id, &name), &refund::reference(&credit.refund_id), &line).await?;
+            if let Some((_, _, Some(lacks))) = self.credit_note(&credit).await? {
+                return Err(Failure::Conflict(format!("the ERP's {name} still lacks {lacks} of its total")));
+            }
         }
+        Ok(taken)
+    }
+
+    async fn make_credit_note(&self, delivery: &Delivery, credit: &CreditNote) -> Result<Taken, Failure> {
         let sale = self.find(&delivery.reference, &["name", "partner_invoice_id", "currency_id"]).await?;
         let sale = sale.ok_or_else(|| Failure::Refused("the ERP has no sale of this order any more".to_owned()))?;
         let order = &credit.order;
@@ -42,7 +57,7 @@ impl Session<'_> {
         let text = |field: &str| sale.text(field).unwrap_or_default().to_owned();
         let linked = |field: &str| linked_id(&sale, field).map(|id| id.to_string()).unwrap_or_default();
         let head = [
-            ("id", self.refund_id(&credit).to_string()),
+            ("id", self.refund_id(credit).to_string()),
             ("move_type", "out_refund".to_owned()),
             ("partner_id/.id", linked("partner_invoice_id")),
             ("currency_id/.id", linked("currency_id")),
@@ -53,28 +68,28 @@ impl Session<'_> {
         // The first line stands in the row of the credit note.
         rows[0].splice(0..0, head);
         let said = self.api.load(MODEL, &rows).await?;
-        imported(delivery, said, self.credit_note(&credit).await)
+        imported(delivery, said, self.credit_note(credit).await.map(|found| found.map(|(_, taken, _)| taken)))
     }
 
     fn refund_id(&self, credit: &CreditNote) -> ExternalId {
         ExternalId::of(&[self.tenant, "refund", &credit.refund_id])
     }
 
-    /// Finds the credit note of a refund, and makes sure that it is the same.
-    async fn credit_note(&self, credit: &CreditNote) -> Result<Option<Taken>, Failure> {
+    /// Finds the credit note of a refund, and makes sure that it is the same. Returns its id, too, and what a draft lacks by rounding.
+    async fn credit_note(&self, credit: &CreditNote) -> Result<Option<(i64, Taken, Option<Decimal>)>, Failure> {
         let Some(id) = self.api.find((MODULE, self.refund_id(credit).name())).await? else { return Ok(None) };
         let Some(note) = self.api.read(MODEL, id, FIELDS).await? else { return Ok(None) };
-        let theirs = Sale { is_draft: false, ..sale::totals(&note, "invoice_line_ids", &credit.order) };
+        let theirs = sale::totals(&note, "invoice_line_ids", &credit.order);
         // A draft has no number yet.
         let name = note.text("name").filter(|name| !["", "/"].contains(name)).map(str::to_owned);
         let differs = |difference| Failure::Conflict(format!("the ERP's credit note (id {id}) has {difference}"));
-        comparison::rounding(&theirs, &credit.order).map_err(differs)?;
-        Ok(Some(Taken::before(name)))
+        let lacks = comparison::rounding(&theirs, &credit.order).map_err(differs)?;
+        Ok(Some((id, Taken::before(name), lacks)))
     }
 }
 
 /// The columns of a sales order's line as those of a credit note's.
-fn of_credit_note(line: Row) -> Row {
+pub(super) fn of_credit_note(line: Row) -> Row {
     let column = |column| match column {
         "order_line/product_id/.id" => "invoice_line_ids/product_id/.id",
         "order_line/name" => "invoice_line_ids/name",

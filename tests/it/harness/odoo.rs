@@ -59,6 +59,8 @@ const COLUMNS: &[&str] = &[
     "amount",
     "date",
     "memo",
+    "move_id/.id",
+    "quantity",
     "move_type",
     "partner_id/.id",
     "currency_id/.id",
@@ -340,19 +342,15 @@ impl Odoo {
             self.orders[order - 1]["sent"][1].as_array_mut().expect("it has lines").push(line);
             self.add_up(order - 1);
             1_000 + self.external.len()
+        } else if model == "account.move.line" {
+            self.credit(text(&head["move_id/.id"]).parse().expect("a line belongs to a credit note"), lines);
+            1_000 + self.external.len()
         } else if model == "account.move" {
             let id = self.credit_notes.len() + 1;
-            let named = |column: &str| {
-                column.replace("invoice_line_ids/", "order_line/").replace("/quantity", "/product_uom_qty")
-            };
-            let renamed = |line: &Value| {
-                line.as_object().into_iter().flatten().map(|(name, cell)| (named(name), cell.clone())).collect()
-            };
-            let (untaxed, total) = self.counted(&lines.iter().map(renamed).collect::<Vec<Value>>());
-            self.credit_notes.push(json!({
-                "id": id, "name": "/", "state": "draft", "currency_id": [126, "EUR"], "amount_untaxed": untaxed, "amount_total": total,
-                "invoice_line_ids": (1..=lines.len()).collect::<Vec<_>>(), "sent": [head, lines]
-            }));
+            self.credit_notes.push(
+                json!({"id": id, "name": "/", "state": "draft", "currency_id": [126, "EUR"], "sent": [head, []]}),
+            );
+            self.credit(id, lines);
             id
         } else if model == "account.payment" {
             self.payments.push(json!({"id": self.payments.len() + 1, "state": "draft", "sent": head}));

@@ -3,8 +3,8 @@
 use order_service::erp::{Failure, Taken};
 use serde_json::{Value, json};
 
-use super::{created, gateway, orders};
-use crate::erp::sales::refund;
+use super::{connection, created, gateway, orders};
+use crate::erp::sales::{self, refund};
 use crate::harness::odoo::FakeOdoo;
 use crate::harness::scripted::Say;
 
@@ -74,4 +74,29 @@ async fn a_right_that_lacks_stops_refunds_and_no_order() {
     let bare = json!({"customerId": "c", "currency": "EUR", "items": [{"sku": "ABC", "qty": 1, "unitPrice": 5}]});
     let sent = refund("web/1", &bare, &back("ref_2", "5", &json!([])));
     assert!(matches!(gateway.tell(&sent).await, Err(Failure::Conflict(_))));
+}
+
+/// Odoo rounds the amount and the tax of each rate: 1.73 + 0.07 + 0.17 are a cent more than the shop gave back.
+#[actix_web::test]
+async fn a_cent_of_rounding_is_a_line_of_the_credit_note_and_asks_nobody() {
+    let odoo = FakeOdoo::start();
+    odoo.with(|odoo| odoo.rounds_globally = true);
+    let gateway =
+        sales::gateway(&connection(&odoo, r#"{"database":"shop","taxes":{"21":21},"skus":{"rounding":"ROUNDING"}}"#));
+    let mut order = order();
+    order["items"][0]["taxes"][0]["rate"] = json!(21);
+    gateway.tell(&created(&order)).await.expect("it is taken");
+    let items = json!([{"lineId": "1", "qty": 0, "amount": "0.96"}, {"lineId": "2", "qty": 0, "amount": "1.00"}]);
+    let sent = refund("web/1", &order, &back("ref_1", "1.96", &items));
+    for (step, is_done) in [("account.move/load", false), ("account.move.line/load", true)] {
+        odoo.script(step, &[Say::TruthThenCut]);
+        assert!(matches!(gateway.tell(&sent).await, Err(Failure::Unknown(_))), "{step}");
+        assert_eq!(gateway.find(&sent).await.map(|found| found.is_some()), Ok(is_done), "{step}");
+    }
+    assert_eq!(gateway.tell(&sent).await, Ok(Taken::before(None)));
+    let notes = odoo.with(|odoo| odoo.credit_notes.clone());
+    assert_eq!(
+        (notes.len(), &notes[0]["amount_total"], &notes[0]["invoice_line_ids"]),
+        (1, &json!(1.96), &json!([1, 2, 3]))
+    );
 }

@@ -21,6 +21,23 @@ pub(super) const TAXES: [(u32, &str, u32, bool); 9] = [
 ];
 
 impl Odoo {
+    /// Adds lines to a credit note, and counts them as those of a sales order.
+    pub(super) fn credit(&mut self, id: usize, more: &[Value]) {
+        let named = |column: &str| {
+            format!("order_line/{}", column.replace("invoice_line_ids/", "").replace("quantity", "product_uom_qty"))
+        };
+        let renamed = |line: &Value| -> Value {
+            line.as_object().into_iter().flatten().map(|(name, cell)| (named(name), cell.clone())).collect()
+        };
+        let lines = self.credit_notes[id - 1]["sent"][1].as_array_mut().expect("it has lines");
+        lines.extend_from_slice(more);
+        let lines: Vec<Value> = lines.iter().map(renamed).collect();
+        let totals = self.counted(&lines);
+        let note = &mut self.credit_notes[id - 1];
+        (note["amount_untaxed"], note["amount_total"]) = totals;
+        note["invoice_line_ids"] = (1..=lines.len()).collect();
+    }
+
     /// The totals of lines: without tax, and with tax. Without a column a line has the price, the discount and the taxes that Odoo knows.
     pub(super) fn counted(&self, lines: &[Value]) -> (Value, Value) {
         let (mut untaxed, mut tax, mut by_rate) = (Decimal::ZERO, Decimal::ZERO, BTreeMap::<u32, Decimal>::new());
