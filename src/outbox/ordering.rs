@@ -53,12 +53,13 @@ pub(super) fn next(
     Ok(orders.flat_map(deliverable).map(|message| message.message_id.clone()).collect())
 }
 
-/// Those of these orders that the ERP has. A refund of any other waits.
+/// Those of these orders that the ERP has. A refund of any other waits; the hand-over of an order that is being cancelled may still
+/// be on its way.
 fn at_the_erp(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec<String>, Fault> {
     let found = on_db!(db, conn => PlannedAnew(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(orders::order_id.eq_any(order_ids))
-        .filter(orders::status.ne_all([Status::Accepted, Status::Rejected]))
+        .filter(orders::status.ne_all([Status::Accepted, Status::Rejected, Status::Cancelling]))
         .select(orders::order_id))
         .load(conn));
     Ok(found?)

@@ -12,7 +12,7 @@ use super::sale::{self, Mapping};
 use super::{Session, html, imported, linked_id, not_shown};
 use crate::erp::comparison;
 use crate::erp::refund::{self, CreditNote};
-use crate::erp::{Delivery, Failure, Taken};
+use crate::erp::{Delivery, Failure, Taken, value};
 
 const MODEL: &str = "account.move";
 
@@ -45,7 +45,9 @@ impl Session<'_> {
     }
 
     async fn make_credit_note(&self, delivery: &Delivery, credit: &CreditNote) -> Result<Taken, Failure> {
-        let sale = self.find(&delivery.reference, &["name", "partner_invoice_id", "currency_id"]).await?;
+        let sale = self
+            .find(&delivery.reference, &["name", "state", "invoice_ids", "partner_invoice_id", "currency_id"])
+            .await?;
         let sale = sale.ok_or_else(|| Failure::Refused("the ERP has no sale of this order any more".to_owned()))?;
         let order = &credit.order;
         let (catalogue, products) =
@@ -56,6 +58,8 @@ impl Session<'_> {
         let mut rows: Vec<Row> = mapping.lines()?.into_iter().map(of_credit_note).collect();
         let text = |field: &str| sale.text(field).unwrap_or_default().to_owned();
         let linked = |field: &str| linked_id(&sale, field).map(|id| id.to_string()).unwrap_or_default();
+        let is_void = text("state") == "cancel" && value::records(&sale, "invoice_ids").is_empty();
+        let warning = if is_void { "The sale was cancelled and never invoiced: do not post this draft.\n" } else { "" };
         let head = [
             ("id", self.refund_id(credit).to_string()),
             ("move_type", "out_refund".to_owned()),
@@ -63,7 +67,7 @@ impl Session<'_> {
             ("currency_id/.id", linked("currency_id")),
             ("invoice_origin", text("name")),
             ("ref", credit.refund.external_refund_id.clone().unwrap_or_else(|| credit.refund_id.clone())),
-            ("narration", html(order.note.as_deref().unwrap_or_default())),
+            ("narration", html(&format!("{warning}{}", order.note.as_deref().unwrap_or_default()))),
         ];
         // The first line stands in the row of the credit note.
         rows[0].splice(0..0, head);

@@ -82,6 +82,20 @@ on_both_databases! {
         assert_eq!((erp.refunds(), relay.step().await), (vec![], 0));
     }
 
+    async fn a_cancel_lets_no_refund_overtake_its_order(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "lookup");
+        erp.script(&[Step::AcceptThenCut]);
+        let (order_id, _) = create(&shop, "one").await;
+        relay.step().await;
+        shop.post(&format!("/v1/orders/{order_id}/cancel"), "c", &json!({})).await.expect(200);
+        give_back(&world, &shop, "r1", &order_id).await;
+        relay.step().await;
+        assert_eq!(erp.refunds().len(), 0);
+        relay.drain(&world).await;
+        assert_eq!(erp.refunds(), ["web/one 5"]);
+    }
+
     async fn the_sandbox_takes_refunds(world: World) {
         let shop = world.caller(TENANT, "shop", &["orders:write", "orders:read", "payments:write", "operations:read"]);
         connect_sandbox(&world, TENANT);

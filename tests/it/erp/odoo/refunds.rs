@@ -55,6 +55,9 @@ async fn each_refund_is_one_credit_note_to_the_cent_though_answers_are_lost() {
     }
     assert_eq!(odoo.with(|odoo| odoo.credit_notes.len()), 3, "each once");
     assert_eq!(orders(&odoo)[0]["invoice_status"], "no", "the sale is left alone");
+    odoo.with(|odoo| odoo.orders[0]["state"] = json!("cancel"));
+    gateway.tell(&refund("web/1", &order(), &back("ref_4", "10", &json!([])))).await.expect("it is taken");
+    assert!(odoo.with(|odoo| odoo.credit_notes[3]["sent"][0]["narration"].to_string().contains("do not post")));
 }
 
 #[actix_web::test]
