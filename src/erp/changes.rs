@@ -40,6 +40,8 @@ pub struct ChangedSale {
     pub reference: String,
     /// Whether the sale is cancelled.
     pub cancelled: bool,
+    /// Whether the ERP has nothing more to ship.
+    pub(super) is_shipped: bool,
     /// Its lines that have a product.
     pub(super) lines: Vec<SoldLine>,
     /// All that has left the warehouse.
@@ -92,6 +94,7 @@ impl ChangedSale {
                 goods.push((line, sold, line.qty));
             }
         }
+        let last = self.parcels.last().filter(|_| self.is_shipped).map(|parcel| parcel.id);
         let shipment = |parcel: Parcel| {
             let mut items = Vec::new();
             for (line, sold, open) in &mut goods {
@@ -101,7 +104,9 @@ impl ChangedSale {
                     items.extend(line.line_id.clone().map(|line_id| ShippedLine { line_id, qty }));
                 }
             }
-            let is_last = goods.iter().all(|(.., open)| open.is_zero());
+            // A last parcel without any of the ordered goods holds their substitutes.
+            let is_last =
+                (items.is_empty() && last == Some(parcel.id)) || goods.iter().all(|(.., open)| open.is_zero());
             (parcel.number, parcel.tracking, if is_last { Contents::Rest } else { Contents::Lines(items) })
         };
         self.parcels.into_iter().map(shipment).collect()

@@ -120,10 +120,15 @@ impl ErpPoller {
         else {
             return Ok(());
         };
-        for (number, tracking, contents) in sale.shipments(&order) {
+        let shipments = sale.shipments(&order);
+        // A cancel after a parcel calls off only the rest: the customer has goods.
+        let cancelled = cancelled && shipments.is_empty();
+        for (number, mut tracking, contents) in shipments {
+            // What was erased for a customer does not come back.
+            if row.erased_at.is_some() {
+                (tracking.tracking_number, tracking.tracking_url) = (None, None);
+            }
             match known.iter().find(|known| known.external_shipment_id == number) {
-                // What was erased for a customer does not come back.
-                Some(_) if row.erased_at.is_some() => {}
                 Some(known) => self.track(erp, known, tracking).await?,
                 None => self.ship(erp, &row.order_id, (number, tracking, contents)).await?,
             }

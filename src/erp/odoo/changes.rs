@@ -21,7 +21,7 @@ impl Session<'_> {
             json!([["id", ">", after], ["origin", "!=", false], "|", shipped, "&", ["state", "=", "cancel"], changed]);
         let line = json!({"product_uom_qty": {}, "product_id": {"fields": {"default_code": {}, "type": {}}},
             "move_ids": {"fields": {"picking_id": {}, "quantity": {}, "state": {}}}});
-        let sale = json!({"origin": {}, "state": {}, "order_line": {"fields": line}, "picking_ids": {"fields": self.parcel_fields().await?}});
+        let sale = json!({"origin": {}, "delivery_status": {}, "state": {}, "order_line": {"fields": line}, "picking_ids": {"fields": self.parcel_fields().await?}});
         let question =
             json!({"domain": domain, "specification": sale, "order": "id", "limit": PAGE, "count_limit": PAGE});
         let answer = self.shown((SALE, "web_search_read"), &question).await?;
@@ -36,6 +36,7 @@ impl Session<'_> {
                 sales.push(ChangedSale {
                     reference: reference.to_owned(),
                     cancelled: state(row) == "cancel",
+                    is_shipped: row.text("delivery_status") == Some("full"),
                     lines: records(row, "order_line").iter().filter_map(sold_line).collect(),
                     parcels: records(row, "picking_ids").iter().filter_map(parcel).collect(),
                 });

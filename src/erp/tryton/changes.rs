@@ -66,6 +66,7 @@ fn changed_sale(sale: &Json) -> Option<ChangedSale> {
     Some(ChangedSale {
         reference: sale.text("web_id")?.to_owned(),
         cancelled: state(sale) == "cancelled" || is_given_up,
+        is_shipped: sale.text("shipment_state") == Some("sent"),
         lines: lines.iter().filter_map(sold_line).collect(),
         parcels: records(sale, "shipments")
             .iter()

@@ -74,6 +74,16 @@ on_both_databases! {
         assert_eq!(world.count("operations WHERE status = 'failed'"), 1);
     }
 
+    async fn substitutes_are_shipped_a_late_cancel_leaves_the_order_and_an_erased_one_gets_no_number(world: World) {
+        let odoo = FakeOdoo::start();
+        sell(&world, &connect(&world, &odoo), 1).await;
+        world.database().execute("UPDATE orders SET erased_at = created_at");
+        let mut sale = sale(1, "cancel", &[("customer", "JD1", [0.0; 3])]);
+        sale["delivery_status"] = json!("full");
+        assert_eq!(poll(&world, &odoo, &[sale]).await[0][0], Value::Null);
+        assert_eq!(world.count("orders WHERE status = 'confirmed' AND fulfilment = 'shipped'"), 1);
+    }
+
     async fn cancelled_sales_of_several_pages_cancel_their_orders_and_a_copy_cancels_none(world: World) {
         let odoo = FakeOdoo::start();
         let shop = connect(&world, &odoo);
