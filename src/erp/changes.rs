@@ -14,6 +14,9 @@ use crate::shipment::{ShippedLine, Tracking};
 /// The sales of one page.
 pub(super) const PAGE: usize = 10;
 
+/// The most parcels of a sale that are read: an order takes no more shipments.
+const MAX_PARCELS: usize = 100;
+
 /// The most characters of a tracking number.
 const MAX_NUMBER: usize = 255;
 
@@ -85,6 +88,7 @@ impl ChangedSale {
     pub fn shipments(mut self, order: &Order) -> Vec<(String, Tracking, Contents)> {
         self.lines.sort_by_key(|sold| sold.id);
         self.parcels.sort_by_key(|parcel| (parcel.tracking.shipped_at, parcel.id));
+        self.parcels.truncate(MAX_PARCELS);
         // The staff may add and delete lines, so places do not count: the second line of a SKU here is its second line there.
         let mut goods = Vec::new();
         for line in order.items.iter().filter(|line| line.kind == LineKind::Product && line.sku.is_some()) {

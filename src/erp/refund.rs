@@ -13,6 +13,9 @@ use crate::money::Currency;
 use crate::order::{LineKind, Order, OrderLine, Tax, Totals};
 use crate::refund::{Refund, RefundedLine};
 
+/// The most different taxes of an order whose refunds are spread: each earlier refund has a line for each.
+const MAX_TAXES: usize = 20;
+
 /// The credit note that an ERP is to write for a refund.
 pub(super) struct CreditNote {
     /// Our name of it.
@@ -46,6 +49,10 @@ fn given_back(refund: &Refund, earlier: &[Refund], order: &Order) -> Result<Orde
         let text =
             "the order tells no taxes, and so nobody knows those of its refund; write the credit note in the ERP";
         return Err(Failure::Conflict(text.to_owned()));
+    }
+    if by_tax(order.items.iter().map(|line| (line, Decimal::ONE))).len() > MAX_TAXES {
+        let text = format!("the order has more than {MAX_TAXES} different taxes; write the credit note in the ERP");
+        return Err(Failure::Conflict(text));
     }
     let mut credited = Vec::new();
     for earlier in earlier {
