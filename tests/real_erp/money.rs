@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::bench::{connection, create, order, relay, shop};
 use crate::harness::relay::set;
-use crate::harness::world::{World, on_both_databases};
+use crate::harness::world::{World, on_both_databases, on_postgres};
 use crate::tryton::Tryton;
 use crate::wire::Wire;
 
@@ -84,7 +84,10 @@ on_both_databases! {
         assert_eq!((tryton.count("account_payment"), tryton.count("ir_note")), (2, 1));
         assert_eq!((world.count("outbox WHERE state = 'parked'"), world.count("connections WHERE failures > 0")), (1, 0));
     }
+}
 
+// Tryton needs minutes for this table, and its sums do not depend on our database.
+on_postgres! {
     async fn sale_invoice_and_credit_notes_have_the_amounts_of_the_shop(world: World) {
         let tryton = Tryton::start();
         tryton.execute("UPDATE product_uom SET digits = 2, rounding = 0.01 WHERE symbol = 'u'");
