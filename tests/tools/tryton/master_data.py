@@ -86,6 +86,11 @@ def make_accounts(company):
     wizard.form.category_account_expense = account(company, "expense")
     wizard.form.category_account_revenue = account(company, "revenue")
     wizard.execute("create_properties")
+    # Without them Tryton posts no invoice in dollars.
+    exchange = new("account.configuration")(1)
+    exchange.currency_exchange_credit_account = account(company, "revenue")
+    exchange.currency_exchange_debit_account = account(company, "expense")
+    exchange.save()
 
 
 def make_taxes():
