@@ -50,7 +50,8 @@ impl Command for CancelledAtErp {
         let change = Change { status: Some(Status::Cancelled), ..Change::default() };
         rows::change(tx.db, &tx.call.tenant_id, &order, &change, tx.now)?;
         reservation::release_of_order(tx.db, &tx.call.tenant_id, &order.order_id, tx.now)?;
-        let goes_on = outbox::tell_shop(tx.db, cause(tx), Kind::CancelledAtErp, &order, &[])?;
+        let content = [("fulfilment", &order.fulfilment.as_str().into())];
+        let goes_on = outbox::tell_shop(tx.db, cause(tx), Kind::CancelledAtErp, &order, &content)?;
         Ok(Done {
             status: 200,
             state: Status::Cancelled.as_str(),

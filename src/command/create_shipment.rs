@@ -2,11 +2,9 @@
 
 use super::{Command, Method, Spec, Success, cause, lock_order};
 use crate::body::Body;
-use crate::db::Fault;
 use crate::idempotency::Tx;
 use crate::idempotency::answer::{Done, Stop};
 use crate::idempotency::fingerprint::Intent;
-use crate::json::Json;
 use crate::order::Fulfilment;
 use crate::order::rows::{self, Change, OrderRow};
 use crate::outbox::{self, Kind};
@@ -80,24 +78,10 @@ impl Command for CreateShipment {
         shipment::insert(tx.db, row)?;
         let change = Change { fulfilment: Some(fulfilment), ..Change::default() };
         rows::change(tx.db, tenant_id, &order, &change, tx.now)?;
-        let order = OrderRow { fulfilment, ..order };
-        let goes_on = tell_shop(tx, &order, &shipment, None)?;
+        let content = [("fulfilment", &fulfilment.as_str().into()), ("shipment", &shipment.to_json())];
+        let goes_on = outbox::tell_shop(tx.db, cause(tx), Kind::Shipped, &order, &content)?;
         Ok(Done { goes_on, ..done(201, shipment_id, order.order_id) })
     }
-}
-
-/// Leaves the shipment for the shop, and says whether there is one to tell. `replaced` is a tracking number that was wrong.
-pub(super) fn tell_shop(
-    tx: &mut Tx<'_>,
-    order: &OrderRow,
-    shipment: &Shipment,
-    replaced: Option<String>,
-) -> Result<bool, Fault> {
-    let (fulfilment, shipment, replaced) =
-        (order.fulfilment.as_str().into(), shipment.to_json(), replaced.map(Json::Text));
-    let mut content = vec![("fulfilment", &fulfilment), ("shipment", &shipment)];
-    content.extend(replaced.as_ref().map(|number| ("replacedTrackingNumber", number)));
-    outbox::tell_shop(tx.db, cause(tx), Kind::Shipped, order, &content)
 }
 
 /// The path of a shipment.

@@ -1,12 +1,14 @@
 //! `shipments.put`: the ERP tells how a shipment can be followed. Often the carrier gives the number only later.
 
-use super::create_shipment::{done, tell_shop};
-use super::{Command, Method, Spec, Success, lock_order};
+use super::create_shipment::done;
+use super::{Command, Method, Spec, Success, cause, lock_order};
 use crate::body::Body;
 use crate::idempotency::Tx;
 use crate::idempotency::answer::{Done, Stop};
 use crate::idempotency::fingerprint::Intent;
+use crate::json::Json;
 use crate::order::rows::{self, Change};
+use crate::outbox::{self, Kind};
 use crate::problem::{Code, Problem};
 use crate::shipment::{self, Shipment, Tracking};
 
@@ -67,7 +69,9 @@ impl Command for PutShipment {
         let all = shipment::read(&shipment::of_orders(tx.db, tenant_id, &[&order.order_id])?)?;
         let replaced =
             before.tracking_number.filter(|number| all.iter().all(|one| one.tracking_number.as_ref() != Some(number)));
-        let goes_on = tell_shop(tx, &order, &after, replaced)?;
+        let content =
+            [("shipment", &after.to_json()), ("replacedTrackingNumber", &replaced.map_or(Json::Null, Json::Text))];
+        let goes_on = outbox::tell_shop(tx.db, cause(tx), Kind::Shipped, &order, &content)?;
         Ok(Done { goes_on, ..done(200, self.shipment_id, order.order_id) })
     }
 }

@@ -141,7 +141,12 @@ impl Client {
             return Ok(answer);
         }
         url.query_pairs_mut().append_pair("consumer_key", key).append_pair("consumer_secret", secret);
-        self.send_up_to(request(url), most).await
+        let mut answer = self.send_up_to(request(url), most).await?;
+        if !(200..300).contains(&answer.status) {
+            // An error page may quote the address, and its words go into logs and operations.
+            answer.body = answer.body.replace(secret, "…");
+        }
+        Ok(answer)
     }
 
     /// As [`Client::send`], for answers of up to `most` bytes.

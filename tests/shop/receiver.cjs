@@ -23,10 +23,11 @@ function accepted(result) {
   return result;
 }
 
-async function take(shop, ctx, webhookId, { type, externalOrderId, shipment }) {
+async function take(shop, ctx, webhookId, { type, externalOrderId, fulfilment, shipment }) {
   const orders = shop.get(OrderService);
   const order = await orders.findOneByCode(ctx, externalOrderId, ['fulfillments']);
   if (type === 'order.cancelled_at_erp') {
+    if (fulfilment !== 'open') accepted({ errorCode: 'SHIPPED', message: 'Goods have left already: refund the rest by hand.' });
     if (order.state !== 'Cancelled') accepted(await orders.cancelOrder(ctx, { orderId: order.id, cancelShipping: true }));
     return;
   }

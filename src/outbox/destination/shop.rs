@@ -178,11 +178,15 @@ impl Woocommerce {
                 Some("completed") => {
                     Err(Failure::Refused("the shop has completed the order; cancel or refund it there".to_owned()))
                 }
+                _ if message.document.text("fulfilment") != Some(Fulfilment::Open.as_str()) => Err(Failure::Refused(
+                    "goods of the order have left already; refund the rest in the shop".to_owned(),
+                )),
                 _ => Ok((path, vec![("PUT", String::new(), Some(json!({ "status": "cancelled" })))])),
             };
         }
         let shipment = message.document.get("shipment").and_then(Shipment::read).ok_or_else(unreadable)?;
-        for list in ShownIn::fitting(&shipment) {
+        let replaced = message.document.text("replacedTrackingNumber");
+        for list in ShownIn::fitting(&shipment, replaced) {
             let path = list.path(order_id);
             let Some(listed) = self.ask("GET", &path, None, message.now).await.map_err(nothing_changed)? else {
                 continue;
@@ -191,9 +195,7 @@ impl Woocommerce {
                 listed.as_array().ok_or_else(|| Failure::NotDelivered(format!("{path} of the shop is no list")))?;
             let writes = match list {
                 ShownIn::Fulfillments => Vec::from_iter(parcel::fulfillment(listed, &shipment)),
-                ShownIn::Trackings => {
-                    parcel::trackings(listed, &shipment, message.document.text("replacedTrackingNumber"))
-                }
+                ShownIn::Trackings => parcel::trackings(listed, &shipment, replaced),
                 ShownIn::Notes => Vec::from_iter(parcel::note(listed, &shipment, &self.heading)),
             };
             return Ok((path, writes));

@@ -26,10 +26,10 @@ pub enum ShownIn {
 }
 
 impl ShownIn {
-    /// The lists that can hold this shipment, the best first.
-    pub fn fitting(shipment: &Shipment) -> impl Iterator<Item = ShownIn> {
+    /// The lists that can hold this shipment, or the number that it has `replaced`; the best first.
+    pub fn fitting(shipment: &Shipment, replaced: Option<&str>) -> impl Iterator<Item = ShownIn> {
         let fulfillments = (!shipment.items.is_empty()).then_some(ShownIn::Fulfillments);
-        let trackings = shipment.tracking_number.is_some().then_some(ShownIn::Trackings);
+        let trackings = shipment.tracking_number.as_deref().or(replaced).is_some().then_some(ShownIn::Trackings);
         [fulfillments, trackings, Some(ShownIn::Notes)].into_iter().flatten()
     }
 
@@ -92,7 +92,7 @@ pub fn trackings(listed: &[Json], shipment: &Shipment, replaced: Option<&str>) -
     if let Some(wrong) = find(replaced).filter(|wrong| Some(*wrong) != known) {
         writes.push(("DELETE", format!("/{}", id_in(wrong, "tracking_id").unwrap_or_default()), None));
     }
-    if known.is_none() {
+    if known.is_none() && shipment.tracking_number.is_some() {
         let carrier = shipment.carrier.as_deref().unwrap_or_default();
         let mut body = json!({ "tracking_provider": carrier, "tracking_number": shipment.tracking_number });
         if let Some(at) = &shipment.shipped_at {

@@ -140,6 +140,14 @@ on_both_databases! {
         sold.ships_in_two_parcels().await;
         assert_eq!(sold.listed("shipment-trackings", "tracking_number"), ["N1", "N2"]);
         assert_eq!(sold.listed("notes", "note"), ["Shipped: OUT/2"], "the plugin takes nothing without a number");
+
+        // People open the order again in the shop, and clear the number in the ERP.
+        sold.shop.with(|shop| shop.order["status"] = "processing".into());
+        let second = text(&world.rows("SELECT shipment_id FROM shipments ORDER BY external_shipment_id")[1], "shipment_id");
+        send(sold.erp.command(Method::PUT, &format!("/v1/shipments/{second}"), "cleared", &json!({"carrier": "DHL"}))).await.expect(200);
+        sold.relay.drain(&world).await;
+        assert_eq!(sold.listed("shipment-trackings", "tracking_number"), ["N1"]);
+        assert_eq!((sold.status().as_str(), sold.shop.requests("POST notes")), ("processing", 1));
     }
 
     async fn a_shop_with_neither_writes_each_note_once(world: World) {
@@ -172,6 +180,17 @@ on_both_databases! {
         assert!(history.contains("orders.cancelled") && history.contains("order.cancelled_at_erp"), "{history}");
         let page = page_at(&world, &format!("/desk/orders/{}", sold.order_id)).await;
         assert!(page.contains("Cancelled in the ERP") && page.contains("Shop, attempt 2"), "{page}");
+    }
+
+    async fn a_cancel_after_a_parcel_is_left_to_a_person_and_no_error_shows_the_key(world: World) {
+        let sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
+        sold.shop.script("GET notes", &[Say::Page(401), Say::Words("no ?consumer_secret=cs here")]);
+        let told = text(&sold.ship("OUT/1", json!({"items": [{"lineId": "108", "qty": 1}]})).await, "operationId");
+        cancelled(&world, &sold.order_id, b"SO-1/cancelled").await;
+        sold.relay.drain(&world).await;
+        assert_eq!(operation(&sold.erp, &told).await["shop"]["attempts"][0]["detail"], "the shop answered 503 'no ?consumer_secret=… here'");
+        let stuck = sold.erp.get("/v1/stuck").await.expect(200).json()["stuck"].take();
+        assert_eq!((&stuck[0]["kind"], sold.status().as_str()), (&json!("order.cancelled_at_erp"), "processing"));
     }
 
     async fn what_a_shop_refuses_waits_for_a_person_and_holds_up_what_follows(world: World) {

@@ -65,6 +65,10 @@ impl Behaviour for Woocommerce {
         answer(404, "", r#"{"code":"woocommerce_rest_order_invalid_id","message":"Invalid order ID."}"#)
     }
 
+    fn refusal_in(_: &str, words: &str) -> String {
+        answer(503, "", &format!("<title>{words}</title>"))
+    }
+
     fn nothing() -> String {
         answer(200, "", "[]")
     }
