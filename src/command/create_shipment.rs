@@ -14,6 +14,9 @@ use crate::shipment::{self, Shipment, ShipmentRow};
 /// The most shipments of an order: each read of the order loads them all.
 const MAX_SHIPMENTS: usize = 100;
 
+/// The most items of the shipments before the last one together.
+const MAX_ITEMS: usize = 2_000;
+
 /// The shipment that has left.
 #[derive(Clone, Debug)]
 pub struct CreateShipment(Shipment);
@@ -126,14 +129,17 @@ impl CreateShipment {
             return Err(too_much("All of the order is shipped already.").into());
         }
         let sent = rows::whole(tx.db, &tx.call.tenant_id, order)?;
-        let taken = shipment::taken(&sent, &shipment::read(known)?, self.0.items);
+        let before = shipment::read(known)?;
+        let taken = shipment::taken(&sent, &before, self.0.items);
         let (items, fulfilment) = taken.map_err(|details| {
             let detail = "More of the lines in 'details' would be shipped than is open.";
             Problem { details, ..too_much(detail) }
         })?;
-        if fulfilment != Fulfilment::Shipped && known.len() + 1 >= MAX_SHIPMENTS {
-            let detail =
-                format!("An order has at most {MAX_SHIPMENTS} shipments. Tell of the rest as one, without 'items'.");
+        let all_items = items.len() + before.iter().map(|shipment| shipment.items.len()).sum::<usize>();
+        if fulfilment != Fulfilment::Shipped && (known.len() + 1 >= MAX_SHIPMENTS || all_items > MAX_ITEMS) {
+            let detail = format!(
+                "An order has at most {MAX_SHIPMENTS} shipments with {MAX_ITEMS} items. Tell of the rest as one, without 'items'."
+            );
             return Err(too_much(&detail).into());
         }
         Ok((Shipment { items, ..self.0 }, fulfilment))
