@@ -1,6 +1,6 @@
 //! Every setting, read once when the program starts: from `.env` and from the environment, which wins. Nothing else in
-//! the crate reads the environment. The table of settings in `settings` is the only list of names and defaults; the
-//! parsing here, the error texts and the test of `.env.example` all use it.
+//! the crate reads the environment. `.env.example` has the name, the default and the meaning of each setting, and
+//! [`Config::read`] has its limits.
 
 mod bad;
 mod cors;
@@ -8,7 +8,6 @@ mod database;
 mod environment;
 mod secrets;
 mod settings;
-mod value;
 
 use std::io::{self, IsTerminal};
 use std::net::SocketAddr;
@@ -20,19 +19,20 @@ pub use cors::CorsOrigins;
 pub use database::DatabaseUrl;
 pub use environment::refuse_unknown;
 pub use secrets::Secrets;
-pub use settings::{SETTINGS, Setting};
+pub use settings::settings;
 
-use settings as setting;
+use settings::{Variables, address, allowing, duration, duration_from, log_filter, number, switch, word_or};
 
 /// The prefix of the variables that hold secrets of connections. They are no settings: their names are free, and only
 /// what bears this prefix can be named as the secret of a connection, so that no other variable can be sent out.
 pub const SECRET_PREFIX: &str = "ORDERS_SECRET_";
 
-const SECOND: Duration = Duration::from_secs(1);
-const MINUTE: Duration = Duration::from_mins(1);
-const DAY: Duration = Duration::from_hours(24);
+const DATABASE_URLS: &str = "sqlite://<path of a file> or postgres://<user>:<password>@<host>:<port>/<database>, with '@', '/', '%' \
+    and blanks in a password percent-encoded";
 
-/// All settings, parsed and checked. The meaning, the default and the limits of each are those of its row in [`SETTINGS`].
+const ORIGINS: &str = "*, or origins such as https://shop.example separated by commas, or nothing for none";
+
+/// All settings, parsed and checked.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// `DATABASE_URL`: where the orders are kept.
@@ -96,41 +96,40 @@ impl Config {
     /// # Errors
     /// The first setting that is not allowed.
     pub fn read(lookup: impl Fn(&str) -> Option<String>) -> Result<Config, BadSetting> {
-        let from = value::Reader::new(lookup);
-        let database = from.read(&setting::DATABASE_URL, value::database)?;
-        let demo = from.read(&setting::DEMO, value::switch(demo_by_itself(&database, io::stdout().is_terminal())))?;
-        let replay_window = from.read(&setting::REPLAY_WINDOW, value::duration(MINUTE..=3650 * DAY))?;
-        let erp_timeout =
-            from.read(&setting::ERP_TIMEOUT, value::duration(Duration::from_millis(100)..=10 * MINUTE))?;
+        let from = Variables(&lookup);
+        let database = from.read("DATABASE_URL", allowing(DATABASE_URLS, DatabaseUrl::parse))?;
+        let demo = from.read("ORDERS_DEMO", word_or("auto", switch()))?;
+        let pool_size = from.read("ORDERS_POOL_SIZE", word_or("auto", number(1..=256)))?;
+        let replay_window = from.read("ORDERS_REPLAY_WINDOW", duration("1m", "3650d"))?;
+        let shortest_memory = ("ORDERS_REPLAY_WINDOW", replay_window);
+        let erp_timeout = from.read("ORDERS_ERP_TIMEOUT", duration("100ms", "10m"))?;
+        let shortest_lease = ("1.25 times ORDERS_ERP_TIMEOUT", erp_timeout * 5 / 4);
         Ok(Config {
+            demo: demo.unwrap_or_else(|| demo_by_itself(&database, io::stdout().is_terminal())),
             database,
-            bind: from.read(&setting::BIND, value::address)?,
-            metrics_bind: from.read(&setting::METRICS_BIND, value::address_or_none)?,
-            drain: from.read(&setting::DRAIN, value::duration(Duration::ZERO..=10 * MINUTE))?,
-            pool_size: from.read(&setting::POOL_SIZE, value::number_or_auto(automatic_pool_size(), 1..=256))?,
-            pool_timeout: from
-                .read(&setting::POOL_TIMEOUT, value::duration(Duration::from_millis(10)..=60 * SECOND))?,
-            wait_limit: from.read(&setting::WAIT_LIMIT, value::duration(Duration::ZERO..=60 * SECOND))?,
+            bind: from.read("ORDERS_BIND", address())?,
+            metrics_bind: from.read("ORDERS_METRICS_BIND", word_or("", address()))?,
+            drain: from.read("ORDERS_DRAIN", duration("0s", "10m"))?,
+            pool_size: pool_size.unwrap_or_else(automatic_pool_size),
+            pool_timeout: from.read("ORDERS_POOL_TIMEOUT", duration("10ms", "60s"))?,
+            wait_limit: from.read("ORDERS_WAIT_LIMIT", duration("0s", "60s"))?,
             replay_window,
-            key_memory: from.read(&setting::KEY_MEMORY, value::duration(replay_window..=36_500 * DAY))?,
-            cleaner_interval: from
-                .read(&setting::CLEANER_INTERVAL, value::duration_or_off(Duration::from_millis(100)..=DAY))?,
-            max_body: from.read(&setting::MAX_BODY, value::number(1024..=16 * 1024 * 1024))?,
-            body_timeout: from
-                .read(&setting::BODY_TIMEOUT, value::duration(Duration::from_millis(100)..=5 * MINUTE))?,
-            rate_limit: from.read(&setting::RATE_LIMIT, value::number(0..=100_000))?,
-            cors_origins: from.read(&setting::CORS_ORIGINS, CorsOrigins::parse)?,
-            relay: from.read(&setting::RELAY, value::on_or_off)?,
-            relay_interval: from.read(&setting::RELAY_INTERVAL, value::duration(Duration::from_millis(10)..=MINUTE))?,
-            relay_parallel: from.read(&setting::RELAY_PARALLEL, value::number(1..=64))?,
-            lease: from.read(&setting::LEASE, value::duration(erp_timeout * 5 / 4..=60 * MINUTE))?,
+            key_memory: from.read("ORDERS_KEY_MEMORY", duration_from(shortest_memory, "36500d"))?,
+            cleaner_interval: from.read("ORDERS_CLEANER_INTERVAL", word_or("off", duration("100ms", "24h")))?,
+            max_body: from.read("ORDERS_MAX_BODY", number(1024..=16 * 1024 * 1024))?,
+            body_timeout: from.read("ORDERS_BODY_TIMEOUT", duration("100ms", "5m"))?,
+            rate_limit: from.read("ORDERS_RATE_LIMIT", number(0..=100_000))?,
+            cors_origins: from.read("ORDERS_CORS_ORIGINS", allowing(ORIGINS, CorsOrigins::parse))?,
+            relay: from.read("ORDERS_RELAY", switch())?,
+            relay_interval: from.read("ORDERS_RELAY_INTERVAL", duration("10ms", "1m"))?,
+            relay_parallel: from.read("ORDERS_RELAY_PARALLEL", number(1..=64))?,
+            lease: from.read("ORDERS_LEASE", duration_from(shortest_lease, "1h"))?,
             erp_timeout,
-            erp_settle: from.read(&setting::ERP_SETTLE, value::duration(Duration::ZERO..=DAY))?,
-            erp_allow_private: from.read(&setting::ERP_ALLOW_PRIVATE, value::on_or_off)?,
+            erp_settle: from.read("ORDERS_ERP_SETTLE", duration("0s", "1d"))?,
+            erp_allow_private: from.read("ORDERS_ERP_ALLOW_PRIVATE", switch())?,
             retry: retry(&from)?,
-            demo,
-            log_filter: from.read(&setting::RUST_LOG, value::log_filter)?,
-            log_format: from.read(&setting::LOG, LogFormat::from_text)?,
+            log_filter: from.read("RUST_LOG", log_filter())?,
+            log_format: from.read("ORDERS_LOG", allowing("text or json", LogFormat::from_text))?,
             secrets: Secrets::default(),
         })
     }
@@ -168,13 +167,13 @@ crate::token_enum! {
 }
 
 /// The four settings of the retry policy.
-fn retry<F: Fn(&str) -> Option<String>>(from: &value::Reader<F>) -> Result<Retry, BadSetting> {
-    let base = from.read(&setting::RETRY_BASE, value::duration(Duration::from_millis(1)..=60 * MINUTE))?;
+fn retry(from: &Variables<'_>) -> Result<Retry, BadSetting> {
+    let base = from.read("ORDERS_RETRY_BASE", duration("1ms", "1h"))?;
     Ok(Retry {
         base,
-        cap: from.read(&setting::RETRY_CAP, value::duration(base..=DAY))?,
-        attempts: from.read(&setting::RETRY_ATTEMPTS, value::number(1..=1000))?,
-        budget: from.read(&setting::RETRY_BUDGET, value::duration(SECOND..=30 * DAY))?,
+        cap: from.read("ORDERS_RETRY_CAP", duration_from(("ORDERS_RETRY_BASE", base), "1d"))?,
+        attempts: from.read("ORDERS_RETRY_ATTEMPTS", number(1..=1000))?,
+        budget: from.read("ORDERS_RETRY_BUDGET", duration("1s", "30d"))?,
     })
 }
 

@@ -1,17 +1,17 @@
 //! What can be wrong with the settings, each as one line for the operator. No secret is ever part of it.
 
-use super::Setting;
-
 /// A setting that stops the start. Its text is one line: it names the setting, says what is wrong and what is allowed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadSetting {
     /// The value is not allowed.
-    #[error("{} is '{shown}': allowed is {}", setting.name, setting.allowed)]
+    #[error("{name} is '{shown}': allowed is {allowed}")]
     Value {
         /// The setting.
-        setting: Setting,
+        name: &'static str,
         /// Its value, escaped, without secrets.
         shown: String,
+        /// What is allowed, in words.
+        allowed: String,
     },
     /// No setting has this name.
     #[error("{name} is not a setting of this service: the nearest is {nearest}, and .env.example lists them all")]

@@ -45,7 +45,7 @@ impl DatabaseUrl {
     /// to exist, because a wrong path must not become a new empty database.
     #[must_use]
     pub fn is_default(&self) -> bool {
-        let default = super::settings::DATABASE_URL.default.trim_start_matches("sqlite://");
+        let default = super::settings::default("DATABASE_URL").trim_start_matches("sqlite://");
         matches!(self, DatabaseUrl::Sqlite(path) if path == Path::new(default))
     }
 }

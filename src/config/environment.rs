@@ -6,8 +6,8 @@ use std::ffi::OsString;
 use std::fs;
 use std::path::PathBuf;
 
-use super::settings::RETIRED;
-use super::{BadSetting, SECRET_PREFIX, SETTINGS};
+use super::settings::{RETIRED, settings};
+use super::{BadSetting, SECRET_PREFIX};
 
 /// All variables that concern the service. The file is read into a map and not into the environment, because changing
 /// the environment of a running process is not safe when other threads read it.
@@ -39,7 +39,7 @@ fn merge(
 }
 
 fn concerns_the_service(name: &str) -> bool {
-    name.starts_with("ORDERS_") || name == "PGOPTIONS" || SETTINGS.iter().any(|setting| setting.name == name)
+    name.starts_with("ORDERS_") || name == "PGOPTIONS" || settings().any(|(known, _)| known == name)
 }
 
 /// Stands for a `$` while the file is parsed. No text has this letter.
@@ -84,7 +84,7 @@ fn unusable(error: &dotenvy::Error) -> BadSetting {
 /// The first unknown name, with the nearest one that is known.
 pub fn refuse_unknown<'a>(names: impl Iterator<Item = &'a str>) -> Result<(), BadSetting> {
     for name in names.filter(|name| name.starts_with("ORDERS_") && !name.starts_with(SECRET_PREFIX)) {
-        if !RETIRED.contains(&name) && !SETTINGS.iter().any(|setting| setting.name == name) {
+        if !RETIRED.contains(&name) && !settings().any(|(known, _)| known == name) {
             return Err(BadSetting::Unknown { name: name.escape_debug().to_string(), nearest: nearest(name) });
         }
     }
@@ -93,7 +93,7 @@ pub fn refuse_unknown<'a>(names: impl Iterator<Item = &'a str>) -> Result<(), Ba
 
 fn nearest(name: &str) -> &'static str {
     let distance = |known: &&str| strsim::damerau_levenshtein(known, name);
-    SETTINGS.iter().map(|setting| setting.name).min_by_key(distance).expect("the table of settings is not empty")
+    settings().map(|(known, _)| known).min_by_key(distance).expect("there are settings")
 }
 
 #[cfg(test)]

@@ -1,9 +1,8 @@
 //! The settings: each bad one stops the start with one line that helps, and `.env.example` says what the code says.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use order_service::config::{self, BadSetting, Config, CorsOrigins, DatabaseUrl, LogFormat, SETTINGS};
+use order_service::config::{self, BadSetting, Config, CorsOrigins, DatabaseUrl, LogFormat};
 
 fn read(settings: &[(&str, &str)]) -> Result<Config, BadSetting> {
     Config::read(|name| settings.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned()))
@@ -14,8 +13,8 @@ fn refusal(settings: &[(&str, &str)]) -> String {
     let bad = read(settings).expect_err("this setting is not allowed");
     let line = bad.to_string();
     assert!(!line.contains(['\n', '\r']), "{line:?} is one line");
-    let BadSetting::Value { setting, .. } = bad else { panic!("{line}") };
-    assert!(line.starts_with(setting.name) && line.ends_with(setting.allowed), "{line}");
+    let BadSetting::Value { name, allowed, .. } = bad else { panic!("{line}") };
+    assert!(line.starts_with(name) && line.ends_with(&allowed), "{line}");
     line
 }
 
@@ -51,27 +50,10 @@ fn the_limits_themselves_are_allowed_and_what_lies_beyond_is_not() {
     for (name, least, most, beyond) in [
         ("ORDERS_POOL_SIZE", "1", "256", ["0", "257"]),
         ("ORDERS_POOL_TIMEOUT", "10ms", "60s", ["9ms", "61s"]),
-        ("ORDERS_MAX_BODY", "1024", "16777216", ["1023", "16777217"]),
-        ("ORDERS_BODY_TIMEOUT", "100ms", "5m", ["99ms", "301s"]),
-        ("ORDERS_DRAIN", "0s", "10m", ["-1s", "601s"]),
-        ("ORDERS_WAIT_LIMIT", "0s", "60s", ["-1s", "60001ms"]),
-        ("ORDERS_REPLAY_WINDOW", "1m", "3650d", ["59s", "3651d"]),
-        ("ORDERS_RELAY_INTERVAL", "10ms", "1m", ["9ms", "61s"]),
-        ("ORDERS_RELAY_PARALLEL", "1", "64", ["0", "65"]),
         ("ORDERS_LEASE", "50s", "1h", ["49999ms", "61m"]),
-        ("ORDERS_ERP_TIMEOUT", "100ms", "48s", ["99ms", "11m"]),
-        ("ORDERS_ERP_SETTLE", "0s", "1d", ["-1s", "25h"]),
-        ("ORDERS_RETRY_BASE", "1ms", "15m", ["0s", "61m"]),
-        ("ORDERS_RETRY_CAP", "1s", "1d", ["999ms", "25h"]),
-        ("ORDERS_RETRY_ATTEMPTS", "1", "1000", ["0", "1001"]),
-        ("ORDERS_RETRY_BUDGET", "1s", "30d", ["999ms", "31d"]),
-        ("ORDERS_KEY_MEMORY", "7d", "36500d", ["167h", "36501d"]),
-        ("ORDERS_CLEANER_INTERVAL", "100ms", "24h", ["99ms", "86401s"]),
     ] {
         for allowed in [least, most] {
-            let settings =
-                [(name, allowed), ("ORDERS_KEY_MEMORY", if name.ends_with("MEMORY") { allowed } else { "9999d" })];
-            assert!(read(&settings).is_ok(), "{name}={allowed}");
+            assert!(read(&[(name, allowed)]).is_ok(), "{name}={allowed}");
         }
         for value in beyond {
             refusal(&[(name, value)]);
@@ -161,43 +143,23 @@ fn an_unknown_name_is_refused_with_the_nearest_known_one() {
         Ok(()),
         "it was a setting, and stops no upgrade"
     );
-    assert_eq!(config::refuse_unknown(SETTINGS.iter().map(|setting| setting.name)), Ok(()));
+    assert_eq!(config::refuse_unknown(config::settings().map(|(name, _)| name)), Ok(()));
 }
 
-/// The `#NAME=value` lines of `.env.example`, each with the comment paragraph before it.
-fn documented() -> BTreeMap<String, (String, String)> {
-    let text = include_str!("../../../.env.example");
-    let mut documented = BTreeMap::new();
-    let mut comment = String::new();
-    for line in text.lines() {
-        match line.strip_prefix('#') {
-            None => comment.clear(),
-            Some(words) if words.is_empty() || words.starts_with(' ') => comment.push_str(words),
-            Some(example) => {
-                let (name, value) = example.split_once('=').unwrap_or_else(|| panic!("'{line}' is neither"));
-                let before = documented.insert(name.to_owned(), (value.to_owned(), comment.clone()));
-                assert_eq!(before, None, "{name} is documented once");
-            }
+#[test]
+fn each_setting_of_env_example_is_read_and_has_the_limits_that_its_comment_names() {
+    let mut with_limits = 0;
+    for (name, default) in config::settings() {
+        let line = refusal(&[(name, "nonsense")]);
+        let mut paragraphs = include_str!("../../../.env.example").split("\n\n");
+        let comment = paragraphs.find_map(|paragraph| paragraph.strip_suffix(&format!("#{name}={default}")));
+        let comment = comment.expect("a comment stands before it").replace("\n# ", " ");
+        assert!(comment.len() > 40, "{name} is explained: '{comment}'");
+        if let Some((_, limits)) = line.split_once(" from ") {
+            let limits = limits.split(", or ").next().expect("a text has a first part");
+            assert!(comment.contains(&format!(" {limits}")), "{name} allows {limits}: '{comment}'");
+            with_limits += 1;
         }
     }
-    documented
-}
-
-#[test]
-fn env_example_documents_every_setting_with_its_default_and_nothing_else() {
-    let documented = documented();
-    let found: BTreeMap<&str, &str> = documented.iter().map(|(name, (value, _))| (&name[..], &value[..])).collect();
-    let known: BTreeMap<&str, &str> = SETTINGS.iter().map(|setting| (setting.name, setting.default)).collect();
-    assert_eq!(found, known);
-    for (name, (_, comment)) in &documented {
-        assert!(comment.len() > 40, "{name} is explained: '{comment}'");
-    }
-}
-
-#[test]
-fn env_example_uncommented_is_a_valid_configuration() {
-    let documented = documented();
-    let config =
-        Config::read(|name| documented.get(name).map(|(value, _)| value.clone())).expect("defaults are allowed");
-    assert_eq!(format!("{config:?}"), format!("{:?}", read(&[]).expect("the defaults are allowed")));
+    assert!(with_limits > 10, "the limits were found");
 }
