@@ -9,7 +9,7 @@ use crate::body::Body;
 use crate::db::schema::{attempts, interventions, operations, order_names, orders, outbox};
 use crate::db::{self, Db, Fault, LOCK_WAIT};
 use crate::order::rows::{self, OrderRow};
-use crate::order::{Address, Discount, Order, OrderLine};
+use crate::order::{Address, Discount, Order, OrderLine, OrderPayment};
 use crate::outbox::audit_log::{self, Entry};
 use crate::outbox::{self as messages, Kind, State};
 use crate::refund::{self, Refund};
@@ -166,13 +166,13 @@ fn without_person(order: Order) -> Order {
         customer_id: order.customer_id.filter(|id| !id.contains('@')),
         customer: None,
         currency: order.currency,
-        items: order.items.into_iter().map(|line| OrderLine { attributes: Vec::new(), ..line }).collect(),
+        items: order.items.into_iter().map(line_without_person).collect(),
         prices_include_tax: order.prices_include_tax,
         totals: order.totals,
-        discounts: order.discounts.into_iter().map(|discount| Discount { code: None, ..discount }).collect(),
+        discounts: order.discounts.into_iter().map(discount_without_person).collect(),
         billing_address: order.billing_address.map(country_alone),
         shipping_address: order.shipping_address.map(country_alone),
-        payment: order.payment,
+        payment: order.payment.map(payment_without_person),
         channel: order.channel,
         external_order_id: order.external_order_id,
         external_order_number: order.external_order_number,
@@ -180,6 +180,34 @@ fn without_person(order: Order) -> Order {
         note: None,
         extensions: None,
     }
+}
+
+/// An attribute may be an engraved name.
+fn line_without_person(line: OrderLine) -> OrderLine {
+    OrderLine {
+        attributes: Vec::new(),
+        line_id: line.line_id,
+        parent_line_id: line.parent_line_id,
+        kind: line.kind,
+        sku: line.sku,
+        name: line.name,
+        qty: line.qty,
+        unit: line.unit,
+        price_base_qty: line.price_base_qty,
+        unit_price: line.unit_price,
+        total: line.total,
+        taxes: line.taxes,
+    }
+}
+
+/// A code may be made for one customer.
+fn discount_without_person(Discount { code: _, kind, amount, tax_amount, applies_to }: Discount) -> Discount {
+    Discount { code: None, kind, amount, tax_amount, applies_to }
+}
+
+/// The books need all of it.
+fn payment_without_person(OrderPayment { method, status, reference, amount }: OrderPayment) -> OrderPayment {
+    OrderPayment { method, status, reference, amount }
 }
 
 /// The tax depends on the country.
