@@ -58,7 +58,8 @@ impl Visit {
         let read =
             move |db: &mut Db, tenant_id: &str| Ok((db.now()?, stuck::tally(db, tenant_id)?, query(db, tenant_id)?));
         let (now, tally, found) = self.read(read).await?;
-        Ok((Frame::new(self, now, tally.count), found))
+        let here = self.request.uri().path_and_query().map_or("/desk", |path| path.as_str());
+        Ok((Frame::new(&self.who, here, [self.field("q"), self.field("done")], now, tally.count), found))
     }
 
     /// Runs a query for the tenant.

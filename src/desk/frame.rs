@@ -1,6 +1,6 @@
 //! What stands around every page: where one is, who is signed in, how much waits for people, and what was just done.
 
-use super::door::Visit;
+use crate::api_key::Principal;
 use crate::db;
 
 /// What stands around a page.
@@ -36,19 +36,17 @@ const NOTICES: &[(&str, &str)] = &[
 ];
 
 impl Frame {
-    /// The frame of this visit.
-    pub fn new(visit: &Visit, now: db::Instant, stuck: i64) -> Frame {
-        let done = visit.field("done");
-        let here = visit.request.uri().path_and_query().map_or("/desk", |path| path.as_str());
+    /// The frame of the page at the address `here`, whose query has the fields `q` and `done`.
+    pub fn new(who: &Principal, here: &str, [q, done]: [&str; 2], now: db::Instant, stuck: i64) -> Frame {
         Frame {
             stamp: super::assets::STAMP.as_str(),
-            who: visit.who.client_id.clone(),
-            tenant: visit.who.tenant_id.clone(),
-            may_decide: visit.who.has_scope("operations:manage"),
-            may_cancel: visit.who.has_scope("orders:write"),
+            who: who.client_id.clone(),
+            tenant: who.tenant_id.clone(),
+            may_decide: who.has_scope("operations:manage"),
+            may_cancel: who.has_scope("orders:write"),
             stuck,
             now,
-            q: visit.field("q").to_owned(),
+            q: q.to_owned(),
             here: without_done(here),
             notice: NOTICES.iter().find(|(name, _)| *name == done).map(|(_, words)| *words),
         }

@@ -2,7 +2,6 @@
 
 use email_address::{EmailAddress, Options};
 
-use super::template::one_line;
 use crate::order::{Customer, Order};
 
 /// The customer of an order, as a mail names them.
@@ -38,6 +37,13 @@ pub fn name(customer: &Customer) -> Option<String> {
         (Some(first), Some(last)) => Some(format!("{first} {last}")),
         (first, last) => first.or(last),
     })
+}
+
+/// A text that came from outside, on one line: what breaks lines, and other control characters, become single blanks.
+#[must_use]
+pub fn one_line(text: &str) -> String {
+    let words = text.split(|character: char| character.is_control() || character.is_whitespace());
+    words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use minijinja::{AutoEscape, Environment, UndefinedBehavior};
 use rust_decimal::Decimal;
 use serde::Serialize;
 
-use super::recipient;
+use super::recipient::{self, one_line};
 use crate::db::Fault;
 use crate::money::{Currency, exact};
 use crate::order::{Order, OrderLine};
@@ -135,13 +135,6 @@ fn localised(decimal: &str, locale: Locale) -> String {
         Locale::De => decimal.replace('.', ","),
         Locale::En => decimal.to_owned(),
     }
-}
-
-/// A text that came from outside, on one line: what breaks lines, and other control characters, become single blanks.
-#[must_use]
-pub fn one_line(text: &str) -> String {
-    let words = text.split(|character: char| character.is_control() || character.is_whitespace());
-    words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]
