@@ -70,7 +70,7 @@ impl Service {
             pools: pools.clone(),
             gate: Gate::default(),
             large_bodies: Arc::new(Semaphore::new(config::cores())),
-            places: Shares::new(PLACES * config.pool_size as usize),
+            places: Shares::new(PLACES * pools.vital().usage().max as usize),
             large_places: Shares::new(1),
             pool_timeout: config.pool_timeout,
             wait_limit: config.wait_limit,

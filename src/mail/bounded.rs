@@ -11,7 +11,8 @@ use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 
 /// The most bytes that a mail server may say in one conversation, its certificates included. A usual one says a few thousand.
-const MOST: usize = 256 * 1024;
+/// lettre reads a reply anew with each line, so the time grows with the square of this.
+const MOST: usize = 32 * 1024;
 
 /// A connection that ends with an error when the other side has said too much.
 #[derive(Debug)]

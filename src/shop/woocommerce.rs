@@ -150,6 +150,9 @@ impl Settings {
     }
 }
 
+/// The most entries in a list of an order: more than any valid one has. Two bytes of each become kilobytes here.
+const MAX_ENTRIES: usize = 2_000;
+
 /// How far an order is in the shop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
@@ -203,6 +206,10 @@ impl Snapshot {
                 "The shop sent no order but an error: {words} Either the order was deleted before it was sent, or the person who \
                  made the webhook is gone: then save the webhook anew."
             ));
+        }
+        let lists = ["line_items", "fee_lines", "shipping_lines", "coupon_lines", "refunds"];
+        if let Some(name) = lists.into_iter().find(|name| read::list(&body, name).len() > MAX_ENTRIES) {
+            return Err(format!("The order has more than {MAX_ENTRIES} entries in '{name}'. Make it by hand."));
         }
         let stage = match text(&body, "status").as_deref() {
             None | Some(TRASH) => Stage::Deleted,
