@@ -19,6 +19,7 @@ mod fault;
 mod migrate;
 mod planned_anew;
 mod pool;
+mod pools;
 mod postgres;
 pub mod schema;
 mod text_enum;
@@ -29,7 +30,8 @@ pub use cursor::Cursor;
 pub use fault::{FAULT_LOG, Fault};
 pub use migrate::{MigrateError, migrate, migrations_pending, revert};
 pub use planned_anew::PlannedAnew;
-pub use pool::{OpenError, Pool, Pools, Usage};
+pub use pool::{Pool, Usage};
+pub use pools::{OpenError, Pools};
 pub use postgres::Postgres;
 
 /// How long a statement outside a transaction waits for a lock on PostgreSQL (`lock_timeout` in `connect`). A transaction says for

@@ -11,7 +11,8 @@ use diesel::sqlite::SqliteConnection;
 use diesel::{ConnectionError, sql_query};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use super::pool::{one_line, require_directory};
+use super::pool::one_line;
+use super::pools::require_directory;
 use super::{Db, OpenError, Postgres, citus};
 use crate::config::DatabaseUrl;
 

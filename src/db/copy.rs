@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use diesel::prelude::*;
 use diesel::sql_types::Text;
 
-use super::pool::{lock_file, require_directory};
+use super::pools::{lock_file, require_directory};
 use super::{Db, OpenError};
 use crate::config::DatabaseUrl;
 

@@ -37,7 +37,7 @@ pub enum Fault {
     /// The connection was lost at COMMIT: the transaction is whole or absent, and nobody here knows which.
     #[error("the outcome of COMMIT is not known: {0}")]
     CommitUnknown(#[source] DieselError),
-    /// A worker of Citus did not answer in time. The work may still come to its end.
+    /// The database, or a worker of Citus, did not answer in time. The work may still come to its end.
     #[error("a server of the database does not answer")]
     Unanswered,
     /// The program or the data contradicts itself, or the work panicked.

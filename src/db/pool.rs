@@ -1,8 +1,7 @@
 //! Connections, and a thread for each. Who wants one waits in a line, as a future without a thread, and not for ever: a crowd can
 //! exhaust neither the threads nor the memory.
 
-use std::fs::File;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::runtime::{self, Runtime};
@@ -63,30 +62,65 @@ enum ManageError {
 /// A database that is back is found again within this time. It is no limit for a request, which has its own.
 const CONNECT_PAUSE: Duration = Duration::from_secs(1);
 
+/// PostgreSQL ends each statement after 90 s. Work that takes this long waits for a server, or a proxy, that hangs.
+const HUNG_AFTER: Duration = Duration::from_mins(2);
+
 /// A bounded number of connections to one database, each used by one piece of work at a time.
 #[derive(Clone)]
 #[allow(missing_debug_implementations, reason = "it would print nothing that helps")]
 pub struct Pool {
-    connections: r2d2::Pool<Manager>,
-    threads: Arc<Threads>,
-    timeout: Duration,
+    pub(super) current: Arc<Mutex<Arc<Generation>>>,
+    url: DatabaseUrl,
+    pub(super) timeout: Duration,
+    hung_after: Duration,
     /// Only on Citus.
     pub(super) workers: Option<Arc<Workers>>,
 }
 
+/// The connections of a pool, and their threads. Nothing can wake a thread that waits for a server that hangs. So the pool leaves such
+/// a generation behind, and makes a new one.
+pub(super) struct Generation {
+    connections: r2d2::Pool<Manager>,
+    threads: Threads,
+}
+
+impl Generation {
+    fn new(url: &DatabaseUrl, size: u32) -> Arc<Generation> {
+        let connections = r2d2::Pool::builder()
+            .max_size(size)
+            .min_idle(Some(1))
+            // r2d2 pauses between two tries to connect for at most half of this.
+            .connection_timeout(2 * CONNECT_PAUSE)
+            .build_unchecked(Manager(url.clone()));
+        Arc::new(Generation { connections, threads: Threads::new(size) })
+    }
+}
+
 impl Pool {
     pub(super) fn new(url: &DatabaseUrl, size: u32, timeout: Duration) -> Pool {
-        Pool {
-            connections: r2d2::Pool::builder()
-                .max_size(size)
-                .min_idle(Some(1))
-                // r2d2 pauses between two tries to connect for at most half of this.
-                .connection_timeout(2 * CONNECT_PAUSE)
-                .build_unchecked(Manager(url.clone())),
-            threads: Arc::new(Threads::new(size)),
-            timeout,
-            workers: None,
+        let current = Arc::new(Mutex::new(Generation::new(url, size)));
+        let hung_after = if matches!(url, DatabaseUrl::Postgres(_)) { HUNG_AFTER } else { Duration::MAX };
+        Pool { current, url: url.clone(), timeout, hung_after, workers: None }
+    }
+
+    /// The same pool, with the workers of Citus if there are any. New connections would hang on a frozen worker as the old ones do.
+    pub(super) fn with(self, workers: Option<Arc<Workers>>) -> Pool {
+        let hung_after = if workers.is_some() { Duration::MAX } else { self.hung_after };
+        Pool { hung_after, workers, ..self }
+    }
+
+    fn generation(&self) -> MutexGuard<'_, Arc<Generation>> {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Replaces a generation that hangs, unless another caller has done so.
+    fn give_up(&self, hung: &Arc<Generation>) -> Fault {
+        let mut current = self.generation();
+        if Arc::ptr_eq(&current, hung) {
+            log::warn!("the database has not answered for {:?}; the pool makes new connections", self.hung_after);
+            *current = Generation::new(&self.url, hung.connections.max_size());
         }
+        Fault::Unanswered
     }
 
     /// One connection, for work that needs no other.
@@ -108,10 +142,11 @@ impl Pool {
         work: impl FnOnce(&mut Db) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, Fault> {
         let deadline = Instant::now() + self.timeout;
-        let connections = self.connections.clone();
+        let generation = Arc::clone(&self.generation());
+        let connections = generation.connections.clone();
         let waiting = Waiting(Arc::new(Mutex::new(Some(Box::new(work)))));
         let next = Arc::clone(&waiting.0);
-        let mut done = self.threads.spawn(move || {
+        let mut done = generation.threads.spawn(move || {
             // Nobody hears this: the caller has gone.
             let work = take(&next).ok_or(Fault::Busy)?;
             let mut pooled = connect(&connections, deadline)?;
@@ -124,7 +159,7 @@ impl Pool {
             Ok(done) => done,
             Err(_) if take(&waiting.0).is_some() => return Err(Fault::Busy),
             // It has begun.
-            Err(_) => done.await,
+            Err(_) => tokio::time::timeout(self.hung_after, done).await.map_err(|_| self.give_up(&generation))?,
         };
         done.unwrap_or_else(|panic| Err(Fault::Bug(format!("the work on the database panicked: {panic}"))))
     }
@@ -132,8 +167,9 @@ impl Pool {
     /// Its connections at this moment.
     #[must_use]
     pub fn usage(&self) -> Usage {
-        let state = self.connections.state();
-        Usage { max: self.connections.max_size(), open: state.connections, idle: state.idle_connections }
+        let connections = self.generation().connections.clone();
+        let state = connections.state();
+        Usage { max: connections.max_size(), open: state.connections, idle: state.idle_connections }
     }
 }
 
@@ -194,129 +230,6 @@ pub struct Usage {
     pub idle: u32,
 }
 
-/// The two ways to the database. On PostgreSQL they are one pool. SQLite has one writer by nature: a pool of one for
-/// writing makes rivals queue in order instead of failing with "database is locked". On Citus a write that names no tenant
-/// needs every worker, and must not hold up the reads.
-#[derive(Clone)]
-#[allow(missing_debug_implementations, reason = "it would print nothing that helps")]
-pub struct Pools {
-    /// For work that only reads.
-    pub reads: Pool,
-    /// For work that writes.
-    pub writes: Pool,
-    /// SQLite: the lock that keeps a second serving process away from the file, held as long as the pools live.
-    #[expect(dead_code, reason = "only its end matters")]
-    serving: Option<Arc<File>>,
-}
-
-/// Why the database could not be opened for serving.
-#[derive(Debug, thiserror::Error)]
-pub enum OpenError {
-    /// The directory of the SQLite file does not exist.
-    #[error("DATABASE_URL: the directory {0:?} does not exist; create it, or name another path")]
-    NoDirectory(std::path::PathBuf),
-    /// The SQLite file does not exist.
-    #[error(
-        "DATABASE_URL: there is no database {0:?}; name that of the service, or make one by 'order-service migrate'"
-    )]
-    NoFile(std::path::PathBuf),
-    /// Another process serves this SQLite file.
-    #[error("DATABASE_URL: another process serves {0:?}; a SQLite file has one serving process, PostgreSQL any number")]
-    AlreadyServed(std::path::PathBuf),
-    /// The lock file beside the SQLite file cannot be made.
-    #[error("DATABASE_URL: cannot lock {0:?}: {1}")]
-    Lock(std::path::PathBuf, std::io::Error),
-    /// The database did not let us in.
-    #[error("DATABASE_URL: cannot connect: {0}")]
-    Connect(String),
-}
-
-impl Pools {
-    /// Opens the pools for a serving process: `size` connections, and at most `timeout` for a turn.
-    ///
-    /// # Errors
-    /// When the first connection cannot be made, or another process serves the same SQLite file.
-    pub fn open(url: &DatabaseUrl, size: u32, timeout: Duration) -> Result<Pools, OpenError> {
-        let serving = match url {
-            DatabaseUrl::Sqlite(path) => {
-                require_directory(url)?;
-                Some(Arc::new(lock_file(path)?))
-            }
-            DatabaseUrl::Postgres(_) => None,
-        };
-        Ok(Pools { serving, ..Pools::on(&Db::open_or_make(url)?, url, size, timeout) })
-    }
-
-    /// The pools of a program that serves nobody, such as a relay alone: another process may serve the same SQLite file.
-    pub fn single(url: &DatabaseUrl, timeout: Duration) -> Result<Pools, OpenError> {
-        Ok(Pools::on(&Db::open(url)?, url, 1, timeout))
-    }
-
-    fn on(db: &Db, url: &DatabaseUrl, size: u32, timeout: Duration) -> Pools {
-        let workers = matches!(db, Db::Citus(_)).then(|| Arc::new(Workers::new(url, size, timeout)));
-        let pool = |size| Pool { workers: workers.clone(), ..Pool::new(url, size, timeout) };
-        let reads = pool(size);
-        let writes = if matches!(db, Db::Postgres(_)) { reads.clone() } else { pool(1) };
-        Pools { reads, writes, serving: None }
-    }
-
-    /// The pool by which to tell whether the process can work. On Citus a worker that is away does not speak for all.
-    #[must_use]
-    pub fn vital(&self) -> &Pool {
-        if self.reads.workers.is_some() { &self.reads } else { &self.writes }
-    }
-
-    /// For work that goes on beside the requests: on PostgreSQL one further connection, on SQLite the one with which they write. Two
-    /// would have to poll for the lock of the file.
-    #[must_use]
-    pub fn beside(&self, url: &DatabaseUrl) -> Pool {
-        match url {
-            DatabaseUrl::Sqlite(_) => self.writes.clone(),
-            DatabaseUrl::Postgres(_) => Pool::single(url, self.writes.timeout),
-        }
-    }
-
-    /// The connections of both ways together.
-    #[must_use]
-    pub fn usage(&self) -> Usage {
-        let writes = (!Arc::ptr_eq(&self.reads.threads, &self.writes.threads)).then(|| self.writes.usage());
-        let others = self.reads.workers.iter().flat_map(|workers| workers.usage()).chain(writes);
-        others.fold(self.reads.usage(), |a, b| Usage {
-            max: a.max + b.max,
-            open: a.open + b.open,
-            idle: a.idle + b.idle,
-        })
-    }
-}
-
-/// The directory of the default file is made here; any other has to exist, so that a typing error makes no new database.
-pub(super) fn require_directory(url: &DatabaseUrl) -> Result<(), OpenError> {
-    let DatabaseUrl::Sqlite(path) = url else { return Ok(()) };
-    let directory = match path.parent() {
-        Some(parent) if !parent.as_os_str().is_empty() => parent,
-        _ => return Ok(()),
-    };
-    if url.is_default() {
-        // A failure shows at once below, with the path.
-        let _ = std::fs::create_dir_all(directory);
-    }
-    if directory.is_dir() { Ok(()) } else { Err(OpenError::NoDirectory(directory.to_owned())) }
-}
-
-/// The lock is beside the file itself, whichever link it was named by.
-pub(super) fn lock_file(path: &std::path::Path) -> Result<File, OpenError> {
-    let file = path.canonicalize().unwrap_or_else(|_| path.to_owned());
-    let mut name = file.into_os_string();
-    name.push(".serving");
-    let lock = std::path::PathBuf::from(name);
-    let file = File::create(&lock).map_err(|error| OpenError::Lock(lock.clone(), error))?;
-    match file.try_lock() {
-        Ok(()) => Ok(file),
-        Err(std::fs::TryLockError::WouldBlock) => Err(OpenError::AlreadyServed(path.to_owned())),
-        Err(std::fs::TryLockError::Error(error)) => Err(OpenError::Lock(lock, error)),
-    }
-}
-
 /// Messages of the database client have line breaks; a start that fails says one line.
 pub(super) fn one_line(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
@@ -326,16 +239,16 @@ pub(super) fn one_line(text: &str) -> String {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_sqlite_file_is_served_once_by_whichever_name() {
+    #[actix_web::test]
+    async fn a_pool_whose_connections_hang_makes_new_ones() {
         let home = tempfile::tempdir().unwrap();
-        let (file, link) = (home.path().join("orders.db"), home.path().join("link.db"));
-        File::create(&file).unwrap();
-        std::os::unix::fs::symlink(&file, &link).unwrap();
-        let served = lock_file(&file).unwrap();
-        assert!(matches!(lock_file(&link), Err(OpenError::AlreadyServed(_))));
-        drop(served);
-        assert!(lock_file(&link).is_ok());
+        let pool = Pool::single(&DatabaseUrl::Sqlite(home.path().join("orders.db")), Duration::from_secs(20));
+        pool.run(|_| Ok(())).await.expect("the connection is made");
+        let hurried = Pool { timeout: Duration::from_secs(2), hung_after: Duration::ZERO, ..pool.clone() };
+        let (_never, answer) = std::sync::mpsc::channel::<()>();
+        let hung = hurried.run(move |_| Ok(answer.recv())).await;
+        assert!(matches!(hung, Err(Fault::Unanswered)), "{hung:?}");
+        pool.run(Db::now).await.expect("the one old connection still hangs, and a new one answers");
     }
 
     #[actix_web::test]

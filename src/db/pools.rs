@@ -1,0 +1,149 @@
+//! The pools of a process, and the lock that lets only one process serve a SQLite file.
+
+use std::fs::File;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::workers::Workers;
+use super::{Db, Pool, Usage};
+use crate::config::DatabaseUrl;
+
+/// The two ways to the database. On PostgreSQL they are one pool. SQLite has one writer by nature: a pool of one for
+/// writing makes rivals queue in order instead of failing with "database is locked". On Citus a write that names no tenant
+/// needs every worker, and must not hold up the reads.
+#[derive(Clone)]
+#[allow(missing_debug_implementations, reason = "it would print nothing that helps")]
+pub struct Pools {
+    /// For work that only reads.
+    pub reads: Pool,
+    /// For work that writes.
+    pub writes: Pool,
+    /// SQLite: the lock that keeps a second serving process away from the file, held as long as the pools live.
+    #[expect(dead_code, reason = "only its end matters")]
+    serving: Option<Arc<File>>,
+}
+
+/// Why the database could not be opened for serving.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    /// The directory of the SQLite file does not exist.
+    #[error("DATABASE_URL: the directory {0:?} does not exist; create it, or name another path")]
+    NoDirectory(std::path::PathBuf),
+    /// The SQLite file does not exist.
+    #[error(
+        "DATABASE_URL: there is no database {0:?}; name that of the service, or make one by 'order-service migrate'"
+    )]
+    NoFile(std::path::PathBuf),
+    /// Another process serves this SQLite file.
+    #[error("DATABASE_URL: another process serves {0:?}; a SQLite file has one serving process, PostgreSQL any number")]
+    AlreadyServed(std::path::PathBuf),
+    /// The lock file beside the SQLite file cannot be made.
+    #[error("DATABASE_URL: cannot lock {0:?}: {1}")]
+    Lock(std::path::PathBuf, std::io::Error),
+    /// The database did not let us in.
+    #[error("DATABASE_URL: cannot connect: {0}")]
+    Connect(String),
+}
+
+impl Pools {
+    /// Opens the pools for a serving process: `size` connections, and at most `timeout` for a turn.
+    ///
+    /// # Errors
+    /// When the first connection cannot be made, or another process serves the same SQLite file.
+    pub fn open(url: &DatabaseUrl, size: u32, timeout: Duration) -> Result<Pools, OpenError> {
+        let serving = match url {
+            DatabaseUrl::Sqlite(path) => {
+                require_directory(url)?;
+                Some(Arc::new(lock_file(path)?))
+            }
+            DatabaseUrl::Postgres(_) => None,
+        };
+        Ok(Pools { serving, ..Pools::on(&Db::open_or_make(url)?, url, size, timeout) })
+    }
+
+    /// The pools of a program that serves nobody, such as a relay alone: another process may serve the same SQLite file.
+    pub fn single(url: &DatabaseUrl, timeout: Duration) -> Result<Pools, OpenError> {
+        Ok(Pools::on(&Db::open(url)?, url, 1, timeout))
+    }
+
+    fn on(db: &Db, url: &DatabaseUrl, size: u32, timeout: Duration) -> Pools {
+        let workers = matches!(db, Db::Citus(_)).then(|| Arc::new(Workers::new(url, size, timeout)));
+        let pool = |size| Pool::new(url, size, timeout).with(workers.clone());
+        let reads = pool(size);
+        let writes = if matches!(db, Db::Postgres(_)) { reads.clone() } else { pool(1) };
+        Pools { reads, writes, serving: None }
+    }
+
+    /// The pool by which to tell whether the process can work. On Citus a worker that is away does not speak for all.
+    #[must_use]
+    pub fn vital(&self) -> &Pool {
+        if self.reads.workers.is_some() { &self.reads } else { &self.writes }
+    }
+
+    /// For work that goes on beside the requests: on PostgreSQL one further connection, on SQLite the one with which they write. Two
+    /// would have to poll for the lock of the file.
+    #[must_use]
+    pub fn beside(&self, url: &DatabaseUrl) -> Pool {
+        match url {
+            DatabaseUrl::Sqlite(_) => self.writes.clone(),
+            DatabaseUrl::Postgres(_) => Pool::single(url, self.writes.timeout),
+        }
+    }
+
+    /// The connections of both ways together.
+    #[must_use]
+    pub fn usage(&self) -> Usage {
+        let writes = (!Arc::ptr_eq(&self.reads.current, &self.writes.current)).then(|| self.writes.usage());
+        let others = self.reads.workers.iter().flat_map(|workers| workers.usage()).chain(writes);
+        others.fold(self.reads.usage(), |a, b| Usage {
+            max: a.max + b.max,
+            open: a.open + b.open,
+            idle: a.idle + b.idle,
+        })
+    }
+}
+
+/// The directory of the default file is made here; any other has to exist, so that a typing error makes no new database.
+pub(super) fn require_directory(url: &DatabaseUrl) -> Result<(), OpenError> {
+    let DatabaseUrl::Sqlite(path) = url else { return Ok(()) };
+    let directory = match path.parent() {
+        Some(parent) if !parent.as_os_str().is_empty() => parent,
+        _ => return Ok(()),
+    };
+    if url.is_default() {
+        // A failure shows at once below, with the path.
+        let _ = std::fs::create_dir_all(directory);
+    }
+    if directory.is_dir() { Ok(()) } else { Err(OpenError::NoDirectory(directory.to_owned())) }
+}
+
+/// The lock is beside the file itself, whichever link it was named by.
+pub(super) fn lock_file(path: &std::path::Path) -> Result<File, OpenError> {
+    let file = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    let mut name = file.into_os_string();
+    name.push(".serving");
+    let lock = std::path::PathBuf::from(name);
+    let file = File::create(&lock).map_err(|error| OpenError::Lock(lock.clone(), error))?;
+    match file.try_lock() {
+        Ok(()) => Ok(file),
+        Err(std::fs::TryLockError::WouldBlock) => Err(OpenError::AlreadyServed(path.to_owned())),
+        Err(std::fs::TryLockError::Error(error)) => Err(OpenError::Lock(lock, error)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sqlite_file_is_served_once_by_whichever_name() {
+        let home = tempfile::tempdir().unwrap();
+        let (file, link) = (home.path().join("orders.db"), home.path().join("link.db"));
+        File::create(&file).unwrap();
+        std::os::unix::fs::symlink(&file, &link).unwrap();
+        let served = lock_file(&file).unwrap();
+        assert!(matches!(lock_file(&link), Err(OpenError::AlreadyServed(_))));
+        drop(served);
+        assert!(lock_file(&link).is_ok());
+    }
+}
