@@ -36,7 +36,12 @@ const COMPARED: i64 = 80;
 const LEFT_TO_PEOPLE: i64 = 20;
 
 /// Asks a shop, and writes down whether it answered.
-pub(super) async fn look(pools: &Pools, asker: &Asker, shop: Shop) -> Result<(), Fault> {
+pub(super) async fn look(pools: &Pools, asker: &Asker, mut shop: Shop) -> Result<(), Fault> {
+    // A clock that was ahead has written this time. The shop would never have anything newer.
+    let now = pools.reads.run(Db::now).await?;
+    if shop.seen_until > now + OVERLAP {
+        shop.seen_until = now - COMPARED_FOR;
+    }
     let found = look_at(pools, asker, &shop).await;
     if let Err(error) = &found {
         log::warn!("tenant={} shop={}: it cannot be asked what has changed: {error}", shop.tenant_id, shop.channel);

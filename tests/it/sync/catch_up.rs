@@ -140,6 +140,15 @@ pub(super) async fn look(world: &World) {
 }
 
 on_both_databases! {
+    async fn a_clock_that_was_ahead_hides_no_order(world: World) {
+        let api = Scripted::<Api>::start();
+        connect(&world, &api).await;
+        world.database().execute("UPDATE shops SET seen_until = '2999-01-01 00:00:00'");
+        api.with(|api| api.orders = vec![order(1, "2100-01-01T00:00:00")]);
+        look(&world).await;
+        assert_eq!(world.count("orders"), 1);
+    }
+
     async fn lost_webhooks_cost_nothing_and_those_that_came_change_nothing(world: World) {
         let api = Scripted::<Api>::start();
         let shop = connect(&world, &api).await;
