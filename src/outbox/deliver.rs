@@ -25,6 +25,9 @@ pub(super) struct Rules {
     pub(super) retention: Retention,
 }
 
+/// The most characters of the ERP's number of an order that are stored: every list of orders shows that number.
+const MAX_REFERENCE: usize = 255;
+
 /// What an attempt came to.
 #[derive(Clone, Debug)]
 pub(super) struct Report {
@@ -190,7 +193,7 @@ async fn look_first<W: Way>(
 async fn advance<W: Way>(way: &W, message: &W::Message, taken: Taken, (until, time): (Instant, Time<'_>)) -> Report {
     match way.advance(message, until).await {
         Ok(named) => {
-            let erp_reference = named.or(taken.erp_reference);
+            let erp_reference = named.or(taken.erp_reference).map(|name| name.chars().take(MAX_REFERENCE).collect());
             Report::new(Ok(Taken { erp_reference, ..taken }), None)
         }
         Err(failure) => Report::new(Err(failure), Some(time.now())),

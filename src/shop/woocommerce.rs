@@ -15,6 +15,7 @@ use sha2::Sha256;
 
 use super::delivery::{About, Delivery};
 use crate::body::{Body, Violation};
+use crate::connection::outcome::shortened;
 use crate::db;
 use crate::json::{self, Json};
 use crate::money::Currency;
@@ -290,13 +291,14 @@ impl Snapshot {
         let of_api = links.first().and_then(|link| link.text("href"));
         let (home, id) = (of_api.and_then(|link| link.split_once("/wp-json/")), id(&self.body)?);
         Some(About {
-            number: text(&self.body, "number").map(String::from),
+            number: text(&self.body, "number").map(|number| shortened(&number)),
             customer: Some(name)
                 .filter(|name| !name.is_empty())
                 .or_else(|| or_else("company"))
-                .or_else(|| or_else("email")),
+                .or_else(|| or_else("email"))
+                .map(|name| shortened(&name)),
             amount: Totals::read(&self.body).ok().map(|totals| totals.currency.written(totals.gross)),
-            link: home.map(|(home, _)| format!("{home}/wp-admin/post.php?post={id}&action=edit")),
+            link: home.map(|(home, _)| shortened(&format!("{home}/wp-admin/post.php?post={id}&action=edit"))),
         })
     }
 

@@ -25,6 +25,15 @@ pub(super) async fn send(world: &World, shop: &Woo, order: &Value) {
 }
 
 on_both_databases! {
+    async fn a_monstrous_order_is_one_short_line(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        send(&world, &shop, &order("23a", json!({"id": 1, "fee_lines": vec![0; 50_000]}))).await;
+        send(&world, &shop, &order("23a", json!({"id": 2, "status": "odd", "number": "9".repeat(100_000)}))).await;
+        let page = world.caller(TENANT, "anna", DESK).get("/v1/stuck").await.expect(200).json();
+        assert_eq!(page["deliveries"].as_array().map(Vec::len), Some(2));
+        assert!(page.to_string().contains("more than 2000 entries") && page.to_string().len() < 4_000);
+    }
+
     async fn what_cannot_be_taken_is_one_line_and_a_decision_stands(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         let mut empty = order("23a", json!({"line_items": [], "shipping_lines": []}));
