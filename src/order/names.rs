@@ -8,7 +8,6 @@ use diesel::sql_query;
 use diesel::sql_types::Text;
 
 use super::Order;
-use super::rows::{Identity, OrderRow, identity};
 use crate::db::schema::{order_names, orders};
 use crate::db::{Db, Fault};
 use crate::{email, on_db};
@@ -100,21 +99,6 @@ pub fn by_shop_id(db: &mut Db, tenant_id: &str, external_order_id: &str) -> Resu
         .bind::<Text, _>(external_order_id)
         .load(conn))?;
     Ok(found.into_iter().map(|found| found.order_id).collect())
-}
-
-/// The order that an ERP has under this reference.
-pub fn by_reference(db: &mut Db, tenant_id: &str, reference: &str) -> Result<Option<OrderRow>, Fault> {
-    let named = orders::table.filter(orders::tenant_id.eq(tenant_id)).filter(orders::reference.eq(reference));
-    // The reference has no index; its parts have.
-    let found = on_db!(db, conn => match identity(reference) {
-        Identity::Id(order_id) => named.filter(orders::order_id.eq(order_id)).select(OrderRow::as_select()).first(conn),
-        Identity::ShopOrder { channel, external } => named
-            .filter(orders::channel.eq(channel))
-            .filter(orders::external_order_id.eq(external))
-            .select(OrderRow::as_select())
-            .first(conn),
-    });
-    Ok(found.optional()?)
 }
 
 /// The ids of the orders that have this very name, of whatever kind: at most the newest 1,000 of each kind.

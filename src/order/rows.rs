@@ -237,6 +237,21 @@ impl OrderRow {
     }
 }
 
+/// The order that an ERP has under this reference.
+pub fn by_reference(db: &mut Db, tenant_id: &str, reference: &str) -> Result<Option<OrderRow>, Fault> {
+    let named = orders::table.filter(orders::tenant_id.eq(tenant_id)).filter(orders::reference.eq(reference));
+    // The reference has no index; its parts have.
+    let found = on_db!(db, conn => match identity(reference) {
+        Identity::Id(order_id) => named.filter(orders::order_id.eq(order_id)).select(OrderRow::as_select()).first(conn),
+        Identity::ShopOrder { channel, external } => named
+            .filter(orders::channel.eq(channel))
+            .filter(orders::external_order_id.eq(external))
+            .select(OrderRow::as_select())
+            .first(conn),
+    });
+    Ok(found.optional()?)
+}
+
 /// Finds an order and keeps rivals from changing it until the transaction ends.
 pub fn lock(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<OrderRow>, Fault> {
     let row = locked_on_db!(

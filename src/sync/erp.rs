@@ -18,7 +18,7 @@ use crate::erp::{self, ChangedSale, Contents, Gateways};
 use crate::idempotency::answer::Answer;
 use crate::idempotency::key::IdempotencyKey;
 use crate::order::id::ORDER_ID;
-use crate::order::{Status, names, rows};
+use crate::order::{Status, rows};
 use crate::problem::Problem;
 use crate::shipment::{self, Shipment, ShipmentRow, Tracking};
 
@@ -111,7 +111,7 @@ impl ErpPoller {
     async fn follow(&self, erp: &Connection, sale: ChangedSale) -> Result<(), Problem> {
         let (tenant_id, reference, cancelled) = (erp.tenant_id.clone(), sale.reference.clone(), sale.cancelled);
         let read = move |db: &mut Db| {
-            let Some(row) = names::by_reference(db, &tenant_id, &reference)? else { return Ok(None) };
+            let Some(row) = rows::by_reference(db, &tenant_id, &reference)? else { return Ok(None) };
             Ok(Some((rows::whole(db, &tenant_id, &row)?, shipment::of_orders(db, &tenant_id, &[&row.order_id])?, row)))
         };
         // A sale without an order is a matter of `erp reconcile`.
