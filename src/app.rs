@@ -19,7 +19,7 @@ use crate::connection::{Connection, Destination, NO_ERP};
 use crate::db::{self, Db, MigrateError, OpenError, Pool, Pools, Usage};
 use crate::desk;
 use crate::erp::{Failure, Gateway, Gateways, sandbox};
-use crate::http::{self, State, outgoing, trace, unread};
+use crate::http::{self, AppState, outgoing, trace, unread};
 use crate::mail::{self, Mailers};
 use crate::metrics::{Metrics, PoolConnections};
 use crate::outbox;
@@ -63,7 +63,7 @@ pub struct App {
     address: SocketAddr,
     metrics_address: Option<SocketAddr>,
     demo: Option<DemoKeys>,
-    state: web::Data<State>,
+    state: web::Data<AppState>,
     relay: Option<Arc<Relay>>,
     metrics: web::Data<Metrics>,
 }
@@ -71,7 +71,7 @@ pub struct App {
 impl App {
     /// Opens and migrates the database, makes the demo tenant where that is wished, and binds the addresses.
     pub fn build(config: Config) -> Result<App, StartError> {
-        let state = web::Data::new(State::open(config)?);
+        let state = web::Data::new(AppState::open(config)?);
         db::migrate(&state.config.database)?;
         let metrics = web::Data::new(metrics_of(&state.pools));
         let relay = state.config.relay.then(|| {
@@ -234,7 +234,7 @@ impl Relaying {
 
 /// Once a minute: keeps the memory of the rate limit as small as the number of clients that are at work, and writes down which keys
 /// they use.
-async fn keep_house(state: web::Data<State>) {
+async fn keep_house(state: web::Data<AppState>) {
     let mut minutes = rt::time::interval(Duration::from_mins(1));
     loop {
         minutes.tick().await;
@@ -244,7 +244,7 @@ async fn keep_house(state: web::Data<State>) {
     }
 }
 
-async fn write_used_keys(state: &State) {
+async fn write_used_keys(state: &AppState) {
     let used = state.used_keys.take();
     if used.is_empty() {
         return;
@@ -255,7 +255,7 @@ async fn write_used_keys(state: &State) {
 }
 
 /// Starts the cleaner, where it is on.
-fn start_cleaner(state: &State, metrics: Arc<Metrics>) -> Option<rt::task::JoinHandle<()>> {
+fn start_cleaner(state: &AppState, metrics: Arc<Metrics>) -> Option<rt::task::JoinHandle<()>> {
     let interval = state.config.cleaner_interval?;
     let cleaner = Cleaner::new(state.pools.beside(&state.config.database));
     Some(rt::spawn(cleaner.run(interval, metrics)))
@@ -263,7 +263,7 @@ fn start_cleaner(state: &State, metrics: Arc<Metrics>) -> Option<rt::task::JoinH
 
 fn serve(
     bind: SocketAddr,
-    state: web::Data<State>,
+    state: web::Data<AppState>,
     metrics: web::Data<Metrics>,
 ) -> Result<(Server, SocketAddr), StartError> {
     let (workers, drain) = (config::cores(), state.config.drain);

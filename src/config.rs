@@ -78,7 +78,7 @@ pub struct Config {
     /// `ORDERS_ERP_ALLOW_PRIVATE`: whether an ERP may be in a private network.
     pub erp_allow_private: bool,
     /// `ORDERS_RETRY_BASE`, `_CAP`, `_ATTEMPTS`, `_BUDGET`: how often and how long the relay tries.
-    pub retry: Retry,
+    pub retry: RetryPolicy,
     /// `ORDERS_DEMO`: whether a first start on an empty database makes the demo tenant.
     pub demo: bool,
     /// `RUST_LOG`: what is logged, in the syntax of `env_logger`.
@@ -167,9 +167,9 @@ crate::token_enum! {
 }
 
 /// The four settings of the retry policy.
-fn retry(from: &Variables<'_>) -> Result<Retry, BadSetting> {
+fn retry(from: &Variables<'_>) -> Result<RetryPolicy, BadSetting> {
     let base = from.read("ORDERS_RETRY_BASE", duration("1ms", "1h"))?;
-    Ok(Retry {
+    Ok(RetryPolicy {
         base,
         cap: from.read("ORDERS_RETRY_CAP", duration_from(("ORDERS_RETRY_BASE", base), "1d"))?,
         attempts: from.read("ORDERS_RETRY_ATTEMPTS", number(1..=1000))?,
@@ -179,7 +179,7 @@ fn retry(from: &Variables<'_>) -> Result<Retry, BadSetting> {
 
 /// How often and how long it is tried to deliver a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Retry {
+pub struct RetryPolicy {
     /// The pause that the first failure may reach.
     pub base: Duration,
     /// The longest pause.

@@ -108,14 +108,14 @@ pub trait Gateway: Send + Sync {
     }
 
     /// Looks for what the message would make. `None`: it is not there, as far as the ERP knows now.
-    fn find<'a>(&'a self, delivery: &'a Delivery) -> Pending<'a, Option<Taken>>;
+    fn find<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<Taken>>;
 
     /// Tells the ERP, once. That it is too late to cancel an order is [`Failure::Refused`].
-    fn tell<'a>(&'a self, delivery: &'a Delivery) -> Pending<'a, Taken>;
+    fn tell<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Taken>;
 
     /// Drives an order that the ERP has to the state it is wanted in. An ERP that does so by itself needs nothing. Returns the
     /// ERP's own name of the order where it has one only now.
-    fn advance<'a>(&'a self, delivery: &'a Delivery) -> Pending<'a, Option<String>> {
+    fn advance<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<String>> {
         let _ = delivery;
         Box::pin(async { Ok(None) })
     }
@@ -180,7 +180,7 @@ const MANY_LINES: usize = 100;
 
 /// A message on its way.
 #[derive(Clone, Debug)]
-pub struct Delivery {
+pub struct Outgoing {
     /// Its stable name, the same in every attempt.
     pub message_id: String,
     /// What it tells.
@@ -199,7 +199,7 @@ pub struct Delivery {
     pub now: db::Instant,
 }
 
-impl Delivery {
+impl Outgoing {
     /// Reads what is needed of a payload.
     ///
     /// # Errors
@@ -209,11 +209,11 @@ impl Delivery {
         payload: &str,
         trace_id: &str,
         (number, now): (i32, db::Instant),
-    ) -> Result<Delivery, Failure> {
+    ) -> Result<Outgoing, Failure> {
         let unreadable = |what: &str| Failure::Conflict(format!("the stored message {what}"));
         let document = json::parse(payload.as_bytes()).map_err(|_| unreadable("cannot be read"))?;
         let notice = document.text("type").and_then(Notice::from_text);
-        Ok(Delivery {
+        Ok(Outgoing {
             message_id: message_id.to_owned(),
             notice: notice.ok_or_else(|| unreadable("is of no type that an ERP is told"))?,
             reference: document.text("reference").ok_or_else(|| unreadable("has no reference"))?.to_owned(),

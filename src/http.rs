@@ -44,7 +44,7 @@ pub mod unread;
 mod watch;
 
 pub use caller::caller_is;
-pub use state::State;
+pub use state::AppState;
 
 /// Every read of the service. A new read is its file and its line here; the contract document is made of this list too.
 static READS: &[&Read] = &[

@@ -23,7 +23,7 @@ const SHARE_BUCKETS: &[f64] = &[0.001, 0.01, 0.1, 0.25, 0.5, 0.75, 0.9, 1.0];
 
 crate::token_enum! {
     /// How a command ended, seen from the client that sent it.
-    pub enum Outcome {
+    pub enum CommandOutcome {
         /// It was executed now, and did what it should.
         Executed = "executed",
         /// Its recorded answer was sent again.
@@ -165,7 +165,7 @@ impl Metrics {
     }
 
     /// Counts a command that ended.
-    pub fn count_command(&self, command: &str, outcome: Outcome) {
+    pub fn count_command(&self, command: &str, outcome: CommandOutcome) {
         self.commands.with_label_values(&[command, outcome.as_str()]).inc();
     }
 
@@ -243,14 +243,14 @@ mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
     use std::time::Duration;
 
-    use super::{Metrics, Outcome, PoolConnections};
+    use super::{CommandOutcome, Metrics, PoolConnections};
 
     #[test]
     fn what_was_counted_is_rendered_with_its_help() {
         let metrics = Metrics::new(|| PoolConnections { idle: 5, in_use: 3, max: 8 });
-        metrics.count_command("orders.create", Outcome::Executed);
-        metrics.count_command("orders.create", Outcome::Replayed);
-        metrics.count_command("orders.create", Outcome::Replayed);
+        metrics.count_command("orders.create", CommandOutcome::Executed);
+        metrics.count_command("orders.create", CommandOutcome::Replayed);
+        metrics.count_command("orders.create", CommandOutcome::Replayed);
         metrics.count_request("POST", "/v1/orders", 201, Duration::from_millis(3));
         let text = metrics.render();
         for line in [
@@ -282,7 +282,7 @@ mod tests {
     #[test]
     fn two_apps_in_one_process_count_apart() {
         let (one, two) = (Metrics::new(PoolConnections::default), Metrics::new(PoolConnections::default));
-        one.count_command("stock.put", Outcome::Fault);
+        one.count_command("stock.put", CommandOutcome::Fault);
         assert!(one.render().contains("stock.put"));
         assert!(!two.render().contains("stock.put"));
     }

@@ -9,7 +9,7 @@ use std::collections::HashSet;
 use futures_util::future::join_all;
 
 use crate::db::{self, Fault, Pool};
-use crate::erp::{Delivery, Failure, Gateway, Listed, Listing, Notice, Taken, Verification};
+use crate::erp::{Failure, Gateway, Listed, Listing, Notice, Outgoing, Taken, Verification};
 use crate::order::Status;
 
 pub mod hand_over_again;
@@ -18,8 +18,8 @@ mod ours;
 pub mod restored;
 
 use hand_over_again::{Standing, Why};
-use judge::Verdict;
-use ours::{Order, Place};
+use judge::Judgement;
+use ours::{Order, Position};
 
 /// Who asks for a hand-over to be repeated, in the audit log.
 pub const WHO: &str = "reconcile";
@@ -153,7 +153,7 @@ impl Reconciler {
         if listed.is_none() && !self.can_look() {
             return Err(Trouble::NothingToCompare);
         }
-        let (mut after, mut failed_in_a_row) = (None::<Place>, 0);
+        let (mut after, mut failed_in_a_row) = (None::<Position>, 0);
         loop {
             let from = after.clone();
             let page =
@@ -227,9 +227,9 @@ impl Reconciler {
                         seen(Event::Found(extra(listed)));
                     }
                     Some(order) => {
-                        if let Verdict::Different(detail) = judge::listed(order, &listed) {
+                        if let Judgement::Different(detail) = judge::listed(order, &listed) {
                             let judged =
-                                Judged { verdict: Verdict::Different(detail), erp_reference: listed.erp_reference };
+                                Judged { verdict: Judgement::Different(detail), erp_reference: listed.erp_reference };
                             self.tell(order, judged, fix, summary, seen).await?;
                         }
                     }
@@ -246,7 +246,7 @@ impl Reconciler {
     async fn judge(&self, order: &Order, listed: Option<&HashSet<String>>) -> Result<Judged, Failure> {
         let of = |verdict| Ok(Judged { verdict, erp_reference: order.erp_reference.clone() });
         if listed.is_some_and(|listed| listed.contains(&order.reference)) {
-            return of(if judge::is_on_its_way(order) { Verdict::OnItsWay } else { Verdict::Equal });
+            return of(if judge::is_on_its_way(order) { Judgement::OnItsWay } else { Judgement::Equal });
         }
         let may_be_there = judge::is_to_be_there(order) || (listed.is_none() && order.status == Status::Rejected);
         if !may_be_there || judge::is_on_its_way(order) || !self.can_look() {
@@ -258,20 +258,20 @@ impl Reconciler {
                 Ok(Judged { verdict: judge::found(order, erp_reference.as_deref()), erp_reference })
             }
             // What is about to be cancelled is nowhere sold: what the ERP says of it matters to nobody.
-            Err(Failure::Conflict(_)) if order.status == Status::Cancelling => of(Verdict::Equal),
-            Err(Failure::Conflict(detail)) => of(Verdict::Different(detail)),
+            Err(Failure::Conflict(_)) if order.status == Status::Cancelling => of(Judgement::Equal),
+            Err(Failure::Conflict(detail)) => of(Judgement::Different(detail)),
             Err(failure) => Err(failure),
         }
     }
 
     /// What an order is looked up with: its hand-over, or what there would be in one where it was forgotten.
-    async fn look_up(&self, order: &Order) -> Result<Delivery, Failure> {
+    async fn look_up(&self, order: &Order) -> Result<Outgoing, Failure> {
         let (order_id, reference) = (order.place.order_id.clone(), order.reference.clone());
         let read =
             self.on_database(move |db, tenant, _| Ok((ours::hand_over(db, tenant, &order_id)?, db.now()?))).await;
         let (hand_over, now) = read.map_err(|fault| Failure::NotDelivered(fault.to_string()))?;
         let (message_id, payload) = hand_over.unwrap_or_else(|| ours::stand_in(&order.place.order_id, &reference));
-        Delivery::new(&message_id, &payload, &self.trace_id, (1, now))
+        Outgoing::new(&message_id, &payload, &self.trace_id, (1, now))
     }
 
     /// Counts what a comparison came to, mends it where that is wished and possible, and tells of it.
@@ -284,16 +284,16 @@ impl Reconciler {
         seen: &mut impl FnMut(Event),
     ) -> Result<(), Fault> {
         let (difference, detail) = match verdict {
-            Verdict::Equal => return Ok(()),
-            Verdict::OnItsWay => {
+            Judgement::Equal => return Ok(()),
+            Judgement::OnItsWay => {
                 summary.on_their_way += 1;
                 return Ok(());
             }
-            Verdict::Missing(detail) => {
+            Judgement::Missing(detail) => {
                 summary.missing += 1;
                 (Difference::Missing, detail)
             }
-            Verdict::Different(detail) => {
+            Judgement::Different(detail) => {
                 summary.different += 1;
                 (Difference::Different, detail)
             }
@@ -323,7 +323,7 @@ impl Reconciler {
 
 /// What became of the comparison of one order.
 struct Judged {
-    verdict: Verdict,
+    verdict: Judgement,
     erp_reference: Option<String>,
 }
 

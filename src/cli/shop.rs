@@ -21,17 +21,17 @@ pub(crate) enum Task {
     /// Tell a shop from now on what was shipped of its orders, and what people have cancelled in the ERP.
     Tell(Tell),
     /// Say how a shop does: its secret, what it sent last, and whether it answers where it is to be asked.
-    Check(Place),
+    Check(ShopName),
     /// List the shops: tenant, channel, kind, path, and whether it is paused.
     List,
     /// Keep what a shop sends, and do nothing about it until 'resume'. The shop does not notice.
-    Pause(Place),
+    Pause(ShopName),
     /// Do what a paused shop has sent meanwhile, and go on.
-    Resume(Place),
+    Resume(ShopName),
 }
 
 #[derive(Args)]
-pub(crate) struct Place {
+pub(crate) struct ShopName {
     /// The company whose shop it is. It exists as soon as it has an API key.
     #[arg(long)]
     tenant: String,
@@ -43,7 +43,7 @@ pub(crate) struct Place {
 #[derive(Args)]
 pub(crate) struct Set {
     #[command(flatten)]
-    place: Place,
+    name_of_shop: ShopName,
     /// Which program the shop runs on.
     #[arg(long, value_enum)]
     kind: Program,
@@ -72,7 +72,7 @@ pub(crate) struct Set {
 #[derive(Args)]
 pub(crate) struct Tell {
     #[command(flatten)]
-    place: Place,
+    name_of_shop: ShopName,
     /// woocommerce: by its REST API. webhook: by a signed POST, for any other shop. none: it is told nothing any more.
     #[arg(long, value_parser = ["woocommerce", "webhook", NO_ERP])]
     kind: String,
@@ -102,16 +102,16 @@ pub(crate) fn run(config: &Config, task: Task) -> Result<(), Failure> {
     match task {
         Task::Set(asked) => set(config, &mut db, asked)?,
         Task::Tell(asked) => tell(config, &mut db, asked)?,
-        Task::Check(place) => {
-            let told = order_service::connection::find(&mut db, &place.tenant, destination(&place)?)?;
+        Task::Check(name_of_shop) => {
+            let told = order_service::connection::find(&mut db, &name_of_shop.tenant, destination(&name_of_shop)?)?;
             if let Some(told) = told.filter(|told| told.kind != NO_ERP) {
-                connection::check(config, &mut db, (&place.tenant, told.channel))?;
+                connection::check(config, &mut db, (&name_of_shop.tenant, told.channel))?;
                 // A home-made shop is only told: it sends its orders as any client does.
-                if shop::find(&mut db, &place.tenant, &place.channel)?.is_none() {
+                if shop::find(&mut db, &name_of_shop.tenant, &name_of_shop.channel)?.is_none() {
                     return Ok(());
                 }
             }
-            let shop = find(&mut db, &place)?;
+            let shop = find(&mut db, &name_of_shop)?;
             check(config, &mut db, &shop)?;
         }
         Task::List => {
@@ -120,29 +120,29 @@ pub(crate) fn run(config: &Config, task: Task) -> Result<(), Failure> {
                 writeln!(stdout(), "{tenant_id}\t{channel}\t{kind}\t{}{path}\t{state}", shop::ADDRESS)?;
             }
         }
-        Task::Pause(place) => {
-            let (known, now) = (find(&mut db, &place)?, db.now()?);
+        Task::Pause(name_of_shop) => {
+            let (known, now) = (find(&mut db, &name_of_shop)?, db.now()?);
             shop::save(&mut db, Shop { paused_at: known.paused_at.or(Some(now)), ..known })?;
         }
-        Task::Resume(place) => {
-            let known = find(&mut db, &place)?;
+        Task::Resume(name_of_shop) => {
+            let known = find(&mut db, &name_of_shop)?;
             shop::save(&mut db, Shop { paused_at: None, ..known })?;
         }
     }
     Ok(())
 }
 
-fn find(db: &mut Db, Place { tenant, channel }: &Place) -> Result<Shop, Failure> {
+fn find(db: &mut Db, ShopName { tenant, channel }: &ShopName) -> Result<Shop, Failure> {
     let found = shop::find(db, tenant, channel)?;
     Ok(found.ok_or_else(|| format!("tenant '{tenant}' has no shop '{channel}'; 'shop list' shows them"))?)
 }
 
-fn destination(place: &Place) -> Result<Destination, Failure> {
-    Ok(Destination::shop(&place.channel).ok_or("--channel has at most 64 bytes")?)
+fn destination(name_of_shop: &ShopName) -> Result<Destination, Failure> {
+    Ok(Destination::shop(&name_of_shop.channel).ok_or("--channel has at most 64 bytes")?)
 }
 
 fn tell(config: &Config, db: &mut Db, asked: Tell) -> Result<(), Failure> {
-    let Tell { place, kind, url, secret_env: secret_name, note, unknown_outcome } = asked;
+    let Tell { name_of_shop, kind, url, secret_env: secret_name, note, unknown_outcome } = asked;
     let strangers = [
         ("url", url.is_some() && kind == NO_ERP),
         ("note", note.is_some() && kind != "woocommerce"),
@@ -155,12 +155,12 @@ fn tell(config: &Config, db: &mut Db, asked: Tell) -> Result<(), Failure> {
         (_, Some(unknown_outcome)) => json!({ "unknownOutcome": unknown_outcome }),
         _ => json!({}),
     };
-    let bare = Connection::new(&place.tenant, destination(&place)?, &kind);
+    let bare = Connection::new(&name_of_shop.tenant, destination(&name_of_shop)?, &kind);
     connection::set(config, db, &Connection { url, secret_name, options: options.to_string(), ..bare })
 }
 
 fn set(config: &Config, db: &mut Db, asked: Set) -> Result<(), Failure> {
-    let Place { tenant, channel } = &asked.place;
+    let ShopName { tenant, channel } = &asked.name_of_shop;
     if !api_key::tenant_exists(db, tenant)? {
         return Err(format!("there is no tenant '{tenant}'; 'key add' makes one").into());
     }

@@ -103,7 +103,7 @@ impl Command for CreateReservation {
         }
         Ok(Done {
             status: 201,
-            state: reservation::State::Reserved.name(),
+            state: reservation::ReservationState::Reserved.name(),
             id_member: "reservationId",
             path: reservation_path(&reservation_id),
             id: reservation_id,

@@ -8,7 +8,7 @@ use crate::idempotency::Tx;
 use crate::idempotency::answer::{Done, Stop};
 use crate::idempotency::fingerprint::Intent;
 use crate::problem::{Code, Links, Problem};
-use crate::stock::reservation::{self, Found, State};
+use crate::stock::reservation::{self, Found, ReservationState};
 
 /// The reservation that is to be given back.
 #[derive(Clone, Debug)]
@@ -50,7 +50,7 @@ impl Command for ReleaseReservation {
         };
         let path = reservation_path(&self.reservation_id);
         match found.state {
-            State::Reserved => Ok(Done {
+            ReservationState::Reserved => Ok(Done {
                 status: 200,
                 state: "released",
                 id_member: "reservationId",
@@ -59,16 +59,16 @@ impl Command for ReleaseReservation {
                 order_id: found.order_id,
                 goes_on: false,
             }),
-            State::Released(_) | State::Expired(_) => Err(already_released(found, path).into()),
+            ReservationState::Released(_) | ReservationState::Expired(_) => Err(already_released(found, path).into()),
         }
     }
 }
 
 fn already_released(found: Found, path: String) -> Problem {
     let detail = match found.state {
-        State::Expired(moment) => format!("The reservation expired at {}.", db::rfc3339(moment)),
-        State::Released(moment) => format!("The reservation was released at {}.", db::rfc3339(moment)),
-        State::Reserved => "The reservation holds nothing.".to_owned(),
+        ReservationState::Expired(moment) => format!("The reservation expired at {}.", db::rfc3339(moment)),
+        ReservationState::Released(moment) => format!("The reservation was released at {}.", db::rfc3339(moment)),
+        ReservationState::Reserved => "The reservation holds nothing.".to_owned(),
     };
     Problem {
         order_id: found.order_id,

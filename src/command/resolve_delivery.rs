@@ -23,7 +23,7 @@ pub struct ResolveDelivery {
 
 crate::token_enum! {
     /// What becomes of it.
-    enum Outcome {
+    enum DeliveryEnd {
         /// It is dealt with as if it had just come.
         Again = "again",
         /// It was bought, whatever the shop's words for it are: the order is taken as it is there.
@@ -38,14 +38,14 @@ crate::body! {
     #[rules(say_why_it_is_done)]
     struct DeliveryResolution {
         /// What becomes of it: `again`, after the cause was mended; `take`, where the question is whether it was bought; or `done`.
-        outcome: Outcome,
+        outcome: DeliveryEnd,
         /// What was done, for those who ask later; required with `done`.
         reason: Option<Text<1, 500>>,
     }
 }
 
 fn say_why_it_is_done(body: &Json, violations: &mut Violations) {
-    if body.text("outcome") == Some(Outcome::Done.as_str()) && body.get("reason").is_none() {
+    if body.text("outcome") == Some(DeliveryEnd::Done.as_str()) && body.get("reason").is_none() {
         violations.add("/reason", code::REQUIRED, "Say what was done about it.");
     }
 }
@@ -83,15 +83,15 @@ impl Command for ResolveDelivery {
     fn execute(self, tx: &mut Tx<'_>) -> Result<Done, Stop> {
         let call = tx.call;
         let (state, decision) = match self.resolution.outcome {
-            Outcome::Again => (delivery::DeliveryState::Waiting, "retry"),
-            Outcome::Take => (delivery::DeliveryState::Waiting, "take"),
-            Outcome::Done => (delivery::DeliveryState::Done, "done"),
+            DeliveryEnd::Again => (delivery::DeliveryState::Waiting, "retry"),
+            DeliveryEnd::Take => (delivery::DeliveryState::Waiting, "take"),
+            DeliveryEnd::Done => (delivery::DeliveryState::Done, "done"),
         };
         if !delivery::decide(tx.db, (&call.tenant_id, &self.delivery_id), state, tx.now, call.retention.key_memory)? {
             let detail = "Nothing of a shop's waits for a person under this id.";
             return Err(Problem::new(Code::DeliveryNotStuck, detail).into());
         }
-        if self.resolution.outcome == Outcome::Take {
+        if self.resolution.outcome == DeliveryEnd::Take {
             delivery::take(tx.db, &call.tenant_id, &self.delivery_id)?;
         }
         let entry = Entry {

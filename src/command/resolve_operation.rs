@@ -20,7 +20,7 @@ pub struct ResolveOperation {
 
 crate::token_enum! {
     /// How it ends.
-    enum Outcome {
+    enum OperationEnd {
         /// The ERP has it, under a name of its own; or the mail was sent, which has none.
         Delivered = "delivered",
         /// It is given up.
@@ -33,7 +33,7 @@ crate::body! {
     #[rules(fit_the_outcome)]
     struct Resolution {
         /// What a person found, or decided.
-        outcome: Outcome,
+        outcome: OperationEnd,
         /// The ERP's own name of the order; required with `delivered`, not allowed with `abandoned` nor of a message to a customer or a shop.
         erp_reference: Option<Text<1, 255>>,
         /// Why it is given up, for those who ask later; required with `abandoned`, allowed with `delivered`.
@@ -42,7 +42,7 @@ crate::body! {
 }
 
 fn fit_the_outcome(body: &Json, violations: &mut Violations) {
-    if body.text("outcome") != Some(Outcome::Abandoned.as_str()) {
+    if body.text("outcome") != Some(OperationEnd::Abandoned.as_str()) {
         return;
     }
     if body.get("erpReference").is_some() {
@@ -91,8 +91,8 @@ impl Command for ResolveOperation {
         self.resolution.check_name(target.message.kind)?;
         let Resolution { outcome, erp_reference, reason } = &self.resolution;
         let decision = match outcome {
-            Outcome::Delivered => Decision::Delivered(erp_reference.as_deref()),
-            Outcome::Abandoned => Decision::Abandoned,
+            OperationEnd::Delivered => Decision::Delivered(erp_reference.as_deref()),
+            OperationEnd::Abandoned => Decision::Abandoned,
         };
         Ok(target.decide(tx, decision, reason.as_deref())?)
     }
@@ -103,11 +103,11 @@ impl Resolution {
     fn check_name(&self, kind: outbox::Kind) -> Result<(), Problem> {
         let is_for_erp = matches!(kind, outbox::Kind::Erp(_));
         let (code, message) = match (self.outcome, &self.erp_reference) {
-            (Outcome::Delivered, None) if is_for_erp => (code::REQUIRED, "Say under which name the ERP has it."),
-            (Outcome::Delivered, Some(_)) if !is_for_erp => {
+            (OperationEnd::Delivered, None) if is_for_erp => (code::REQUIRED, "Say under which name the ERP has it."),
+            (OperationEnd::Delivered, Some(_)) if !is_for_erp => {
                 (code::UNKNOWN_MEMBER, "What a customer or a shop is told has no name at the ERP.")
             }
-            (Outcome::Delivered | Outcome::Abandoned, _) => return Ok(()),
+            (OperationEnd::Delivered | OperationEnd::Abandoned, _) => return Ok(()),
         };
         Err(Problem::invalid(vec![Violation::new("/erpReference", code, message)]))
     }

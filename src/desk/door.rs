@@ -13,7 +13,7 @@ use super::frame::Frame;
 use crate::api_key::{Principal, session};
 use crate::db::{Db, Fault};
 use crate::http::trace_id::TraceId;
-use crate::http::{State, path};
+use crate::http::{AppState, path};
 use crate::outbox::stuck;
 use crate::problem::{Code, Problem};
 
@@ -28,7 +28,7 @@ const LOCAL_COOKIE: &str = "desk";
 /// Somebody who is signed in, and what they ask for.
 pub struct Visit {
     pub request: HttpRequest,
-    pub state: web::Data<State>,
+    pub state: web::Data<AppState>,
     pub who: Principal,
     /// The fields of the query, or of the form.
     fields: Vec<(String, String)>,
@@ -77,7 +77,7 @@ pub fn page<A>(answer: fn(Visit) -> A) -> Route
 where
     A: Future<Output = Result<HttpResponse, Problem>> + 'static,
 {
-    web::get().to(move |request: HttpRequest, state: web::Data<State>| async move {
+    web::get().to(move |request: HttpRequest, state: web::Data<AppState>| async move {
         let fields = web::Query::<Vec<(String, String)>>::from_query(request.query_string());
         let fields = fields.map(web::Query::into_inner).unwrap_or_default();
         finish(&request, enter(&request, state, fields, answer).await)
@@ -89,7 +89,7 @@ pub fn form<A>(answer: fn(Visit) -> A) -> Route
 where
     A: Future<Output = Result<HttpResponse, Problem>> + 'static,
 {
-    web::post().to(move |request: HttpRequest, payload: web::Payload, state: web::Data<State>| async move {
+    web::post().to(move |request: HttpRequest, payload: web::Payload, state: web::Data<AppState>| async move {
         let answered = match read_form(&request, payload, &state).await {
             Ok(fields) => enter(&request, state, fields, answer).await,
             Err(problem) => Err(problem),
@@ -101,7 +101,7 @@ where
 /// Lets in who is signed in and may look, and sends everybody else to the sign-in.
 async fn enter<A>(
     request: &HttpRequest,
-    state: web::Data<State>,
+    state: web::Data<AppState>,
     fields: Vec<(String, String)>,
     answer: fn(Visit) -> A,
 ) -> Result<HttpResponse, Problem>
@@ -130,7 +130,7 @@ pub fn may_look(who: &Principal) -> Result<(), Problem> {
     SCOPES.iter().try_for_each(|scope| who.require(scope))
 }
 
-async fn signed_in(request: &HttpRequest, state: &State) -> Result<Option<Principal>, Problem> {
+async fn signed_in(request: &HttpRequest, state: &AppState) -> Result<Option<Principal>, Problem> {
     let Some(token) = token(request) else { return Ok(None) };
     let found = state.identify(None, move |db| session::owner(db, &token)).await;
     found.map_err(|fault| fault.problem(TraceId::of(request).as_str()))
@@ -141,7 +141,7 @@ async fn signed_in(request: &HttpRequest, state: &State) -> Result<Option<Princi
 pub async fn read_form(
     request: &HttpRequest,
     payload: web::Payload,
-    state: &State,
+    state: &AppState,
 ) -> Result<Vec<(String, String)>, Problem> {
     is_own(request)?;
     let mut payload: Payload = payload.into_inner();

@@ -7,7 +7,7 @@ use askama::Template;
 use super::door::{finish, go_to, html, is_local, may_look, own_path, read_form, set_cookie, token};
 use crate::api_key::{self, UNKNOWN_KEY, session};
 use crate::db::Fault;
-use crate::http::State;
+use crate::http::AppState;
 use crate::http::trace_id::TraceId;
 use crate::problem::{Code, Problem};
 
@@ -36,7 +36,7 @@ pub async fn show(request: HttpRequest) -> HttpResponse {
 }
 
 /// `POST /desk/sign-in`.
-pub async fn sign_in(request: HttpRequest, payload: web::Payload, state: web::Data<State>) -> HttpResponse {
+pub async fn sign_in(request: HttpRequest, payload: web::Payload, state: web::Data<AppState>) -> HttpResponse {
     let fields = match read_form(&request, payload, &state).await {
         Ok(fields) => fields,
         Err(problem) => return finish(&request, Err(problem)),
@@ -62,7 +62,7 @@ pub async fn sign_in(request: HttpRequest, payload: web::Payload, state: web::Da
 }
 
 /// Begins a session for the owner of a key that may look at the desk.
-async fn open(request: &HttpRequest, state: &State, key: &str) -> Result<String, Problem> {
+async fn open(request: &HttpRequest, state: &AppState, key: &str) -> Result<String, Problem> {
     let trace_id = TraceId::of(request);
     let key = key.to_owned();
     let who = state.identify(None, move |db| api_key::authenticate(db, &key)).await;
@@ -75,7 +75,7 @@ async fn open(request: &HttpRequest, state: &State, key: &str) -> Result<String,
 }
 
 /// Ends a session. A token that is nobody's costs no write.
-async fn close(state: &State, token: String) -> Result<(), Fault> {
+async fn close(state: &AppState, token: String) -> Result<(), Fault> {
     match state.identify(None, move |db| Ok(session::owner(db, &token)?.map(|_| token))).await? {
         Some(token) => state.pools.writes.run(move |db| session::end(db, &token)).await,
         None => Ok(()),
@@ -83,7 +83,7 @@ async fn close(state: &State, token: String) -> Result<(), Fault> {
 }
 
 /// `POST /desk/sign-out`.
-pub async fn sign_out(request: HttpRequest, payload: web::Payload, state: web::Data<State>) -> HttpResponse {
+pub async fn sign_out(request: HttpRequest, payload: web::Payload, state: web::Data<AppState>) -> HttpResponse {
     if let Err(problem) = read_form(&request, payload, &state).await {
         return finish(&request, Err(problem));
     }

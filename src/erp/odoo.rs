@@ -11,7 +11,7 @@ use serde_json::json;
 use super::options::GatewayOptions;
 use super::sale_options::Target;
 use super::{
-    Access, Changes, Delivery, Driver, Failure, Gateway, Notice, Pending, Taken, Verification, comparison, value,
+    Access, Changes, Driver, Failure, Gateway, Notice, Outgoing, Pending, Taken, Verification, comparison, value,
 };
 use crate::connection::Connection;
 use crate::db;
@@ -122,7 +122,7 @@ impl Session<'_> {
         Ok(Some(Taken::before(sale::name(&sale))))
     }
 
-    async fn create(&self, delivery: &Delivery) -> Result<Taken, Failure> {
+    async fn create(&self, delivery: &Outgoing) -> Result<Taken, Failure> {
         let made = self.make(delivery).await;
         if let Err(Failure::Refused(_)) = made {
             self.check_rights().await?;
@@ -130,7 +130,7 @@ impl Session<'_> {
         made
     }
 
-    async fn make(&self, delivery: &Delivery) -> Result<Taken, Failure> {
+    async fn make(&self, delivery: &Outgoing) -> Result<Taken, Failure> {
         let (order, reference) = (delivery.order()?, &delivery.reference);
         if let Some(taken) = self.find_order(reference, &order).await? {
             return Ok(taken);
@@ -163,7 +163,7 @@ impl Session<'_> {
 
     /// Gives a draft its line for the rounding where it needs one, confirms it where that is wanted, and returns its name. A draft is
     /// what Odoo calls a quotation.
-    async fn advance(&self, delivery: &Delivery) -> Result<Option<String>, Failure> {
+    async fn advance(&self, delivery: &Outgoing) -> Result<Option<String>, Failure> {
         let (order, target) = (delivery.order()?, self.options.sales.target);
         let id = self.id_of(&delivery.reference).await?.ok_or_else(not_shown)?;
         let read = async || self.api.read(SALE, id, FIELDS).await?.ok_or_else(not_shown);
@@ -232,7 +232,7 @@ impl Session<'_> {
 }
 
 /// What an import came to, by Odoo's answer and by the look for the record after it.
-fn imported(delivery: &Delivery, said: Said, found: Result<Option<Taken>, Failure>) -> Result<Taken, Failure> {
+fn imported(delivery: &Outgoing, said: Said, found: Result<Option<Taken>, Failure>) -> Result<Taken, Failure> {
     match (found, said) {
         (Ok(Some(taken)), Said::Done(_)) => Ok(Taken::now(taken.erp_reference)),
         // Another request was faster.
@@ -247,7 +247,7 @@ fn imported(delivery: &Delivery, said: Said, found: Result<Option<Taken>, Failur
 
 /// Odoo's "no" to an import. What passes by itself in its database looks the same: where it is known it never counts, and else only the
 /// last one does.
-fn refused_at_last(delivery: &Delivery, text: String) -> Failure {
+fn refused_at_last(delivery: &Outgoing, text: String) -> Failure {
     if is_passing(&text) || delivery.number < LAST_WORD { Failure::NotDelivered(text) } else { Failure::Refused(text) }
 }
 
@@ -323,7 +323,7 @@ impl Gateway for Odoo {
         })
     }
 
-    fn find<'a>(&'a self, delivery: &'a Delivery) -> Pending<'a, Option<Taken>> {
+    fn find<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<Taken>> {
         Box::pin(async {
             let session = self.session(delivery.now);
             match delivery.notice {
@@ -340,7 +340,7 @@ impl Gateway for Odoo {
         })
     }
 
-    fn tell<'a>(&'a self, delivery: &'a Delivery) -> Pending<'a, Taken> {
+    fn tell<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Taken> {
         Box::pin(async {
             let session = self.session(delivery.now);
             match delivery.notice {
@@ -356,7 +356,7 @@ impl Gateway for Odoo {
         Box::pin(async move { self.session(since).changes(since, after).await })
     }
 
-    fn advance<'a>(&'a self, delivery: &'a Delivery) -> Pending<'a, Option<String>> {
+    fn advance<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<String>> {
         Box::pin(async { self.session(delivery.now).advance(delivery).await })
     }
 }

@@ -5,7 +5,7 @@ use rust_decimal::Decimal;
 
 use super::options::Named;
 use super::sale_options::{Payments, SaleOptions};
-use super::{Delivery, Failure, value};
+use super::{Failure, Outgoing, value};
 use crate::body::Body;
 use crate::db;
 use crate::payment::Payment;
@@ -28,13 +28,13 @@ pub(super) struct Booking {
 }
 
 /// The payment of a message.
-pub(super) fn read(delivery: &Delivery) -> Result<Payment, Failure> {
+pub(super) fn read(delivery: &Outgoing) -> Result<Payment, Failure> {
     let payment = delivery.document.get("payment").and_then(Payment::read);
     payment.ok_or_else(|| Failure::Conflict("the stored message has no payment that can be read".to_owned()))
 }
 
 /// What the options make of the payment of a message.
-pub(super) fn entry(delivery: &Delivery, options: &SaleOptions) -> Result<Entry, Failure> {
+pub(super) fn entry(delivery: &Outgoing, options: &SaleOptions) -> Result<Entry, Failure> {
     let Payment { amount, currency, method, reference, paid_at, order_id: _ } = read(delivery)?;
     let named = |key: &str| options.journals.iter().find(|Named(name, _)| name == key);
     let Some(Named(_, journal)) = named(&format!("{currency}:{method}")).or_else(|| named(&method)) else {

@@ -7,7 +7,7 @@ use rust_decimal::Decimal;
 
 use super::price::{amount, leaves_taxes_to_the_erp, rounded, tax};
 use super::value::records;
-use super::{Delivery, Failure};
+use super::{Failure, Outgoing};
 use crate::body::Body;
 use crate::money::Currency;
 use crate::order::{LineKind, Order, OrderLine, Tax, Totals};
@@ -27,7 +27,7 @@ pub(super) struct CreditNote {
 }
 
 /// Reads the refund of a message. The message holds the order, too.
-pub(super) fn read(delivery: &Delivery) -> Result<CreditNote, Failure> {
+pub(super) fn read(delivery: &Outgoing) -> Result<CreditNote, Failure> {
     let told = delivery.document.get("refund");
     let unreadable = || Failure::Conflict("the stored message has no refund that can be read".to_owned());
     let refund = told.and_then(Refund::read).ok_or_else(unreadable)?;

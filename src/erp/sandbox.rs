@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use sha2::{Digest, Sha256};
 
-use super::{Access, Delivery, Driver, Failure, Gateway, Notice, Pending, Taken, Verification};
+use super::{Access, Driver, Failure, Gateway, Notice, Outgoing, Pending, Taken, Verification};
 use crate::body::Body;
 use crate::connection::Connection;
 use crate::db;
@@ -73,7 +73,7 @@ crate::token_enum! {
 
 impl Mishap {
     /// A misspelt mishap would never happen, so it is an error.
-    fn asked_for(delivery: &Delivery) -> Result<Option<Mishap>, Failure> {
+    fn asked_for(delivery: &Outgoing) -> Result<Option<Mishap>, Failure> {
         let order = delivery.document.get("order").and_then(Order::read);
         let extensions = order.and_then(|order| order.extensions);
         let Some(name) = extensions.as_ref().and_then(|extensions| extensions.get(ASKS)) else { return Ok(None) };
@@ -86,18 +86,18 @@ impl Mishap {
 }
 
 impl Sandbox {
-    fn key(&self, delivery: &Delivery) -> (String, String) {
+    fn key(&self, delivery: &Outgoing) -> (String, String) {
         (self.tenant_id.clone(), delivery.reference.clone())
     }
 
-    fn store(&self, delivery: &Delivery) -> Taken {
+    fn store(&self, delivery: &Outgoing) -> Taken {
         let mut orders = self.orders.lock().unwrap_or_else(PoisonError::into_inner);
         let known = orders.insert(self.key(delivery), false).is_some();
         let number = Some(number_of(delivery));
         if known { Taken::before(number) } else { Taken::now(number) }
     }
 
-    async fn take(&self, delivery: &Delivery) -> Result<Taken, Failure> {
+    async fn take(&self, delivery: &Outgoing) -> Result<Taken, Failure> {
         match Mishap::asked_for(delivery)? {
             Some(Mishap::LostAnswer) => match self.store(delivery) {
                 known @ Taken { before: true, .. } => Ok(known),
@@ -116,13 +116,13 @@ impl Sandbox {
         }
     }
 
-    fn known(&self, delivery: &Delivery) -> Option<Taken> {
+    fn known(&self, delivery: &Outgoing) -> Option<Taken> {
         let orders = self.orders.lock().unwrap_or_else(PoisonError::into_inner);
         let found = orders.contains_key(&self.key(delivery));
         found.then(|| Taken::before(Some(number_of(delivery))))
     }
 
-    fn cancel(&self, delivery: &Delivery) -> Taken {
+    fn cancel(&self, delivery: &Outgoing) -> Taken {
         let mut orders = self.orders.lock().unwrap_or_else(PoisonError::into_inner);
         match orders.insert(self.key(delivery), true) {
             Some(true) => Taken::CANCELLED_BEFORE,
@@ -133,7 +133,7 @@ impl Sandbox {
 }
 
 /// The number that the sandbox gives an order: made of the reference, so that a restart gives the same one.
-fn number_of(delivery: &Delivery) -> String {
+fn number_of(delivery: &Outgoing) -> String {
     let digest = hex::encode(Sha256::digest(&delivery.reference));
     format!("SANDBOX-{}", digest[..8].to_uppercase())
 }
@@ -151,11 +151,11 @@ impl Gateway for Sandbox {
         Box::pin(async { Ok("the sandbox is part of this program, and always there".to_owned()) })
     }
 
-    fn find<'a>(&'a self, delivery: &'a Delivery) -> Pending<'a, Option<Taken>> {
+    fn find<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<Taken>> {
         Box::pin(async { Ok(self.known(delivery)) })
     }
 
-    fn tell<'a>(&'a self, delivery: &'a Delivery) -> Pending<'a, Taken> {
+    fn tell<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Taken> {
         Box::pin(async {
             match delivery.notice {
                 Notice::OrderCreated | Notice::OrderReplaced => self.take(delivery).await,

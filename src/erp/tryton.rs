@@ -10,7 +10,7 @@ use clap::{ArgMatches, Args, Command};
 
 use super::options::GatewayOptions;
 use super::payment::{Entry, entry};
-use super::{Access, Changes, Delivery, Driver, Failure, Gateway, Listing, Notice, Pending, Taken, Verification, tax};
+use super::{Access, Changes, Driver, Failure, Gateway, Listing, Notice, Outgoing, Pending, Taken, Verification, tax};
 use crate::connection::Connection;
 use crate::db;
 use crate::json::Json;
@@ -206,7 +206,7 @@ impl Session<'_> {
         Ok(Some(Taken::before(sale::name(&sale))))
     }
 
-    async fn create(&self, delivery: &Delivery) -> Result<Taken, Failure> {
+    async fn create(&self, delivery: &Outgoing) -> Result<Taken, Failure> {
         let made = self.make(delivery).await;
         if let Err(Failure::Refused(_)) = made {
             self.check_rights().await?;
@@ -215,7 +215,7 @@ impl Session<'_> {
     }
 
     /// The loop that is safe: look, make, and look once more when it is refused.
-    async fn make(&self, delivery: &Delivery) -> Result<Taken, Failure> {
+    async fn make(&self, delivery: &Outgoing) -> Result<Taken, Failure> {
         let order = delivery.order()?;
         if let Some(taken) = self.find_order(&delivery.reference, &order).await? {
             return Ok(taken);
@@ -313,7 +313,7 @@ impl Gateway for Tryton {
         })
     }
 
-    fn find<'a>(&'a self, delivery: &'a Delivery) -> Pending<'a, Option<Taken>> {
+    fn find<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<Taken>> {
         Box::pin(async {
             let session = self.session(Some(delivery.now)).await?;
             match delivery.notice {
@@ -330,7 +330,7 @@ impl Gateway for Tryton {
         })
     }
 
-    fn tell<'a>(&'a self, delivery: &'a Delivery) -> Pending<'a, Taken> {
+    fn tell<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Taken> {
         Box::pin(async {
             if delivery.notice == Notice::PaymentReceived
                 && matches!(entry(delivery, &self.options.sales)?, Entry::Nothing)
@@ -351,7 +351,7 @@ impl Gateway for Tryton {
         Box::pin(async move { self.session(None).await?.changes(since, after).await })
     }
 
-    fn advance<'a>(&'a self, delivery: &'a Delivery) -> Pending<'a, Option<String>> {
+    fn advance<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<String>> {
         Box::pin(async {
             let order = delivery.order()?;
             self.session(Some(delivery.now)).await?.advance(&delivery.reference, &order).await

@@ -11,7 +11,7 @@ use url::Url;
 use super::http::{Access, Answer, Client, retry_after};
 use super::options::GatewayOptions;
 use super::signature::SigningKey;
-use super::{Delivery, Driver, Failure, Gateway, Notice, Pending, Taken, Verification};
+use super::{Driver, Failure, Gateway, Notice, Outgoing, Pending, Taken, Verification};
 use crate::connection::Connection;
 use crate::connection::outcome::shortened;
 use crate::db;
@@ -99,7 +99,7 @@ impl Webhook {
         Ok(url)
     }
 
-    async fn post(&self, delivery: &Delivery) -> Result<Answer, Failure> {
+    async fn post(&self, delivery: &Outgoing) -> Result<Answer, Failure> {
         let (id, timestamp) = (delivery.message_id.as_str(), delivery.now.and_utc().timestamp());
         let request = self
             .client
@@ -124,7 +124,7 @@ impl Webhook {
             .header("webhook-signature", self.key.sign(id, timestamp, "")))
     }
 
-    async fn look(&self, delivery: &Delivery) -> Result<Option<Taken>, Failure> {
+    async fn look(&self, delivery: &Outgoing) -> Result<Option<Taken>, Failure> {
         let request = self.question(&delivery.reference, &delivery.message_id, delivery.now)?;
         let answer = self.client.send(request.header("traceparent", traceparent(&delivery.trace_id))).await?;
         match answer.status {
@@ -136,7 +136,7 @@ impl Webhook {
     }
 
     /// The ERP's own name of what it had before: from its answer, or from a look where the answer tells none.
-    async fn known_as(&self, answer: &Answer, delivery: &Delivery) -> Option<String> {
+    async fn known_as(&self, answer: &Answer, delivery: &Outgoing) -> Option<String> {
         let told = erp_reference(answer);
         if told.is_some() || self.verification(delivery.notice) != Verification::LookAndWait {
             return told;
@@ -145,7 +145,7 @@ impl Webhook {
         self.look(delivery).await.ok()??.erp_reference
     }
 
-    async fn tell_once(&self, delivery: &Delivery) -> Result<Taken, Failure> {
+    async fn tell_once(&self, delivery: &Outgoing) -> Result<Taken, Failure> {
         let answer = self.post(delivery).await?;
         let is_cancel = delivery.notice == Notice::OrderCancelled;
         match answer.status {
@@ -237,11 +237,11 @@ impl Gateway for Webhook {
         })
     }
 
-    fn find<'a>(&'a self, delivery: &'a Delivery) -> Pending<'a, Option<Taken>> {
+    fn find<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<Taken>> {
         Box::pin(self.look(delivery))
     }
 
-    fn tell<'a>(&'a self, delivery: &'a Delivery) -> Pending<'a, Taken> {
+    fn tell<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Taken> {
         Box::pin(self.tell_once(delivery))
     }
 }

@@ -2,7 +2,7 @@
 
 use chrono::SecondsFormat;
 
-use super::{Delivery, Failure};
+use super::{Failure, Outgoing};
 use crate::order::{Address, Order, OrderLine, OrderPayment};
 
 /// What people at the ERP should read: the customer's note, the pick-up point, how it is paid.
@@ -81,7 +81,7 @@ pub(super) fn each_line<T>(order: &Order, make: impl Fn(&OrderLine) -> Result<T,
 }
 
 /// The same in every attempt: what was paid, and the name of the message, by which the note is found again.
-pub(super) fn payment(delivery: &Delivery) -> Result<String, Failure> {
+pub(super) fn payment(delivery: &Outgoing) -> Result<String, Failure> {
     let told = delivery.document.get("payment");
     let payment = super::payment::read(delivery)?;
     let lines = [
@@ -100,13 +100,13 @@ pub(super) fn payment(delivery: &Delivery) -> Result<String, Failure> {
 #[cfg(test)]
 mod tests {
     use super::payment;
-    use crate::erp::Delivery;
+    use crate::erp::Outgoing;
 
     #[test]
     fn a_note_says_what_was_paid_and_by_which_message_it_is_known() {
         let payload = r#"{"type":"payment.received","reference":"web/1","payment":{"paymentId":"pay_1","amount":"53.27","currency":"EUR","method":"card","reference":"pi_1"}}"#;
         let now = chrono::NaiveDate::from_ymd_opt(2026, 3, 2).and_then(|day| day.and_hms_opt(8, 0, 0)).expect("a date");
-        let delivery = Delivery::new("msg_1", payload, "trace", (1, now)).expect("it can be read");
+        let delivery = Outgoing::new("msg_1", payload, "trace", (1, now)).expect("it can be read");
         assert_eq!(
             payment(&delivery).expect("it has a payment"),
             "Payment received: 53.27 EUR\nMethod: card\nReference: pi_1\nPayment: pay_1\nMessage: msg_1"

@@ -12,7 +12,7 @@ use actix_web::http::Method;
 use actix_web::{HttpMessage, HttpRequest, web};
 
 use crate::http::trace_id::TraceId;
-use crate::metrics::{Metrics, Outcome};
+use crate::metrics::{CommandOutcome, Metrics};
 
 /// The target of the access log, for `RUST_LOG`.
 pub const ACCESS_LOG: &str = "order_service::access";
@@ -33,7 +33,7 @@ struct Notes {
     tenant: Option<String>,
     client: Option<String>,
     command: Option<&'static str>,
-    outcome: Option<Outcome>,
+    outcome: Option<CommandOutcome>,
     replay: Option<(Duration, Duration)>,
 }
 
@@ -56,7 +56,7 @@ impl RequestNotes {
     }
 
     /// How the command ended. A command that was named and ended with a 5xx without an outcome is a fault.
-    pub fn outcome(&self, outcome: Outcome) {
+    pub fn outcome(&self, outcome: CommandOutcome) {
         self.0.borrow_mut().outcome = Some(outcome);
     }
 
@@ -93,7 +93,7 @@ impl AccessLine {
         self.finished = true;
         let took = self.started.elapsed();
         let notes = self.notes.0.borrow();
-        let fault = (notes.command.is_some() && (500..600).contains(&status)).then_some(Outcome::Fault);
+        let fault = (notes.command.is_some() && (500..600).contains(&status)).then_some(CommandOutcome::Fault);
         let outcome = notes.outcome.or(fault);
         if let Some(metrics) = &self.metrics {
             metrics.count_request(self.method, route, status, took);
@@ -111,7 +111,7 @@ impl AccessLine {
             Escaped(notes.tenant.as_deref()),
             Escaped(notes.client.as_deref()),
             notes.command.unwrap_or("-"),
-            outcome.map_or("-", Outcome::as_str),
+            outcome.map_or("-", CommandOutcome::as_str),
             took.as_secs_f64() * 1000.0,
             self.method,
             Escaped(Some(route)),

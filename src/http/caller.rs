@@ -11,7 +11,7 @@ use actix_web::{FromRequest, HttpRequest, web};
 use super::accept;
 use super::access::RequestNotes;
 use super::answer::{ProblemError, problem_of};
-use super::state::State;
+use super::state::AppState;
 use crate::api_key::{self, Principal, UNKNOWN_KEY};
 use crate::problem::{Code, Problem};
 use crate::shop::Shop;
@@ -100,8 +100,8 @@ impl FromRequest for Caller {
     }
 }
 
-fn state(request: &HttpRequest) -> &State {
-    request.app_data::<web::Data<State>>().expect("the app is built with its state")
+fn state(request: &HttpRequest) -> &AppState {
+    request.app_data::<web::Data<AppState>>().expect("the app is built with its state")
 }
 
 async fn authenticate(request: &HttpRequest) -> Result<Principal, Problem> {

@@ -10,14 +10,14 @@ use serde::Serialize;
 use super::access::RequestNotes;
 use super::answer::ProblemError;
 use super::caller::{KeyOwner, refuse};
-use super::state::{LARGE, State};
+use super::state::{AppState, LARGE};
 use super::trace_id::TraceId;
 use super::{body, path, prefer};
 use crate::command::{Command, CommandRequest};
 use crate::db;
 use crate::idempotency::answer::{Answer, Recorded, operation_path};
 use crate::idempotency::key::IdempotencyKey;
-use crate::metrics::Outcome;
+use crate::metrics::CommandOutcome;
 use crate::problem::{Links, Problem};
 
 /// Handles one request of command `C`. A key that is not valid (401) or lacks the scope (403) comes before every other fault of the
@@ -28,7 +28,7 @@ use crate::problem::{Links, Problem};
 pub async fn handle<C: Command + Clone>(
     request: HttpRequest,
     payload: web::Payload,
-    state: web::Data<State>,
+    state: web::Data<AppState>,
     caller: KeyOwner,
 ) -> Result<HttpResponse, ProblemError> {
     let notes = RequestNotes::of(&request);
@@ -59,7 +59,7 @@ pub async fn handle<C: Command + Clone>(
 async fn submit<C: Command + Clone>(
     request: &HttpRequest,
     payload: web::Payload,
-    state: &State,
+    state: &AppState,
     caller: &KeyOwner,
     (key, wait): (&IdempotencyKey, Option<Duration>),
 ) -> Result<Answer, Problem> {
@@ -87,17 +87,17 @@ fn key_of(request: &HttpRequest) -> Result<IdempotencyKey, Problem> {
 }
 
 /// How the log and the metrics name what became of a command; nothing for requests that never reached the claim.
-fn outcome_of(result: &Result<Answer, Problem>) -> Option<Outcome> {
+fn outcome_of(result: &Result<Answer, Problem>) -> Option<CommandOutcome> {
     match result {
         Ok(answer) => Some(match answer {
-            Answer::First { refused: false, .. } => Outcome::Executed,
-            Answer::First { refused: true, .. } => Outcome::Refused,
-            Answer::Replay { .. } => Outcome::Replayed,
-            Answer::Conflict(_) => Outcome::Conflict,
-            Answer::Expired(_) => Outcome::Expired,
-            Answer::InProgress { .. } => Outcome::InProgress,
+            Answer::First { refused: false, .. } => CommandOutcome::Executed,
+            Answer::First { refused: true, .. } => CommandOutcome::Refused,
+            Answer::Replay { .. } => CommandOutcome::Replayed,
+            Answer::Conflict(_) => CommandOutcome::Conflict,
+            Answer::Expired(_) => CommandOutcome::Expired,
+            Answer::InProgress { .. } => CommandOutcome::InProgress,
         }),
-        Err(problem) => (problem.status() >= 500).then_some(Outcome::Fault),
+        Err(problem) => (problem.status() >= 500).then_some(CommandOutcome::Fault),
     }
 }
 

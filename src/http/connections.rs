@@ -32,7 +32,7 @@ pub static LIST: Read = Read {
 
 crate::token_enum! {
     /// How a connection does.
-    enum State {
+    enum ConnectionState {
         /// Messages get through, as far as is known.
         Working = "working",
         /// Nothing is sent for a while, because nothing gets through.
@@ -115,7 +115,7 @@ const WAY: Shown = || {
 const STATE: Shown = || {
     let doc = "`working`: messages get through, as far as is known. `resting`: nothing is sent for a while. `missing`: nobody has \
         made it, and what is to go there waits.";
-    one_of(State::TEXTS, doc)
+    one_of(ConnectionState::TEXTS, doc)
 };
 
 async fn list(reader: Reader) -> Result<HttpResponse, Problem> {
@@ -144,9 +144,9 @@ fn view_shop(shop: &Shop) -> ShopView {
 fn view(destination: Destination, connection: Option<&Connection>) -> View {
     let resting = connection.filter(|connection| connection.paused_until.is_some());
     let state = match (connection, resting) {
-        (None, _) => State::Missing,
-        (_, Some(_)) => State::Resting,
-        (_, None) => State::Working,
+        (None, _) => ConnectionState::Missing,
+        (_, Some(_)) => ConnectionState::Resting,
+        (_, None) => ConnectionState::Working,
     };
     View {
         destination: destination.to_string(),

@@ -22,7 +22,7 @@ use super::READS;
 use super::answer::ProblemError;
 use super::policy::Policy;
 use super::read::{Access, Read};
-use super::state::State;
+use super::state::AppState;
 use crate::api_key::SCOPES;
 use crate::command::visit_commands;
 use crate::config::Config;
@@ -81,7 +81,7 @@ pub static GET: Read = Read {
     problems: &[],
 };
 
-async fn serve(state: web::Data<State>) -> HttpResponse {
+async fn serve(state: web::Data<AppState>) -> HttpResponse {
     let contract = state.contract.get_or_init(|| text(&state.config, Times::Configured).into()).clone();
     HttpResponse::Ok().content_type("application/json").body(contract)
 }

@@ -10,7 +10,7 @@ use utoipa::openapi::schema::ObjectBuilder;
 use super::answer::{ProblemError, problem_of};
 use super::document::schemas::one_of;
 use super::read::{Access, Read};
-use super::state::State;
+use super::state::AppState;
 use crate::db::{self, Db, Fault};
 use crate::idempotency::claim;
 use crate::problem::{Code, Problem};
@@ -55,7 +55,7 @@ fn state(word: &str) -> ObjectBuilder {
 pub(super) type Readiness = Mutex<Option<(Instant, Result<(), Problem>)>>;
 
 /// A look writes, and anybody may ask. So one look answers all who asked before it began.
-async fn ready(request: HttpRequest, state: web::Data<State>) -> Result<HttpResponse, ProblemError> {
+async fn ready(request: HttpRequest, state: web::Data<AppState>) -> Result<HttpResponse, ProblemError> {
     let asked_at = Instant::now();
     let mut last = state.readiness.lock().await;
     let (_, found) = match &*last {
@@ -66,7 +66,7 @@ async fn ready(request: HttpRequest, state: web::Data<State>) -> Result<HttpResp
     Ok(HttpResponse::Ok().json(json!({ "status": "ready" })))
 }
 
-async fn check(request: &HttpRequest, state: &State) -> Result<(), Problem> {
+async fn check(request: &HttpRequest, state: &AppState) -> Result<(), Problem> {
     // A database that stands still answers nothing, and the caller wants to know it soon.
     let looked = tokio::time::timeout(state.config.pool_timeout, state.pools.vital().run(look)).await;
     let problem = match looked.unwrap_or(Err(Fault::Busy)) {

@@ -13,7 +13,7 @@ use super::document::headers::RequestHeader;
 use super::document::schemas::Schemas;
 use super::page::Parameter;
 use super::path;
-use super::state::State;
+use super::state::AppState;
 use crate::api_key::{self, Principal};
 use crate::db::{Db, Fault};
 use crate::problem::{Code, Problem};
@@ -65,7 +65,7 @@ impl Read {
         A: Future<Output = Result<HttpResponse, Problem>> + 'static,
     {
         let access = self.access;
-        web::route().to(move |request: HttpRequest, state: web::Data<State>, caller: Caller| async move {
+        web::route().to(move |request: HttpRequest, state: web::Data<AppState>, caller: Caller| async move {
             if let Access::Scope(scope) = access {
                 caller.0.require(scope)?;
             }
@@ -82,7 +82,7 @@ pub struct Reader {
     /// The request.
     pub request: HttpRequest,
     /// What every handler works with.
-    pub state: web::Data<State>,
+    pub state: web::Data<AppState>,
     /// Who asks.
     pub caller: Principal,
 }

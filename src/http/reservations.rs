@@ -11,7 +11,7 @@ use crate::db;
 use crate::idempotency::answer::operation_path;
 use crate::order::rows::order_path;
 use crate::problem::{Code, Links, Problem};
-use crate::stock::reservation::{self, State};
+use crate::stock::reservation::{self, ReservationState};
 
 /// `GET /v1/reservations/{reservationId}`.
 pub static GET: Read = Read {
@@ -73,7 +73,7 @@ struct Item {
     qty: String,
 }
 
-const STATUS: Shown = || one_of(&State::NAMES, "Whether the stock is still put aside.");
+const STATUS: Shown = || one_of(&ReservationState::NAMES, "Whether the stock is still put aside.");
 const QUANTITY: Shown = || decimal_text("The quantity.");
 const LINKS: Shown = || schemas::links(&["self", "operation"]);
 

@@ -8,7 +8,7 @@ use actix_web::{HttpRequest, HttpResponse, web};
 
 use super::answer::{ProblemError, problem_of};
 use super::caller::caller_is_shop;
-use super::state::State;
+use super::state::AppState;
 use super::{body, path};
 use crate::problem::{Code, Problem};
 use crate::shop::delivery::{self, Delivery};
@@ -22,7 +22,7 @@ use crate::shop::{self, Shop, Way, woocommerce};
 pub async fn receive(
     request: HttpRequest,
     payload: web::Payload,
-    state: web::Data<State>,
+    state: web::Data<AppState>,
 ) -> Result<HttpResponse, ProblemError> {
     let path = path::param(&request)?;
     let found = state.identify(None, move |db| shop::at(db, &path)).await;

@@ -21,7 +21,7 @@ use crate::share::{Share, Shares};
 
 /// What every handler works with.
 #[allow(missing_debug_implementations, reason = "the pools have no Debug")]
-pub struct State {
+pub struct AppState {
     /// The settings.
     pub config: Config,
     /// The database.
@@ -54,14 +54,14 @@ pub struct State {
     pub(super) contract: OnceLock<Bytes>,
 }
 
-impl State {
+impl AppState {
     /// Opens the database as `config` says. It has to have the tables of the newest migration before a request comes.
     ///
     /// # Errors
     /// When the database cannot be opened.
-    pub fn open(config: Config) -> Result<State, OpenError> {
+    pub fn open(config: Config) -> Result<AppState, OpenError> {
         let pools = Pools::open(&config.database, config.pool_size, config.pool_timeout)?;
-        Ok(State {
+        Ok(AppState {
             service: Service::new(&config, &pools),
             pools,
             known_keys: KnownKeys::default(),
@@ -84,16 +84,16 @@ impl State {
 /// Bytes from which on a body or an answer is large: it counts while it is in memory. A usual order has a few thousand.
 pub(super) const LARGE: u64 = 32 * 1024;
 
-/// See [`State::bodies`]. Each may have a megabyte, and ten times that once it is read.
+/// See [`AppState::bodies`]. Each may have a megabyte, and ten times that once it is read.
 const LARGE_BODIES: usize = 8;
 
-/// See [`State::answers`].
+/// See [`AppState::answers`].
 const LARGE_ANSWERS: usize = 32;
 
-/// See [`State::downloads`].
+/// See [`AppState::downloads`].
 const DOWNLOADS: usize = 2;
 
-impl State {
+impl AppState {
     /// Runs a query for a tenant, on one of the connections for reads. A tenant has half of them at a time: the others go on,
     /// however much it looks for.
     ///

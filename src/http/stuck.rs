@@ -19,7 +19,7 @@ use crate::on_db;
 use crate::order::Order;
 use crate::order::excerpt::excerpt;
 use crate::order::rows::{self, order_path};
-use crate::outbox::stuck::{self, Place, Reason, Stuck};
+use crate::outbox::stuck::{self, Reason, Stuck, StuckCursor};
 use crate::problem::{Code, Links, Problem};
 use crate::shop::delivery;
 
@@ -149,7 +149,7 @@ struct Page {
 
 async fn list(reader: Reader) -> Result<HttpResponse, Problem> {
     let query = Query::read(&reader.request, LIST.query).checked()?;
-    let after = query.cursor().map(|Cursor { created_at, id }| Place { since: created_at, operation_id: id });
+    let after = query.cursor().map(|Cursor { created_at, id }| StuckCursor { since: created_at, operation_id: id });
     let limit = query.limit() + 1;
     let read = move |db: &mut Db, tenant_id: &str| {
         let place = after.as_ref().map(|place| (place.since, place.operation_id.as_str()));

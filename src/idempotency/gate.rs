@@ -12,28 +12,28 @@ use tokio::time::timeout_at;
 /// The keys that are at work in this process.
 #[derive(Clone, Debug, Default)]
 pub struct Gate {
-    queues: Arc<Mutex<HashMap<String, Arc<Queue>>>>,
+    queues: Arc<Mutex<HashMap<String, Arc<Waiters>>>>,
 }
 
 /// The rivals of one key.
 #[derive(Debug)]
-struct Queue {
+struct Waiters {
     /// One permit. The semaphore is closed as soon as nobody needs to wait any more.
     turn: Arc<Semaphore>,
-    known: Mutex<Known>,
+    holder: Mutex<Holder>,
 }
 
-impl Default for Queue {
-    fn default() -> Queue {
-        Queue { turn: Arc::new(Semaphore::new(1)), known: Mutex::default() }
+impl Default for Waiters {
+    fn default() -> Waiters {
+        Waiters { turn: Arc::new(Semaphore::new(1)), holder: Mutex::default() }
     }
 }
 
 /// What is known of the key in this process.
 #[derive(Clone, Copy, Debug, Default)]
-enum Known {
+enum Holder {
     #[default]
-    Nothing,
+    Unknown,
     /// The database has given it to the call that has the turn.
     Claimed,
     /// A rival in another process was found to hold it, at this moment.
@@ -43,20 +43,20 @@ enum Known {
 /// How long it stays known that a rival in another process holds a key.
 const FRESH: Duration = Duration::from_secs(1);
 
-impl Queue {
-    fn know(&self, known: Known) {
-        *self.known.lock().unwrap_or_else(PoisonError::into_inner) = known;
+impl Waiters {
+    fn set_holder(&self, holder: Holder) {
+        *self.holder.lock().unwrap_or_else(PoisonError::into_inner) = holder;
     }
 
-    fn known(&self) -> Known {
-        *self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn holder(&self) -> Holder {
+        *self.holder.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn is_at_work(&self) -> bool {
-        match self.known() {
-            Known::Nothing => false,
-            Known::Claimed => true,
-            Known::HeldElsewhere(since) => since.elapsed() < FRESH,
+        match self.holder() {
+            Holder::Unknown => false,
+            Holder::Claimed => true,
+            Holder::HeldElsewhere(since) => since.elapsed() < FRESH,
         }
     }
 }
@@ -75,12 +75,12 @@ impl Turn {
     /// Says that the database has given the key to this call: from now on, and until the turn ends, a rival that has waited
     /// long enough may be told that the key is at work.
     pub fn claimed(&self) {
-        self.member.queue.know(Known::Claimed);
+        self.member.queue.set_holder(Holder::Claimed);
     }
 
     /// Says that a rival in another process was found to hold the key just now. That stays known for a moment after the turn.
     pub fn held_elsewhere(&self) {
-        self.member.queue.know(Known::HeldElsewhere(Instant::now()));
+        self.member.queue.set_holder(Holder::HeldElsewhere(Instant::now()));
     }
 
     /// Says that the key has an answer. Those who wait, and those who come while they are here, read it side by side.
@@ -91,8 +91,8 @@ impl Turn {
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        if matches!(self.member.queue.known(), Known::Claimed) {
-            self.member.queue.know(Known::Nothing);
+        if matches!(self.member.queue.holder(), Holder::Claimed) {
+            self.member.queue.set_holder(Holder::Unknown);
         }
     }
 }
@@ -140,7 +140,7 @@ impl Gate {
 struct Member {
     gate: Gate,
     operation_id: String,
-    queue: Arc<Queue>,
+    queue: Arc<Waiters>,
 }
 
 impl Drop for Member {

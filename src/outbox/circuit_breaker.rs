@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::deliver::{Ended, Rules};
 use super::retry::{probe_after, random, wished_pause};
-use crate::config::Retry;
+use crate::config::RetryPolicy;
 use crate::connection::outcome::{self, Failure, Outcome, Taken};
 use crate::connection::{self, Connection, Destination, NO_ERP};
 use crate::db::{self, Db, Fault};
@@ -59,7 +59,7 @@ struct Attempt<'a> {
 }
 
 /// Counts an attempt.
-fn count(attempt: Attempt<'_>, before: Count, retry: &Retry, random: u64, now: db::Instant) -> Count {
+fn count(attempt: Attempt<'_>, before: Count, retry: &RetryPolicy, random: u64, now: db::Instant) -> Count {
     let Attempt { answer, again, is_probe } = attempt;
     let was_open = before.failures >= OPENS_AFTER;
     // A closed breaker pauses only because the ERP asked for it. What comes of earlier requests does not end that.
@@ -139,11 +139,11 @@ mod tests {
     use std::time::Duration;
 
     use super::{Attempt, Breaker, Count, OPENS_AFTER, count, of};
-    use crate::config::Retry;
+    use crate::config::RetryPolicy;
     use crate::connection::outcome::{Failure, Taken};
     use crate::connection::{Connection, Destination};
 
-    const RETRY: Retry = Retry {
+    const RETRY: RetryPolicy = RetryPolicy {
         base: Duration::from_secs(1),
         cap: Duration::from_mins(15),
         attempts: 20,

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use super::destination::Way;
 use super::lease::Leased;
-use crate::config::Retry;
+use crate::config::RetryPolicy;
 use crate::connection::outcome::{Failure, Taken};
 use crate::db;
 use crate::erp::Verification;
@@ -13,7 +13,7 @@ use crate::idempotency::Retention;
 /// What the relay decides by.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Rules {
-    pub(super) retry: Retry,
+    pub(super) retry: RetryPolicy,
     /// How long an ERP may go on with a request whose answer was lost.
     pub(super) settle_window: Duration,
     /// The most time of one request to an ERP, or of one mail.

@@ -191,14 +191,14 @@ pub fn write(
 /// Records one attempt, however long the database is away. Returns the message if its lease was lost.
 pub(super) async fn record_alone(
     pool: &Pool,
-    place: &(String, Destination),
+    queue: &(String, Destination),
     ended: &Ended,
     rules: Rules,
 ) -> Result<Vec<String>, Fault> {
     let mut tries_left = TRIES;
     loop {
-        let (key, attempt) = (place.clone(), ended.clone());
-        let recorded = pool.run_for(&place.0, move |db| exchange(db, &key, &[attempt], &rules, None)).await;
+        let (key, attempt) = (queue.clone(), ended.clone());
+        let recorded = pool.run_for(&queue.0, move |db| exchange(db, &key, &[attempt], &rules, None)).await;
         tries_left -= 1;
         match recorded {
             // A record whose COMMIT is in doubt is tried again like the others: the lease's token decides. One that did

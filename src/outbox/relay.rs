@@ -37,7 +37,7 @@ pub struct Relay {
 }
 
 /// A tenant, and one of its ways out.
-type Place = (String, Destination);
+type Queue = (String, Destination);
 
 /// Attempts that end within this time of each other are written down together. The time is about that of one commit.
 const TOGETHER: Duration = Duration::from_millis(2);
@@ -77,7 +77,7 @@ impl Relay {
             log::warn!("misconfigured connections stay paused until their pause is over: {fault}");
         }
         let mut serving = JoinSet::new();
-        let mut served: HashMap<Place, (AbortHandle, Arc<Notify>)> = HashMap::new();
+        let mut served: HashMap<Queue, (AbortHandle, Arc<Notify>)> = HashMap::new();
         let mut ticks = tokio::time::interval(self.interval);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut stop = pin!(stop);
@@ -92,13 +92,13 @@ impl Relay {
                 log::warn!("the relay cannot see what is due: {fault}");
                 Vec::new()
             });
-            for place in due {
-                if let Some((_, more)) = served.get(&place) {
+            for queue in due {
+                if let Some((_, more)) = served.get(&queue) {
                     more.notify_one();
                 } else {
                     let more = Arc::new(Notify::new());
-                    let task = serving.spawn(Arc::clone(&self).serve(place.clone(), Arc::clone(&more)));
-                    served.insert(place, (task, more));
+                    let task = serving.spawn(Arc::clone(&self).serve(queue.clone(), Arc::clone(&more)));
+                    served.insert(queue, (task, more));
                 }
             }
         }
@@ -106,7 +106,7 @@ impl Relay {
         while serving.join_next().await.is_some() {}
     }
 
-    async fn due(&self) -> Result<Vec<Place>, Fault> {
+    async fn due(&self) -> Result<Vec<Queue>, Fault> {
         let longest = self.terms.longest;
         self.pool.across("what is due", move |db, tenants| due::connections(db, tenants, longest)).await
     }
@@ -118,11 +118,11 @@ impl Relay {
     /// ends.
     pub async fn run_once(&self) -> Result<usize, Fault> {
         let due = self.due().await?;
-        let rounds = join_all(due.iter().map(async |place| {
-            let jobs = self.lease(place).await;
+        let rounds = join_all(due.iter().map(async |queue| {
+            let jobs = self.lease(queue).await;
             let ended = join_all(jobs.into_iter().map(|job| self.attempt(job))).await;
-            if !ended.is_empty() && self.record(place, &ended, None).await.is_none() {
-                let alone = ended.iter().map(|ended| self.record_alone(place, ended));
+            if !ended.is_empty() && self.record(queue, &ended, None).await.is_none() {
+                let alone = ended.iter().map(|ended| self.record_alone(queue, ended));
                 join_all(alone).await.into_iter().collect::<Result<Vec<()>, Fault>>()?;
             }
             Ok(ended.len())
@@ -137,9 +137,9 @@ impl Relay {
 
     /// Serves one connection until nothing of it is due. Attempts that have ended make room for others at once; a slow one holds up
     /// only itself. `more` says that something is due while others are under way.
-    async fn serve(self: Arc<Relay>, place: Place, more: Arc<Notify>) {
+    async fn serve(self: Arc<Relay>, queue: Queue, more: Arc<Notify>) {
         let mut under_way = JoinSet::new();
-        let mut jobs = self.lease(&place).await;
+        let mut jobs = self.lease(&queue).await;
         loop {
             for job in jobs {
                 let relay = Arc::clone(&self);
@@ -155,14 +155,14 @@ impl Relay {
             };
             let ended = gather(next, &mut under_way).await;
             jobs = if ended.is_empty() {
-                self.lease(&place).await
-            } else if let Some(jobs) = self.record(&place, &ended, self.terms()).await {
+                self.lease(&queue).await
+            } else if let Some(jobs) = self.record(&queue, &ended, self.terms()).await {
                 jobs
             } else {
                 for ended in ended {
-                    let (relay, place) = (Arc::clone(&self), place.clone());
+                    let (relay, queue) = (Arc::clone(&self), queue.clone());
                     under_way.spawn(async move {
-                        if let Err(fault) = relay.record_alone(&place, &ended).await {
+                        if let Err(fault) = relay.record_alone(&queue, &ended).await {
                             log::warn!(
                                 "an attempt could not be recorded; its lease ends, and another follows: {fault}"
                             );
@@ -181,7 +181,7 @@ impl Relay {
     }
 
     /// Leases what is due of a connection. A fault is logged, and changes nothing for the others.
-    async fn lease(&self, (tenant_id, channel): &Place) -> Vec<Job> {
+    async fn lease(&self, (tenant_id, channel): &Queue) -> Vec<Job> {
         let Some(terms) = self.terms() else { return Vec::new() };
         let asked_at = Instant::now();
         let (key, channel) = (tenant_id.clone(), *channel);
@@ -196,10 +196,10 @@ impl Relay {
 
     /// Records attempts of one connection, and leases by `terms` what comes next, in one transaction. `None`: nothing was written.
     /// One of them may be to blame; then each is to be recorded alone, so that it does not hold up the others.
-    async fn record(&self, place: &Place, ended: &[Ended], terms: Option<Terms>) -> Option<Vec<Job>> {
+    async fn record(&self, queue: &Queue, ended: &[Ended], terms: Option<Terms>) -> Option<Vec<Job>> {
         let asked_at = Instant::now();
-        let (rules, key, attempts) = (self.rules, place.clone(), ended.to_vec());
-        match self.pool.run_for(&place.0, move |db| record::exchange(db, &key, &attempts, &rules, terms)).await {
+        let (rules, key, attempts) = (self.rules, queue.clone(), ended.to_vec());
+        match self.pool.run_for(&queue.0, move |db| record::exchange(db, &key, &attempts, &rules, terms)).await {
             Ok(done) => {
                 self.tell_lost(&done.lost);
                 Some(self.jobs(done.next, asked_at))
@@ -211,8 +211,8 @@ impl Relay {
         }
     }
 
-    async fn record_alone(&self, place: &Place, ended: &Ended) -> Result<(), Fault> {
-        let lost = record::record_alone(&self.pool, place, ended, self.rules).await?;
+    async fn record_alone(&self, queue: &Queue, ended: &Ended) -> Result<(), Fault> {
+        let lost = record::record_alone(&self.pool, queue, ended, self.rules).await?;
         self.tell_lost(&lost);
         Ok(())
     }

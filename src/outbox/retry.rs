@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::State;
 use super::deliver::Report;
 use super::lease::Leased;
-use crate::config::Retry;
+use crate::config::RetryPolicy;
 use crate::connection::Destination;
 use crate::connection::outcome::{Failure, Taken};
 use crate::db::{self, Fault};
@@ -25,7 +25,7 @@ pub struct Plan {
 }
 
 /// What follows an attempt.
-pub(super) fn plan(report: &Report, leased: &Leased, retry: &Retry, random: u64, now: db::Instant) -> Plan {
+pub(super) fn plan(report: &Report, leased: &Leased, retry: &RetryPolicy, random: u64, now: db::Instant) -> Plan {
     let in_state = |state| Plan { state, next_attempt_at: now, unknown_since: report.unknown_since, counts: false };
     match &report.answer {
         Ok(_) => in_state(State::Delivered),
@@ -57,17 +57,17 @@ pub(super) fn plan(report: &Report, leased: &Leased, retry: &Retry, random: u64,
 
 /// Whether a message has no attempt left, counted at its lease. Its time does not count here: it may be over only because no
 /// relay was there.
-pub(super) fn is_spent(leased: &Leased, retry: &Retry) -> bool {
+pub(super) fn is_spent(leased: &Leased, retry: &RetryPolicy) -> bool {
     u32::try_from(leased.spent).unwrap_or_default() >= retry.attempts
 }
 
 /// Whether a message that failed once more, as its `spent`th attempt that counts, has another.
-fn has_another(retry: &Retry, spent: u32, since: db::Instant, now: db::Instant) -> bool {
+fn has_another(retry: &RetryPolicy, spent: u32, since: db::Instant, now: db::Instant) -> bool {
     spent < retry.attempts && (now - since).to_std().unwrap_or_default() < retry.budget
 }
 
 /// Not before the pause is over, not before the ERP wants it (within the cap), and not before a look can say anything.
-fn next_attempt(report: &Report, retry: &Retry, spent: u32, random: u64, now: db::Instant) -> db::Instant {
+fn next_attempt(report: &Report, retry: &RetryPolicy, spent: u32, random: u64, now: db::Instant) -> db::Instant {
     let mut pause = backoff(retry, spent, random);
     if let Some(wished) = wished_pause(&report.answer, retry) {
         pause = pause.max(wished);
@@ -76,24 +76,24 @@ fn next_attempt(report: &Report, retry: &Retry, spent: u32, random: u64, now: db
 }
 
 /// The pause that the other side asks for, within the cap.
-pub(super) fn wished_pause(answer: &Result<Taken, Failure>, retry: &Retry) -> Option<Duration> {
+pub(super) fn wished_pause(answer: &Result<Taken, Failure>, retry: &RetryPolicy) -> Option<Duration> {
     let Err(Failure::Unavailable { retry_after: Some(wished), .. }) = answer else { return None };
     Some((*wished).min(retry.cap)).filter(|wished| !wished.is_zero())
 }
 
 /// The pause after so many failures in a row, 1 or more: between nothing and twice the pause of the failure before, but
 /// never over the cap ("full jitter"), so that what failed together does not come back together.
-pub(super) fn backoff(retry: &Retry, failures: u32, random: u64) -> Duration {
+pub(super) fn backoff(retry: &RetryPolicy, failures: u32, random: u64) -> Duration {
     Duration::from_millis(random % most_millis(retry, failures).saturating_add(1))
 }
 
 /// The pause before one tries whether the other side works again: as [`backoff`], and half of the most at least. Else a few short draws
 /// in a row would let a fault of three seconds end in a pause of thirty.
-pub(super) fn probe_after(retry: &Retry, failures: u32, random: u64) -> Duration {
+pub(super) fn probe_after(retry: &RetryPolicy, failures: u32, random: u64) -> Duration {
     backoff(retry, failures, random).max(Duration::from_millis(most_millis(retry, failures) / 2))
 }
 
-fn most_millis(retry: &Retry, failures: u32) -> u64 {
+fn most_millis(retry: &RetryPolicy, failures: u32) -> u64 {
     let doubled = 1_u64.checked_shl(failures.saturating_sub(1)).unwrap_or(u64::MAX);
     millis(retry.base).saturating_mul(doubled).min(millis(retry.cap))
 }
@@ -111,9 +111,9 @@ fn millis(duration: Duration) -> u64 {
 mod tests {
     use std::time::Duration;
 
-    use super::{Retry, backoff, has_another};
+    use super::{RetryPolicy, backoff, has_another};
 
-    const RETRY: Retry = Retry {
+    const RETRY: RetryPolicy = RetryPolicy {
         base: Duration::from_secs(1),
         cap: Duration::from_mins(15),
         attempts: 20,
@@ -134,7 +134,7 @@ mod tests {
             assert_eq!(backoff(&RETRY, failures, most + 1), Duration::ZERO, "the draw wraps round");
             assert!(backoff(&RETRY, failures, u64::MAX) <= Duration::from_millis(most));
         }
-        let widest = Retry { base: Duration::MAX, cap: Duration::MAX, ..RETRY };
+        let widest = RetryPolicy { base: Duration::MAX, cap: Duration::MAX, ..RETRY };
         assert_eq!(backoff(&widest, 64, u64::MAX - 1), Duration::from_millis(u64::MAX - 1));
     }
 

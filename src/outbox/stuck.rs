@@ -52,7 +52,7 @@ pub struct Stuck {
 
 /// A place in the list.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct StuckCursor {
     /// Since when it waits.
     pub since: db::Instant,
     /// The operation that a person retries or resolves.
@@ -103,7 +103,7 @@ pub fn refunds(db: &mut Db, tenant_id: &str) -> Result<i64, Fault> {
 }
 
 /// At most `limit` of what waits for people of a tenant, the newest first, behind the place `after`.
-pub fn list(db: &mut Db, tenant_id: &str, after: Option<&Place>, limit: i64) -> Result<Vec<Stuck>, Fault> {
+pub fn list(db: &mut Db, tenant_id: &str, after: Option<&StuckCursor>, limit: i64) -> Result<Vec<Stuck>, Fault> {
     read(db, tenant_id, Part { after, order_id: None, limit })
 }
 
@@ -115,7 +115,7 @@ pub fn of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<Stuc
 /// Which part of the list is read.
 #[derive(Clone, Copy, Debug)]
 struct Part<'a> {
-    after: Option<&'a Place>,
+    after: Option<&'a StuckCursor>,
     order_id: Option<&'a str>,
     limit: i64,
 }
@@ -154,7 +154,7 @@ fn unresolved(db: &mut Db, tenant_id: &str, part: Part<'_>) -> Result<Vec<Found>
         if let Some(order_id) = part.order_id {
             rows = rows.filter(operations::order_id.eq(order_id));
         }
-        if let Some(Place { since, operation_id }) = part.after {
+        if let Some(StuckCursor { since, operation_id }) = part.after {
             rows = rows.filter(operations::updated_at.lt(since).or(
                 operations::updated_at.eq(since).and(operations::operation_id.lt(operation_id))));
         }
@@ -177,7 +177,7 @@ fn refused(db: &mut Db, tenant_id: &str, part: Part<'_>) -> Result<Vec<Found>, F
         if let Some(order_id) = part.order_id {
             rows = rows.filter(orders::order_id.eq(order_id));
         }
-        if let Some(Place { since, operation_id }) = part.after {
+        if let Some(StuckCursor { since, operation_id }) = part.after {
             rows = rows.filter(orders::updated_at.lt(since).or(
                 orders::updated_at.eq(since).and(orders::operation_id.lt(operation_id))));
         }

@@ -8,7 +8,7 @@ use super::ours::Order;
 
 /// What a comparison of one order came to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum Judgement {
     /// Both sides say the same.
     Equal,
     /// A relay is at it, so that there is nothing to compare yet.
@@ -33,12 +33,12 @@ pub(super) fn is_on_its_way(order: &Order) -> bool {
 }
 
 /// The ERP has no order of this reference.
-pub(super) fn absent(order: &Order) -> Verdict {
+pub(super) fn absent(order: &Order) -> Judgement {
     if is_on_its_way(order) {
-        return Verdict::OnItsWay;
+        return Judgement::OnItsWay;
     }
     if !is_to_be_there(order) {
-        return Verdict::Equal;
+        return Judgement::Equal;
     }
     let rest = match (&order.hand_over, order.status) {
         (Standing::OnItsWay, _) => "; its hand-over is on its way",
@@ -47,26 +47,26 @@ pub(super) fn absent(order: &Order) -> Verdict {
         (Standing::Over(_), Status::Cancelling) => "; it is being cancelled",
         (Standing::Over(_), _) => "",
     };
-    Verdict::Missing(format!("{} here, and the ERP has none{rest}", order.status))
+    Judgement::Missing(format!("{} here, and the ERP has none{rest}", order.status))
 }
 
 /// A look has found the order. It tells its own name and nothing else.
-pub(super) fn found(order: &Order, erp_reference: Option<&str>) -> Verdict {
+pub(super) fn found(order: &Order, erp_reference: Option<&str>) -> Judgement {
     let mut differences = Vec::from_iter(wrong_state(order));
     differences.extend(other_name(order, erp_reference));
     verdict(&differences)
 }
 
 /// The list holds the order.
-pub(super) fn listed(order: &Order, listed: &Listed) -> Verdict {
+pub(super) fn listed(order: &Order, listed: &Listed) -> Judgement {
     if is_on_its_way(order) {
-        return Verdict::OnItsWay;
+        return Judgement::OnItsWay;
     }
     if listed.cancelled {
         return match order.status {
             Status::Accepted | Status::Confirmed => verdict(&[format!("{} here, cancelled at the ERP", order.status)]),
             // What is cancelled, or refused, or about to be, is nowhere sold: its figures matter to nobody.
-            Status::Rejected | Status::Cancelling | Status::Cancelled => Verdict::Equal,
+            Status::Rejected | Status::Cancelling | Status::Cancelled => Judgement::Equal,
         };
     }
     let mut differences = Vec::from_iter(wrong_state(order));
@@ -85,8 +85,8 @@ pub(super) fn listed(order: &Order, listed: &Listed) -> Verdict {
     verdict(&differences)
 }
 
-fn verdict(differences: &[String]) -> Verdict {
-    if differences.is_empty() { Verdict::Equal } else { Verdict::Different(differences.join("; ")) }
+fn verdict(differences: &[String]) -> Judgement {
+    if differences.is_empty() { Judgement::Equal } else { Judgement::Different(differences.join("; ")) }
 }
 
 /// What the ERP has, and should not have by what we say.
@@ -119,11 +119,11 @@ fn other_total(order: &Order, listed: &Listed) -> Option<String> {
 mod tests {
     use super::*;
     use crate::money::exact;
-    use crate::reconcile::ours::Place;
+    use crate::reconcile::ours::Position;
 
     fn ours(status: Status) -> Order {
         Order {
-            place: Place { created_at: chrono::NaiveDateTime::default(), order_id: "ord_1".to_owned() },
+            place: Position { created_at: chrono::NaiveDateTime::default(), order_id: "ord_1".to_owned() },
             reference: "web/1".to_owned(),
             status,
             currency: "EUR".to_owned(),
@@ -145,20 +145,20 @@ mod tests {
         }
     }
 
-    fn words(verdict: Verdict) -> String {
+    fn words(verdict: Judgement) -> String {
         match verdict {
-            Verdict::Equal => "equal".to_owned(),
-            Verdict::OnItsWay => "on its way".to_owned(),
-            Verdict::Missing(detail) | Verdict::Different(detail) => detail,
+            Judgement::Equal => "equal".to_owned(),
+            Judgement::OnItsWay => "on its way".to_owned(),
+            Judgement::Missing(detail) | Judgement::Different(detail) => detail,
         }
     }
 
     #[test]
     fn each_member_that_differs_is_named_and_what_is_not_told_is_not_compared() {
-        assert_eq!(listed(&ours(Status::Confirmed), &theirs()), Verdict::Equal);
+        assert_eq!(listed(&ours(Status::Confirmed), &theirs()), Judgement::Equal);
         let silent = Listed { erp_reference: None, currency: None, total: None, lines: None, ..theirs() };
-        assert_eq!(listed(&ours(Status::Confirmed), &silent), Verdict::Equal);
-        assert_eq!(listed(&Order { total: None, ..ours(Status::Confirmed) }, &theirs()), Verdict::Equal);
+        assert_eq!(listed(&ours(Status::Confirmed), &silent), Judgement::Equal);
+        assert_eq!(listed(&Order { total: None, ..ours(Status::Confirmed) }, &theirs()), Judgement::Equal);
         let other = Listed {
             erp_reference: Some("SO-2".to_owned()),
             currency: Some("CZK".to_owned()),
@@ -172,7 +172,7 @@ mod tests {
              2 lines here, 1 there"
         );
         // A line for the rounding.
-        assert_eq!(listed(&ours(Status::Confirmed), &Listed { lines: Some(3), ..theirs() }), Verdict::Equal);
+        assert_eq!(listed(&ours(Status::Confirmed), &Listed { lines: Some(3), ..theirs() }), Judgement::Equal);
     }
 
     #[test]

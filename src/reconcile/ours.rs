@@ -17,7 +17,7 @@ use crate::reconcile::hand_over_again::{Standing, standings};
 
 /// The place of an order among all of its tenant.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct Position {
     pub(super) created_at: db::Instant,
     pub(super) order_id: String,
 }
@@ -25,7 +25,7 @@ pub(super) struct Place {
 /// An order as we have it.
 #[derive(Clone, Debug)]
 pub(super) struct Order {
-    pub(super) place: Place,
+    pub(super) place: Position,
     pub(super) reference: String,
     pub(super) status: Status,
     pub(super) currency: String,
@@ -63,7 +63,7 @@ pub(super) fn page(
     db: &mut Db,
     tenant_id: &str,
     (since, until): (db::Instant, db::Instant),
-    after: Option<&Place>,
+    after: Option<&Position>,
     limit: i64,
 ) -> Result<Vec<Order>, Fault> {
     // Nothing is before the first: no id is the empty text.
@@ -120,7 +120,7 @@ fn whole(db: &mut Db, tenant_id: &str, rows: Vec<Row>) -> Result<Vec<Order>, Fau
                 total: rows::read::<order::Order>(&row.document)?.gross(),
                 lines: lines.get(&row.order_id).copied().and_then(|lines| usize::try_from(lines).ok()).unwrap_or(0),
                 hand_over: hand_overs.remove(&row.order_id).unwrap_or(Standing::Gone),
-                place: Place { created_at: row.created_at, order_id: row.order_id },
+                place: Position { created_at: row.created_at, order_id: row.order_id },
                 reference: row.reference,
                 status: row.status,
                 currency: row.currency,

@@ -133,7 +133,7 @@ fn insert(db: &mut Db, wanted: &Wanted<'_>, now: db::Instant) -> Result<(), Faul
 
 /// How a reservation stands at a moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum State {
+pub enum ReservationState {
     /// It holds its stock.
     Reserved,
     /// It was given back.
@@ -142,26 +142,26 @@ pub enum State {
     Expired(db::Instant),
 }
 
-impl State {
+impl ReservationState {
     /// The names of all states, as the API writes them.
     pub const NAMES: [&str; 3] = ["reserved", "released", "expired"];
 
-    fn at(now: db::Instant, expires_at: Option<db::Instant>, released_at: Option<db::Instant>) -> State {
+    fn at(now: db::Instant, expires_at: Option<db::Instant>, released_at: Option<db::Instant>) -> ReservationState {
         match (released_at, expires_at) {
-            (Some(moment), _) => State::Released(moment),
-            (None, Some(moment)) if moment <= now => State::Expired(moment),
-            (None, _) => State::Reserved,
+            (Some(moment), _) => ReservationState::Released(moment),
+            (None, Some(moment)) if moment <= now => ReservationState::Expired(moment),
+            (None, _) => ReservationState::Reserved,
         }
     }
 
     /// The state as the API writes it.
     #[must_use]
     pub fn name(self) -> &'static str {
-        let [reserved, released, expired] = State::NAMES;
+        let [reserved, released, expired] = ReservationState::NAMES;
         match self {
-            State::Reserved => reserved,
-            State::Released(_) => released,
-            State::Expired(_) => expired,
+            ReservationState::Reserved => reserved,
+            ReservationState::Released(_) => released,
+            ReservationState::Expired(_) => expired,
         }
     }
 }
@@ -171,8 +171,8 @@ impl State {
 pub struct Found {
     /// The order that the reservation is for.
     pub order_id: Option<String>,
-    /// How it stood before. Only a [`State::Reserved`] one is released now.
-    pub state: State,
+    /// How it stood before. Only a [`ReservationState::Reserved`] one is released now.
+    pub state: ReservationState,
 }
 
 /// Gives the stock of a reservation back, if it holds any; `None` when there is no such reservation.
@@ -185,8 +185,8 @@ pub fn release(db: &mut Db, tenant_id: &str, reservation_id: &str, now: db::Inst
     let row = locked_on_db!(&mut *db, query, (conn, rows) =>
         rows.first::<(Option<String>, Option<db::Instant>, Option<db::Instant>)>(conn).optional())?;
     let Some((order_id, expires_at, released_at)) = row else { return Ok(None) };
-    let state = State::at(now, expires_at, released_at);
-    if state == State::Reserved {
+    let state = ReservationState::at(now, expires_at, released_at);
+    if state == ReservationState::Reserved {
         on_db!(&mut *db, conn => diesel::update(reservations::table.find((tenant_id, reservation_id)))
             .set(reservations::released_at.eq(now))
             .execute(conn))?;
@@ -236,7 +236,7 @@ pub struct Reservation {
     /// When it was made.
     pub created_at: db::Instant,
     /// How it stands now.
-    pub state: State,
+    pub state: ReservationState,
     /// Its lines, in the order sent.
     pub lines: Vec<Line>,
 }
@@ -269,7 +269,7 @@ pub fn find(db: &mut Db, tenant_id: &str, reservation_id: &str) -> Result<Option
         let now = db.now()?;
         Ok(Some(Reservation {
             reservation_id: reservation_id.to_owned(),
-            state: State::at(now, row.expires_at, row.released_at),
+            state: ReservationState::at(now, row.expires_at, row.released_at),
             operation_id: row.operation_id,
             order_id: row.order_id,
             expires_at: row.expires_at,

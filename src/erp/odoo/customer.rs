@@ -8,7 +8,7 @@ use super::api::{Api, Row, Said};
 use super::external_id::ExternalId;
 use super::{html, is_passing, refused_at_last};
 use crate::erp::words::{customer_name, person, returning_customer, said, vat_number};
-use crate::erp::{Delivery, Failure};
+use crate::erp::{Failure, Outgoing};
 use crate::order::{Address, Business, Customer, Order};
 
 const MODEL: &str = "res.partner";
@@ -24,7 +24,7 @@ pub(super) struct Buyer {
 }
 
 /// Finds or makes the customer of an order, with its addresses. Whatever fails here, the order was not sent.
-pub(super) async fn buyer(api: &Api, order: &Order, tenant: &str, delivery: &Delivery) -> Result<Buyer, Failure> {
+pub(super) async fn buyer(api: &Api, order: &Order, tenant: &str, delivery: &Outgoing) -> Result<Buyer, Failure> {
     // A customer's id is the shop's own, so that those of two channels do not mix.
     let mut customer = match returning_customer(order) {
         Some(customer) => vec![tenant, "customer", order.channel_or_empty(), customer],
@@ -53,7 +53,7 @@ pub(super) async fn buyer(api: &Api, order: &Order, tenant: &str, delivery: &Del
     Ok(Buyer { customer: id, invoice, delivery: delivery_address })
 }
 
-async fn load(api: &Api, mut rows: Vec<Row>, delivery: &Delivery) -> Result<(), Failure> {
+async fn load(api: &Api, mut rows: Vec<Row>, delivery: &Outgoing) -> Result<(), Failure> {
     let once = async |rows: &[Row]| api.load(MODEL, rows).await.map_err(crate::erp::http::nothing_changed);
     let mut said = once(&rows).await?;
     // Odoo refuses a customer whose VAT number fails its check, and no order must fail for that. The number is in the notes, too.

@@ -7,14 +7,14 @@ use super::api::Said;
 use super::external_id::{ExternalId, MODULE};
 use super::{SALE, Session, html, is_passing, linked_id, not_shown, state};
 use crate::erp::payment::{Booking, Entry, entry, not_booked};
-use crate::erp::{Delivery, Failure, Taken, value, words};
+use crate::erp::{Failure, Outgoing, Taken, value, words};
 use crate::json::Json;
 
 const PAYMENT: &str = "account.payment";
 
 impl Session<'_> {
     /// The posted payment, or its note.
-    pub(super) async fn find_payment(&self, delivery: &Delivery) -> Result<Option<Taken>, Failure> {
+    pub(super) async fn find_payment(&self, delivery: &Outgoing) -> Result<Option<Taken>, Failure> {
         match (entry(delivery, &self.options.sales)?, self.id_of(&delivery.reference).await?) {
             (Entry::Booking(booking), _) => {
                 let payment = self.payment(&self.payment_id(delivery, &booking)).await?;
@@ -25,7 +25,7 @@ impl Session<'_> {
         }
     }
 
-    pub(super) async fn pay(&self, delivery: &Delivery) -> Result<Taken, Failure> {
+    pub(super) async fn pay(&self, delivery: &Outgoing) -> Result<Taken, Failure> {
         let gone = || Failure::Refused("the ERP has no sale of this order any more".to_owned());
         match entry(delivery, &self.options.sales)? {
             Entry::Booking(booking) => {
@@ -37,7 +37,7 @@ impl Session<'_> {
         }
     }
 
-    fn payment_id(&self, delivery: &Delivery, booking: &Booking) -> ExternalId {
+    fn payment_id(&self, delivery: &Outgoing, booking: &Booking) -> ExternalId {
         ExternalId::of(&[self.tenant, "payment", &delivery.reference, &booking.name])
     }
 
@@ -74,7 +74,7 @@ impl Session<'_> {
         done(self.api.call((PAYMENT, "action_post"), &json!({"ids": [value::id(&payment, &["id"])]})).await?)
     }
 
-    async fn note(&self, sale: i64, delivery: &Delivery) -> Result<Taken, Failure> {
+    async fn note(&self, sale: i64, delivery: &Outgoing) -> Result<Taken, Failure> {
         if let Some(taken) = self.note_of(sale, delivery).await? {
             return Ok(taken);
         }
@@ -85,7 +85,7 @@ impl Session<'_> {
         }
     }
 
-    async fn note_of(&self, sale: i64, delivery: &Delivery) -> Result<Option<Taken>, Failure> {
+    async fn note_of(&self, sale: i64, delivery: &Outgoing) -> Result<Option<Taken>, Failure> {
         let id = &delivery.message_id;
         let domain = json!([["model", "=", SALE], ["res_id", "=", sale], ["body", "like", id]]);
         let notes = self.api.search("mail.message", domain, &["body"]).await?;

@@ -12,7 +12,7 @@ use super::sale::{self, Mapping};
 use super::{Session, html, imported, linked_id, not_shown};
 use crate::erp::comparison;
 use crate::erp::refund::{self, CreditNote};
-use crate::erp::{Delivery, Failure, Taken, value};
+use crate::erp::{Failure, Outgoing, Taken, value};
 
 const MODEL: &str = "account.move";
 
@@ -21,13 +21,13 @@ const FIELDS: &[&str] = &["name", "state", "amount_untaxed", "amount_total", "cu
 
 impl Session<'_> {
     /// The credit note of a refund, once it has the amount of the shop.
-    pub(super) async fn find_refund(&self, delivery: &Delivery) -> Result<Option<Taken>, Failure> {
+    pub(super) async fn find_refund(&self, delivery: &Outgoing) -> Result<Option<Taken>, Failure> {
         self.check_accounting_right(MODEL, "credit notes").await?;
         let found = self.credit_note(&refund::read(delivery)?).await?;
         Ok(found.filter(|(.., lacks)| lacks.is_none()).map(|(_, taken, _)| taken))
     }
 
-    pub(super) async fn refund(&self, delivery: &Delivery) -> Result<Taken, Failure> {
+    pub(super) async fn refund(&self, delivery: &Outgoing) -> Result<Taken, Failure> {
         self.check_accounting_right(MODEL, "credit notes").await?;
         let credit = refund::read(delivery)?;
         let taken = match self.credit_note(&credit).await? {
@@ -44,7 +44,7 @@ impl Session<'_> {
         Ok(taken)
     }
 
-    async fn make_credit_note(&self, delivery: &Delivery, credit: &CreditNote) -> Result<Taken, Failure> {
+    async fn make_credit_note(&self, delivery: &Outgoing, credit: &CreditNote) -> Result<Taken, Failure> {
         let sale = self
             .find(&delivery.reference, &["name", "state", "invoice_ids", "partner_invoice_id", "currency_id"])
             .await?;

@@ -17,7 +17,7 @@ use crate::erp::comparison::{self, Sale};
 use crate::erp::price::{leaves_taxes_to_the_erp, tax_rates};
 use crate::erp::tax::{self, Tax};
 use crate::erp::words::{attributes, comment, each_line};
-use crate::erp::{Delivery, Failure};
+use crate::erp::{Failure, Outgoing};
 use crate::json::Json;
 use crate::money::Currency;
 use crate::order::{Order, OrderLine};
@@ -39,7 +39,7 @@ impl Mapping<'_> {
     /// The columns of the order itself. `pricelist` decides about its currency; without one it is that of the company.
     ///
     /// Each member of an order stands here, so that a new one does not compile before somebody has decided what Odoo gets of it.
-    pub(super) fn head(&self, id: &ExternalId, delivery: &Delivery, buyer: &Buyer, pricelist: Option<i64>) -> Row {
+    pub(super) fn head(&self, id: &ExternalId, delivery: &Outgoing, buyer: &Buyer, pricelist: Option<i64>) -> Row {
         let Order {
             external_order_id,
             external_order_number,

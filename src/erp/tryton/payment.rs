@@ -4,7 +4,7 @@
 use super::rest::Said;
 use super::{SALE, Session, gone, no_id, state, value};
 use crate::erp::payment::{Booking, Entry, entry, not_booked};
-use crate::erp::{Delivery, Failure, Taken, words};
+use crate::erp::{Failure, Outgoing, Taken, words};
 use crate::json::Json;
 
 const NOTE: &str = "ir.note";
@@ -13,7 +13,7 @@ const GROUP: &str = "account.payment.group";
 
 impl Session<'_> {
     /// The succeeded payment, or its note.
-    pub(super) async fn find_payment(&self, delivery: &Delivery) -> Result<Option<Taken>, Failure> {
+    pub(super) async fn find_payment(&self, delivery: &Outgoing) -> Result<Option<Taken>, Failure> {
         let Some(sale) = self.sale_id(delivery).await? else { return Ok(None) };
         let Entry::Booking(booking) = entry(delivery, &self.options.sales)? else {
             return self.note_of(sale, delivery).await;
@@ -22,7 +22,7 @@ impl Session<'_> {
         Ok(payment.filter(|payment| state(payment) == "succeeded").map(|_| Taken::before(None)))
     }
 
-    pub(super) async fn pay(&self, delivery: &Delivery) -> Result<Taken, Failure> {
+    pub(super) async fn pay(&self, delivery: &Outgoing) -> Result<Taken, Failure> {
         let sale = self.sale_id(delivery).await?;
         let sale = sale.ok_or_else(|| Failure::Refused("the ERP has no sale of this order any more".to_owned()))?;
         let Entry::Booking(booking) = entry(delivery, &self.options.sales)? else {
@@ -84,7 +84,7 @@ impl Session<'_> {
         value::records(&group, "payments").first().cloned().ok_or_else(no_id)
     }
 
-    async fn note(&self, sale: i64, delivery: &Delivery) -> Result<Taken, Failure> {
+    async fn note(&self, sale: i64, delivery: &Outgoing) -> Result<Taken, Failure> {
         if let Some(taken) = self.note_of(sale, delivery).await? {
             return Ok(taken);
         }
@@ -99,11 +99,11 @@ impl Session<'_> {
         }
     }
 
-    async fn sale_id(&self, delivery: &Delivery) -> Result<Option<i64>, Failure> {
+    async fn sale_id(&self, delivery: &Outgoing) -> Result<Option<i64>, Failure> {
         Ok(self.find(&delivery.reference).await?.and_then(|sale| value::id(&sale, &["id"])))
     }
 
-    async fn note_of(&self, sale: i64, delivery: &Delivery) -> Result<Option<Taken>, Failure> {
+    async fn note_of(&self, sale: i64, delivery: &Outgoing) -> Result<Option<Taken>, Failure> {
         let domain = value::list([
             value::condition("resource", "=", Json::from(resource(sale))),
             value::condition("message", "like", Json::from(format!("%{}%", delivery.message_id))),

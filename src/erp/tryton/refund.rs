@@ -6,13 +6,13 @@ use super::rest::Said;
 use super::sale::{self, Buyer, Mapping};
 use super::{SALE, Session, catalogue, no_id, value};
 use crate::erp::refund::{self, CreditNote};
-use crate::erp::{Delivery, Failure, Taken};
+use crate::erp::{Failure, Outgoing, Taken};
 use crate::json::Json;
 use crate::order::{LineKind, Order, OrderLine, Totals};
 
 impl Session<'_> {
     /// The sale of a refund, once it is driven as far as it is wanted.
-    pub(super) async fn find_refund(&self, delivery: &Delivery) -> Result<Option<Taken>, Failure> {
+    pub(super) async fn find_refund(&self, delivery: &Outgoing) -> Result<Option<Taken>, Failure> {
         let credit = refund::read(delivery)?;
         let sale = self.find(&refund::reference(&credit.refund_id)).await?;
         let Some(sale) = sale else { return Ok(None) };
@@ -20,7 +20,7 @@ impl Session<'_> {
         Ok(is_done.then(|| Taken::before(sale::name(&sale))))
     }
 
-    pub(super) async fn refund(&self, delivery: &Delivery) -> Result<Taken, Failure> {
+    pub(super) async fn refund(&self, delivery: &Outgoing) -> Result<Taken, Failure> {
         let credit = refund::read(delivery)?;
         let (reference, order) = (refund::reference(&credit.refund_id), negative(&credit));
         let before = self.find(&reference).await?.is_some();
@@ -31,7 +31,7 @@ impl Session<'_> {
         Ok(if before { Taken::before(name) } else { Taken::now(name) })
     }
 
-    async fn give_back(&self, delivery: &Delivery, reference: &str, order: &Order) -> Result<(), Failure> {
+    async fn give_back(&self, delivery: &Outgoing, reference: &str, order: &Order) -> Result<(), Failure> {
         let gone = || Failure::Refused("the ERP has no sale of this order any more".to_owned());
         let origin = self.find(&delivery.reference).await?.ok_or_else(gone)?;
         let origin = value::id(&origin, &["id"]).ok_or_else(no_id)?;

@@ -14,7 +14,7 @@ use super::middleware;
 use crate::http::access::{ACCESS_LOG, RequestNotes};
 use crate::http::answer::ProblemError;
 use crate::http::trace_id::TraceId;
-use crate::metrics::{Metrics, Outcome, PoolConnections};
+use crate::metrics::{CommandOutcome, Metrics, PoolConnections};
 use crate::problem::Problem;
 
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
@@ -81,7 +81,7 @@ async fn order(request: HttpRequest) -> HttpResponse {
     let notes = RequestNotes::of(&request);
     notes.caller("acme", "web shop\n");
     notes.command("orders.create");
-    notes.outcome(Outcome::Executed);
+    notes.outcome(CommandOutcome::Executed);
     HttpResponse::Created().body(TraceId::of(&request).as_str().to_owned())
 }
 

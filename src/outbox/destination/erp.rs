@@ -5,7 +5,7 @@ use std::time::Instant;
 use super::Way;
 use crate::connection::Connection;
 use crate::connection::outcome::{Failure, Taken};
-use crate::erp::{Delivery, Gateway, Gateways, Pending, Verification};
+use crate::erp::{Gateway, Gateways, Outgoing, Pending, Verification};
 use crate::outbox::lease::Leased;
 
 pub(in crate::outbox) struct ToErp(Box<dyn Gateway>);
@@ -17,26 +17,26 @@ impl ToErp {
 }
 
 impl Way for ToErp {
-    type Message = Delivery;
+    type Message = Outgoing;
 
-    fn read(leased: &Leased) -> Result<Delivery, Failure> {
+    fn read(leased: &Leased) -> Result<Outgoing, Failure> {
         let attempt = (leased.number, leased.leased_at);
-        Delivery::new(&leased.message_id, &leased.payload, &leased.trace_id, attempt)
+        Outgoing::new(&leased.message_id, &leased.payload, &leased.trace_id, attempt)
     }
 
-    fn verification(&self, message: &Delivery) -> Verification {
+    fn verification(&self, message: &Outgoing) -> Verification {
         message.verification(&*self.0)
     }
 
-    async fn look(&self, message: &Delivery, until: Instant) -> Result<Option<Taken>, Failure> {
+    async fn look(&self, message: &Outgoing, until: Instant) -> Result<Option<Taken>, Failure> {
         in_time(until, self.0.find(message)).await
     }
 
-    async fn send(&self, message: &Delivery, until: Instant) -> Result<Taken, Failure> {
+    async fn send(&self, message: &Outgoing, until: Instant) -> Result<Taken, Failure> {
         in_time(until, self.0.tell(message)).await
     }
 
-    async fn advance(&self, message: &Delivery, until: Instant) -> Result<Option<String>, Failure> {
+    async fn advance(&self, message: &Outgoing, until: Instant) -> Result<Option<String>, Failure> {
         if !message.notice.is_hand_over() {
             return Ok(None);
         }

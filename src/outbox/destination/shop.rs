@@ -11,7 +11,7 @@ use crate::connection::outcome::{Failure, Taken, shortened};
 use crate::connection::{Connection, NO_ERP};
 use crate::db;
 use crate::erp::http::{Client, nothing_changed};
-use crate::erp::{Delivery, Gateway, Gateways, Notice, Verification, retry_after};
+use crate::erp::{Gateway, Gateways, Notice, Outgoing, Verification, retry_after};
 use crate::json::{self, Json};
 use crate::order::Fulfilment;
 use crate::outbox::Kind;
@@ -75,10 +75,10 @@ fn notice(kind: Kind) -> Notice {
 }
 
 impl Way for ToShop {
-    type Message = Delivery;
+    type Message = Outgoing;
 
-    fn read(leased: &Leased) -> Result<Delivery, Failure> {
-        Ok(Delivery {
+    fn read(leased: &Leased) -> Result<Outgoing, Failure> {
+        Ok(Outgoing {
             message_id: leased.message_id.clone(),
             notice: notice(leased.kind),
             reference: leased.message_id.clone(),
@@ -90,11 +90,11 @@ impl Way for ToShop {
         })
     }
 
-    fn verification(&self, message: &Delivery) -> Verification {
+    fn verification(&self, message: &Outgoing) -> Verification {
         self.verification_by(message.notice)
     }
 
-    async fn look(&self, message: &Delivery, until: Instant) -> Result<Option<Taken>, Failure> {
+    async fn look(&self, message: &Outgoing, until: Instant) -> Result<Option<Taken>, Failure> {
         let is_there = match &self.0 {
             Program::Woocommerce(shop) => in_time(until, shop.missing(message)).await?.1.is_empty(),
             Program::Webhook(webhook) => in_time(until, webhook.find(message)).await?.is_some(),
@@ -102,7 +102,7 @@ impl Way for ToShop {
         Ok(is_there.then_some(TAKEN_BEFORE))
     }
 
-    async fn send(&self, message: &Delivery, until: Instant) -> Result<Taken, Failure> {
+    async fn send(&self, message: &Outgoing, until: Instant) -> Result<Taken, Failure> {
         let taken = match &self.0 {
             Program::Woocommerce(shop) => in_time(until, shop.tell(message)).await?,
             Program::Webhook(webhook) => in_time(until, webhook.tell(message)).await?,
@@ -110,7 +110,7 @@ impl Way for ToShop {
         Ok(if taken.before { TAKEN_BEFORE } else { TAKEN })
     }
 
-    async fn advance(&self, message: &Delivery, until: Instant) -> Result<Option<String>, Failure> {
+    async fn advance(&self, message: &Outgoing, until: Instant) -> Result<Option<String>, Failure> {
         if let Program::Woocommerce(shop) = &self.0
             && message.document.text("fulfilment") == Some(Fulfilment::Shipped.as_str())
         {
@@ -169,7 +169,7 @@ impl Woocommerce {
     }
 
     /// The requests that are missing for the shop to show what the message tells, and the path with which they begin.
-    async fn missing(&self, message: &Delivery) -> Result<(String, Vec<Write>), Failure> {
+    async fn missing(&self, message: &Outgoing) -> Result<(String, Vec<Write>), Failure> {
         let order_id = order_id(message)?;
         if message.notice == Notice::OrderCancelled {
             let path = api::one(order_id);
@@ -204,7 +204,7 @@ impl Woocommerce {
     }
 
     /// Even the first attempt looks: only the shop knows which lists it has.
-    async fn tell(&self, message: &Delivery) -> Result<Taken, Failure> {
+    async fn tell(&self, message: &Outgoing) -> Result<Taken, Failure> {
         let (path, writes) = self.missing(message).await?;
         let taken = if writes.is_empty() { TAKEN_BEFORE } else { TAKEN };
         for (method, rest, body) in writes {
@@ -213,7 +213,7 @@ impl Woocommerce {
         Ok(taken)
     }
 
-    async fn complete(&self, message: &Delivery) -> Result<(), Failure> {
+    async fn complete(&self, message: &Outgoing) -> Result<(), Failure> {
         let path = api::one(order_id(message)?);
         if parcel::may_be_completed(&self.get(&path, message.now).await?) {
             self.ask("PUT", &path, Some(json!({ "status": "completed" })), message.now)
@@ -257,7 +257,7 @@ impl Woocommerce {
 }
 
 /// The id becomes a part of a path, and any client may have chosen it.
-fn order_id(message: &Delivery) -> Result<&str, Failure> {
+fn order_id(message: &Outgoing) -> Result<&str, Failure> {
     let id = message.document.text("externalOrderId").filter(|id| id.bytes().all(|byte| byte.is_ascii_digit()));
     id.ok_or_else(|| Failure::Refused("the externalOrderId of the order is no id of WooCommerce's".to_owned()))
 }

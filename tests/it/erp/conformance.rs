@@ -1,7 +1,7 @@
 //! What every gateway keeps, whatever ERP is behind it. It knows nothing of the harness, so that it also runs beside a real ERP.
 
 use order_service::db;
-use order_service::erp::{Delivery, Gateway, Listed, Listing, Notice, Taken};
+use order_service::erp::{Gateway, Listed, Listing, Notice, Outgoing, Taken};
 
 /// What an ERP needs to be tried.
 #[derive(Clone, Copy, Debug)]
@@ -20,7 +20,7 @@ pub struct Trial<'a> {
 
 impl Trial<'_> {
     /// A message about the order of this number, as the relay hands it to a gateway.
-    pub fn delivery(&self, notice: Notice, number: u32) -> Delivery {
+    pub fn delivery(&self, notice: Notice, number: u32) -> Outgoing {
         let (reference, sku) = (self.reference(number), self.sku);
         let (name, content) = match notice {
             Notice::OrderCreated | Notice::OrderReplaced => (
@@ -42,7 +42,7 @@ impl Trial<'_> {
             notice.as_str()
         );
         let id = format!("msg_{name}_{reference}");
-        Delivery::new(&id, &payload, &"a".repeat(32), (1, self.now)).expect("the payload can be read")
+        Outgoing::new(&id, &payload, &"a".repeat(32), (1, self.now)).expect("the payload can be read")
     }
 
     fn reference(&self, number: u32) -> String {

@@ -2,7 +2,7 @@
 //! one order is one sales order.
 
 use order_service::connection::Connection;
-use order_service::erp::{Delivery, Failure, Gateway, Notice, Taken};
+use order_service::erp::{Failure, Gateway, Notice, Outgoing, Taken};
 use serde_json::{Value, json};
 
 mod customers;
@@ -24,7 +24,7 @@ fn gateway(odoo: &FakeOdoo) -> Box<dyn Gateway> {
     sales::gateway(&connection(odoo, OPTIONS))
 }
 
-fn created(content: &Value) -> Delivery {
+fn created(content: &Value) -> Outgoing {
     delivery(Notice::OrderCreated, "web/1", content)
 }
 
@@ -77,7 +77,7 @@ async fn a_failure_behind_200_is_not_delivered_and_refused_at_the_third_attempt(
         let gateway = gateway(&odoo);
         for (number, meaning) in [(1, "not delivered"), (2, "not delivered"), (3, "refused"), (4, "refused")] {
             odoo.script(request, &[Say::Refusal]);
-            let sent = Delivery { number, ..created(&small(2)) };
+            let sent = Outgoing { number, ..created(&small(2)) };
             let failure = gateway.tell(&sent).await.expect_err("nothing was taken");
             assert_eq!(
                 (name_of(&failure), failure.to_string().contains("Nein.")),
@@ -99,7 +99,7 @@ async fn two_requests_that_met_in_the_database_never_refuse_an_order() {
     ] {
         let odoo = FakeOdoo::start();
         let gateway = gateway(&odoo);
-        let sent = Delivery { number: 9, ..created(&small(2)) };
+        let sent = Outgoing { number: 9, ..created(&small(2)) };
         for request in ["res.partner/load", "sale.order/load"] {
             odoo.script(request, &[Say::Words(words)]);
             assert!(matches!(gateway.tell(&sent).await, Err(Failure::NotDelivered(_))), "{request}: {words}");
@@ -117,7 +117,7 @@ async fn what_the_user_of_the_key_lacks_is_no_fault_of_the_order() {
         "shippingAddress": {"city": "Bonn", "country": "DE"}});
     let said = "add the group account.group_account_readonly to the user of the key: \
         the user of the key may not do this in the ERP: No rights on the field credit_limit";
-    let sent = Delivery { number: 3, ..created(&with_address) };
+    let sent = Outgoing { number: 3, ..created(&with_address) };
     assert_eq!(gateway.tell(&sent).await, Err(Failure::Misconfigured(said.to_owned())));
     odoo.with(|odoo| odoo.forbidden = None);
     assert!(gateway.tell(&sent).await.is_ok());

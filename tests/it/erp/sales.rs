@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use order_service::config::Secrets;
 use order_service::connection::{Connection, Destination};
-use order_service::erp::{Delivery, Failure, Gateway, Gateways, Notice};
+use order_service::erp::{Failure, Gateway, Gateways, Notice, Outgoing};
 use serde_json::{Value, json};
 
 use crate::harness::http::Caller;
@@ -24,22 +24,22 @@ pub fn gateway(connection: &Connection) -> Box<dyn Gateway> {
 }
 
 /// A refund of this order, in its first attempt.
-pub fn refund(reference: &str, order: &Value, refund: &Value) -> Delivery {
+pub fn refund(reference: &str, order: &Value, refund: &Value) -> Outgoing {
     let sent = delivery(Notice::RefundCreated, reference, order);
     let mut payload: Value = serde_json::from_str(&sent.payload).expect("it is JSON");
     payload["refund"] = refund.clone();
-    Delivery::new(&sent.message_id, &payload.to_string(), "trace", (1, sent.now)).expect("the payload can be read")
+    Outgoing::new(&sent.message_id, &payload.to_string(), "trace", (1, sent.now)).expect("the payload can be read")
 }
 
 /// A message in its first attempt; `content` is the order or the payment.
-pub fn delivery(notice: Notice, reference: &str, content: &Value) -> Delivery {
+pub fn delivery(notice: Notice, reference: &str, content: &Value) -> Outgoing {
     let mut payload =
         json!({"type": notice.as_str(), "reference": reference, "occurredAt": "2026-03-02T08:00:00.000Z"});
     let member = if notice == Notice::PaymentReceived { "payment" } else { "order" };
     payload[member] = content.clone();
     let now = chrono::NaiveDate::from_ymd_opt(2026, 3, 2).and_then(|day| day.and_hms_opt(8, 0, 0)).expect("a date");
     let id = format!("msg_{}_{reference}", notice.as_str());
-    Delivery::new(&id, &payload.to_string(), "trace", (1, now)).expect("the payload can be read")
+    Outgoing::new(&id, &payload.to_string(), "trace", (1, now)).expect("the payload can be read")
 }
 
 /// An order of one line without a price.

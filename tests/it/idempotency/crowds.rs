@@ -14,7 +14,7 @@ use futures_util::FutureExt;
 use futures_util::future::{LocalBoxFuture, join, join_all};
 use order_service::api_key;
 use order_service::db::Db;
-use order_service::http::{self, State, trace};
+use order_service::http::{self, AppState, trace};
 use serde_json::{Value, json};
 use tokio::task::unconstrained;
 
@@ -43,7 +43,7 @@ impl Inside {
         let config = config(database.url(), settings);
         let mut db = Db::open(&config.database).expect("the database opens");
         let api_key = api_key::issue(&mut db, TENANT, CLIENT, SCOPES).expect("a key can be issued");
-        let state = web::Data::new(State::open(config).expect("the database opens"));
+        let state = web::Data::new(AppState::open(config).expect("the database opens"));
         let watching = rt::spawn(state.watch.clone().run(state.pools.reads.clone()));
         let app = App::new().app_data(state).wrap(from_fn(trace::middleware)).configure(http::configure);
         let app = Rc::new(init_service(app).await);
