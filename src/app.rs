@@ -157,7 +157,7 @@ async fn stop_signal() -> io::Result<()> {
 
 /// Asks the other side of a connection whether it is there and lets us in.
 pub async fn ping(config: &Config, connection: &Connection, now: db::Instant) -> Result<String, Failure> {
-    match connection.channel {
+    match connection.destination {
         Destination::Erp | Destination::Refunds => gateway(config, connection)?.ping(now).await,
         Destination::Mail => mailers(config).open(connection)?.ping(config.erp_timeout).await,
         Destination::Shop(_) => ToShop::open(&gateways(config), connection)?.ping(now).await,
@@ -165,10 +165,10 @@ pub async fn ping(config: &Config, connection: &Connection, now: db::Instant) ->
 }
 
 /// Attempts what is due of one connection, until nothing is.
-pub async fn deliver(config: &Config, tenant_id: &str, channel: Destination) {
+pub async fn deliver(config: &Config, tenant_id: &str, destination: Destination) {
     let pool = Pool::single(&config.database, config.pool_timeout);
     let relay = Relay::new(config, pool, Arc::new(Metrics::new(PoolConnections::default)));
-    Arc::new(relay).run_for(tenant_id, channel).await;
+    Arc::new(relay).run_for(tenant_id, destination).await;
 }
 
 /// What a person still has to choose for a connection, a line for each.
@@ -176,7 +176,7 @@ pub async fn deliver(config: &Config, tenant_id: &str, channel: Destination) {
 /// # Errors
 /// What keeps the other side from telling, in words.
 pub async fn choices(config: &Config, connection: &Connection) -> Result<Vec<String>, Failure> {
-    match connection.channel {
+    match connection.destination {
         Destination::Erp | Destination::Refunds => gateway(config, connection)?.choices().await,
         Destination::Mail | Destination::Shop(_) => Ok(Vec::new()),
     }
@@ -196,7 +196,7 @@ fn gateways(config: &Config) -> Gateways {
 
 /// Checks a connection before it is written down, without asking the other side.
 pub fn check_connection(config: &Config, wanted: &Connection) -> Result<(), Failure> {
-    match wanted.channel {
+    match wanted.destination {
         Destination::Erp | Destination::Refunds => gateway(config, wanted).map(drop),
         Destination::Mail => mailers(config).open(wanted).map(drop),
         Destination::Shop(_) if wanted.kind == NO_ERP => Ok(()),
@@ -385,8 +385,8 @@ fn make_demo(config: &Config) -> Result<Option<DemoKeys>, StartError> {
     let scopes: Vec<&str> = SCOPES.iter().map(|(name, _)| *name).filter(|name| *name != "operations:manage").collect();
     let shop = api_key::issue_for(&mut db, DEMO_TENANT, "shop", &scopes, Some(DEMO_LASTS))?;
     let desk = api_key::issue_for(&mut db, DEMO_TENANT, "desk", DESK_SCOPES, Some(DEMO_LASTS))?;
-    for (channel, kind) in [(Destination::Erp, sandbox::KIND), (Destination::Mail, mail::SANDBOX)] {
-        outbox::connect(&mut db, &Connection::new(DEMO_TENANT, channel, kind)).map_err(KeyError::from)?;
+    for (destination, kind) in [(Destination::Erp, sandbox::KIND), (Destination::Mail, mail::SANDBOX)] {
+        outbox::connect(&mut db, &Connection::new(DEMO_TENANT, destination, kind)).map_err(KeyError::from)?;
     }
     Ok(Some(DemoKeys { shop, desk }))
 }

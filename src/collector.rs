@@ -50,7 +50,7 @@ pub fn read(db: &mut Db) -> Result<Vec<Reading>, Fault> {
     let names = Names::read(db)?;
     let mut readings = vec![reading(&figure::READ, [], seconds(now))];
     for backlog in outbox::backlog(db)? {
-        let labels = [names.of(&backlog.tenant_id), backlog.channel];
+        let labels = [names.of(&backlog.tenant_id), backlog.destination];
         readings.push(reading(&figure::WAITING, labels.clone(), backlog.messages));
         readings.extend(backlog.oldest.map(|oldest| reading(&figure::OLDEST, labels, seconds(oldest))));
     }
@@ -70,9 +70,9 @@ pub fn read(db: &mut Db) -> Result<Vec<Reading>, Fault> {
             readings.push(reading(&figure::SHOP_FAULT, labels, seconds(since)));
         }
     }
-    for (tenant_id, channel, since, changed, why) in connection::resting(db)? {
+    for (tenant_id, destination, since, changed, why) in connection::resting(db)? {
         let why = why.map_or("unknown", Outcome::as_str).to_owned();
-        let labels = [names.of(&tenant_id), channel, why];
+        let labels = [names.of(&tenant_id), destination, why];
         readings.push(reading(&figure::RESTING, labels, seconds(since.unwrap_or(changed))));
     }
     for (tenant_id, until) in poll::progress(db)? {

@@ -37,7 +37,7 @@ macro_rules! columns {
     () => {
         (
             connections::tenant_id,
-            connections::channel,
+            connections::destination,
             connections::kind,
             connections::url,
             connections::secret_name,
@@ -62,7 +62,7 @@ pub struct Connection {
     /// The tenant whose connection it is.
     pub tenant_id: String,
     /// Where its messages go.
-    pub channel: Destination,
+    pub destination: Destination,
     /// Which gateway, such as `webhook`, or which way to send mails, such as `smtp`.
     pub kind: String,
     /// Where the other side is; the kind says whether it needs this.
@@ -96,11 +96,11 @@ pub struct Connection {
 pub const NO_ERP: &str = "none";
 
 /// The connection of the tenant.
-pub fn find(db: &mut Db, tenant_id: &str, channel: Destination) -> Result<Option<Connection>, Fault> {
+pub fn find(db: &mut Db, tenant_id: &str, destination: Destination) -> Result<Option<Connection>, Fault> {
     let found = in_table!(
-        channel.is_shop(),
+        destination.is_shop(),
         on_db!(db, conn => connections::table
-        .find((tenant_id, channel))
+        .find((tenant_id, destination))
         .select(columns!())
         .first(conn)
         .optional())
@@ -117,8 +117,8 @@ pub fn all(db: &mut Db, tenant_id: &str) -> Result<Vec<Connection>, Fault> {
             on_db!(&mut *db, conn => connections::table
             .filter(connections::tenant_id.eq(tenant_id))
             // A newer version may know another destination.
-            .filter(connections::channel.eq_any(Destination::FIXED).or(connections::channel.like("shop:%")))
-            .order(connections::channel)
+            .filter(connections::destination.eq_any(Destination::FIXED).or(connections::destination.like("shop:%")))
+            .order(connections::destination)
             .select(columns!())
             .load::<Connection>(conn))
         )?);
@@ -128,8 +128,8 @@ pub fn all(db: &mut Db, tenant_id: &str) -> Result<Vec<Connection>, Fault> {
 
 /// The destinations that people are shown, given [`all`] connections: ERP and mail server, connected or not, and the shops that are told.
 pub fn shown(all: &[Connection]) -> impl Iterator<Item = Destination> {
-    let shops = all.iter().filter(|connection| connection.channel.is_shop() && connection.kind != NO_ERP);
-    Destination::CONNECTED.iter().copied().chain(shops.map(|connection| connection.channel))
+    let shops = all.iter().filter(|connection| connection.destination.is_shop() && connection.kind != NO_ERP);
+    Destination::CONNECTED.iter().copied().chain(shops.map(|connection| connection.destination))
 }
 
 /// A connection that sends nothing for now: tenant, destination, since when, when it changed last, and why.
@@ -145,7 +145,7 @@ pub fn resting(db: &mut Db) -> Result<Vec<Resting>, Fault> {
             .filter(connections::paused_until.is_not_null())
             .select((
                 connections::tenant_id,
-                connections::channel,
+                connections::destination,
                 connections::resting_since,
                 connections::updated_at,
                 connections::pause_outcome,
@@ -157,16 +157,20 @@ pub fn resting(db: &mut Db) -> Result<Vec<Resting>, Fault> {
 }
 
 /// The connection that leads to `channel`, with the database's clock; keeps relays from leasing for it until the transaction ends.
-pub fn lock(db: &mut Db, tenant_id: &str, channel: Destination) -> Result<Option<(Connection, db::Instant)>, Fault> {
+pub fn lock(
+    db: &mut Db,
+    tenant_id: &str,
+    destination: Destination,
+) -> Result<Option<(Connection, db::Instant)>, Fault> {
     let found = in_table!(
-        channel.is_shop(),
+        destination.is_shop(),
         locked_on_db!(
             db,
-            connections::table.find((tenant_id, channel.connection())).select((columns!(), Clock)),
+            connections::table.find((tenant_id, destination.connection())).select((columns!(), Clock)),
             (conn, rows) => rows.first(conn).optional()
         )
     );
-    Ok(found?.map(|(connection, now): (Connection, _)| (Connection { channel, ..connection }, now)))
+    Ok(found?.map(|(connection, now): (Connection, _)| (Connection { destination, ..connection }, now)))
 }
 
 /// Whether the tenant has an ERP, be it one to come. Until the caller's transaction ends, nobody can change that from "none".
@@ -182,10 +186,10 @@ pub fn has_erp(db: &mut Db, tenant_id: &str) -> Result<bool, Fault> {
 impl Connection {
     /// A connection of this kind, without anything else.
     #[must_use]
-    pub fn new(tenant_id: &str, channel: Destination, kind: &str) -> Connection {
+    pub fn new(tenant_id: &str, destination: Destination, kind: &str) -> Connection {
         Connection {
             tenant_id: tenant_id.to_owned(),
-            channel,
+            destination,
             kind: kind.to_owned(),
             url: None,
             secret_name: None,
@@ -208,9 +212,9 @@ impl Connection {
 pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, Fault> {
     // Only a transaction that begins with a write keeps its place on SQLite; the clock is asked for after it.
     let before: Option<Connection> = in_table!(
-        wanted.channel.is_shop(),
+        wanted.destination.is_shop(),
         on_db!(&mut *db, conn => diesel::delete(
-        connections::table.find((&wanted.tenant_id, wanted.channel)))
+        connections::table.find((&wanted.tenant_id, wanted.destination)))
         .returning(columns!())
         .get_result(conn)
         .optional())
@@ -218,10 +222,10 @@ pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, Fault> {
     let now = db.now()?;
     let same_kind = before.as_ref().filter(|before| before.kind == wanted.kind);
     in_table!(
-        wanted.channel.is_shop(),
+        wanted.destination.is_shop(),
         on_db!(db, conn => diesel::insert_into(connections::table).values((
         connections::tenant_id.eq(&wanted.tenant_id),
-        connections::channel.eq(wanted.channel),
+        connections::destination.eq(wanted.destination),
         connections::kind.eq(&wanted.kind),
         connections::url.eq(&wanted.url),
         connections::secret_name.eq(&wanted.secret_name),
@@ -245,9 +249,9 @@ fn database(options: &str) -> Option<String> {
 
 /// Writes down how the connection does after an attempt: its failures and its pause.
 pub fn report(db: &mut Db, connection: &Connection, now: db::Instant) -> Result<(), Fault> {
-    let its_row = (&connection.tenant_id, connection.channel.connection());
+    let its_row = (&connection.tenant_id, connection.destination.connection());
     in_table!(
-        connection.channel.is_shop(),
+        connection.destination.is_shop(),
         on_db!(db, conn => diesel::update(connections::table.find(its_row))
         .set((
             connections::failures.eq(connection.failures),
@@ -280,7 +284,7 @@ pub fn try_misconfigured(db: &mut Db) -> Result<(), Fault> {
 
 /// Tells the log that a connection began to rest, or is well again: once, and not at every attempt.
 pub fn tell(before: &Connection, after: &Connection) {
-    let (tenant_id, destination) = (&after.tenant_id, after.channel.as_str());
+    let (tenant_id, destination) = (&after.tenant_id, after.destination.as_str());
     match (before.resting_since, after.resting_since) {
         (since, Some(now)) if since != Some(now) => log::warn!(
             "tenant={tenant_id} destination={destination} state=resting until={} reason={:?}",

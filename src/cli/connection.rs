@@ -20,11 +20,11 @@ pub(super) fn set(config: &Config, db: &mut Db, wanted: &Connection) -> Result<(
     }
     app::check_connection(config, wanted)?;
     let in_doubt = outbox::connect(db, wanted)?;
-    let waiting = outbox::waiting(db, tenant, wanted.channel)?;
+    let waiting = outbox::waiting(db, tenant, wanted.destination)?;
     if wanted.kind == NO_ERP {
         // Another ERP may be connected at once, before any relay has come by, and is not to get what waited.
-        actix_web::rt::System::new().block_on(app::deliver(config, tenant, wanted.channel));
-        let what = if wanted.channel.is_shop() { "connection to this shop" } else { "ERP" };
+        actix_web::rt::System::new().block_on(app::deliver(config, tenant, wanted.destination));
+        let what = if wanted.destination.is_shop() { "connection to this shop" } else { "ERP" };
         println!("tenant '{tenant}' has no {what}; {waiting} messages that waited for one end, and nobody is told");
     } else {
         println!("tenant '{tenant}' is connected by '{}'; {waiting} messages wait for it", wanted.kind);
@@ -61,13 +61,13 @@ pub(super) fn refuse_strangers(kind: &str, mut strangers: Vec<String>) -> Result
 }
 
 /// Asks the other side of a connection, and says what is wrong.
-pub(super) fn check(config: &Config, db: &mut Db, (tenant, channel): (&str, Destination)) -> Result<(), Failure> {
-    let found = connection::find(db, tenant, channel)?.ok_or_else(|| match channel {
+pub(super) fn check(config: &Config, db: &mut Db, (tenant, destination): (&str, Destination)) -> Result<(), Failure> {
+    let found = connection::find(db, tenant, destination)?.ok_or_else(|| match destination {
         Destination::Erp | Destination::Refunds => {
             format!("tenant '{tenant}' has no ERP; 'erp set' makes the connection")
         }
         Destination::Mail => format!("tenant '{tenant}' has no mail server; 'mail set' makes the connection"),
-        Destination::Shop(_) => format!("tenant '{tenant}' has no connection to {channel}; 'shop tell' makes it"),
+        Destination::Shop(_) => format!("tenant '{tenant}' has no connection to {destination}; 'shop tell' makes it"),
     })?;
     if let (Some(until), Some(reason)) = (found.paused_until, &found.pause_reason) {
         println!("paused until {}: {}", db::rfc3339(until), printable(reason));

@@ -105,7 +105,7 @@ pub(crate) fn run(config: &Config, task: Task) -> Result<(), Failure> {
         Task::Check(name_of_shop) => {
             let told = order_service::connection::find(&mut db, &name_of_shop.tenant, destination(&name_of_shop)?)?;
             if let Some(told) = told.filter(|told| told.kind != NO_ERP) {
-                connection::check(config, &mut db, (&name_of_shop.tenant, told.channel))?;
+                connection::check(config, &mut db, (&name_of_shop.tenant, told.destination))?;
                 // A home-made shop is only told: it sends its orders as any client does.
                 if shop::find(&mut db, &name_of_shop.tenant, &name_of_shop.channel)?.is_none() {
                     return Ok(());

@@ -6,7 +6,9 @@ use std::time::Duration;
 use diesel::prelude::*;
 
 use super::{Connection, Destination};
-use crate::db::schema::connections::{self, channel, kind, next_poll_at, poll_fault, polled_until, table, tenant_id};
+use crate::db::schema::connections::{
+    self, destination, kind, next_poll_at, poll_fault, polled_until, table, tenant_id,
+};
 use crate::db::{Db, Fault, Instant};
 use crate::on_db;
 
@@ -23,7 +25,7 @@ fn is_due(now: Instant) -> _ {
 /// The connections to ERPs of these kinds whose poll is due: those of some tenants, or of all.
 pub fn due(db: &mut Db, tenants: Option<&[String]>, kinds: &[&str]) -> Result<Vec<Connection>, Fault> {
     let now = db.now()?;
-    let all = table.filter(channel.eq(Destination::Erp)).filter(kind.eq_any(kinds)).filter(is_due(now));
+    let all = table.filter(destination.eq(Destination::Erp)).filter(kind.eq_any(kinds)).filter(is_due(now));
     let found = on_db!(db, conn => match tenants {
         None => all.select(super::columns!()).load(conn),
         Some(tenants) => all.filter(tenant_id.eq_any(tenants)).select(super::columns!()).load(conn),

@@ -125,7 +125,8 @@ diesel::table! {
         tenant_id -> Text,
         message_id -> Text,
         operation_id -> Text,
-        channel -> Text,
+        #[sql_name = "channel"]
+        destination -> Text,
         kind -> Text,
         order_id -> Text,
         position -> BigInt,
@@ -159,9 +160,10 @@ diesel::table! {
 }
 
 diesel::table! {
-    connections (tenant_id, channel) {
+    connections (tenant_id, destination) {
         tenant_id -> Text,
-        channel -> Text,
+        #[sql_name = "channel"]
+        destination -> Text,
         kind -> Text,
         url -> Nullable<Text>,
         secret_name -> Nullable<Text>,
@@ -181,9 +183,10 @@ diesel::table! {
 }
 
 diesel::table! {
-    shop_connections (tenant_id, channel) {
+    shop_connections (tenant_id, destination) {
         tenant_id -> Text,
-        channel -> Text,
+        #[sql_name = "channel"]
+        destination -> Text,
         kind -> Text,
         url -> Nullable<Text>,
         secret_name -> Nullable<Text>,

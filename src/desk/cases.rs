@@ -43,7 +43,7 @@ impl Found {
 
     /// The connection that leads there.
     pub fn connection(&self, destination: Destination) -> Option<&Connection> {
-        self.connections.iter().find(|connection| connection.channel == destination)
+        self.connections.iter().find(|connection| connection.destination == destination)
     }
 
     /// Judges each of them. Nobody outside is asked: a gateway knows by itself how a doubt about it is removed.

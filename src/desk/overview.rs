@@ -61,7 +61,7 @@ impl Health {
             Destination::Mail => "mail server".to_owned(),
             Destination::Shop(_) => format!("way back to {destination}"),
         };
-        let Some(found) = all.iter().find(|connection| connection.channel == destination) else {
+        let Some(found) = all.iter().find(|connection| connection.destination == destination) else {
             let detail = "Nobody has connected one. What is to go there waits.".to_owned();
             return Health { name, state: "missing", is_well: false, detail, until: None };
         };

@@ -122,7 +122,7 @@ async fn list(reader: Reader) -> Result<HttpResponse, Problem> {
     let read =
         |db: &mut db::Db, tenant_id: &str| Ok((connection::all(db, tenant_id)?, shop::of_tenant(db, tenant_id)?));
     let (found, shops) = reader.run(read).await?;
-    let of = |destination| found.iter().find(|connection| connection.channel == destination);
+    let of = |destination| found.iter().find(|connection| connection.destination == destination);
     let connections = connection::shown(&found).map(|destination| view(destination, of(destination))).collect();
     Ok(HttpResponse::Ok().json(Connections { connections, shops: shops.iter().map(view_shop).collect() }))
 }

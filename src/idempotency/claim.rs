@@ -122,7 +122,7 @@ pub fn look_up(db: &mut Db, call: &Call, scope: &str) -> Result<LookUp, Fault> {
     let found: Option<Found> = on_db!(db, conn => api_keys::table
         .left_join(connections::table.on(connections::tenant_id
             .eq(call.tenant_id.clone())
-            .and(connections::channel.eq(Destination::Erp))))
+            .and(connections::destination.eq(Destination::Erp))))
         .left_join(claims::table.on(claims::tenant_id
             .eq(call.tenant_id.clone())
             .and(claims::client_id.eq(call.client_id.clone()))

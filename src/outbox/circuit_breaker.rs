@@ -102,7 +102,7 @@ pub(super) fn report(
     // Attempts by an earlier connection do not count, nor do those of a tenant without an ERP.
     // Where only refunds are not let in, the orders go on.
     let is_about_refunds = |ended: &Ended| {
-        connection.channel == Destination::Refunds && matches!(ended.report.answer, Err(Failure::Misconfigured(_)))
+        connection.destination == Destination::Refunds && matches!(ended.report.answer, Err(Failure::Misconfigured(_)))
     };
     let says_something = |ended: &&&Ended| {
         let is_same = ended.leased.connection_made_at == connection.created_at;

@@ -23,7 +23,7 @@ pub fn connect(db: &mut Db, wanted: &Connection) -> Result<usize, Fault> {
         }
         let now = db.now()?;
         let its_messages =
-            || outbox::tenant_id.eq(&wanted.tenant_id).and(outbox::channel.eq_any(wanted.channel.sharing()));
+            || outbox::tenant_id.eq(&wanted.tenant_id).and(outbox::destination.eq_any(wanted.destination.sharing()));
         // What is under way goes to the place before, whatever comes of it.
         on_db!(&mut *db, conn => diesel::update(outbox::table
             .filter(its_messages())

@@ -44,7 +44,7 @@ impl Destinations {
     /// # Errors
     /// [`Failure::Misconfigured`], in words that say what to change.
     pub(super) fn open(&self, connection: &Connection) -> Result<OpenWay, Failure> {
-        match connection.channel {
+        match connection.destination {
             Destination::Erp | Destination::Refunds => {
                 erp::ToErp::open(&self.gateways, connection).map(Arc::new).map(OpenWay::Erp)
             }

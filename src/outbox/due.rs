@@ -19,7 +19,7 @@ struct DueConnection {
     #[diesel(sql_type = Text)]
     tenant_id: String,
     #[diesel(sql_type = Text)]
-    channel: String,
+    destination: String,
 }
 
 /// The connections that have something due, of all tenants or of some. The one question across tenants: a relay serves each by itself.
@@ -33,7 +33,7 @@ pub fn connections(
         None => of_all(db, longest)?,
         Some(tenants) => of_some(db, tenants, longest)?,
     };
-    let known = |row: DueConnection| Some((row.tenant_id, Destination::from_text(&row.channel)?));
+    let known = |row: DueConnection| Some((row.tenant_id, Destination::from_text(&row.destination)?));
     Ok(rows.into_iter().filter_map(known).collect())
 }
 
@@ -45,7 +45,7 @@ fn of_some(db: &mut Db, tenants: &[String], longest: Duration) -> Result<Vec<Due
         .filter(outbox::tenant_id.eq_any(tenants))
         .filter(sql::<Bool>(TO_BE_DONE))
         .filter(outbox::next_attempt_at.le(now).or(outbox::next_attempt_at.gt(now + longest)))
-        .select((outbox::tenant_id, outbox::channel))
+        .select((outbox::tenant_id, outbox::destination))
         .distinct()
         .load(conn))?)
 }
@@ -65,7 +65,7 @@ fn of_all(db: &mut Db, longest: Duration) -> Result<Vec<DueConnection>, Fault> {
             })
         });
         format!(
-            "SELECT connections.tenant_id, {destination} AS channel FROM {table} AS connections \
+            "SELECT connections.tenant_id, {destination} AS destination FROM {table} AS connections \
              WHERE {is_its_row} \
              AND (connections.paused_until IS NULL OR connections.paused_until <= {now} OR connections.paused_until > {too_far}) \
              AND EXISTS ({})",

@@ -158,7 +158,7 @@ struct NewMessage {
     tenant_id: String,
     message_id: String,
     operation_id: String,
-    channel: Destination,
+    destination: Destination,
     kind: &'static str,
     order_id: String,
     position: i64,
@@ -176,7 +176,7 @@ struct NewMessage {
 fn append(
     db: &mut Db,
     cause: Cause<'_>,
-    (kind, channel): (Kind, Destination),
+    (kind, destination): (Kind, Destination),
     (order_id, reference, position): (&str, &str, i64),
     content: &[(&str, &Json)],
 ) -> Result<String, Fault> {
@@ -185,7 +185,7 @@ fn append(
         tenant_id: cause.tenant_id.to_owned(),
         message_id: message_id.clone(),
         operation_id: cause.operation_id.to_owned(),
-        channel,
+        destination,
         kind: kind.column(),
         order_id: order_id.to_owned(),
         position,
@@ -249,7 +249,7 @@ pub fn withdraw_rest(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec
     let rows = on_db!(db, conn => diesel::update(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(order_id))
-        .filter(outbox::channel.eq_any(Destination::Erp.sharing()))
+        .filter(outbox::destination.eq_any(Destination::Erp.sharing()))
         .filter(outbox::state.eq_any(open)))
         .set(outbox::state.eq(State::Withdrawn))
         .returning((outbox::operation_id, outbox::kind))
@@ -267,7 +267,7 @@ pub fn withdraw_refunds(
     let operation_ids: Vec<String> = on_db!(&mut *db, conn => diesel::update(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(order_id))
-        .filter(outbox::channel.eq(Destination::Refunds))
+        .filter(outbox::destination.eq(Destination::Refunds))
         .filter(outbox::state.eq_any([State::Waiting, State::Parked])))
         .set(outbox::state.eq(State::Withdrawn))
         .returning(outbox::operation_id)
@@ -286,7 +286,7 @@ pub fn move_all(
     let operation_ids = on_db!(db, conn => diesel::update(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(order_id))
-        .filter(outbox::channel.eq(Destination::Erp))
+        .filter(outbox::destination.eq(Destination::Erp))
         .filter(outbox::state.eq(from)))
         .set(outbox::state.eq(to))
         .returning(outbox::operation_id)
@@ -295,10 +295,10 @@ pub fn move_all(
 }
 
 /// How many messages wait for a connection.
-pub fn waiting(db: &mut Db, tenant_id: &str, channel: Destination) -> Result<i64, Fault> {
+pub fn waiting(db: &mut Db, tenant_id: &str, destination: Destination) -> Result<i64, Fault> {
     let waiting = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
-        .filter(outbox::channel.eq(channel))
+        .filter(outbox::destination.eq(destination))
         .filter(outbox::state.eq(State::Waiting))
         .count()
         .get_result(conn));
@@ -311,7 +311,7 @@ pub struct Backlog {
     /// The tenant.
     pub tenant_id: String,
     /// The text of its destination: a newer version of the program may know more of them.
-    pub channel: String,
+    pub destination: String,
     /// How many messages wait or are under way.
     pub messages: i64,
     /// When the oldest of them was written.
@@ -322,8 +322,8 @@ pub struct Backlog {
 pub fn backlog(db: &mut Db) -> Result<Vec<Backlog>, Fault> {
     let found = on_db!(db, conn => outbox::table
         .filter(sql::<Bool>(TO_BE_DONE))
-        .group_by((outbox::tenant_id, outbox::channel))
-        .select((outbox::tenant_id, outbox::channel, count_star(), min(outbox::created_at)))
+        .group_by((outbox::tenant_id, outbox::destination))
+        .select((outbox::tenant_id, outbox::destination, count_star(), min(outbox::created_at)))
         .load(conn));
     Ok(found?)
 }
@@ -331,15 +331,15 @@ pub fn backlog(db: &mut Db) -> Result<Vec<Backlog>, Fault> {
 /// Leaves a message that is over once more, the same bytes under a new name, for another operation. It counts as one that may have
 /// arrived, so that it is looked for first. The row of its order must be locked.
 pub fn repeat(db: &mut Db, cause: Cause<'_>, message_id: &str) -> Result<(), Fault> {
-    let (kind, channel, order_id, position, payload): (Kind, Destination, String, i64, String) = on_db!(&mut *db, conn => outbox::table
+    let (kind, destination, order_id, position, payload): (Kind, Destination, String, i64, String) = on_db!(&mut *db, conn => outbox::table
         .find((cause.tenant_id, message_id))
-        .select((self::kind(), outbox::channel, outbox::order_id, outbox::position, outbox::payload))
+        .select((self::kind(), outbox::destination, outbox::order_id, outbox::position, outbox::payload))
         .first(conn))?;
     let row = NewMessage {
         tenant_id: cause.tenant_id.to_owned(),
         message_id: new_message_id(),
         operation_id: cause.operation_id.to_owned(),
-        channel,
+        destination,
         kind: kind.column(),
         order_id,
         position,

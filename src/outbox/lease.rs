@@ -117,11 +117,11 @@ pub(super) const TO_BE_DONE: &str = "outbox.state IN ('waiting', 'leased')";
 pub fn lease(
     db: &mut Db,
     tenant_id: &str,
-    channel: Destination,
+    destination: Destination,
     terms: Terms,
 ) -> Result<Option<(Connection, Vec<Leased>)>, Fault> {
     db.transaction(LOCK_WAIT, |db| {
-        let Some((connection, now)) = connection::lock(db, tenant_id, channel)? else { return Ok(None) };
+        let Some((connection, now)) = connection::lock(db, tenant_id, destination)? else { return Ok(None) };
         let mut leased = take(db, &connection, terms, now)?;
         // A look saw something due, so a time in the rows may be wrong.
         if leased.is_empty() && correct_times(db, &connection, terms, now)? {
@@ -163,7 +163,7 @@ fn correct_times(db: &mut Db, connection: &Connection, terms: Terms, now: db::In
     for (state, right) in [(State::Waiting, now), (State::Leased, now + terms.length)] {
         found += on_db!(&mut *db, conn => diesel::update(outbox::table
             .filter(outbox::tenant_id.eq(&connection.tenant_id))
-            .filter(outbox::channel.eq(connection.channel))
+            .filter(outbox::destination.eq(connection.destination))
             .filter(sql::<Bool>(TO_BE_DONE))
             .filter(outbox::state.eq(state))
             .filter(outbox::next_attempt_at.gt(now + terms.longest)))
@@ -180,7 +180,7 @@ fn correct_times(db: &mut Db, connection: &Connection, terms: Terms, now: db::In
 fn ends_of_leases(db: &mut Db, connection: &Connection) -> Result<Vec<db::Instant>, Fault> {
     let ends = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(&connection.tenant_id))
-        .filter(outbox::channel.eq_any(connection.channel.sharing()))
+        .filter(outbox::destination.eq_any(connection.destination.sharing()))
         .filter(sql::<Bool>(TO_BE_DONE))
         .filter(outbox::state.eq(State::Leased))
         .select(outbox::next_attempt_at)
@@ -236,7 +236,7 @@ fn longest_due(
         db,
         outbox::table
             .filter(outbox::tenant_id.eq(&connection.tenant_id))
-            .filter(outbox::channel.eq(connection.channel))
+            .filter(outbox::destination.eq(connection.destination))
             .filter(sql::<Bool>(TO_BE_DONE))
             .filter(outbox::state.eq(state))
             .filter(outbox::next_attempt_at.le(now))
@@ -255,7 +255,7 @@ fn held_up(db: &mut Db, connection: &Connection, found: &[Due]) -> Result<Vec<St
         return Ok(Vec::new());
     }
     let order_ids: Vec<&str> = followers.iter().map(|due| due.order_id.as_str()).collect();
-    let next = ordering::next(db, (&connection.tenant_id, connection.channel), &order_ids)?;
+    let next = ordering::next(db, (&connection.tenant_id, connection.destination), &order_ids)?;
     let waits = followers.into_iter().filter(|due| !next.contains(&due.message_id));
     Ok(waits.map(|due| due.message_id.clone()).collect())
 }
@@ -319,7 +319,7 @@ fn begin(
         tenant_id: tenant_id.to_owned(),
         token: format!("{token}{}", due.message_id),
         kind: due.kind,
-        destination: connection.channel,
+        destination: connection.destination,
         message_id: due.message_id,
         operation_id: due.operation_id,
         order_id: due.order_id,

@@ -33,19 +33,19 @@ struct OpenMessage {
 /// The messages of these orders to this destination that may be sent now.
 pub(super) fn next(
     db: &mut Db,
-    (tenant_id, channel): (&str, Destination),
+    (tenant_id, destination): (&str, Destination),
     order_ids: &[&str],
 ) -> Result<Vec<String>, Fault> {
     let open = State::open();
     let mut open: Vec<OpenMessage> = on_db!(&mut *db, conn => PlannedAnew(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq_any(order_ids))
-        .filter(outbox::channel.eq(channel))
+        .filter(outbox::destination.eq(destination))
         .filter(outbox::state.eq_any(open))
         .order((outbox::order_id, outbox::position, outbox::message_id))
         .select(OpenMessage::as_select()))
         .load(conn))?;
-    if channel == Destination::Refunds && !open.is_empty() {
+    if destination == Destination::Refunds && !open.is_empty() {
         let there = at_the_erp(db, tenant_id, order_ids)?;
         open.retain(|message| there.contains(&message.order_id));
     }
@@ -78,14 +78,14 @@ pub(super) fn postpone(db: &mut Db, tenant_id: &str, message_ids: &[String], now
 /// Makes the next message of each order due, after another one became final or a dead letter. The rows of the orders must be locked.
 pub fn make_next_due(
     db: &mut Db,
-    (tenant_id, channel): (&str, Destination),
+    (tenant_id, destination): (&str, Destination),
     order_ids: &[&str],
     now: db::Instant,
 ) -> Result<(), Fault> {
     if order_ids.is_empty() {
         return Ok(());
     }
-    let next = next(db, (tenant_id, channel), order_ids)?;
+    let next = next(db, (tenant_id, destination), order_ids)?;
     if next.is_empty() {
         return Ok(());
     }

@@ -41,14 +41,14 @@ pub(super) struct Exchange {
 /// Records attempts of one connection, and leases by `terms` the messages that may be sent now.
 pub(super) fn exchange(
     db: &mut Db,
-    (tenant_id, channel): &(String, Destination),
+    (tenant_id, destination): &(String, Destination),
     ended: &[Ended],
     rules: &Rules,
     terms: Option<Terms>,
 ) -> Result<Exchange, Fault> {
     let mut change = None;
     let exchange = db.transaction(LOCK_WAIT, |db| {
-        let connection = connection::lock(db, tenant_id, *channel)?;
+        let connection = connection::lock(db, tenant_id, *destination)?;
         let now = connection.as_ref().map_or_else(|| db.now(), |(_, now)| Ok(*now))?;
         let (mut in_time, mut lost) = (Vec::new(), Vec::new());
         let mut rest: Vec<&Ended> = ended.iter().collect();

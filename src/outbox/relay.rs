@@ -131,8 +131,8 @@ impl Relay {
     }
 
     /// Attempts what is due of one connection, until nothing is.
-    pub async fn run_for(self: Arc<Relay>, tenant_id: &str, channel: Destination) {
-        self.serve((tenant_id.to_owned(), channel), Arc::default()).await;
+    pub async fn run_for(self: Arc<Relay>, tenant_id: &str, destination: Destination) {
+        self.serve((tenant_id.to_owned(), destination), Arc::default()).await;
     }
 
     /// Serves one connection until nothing of it is due. Attempts that have ended make room for others at once; a slow one holds up
@@ -181,11 +181,11 @@ impl Relay {
     }
 
     /// Leases what is due of a connection. A fault is logged, and changes nothing for the others.
-    async fn lease(&self, (tenant_id, channel): &Queue) -> Vec<Job> {
+    async fn lease(&self, (tenant_id, destination): &Queue) -> Vec<Job> {
         let Some(terms) = self.terms() else { return Vec::new() };
         let asked_at = Instant::now();
-        let (key, channel) = (tenant_id.clone(), *channel);
-        match self.pool.run_for(tenant_id, move |db| lease::lease(db, &key, channel, terms)).await {
+        let (key, destination) = (tenant_id.clone(), *destination);
+        match self.pool.run_for(tenant_id, move |db| lease::lease(db, &key, destination, terms)).await {
             Ok(leased) => self.jobs(leased, asked_at),
             Err(fault) => {
                 log::warn!("the relay cannot lease for {tenant_id}: {fault}");

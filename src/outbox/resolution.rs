@@ -138,7 +138,7 @@ impl Target {
             operation_id: &self.operation_id,
             message_id,
             kind: self.message.kind,
-            destination: self.message.channel,
+            destination: self.message.destination,
             state,
             erp_reference,
         };
@@ -170,7 +170,7 @@ pub struct Undelivered {
     /// What it tells.
     #[diesel(select_expression = kind(), select_expression_type = SqlLiteral<Text>)]
     pub kind: Kind,
-    channel: Destination,
+    destination: Destination,
 }
 
 /// The undelivered message of an operation. It stands still while the row of its order is locked.

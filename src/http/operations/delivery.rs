@@ -124,7 +124,7 @@ pub const OUTCOME: Shown = || {
 struct MessageRow {
     message_id: String,
     operation_id: String,
-    channel: Destination,
+    destination: Destination,
     state: State,
     attempts: i32,
     next_attempt_at: db::Instant,
@@ -152,7 +152,7 @@ pub fn of_operations(db: &mut Db, tenant_id: &str, operation_ids: &[&str]) -> Re
         .inner_join(orders::table.on(its_order))
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::operation_id.eq_any(operation_ids))
-        .filter(outbox::channel.eq_any(Destination::FIXED).or(outbox::channel.like("shop:%")))
+        .filter(outbox::destination.eq_any(Destination::FIXED).or(outbox::destination.like("shop:%")))
         .select((MessageRow::as_select(), orders::reference, orders::erp_reference))
         .load(conn))?;
     if messages.is_empty() {
@@ -160,7 +160,7 @@ pub fn of_operations(db: &mut Db, tenant_id: &str, operation_ids: &[&str]) -> Re
     }
     let mut pauses = HashMap::new();
     for (message, ..) in messages.iter().filter(|(message, ..)| message.state == State::Waiting) {
-        if let Entry::Vacant(pause) = pauses.entry(message.channel.connection()) {
+        if let Entry::Vacant(pause) = pauses.entry(message.destination.connection()) {
             let found = connection::find(db, tenant_id, *pause.key())?;
             pause.insert(found.and_then(|connection| connection.paused_until));
         }
@@ -175,10 +175,10 @@ pub fn of_operations(db: &mut Db, tenant_id: &str, operation_ids: &[&str]) -> Re
         let progress = message.progress();
         let state = progress.as_str();
         // Nothing is sent while the connection rests, whatever the message's own time. A pause that is over is the earlier one.
-        let next = pauses.get(&message.channel.connection()).copied().flatten().max(Some(message.next_attempt_at));
+        let next = pauses.get(&message.destination.connection()).copied().flatten().max(Some(message.next_attempt_at));
         let waits = matches!(progress, Progress::Waiting | Progress::Retrying);
         let next_attempt_at = next.filter(|_| waits).map(db::rfc3339);
-        let delivery = match message.channel {
+        let delivery = match message.destination {
             Destination::Erp | Destination::Refunds => {
                 Delivery::Erp(ErpDelivery { state, reference, erp_reference, next_attempt_at, attempts })
             }
