@@ -284,7 +284,7 @@ fn serve(
     .max_connections(outgoing::MOST_CONNECTIONS / workers)
     .shutdown_timeout(whole_seconds(drain))
     .h1_write_buffer_size(outgoing::PIECE)
-    .on_connect(outgoing::limit_connection(outgoing::PATIENCE))
+    .on_connect(outgoing::limit_connection(outgoing::WRITE_TIMEOUT))
     .bind(bind)
     .map_err(|error| StartError::Bind { setting: "ORDERS_BIND", address: bind, error })?;
     let address = server.addrs()[0];
@@ -306,7 +306,7 @@ fn serve_metrics(bind: SocketAddr, metrics: web::Data<Metrics>) -> Result<(Serve
     .workers(1)
     .max_connections(SCRAPERS)
     .disable_signals()
-    .on_connect(outgoing::limit_connection(outgoing::PATIENCE))
+    .on_connect(outgoing::limit_connection(outgoing::WRITE_TIMEOUT))
     .bind(bind)
     .map_err(|error| StartError::Bind { setting: "ORDERS_METRICS_BIND", address: bind, error })?;
     let address = server.addrs()[0];

@@ -102,7 +102,7 @@ fn run_until_answered<C: Command + Clone>(
             Err(Fault::AlreadyExists(_)) if tries_left > 0 => already_exists = true,
             Err(Fault::Serialization(_)) if tries_left > 0 => {}
             Err(Fault::ClaimHeld) if claim::trial_write(db, &call.tenant_id).is_ok() => {
-                call.turn.held_elsewhere();
+                call.permit.held_elsewhere();
                 return Ok(Answer::InProgress { operation_id: call.operation_id.clone() });
             }
             answer => return answer,
@@ -124,7 +124,7 @@ pub trait Command: Sized + Send + 'static {
     /// # Errors
     /// `InvalidRequest` with every fault of the body at once, which is recorded under the key; or a problem that is never
     /// recorded, such as `PreconditionRequired`, which is answered before the claim.
-    fn parse(asked: &Intent) -> Result<Self, Problem>;
+    fn parse(intent: &Intent) -> Result<Self, Problem>;
 
     /// Carries it out inside the transaction that claimed the key. It looks before it writes, or writes in a way that
     /// can only succeed or do nothing: a refusal has nothing to undo.
@@ -136,7 +136,7 @@ pub trait Command: Sized + Send + 'static {
 
 /// Finds the order that a command is about, and keeps rivals from changing it until the transaction ends.
 fn lock_order(tx: &mut Tx<'_>, order_id: &str) -> Result<OrderRow, Stop> {
-    tx.wait_for_rows()?;
+    tx.extend_lock_timeout()?;
     let order = rows::lock(tx.db, &tx.call.tenant_id, order_id)?;
     Ok(order.ok_or_else(rows::not_found)?)
 }

@@ -248,7 +248,7 @@ fn database(options: &str) -> Option<String> {
 }
 
 /// Writes down how the connection does after an attempt: its failures and its pause.
-pub fn report(db: &mut Db, connection: &Connection, now: db::Instant) -> Result<(), Fault> {
+pub fn save_breaker(db: &mut Db, connection: &Connection, now: db::Instant) -> Result<(), Fault> {
     let its_row = (&connection.tenant_id, connection.destination.connection());
     in_table!(
         connection.destination.is_shop(),
@@ -283,7 +283,7 @@ pub fn try_misconfigured(db: &mut Db) -> Result<(), Fault> {
 }
 
 /// Tells the log that a connection began to rest, or is well again: once, and not at every attempt.
-pub fn tell(before: &Connection, after: &Connection) {
+pub fn log_breaker(before: &Connection, after: &Connection) {
     let (tenant_id, destination) = (&after.tenant_id, after.destination.as_str());
     match (before.resting_since, after.resting_since) {
         (since, Some(now)) if since != Some(now) => log::warn!(

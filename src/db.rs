@@ -97,7 +97,7 @@ macro_rules! locked_on_db {
 /// Loads the rows of one Diesel query and locks them until the transaction ends, without waiting for anybody: a row that a
 /// rival has locked is left out. On SQLite the transaction has the whole file for itself already.
 #[macro_export]
-macro_rules! load_unlocked {
+macro_rules! load_skip_locked {
     ($db:expr, $query:expr) => {
         match $db {
             $crate::db::Db::Postgres(postgres) | $crate::db::Db::Citus(postgres) => {

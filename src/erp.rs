@@ -13,7 +13,7 @@ use clap::{ArgMatches, Command};
 use crate::body::Body;
 use crate::config::Secrets;
 use crate::connection::Connection;
-pub use crate::connection::outcome::{Failure, Taken};
+pub use crate::connection::outcome::{Failure, Receipt};
 use crate::db;
 use crate::json::{self, Json};
 use crate::order::Order;
@@ -108,10 +108,10 @@ pub trait Gateway: Send + Sync {
     }
 
     /// Looks for what the message would make. `None`: it is not there, as far as the ERP knows now.
-    fn find<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<Taken>>;
+    fn find<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<Receipt>>;
 
     /// Tells the ERP, once. That it is too late to cancel an order is [`Failure::Refused`].
-    fn tell<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Taken>;
+    fn tell<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Receipt>;
 
     /// Drives an order that the ERP has to the state it is wanted in. An ERP that does so by itself needs nothing. Returns the
     /// ERP's own name of the order where it has one only now.

@@ -43,8 +43,8 @@ pub struct Call {
     pub trace_id: String,
     /// Until when the database may let the call wait for a rival of its key.
     pub deadline: Instant,
-    /// The turn at the gate, kept until the transaction is over.
-    pub turn: gate::Turn,
+    /// The permit of the gate, kept until the transaction is over.
+    pub permit: gate::Permit,
     /// How long answers and keys are remembered.
     pub retention: Retention,
 }
@@ -92,7 +92,7 @@ const ROW_WAIT_AT_LEAST: Duration = Duration::from_secs(1);
 impl Tx<'_> {
     /// Lets the statements that follow wait long enough for rows that commands share. Where the call may wait long enough for its
     /// key, this costs no statement.
-    pub fn wait_for_rows(&mut self) -> Result<(), Fault> {
+    pub fn extend_lock_timeout(&mut self) -> Result<(), Fault> {
         if self.lock_wait < ROW_WAIT_AT_LEAST {
             self.db.wait_for_locks(ROW_WAIT)?;
             self.lock_wait = ROW_WAIT;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::config::Secrets;
 use crate::connection::Connection;
-use crate::connection::outcome::{Failure, Taken};
+use crate::connection::outcome::{Failure, Receipt};
 
 mod bounded;
 mod letter;
@@ -73,12 +73,12 @@ impl Mailer {
     ///
     /// # Errors
     /// A [`Failure`]; only [`Failure::Unknown`] leaves it open whether the mail was taken.
-    pub async fn send(&self, letter: &Letter, until: Instant) -> Result<Taken, Failure> {
+    pub async fn send(&self, letter: &Letter, until: Instant) -> Result<Receipt, Failure> {
         match self {
             Mailer::Sandbox => {}
             Mailer::Smtp(smtp) => smtp.send(letter, until).await?,
         }
-        Ok(Taken { erp_reference: None, before: false, detail: "the mail server has taken it" })
+        Ok(Receipt { erp_reference: None, before: false, detail: "the mail server has taken it" })
     }
 
     /// Asks whether the mail server is there and lets us in. Sends nothing. Says in words what it found.

@@ -1,6 +1,6 @@
 //! The outbox: every message to an ERP, a customer or a shop. A message is delivered at least once, and has its effect once.
 //!
-//! 1. **Enqueue.** A command writes its message in its own transaction ([`hand_over`], [`announce`], [`mail`], [`tell_shop`]). If the command rolls
+//! 1. **Enqueue.** A command writes its message in its own transaction ([`enqueue_order`], [`enqueue_notice`], [`enqueue_mail`], [`tell_shop`]). If the command rolls
 //!    back, there is no message.
 //! 2. **Lease.** The [`Relay`] asks which connections have something due (`due::connections`) and leases messages of each (`lease::lease`): of
 //!    one order one after the other (`ordering`), none while the circuit breaker of the connection is open (`circuit_breaker`).
@@ -11,8 +11,8 @@
 //!    look, how to send.
 //! 5. **Retry or dead letter.** `retry::plan` turns the outcome of the attempt ([`Outcome`](crate::connection::outcome::Outcome)) into
 //!    the new [`State`] of the message: waiting for its next attempt, final, or a dead letter, which waits for a person.
-//! 6. **Transition.** `record::exchange` writes that down in one transaction with the new
-//!    [`Status`](crate::idempotency::operation::Status) of the operation and of the order (`transition::conclude`), and leases the next
+//! 6. **Transition.** `record::commit_attempts` writes that down in one transaction with the new
+//!    [`Status`](crate::idempotency::operation::Status) of the operation and of the order (`transition::apply`), and leases the next
 //!    messages: step 2 again.
 //!
 //! A relay that dies leaves its leases. They end, and the next relay goes on at step 3. [`stuck`] lists the dead letters. A person
@@ -47,8 +47,8 @@ mod transition;
 pub use connect::connect;
 pub use destination::shop::ToShop;
 pub use enqueue::{
-    Backlog, Cause, announce, backlog, forget, hand_over, is_handed_over, mail, payload, refund, repeat, tell_shop,
-    waiting, withdraw_hand_over, withdraw_rest,
+    Backlog, Cause, backlog, enqueue_mail, enqueue_notice, enqueue_order, enqueue_refund, forget, has_open_hand_over,
+    payload, repeat, tell_shop, waiting, withdraw_hand_over, withdraw_rest,
 };
 pub use relay::Relay;
 pub use retry::Plan;
@@ -62,7 +62,7 @@ text_enum! {
         /// A relay is sending it, or has died over it.
         Leased = "leased",
         /// A dead letter: it waits for a person, and holds up the later messages of its order to the same destination.
-        Parked = "parked",
+        DeadLetter = "parked",
         /// It has arrived. Final.
         Delivered = "delivered",
         /// The other side said no for good. Final.
@@ -79,7 +79,7 @@ impl State {
     #[must_use]
     pub fn open() -> Vec<State> {
         let is_open = |state: &State| match state {
-            State::Waiting | State::Leased | State::Parked => true,
+            State::Waiting | State::Leased | State::DeadLetter => true,
             State::Delivered | State::Refused | State::Abandoned | State::Withdrawn => false,
         };
         State::ALL.iter().copied().filter(is_open).collect()

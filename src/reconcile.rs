@@ -9,7 +9,7 @@ use std::collections::HashSet;
 use futures_util::future::join_all;
 
 use crate::db::{self, Fault, Pool};
-use crate::erp::{Failure, Gateway, Listed, Listing, Notice, Outgoing, Taken, Verification};
+use crate::erp::{Failure, Gateway, Listed, Listing, Notice, Outgoing, Receipt, Verification};
 use crate::order::Status;
 
 pub mod hand_over_again;
@@ -254,7 +254,7 @@ impl Reconciler {
         }
         match self.gateway.find(&self.look_up(order).await?).await {
             Ok(None) => of(judge::absent(order)),
-            Ok(Some(Taken { erp_reference, .. })) => {
+            Ok(Some(Receipt { erp_reference, .. })) => {
                 Ok(Judged { verdict: judge::found(order, erp_reference.as_deref()), erp_reference })
             }
             // What is about to be cancelled is nowhere sold: what the ERP says of it matters to nobody.

@@ -56,9 +56,9 @@ impl Command for CancelOrder {
         refusals: &[Code::OrderNotFound, Code::OrderAlreadyCancelled, Code::OrderNotCancellable],
     };
 
-    fn parse(asked: &Intent) -> Result<CancelOrder, Problem> {
-        let Cancellation { reason } = asked.parse()?;
-        Ok(CancelOrder { order_id: asked.parameter(ORDER_ID).to_owned(), reason })
+    fn parse(intent: &Intent) -> Result<CancelOrder, Problem> {
+        let Cancellation { reason } = intent.parse()?;
+        Ok(CancelOrder { order_id: intent.parameter(ORDER_ID).to_owned(), reason })
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<Done, Stop> {
@@ -79,7 +79,7 @@ impl Command for CancelOrder {
         let reason = self.reason.map(Json::Text);
         let content = reason.as_ref().map(|reason| ("reason", reason));
         let is_asked = !withdraw(tx, &order)?
-            && outbox::announce(tx.db, cause(tx), Notice::OrderCancelled, &order, content.as_slice())?;
+            && outbox::enqueue_notice(tx.db, cause(tx), Notice::OrderCancelled, &order, content.as_slice())?;
         let state = if is_asked { Status::Cancelling } else { Status::Cancelled };
         let change = Change { status: Some(state), ..Change::default() };
         rows::change(tx.db, &tx.call.tenant_id, &order, &change, tx.now)?;
@@ -91,7 +91,7 @@ impl Command for CancelOrder {
             path: rows::order_path(&order.order_id),
             order_id: Some(order.order_id.clone()),
             id: order.order_id,
-            goes_on: state == Status::Cancelling,
+            has_message: state == Status::Cancelling,
         })
     }
 }

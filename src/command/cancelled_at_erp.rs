@@ -35,9 +35,9 @@ impl Command for CancelledAtErp {
         refusals: &[Code::OrderNotFound, Code::OrderAlreadyCancelled],
     };
 
-    fn parse(asked: &Intent) -> Result<CancelledAtErp, Problem> {
-        let Nothing {} = asked.parse()?;
-        Ok(CancelledAtErp { order_id: asked.parameter(ORDER_ID).to_owned() })
+    fn parse(intent: &Intent) -> Result<CancelledAtErp, Problem> {
+        let Nothing {} = intent.parse()?;
+        Ok(CancelledAtErp { order_id: intent.parameter(ORDER_ID).to_owned() })
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<Done, Stop> {
@@ -51,7 +51,7 @@ impl Command for CancelledAtErp {
         rows::change(tx.db, &tx.call.tenant_id, &order, &change, tx.now)?;
         reservation::release_of_order(tx.db, &tx.call.tenant_id, &order.order_id, tx.now)?;
         let content = [("fulfilment", &order.fulfilment.as_str().into())];
-        let goes_on = outbox::tell_shop(tx.db, cause(tx), Kind::CancelledAtErp, &order, &content)?;
+        let has_message = outbox::tell_shop(tx.db, cause(tx), Kind::CancelledAtErp, &order, &content)?;
         Ok(Done {
             status: 200,
             state: Status::Cancelled.as_str(),
@@ -59,7 +59,7 @@ impl Command for CancelledAtErp {
             path: rows::order_path(&order.order_id),
             order_id: Some(order.order_id.clone()),
             id: order.order_id,
-            goes_on,
+            has_message,
         })
     }
 }

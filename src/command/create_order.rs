@@ -47,8 +47,8 @@ impl Command for CreateOrder {
         refusals: &[Code::DuplicateOrder],
     };
 
-    fn parse(asked: &Intent) -> Result<CreateOrder, Problem> {
-        Ok(CreateOrder(Box::new(asked.parse()?)))
+    fn parse(intent: &Intent) -> Result<CreateOrder, Problem> {
+        Ok(CreateOrder(Box::new(intent.parse()?)))
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<Done, Stop> {
@@ -57,12 +57,12 @@ impl Command for CreateOrder {
         if tx.already_exists {
             refuse_duplicate(tx, &self.0)?;
         }
-        let goes_on = write_order(tx, &order_id, &self.0)?;
-        Ok(done(order_id, goes_on))
+        let has_message = write_order(tx, &order_id, &self.0)?;
+        Ok(done(order_id, has_message))
     }
 }
 
-fn done(order_id: String, goes_on: bool) -> Done {
+fn done(order_id: String, has_message: bool) -> Done {
     Done {
         status: 201,
         state: Status::Accepted.as_str(),
@@ -70,16 +70,16 @@ fn done(order_id: String, goes_on: bool) -> Done {
         path: rows::order_path(&order_id),
         order_id: Some(order_id.clone()),
         id: order_id,
-        goes_on,
+        has_message,
     }
 }
 
 /// Writes an order and its hand-over. Says whether the command goes on with that: without an ERP it is complete.
 pub(super) fn write_order(tx: &mut Tx<'_>, order_id: &str, order: &Order) -> Result<bool, Fault> {
     // A rival may be making the same order under another key.
-    tx.wait_for_rows()?;
+    tx.extend_lock_timeout()?;
     rows::insert(tx.db, &new_order(tx, order_id, order))?;
-    outbox::hand_over(tx.db, cause(tx), Notice::OrderCreated, order_id, order)
+    outbox::enqueue_order(tx.db, cause(tx), Notice::OrderCreated, order_id, order)
 }
 
 /// What the call writes of an order.

@@ -55,8 +55,8 @@ impl Command for CreatePayment {
         ],
     };
 
-    fn parse(asked: &Intent) -> Result<CreatePayment, Problem> {
-        asked.parse().map(CreatePayment)
+    fn parse(intent: &Intent) -> Result<CreatePayment, Problem> {
+        intent.parse().map(CreatePayment)
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<Done, Stop> {
@@ -81,7 +81,7 @@ impl Command for CreatePayment {
         let paid = paid.normalize().to_string();
         let change = Change { paid_amount: Some(&paid), ..Change::default() };
         rows::change(tx.db, &tx.call.tenant_id, &order, &change, tx.now)?;
-        let goes_on = self.announce(tx, &order, &payment_id)?;
+        let has_message = self.announce(tx, &order, &payment_id)?;
         Ok(Done {
             status: 201,
             state: "received",
@@ -89,7 +89,7 @@ impl Command for CreatePayment {
             path: payment_path(&payment_id),
             id: payment_id,
             order_id: Some(order.order_id),
-            goes_on,
+            has_message,
         })
     }
 }
@@ -151,6 +151,6 @@ impl CreatePayment {
         let mut payment = vec![("paymentId".into(), payment_id.into())];
         payment.extend(self.0.to_json().members_but("orderId"));
         let content = Json::Object(payment);
-        outbox::announce(tx.db, cause(tx), Notice::PaymentReceived, order, &[("payment", &content)])
+        outbox::enqueue_notice(tx.db, cause(tx), Notice::PaymentReceived, order, &[("payment", &content)])
     }
 }

@@ -56,8 +56,8 @@ impl Command for CreateRefund {
         refusals: &[Code::OrderNotFound, Code::DuplicateRefund, Code::CurrencyMismatch, Code::RefundTooHigh],
     };
 
-    fn parse(asked: &Intent) -> Result<CreateRefund, Problem> {
-        asked.parse().map(CreateRefund)
+    fn parse(intent: &Intent) -> Result<CreateRefund, Problem> {
+        intent.parse().map(CreateRefund)
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<Done, Stop> {
@@ -86,7 +86,7 @@ impl Command for CreateRefund {
         rows::change(tx.db, &tx.call.tenant_id, &order, &change, tx.now)?;
         let mut told = vec![("refundId".into(), refund_id.as_str().into())];
         told.extend(self.0.to_json().members_but("refundId"));
-        let goes_on = outbox::refund(tx.db, cause(tx), &order, &Json::Object(told), &earlier)?;
+        let has_message = outbox::enqueue_refund(tx.db, cause(tx), &order, &Json::Object(told), &earlier)?;
         Ok(Done {
             status: 201,
             state: "refunded",
@@ -94,7 +94,7 @@ impl Command for CreateRefund {
             path: refund_path(&refund_id),
             id: refund_id,
             order_id: Some(order.order_id),
-            goes_on,
+            has_message,
         })
     }
 }

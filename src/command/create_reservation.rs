@@ -72,8 +72,8 @@ impl Command for CreateReservation {
         refusals: &[Code::InsufficientStock, Code::OrderNotFound, Code::OrderClosed],
     };
 
-    fn parse(asked: &Intent) -> Result<CreateReservation, Problem> {
-        let Reservation { items, order_id, expires_at } = asked.parse()?;
+    fn parse(intent: &Intent) -> Result<CreateReservation, Problem> {
+        let Reservation { items, order_id, expires_at } = intent.parse()?;
         let lines = items.into_iter().map(|line| Line { sku: line.sku, qty: line.qty.into() }).collect();
         Ok(CreateReservation { lines, order_id, expires_at: expires_at.map(|moment| moment.trunc_subsecs(3)) })
     }
@@ -86,7 +86,7 @@ impl Command for CreateReservation {
         if let Some(order_id) = &self.order_id {
             require_open(tx, order_id)?;
         }
-        tx.wait_for_rows()?;
+        tx.extend_lock_timeout()?;
         let reservation_id = format!("rsv_{}", uuid::Uuid::now_v7().simple());
         let wanted = Wanted {
             tenant_id: &tx.call.tenant_id,
@@ -108,7 +108,7 @@ impl Command for CreateReservation {
             path: reservation_path(&reservation_id),
             id: reservation_id,
             order_id: self.order_id,
-            goes_on: false,
+            has_message: false,
         })
     }
 }

@@ -56,8 +56,8 @@ impl Command for CreateShipment {
         refusals: &[Code::OrderNotFound, Code::DuplicateShipment, Code::ShippedTooMuch],
     };
 
-    fn parse(asked: &Intent) -> Result<CreateShipment, Problem> {
-        asked.parse().map(CreateShipment)
+    fn parse(intent: &Intent) -> Result<CreateShipment, Problem> {
+        intent.parse().map(CreateShipment)
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<Done, Stop> {
@@ -82,8 +82,8 @@ impl Command for CreateShipment {
         let change = Change { fulfilment: Some(fulfilment), ..Change::default() };
         rows::change(tx.db, tenant_id, &order, &change, tx.now)?;
         let content = [("fulfilment", &fulfilment.as_str().into()), ("shipment", &shipment.to_json())];
-        let goes_on = outbox::tell_shop(tx.db, cause(tx), Kind::Shipped, &order, &content)?;
-        Ok(Done { goes_on, ..done(201, shipment_id, order.order_id) })
+        let has_message = outbox::tell_shop(tx.db, cause(tx), Kind::Shipped, &order, &content)?;
+        Ok(Done { has_message, ..done(201, shipment_id, order.order_id) })
     }
 }
 
@@ -102,7 +102,7 @@ pub(super) fn done(status: u16, shipment_id: String, order_id: String) -> Done {
         path: shipment_path(&shipment_id),
         id: shipment_id,
         order_id: Some(order_id),
-        goes_on: false,
+        has_message: false,
     }
 }
 

@@ -68,12 +68,12 @@ impl Command for PutOrder {
         ],
     };
 
-    fn parse(asked: &Intent) -> Result<PutOrder, Problem> {
-        let precondition = Precondition::read(asked.if_match.as_deref(), asked.if_none_match.as_deref())?;
-        let order_id = asked.parameter(ORDER_ID).to_owned();
+    fn parse(intent: &Intent) -> Result<PutOrder, Problem> {
+        let precondition = Precondition::read(intent.if_match.as_deref(), intent.if_none_match.as_deref())?;
+        let order_id = intent.parameter(ORDER_ID).to_owned();
         let is_bad = precondition == Precondition::Absent && !may_be_chosen(&order_id);
         let bad_id = is_bad.then(|| Violation::new("", "BadOrderId", BAD_ORDER_ID));
-        match (bad_id, asked.parse()) {
+        match (bad_id, intent.parse()) {
             (None, Ok(order)) => Ok(PutOrder { order_id, precondition, order }),
             (bad_id, order) => {
                 let of_body = order.err().into_iter().flat_map(|problem| problem.details);
@@ -102,12 +102,12 @@ impl PutOrder {
             }
             refuse_duplicate(tx, &self.order)?;
         }
-        let goes_on = write_order(tx, &self.order_id, &self.order)?;
-        Ok(done(self.order_id, 201, Status::Accepted, goes_on))
+        let has_message = write_order(tx, &self.order_id, &self.order)?;
+        Ok(done(self.order_id, 201, Status::Accepted, has_message))
     }
 
     fn replace(self, tx: &mut Tx<'_>) -> Result<Done, Stop> {
-        tx.wait_for_rows()?;
+        tx.extend_lock_timeout()?;
         let Some(old) = rows::lock(tx.db, &tx.call.tenant_id, &self.order_id)? else {
             return Err(self.failed("There is no order with this id."));
         };
@@ -119,19 +119,19 @@ impl PutOrder {
             return Err(self.failed("The order has changed since you read it; If-Match names another version."));
         }
         self.may_replace(&old)?;
-        let goes_on = if old.status == Status::Rejected {
+        let has_message = if old.status == Status::Rejected {
             refused::hand_over(tx, &old, &self.order)?
         } else {
             self.hand_over_instead(tx, &old)?
         };
-        Ok(done(self.order_id, 200, Status::Accepted, goes_on))
+        Ok(done(self.order_id, 200, Status::Accepted, has_message))
     }
 
     /// Replaces an order of which the ERP surely has not heard. Says whether it will.
     fn hand_over_instead(&self, tx: &mut Tx<'_>, old: &OrderRow) -> Result<bool, Stop> {
         let tenant_id = tx.call.tenant_id.as_str();
         let withdrawn = outbox::withdraw_hand_over(tx.db, tenant_id, &old.order_id)?;
-        if withdrawn.is_none() && outbox::is_handed_over(tx.db, tenant_id, &old.order_id)? {
+        if withdrawn.is_none() && outbox::has_open_hand_over(tx.db, tenant_id, &old.order_id)? {
             let detail = "The ERP was asked for this order already; cancel it and send a new one.";
             return Err(Problem::about_order(Code::OrderNotReplaceable, detail, &old.order_id).into());
         }
@@ -145,7 +145,7 @@ impl PutOrder {
             tx.call.retention,
             tx.now,
         )?;
-        Ok(outbox::hand_over(tx.db, cause(tx), Notice::OrderCreated, &old.order_id, &self.order)?)
+        Ok(outbox::enqueue_order(tx.db, cause(tx), Notice::OrderCreated, &old.order_id, &self.order)?)
     }
 
     /// Whether the client knows the version that stands.
@@ -200,7 +200,7 @@ impl PutOrder {
     }
 }
 
-fn done(order_id: String, status: u16, state: Status, goes_on: bool) -> Done {
+fn done(order_id: String, status: u16, state: Status, has_message: bool) -> Done {
     Done {
         status,
         state: state.as_str(),
@@ -208,6 +208,6 @@ fn done(order_id: String, status: u16, state: Status, goes_on: bool) -> Done {
         path: rows::order_path(&order_id),
         order_id: Some(order_id.clone()),
         id: order_id,
-        goes_on,
+        has_message,
     }
 }

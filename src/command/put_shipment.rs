@@ -47,8 +47,8 @@ impl Command for PutShipment {
         refusals: &[Code::ShipmentNotFound],
     };
 
-    fn parse(asked: &Intent) -> Result<PutShipment, Problem> {
-        Ok(PutShipment { shipment_id: asked.parameter(SHIPMENT_ID).to_owned(), tracking: asked.parse()? })
+    fn parse(intent: &Intent) -> Result<PutShipment, Problem> {
+        Ok(PutShipment { shipment_id: intent.parameter(SHIPMENT_ID).to_owned(), tracking: intent.parse()? })
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<Done, Stop> {
@@ -71,7 +71,7 @@ impl Command for PutShipment {
             before.tracking_number.filter(|number| all.iter().all(|one| one.tracking_number.as_ref() != Some(number)));
         let content =
             [("shipment", &after.to_json()), ("replacedTrackingNumber", &replaced.map_or(Json::Null, Json::Text))];
-        let goes_on = outbox::tell_shop(tx.db, cause(tx), Kind::Shipped, &order, &content)?;
-        Ok(Done { goes_on, ..done(200, self.shipment_id, order.order_id) })
+        let has_message = outbox::tell_shop(tx.db, cause(tx), Kind::Shipped, &order, &content)?;
+        Ok(Done { has_message, ..done(200, self.shipment_id, order.order_id) })
     }
 }

@@ -55,12 +55,12 @@ impl Command for PutStock {
         refusals: &[Code::StockBelowReserved],
     };
 
-    fn parse(asked: &Intent) -> Result<PutStock, Problem> {
-        let sku = asked.parameter("sku");
+    fn parse(intent: &Intent) -> Result<PutStock, Problem> {
+        let sku = intent.parameter("sku");
         let length = sku.chars().count();
         let too_long = || format!("The SKU in the path has {length} characters; at most {MAX_SKU} are allowed.");
         let too_long = (length > MAX_SKU).then(|| Violation::new("", code::TOO_LONG, too_long()));
-        match (asked.parse(), too_long) {
+        match (intent.parse(), too_long) {
             (Ok(StockOnHand { on_hand }), None) => Ok(PutStock { sku: sku.to_owned(), on_hand: on_hand.into() }),
             (body, too_long) => {
                 let of_body = body.err().into_iter().flat_map(|problem| problem.details);
@@ -70,7 +70,7 @@ impl Command for PutStock {
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<Done, Stop> {
-        tx.wait_for_rows()?;
+        tx.extend_lock_timeout()?;
         let path = stock_path(&self.sku);
         let status = match stock::put(tx.db, &tx.call.tenant_id, &self.sku, self.on_hand, tx.now)? {
             Put::Created => 201,
@@ -81,7 +81,7 @@ impl Command for PutStock {
                 return Err(Problem { links, ..Problem::new(Code::StockBelowReserved, detail) }.into());
             }
         };
-        Ok(Done { status, state: "stored", id_member: "sku", id: self.sku, path, order_id: None, goes_on: false })
+        Ok(Done { status, state: "stored", id_member: "sku", id: self.sku, path, order_id: None, has_message: false })
     }
 }
 

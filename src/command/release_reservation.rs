@@ -37,13 +37,13 @@ impl Command for ReleaseReservation {
         refusals: &[Code::ReservationNotFound, Code::ReservationAlreadyReleased],
     };
 
-    fn parse(asked: &Intent) -> Result<ReleaseReservation, Problem> {
-        asked.parse::<Nothing>()?;
-        Ok(ReleaseReservation { reservation_id: asked.parameter("reservationId").to_owned() })
+    fn parse(intent: &Intent) -> Result<ReleaseReservation, Problem> {
+        intent.parse::<Nothing>()?;
+        Ok(ReleaseReservation { reservation_id: intent.parameter("reservationId").to_owned() })
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<Done, Stop> {
-        tx.wait_for_rows()?;
+        tx.extend_lock_timeout()?;
         let found = reservation::release(tx.db, &tx.call.tenant_id, &self.reservation_id, tx.now)?;
         let Some(found) = found else {
             return Err(Problem::new(Code::ReservationNotFound, "There is no reservation with this id.").into());
@@ -57,7 +57,7 @@ impl Command for ReleaseReservation {
                 id: self.reservation_id,
                 path,
                 order_id: found.order_id,
-                goes_on: false,
+                has_message: false,
             }),
             ReservationState::Released(_) | ReservationState::Expired(_) => Err(already_released(found, path).into()),
         }

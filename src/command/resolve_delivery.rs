@@ -76,8 +76,8 @@ impl Command for ResolveDelivery {
         refusals: &[Code::DeliveryNotStuck],
     };
 
-    fn parse(asked: &Intent) -> Result<ResolveDelivery, Problem> {
-        Ok(ResolveDelivery { delivery_id: asked.parameter(DELIVERY_ID).to_owned(), resolution: asked.parse()? })
+    fn parse(intent: &Intent) -> Result<ResolveDelivery, Problem> {
+        Ok(ResolveDelivery { delivery_id: intent.parameter(DELIVERY_ID).to_owned(), resolution: intent.parse()? })
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<Done, Stop> {
@@ -113,7 +113,7 @@ impl Command for ResolveDelivery {
             path: "/v1/stuck".to_owned(),
             id: self.delivery_id,
             order_id: None,
-            goes_on: false,
+            has_message: false,
         })
     }
 }

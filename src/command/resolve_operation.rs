@@ -79,10 +79,10 @@ impl Command for ResolveOperation {
         refusals: &[Code::OperationNotFound, Code::OperationNotUnresolved],
     };
 
-    fn parse(asked: &Intent) -> Result<ResolveOperation, Problem> {
+    fn parse(intent: &Intent) -> Result<ResolveOperation, Problem> {
         Ok(ResolveOperation {
-            operation_id: asked.parameter(resolution::OPERATION_ID).to_owned(),
-            resolution: asked.parse()?,
+            operation_id: intent.parameter(resolution::OPERATION_ID).to_owned(),
+            resolution: intent.parse()?,
         })
     }
 

@@ -47,8 +47,8 @@ impl Command for RetryOperation {
         refusals: &[Code::OperationNotFound, Code::OperationNotUnresolved],
     };
 
-    fn parse(asked: &Intent) -> Result<RetryOperation, Problem> {
-        Ok(RetryOperation { operation_id: asked.parameter(resolution::OPERATION_ID).to_owned(), why: asked.parse()? })
+    fn parse(intent: &Intent) -> Result<RetryOperation, Problem> {
+        Ok(RetryOperation { operation_id: intent.parameter(resolution::OPERATION_ID).to_owned(), why: intent.parse()? })
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<Done, Stop> {

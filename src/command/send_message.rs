@@ -60,8 +60,8 @@ impl Command for SendMessage {
         refusals: &[Code::OrderNotFound, Code::NoRecipient, Code::NothingPaid],
     };
 
-    fn parse(asked: &Intent) -> Result<SendMessage, Problem> {
-        asked.parse().map(SendMessage)
+    fn parse(intent: &Intent) -> Result<SendMessage, Problem> {
+        intent.parse().map(SendMessage)
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<Done, Stop> {
@@ -80,7 +80,7 @@ impl Command for SendMessage {
         let locale = self.0.locale.unwrap_or_else(|| Locale::of_order(&sent));
         let facts = Facts { order_id: &order.order_id, order: &sent, paid_amount: &order.paid_amount };
         let mail = mail(&recipient, template::fill(self.0.template, locale, facts)?);
-        let message_id = outbox::mail(tx.db, cause(tx), &order, &mail)?;
+        let message_id = outbox::enqueue_mail(tx.db, cause(tx), &order, &mail)?;
         let row = Message {
             tenant_id: tx.call.tenant_id.clone(),
             message_id: message_id.clone(),
@@ -102,7 +102,7 @@ impl Command for SendMessage {
             id: message_id,
             order_id: Some(order.order_id),
             // Without a mail server it waits for one: to write a mail down is not to send it.
-            goes_on: true,
+            has_message: true,
         })
     }
 }

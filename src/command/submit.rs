@@ -11,7 +11,7 @@ use crate::config::{self, Config};
 use crate::db::{Db, Fault, Pools};
 use crate::idempotency::answer::Answer;
 use crate::idempotency::fingerprint::{Fingerprint, Intent};
-use crate::idempotency::gate::{Gate, NoTurn};
+use crate::idempotency::gate::{Gate, GateTimeout};
 use crate::idempotency::key::IdempotencyKey;
 use crate::idempotency::{Call, Retention, claim, difference};
 use crate::json::{self, Json};
@@ -88,30 +88,30 @@ impl Service {
         &self,
         who: &Principal,
         key: &IdempotencyKey,
-        asked: CommandRequest,
+        request: CommandRequest,
     ) -> Result<Answer, Problem> {
         let arrived = Instant::now();
-        let timeout = asked.wait.unwrap_or(self.wait_limit).min(self.wait_limit);
-        let trace_id = asked.trace_id.clone();
-        let bytes = asked.body.len();
-        let Parsed { intent, fingerprint, member_digests, command } = self.parse::<C>(asked).await?;
+        let timeout = request.wait.unwrap_or(self.wait_limit).min(self.wait_limit);
+        let trace_id = request.trace_id.clone();
+        let bytes = request.body.len();
+        let Parsed { intent, fingerprint, member_digests, command } = self.parse::<C>(request).await?;
         let operation_id = claim::operation_id(&who.tenant_id, &who.client_id, C::SPEC.name, key.as_str());
-        let mut turn = self.gate.enter(&operation_id, arrived).await;
-        if turn.is_err() {
+        let mut permit = self.gate.enter(&operation_id, arrived).await;
+        if permit.is_err() {
             // A caller without the right learns nothing of a key in use, not even by a wait.
             let key_hash = who.key_hash.clone();
-            let asked = async {
+            let request = async {
                 let _place = self.places.take(&who.tenant_id).await;
                 self.pools.reads.run(move |db| api_key::confirm(db, &key_hash, Some(C::SPEC.scope))).await
             };
-            let asked = tokio::time::timeout(self.pool_timeout, asked).await.unwrap_or(Err(Fault::Busy));
-            asked.map_err(|fault| fault.problem(&trace_id))?;
-            turn = self.gate.enter(&operation_id, arrived + timeout).await;
+            let request = tokio::time::timeout(self.pool_timeout, request).await.unwrap_or(Err(Fault::Busy));
+            request.map_err(|fault| fault.problem(&trace_id))?;
+            permit = self.gate.enter(&operation_id, arrived + timeout).await;
         }
-        let turn = match turn {
-            Ok(turn) => turn,
-            Err(NoTurn::AtWork) => return Ok(Answer::InProgress { operation_id }),
-            Err(NoTurn::Unknown) => {
+        let permit = match permit {
+            Ok(permit) => permit,
+            Err(GateTimeout::InProgress) => return Ok(Answer::InProgress { operation_id }),
+            Err(GateTimeout::Unknown) => {
                 return Err(Problem::unavailable("A request with the same key waits for the database.", 1));
             }
         };
@@ -127,13 +127,13 @@ impl Service {
             member_digests,
             trace_id: trace_id.clone(),
             deadline: arrived + timeout.saturating_sub((timeout / 10).min(HEAD_START)),
-            turn,
+            permit,
             retention: self.retention,
         };
         let work = move |db: &mut Db| {
             let answer = run_until_answered(db, &call, &command)?;
             if !matches!(answer, Answer::InProgress { .. }) {
-                call.turn.answered();
+                call.permit.answered();
             }
             Ok(answer)
         };
@@ -161,13 +161,13 @@ impl Service {
 
     /// Parses and normalises a request. This needs only the processor; a large body is parsed on a blocking thread, a few at
     /// a time, so that it holds up neither the other requests nor the memory.
-    async fn parse<C: Command>(&self, asked: CommandRequest) -> Result<Parsed<C>, Problem> {
-        if asked.body.len() <= SMALL_BODY {
-            return parse(asked);
+    async fn parse<C: Command>(&self, request: CommandRequest) -> Result<Parsed<C>, Problem> {
+        if request.body.len() <= SMALL_BODY {
+            return parse(request);
         }
-        let _turn = self.large_bodies.acquire().await.expect("the semaphore is never closed");
+        let _permit = self.large_bodies.acquire().await.expect("the semaphore is never closed");
         // A panic goes on where the trace of the request is known.
-        let parsed = tokio::task::spawn_blocking(move || parse(asked)).await;
+        let parsed = tokio::task::spawn_blocking(move || parse(request)).await;
         parsed.expect("parsing does not panic")
     }
 }
@@ -180,13 +180,13 @@ struct Parsed<C> {
     command: Result<C, Problem>,
 }
 
-fn parse<C: Command>(asked: CommandRequest) -> Result<Parsed<C>, Problem> {
-    let body = if C::SPEC.body_may_be_empty && asked.body.is_empty() {
+fn parse<C: Command>(request: CommandRequest) -> Result<Parsed<C>, Problem> {
+    let body = if C::SPEC.body_may_be_empty && request.body.is_empty() {
         Json::Object(Vec::new())
     } else {
-        json::parse(&asked.body).map_err(|malformed| Problem::new(Code::MalformedRequest, malformed.to_string()))?
+        json::parse(&request.body).map_err(|malformed| Problem::new(Code::MalformedRequest, malformed.to_string()))?
     };
-    let CommandRequest { parameters, if_match, if_none_match, .. } = asked;
+    let CommandRequest { parameters, if_match, if_none_match, .. } = request;
     let (method, route, table) = (C::SPEC.method.as_str(), C::SPEC.route, C::SPEC.body);
     let normal = table.normal(&body);
     let intent = Intent { method, route, parameters, if_match, if_none_match, table, body, normal };

@@ -57,7 +57,7 @@ async fn send(db: &mut Db, api_key: &str, body: &str) -> Result<Answer, Fault> {
         key_hash: api_key.to_owned(),
         command: CreateOrder::SPEC.name,
         key: IdempotencyKey::from_headers(&[b"k"]).unwrap(),
-        turn: Gate::default().enter(&operation_id, deadline).await.unwrap(),
+        permit: Gate::default().enter(&operation_id, deadline).await.unwrap(),
         operation_id,
         fingerprint: Fingerprint::of(&intent),
         member_digests: String::new(),

@@ -1,4 +1,4 @@
-//! What becomes of a message that was sent: `Result<Taken, Failure>`, of every gateway and of the mail server alike. The relay
+//! What becomes of a message that was sent: `Result<Receipt, Failure>`, of every gateway and of the mail server alike. The relay
 //! decides by it, and the attempt is written down from it.
 
 use std::time::Duration;
@@ -7,7 +7,7 @@ use crate::text_enum;
 
 /// The other side has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Taken {
+pub struct Receipt {
     /// The ERP's own name of the order, where it told one.
     pub erp_reference: Option<String>,
     /// Whether it was there before this attempt.
@@ -16,28 +16,28 @@ pub struct Taken {
     pub detail: &'static str,
 }
 
-impl Taken {
+impl Receipt {
     /// The ERP has cancelled the order, as it was told.
-    pub const CANCELLED: Taken = Taken { erp_reference: None, before: false, detail: "the ERP has cancelled it" };
+    pub const CANCELLED: Receipt = Receipt { erp_reference: None, before: false, detail: "the ERP has cancelled it" };
 
     /// The ERP had cancelled the order before.
-    pub const CANCELLED_BEFORE: Taken =
-        Taken { before: true, detail: "the ERP had cancelled it already", ..Taken::CANCELLED };
+    pub const CANCELLED_BEFORE: Receipt =
+        Receipt { before: true, detail: "the ERP had cancelled it already", ..Receipt::CANCELLED };
 
     /// The ERP has no such order, so that there is nothing to cancel.
-    pub const NOTHING_TO_CANCEL: Taken =
-        Taken { before: true, detail: "the ERP has no such order", ..Taken::CANCELLED };
+    pub const NOTHING_TO_CANCEL: Receipt =
+        Receipt { before: true, detail: "the ERP has no such order", ..Receipt::CANCELLED };
 
     /// The ERP has taken it in this attempt.
     #[must_use]
-    pub fn now(erp_reference: Option<String>) -> Taken {
-        Taken { erp_reference, before: false, detail: "the ERP has taken it" }
+    pub fn created(erp_reference: Option<String>) -> Receipt {
+        Receipt { erp_reference, before: false, detail: "the ERP has taken it" }
     }
 
     /// The ERP had it before, from an earlier attempt whose answer was lost.
     #[must_use]
-    pub fn before(erp_reference: Option<String>) -> Taken {
-        Taken { erp_reference, before: true, detail: "the ERP had it already" }
+    pub fn already_there(erp_reference: Option<String>) -> Receipt {
+        Receipt { erp_reference, before: true, detail: "the ERP had it already" }
     }
 }
 
@@ -66,7 +66,7 @@ pub enum Failure {
     },
     /// The tenant has no ERP, and is to have none; or a shop is not to be told.
     #[error("the connection is of the kind 'none', so nobody is told")]
-    NobodyThere,
+    NoDestination,
     /// Nobody here knows whether it was done.
     #[error("{0}")]
     Unknown(String),
@@ -75,15 +75,15 @@ pub enum Failure {
 text_enum! {
     /// The name of an outcome in the database, in answers and in metrics.
     pub enum Outcome {
-        /// [`Taken`], now.
+        /// [`Receipt`], now.
         Delivered = "delivered",
-        /// [`Taken`], before.
+        /// [`Receipt`], before.
         AlreadyThere = "already_there",
         /// [`Failure::Refused`].
         Refused = "refused",
         /// [`Failure::Conflict`].
         Conflict = "conflict",
-        /// [`Failure::NotDelivered`] and [`Failure::NobodyThere`].
+        /// [`Failure::NotDelivered`] and [`Failure::NoDestination`].
         NotDelivered = "not_delivered",
         /// [`Failure::Unavailable`].
         Unavailable = "unavailable",
@@ -97,14 +97,14 @@ text_enum! {
 impl Outcome {
     /// The name of what became of a message.
     #[must_use]
-    pub fn of(answer: &Result<Taken, Failure>) -> Outcome {
+    pub fn of(answer: &Result<Receipt, Failure>) -> Outcome {
         match answer {
             Ok(taken) if taken.before => Outcome::AlreadyThere,
             Ok(_) => Outcome::Delivered,
             Err(Failure::Refused(_)) => Outcome::Refused,
             Err(Failure::Conflict(_)) => Outcome::Conflict,
             Err(Failure::Misconfigured(_)) => Outcome::Misconfigured,
-            Err(Failure::NotDelivered(_) | Failure::NobodyThere) => Outcome::NotDelivered,
+            Err(Failure::NotDelivered(_) | Failure::NoDestination) => Outcome::NotDelivered,
             Err(Failure::Unavailable { .. }) => Outcome::Unavailable,
             Err(Failure::Unknown(_)) => Outcome::Unknown,
         }
@@ -113,7 +113,7 @@ impl Outcome {
 
 /// The sentence for people about it.
 #[must_use]
-pub fn detail(answer: &Result<Taken, Failure>) -> String {
+pub fn detail(answer: &Result<Receipt, Failure>) -> String {
     answer.as_ref().map_or_else(ToString::to_string, |taken| taken.detail.to_owned())
 }
 

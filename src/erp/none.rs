@@ -1,7 +1,7 @@
 //! No ERP: what a person says of a tenant that has none. Its commands then leave no messages. Those that waited for an ERP until
 //! it was said end here, without anybody being told.
 
-use super::{Access, Driver, Failure, Gateway, Notice, Outgoing, Pending, Taken, Verification};
+use super::{Access, Driver, Failure, Gateway, Notice, Outgoing, Pending, Receipt, Verification};
 use crate::connection::{Connection, NO_ERP};
 use crate::db;
 
@@ -33,11 +33,11 @@ impl Gateway for NoErp {
         Box::pin(async { Ok("this tenant has no ERP, as somebody said; its orders are told to nobody".to_owned()) })
     }
 
-    fn find<'a>(&'a self, _: &'a Outgoing) -> Pending<'a, Option<Taken>> {
+    fn find<'a>(&'a self, _: &'a Outgoing) -> Pending<'a, Option<Receipt>> {
         Box::pin(async { Ok(None) })
     }
 
-    fn tell<'a>(&'a self, _: &'a Outgoing) -> Pending<'a, Taken> {
-        Box::pin(async { Err(Failure::NobodyThere) })
+    fn tell<'a>(&'a self, _: &'a Outgoing) -> Pending<'a, Receipt> {
+        Box::pin(async { Err(Failure::NoDestination) })
     }
 }

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::options::GatewayOptions;
 use super::sale_options::Target;
 use super::{
-    Access, Changes, Driver, Failure, Gateway, Notice, Outgoing, Pending, Taken, Verification, comparison, value,
+    Access, Changes, Driver, Failure, Gateway, Notice, Outgoing, Pending, Receipt, Verification, comparison, value,
 };
 use crate::connection::Connection;
 use crate::db;
@@ -113,16 +113,16 @@ impl Session<'_> {
     }
 
     /// Finds the sales order of an order, and makes sure that it is the same, but for the rounding of a draft.
-    async fn find_order(&self, reference: &str, order: &Order) -> Result<Option<Taken>, Failure> {
+    async fn find_order(&self, reference: &str, order: &Order) -> Result<Option<Receipt>, Failure> {
         let Some(sale) = self.find(reference, FIELDS).await? else { return Ok(None) };
         if state(&sale) == "cancel" {
             return Err(cancelled(&sale));
         }
         sale::rounding(&sale, order)?;
-        Ok(Some(Taken::before(sale::name(&sale))))
+        Ok(Some(Receipt::already_there(sale::name(&sale))))
     }
 
-    async fn create(&self, delivery: &Outgoing) -> Result<Taken, Failure> {
+    async fn create(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let made = self.make(delivery).await;
         if let Err(Failure::Refused(_)) = made {
             self.check_rights().await?;
@@ -130,7 +130,7 @@ impl Session<'_> {
         made
     }
 
-    async fn make(&self, delivery: &Outgoing) -> Result<Taken, Failure> {
+    async fn make(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let (order, reference) = (delivery.order()?, &delivery.reference);
         if let Some(taken) = self.find_order(reference, &order).await? {
             return Ok(taken);
@@ -232,9 +232,9 @@ impl Session<'_> {
 }
 
 /// What an import came to, by Odoo's answer and by the look for the record after it.
-fn imported(delivery: &Outgoing, said: Said, found: Result<Option<Taken>, Failure>) -> Result<Taken, Failure> {
+fn imported(delivery: &Outgoing, said: Said, found: Result<Option<Receipt>, Failure>) -> Result<Receipt, Failure> {
     match (found, said) {
-        (Ok(Some(taken)), Said::Done(_)) => Ok(Taken::now(taken.erp_reference)),
+        (Ok(Some(taken)), Said::Done(_)) => Ok(Receipt::created(taken.erp_reference)),
         // Another request was faster.
         (Ok(Some(taken)), Said::Refused(_)) => Ok(taken),
         (Ok(None), Said::Refused(text)) => Err(refused_at_last(delivery, text)),
@@ -323,7 +323,7 @@ impl Gateway for Odoo {
         })
     }
 
-    fn find<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<Taken>> {
+    fn find<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<Receipt>> {
         Box::pin(async {
             let session = self.session(delivery.now);
             match delivery.notice {
@@ -334,13 +334,13 @@ impl Gateway for Odoo {
                 Notice::RefundCreated => session.find_refund(delivery).await,
                 Notice::OrderCancelled => {
                     let sale = session.find(&delivery.reference, FIELDS).await?;
-                    Ok(sale.filter(|sale| state(sale) == "cancel").map(|_| Taken::CANCELLED_BEFORE))
+                    Ok(sale.filter(|sale| state(sale) == "cancel").map(|_| Receipt::CANCELLED_BEFORE))
                 }
             }
         })
     }
 
-    fn tell<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Taken> {
+    fn tell<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Receipt> {
         Box::pin(async {
             let session = self.session(delivery.now);
             match delivery.notice {

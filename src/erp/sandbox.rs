@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use sha2::{Digest, Sha256};
 
-use super::{Access, Driver, Failure, Gateway, Notice, Outgoing, Pending, Taken, Verification};
+use super::{Access, Driver, Failure, Gateway, Notice, Outgoing, Pending, Receipt, Verification};
 use crate::body::Body;
 use crate::connection::Connection;
 use crate::db;
@@ -90,17 +90,17 @@ impl Sandbox {
         (self.tenant_id.clone(), delivery.reference.clone())
     }
 
-    fn store(&self, delivery: &Outgoing) -> Taken {
+    fn store(&self, delivery: &Outgoing) -> Receipt {
         let mut orders = self.orders.lock().unwrap_or_else(PoisonError::into_inner);
         let known = orders.insert(self.key(delivery), false).is_some();
         let number = Some(number_of(delivery));
-        if known { Taken::before(number) } else { Taken::now(number) }
+        if known { Receipt::already_there(number) } else { Receipt::created(number) }
     }
 
-    async fn take(&self, delivery: &Outgoing) -> Result<Taken, Failure> {
+    async fn take(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         match Mishap::asked_for(delivery)? {
             Some(Mishap::LostAnswer) => match self.store(delivery) {
-                known @ Taken { before: true, .. } => Ok(known),
+                known @ Receipt { before: true, .. } => Ok(known),
                 _ => Err(Failure::Unknown("the sandbox took the order and lost its answer, as asked".to_owned())),
             },
             Some(Mishap::Down) if delivery.number <= DOWN_FOR => {
@@ -112,22 +112,22 @@ impl Sandbox {
                 tokio::time::sleep(SLOW).await;
                 Ok(self.store(delivery))
             }
-            Some(Mishap::Duplicate) => Ok(Taken::before(self.store(delivery).erp_reference)),
+            Some(Mishap::Duplicate) => Ok(Receipt::already_there(self.store(delivery).erp_reference)),
         }
     }
 
-    fn known(&self, delivery: &Outgoing) -> Option<Taken> {
+    fn known(&self, delivery: &Outgoing) -> Option<Receipt> {
         let orders = self.orders.lock().unwrap_or_else(PoisonError::into_inner);
         let found = orders.contains_key(&self.key(delivery));
-        found.then(|| Taken::before(Some(number_of(delivery))))
+        found.then(|| Receipt::already_there(Some(number_of(delivery))))
     }
 
-    fn cancel(&self, delivery: &Outgoing) -> Taken {
+    fn cancel(&self, delivery: &Outgoing) -> Receipt {
         let mut orders = self.orders.lock().unwrap_or_else(PoisonError::into_inner);
         match orders.insert(self.key(delivery), true) {
-            Some(true) => Taken::CANCELLED_BEFORE,
-            Some(false) => Taken::CANCELLED,
-            None => Taken::NOTHING_TO_CANCEL,
+            Some(true) => Receipt::CANCELLED_BEFORE,
+            Some(false) => Receipt::CANCELLED,
+            None => Receipt::NOTHING_TO_CANCEL,
         }
     }
 }
@@ -151,16 +151,16 @@ impl Gateway for Sandbox {
         Box::pin(async { Ok("the sandbox is part of this program, and always there".to_owned()) })
     }
 
-    fn find<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<Taken>> {
+    fn find<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<Receipt>> {
         Box::pin(async { Ok(self.known(delivery)) })
     }
 
-    fn tell<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Taken> {
+    fn tell<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Receipt> {
         Box::pin(async {
             match delivery.notice {
                 Notice::OrderCreated | Notice::OrderReplaced => self.take(delivery).await,
                 Notice::OrderCancelled => Ok(self.cancel(delivery)),
-                Notice::PaymentReceived | Notice::RefundCreated => Ok(Taken::now(None)),
+                Notice::PaymentReceived | Notice::RefundCreated => Ok(Receipt::created(None)),
             }
         })
     }

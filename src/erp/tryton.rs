@@ -10,7 +10,9 @@ use clap::{ArgMatches, Args, Command};
 
 use super::options::GatewayOptions;
 use super::payment::{Entry, entry};
-use super::{Access, Changes, Driver, Failure, Gateway, Listing, Notice, Outgoing, Pending, Taken, Verification, tax};
+use super::{
+    Access, Changes, Driver, Failure, Gateway, Listing, Notice, Outgoing, Pending, Receipt, Verification, tax,
+};
 use crate::connection::Connection;
 use crate::db;
 use crate::json::Json;
@@ -197,16 +199,16 @@ impl Session<'_> {
     }
 
     /// Finds the sale of an order, and makes sure that it is the same, but for the rounding of a draft.
-    async fn find_order(&self, reference: &str, order: &Order) -> Result<Option<Taken>, Failure> {
+    async fn find_order(&self, reference: &str, order: &Order) -> Result<Option<Receipt>, Failure> {
         let Some(sale) = self.find(reference).await? else { return Ok(None) };
         if state(&sale) == "cancelled" {
             return Err(cancelled(&sale));
         }
         sale::rounding(&sale, order)?;
-        Ok(Some(Taken::before(sale::name(&sale))))
+        Ok(Some(Receipt::already_there(sale::name(&sale))))
     }
 
-    async fn create(&self, delivery: &Outgoing) -> Result<Taken, Failure> {
+    async fn create(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let made = self.make(delivery).await;
         if let Err(Failure::Refused(_)) = made {
             self.check_rights().await?;
@@ -215,7 +217,7 @@ impl Session<'_> {
     }
 
     /// The loop that is safe: look, make, and look once more when it is refused.
-    async fn make(&self, delivery: &Outgoing) -> Result<Taken, Failure> {
+    async fn make(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let order = delivery.order()?;
         if let Some(taken) = self.find_order(&delivery.reference, &order).await? {
             return Ok(taken);
@@ -231,7 +233,7 @@ impl Session<'_> {
         match self.rest.create(SALE, &sale, FIELDS).await? {
             Said::Done(sale) => {
                 sale::rounding(&sale, &order)?;
-                Ok(Taken::now(sale::name(&sale)))
+                Ok(Receipt::created(sale::name(&sale)))
             }
             // It may be refused because it is there: an earlier request, or a rival's, has been faster.
             Said::Refused(text) => match self.find_order(&delivery.reference, &order).await? {
@@ -246,29 +248,29 @@ impl Session<'_> {
         Asking { rest: &self.rest, options: self.options, shop: &self.shop, shelf: self.shelf, now: self.now }
     }
 
-    async fn cancel(&self, reference: &str) -> Result<Taken, Failure> {
-        let Some(sale) = self.find(reference).await? else { return Ok(Taken::NOTHING_TO_CANCEL) };
+    async fn cancel(&self, reference: &str) -> Result<Receipt, Failure> {
+        let Some(sale) = self.find(reference).await? else { return Ok(Receipt::NOTHING_TO_CANCEL) };
         let id = value::id(&sale, &["id"]).ok_or_else(no_id)?;
         let too_late = |sale: &Json, text: &str| {
             let name = sale::name(sale).unwrap_or_default();
             Err(Failure::Refused(format!("the sale {name} is {} in the ERP{text}", state(sale))))
         };
         match state(&sale) {
-            "cancelled" => return Ok(Taken::CANCELLED_BEFORE),
+            "cancelled" => return Ok(Receipt::CANCELLED_BEFORE),
             "draft" | "quotation" => {}
             _ => return too_late(&sale, ""),
         }
         match self.rest.press((SALE, id), "cancel", FIELDS).await? {
-            Said::Done(_) => Ok(Taken::CANCELLED),
+            Said::Done(_) => Ok(Receipt::CANCELLED),
             Said::Refused(text) => match self.find(reference).await? {
-                Some(sale) if state(&sale) == "cancelled" => Ok(Taken::CANCELLED),
+                Some(sale) if state(&sale) == "cancelled" => Ok(Receipt::CANCELLED),
                 Some(sale) => too_late(&sale, &format!(": {text}")),
-                None => Ok(Taken::NOTHING_TO_CANCEL),
+                None => Ok(Receipt::NOTHING_TO_CANCEL),
             },
             // It has just been deleted, or a page before the ERP says "not found".
             Said::Missing => match self.find(reference).await? {
                 Some(_) => Err(Failure::NotDelivered("the ERP shows the sale and does not find it".to_owned())),
-                None => Ok(Taken::NOTHING_TO_CANCEL),
+                None => Ok(Receipt::NOTHING_TO_CANCEL),
             },
         }
     }
@@ -313,7 +315,7 @@ impl Gateway for Tryton {
         })
     }
 
-    fn find<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<Taken>> {
+    fn find<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<Receipt>> {
         Box::pin(async {
             let session = self.session(Some(delivery.now)).await?;
             match delivery.notice {
@@ -324,18 +326,18 @@ impl Gateway for Tryton {
                 Notice::RefundCreated => session.find_refund(delivery).await,
                 Notice::OrderCancelled => {
                     let sale = session.find(&delivery.reference).await?.filter(|sale| state(sale) == "cancelled");
-                    Ok(sale.map(|_| Taken::CANCELLED_BEFORE))
+                    Ok(sale.map(|_| Receipt::CANCELLED_BEFORE))
                 }
             }
         })
     }
 
-    fn tell<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Taken> {
+    fn tell<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Receipt> {
         Box::pin(async {
             if delivery.notice == Notice::PaymentReceived
                 && matches!(entry(delivery, &self.options.sales)?, Entry::Nothing)
             {
-                return Ok(Taken::now(None));
+                return Ok(Receipt::created(None));
             }
             let session = self.session(Some(delivery.now)).await?;
             match delivery.notice {

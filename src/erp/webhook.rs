@@ -11,7 +11,7 @@ use url::Url;
 use super::http::{Access, Answer, Client, retry_after};
 use super::options::GatewayOptions;
 use super::signature::SigningKey;
-use super::{Driver, Failure, Gateway, Notice, Outgoing, Pending, Taken, Verification};
+use super::{Driver, Failure, Gateway, Notice, Outgoing, Pending, Receipt, Verification};
 use crate::connection::Connection;
 use crate::connection::outcome::shortened;
 use crate::db;
@@ -124,12 +124,12 @@ impl Webhook {
             .header("webhook-signature", self.key.sign(id, timestamp, "")))
     }
 
-    async fn look(&self, delivery: &Outgoing) -> Result<Option<Taken>, Failure> {
+    async fn look(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
         let request = self.question(&delivery.reference, &delivery.message_id, delivery.now)?;
         let answer = self.client.send(request.header("traceparent", traceparent(&delivery.trace_id))).await?;
         match answer.status {
             _ if answer.is_page() => Err(failure_of(&answer, delivery.now)),
-            200 => Ok(Some(Taken::before(erp_reference(&answer)))),
+            200 => Ok(Some(Receipt::already_there(erp_reference(&answer)))),
             404 => Ok(None),
             _ => Err(failure_of(&answer, delivery.now)),
         }
@@ -145,15 +145,15 @@ impl Webhook {
         self.look(delivery).await.ok()??.erp_reference
     }
 
-    async fn tell_once(&self, delivery: &Outgoing) -> Result<Taken, Failure> {
+    async fn tell_once(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let answer = self.post(delivery).await?;
         let is_cancel = delivery.notice == Notice::OrderCancelled;
         match answer.status {
             _ if answer.is_page() => Err(failure_of(&answer, delivery.now)),
-            200..=299 if is_cancel => Ok(Taken::CANCELLED),
-            200..=299 => Ok(Taken::now(erp_reference(&answer))),
-            409 if is_cancel => Ok(Taken::CANCELLED_BEFORE),
-            409 => Ok(Taken::before(self.known_as(&answer, delivery).await)),
+            200..=299 if is_cancel => Ok(Receipt::CANCELLED),
+            200..=299 => Ok(Receipt::created(erp_reference(&answer))),
+            409 if is_cancel => Ok(Receipt::CANCELLED_BEFORE),
+            409 => Ok(Receipt::already_there(self.known_as(&answer, delivery).await)),
             _ => Err(failure_of(&answer, delivery.now)),
         }
     }
@@ -237,11 +237,11 @@ impl Gateway for Webhook {
         })
     }
 
-    fn find<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<Taken>> {
+    fn find<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<Receipt>> {
         Box::pin(self.look(delivery))
     }
 
-    fn tell<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Taken> {
+    fn tell<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Receipt> {
         Box::pin(self.tell_once(delivery))
     }
 }

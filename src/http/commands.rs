@@ -63,7 +63,7 @@ async fn submit<C: Command + Clone>(
     caller: &KeyOwner,
     (key, wait): (&IdempotencyKey, Option<Duration>),
 ) -> Result<Answer, Problem> {
-    let share = state.take_in(&caller.0.tenant_id, request).await?;
+    let share = state.admit_body(&caller.0.tenant_id, request).await?;
     let body = body::read(request, payload, state.config.max_body, state.config.body_timeout).await?;
     // Until the command has its answer a large body is in memory.
     let _share = share.filter(|_| body.len() as u64 > LARGE);

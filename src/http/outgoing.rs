@@ -24,7 +24,7 @@ pub const MOST_CONNECTIONS: usize = 10_000;
 pub const PIECE: usize = 16 * 1024;
 
 /// How long a client may read nothing before its connection ends.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The slowest client after that, in bytes a second.
 const SLOWEST: u64 = 8 * 1024;
@@ -82,7 +82,7 @@ impl Pieces {
     }
 
     fn is_too_slow(&self) -> bool {
-        self.read_for > PATIENCE + Duration::from_secs(self.sent / SLOWEST)
+        self.read_for > WRITE_TIMEOUT + Duration::from_secs(self.sent / SLOWEST)
     }
 }
 
@@ -149,7 +149,7 @@ mod tests {
     use actix_web::{App, Error, HttpResponse, HttpServer};
     use futures_util::{StreamExt, stream};
 
-    use super::{MOST_CONNECTIONS, PATIENCE, PIECE, Pieces, SLOWEST, limit_connection, middleware};
+    use super::{MOST_CONNECTIONS, PIECE, Pieces, SLOWEST, WRITE_TIMEOUT, limit_connection, middleware};
 
     /// More than the buffers of a connection hold.
     const PARTS: usize = 2_000;
@@ -218,9 +218,9 @@ mod tests {
     #[test]
     fn only_a_client_that_reads_is_waited_for() {
         let body = |sent, read_for| Pieces { read_for, sent, ..Pieces::of(BoxBody::new(Bytes::new())) };
-        assert!(!body(0, PATIENCE).is_too_slow());
-        assert!(body(0, PATIENCE + Duration::from_secs(1)).is_too_slow());
-        assert!(!body(100 * SLOWEST, PATIENCE + Duration::from_secs(99)).is_too_slow());
-        assert!(body(100 * SLOWEST, PATIENCE + Duration::from_secs(101)).is_too_slow());
+        assert!(!body(0, WRITE_TIMEOUT).is_too_slow());
+        assert!(body(0, WRITE_TIMEOUT + Duration::from_secs(1)).is_too_slow());
+        assert!(!body(100 * SLOWEST, WRITE_TIMEOUT + Duration::from_secs(99)).is_too_slow());
+        assert!(body(100 * SLOWEST, WRITE_TIMEOUT + Duration::from_secs(101)).is_too_slow());
     }
 }

@@ -29,7 +29,7 @@ pub async fn receive(
     let found = found.map_err(|fault| problem_of(&request, &fault))?;
     let shop = found.ok_or_else(|| Problem::new(Code::RouteNotFound, "No shop has this address."))?;
     caller_is_shop(&request, &shop);
-    let _share = state.take_in(&shop.tenant_id, &request).await?;
+    let _share = state.admit_body(&shop.tenant_id, &request).await?;
     let body = body::read_any(&request, payload, state.config.max_body, state.config.body_timeout).await?;
     let Some(signature) = header(&request, woocommerce::SIGNATURE) else {
         return if woocommerce::is_test_call(&body) { Ok(HttpResponse::Ok().finish()) } else { Err(unsigned().into()) };

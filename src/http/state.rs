@@ -131,7 +131,7 @@ impl AppState {
     ///
     /// # Errors
     /// 429 `RateLimited` when others of the tenant took too long.
-    pub(super) async fn take_in(&self, tenant_id: &str, request: &HttpRequest) -> Result<Option<Share>, Problem> {
+    pub(super) async fn admit_body(&self, tenant_id: &str, request: &HttpRequest) -> Result<Option<Share>, Problem> {
         let is_large = match body::declared_length(request.headers()) {
             Some(length) => length > LARGE,
             None => request.headers().contains_key(TRANSFER_ENCODING),

@@ -25,7 +25,7 @@ pub struct Done {
     /// The order that the command is about, where there is one.
     pub order_id: Option<String>,
     /// Whether the command is carried on elsewhere: its operation is then `processing`, else `succeeded`.
-    pub goes_on: bool,
+    pub has_message: bool,
 }
 
 impl Done {

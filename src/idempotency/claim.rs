@@ -44,7 +44,7 @@ pub fn insert(db: &mut Db, call: &Call) -> Result<db::Instant, Fault> {
     };
     let inserted = insert_key(db, &claim).map_err(|fault| held(call, fault))?;
     let now = inserted.ok_or_else(|| Fault::AlreadyExists("the claim".to_owned()))?;
-    call.turn.claimed();
+    call.permit.claimed();
     Ok(now)
 }
 
@@ -301,7 +301,7 @@ struct OperationResult {
 
 fn succeeded(call: &Call, done: Done) -> (Recorded, OperationResult) {
     let recorded = done.recorded(&call.operation_id);
-    let status = if done.goes_on { Status::Processing } else { Status::Succeeded };
+    let status = if done.has_message { Status::Processing } else { Status::Succeeded };
     (recorded, OperationResult { status, error: None, order_id: done.order_id, resource: Some(done.path) })
 }
 

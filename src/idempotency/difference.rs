@@ -25,14 +25,14 @@ const MAX_UNKNOWN_NAME: usize = 64;
 /// # Panics
 /// Never: a map of text can be written.
 #[must_use]
-pub fn member_digests(asked: &Intent, fingerprint: &Fingerprint) -> String {
-    serde_json::to_string(&digests(asked, fingerprint.as_str())).expect("a map of text")
+pub fn member_digests(intent: &Intent, fingerprint: &Fingerprint) -> String {
+    serde_json::to_string(&digests(intent, fingerprint.as_str())).expect("a map of text")
 }
 
-fn digests<'a>(asked: &'a Intent, key: &str) -> BTreeMap<&'a str, String> {
-    let members = asked.normal.as_object().unwrap_or_default();
+fn digests<'a>(intent: &'a Intent, key: &str) -> BTreeMap<&'a str, String> {
+    let members = intent.normal.as_object().unwrap_or_default();
     let (known, mut others): (Vec<_>, Vec<_>) =
-        members.iter().partition(|(name, _)| asked.table.member(name).is_some());
+        members.iter().partition(|(name, _)| intent.table.member(name).is_some());
     others.retain(|(name, _)| name.len() <= MAX_UNKNOWN_NAME);
     others.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
     others.truncate(MAX_UNKNOWN);
@@ -45,13 +45,13 @@ fn digest(mut mac: Hmac<Sha256>, value: &Json) -> String {
     hex::encode(&mac.finalize().into_bytes()[..KEPT_BYTES])
 }
 
-/// The members of `asked` that are not what the first request sent: a JSON Pointer for each, never a value. `stored` are
+/// The members of `intent` that are not what the first request sent: a JSON Pointer for each, never a value. `stored` are
 /// the digests of the first request, and `fingerprint` is its fingerprint. Empty when the body is the same, and the
 /// difference lies in the path or in a precondition.
 #[must_use]
-pub fn differences(asked: &Intent, stored: &str, fingerprint: &str) -> Vec<Violation> {
+pub fn differences(intent: &Intent, stored: &str, fingerprint: &str) -> Vec<Violation> {
     let Ok(first) = serde_json::from_str::<BTreeMap<String, String>>(stored) else { return Vec::new() };
-    let present = digests(asked, fingerprint);
+    let present = digests(intent, fingerprint);
     let mut names: Vec<&str> = first.keys().map(String::as_str).chain(present.keys().copied()).collect();
     names.sort_unstable();
     names.dedup();
@@ -72,7 +72,7 @@ mod tests {
     use crate::json::parse;
     use crate::order::Order;
 
-    fn asked(body: &str) -> Intent {
+    fn intent(body: &str) -> Intent {
         let body = parse(body.as_bytes()).unwrap();
         Intent {
             method: "POST",
@@ -87,10 +87,10 @@ mod tests {
     }
 
     fn pointers(first: &str, second: &str) -> Vec<String> {
-        let first = asked(first);
+        let first = intent(first);
         let fingerprint = Fingerprint::of(&first);
         let stored = member_digests(&first, &fingerprint);
-        differences(&asked(second), &stored, fingerprint.as_str())
+        differences(&intent(second), &stored, fingerprint.as_str())
             .into_iter()
             .map(|violation| violation.pointer)
             .collect()
@@ -122,8 +122,8 @@ mod tests {
     #[test]
     fn the_digest_of_a_value_tells_nothing_about_another_order() {
         let digest_of_note = |body: &str| {
-            let asked = asked(body);
-            digests(&asked, Fingerprint::of(&asked).as_str())["note"].clone()
+            let intent = intent(body);
+            digests(&intent, Fingerprint::of(&intent).as_str())["note"].clone()
         };
         assert_ne!(digest_of_note(r#"{"note":"x"}"#), digest_of_note(r#"{"note":"x","channel":"y"}"#));
     }

@@ -19,13 +19,13 @@ pub struct Gate {
 #[derive(Debug)]
 struct Waiters {
     /// One permit. The semaphore is closed as soon as nobody needs to wait any more.
-    turn: Arc<Semaphore>,
+    semaphore: Arc<Semaphore>,
     holder: Mutex<Holder>,
 }
 
 impl Default for Waiters {
     fn default() -> Waiters {
-        Waiters { turn: Arc::new(Semaphore::new(1)), holder: Mutex::default() }
+        Waiters { semaphore: Arc::new(Semaphore::new(1)), holder: Mutex::default() }
     }
 }
 
@@ -34,7 +34,7 @@ impl Default for Waiters {
 enum Holder {
     #[default]
     Unknown,
-    /// The database has given it to the call that has the turn.
+    /// The database has given it to the call that has the permit.
     Claimed,
     /// A rival in another process was found to hold it, at this moment.
     HeldElsewhere(Instant),
@@ -52,7 +52,7 @@ impl Waiters {
         *self.holder.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn is_at_work(&self) -> bool {
+    fn is_in_progress(&self) -> bool {
         match self.holder() {
             Holder::Unknown => false,
             Holder::Claimed => true,
@@ -61,35 +61,35 @@ impl Waiters {
     }
 }
 
-/// The turn of one call. While it lives, no rival in this process asks the database, unless the key has an answer; it lives
+/// The permit of one call. While it lives, no rival in this process asks the database, unless the key has an answer; it lives
 /// as long as the transaction, whether or not the client still listens.
 #[derive(Debug)]
-pub struct Turn {
+pub struct Permit {
     /// `None`: the key has an answer, and everybody may ask for it.
     _permit: Option<OwnedSemaphorePermit>,
-    // Declared last, so that the next call gets its turn before the queue may be removed.
+    // Declared last, so that the next call gets its permit before the queue may be removed.
     member: Member,
 }
 
-impl Turn {
-    /// Says that the database has given the key to this call: from now on, and until the turn ends, a rival that has waited
+impl Permit {
+    /// Says that the database has given the key to this call: from now on, and until the permit ends, a rival that has waited
     /// long enough may be told that the key is at work.
     pub fn claimed(&self) {
         self.member.queue.set_holder(Holder::Claimed);
     }
 
-    /// Says that a rival in another process was found to hold the key just now. That stays known for a moment after the turn.
+    /// Says that a rival in another process was found to hold the key just now. That stays known for a moment after the permit.
     pub fn held_elsewhere(&self) {
         self.member.queue.set_holder(Holder::HeldElsewhere(Instant::now()));
     }
 
     /// Says that the key has an answer. Those who wait, and those who come while they are here, read it side by side.
     pub fn answered(&self) {
-        self.member.queue.turn.close();
+        self.member.queue.semaphore.close();
     }
 }
 
-impl Drop for Turn {
+impl Drop for Permit {
     fn drop(&mut self) {
         if matches!(self.member.queue.holder(), Holder::Claimed) {
             self.member.queue.set_holder(Holder::Unknown);
@@ -97,35 +97,35 @@ impl Drop for Turn {
     }
 }
 
-/// Why a call got no turn before its deadline.
+/// Why a call got no permit before its deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NoTurn {
+pub enum GateTimeout {
     /// A rival is known to hold the claim of the key.
-    AtWork,
-    /// A rival has the turn, but it is not known whether it has reached the key.
+    InProgress,
+    /// A rival has the permit, but it is not known whether it has reached the key.
     Unknown,
 }
 
 impl Gate {
-    /// Waits until `deadline` for the turn of `operation_id`, which names the scope of a key. A call without rivals gets it
+    /// Waits until `deadline` for the permit of `operation_id`, which names the scope of a key. A call without rivals gets it
     /// at once, whatever the deadline.
     ///
     /// # Errors
-    /// [`NoTurn`] when the rivals took too long.
-    pub async fn enter(&self, operation_id: &str, deadline: Instant) -> Result<Turn, NoTurn> {
+    /// [`GateTimeout`] when the rivals took too long.
+    pub async fn enter(&self, operation_id: &str, deadline: Instant) -> Result<Permit, GateTimeout> {
         let member = self.join(operation_id);
-        let turn = Arc::clone(&member.queue.turn);
-        let permit = match Arc::clone(&turn).try_acquire_owned() {
+        let semaphore = Arc::clone(&member.queue.semaphore);
+        let permit = match Arc::clone(&semaphore).try_acquire_owned() {
             Ok(permit) => Some(permit),
             Err(TryAcquireError::Closed) => None,
-            Err(TryAcquireError::NoPermits) => match timeout_at(deadline.into(), turn.acquire_owned()).await {
+            Err(TryAcquireError::NoPermits) => match timeout_at(deadline.into(), semaphore.acquire_owned()).await {
                 // It is closed where the key got its answer in the meantime.
                 Ok(permit) => permit.ok(),
-                Err(_) if member.queue.is_at_work() => return Err(NoTurn::AtWork),
-                Err(_) => return Err(NoTurn::Unknown),
+                Err(_) if member.queue.is_in_progress() => return Err(GateTimeout::InProgress),
+                Err(_) => return Err(GateTimeout::Unknown),
             },
         };
-        Ok(Turn { _permit: permit, member })
+        Ok(Permit { _permit: permit, member })
     }
 
     fn join(&self, operation_id: &str) -> Member {
@@ -164,24 +164,24 @@ mod tests {
     #[tokio::test]
     async fn a_rival_is_told_that_the_key_is_at_work_only_once_it_is_claimed() {
         let gate = Gate::default();
-        let turn = gate.enter("op_1", soon()).await.unwrap();
-        assert_eq!(gate.enter("op_1", soon()).await.unwrap_err(), NoTurn::Unknown);
-        turn.claimed();
-        assert_eq!(gate.enter("op_1", soon()).await.unwrap_err(), NoTurn::AtWork);
+        let permit = gate.enter("op_1", soon()).await.unwrap();
+        assert_eq!(gate.enter("op_1", soon()).await.unwrap_err(), GateTimeout::Unknown);
+        permit.claimed();
+        assert_eq!(gate.enter("op_1", soon()).await.unwrap_err(), GateTimeout::InProgress);
     }
 
     #[tokio::test]
-    async fn the_next_rival_gets_the_turn_and_has_not_claimed_yet() {
+    async fn the_next_rival_gets_the_permit_and_has_not_claimed_yet() {
         let gate = Gate::default();
         let first = gate.enter("op_1", soon()).await.unwrap();
         first.claimed();
         drop(first);
         let _second = gate.enter("op_1", soon()).await.unwrap();
-        assert_eq!(gate.enter("op_1", soon()).await.unwrap_err(), NoTurn::Unknown);
+        assert_eq!(gate.enter("op_1", soon()).await.unwrap_err(), GateTimeout::Unknown);
     }
 
     #[tokio::test]
-    async fn a_holder_in_another_process_stays_known_after_the_turn_that_found_it() {
+    async fn a_holder_in_another_process_stays_known_after_the_permit_that_found_it() {
         let gate = Gate::default();
         let first = gate.enter("op_1", soon()).await.unwrap();
         let waiting = tokio::spawn({
@@ -192,11 +192,11 @@ mod tests {
         first.held_elsewhere();
         drop(first);
         let _second = waiting.await.unwrap().unwrap();
-        assert_eq!(gate.enter("op_1", soon()).await.unwrap_err(), NoTurn::AtWork);
+        assert_eq!(gate.enter("op_1", soon()).await.unwrap_err(), GateTimeout::InProgress);
     }
 
     #[tokio::test]
-    async fn all_rivals_of_a_key_with_an_answer_have_their_turn_at_once() {
+    async fn all_rivals_of_a_key_with_an_answer_have_their_permit_at_once() {
         let gate = Gate::default();
         let first = gate.enter("op_1", soon()).await.unwrap();
         let waiting = tokio::spawn({
@@ -220,9 +220,9 @@ mod tests {
     #[tokio::test]
     async fn an_empty_queue_is_removed() {
         let gate = Gate::default();
-        let turn = gate.enter("op_1", soon()).await.unwrap();
+        let permit = gate.enter("op_1", soon()).await.unwrap();
         assert!(gate.enter("op_1", soon()).await.is_err());
-        drop(turn);
+        drop(permit);
         assert!(gate.queues.lock().unwrap().is_empty());
     }
 }

@@ -6,10 +6,10 @@
 
 use std::time::Duration;
 
-use super::deliver::{Ended, Rules};
+use super::deliver::{DeliveryPolicy, FinishedAttempt};
 use super::retry::{probe_after, random, wished_pause};
 use crate::config::RetryPolicy;
-use crate::connection::outcome::{self, Failure, Outcome, Taken};
+use crate::connection::outcome::{self, Failure, Outcome, Receipt};
 use crate::connection::{self, Connection, Destination, NO_ERP};
 use crate::db::{self, Db, Fault};
 
@@ -28,8 +28,8 @@ pub(super) enum Breaker {
 }
 
 /// The breaker of a connection. A pause that ends later than the longest one could is none: a clock was wrong when it began.
-pub(super) fn of(connection: &Connection, longest: Duration, now: db::Instant) -> Breaker {
-    let is_open = connection.paused_until.is_some_and(|until| until > now && until <= now + longest);
+pub(super) fn of(connection: &Connection, max_delay: Duration, now: db::Instant) -> Breaker {
+    let is_open = connection.paused_until.is_some_and(|until| until > now && until <= now + max_delay);
     if is_open {
         Breaker::Open
     } else if connection.failures >= OPENS_AFTER {
@@ -51,7 +51,7 @@ struct Count {
 /// What an attempt came to, as far as it says something about the connection.
 #[derive(Clone, Copy, Debug)]
 struct Attempt<'a> {
-    answer: &'a Result<Taken, Failure>,
+    answer: &'a Result<Receipt, Failure>,
     /// Whether the message failed before.
     again: bool,
     /// Whether it was sent while the breaker was half-open.
@@ -90,28 +90,28 @@ fn count(attempt: Attempt<'_>, before: Count, retry: &RetryPolicy, random: u64, 
 pub(super) fn report(
     db: &mut Db,
     connection: Connection,
-    ended: &[&Ended],
-    rules: &Rules,
+    ended: &[&FinishedAttempt],
+    policy: &DeliveryPolicy,
     now: db::Instant,
 ) -> Result<Connection, Fault> {
     let stored = Count { failures: connection.failures, paused_until: connection.paused_until };
     // A pause that a wrong clock has set is none.
-    let longest = now + rules.longest;
-    let mut after = Count { paused_until: stored.paused_until.filter(|until| *until <= longest), ..stored };
+    let max_delay = now + policy.max_delay;
+    let mut after = Count { paused_until: stored.paused_until.filter(|until| *until <= max_delay), ..stored };
     let mut why = (connection.pause_outcome, connection.pause_reason.clone());
     // Attempts by an earlier connection do not count, nor do those of a tenant without an ERP.
     // Where only refunds are not let in, the orders go on.
-    let is_about_refunds = |ended: &Ended| {
+    let is_about_refunds = |ended: &FinishedAttempt| {
         connection.destination == Destination::Refunds && matches!(ended.report.answer, Err(Failure::Misconfigured(_)))
     };
-    let says_something = |ended: &&&Ended| {
+    let says_something = |ended: &&&FinishedAttempt| {
         let is_same = ended.leased.connection_made_at == connection.created_at;
         is_same && connection.kind != NO_ERP && !is_about_refunds(ended)
     };
-    let telling: Vec<&&Ended> = ended.iter().filter(says_something).collect();
-    for Ended { leased, report } in &telling {
+    let telling: Vec<&&FinishedAttempt> = ended.iter().filter(says_something).collect();
+    for FinishedAttempt { leased, report } in &telling {
         let attempt = Attempt { answer: &report.answer, again: leased.spent > 0, is_probe: leased.is_probe };
-        let next = count(attempt, after, &rules.retry, random()?, now);
+        let next = count(attempt, after, &policy.retry, random()?, now);
         if next.paused_until != after.paused_until {
             why = (Some(Outcome::of(&report.answer)), Some(outcome::detail(&report.answer)));
         }
@@ -130,7 +130,7 @@ pub(super) fn report(
         earlier => paused_until.map(|_| now).or(earlier),
     };
     let connection = Connection { failures, paused_until, pause_reason, pause_outcome, resting_since, ..connection };
-    connection::report(db, &connection, now)?;
+    connection::save_breaker(db, &connection, now)?;
     Ok(connection)
 }
 
@@ -140,7 +140,7 @@ mod tests {
 
     use super::{Attempt, Breaker, Count, OPENS_AFTER, count, of};
     use crate::config::RetryPolicy;
-    use crate::connection::outcome::{Failure, Taken};
+    use crate::connection::outcome::{Failure, Receipt};
     use crate::connection::{Connection, Destination};
 
     const RETRY: RetryPolicy = RetryPolicy {
@@ -151,7 +151,7 @@ mod tests {
     };
     const LAST: i32 = OPENS_AFTER - 1;
 
-    type Answer = Result<Taken, Failure>;
+    type Answer = Result<Receipt, Failure>;
 
     fn noon() -> crate::db::Instant {
         chrono::NaiveDate::from_ymd_opt(2026, 3, 2).and_then(|day| day.and_hms_opt(12, 0, 0)).expect("a date")
@@ -177,19 +177,19 @@ mod tests {
 
     #[test]
     fn a_breaker_is_closed_open_or_half_open_whatever_a_clock_said() {
-        let longest = Duration::from_mins(15);
+        let max_delay = Duration::from_mins(15);
         let year = Duration::from_hours(24 * 400);
         for (failures, paused_until, expected) in [
             (LAST, None, Breaker::Closed),
             (OPENS_AFTER, None, Breaker::HalfOpen),
             (OPENS_AFTER, Some(noon()), Breaker::HalfOpen),
-            (0, Some(noon() + longest), Breaker::Open),
-            (OPENS_AFTER, Some(noon() + longest), Breaker::Open),
+            (0, Some(noon() + max_delay), Breaker::Open),
+            (OPENS_AFTER, Some(noon() + max_delay), Breaker::Open),
             (OPENS_AFTER, Some(noon() + year), Breaker::HalfOpen),
             (0, Some(noon() + year), Breaker::Closed),
         ] {
             let connection = Connection { failures, paused_until, ..Connection::new("t", Destination::Erp, "webhook") };
-            assert_eq!(of(&connection, longest, noon()), expected, "{failures} {paused_until:?}");
+            assert_eq!(of(&connection, max_delay, noon()), expected, "{failures} {paused_until:?}");
         }
     }
 
@@ -211,8 +211,8 @@ mod tests {
             Count { failures: OPENS_AFTER, paused_until: Some(after_noon(700)) }
         );
         let answers: [Answer; 4] = [
-            Ok(Taken::now(None)),
-            Ok(Taken::before(None)),
+            Ok(Receipt::created(None)),
+            Ok(Receipt::already_there(None)),
             Err(Failure::Refused(String::new())),
             Err(Failure::Conflict(String::new())),
         ];
@@ -249,11 +249,11 @@ mod tests {
         let asked = first(&unavailable(Some(30)), after(LAST), 7);
         assert_eq!((asked.failures, asked.paused_until), (LAST, seconds(30)), "it is not dead");
         // Requests that were under way end later, well or badly, and a shorter pause does not shorten the longer one.
-        assert_eq!(first(&Ok(Taken::now(None)), asked, 7), asked);
+        assert_eq!(first(&Ok(Receipt::created(None)), asked, 7), asked);
         for other in [unavailable(Some(10)), Err(Failure::NotDelivered(String::new()))] {
             assert_eq!(first(&other, asked, 7).paused_until, seconds(30));
         }
-        let over = Attempt { answer: &Ok(Taken::now(None)), again: false, is_probe: false };
+        let over = Attempt { answer: &Ok(Receipt::created(None)), again: false, is_probe: false };
         assert_eq!(count(over, asked, &RETRY, 7, noon() + Duration::from_secs(30)), after(0));
     }
 }

@@ -2,17 +2,17 @@
 
 use std::time::{Duration, Instant};
 
-use super::destination::Way;
+use super::destination::Transport;
 use super::lease::Leased;
 use crate::config::RetryPolicy;
-use crate::connection::outcome::{Failure, Taken};
+use crate::connection::outcome::{Failure, Receipt};
 use crate::db;
 use crate::erp::Verification;
 use crate::idempotency::Retention;
 
 /// What the relay decides by.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Rules {
+pub(super) struct DeliveryPolicy {
     pub(super) retry: RetryPolicy,
     /// How long an ERP may go on with a request whose answer was lost.
     pub(super) settle_window: Duration,
@@ -21,7 +21,7 @@ pub(super) struct Rules {
     /// How long a lease lasts.
     pub(super) lease: Duration,
     /// The longest that anything can have to wait by the settings: a pause or a lease.
-    pub(super) longest: Duration,
+    pub(super) max_delay: Duration,
     pub(super) retention: Retention,
 }
 
@@ -32,7 +32,7 @@ const MAX_REFERENCE: usize = 255;
 #[derive(Clone, Debug)]
 pub(super) struct Report {
     /// What the other side said; or why it was not asked.
-    pub(super) answer: Result<Taken, Failure>,
+    pub(super) answer: Result<Receipt, Failure>,
     /// Since when the other side may have the message without our knowing. `None`: it surely has, or surely has not.
     pub(super) unknown_since: Option<db::Instant>,
     /// Before this moment a look cannot say more than it has said.
@@ -42,12 +42,12 @@ pub(super) struct Report {
 }
 
 impl Report {
-    fn new(answer: Result<Taken, Failure>, unknown_since: Option<db::Instant>) -> Report {
+    fn new(answer: Result<Receipt, Failure>, unknown_since: Option<db::Instant>) -> Report {
         Report { answer, unknown_since, not_before: None, ask_a_person: false }
     }
 
     /// The report of an answer that came at `now`. `before` is the doubt that there was, where the answer says nothing about it.
-    fn of(answer: Result<Taken, Failure>, before: Option<db::Instant>, now: db::Instant) -> Report {
+    fn of(answer: Result<Receipt, Failure>, before: Option<db::Instant>, now: db::Instant) -> Report {
         let unknown_since = match &answer {
             Ok(_) | Err(Failure::Refused(_)) => None,
             // The other side has something under our reference, perhaps from an earlier attempt. So the message must not be
@@ -57,14 +57,14 @@ impl Report {
                 Failure::Misconfigured(_)
                 | Failure::NotDelivered(_)
                 | Failure::Unavailable { .. }
-                | Failure::NobodyThere,
+                | Failure::NoDestination,
             ) => before,
         };
         Report::new(answer, unknown_since)
     }
 
     /// The way to the destination could not be opened.
-    pub(super) fn no_way(leased: &Leased, failure: Failure) -> Report {
+    pub(super) fn not_connected(leased: &Leased, failure: Failure) -> Report {
         Report::new(Err(failure), leased.unknown_since)
     }
 
@@ -81,7 +81,7 @@ impl Report {
 
 /// An attempt that is over, and what it came to.
 #[derive(Clone, Debug)]
-pub(super) struct Ended {
+pub(super) struct FinishedAttempt {
     pub(super) leased: Leased,
     pub(super) report: Report,
 }
@@ -92,7 +92,7 @@ struct Time<'a> {
     leased: &'a Leased,
     /// When the lease was asked for.
     leased_at: Instant,
-    rules: &'a Rules,
+    policy: &'a DeliveryPolicy,
 }
 
 impl Time<'_> {
@@ -102,32 +102,37 @@ impl Time<'_> {
     }
 
     /// The end of a request that begins now. None may still be under way when the lease ends.
-    fn of_a_request(self) -> Instant {
-        (Instant::now() + self.rules.timeout).min(self.leased_at + self.rules.lease)
+    fn request_deadline(self) -> Instant {
+        (Instant::now() + self.policy.timeout).min(self.leased_at + self.policy.lease)
     }
 
     /// Whether the lease is long enough for a whole request.
     fn is_enough(self) -> bool {
-        Instant::now() + self.rules.timeout <= self.leased_at + self.rules.lease
+        Instant::now() + self.policy.timeout <= self.leased_at + self.policy.lease
     }
 }
 
 /// Attempts to deliver a message that was leased at a moment: by the database's clock `leased.leased_at`, by this machine's `leased_at`.
-pub(super) async fn deliver<W: Way>(way: &W, leased: &Leased, rules: &Rules, leased_at: Instant) -> Report {
-    let time = Time { leased, leased_at, rules };
+pub(super) async fn deliver<W: Transport>(
+    transport: &W,
+    leased: &Leased,
+    policy: &DeliveryPolicy,
+    leased_at: Instant,
+) -> Report {
+    let time = Time { leased, leased_at, policy };
     let message = match W::read(leased) {
         Ok(message) => message,
         Err(failure) => return Report::of(Err(failure), leased.unknown_since, time.now()),
     };
-    let verification = way.verification(&message);
+    let verification = transport.verification(&message);
     let window_ends = match leased.unknown_since {
-        Some(since) => Some(since + rules.settle_window),
-        None if may_be_known(leased, verification, rules) => Some(leased.leased_at),
+        Some(since) => Some(since + policy.settle_window),
+        None if needs_look_after_restore(leased, verification, policy) => Some(leased.leased_at),
         None => None,
     };
     let doubt = match window_ends {
         None => None,
-        Some(window_ends) => match look_first(way, &message, verification, window_ends, time).await {
+        Some(window_ends) => match look_first(transport, &message, verification, window_ends, time).await {
             Ok(doubt) => doubt,
             Err(report) => return *report,
         },
@@ -136,25 +141,25 @@ pub(super) async fn deliver<W: Way>(way: &W, leased: &Leased, rules: &Rules, lea
         let detail = "the lease was nearly over before anything was sent";
         return Report::new(Err(Failure::NotDelivered(detail.to_owned())), doubt);
     }
-    let until = time.of_a_request();
-    let report = match way.send(&message, until).await {
-        Ok(taken) => advance(way, &message, taken, (until, time)).await,
+    let until = time.request_deadline();
+    let report = match transport.send(&message, until).await {
+        Ok(taken) => advance(transport, &message, taken, (until, time)).await,
         Err(failure) => Report::of(Err(failure), doubt, time.now()),
     };
-    last_word(report, verification, window_ends, leased)
+    check_refusal(report, verification, window_ends, leased)
 }
 
 /// Whether the ERP may know a message that is new here: a copy of the database was brought back, and a shop sends again what the copy
 /// lacks. Where the ERP can be asked, it is, for as long as clients repeat their requests.
-fn may_be_known(leased: &Leased, verification: Verification, rules: &Rules) -> bool {
+fn needs_look_after_restore(leased: &Leased, verification: Verification, policy: &DeliveryPolicy) -> bool {
     matches!(verification, Verification::LookThenSend | Verification::LookAndWait)
-        && leased.restored_at.is_some_and(|at| leased.leased_at < at + rules.retention.replay_window)
+        && leased.restored_at.is_some_and(|at| leased.leased_at < at + policy.retention.replay_window)
 }
 
 /// Removes the doubt about an earlier attempt. `Ok` allows sending, and says since when there is still a doubt; `Err` is the end of
 /// this attempt.
-async fn look_first<W: Way>(
-    way: &W,
+async fn look_first<W: Transport>(
+    transport: &W,
     message: &W::Message,
     verification: Verification,
     window_ends: db::Instant,
@@ -169,10 +174,10 @@ async fn look_first<W: Way>(
         }
         Verification::LookThenSend | Verification::LookAndWait => {}
     }
-    match way.look(message, time.of_a_request()).await {
+    match transport.look(message, time.request_deadline()).await {
         Ok(Some(found)) => {
-            let found = Taken { before: true, ..found };
-            Err(Box::new(advance(way, message, found, (time.of_a_request(), time)).await))
+            let found = Receipt { before: true, ..found };
+            Err(Box::new(advance(transport, message, found, (time.request_deadline(), time)).await))
         }
         // Even if the ERP refuses a second order, the first request may still commit: the doubt stays until a request
         // gets its answer.
@@ -190,11 +195,16 @@ async fn look_first<W: Way>(
 
 /// An order that the ERP has is driven on. The order is there whatever comes of this, so nothing is to be sent again; a failure
 /// leaves a doubt, and the next attempt finds the order and drives it on.
-async fn advance<W: Way>(way: &W, message: &W::Message, taken: Taken, (until, time): (Instant, Time<'_>)) -> Report {
-    match way.advance(message, until).await {
+async fn advance<W: Transport>(
+    transport: &W,
+    message: &W::Message,
+    taken: Receipt,
+    (until, time): (Instant, Time<'_>),
+) -> Report {
+    match transport.advance(message, until).await {
         Ok(named) => {
             let erp_reference = named.or(taken.erp_reference).map(|name| name.chars().take(MAX_REFERENCE).collect());
-            Report::new(Ok(Taken { erp_reference, ..taken }), None)
+            Report::new(Ok(Receipt { erp_reference, ..taken }), None)
         }
         Err(failure) => Report::new(Err(failure), Some(time.now())),
     }
@@ -202,7 +212,12 @@ async fn advance<W: Way>(way: &W, message: &W::Message, taken: Taken, (until, ti
 
 /// Whether a refusal is the last word. After an unknown outcome an earlier request may have been taken all the same, or may
 /// still be at work: then it takes a look that counts, or a person, to say that the other side does not have it.
-fn last_word(report: Report, verification: Verification, window_ends: Option<db::Instant>, leased: &Leased) -> Report {
+fn check_refusal(
+    report: Report,
+    verification: Verification,
+    window_ends: Option<db::Instant>,
+    leased: &Leased,
+) -> Report {
     let ask_a_person = verification == Verification::AskAPerson && matches!(report.answer, Err(Failure::Unknown(_)));
     let (Err(Failure::Refused(refusal)), Some(window_ends)) = (&report.answer, window_ends) else {
         return Report { ask_a_person, ..report };

@@ -5,10 +5,10 @@ use std::future::{Future, ready};
 use std::sync::Arc;
 use std::time::Instant;
 
-use super::deliver::{self, Report, Rules};
+use super::deliver::{self, DeliveryPolicy, Report};
 use super::lease::Leased;
 use crate::config::Config;
-use crate::connection::outcome::{Failure, Taken};
+use crate::connection::outcome::{Failure, Receipt};
 use crate::connection::{Connection, Destination};
 use crate::erp::{Gateways, Verification};
 use crate::mail::Mailers;
@@ -25,7 +25,7 @@ pub(super) struct Destinations {
 
 /// The open way to a destination of one tenant.
 #[derive(Clone)]
-pub(super) enum OpenWay {
+pub(super) enum AnyTransport {
     Erp(Arc<erp::ToErp>),
     Mail(Arc<mail::ToMail>),
     Shop(Arc<shop::ToShop>),
@@ -43,30 +43,32 @@ impl Destinations {
     ///
     /// # Errors
     /// [`Failure::Misconfigured`], in words that say what to change.
-    pub(super) fn open(&self, connection: &Connection) -> Result<OpenWay, Failure> {
+    pub(super) fn open(&self, connection: &Connection) -> Result<AnyTransport, Failure> {
         match connection.destination {
             Destination::Erp | Destination::Refunds => {
-                erp::ToErp::open(&self.gateways, connection).map(Arc::new).map(OpenWay::Erp)
+                erp::ToErp::open(&self.gateways, connection).map(Arc::new).map(AnyTransport::Erp)
             }
-            Destination::Mail => mail::ToMail::open(&self.mailers, connection).map(Arc::new).map(OpenWay::Mail),
-            Destination::Shop(_) => shop::ToShop::open(&self.gateways, connection).map(Arc::new).map(OpenWay::Shop),
+            Destination::Mail => mail::ToMail::open(&self.mailers, connection).map(Arc::new).map(AnyTransport::Mail),
+            Destination::Shop(_) => {
+                shop::ToShop::open(&self.gateways, connection).map(Arc::new).map(AnyTransport::Shop)
+            }
         }
     }
 }
 
-impl OpenWay {
+impl AnyTransport {
     /// One attempt: see [`deliver::deliver`].
-    pub(super) async fn deliver(&self, leased: &Leased, rules: &Rules, leased_at: Instant) -> Report {
+    pub(super) async fn deliver(&self, leased: &Leased, policy: &DeliveryPolicy, leased_at: Instant) -> Report {
         match self {
-            OpenWay::Erp(way) => deliver::deliver(&**way, leased, rules, leased_at).await,
-            OpenWay::Shop(way) => deliver::deliver(&**way, leased, rules, leased_at).await,
-            OpenWay::Mail(way) => deliver::deliver(&**way, leased, rules, leased_at).await,
+            AnyTransport::Erp(transport) => deliver::deliver(&**transport, leased, policy, leased_at).await,
+            AnyTransport::Shop(transport) => deliver::deliver(&**transport, leased, policy, leased_at).await,
+            AnyTransport::Mail(transport) => deliver::deliver(&**transport, leased, policy, leased_at).await,
         }
     }
 }
 
 /// What a destination does. Nothing here tries twice: the relay alone decides that. Each request ends by `until`.
-pub(super) trait Way: Sync {
+pub(super) trait Transport: Sync {
     /// A message as this destination needs it.
     type Message: Send + Sync;
 
@@ -84,13 +86,13 @@ pub(super) trait Way: Sync {
         &self,
         message: &Self::Message,
         until: Instant,
-    ) -> impl Future<Output = Result<Option<Taken>, Failure>> + Send {
+    ) -> impl Future<Output = Result<Option<Receipt>, Failure>> + Send {
         let _ = (message, until);
         ready(Ok(None))
     }
 
     /// Sends the message, once.
-    fn send(&self, message: &Self::Message, until: Instant) -> impl Future<Output = Result<Taken, Failure>> + Send;
+    fn send(&self, message: &Self::Message, until: Instant) -> impl Future<Output = Result<Receipt, Failure>> + Send;
 
     /// Drives what is there to the state that it is wanted in, where that takes another request. Returns the other side's own name of
     /// the order where it has one only now.

@@ -7,7 +7,7 @@ use diesel::prelude::*;
 use diesel::sql_types::{Bool, Text};
 
 use super::State;
-use super::lease::TO_BE_DONE;
+use super::lease::PENDING;
 use crate::connection::Destination;
 use crate::db::schema::outbox;
 use crate::db::{Db, Fault};
@@ -23,15 +23,15 @@ struct DueConnection {
 }
 
 /// The connections that have something due, of all tenants or of some. The one question across tenants: a relay serves each by itself.
-/// `longest` is that of [`Terms`](super::lease::Terms).
+/// `max_delay` is that of [`LeasePolicy`](super::lease::LeasePolicy).
 pub fn connections(
     db: &mut Db,
     tenants: Option<&[String]>,
-    longest: Duration,
+    max_delay: Duration,
 ) -> Result<Vec<(String, Destination)>, Fault> {
     let rows = match tenants {
-        None => of_all(db, longest)?,
-        Some(tenants) => of_some(db, tenants, longest)?,
+        None => of_all(db, max_delay)?,
+        Some(tenants) => of_some(db, tenants, max_delay)?,
     };
     let known = |row: DueConnection| Some((row.tenant_id, Destination::from_text(&row.destination)?));
     Ok(rows.into_iter().filter_map(known).collect())
@@ -39,27 +39,27 @@ pub fn connections(
 
 /// For the tenants of one worker of Citus. Citus needs their names at every table of a statement, which is slow with many. So this
 /// reads one table, and leaves the circuit breakers to the lease.
-fn of_some(db: &mut Db, tenants: &[String], longest: Duration) -> Result<Vec<DueConnection>, Fault> {
+fn of_some(db: &mut Db, tenants: &[String], max_delay: Duration) -> Result<Vec<DueConnection>, Fault> {
     let now = db.now()?;
     Ok(on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq_any(tenants))
-        .filter(sql::<Bool>(TO_BE_DONE))
-        .filter(outbox::next_attempt_at.le(now).or(outbox::next_attempt_at.gt(now + longest)))
+        .filter(sql::<Bool>(PENDING))
+        .filter(outbox::next_attempt_at.le(now).or(outbox::next_attempt_at.gt(now + max_delay)))
         .select((outbox::tenant_id, outbox::destination))
         .distinct()
         .load(conn))?)
 }
 
 /// Those whose circuit breaker is not open.
-fn of_all(db: &mut Db, longest: Duration) -> Result<Vec<DueConnection>, Fault> {
-    let (now, too_far) = (db.clock(Duration::ZERO), db.clock(longest));
+fn of_all(db: &mut Db, max_delay: Duration) -> Result<Vec<DueConnection>, Fault> {
+    let (now, too_far) = (db.clock(Duration::ZERO), db.clock(max_delay));
     // No planner turns a UNION into a join. So each connection costs a few looks at the index, however many messages are due.
     let due_at = |destination: &str, table: &str, is_its_row: &str| {
         let looks = [State::Waiting, State::Leased].into_iter().flat_map(|state| {
             [format!("<= {now}"), format!("> {too_far}")].map(|is_due| {
                 format!(
                     "SELECT 1 FROM outbox WHERE outbox.tenant_id = connections.tenant_id AND outbox.channel = {destination} \
-                     AND {TO_BE_DONE} AND outbox.state = '{}' AND outbox.next_attempt_at {is_due}",
+                     AND {PENDING} AND outbox.state = '{}' AND outbox.next_attempt_at {is_due}",
                     state.as_str()
                 )
             })

@@ -6,7 +6,7 @@ use diesel::dsl::{count_star, min, sql};
 use diesel::prelude::*;
 use diesel::sql_types::Bool;
 
-use super::lease::TO_BE_DONE;
+use super::lease::PENDING;
 use super::{Kind, State, kind};
 use crate::body::Body;
 use crate::connection::{self, Destination, NO_ERP};
@@ -37,7 +37,7 @@ pub struct Cause<'a> {
 
 /// Leaves a message for the ERP about an order, behind those that wait already. `content` are the members that it adds. `false`, and
 /// nothing is written, where no ERP is to hear of the order.
-pub fn announce(
+pub fn enqueue_notice(
     db: &mut Db,
     cause: Cause<'_>,
     notice: Notice,
@@ -55,18 +55,24 @@ pub fn announce(
 /// Whether an ERP, be it one to come, hears of this order. None does where the tenant has none, nor of an order that was made
 /// while it had none: that one is `accepted`, and no hand-over of it is open.
 fn is_heard_of(db: &mut Db, cause: Cause<'_>, order: &OrderRow) -> Result<bool, Fault> {
-    Ok(cause.has_erp && (order.status != Status::Accepted || is_handed_over(db, cause.tenant_id, &order.order_id)?))
+    Ok(cause.has_erp && (order.status != Status::Accepted || has_open_hand_over(db, cause.tenant_id, &order.order_id)?))
 }
 
 /// Leaves a refund for the ERP. It waits until the ERP has the order. `false`, and nothing is written, where no ERP has the order or
 /// will get it.
-pub fn refund(db: &mut Db, cause: Cause<'_>, order: &OrderRow, refund: &Json, earlier: &Json) -> Result<bool, Fault> {
+pub fn enqueue_refund(
+    db: &mut Db,
+    cause: Cause<'_>,
+    order: &OrderRow,
+    refund: &Json,
+    earlier: &Json,
+) -> Result<bool, Fault> {
     let is_over = order.status == Status::Cancelled || order.status == Status::Rejected && !order.is_refused();
     if is_over && !was_taken(db, cause.tenant_id, order)? {
         return Ok(false);
     }
     let whole = rows::whole(db, cause.tenant_id, order)?.to_json();
-    announce(
+    enqueue_notice(
         db,
         cause,
         Notice::RefundCreated,
@@ -92,7 +98,7 @@ fn was_taken(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<bool, Fau
 }
 
 /// Whether a hand-over of the order is under way, waits, or is with a person.
-pub fn is_handed_over(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<bool, Fault> {
+pub fn has_open_hand_over(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<bool, Fault> {
     let found = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(order_id))
@@ -105,7 +111,7 @@ pub fn is_handed_over(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<bo
 }
 
 /// Leaves a mail to the customer of an order, behind those that wait already, and returns the message's id.
-pub fn mail(db: &mut Db, cause: Cause<'_>, order: &OrderRow, mail: &Json) -> Result<String, Fault> {
+pub fn enqueue_mail(db: &mut Db, cause: Cause<'_>, order: &OrderRow, mail: &Json) -> Result<String, Fault> {
     append(
         db,
         cause,
@@ -137,7 +143,13 @@ pub fn tell_shop(
 /// Leaves the message that hands a whole order over. Whatever version it is of, it comes before all else that is told of the
 /// order: a payment that waits for the hand-over waits for the one that replaces it, too. `false`, and nothing is written, where
 /// the tenant has no ERP.
-pub fn hand_over(db: &mut Db, cause: Cause<'_>, notice: Notice, order_id: &str, order: &Order) -> Result<bool, Fault> {
+pub fn enqueue_order(
+    db: &mut Db,
+    cause: Cause<'_>,
+    notice: Notice,
+    order_id: &str,
+    order: &Order,
+) -> Result<bool, Fault> {
     if !cause.has_erp {
         return Ok(false);
     }
@@ -227,7 +239,7 @@ pub fn payload(
 /// Withdraws the hand-over of an order that the ERP surely does not have. Returns the operation that it belonged to; `None`
 /// when there is no such hand-over, or the ERP may have it. The order's row must be locked.
 pub fn withdraw_hand_over(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<String>, Fault> {
-    let open = [State::Waiting, State::Parked];
+    let open = [State::Waiting, State::DeadLetter];
     let hand_overs = Kind::hand_overs();
     // A relay may want to lease this row at the same moment. The first of the two that changes the row wins.
     let operation_ids: Vec<String> = on_db!(db, conn => diesel::update(outbox::table
@@ -245,7 +257,7 @@ pub fn withdraw_hand_over(db: &mut Db, tenant_id: &str, order_id: &str) -> Resul
 /// Withdraws whatever else the ERP is still to be told of an order that it does not have and will not get. Returns the
 /// operations of these messages and the text of each one's kind. The order's row must be locked.
 pub fn withdraw_rest(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<(String, String)>, Fault> {
-    let open = [State::Waiting, State::Parked];
+    let open = [State::Waiting, State::DeadLetter];
     let rows = on_db!(db, conn => diesel::update(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(order_id))
@@ -268,7 +280,7 @@ pub fn withdraw_refunds(
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(order_id))
         .filter(outbox::destination.eq(Destination::Refunds))
-        .filter(outbox::state.eq_any([State::Waiting, State::Parked])))
+        .filter(outbox::state.eq_any([State::Waiting, State::DeadLetter])))
         .set(outbox::state.eq(State::Withdrawn))
         .returning(outbox::operation_id)
         .get_results(conn))?;
@@ -321,7 +333,7 @@ pub struct Backlog {
 /// The backlog of every tenant and destination. It reads only messages that are not delivered, by the index `outbox_by_due`.
 pub fn backlog(db: &mut Db) -> Result<Vec<Backlog>, Fault> {
     let found = on_db!(db, conn => outbox::table
-        .filter(sql::<Bool>(TO_BE_DONE))
+        .filter(sql::<Bool>(PENDING))
         .group_by((outbox::tenant_id, outbox::destination))
         .select((outbox::tenant_id, outbox::destination, count_star(), min(outbox::created_at)))
         .load(conn));

@@ -21,7 +21,7 @@ use crate::connection::outcome::Outcome;
 use crate::connection::{self, Connection, Destination};
 use crate::db::schema::outbox;
 use crate::db::{self, Db, Fault};
-use crate::{load_unlocked, on_db};
+use crate::{load_skip_locked, on_db};
 
 /// How long a relay waits for another one that leases for the same connection. That takes milliseconds; a relay that
 /// holds the row longer must not delay the other tenants.
@@ -31,17 +31,17 @@ const LOCK_WAIT: Duration = Duration::from_secs(1);
 const PROBES: usize = 32;
 
 /// How many messages are read for each that is wanted: more only if the first ones have to wait for another message.
-const LOOKS: [usize; 3] = [1, 8, 64];
+const SCAN_FACTORS: [usize; 3] = [1, 8, 64];
 
 /// How a relay leases.
 #[derive(Clone, Copy, Debug)]
-pub struct Terms {
+pub struct LeasePolicy {
     /// The most messages of a connection that are under way at a time, over all relays.
     pub parallel: u32,
     /// How long a lease lasts.
     pub length: Duration,
     /// The longest that anything can have to wait by the settings: a pause or a lease.
-    pub longest: Duration,
+    pub max_delay: Duration,
 }
 
 /// A message that a relay holds until its lease ends.
@@ -110,7 +110,7 @@ struct Due {
 }
 
 /// What the index `outbox_by_due` holds. A database uses it only for a statement that says the same.
-pub(super) const TO_BE_DONE: &str = "outbox.state IN ('waiting', 'leased')";
+pub(super) const PENDING: &str = "outbox.state IN ('waiting', 'leased')";
 
 /// Leases what is due of a tenant to a destination, with the connection to send it by. Nothing while its circuit breaker is open,
 /// and never more than the terms allow, whatever other relays there are.
@@ -118,14 +118,14 @@ pub fn lease(
     db: &mut Db,
     tenant_id: &str,
     destination: Destination,
-    terms: Terms,
+    leasing: LeasePolicy,
 ) -> Result<Option<(Connection, Vec<Leased>)>, Fault> {
     db.transaction(LOCK_WAIT, |db| {
         let Some((connection, now)) = connection::lock(db, tenant_id, destination)? else { return Ok(None) };
-        let mut leased = take(db, &connection, terms, now)?;
+        let mut leased = take(db, &connection, leasing, now)?;
         // A look saw something due, so a time in the rows may be wrong.
-        if leased.is_empty() && correct_times(db, &connection, terms, now)? {
-            leased = take(db, &connection, terms, now)?;
+        if leased.is_empty() && correct_times(db, &connection, leasing, now)? {
+            leased = take(db, &connection, leasing, now)?;
         }
         Ok(if leased.is_empty() { None } else { Some((connection, leased)) })
     })
@@ -133,12 +133,17 @@ pub fn lease(
 
 /// As [`lease`], inside the caller's transaction, which has locked the row of the connection: so only one relay at a time counts and
 /// leases the messages of a connection.
-pub fn take(db: &mut Db, connection: &Connection, terms: Terms, now: db::Instant) -> Result<Vec<Leased>, Fault> {
-    let breaker = circuit_breaker::of(connection, terms.longest, now);
+pub fn take(
+    db: &mut Db,
+    connection: &Connection,
+    leasing: LeasePolicy,
+    now: db::Instant,
+) -> Result<Vec<Leased>, Fault> {
+    let breaker = circuit_breaker::of(connection, leasing.max_delay, now);
     let parallel = match breaker {
         Breaker::Open => return Ok(Vec::new()),
         Breaker::HalfOpen => 1,
-        Breaker::Closed => terms.parallel as usize,
+        Breaker::Closed => leasing.parallel as usize,
     };
     let ends = ends_of_leases(db, connection)?;
     let under_way = ends.iter().filter(|end| **end > now).count();
@@ -153,20 +158,20 @@ pub fn take(db: &mut Db, connection: &Connection, terms: Terms, now: db::Instant
         }
     }
     chosen.extend(choose(db, (connection, breaker), State::Waiting, free - chosen.len(), now)?);
-    begin(db, (connection, breaker), chosen, terms.length, now)
+    begin(db, (connection, breaker), chosen, leasing.length, now)
 }
 
 /// Corrects times that a wrong clock has set too far in the future: a waiting message is due now, and a lease lasts as long as one that
 /// begins now. Says whether there was any.
-fn correct_times(db: &mut Db, connection: &Connection, terms: Terms, now: db::Instant) -> Result<bool, Fault> {
+fn correct_times(db: &mut Db, connection: &Connection, leasing: LeasePolicy, now: db::Instant) -> Result<bool, Fault> {
     let mut found = 0;
-    for (state, right) in [(State::Waiting, now), (State::Leased, now + terms.length)] {
+    for (state, right) in [(State::Waiting, now), (State::Leased, now + leasing.length)] {
         found += on_db!(&mut *db, conn => diesel::update(outbox::table
             .filter(outbox::tenant_id.eq(&connection.tenant_id))
             .filter(outbox::destination.eq(connection.destination))
-            .filter(sql::<Bool>(TO_BE_DONE))
+            .filter(sql::<Bool>(PENDING))
             .filter(outbox::state.eq(state))
-            .filter(outbox::next_attempt_at.gt(now + terms.longest)))
+            .filter(outbox::next_attempt_at.gt(now + leasing.max_delay)))
             .set(outbox::next_attempt_at.eq(right))
             .execute(conn))?;
     }
@@ -181,7 +186,7 @@ fn ends_of_leases(db: &mut Db, connection: &Connection) -> Result<Vec<db::Instan
     let ends = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(&connection.tenant_id))
         .filter(outbox::destination.eq_any(connection.destination.sharing()))
-        .filter(sql::<Bool>(TO_BE_DONE))
+        .filter(sql::<Bool>(PENDING))
         .filter(outbox::state.eq(State::Leased))
         .select(outbox::next_attempt_at)
         .load(conn));
@@ -199,7 +204,7 @@ fn choose(
 ) -> Result<Vec<Due>, Fault> {
     let is_probe = breaker == Breaker::HalfOpen;
     let mut found = Vec::new();
-    for looks in LOOKS {
+    for looks in SCAN_FACTORS {
         let width = if is_probe { wanted * looks.max(PROBES) } else { wanted * looks };
         found = longest_due(db, connection, state, width, now)?;
         let held_up = held_up(db, connection, &found)?;
@@ -232,12 +237,12 @@ fn longest_due(
 ) -> Result<Vec<Due>, Fault> {
     let limit = i64::try_from(limit).unwrap_or(i64::MAX);
     // A row that a command is withdrawing right now is locked, and is skipped.
-    let rows = load_unlocked!(
+    let rows = load_skip_locked!(
         db,
         outbox::table
             .filter(outbox::tenant_id.eq(&connection.tenant_id))
             .filter(outbox::destination.eq(connection.destination))
-            .filter(sql::<Bool>(TO_BE_DONE))
+            .filter(sql::<Bool>(PENDING))
             .filter(outbox::state.eq(state))
             .filter(outbox::next_attempt_at.le(now))
             .filter(outbox::kind.eq_any(Kind::known()))

@@ -105,7 +105,7 @@ pub fn make_next_due(
 /// payments that wait for a person: the ERP must not send goods because of a doubt about money.
 fn deliverable(order: &[OpenMessage]) -> impl Iterator<Item = &OpenMessage> {
     let waits_for_a_person =
-        |message: &OpenMessage| message.kind == Notice::PaymentReceived.as_str() && message.state == State::Parked;
+        |message: &OpenMessage| message.kind == Notice::PaymentReceived.as_str() && message.state == State::DeadLetter;
     let doubtful = order.iter().take_while(|message| waits_for_a_person(message)).count();
     let cancel = order.get(doubtful).filter(|message| doubtful > 0 && message.kind == Notice::OrderCancelled.as_str());
     order.first().into_iter().chain(cancel)

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use diesel::prelude::*;
 
-use super::deliver::{Ended, Rules};
-use super::lease::{self, Leased, Terms};
+use super::deliver::{DeliveryPolicy, FinishedAttempt};
+use super::lease::{self, LeasePolicy, Leased};
 use super::retry::{self, Plan, random};
 use super::transition::{self, Transition};
 use super::{State, attempt, circuit_breaker};
-use crate::connection::outcome::{self, Failure, Outcome, Taken};
+use crate::connection::outcome::{self, Failure, Outcome, Receipt};
 use crate::connection::{self, Connection, Destination};
 use crate::db::schema::outbox;
 use crate::db::{self, Db, Fault, Pool};
@@ -29,67 +29,67 @@ const TRIES: u32 = 100;
 /// The pause between two tries.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// The result of [`exchange`].
+/// The result of [`commit_attempts`].
 #[derive(Debug)]
-pub(super) struct Exchange {
+pub(super) struct Committed {
     /// The messages of attempts that had lost their lease: nothing was written of these.
     pub(super) lost: Vec<String>,
     /// What is to be sent next, and by which connection.
     pub(super) next: Option<(Connection, Vec<Leased>)>,
 }
 
-/// Records attempts of one connection, and leases by `terms` the messages that may be sent now.
-pub(super) fn exchange(
+/// Records attempts of one connection, and leases by `leasing` the messages that may be sent now.
+pub(super) fn commit_attempts(
     db: &mut Db,
     (tenant_id, destination): &(String, Destination),
-    ended: &[Ended],
-    rules: &Rules,
-    terms: Option<Terms>,
-) -> Result<Exchange, Fault> {
+    ended: &[FinishedAttempt],
+    policy: &DeliveryPolicy,
+    leasing: Option<LeasePolicy>,
+) -> Result<Committed, Fault> {
     let mut change = None;
-    let exchange = db.transaction(LOCK_WAIT, |db| {
+    let committed = db.transaction(LOCK_WAIT, |db| {
         let connection = connection::lock(db, tenant_id, *destination)?;
         let now = connection.as_ref().map_or_else(|| db.now(), |(_, now)| Ok(*now))?;
         let (mut in_time, mut lost) = (Vec::new(), Vec::new());
-        let mut rest: Vec<&Ended> = ended.iter().collect();
+        let mut rest: Vec<&FinishedAttempt> = ended.iter().collect();
         while !rest.is_empty() {
             // A cancel and a payment of one order may end together. Each finds the order as the other one left it.
             let mut orders = HashSet::new();
             let (batch, later) = rest.into_iter().partition(|ended| orders.insert(&ended.leased.order_id));
-            let (written, too_late) = record(db, tenant_id, batch, rules, now)?;
+            let (written, too_late) = record(db, tenant_id, batch, policy, now)?;
             in_time.extend(written);
             lost.extend(too_late.into_iter().map(|ended| ended.leased.message_id.clone()));
             rest = later;
         }
         // It is missing while a person changes it.
-        let Some((connection, _)) = connection else { return Ok(Exchange { lost, next: None }) };
+        let Some((connection, _)) = connection else { return Ok(Committed { lost, next: None }) };
         let before = connection.clone();
-        let connection = circuit_breaker::report(db, connection, &in_time, rules, now)?;
+        let connection = circuit_breaker::report(db, connection, &in_time, policy, now)?;
         change = Some((before, connection.clone()));
-        let leased = terms.map(|terms| lease::take(db, &connection, terms, now)).transpose()?;
-        Ok(Exchange { lost, next: leased.map(|leased| (connection, leased)) })
+        let leased = leasing.map(|leasing| lease::take(db, &connection, leasing, now)).transpose()?;
+        Ok(Committed { lost, next: leased.map(|leased| (connection, leased)) })
     })?;
     // Only now: what is rolled back did not happen.
     if let Some((before, after)) = change {
-        connection::tell(&before, &after);
+        connection::log_breaker(&before, &after);
     }
-    Ok(exchange)
+    Ok(committed)
 }
 
 /// Records attempts that are about different orders. Returns those that were in time, and those that had lost their lease.
 fn record<'a>(
     db: &mut Db,
     tenant_id: &str,
-    ended: Vec<&'a Ended>,
-    rules: &Rules,
+    ended: Vec<&'a FinishedAttempt>,
+    policy: &DeliveryPolicy,
     now: db::Instant,
-) -> Result<(Vec<&'a Ended>, Vec<&'a Ended>), Fault> {
+) -> Result<(Vec<&'a FinishedAttempt>, Vec<&'a FinishedAttempt>), Fault> {
     // The orders before their messages, as every command does.
     let order_ids: Vec<&str> = ended.iter().map(|ended| ended.leased.order_id.as_str()).collect();
     let orders = rows::lock_all(db, tenant_id, &order_ids)?;
     let mut plans = Vec::new();
-    for Ended { leased, report } in &ended {
-        plans.push((leased, &report.answer, retry::plan(report, leased, &rules.retry, random()?, now)));
+    for FinishedAttempt { leased, report } in &ended {
+        plans.push((leased, &report.answer, retry::plan(report, leased, &policy.retry, random()?, now)));
     }
     let written = write(db, tenant_id, &plans, now)?;
     let mut transitions = Vec::new();
@@ -110,7 +110,7 @@ fn record<'a>(
             erp_reference: answer.as_ref().ok().and_then(|taken| taken.erp_reference.as_deref()),
         });
     }
-    transition::conclude(db, &transitions, rules.retention, now)?;
+    transition::apply(db, &transitions, policy.retention, now)?;
     Ok(ended.into_iter().partition(|ended| written.contains(&ended.leased.message_id)))
 }
 
@@ -129,7 +129,7 @@ struct MessageChange {
 }
 
 impl MessageChange {
-    fn by(leased: &Leased, answer: &Result<Taken, Failure>, plan: &Plan, now: db::Instant) -> MessageChange {
+    fn by(leased: &Leased, answer: &Result<Receipt, Failure>, plan: &Plan, now: db::Instant) -> MessageChange {
         let last_outcome = Outcome::of(answer);
         let begins = plan.counts || last_outcome == Outcome::NotDelivered;
         MessageChange {
@@ -146,10 +146,10 @@ impl MessageChange {
 }
 
 /// A person's permission to send again is valid until an attempt may have used it.
-fn surely_did_not_arrive(answer: &Result<Taken, Failure>) -> bool {
+fn surely_did_not_arrive(answer: &Result<Receipt, Failure>) -> bool {
     match answer {
         Err(
-            Failure::NotDelivered(_) | Failure::Unavailable { .. } | Failure::Misconfigured(_) | Failure::NobodyThere,
+            Failure::NotDelivered(_) | Failure::Unavailable { .. } | Failure::Misconfigured(_) | Failure::NoDestination,
         ) => true,
         Ok(_) | Err(Failure::Refused(_) | Failure::Conflict(_) | Failure::Unknown(_)) => false,
     }
@@ -161,28 +161,28 @@ fn surely_did_not_arrive(answer: &Result<Taken, Failure>) -> bool {
 pub fn write(
     db: &mut Db,
     tenant_id: &str,
-    ended: &[(&Leased, &Result<Taken, Failure>, Plan)],
+    ended: &[(&Leased, &Result<Receipt, Failure>, Plan)],
     now: db::Instant,
 ) -> Result<Vec<String>, Fault> {
     let mut alike: Vec<(MessageChange, String, Vec<&Leased>)> = Vec::new();
     for (leased, answer, plan) in ended {
-        let (left, detail) = (MessageChange::by(leased, answer, plan, now), outcome::detail(answer));
-        match alike.iter_mut().find(|(other, said, _)| (*other, said) == (left, &detail)) {
+        let (change, detail) = (MessageChange::by(leased, answer, plan, now), outcome::detail(answer));
+        match alike.iter_mut().find(|(other, said, _)| (*other, said) == (change, &detail)) {
             Some((.., leases)) => leases.push(leased),
-            None => alike.push((left, detail, vec![leased])),
+            None => alike.push((change, detail, vec![leased])),
         }
     }
     let mut written = Vec::new();
-    for (left, detail, leases) in alike {
+    for (change, detail, leases) in alike {
         let message_ids: Vec<String> = on_db!(&mut *db, conn => diesel::update(outbox::table
             .filter(outbox::tenant_id.eq(tenant_id))
             .filter(outbox::message_id.eq_any(leases.iter().map(|leased| &leased.message_id)))
             .filter(outbox::state.eq(State::Leased))
             .filter(outbox::lease_token.eq_any(leases.iter().map(|leased| &leased.token))))
-            .set(left)
+            .set(change)
             .returning(outbox::message_id)
             .get_results(conn))?;
-        attempt::end(db, (tenant_id, &message_ids), left.last_outcome, &detail, now)?;
+        attempt::end(db, (tenant_id, &message_ids), change.last_outcome, &detail, now)?;
         written.extend(message_ids);
     }
     Ok(written)
@@ -192,28 +192,28 @@ pub fn write(
 pub(super) async fn record_alone(
     pool: &Pool,
     queue: &(String, Destination),
-    ended: &Ended,
-    rules: Rules,
+    ended: &FinishedAttempt,
+    policy: DeliveryPolicy,
 ) -> Result<Vec<String>, Fault> {
     let mut tries_left = TRIES;
     loop {
         let (key, attempt) = (queue.clone(), ended.clone());
-        let recorded = pool.run_for(&queue.0, move |db| exchange(db, &key, &[attempt], &rules, None)).await;
+        let recorded = pool.run_for(&queue.0, move |db| commit_attempts(db, &key, &[attempt], &policy, None)).await;
         tries_left -= 1;
         match recorded {
             // A record whose COMMIT is in doubt is tried again like the others: the lease's token decides. One that did
             // arrive then looks like a lost lease, which harms nobody.
-            Err(fault) if passes_by_waiting(&fault) && tries_left > 0 => {
+            Err(fault) if is_transient(&fault) && tries_left > 0 => {
                 let Leased { number, message_id, .. } = &ended.leased;
                 log::warn!("attempt {number} of {message_id} is not written down yet: {fault}");
                 tokio::time::sleep(PAUSE).await;
             }
-            recorded => return recorded.map(|exchange| exchange.lost),
+            recorded => return recorded.map(|committed| committed.lost),
         }
     }
 }
 
-fn passes_by_waiting(fault: &Fault) -> bool {
+fn is_transient(fault: &Fault) -> bool {
     match fault {
         Fault::Busy
         | Fault::Unreachable(_)

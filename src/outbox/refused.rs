@@ -15,7 +15,7 @@ pub fn hand_over(tx: &mut Tx<'_>, refused: &OrderRow, order: &Order) -> Result<b
     let Call { tenant_id, client_id, operation_id, .. } = tx.call;
     let new = NewOrder { tenant_id, order_id: &refused.order_id, client_id, operation_id, order, now: tx.now };
     rows::replace(tx.db, refused, &new)?;
-    enqueue::hand_over(tx.db, cause(tx), Notice::OrderReplaced, &refused.order_id, order)
+    enqueue::enqueue_order(tx.db, cause(tx), Notice::OrderReplaced, &refused.order_id, order)
 }
 
 /// A person has seen that the ERP has the order all the same, under this name.
@@ -35,6 +35,6 @@ pub fn give_up(tx: &mut Tx<'_>, refused: &OrderRow) -> Result<(), Fault> {
 /// What was to be told of the order when the ERP refused it waited for a person, and now goes on behind the order.
 fn release_held_back(tx: &mut Tx<'_>, refused: &OrderRow) -> Result<(), Fault> {
     let tenant_id = tx.call.tenant_id.as_str();
-    let released = enqueue::move_all(tx.db, (tenant_id, &refused.order_id), State::Parked, State::Waiting)?;
+    let released = enqueue::move_all(tx.db, (tenant_id, &refused.order_id), State::DeadLetter, State::Waiting)?;
     operation::update(tx.db, (tenant_id, &released), (operation::Status::Processing, None), tx.call.retention, tx.now)
 }

@@ -12,9 +12,9 @@ use futures_util::future::join_all;
 use tokio::sync::Notify;
 use tokio::task::{AbortHandle, JoinError, JoinSet};
 
-use super::deliver::{Ended, Report, Rules};
-use super::destination::{Destinations, OpenWay};
-use super::lease::{self, Leased, Terms};
+use super::deliver::{DeliveryPolicy, FinishedAttempt, Report};
+use super::destination::{AnyTransport, Destinations};
+use super::lease::{self, LeasePolicy, Leased};
 use super::{due, ordering, record, retry};
 use crate::config::Config;
 use crate::connection::outcome::{self, Failure, Outcome};
@@ -29,8 +29,8 @@ pub struct Relay {
     pool: Pool,
     destinations: Destinations,
     metrics: Arc<Metrics>,
-    terms: Terms,
-    rules: Rules,
+    leasing: LeasePolicy,
+    policy: DeliveryPolicy,
     interval: Duration,
     /// Whether nothing more is to be leased.
     stopping: AtomicBool,
@@ -40,7 +40,7 @@ pub struct Relay {
 type Queue = (String, Destination);
 
 /// Attempts that end within this time of each other are written down together. The time is about that of one commit.
-const TOGETHER: Duration = Duration::from_millis(2);
+const BATCH_WINDOW: Duration = Duration::from_millis(2);
 
 /// How long the first statement is waited for: on Citus it needs every worker.
 const START: Duration = Duration::from_secs(5);
@@ -50,18 +50,18 @@ impl Relay {
     #[must_use]
     pub fn new(config: &Config, pool: Pool, metrics: Arc<Metrics>) -> Relay {
         // A time further in the future than this was set by a wrong clock.
-        let longest = config.retry.cap.max(config.erp_settle).max(config.lease).max(ordering::POSTPONED_FOR);
+        let max_delay = config.retry.cap.max(config.erp_settle).max(config.lease).max(ordering::POSTPONED_FOR);
         Relay {
             destinations: Destinations::new(config),
             pool,
             metrics,
-            terms: Terms { parallel: config.relay_parallel, length: config.lease, longest },
-            rules: Rules {
+            leasing: LeasePolicy { parallel: config.relay_parallel, length: config.lease, max_delay },
+            policy: DeliveryPolicy {
                 retry: config.retry,
                 settle_window: config.erp_settle,
                 timeout: config.erp_timeout,
                 lease: config.lease,
-                longest,
+                max_delay,
                 retention: Retention { replay_window: config.replay_window, key_memory: config.key_memory },
             },
             interval: config.relay_interval,
@@ -107,8 +107,8 @@ impl Relay {
     }
 
     async fn due(&self) -> Result<Vec<Queue>, Fault> {
-        let longest = self.terms.longest;
-        self.pool.across("what is due", move |db, tenants| due::connections(db, tenants, longest)).await
+        let max_delay = self.leasing.max_delay;
+        self.pool.across("what is due", move |db, tenants| due::connections(db, tenants, max_delay)).await
     }
 
     /// Attempts, once, what is due of every tenant. Returns how many attempts were made.
@@ -148,7 +148,7 @@ impl Relay {
             if under_way.is_empty() {
                 return;
             }
-            let has_room = under_way.len() < self.terms.parallel as usize;
+            let has_room = under_way.len() < self.leasing.parallel as usize;
             let next = tokio::select! {
                 next = under_way.join_next() => next,
                 () = more.notified(), if has_room => None,
@@ -156,7 +156,7 @@ impl Relay {
             let ended = gather(next, &mut under_way).await;
             jobs = if ended.is_empty() {
                 self.lease(&queue).await
-            } else if let Some(jobs) = self.record(&queue, &ended, self.terms()).await {
+            } else if let Some(jobs) = self.record(&queue, &ended, self.leasing()).await {
                 jobs
             } else {
                 for ended in ended {
@@ -176,16 +176,16 @@ impl Relay {
     }
 
     /// By what more may be leased; `None` when the relay is to stop.
-    fn terms(&self) -> Option<Terms> {
-        (!self.stopping.load(Ordering::Relaxed)).then_some(self.terms)
+    fn leasing(&self) -> Option<LeasePolicy> {
+        (!self.stopping.load(Ordering::Relaxed)).then_some(self.leasing)
     }
 
     /// Leases what is due of a connection. A fault is logged, and changes nothing for the others.
     async fn lease(&self, (tenant_id, destination): &Queue) -> Vec<Job> {
-        let Some(terms) = self.terms() else { return Vec::new() };
+        let Some(leasing) = self.leasing() else { return Vec::new() };
         let asked_at = Instant::now();
         let (key, destination) = (tenant_id.clone(), *destination);
-        match self.pool.run_for(tenant_id, move |db| lease::lease(db, &key, destination, terms)).await {
+        match self.pool.run_for(tenant_id, move |db| lease::lease(db, &key, destination, leasing)).await {
             Ok(leased) => self.jobs(leased, asked_at),
             Err(fault) => {
                 log::warn!("the relay cannot lease for {tenant_id}: {fault}");
@@ -194,12 +194,16 @@ impl Relay {
         }
     }
 
-    /// Records attempts of one connection, and leases by `terms` what comes next, in one transaction. `None`: nothing was written.
+    /// Records attempts of one connection, and leases by `leasing` what comes next, in one transaction. `None`: nothing was written.
     /// One of them may be to blame; then each is to be recorded alone, so that it does not hold up the others.
-    async fn record(&self, queue: &Queue, ended: &[Ended], terms: Option<Terms>) -> Option<Vec<Job>> {
+    async fn record(&self, queue: &Queue, ended: &[FinishedAttempt], leasing: Option<LeasePolicy>) -> Option<Vec<Job>> {
         let asked_at = Instant::now();
-        let (rules, key, attempts) = (self.rules, queue.clone(), ended.to_vec());
-        match self.pool.run_for(&queue.0, move |db| record::exchange(db, &key, &attempts, &rules, terms)).await {
+        let (policy, key, attempts) = (self.policy, queue.clone(), ended.to_vec());
+        match self
+            .pool
+            .run_for(&queue.0, move |db| record::commit_attempts(db, &key, &attempts, &policy, leasing))
+            .await
+        {
             Ok(done) => {
                 self.tell_lost(&done.lost);
                 Some(self.jobs(done.next, asked_at))
@@ -211,8 +215,8 @@ impl Relay {
         }
     }
 
-    async fn record_alone(&self, queue: &Queue, ended: &Ended) -> Result<(), Fault> {
-        let lost = record::record_alone(&self.pool, queue, ended, self.rules).await?;
+    async fn record_alone(&self, queue: &Queue, ended: &FinishedAttempt) -> Result<(), Fault> {
+        let lost = record::record_alone(&self.pool, queue, ended, self.policy).await?;
         self.tell_lost(&lost);
         Ok(())
     }
@@ -230,27 +234,27 @@ impl Relay {
     /// than by the database's.
     fn jobs(&self, leased: Option<(Connection, Vec<Leased>)>, asked_at: Instant) -> Vec<Job> {
         let Some((connection, leased)) = leased else { return Vec::new() };
-        let way = self.destinations.open(&connection);
-        leased.into_iter().map(|leased| Job { way: way.clone(), leased, asked_at }).collect()
+        let transport = self.destinations.open(&connection);
+        leased.into_iter().map(|leased| Job { transport: transport.clone(), leased, asked_at }).collect()
     }
 
     /// One attempt.
-    async fn attempt(&self, job: Job) -> Ended {
-        let Job { way, leased, asked_at } = job;
+    async fn attempt(&self, job: Job) -> FinishedAttempt {
+        let Job { transport, leased, asked_at } = job;
         if leased.reclaimed {
             self.metrics.count_reclaimed();
         }
-        let report = match way {
+        let report = match transport {
             // A message whose relays keep dying has a retry budget like any other.
-            _ if leased.reclaimed && retry::is_spent(&leased, &self.rules.retry) => {
+            _ if leased.reclaimed && retry::is_spent(&leased, &self.policy.retry) => {
                 Report::for_a_person(&leased, "its relays stopped over it, again and again")
             }
             _ if leased.elsewhere => {
                 let detail = "it may have arrived at the address that was connected before; look there first";
                 Report::for_a_person(&leased, detail)
             }
-            Ok(way) => way.deliver(&leased, &self.rules, asked_at).await,
-            Err(failure) => Report::no_way(&leased, failure),
+            Ok(transport) => transport.deliver(&leased, &self.policy, asked_at).await,
+            Err(failure) => Report::not_connected(&leased, failure),
         };
         let name = Outcome::of(&report.answer).as_str();
         self.metrics.count_attempt(leased.kind.as_str(), name);
@@ -260,29 +264,29 @@ impl Relay {
             leased.trace_id, leased.tenant_id, leased.operation_id, leased.order_id, leased.message_id, leased.kind.as_str(),
             leased.number, name, outcome::detail(&report.answer),
         );
-        Ended { leased, report }
+        FinishedAttempt { leased, report }
     }
 }
 
 /// An attempt that has ended, and those that end soon after it.
 async fn gather(
-    mut next: Option<Result<Option<Ended>, JoinError>>,
-    under_way: &mut JoinSet<Option<Ended>>,
-) -> Vec<Ended> {
+    mut next: Option<Result<Option<FinishedAttempt>, JoinError>>,
+    under_way: &mut JoinSet<Option<FinishedAttempt>>,
+) -> Vec<FinishedAttempt> {
     let mut ended = Vec::new();
     while let Some(attempt) = next {
         match attempt {
             Ok(attempt) => ended.extend(attempt),
             Err(panic) => log::error!("an attempt ended in the middle; its lease ends, and another follows: {panic}"),
         }
-        next = tokio::time::timeout(TOGETHER, under_way.join_next()).await.unwrap_or(None);
+        next = tokio::time::timeout(BATCH_WINDOW, under_way.join_next()).await.unwrap_or(None);
     }
     ended
 }
 
 /// A leased message, and its way.
 struct Job {
-    way: Result<OpenWay, Failure>,
+    transport: Result<AnyTransport, Failure>,
     leased: Leased,
     asked_at: Instant,
 }

@@ -45,7 +45,7 @@ pub fn lock_undecided(tx: &mut Tx<'_>, operation_id: &str) -> Result<Target, Sto
     let (_, order_id) = read(tx, operation_id)?.ok_or_else(not_found)?;
     let order = match &order_id {
         Some(order_id) => {
-            tx.wait_for_rows()?;
+            tx.extend_lock_timeout()?;
             rows::lock(tx.db, &tx.call.tenant_id, order_id)?
         }
         None => None,
@@ -94,7 +94,7 @@ impl Target {
             Decision::Delivered(name) => ("delivered", name),
             Decision::Abandoned => ("abandoned", None),
         };
-        let (state, goes_on) = if self.is_refused {
+        let (state, has_message) = if self.is_refused {
             self.decide_order(tx, decision)?
         } else {
             (self.decide_message(tx, decision)?, false)
@@ -118,7 +118,7 @@ impl Target {
             path: operation_path(&self.operation_id),
             id: self.operation_id,
             order_id: Some(self.order.order_id),
-            goes_on,
+            has_message,
         })
     }
 
@@ -142,7 +142,7 @@ impl Target {
             state,
             erp_reference,
         };
-        transition::conclude(tx.db, &[transition], call.retention, tx.now)?;
+        transition::apply(tx.db, &[transition], call.retention, tx.now)?;
         Ok(status)
     }
 
@@ -151,8 +151,8 @@ impl Target {
         match decision {
             Decision::Retry => {
                 let order = rows::whole(tx.db, &tx.call.tenant_id, &self.order)?;
-                let goes_on = refused::hand_over(tx, &self.order, &order)?;
-                return Ok((if goes_on { Status::Processing } else { Status::Succeeded }, goes_on));
+                let has_message = refused::hand_over(tx, &self.order, &order)?;
+                return Ok((if has_message { Status::Processing } else { Status::Succeeded }, has_message));
             }
             Decision::Delivered(name) => refused::confirm(tx, &self.order, name)?,
             Decision::Abandoned => refused::give_up(tx, &self.order)?,
@@ -178,7 +178,7 @@ fn undelivered(db: &mut Db, tenant_id: &str, operation_id: &str) -> Result<Optio
     let found = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::operation_id.eq(operation_id))
-        .filter(outbox::state.eq_any([State::Parked, State::Refused]))
+        .filter(outbox::state.eq_any([State::DeadLetter, State::Refused]))
         .select(Undelivered::as_select())
         .first(conn)
         .optional());

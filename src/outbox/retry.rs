@@ -8,7 +8,7 @@ use super::deliver::Report;
 use super::lease::Leased;
 use crate::config::RetryPolicy;
 use crate::connection::Destination;
-use crate::connection::outcome::{Failure, Taken};
+use crate::connection::outcome::{Failure, Receipt};
 use crate::db::{self, Fault};
 
 /// Where a message is after an attempt.
@@ -30,10 +30,10 @@ pub(super) fn plan(report: &Report, leased: &Leased, retry: &RetryPolicy, random
     match &report.answer {
         Ok(_) => in_state(State::Delivered),
         // What happened in the ERP stays true whatever the shop says, and no client is there to hear of a refusal.
-        Err(Failure::Refused(_)) if leased.destination.is_shop() => in_state(State::Parked),
+        Err(Failure::Refused(_)) if leased.destination.is_shop() => in_state(State::DeadLetter),
         Err(Failure::Refused(_)) => in_state(State::Refused),
-        Err(Failure::Conflict(_)) => in_state(State::Parked),
-        Err(Failure::NobodyThere) => in_state(State::Withdrawn),
+        Err(Failure::Conflict(_)) => in_state(State::DeadLetter),
+        Err(Failure::NoDestination) => in_state(State::Withdrawn),
         // The message is not to blame, so it keeps its whole budget. It is tried again when the circuit breaker lets it.
         Err(Failure::Misconfigured(_)) if leased.destination != Destination::Refunds => in_state(State::Waiting),
         // The connection may be well, and only the right to make credit notes be missing. So the refund alone rests.
@@ -47,7 +47,7 @@ pub(super) fn plan(report: &Report, leased: &Leased, retry: &RetryPolicy, random
             let counts = !(leased.is_probe && matches!(failure, Failure::NotDelivered(_)));
             let spent = u32::try_from(leased.spent).unwrap_or_default() + u32::from(counts);
             if report.ask_a_person || !has_another(retry, spent, leased.spent_since.unwrap_or(now), now) {
-                return Plan { counts, ..in_state(State::Parked) };
+                return Plan { counts, ..in_state(State::DeadLetter) };
             }
             let next_attempt_at = next_attempt(report, retry, spent, random, now);
             Plan { next_attempt_at, counts, ..in_state(State::Waiting) }
@@ -76,7 +76,7 @@ fn next_attempt(report: &Report, retry: &RetryPolicy, spent: u32, random: u64, n
 }
 
 /// The pause that the other side asks for, within the cap.
-pub(super) fn wished_pause(answer: &Result<Taken, Failure>, retry: &RetryPolicy) -> Option<Duration> {
+pub(super) fn wished_pause(answer: &Result<Receipt, Failure>, retry: &RetryPolicy) -> Option<Duration> {
     let Err(Failure::Unavailable { retry_after: Some(wished), .. }) = answer else { return None };
     Some((*wished).min(retry.cap)).filter(|wished| !wished.is_zero())
 }

@@ -41,7 +41,7 @@ pub(super) struct Transition<'a> {
 
 /// Gives orders and operations the status that follows from the new states of their messages. The caller's transaction has written the
 /// messages. They are of one tenant and one destination, each about another order.
-pub(super) fn conclude(
+pub(super) fn apply(
     db: &mut Db,
     transitions: &[Transition<'_>],
     retention: Retention,
@@ -61,7 +61,7 @@ pub(super) fn conclude(
         }
         match transition.kind {
             Kind::Mail => message::set_status(context.db, (tenant_id, transition.message_id), of_mail(status), now)?,
-            Kind::Erp(notice) => context.erp_heard(notice, transition.state, transition.erp_reference)?,
+            Kind::Erp(notice) => context.update_order(notice, transition.state, transition.erp_reference)?,
             Kind::Shipped | Kind::CancelledAtErp => {}
         }
     }
@@ -90,7 +90,7 @@ fn name_at_the_erp<'a>(transition: &Transition<'a>) -> Option<(&'a str, String)>
 fn of_operation(kind: Kind, state: State) -> (Status, Option<Code>) {
     match state {
         State::Waiting | State::Leased => (Status::Processing, None),
-        State::Parked => (Status::Unresolved, None),
+        State::DeadLetter => (Status::Unresolved, None),
         // Where there is no ERP, a command has all that it wanted.
         State::Delivered | State::Withdrawn => (Status::Succeeded, None),
         State::Abandoned => (Status::Failed, Some(Code::Abandoned)),
@@ -131,12 +131,12 @@ struct Context<'a> {
 
 impl Context<'_> {
     /// What the order becomes when the ERP has heard this, or will not.
-    fn erp_heard(&mut self, notice: Notice, state: State, erp_reference: Option<&str>) -> Result<(), Fault> {
+    fn update_order(&mut self, notice: Notice, state: State, erp_reference: Option<&str>) -> Result<(), Fault> {
         if state == State::Refused && matches!(notice, Notice::OrderCancelled | Notice::RefundCreated) {
             crate::shop::delivery::reopen(self.db, self.tenant_id, &self.order.order_id)?;
         }
         match (notice, state) {
-            (_, State::Waiting | State::Leased | State::Parked)
+            (_, State::Waiting | State::Leased | State::DeadLetter)
             | (Notice::PaymentReceived | Notice::RefundCreated, _)
             | (Notice::OrderCreated | Notice::OrderReplaced, State::Withdrawn) => Ok(()),
             (Notice::OrderCreated | Notice::OrderReplaced, State::Delivered) => {
@@ -185,7 +185,7 @@ impl Context<'_> {
         if given_up_at.is_some() {
             enqueue::withdraw_refunds(self.db, order, self.retention, self.now)?;
         }
-        let held_back = enqueue::move_all(self.db, order, State::Waiting, State::Parked)?;
+        let held_back = enqueue::move_all(self.db, order, State::Waiting, State::DeadLetter)?;
         self.update(&held_back, Status::Unresolved, None)?;
         let change =
             Change { status: Some(order::Status::Rejected), given_up_at: Some(given_up_at), ..Change::default() };

@@ -51,7 +51,7 @@ pub fn standings(db: &mut Db, tenant_id: &str, order_ids: &[String]) -> Result<B
     let standings = hand_overs.into_iter().map(|(order_id, message_id, state)| {
         let standing = match state {
             State::Waiting | State::Leased => Standing::OnItsWay,
-            State::Parked => Standing::WithAPerson,
+            State::DeadLetter => Standing::WithAPerson,
             State::Delivered => Standing::Over(message_id),
             State::Refused | State::Abandoned | State::Withdrawn => Standing::Gone,
         };

@@ -12,7 +12,7 @@ use crate::api_key;
 use crate::db::schema::{claims, deliveries, operations};
 use crate::db::{Db, Fault, Instant};
 use crate::key_expiry::forget;
-use crate::{load_unlocked, on_db};
+use crate::{load_skip_locked, on_db};
 
 crate::token_enum! {
     /// What can be due for a tenant. Keys go first: the body of a forgotten key need not be dropped any more.
@@ -152,7 +152,7 @@ fn forget_keys(db: &mut Db, tenant_id: &str, now: Instant, limit: usize) -> Resu
         operations::command,
         operations::idempotency_key,
     ));
-    let due: Vec<(String, String, String)> = load_unlocked!(&mut *db, due)?;
+    let due: Vec<(String, String, String)> = load_skip_locked!(&mut *db, due)?;
     let mut by_scope: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
     for (client_id, command, key) in &due {
         by_scope.entry((client_id, command)).or_default().push(key);
@@ -165,7 +165,7 @@ fn forget_keys(db: &mut Db, tenant_id: &str, now: Instant, limit: usize) -> Resu
             .filter(claims::command.eq(command))
             .filter(claims::idempotency_key.eq_any(&keys))
             .select(claims::idempotency_key);
-        let free: Vec<String> = load_unlocked!(&mut *db, free)?;
+        let free: Vec<String> = load_skip_locked!(&mut *db, free)?;
         let free: Vec<&str> = free.iter().map(String::as_str).collect();
         forgotten += forget(db, (tenant_id, client_id, command), &free, now)?;
     }
@@ -176,7 +176,7 @@ fn forget_keys(db: &mut Db, tenant_id: &str, now: Instant, limit: usize) -> Resu
 fn drop_bodies(db: &mut Db, tenant_id: &str, now: Instant, limit: usize) -> Result<usize, Fault> {
     let found =
         bodies_due(tenant_id, now).order(operations::replay_until).limit(rows(limit)).select(operations::operation_id);
-    let found: Vec<String> = load_unlocked!(&mut *db, found)?;
+    let found: Vec<String> = load_skip_locked!(&mut *db, found)?;
     let nothing = None::<String>;
     Ok(on_db!(db, conn => diesel::update(operations::table
         .filter(operations::tenant_id.eq(tenant_id))
@@ -189,7 +189,7 @@ fn drop_bodies(db: &mut Db, tenant_id: &str, now: Instant, limit: usize) -> Resu
 fn remove_deliveries(db: &mut Db, tenant_id: &str, now: Instant, limit: usize) -> Result<usize, Fault> {
     let found =
         deliveries_due(tenant_id, now).order(deliveries::forget_at).limit(rows(limit)).select(deliveries::delivery_id);
-    let found: Vec<String> = load_unlocked!(&mut *db, found)?;
+    let found: Vec<String> = load_skip_locked!(&mut *db, found)?;
     Ok(on_db!(db, conn => diesel::delete(deliveries::table
         .filter(deliveries::tenant_id.eq(tenant_id))
         .filter(deliveries::delivery_id.eq_any(&found)))

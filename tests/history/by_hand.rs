@@ -71,7 +71,7 @@ fn what_the_contract_allows_is_accepted() {
         ("a conflict", vec![call(create("a"), 0, 1, made("1")), call(other("acme", "a"), 2, 3, Heard::Conflict)]),
         ("a duplicate", vec![call(create("a"), 0, 1, made("1")), call(create("b"), 2, 3, duplicate("1", false))]),
         ("two tenants, one key", vec![call(create("a"), 0, 1, made("1")), call(other("other", "a"), 2, 3, made("2"))]),
-        ("at work", vec![call(create("a"), 0, 9, made("1")), call(create("a"), 1, 2, Heard::AtWork)]),
+        ("at work", vec![call(create("a"), 0, 9, made("1")), call(create("a"), 1, 2, Heard::InProgress)]),
         (
             "a key is known from its commit on",
             vec![

@@ -27,7 +27,7 @@ impl State {
     pub fn after(&self, ask: &Ask, heard: Option<&Heard>) -> Option<State> {
         match (ask, heard) {
             // A call that nobody knows the end of matters only where it was carried out.
-            (Ask::List { .. } | Ask::Look { .. }, None) | (Ask::Create { .. }, Some(Heard::AtWork)) => {
+            (Ask::List { .. } | Ask::Look { .. }, None) | (Ask::Create { .. }, Some(Heard::InProgress)) => {
                 Some(self.clone())
             }
             (Ask::Create { scope, body, identity }, heard) => match self.claims.get(scope) {

@@ -53,7 +53,7 @@ pub enum Heard {
     /// 409 `IdempotencyKeyConflict`.
     Conflict,
     /// 202.
-    AtWork,
+    InProgress,
     /// The orders of an identity.
     Orders(Vec<String>),
     /// Whether the key names an operation.

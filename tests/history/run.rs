@@ -174,7 +174,7 @@ fn variety(history: &[Entry]) -> BTreeMap<&'static str, usize> {
         Some(Heard::Made(answer)) => is_replay(answer),
         Some(Heard::Duplicate(_)) => "duplicates",
         Some(Heard::Conflict) => "conflicts",
-        Some(Heard::AtWork | Heard::Orders(_) | Heard::Known(_) | Heard::Other(_)) => "others",
+        Some(Heard::InProgress | Heard::Orders(_) | Heard::Known(_) | Heard::Other(_)) => "others",
     };
     let cases = ["without an answer", "replays", "firsts", "duplicates", "conflicts"];
     let mut found: BTreeMap<&'static str, usize> = cases.into_iter().map(|case| (case, 0)).collect();

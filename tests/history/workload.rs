@@ -115,7 +115,7 @@ async fn shop_about(ground: &Ground, group: usize, shop: usize, mut draw: Draw) 
 async fn settle(ground: &Ground, ask: &Ask, draw: &mut Draw, history: &mut Vec<Entry>) -> Result<(), String> {
     for _ in 0..TRIES {
         let entry = ground.call(SHOPS, ask, TIMEOUT, draw).await;
-        let is_over = entry.as_ref().is_some_and(|entry| !matches!(entry.end, None | Some((_, Heard::AtWork))));
+        let is_over = entry.as_ref().is_some_and(|entry| !matches!(entry.end, None | Some((_, Heard::InProgress))));
         history.extend(entry);
         if is_over {
             return Ok(());
@@ -224,7 +224,7 @@ async fn heard(ask: &Ask, response: Response) -> Option<Heard> {
     Some(match (ask, status, document["error"].as_str().unwrap_or("")) {
         (_, 503, "ServiceUnavailable") => return None,
         (Ask::Create { .. }, 201, _) => Heard::Made(answer()),
-        (Ask::Create { .. }, 202, _) => Heard::AtWork,
+        (Ask::Create { .. }, 202, _) => Heard::InProgress,
         (Ask::Create { .. }, 409, "DuplicateOrder") => Heard::Duplicate(answer()),
         (Ask::Create { .. }, 409, "IdempotencyKeyConflict") => Heard::Conflict,
         (Ask::List { .. }, 200, _) => Heard::Orders(ids("orders")),

@@ -153,7 +153,7 @@ enum Told {
     Conflict,
     Expired,
     /// 202: the key is at work.
-    AtWork,
+    InProgress,
     /// 503: nothing happened, the key is free.
     Unavailable,
     /// 500: a claim could neither be made nor found.

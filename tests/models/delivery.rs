@@ -95,7 +95,7 @@ struct Message {
 enum Place {
     Waiting,
     Leased,
-    Parked,
+    DeadLetter,
     Delivered,
     Refused,
     Abandoned,
@@ -213,7 +213,7 @@ enum Action {
     Hear(usize),
     /// The `until` of `Way::send`: no answer came, or it was cut off.
     TimeOut(usize),
-    /// `outbox::record::exchange`: message, order and operation in one transaction.
+    /// `outbox::record::commit_attempts`: message, order and operation in one transaction.
     Settle(usize),
     /// kill -9.
     Crash(usize),
@@ -242,7 +242,7 @@ enum Action {
 impl Place {
     fn is_final(self) -> bool {
         match self {
-            Place::Waiting | Place::Leased | Place::Parked => false,
+            Place::Waiting | Place::Leased | Place::DeadLetter => false,
             Place::Delivered | Place::Refused | Place::Abandoned | Place::Withdrawn => true,
         }
     }

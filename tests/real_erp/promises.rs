@@ -6,7 +6,7 @@ use chrono::NaiveDate;
 use futures_util::future::join_all;
 use order_service::config::Secrets;
 use order_service::erp::Target;
-use order_service::erp::{Failure, Gateway, Gateways, Notice, Taken};
+use order_service::erp::{Failure, Gateway, Gateways, Notice, Receipt};
 use serde_json::json;
 
 use crate::bench::{KEY, connection};
@@ -49,11 +49,11 @@ async fn rivals_with_one_reference_make_one_sale() {
     let tryton = Tryton::start();
     let (gateway, order) = (gateway(&tryton, Target::Draft), trial("rivals").delivery(Notice::OrderCreated, 1));
     let taken = join_all((0..RIVALS).map(|_| gateway.tell(&order))).await;
-    let first = taken.iter().filter(|taken| matches!(taken, Ok(Taken { before: false, .. }))).count();
+    let first = taken.iter().filter(|taken| matches!(taken, Ok(Receipt { before: false, .. }))).count();
     assert_eq!((tryton.count("sale_sale"), first), (1, 1), "{taken:?}");
     // A database that was busy too long leaves a doubt, and never a "no".
     let honest =
-        |taken: &Result<Taken, Failure>| matches!(taken, Ok(_) | Err(Failure::Unknown(_) | Failure::NotDelivered(_)));
+        |taken: &Result<Receipt, Failure>| matches!(taken, Ok(_) | Err(Failure::Unknown(_) | Failure::NotDelivered(_)));
     assert!(taken.iter().all(honest), "{taken:?}");
     assert!(gateway.tell(&order).await.is_ok_and(|taken| taken.before));
 }

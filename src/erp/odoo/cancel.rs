@@ -4,17 +4,17 @@ use serde_json::json;
 
 use super::api::Said;
 use super::{IS_TOO_LATE, SALE, Session, sale, state};
-use crate::erp::{Failure, Taken};
+use crate::erp::{Failure, Receipt};
 use crate::json::Json;
 
 impl Session<'_> {
     /// Odoo cancels what is shipped or invoiced, too, and says that all is well: it is looked at before and after.
-    pub(super) async fn cancel(&self, reference: &str) -> Result<Taken, Failure> {
-        let Some(id) = self.id_of(reference).await? else { return Ok(Taken::NOTHING_TO_CANCEL) };
-        let Some(sale) = self.api.read(SALE, id, IS_TOO_LATE).await? else { return Ok(Taken::NOTHING_TO_CANCEL) };
+    pub(super) async fn cancel(&self, reference: &str) -> Result<Receipt, Failure> {
+        let Some(id) = self.id_of(reference).await? else { return Ok(Receipt::NOTHING_TO_CANCEL) };
+        let Some(sale) = self.api.read(SALE, id, IS_TOO_LATE).await? else { return Ok(Receipt::NOTHING_TO_CANCEL) };
         let name = sale::name(&sale).unwrap_or_default();
         if state(&sale) == "cancel" {
-            return Ok(Taken::CANCELLED_BEFORE);
+            return Ok(Receipt::CANCELLED_BEFORE);
         }
         if let Some(why) = too_late(&sale) {
             return Err(Failure::Refused(format!("the sale {name} is {why} in the ERP")));
@@ -27,7 +27,7 @@ impl Session<'_> {
             return Err(Failure::Refused(format!("the ERP does not cancel the sale {name}: {words}")));
         };
         match too_late(&now) {
-            None => Ok(Taken::CANCELLED),
+            None => Ok(Receipt::CANCELLED),
             Some(why) => Err(Failure::Conflict(format!("the sale {name} was cancelled, but it is {why} in the ERP"))),
         }
     }

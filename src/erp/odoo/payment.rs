@@ -7,25 +7,25 @@ use super::api::Said;
 use super::external_id::{ExternalId, MODULE};
 use super::{SALE, Session, html, is_passing, linked_id, not_shown, state};
 use crate::erp::payment::{Booking, Entry, entry, not_booked};
-use crate::erp::{Failure, Outgoing, Taken, value, words};
+use crate::erp::{Failure, Outgoing, Receipt, value, words};
 use crate::json::Json;
 
 const PAYMENT: &str = "account.payment";
 
 impl Session<'_> {
     /// The posted payment, or its note.
-    pub(super) async fn find_payment(&self, delivery: &Outgoing) -> Result<Option<Taken>, Failure> {
+    pub(super) async fn find_payment(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
         match (entry(delivery, &self.options.sales)?, self.id_of(&delivery.reference).await?) {
             (Entry::Booking(booking), _) => {
                 let payment = self.payment(&self.payment_id(delivery, &booking)).await?;
-                Ok(payment.filter(|payment| state(payment) != "draft").map(|_| Taken::before(None)))
+                Ok(payment.filter(|payment| state(payment) != "draft").map(|_| Receipt::already_there(None)))
             }
             (Entry::Note, Some(sale)) => self.note_of(sale, delivery).await,
             _ => Ok(None),
         }
     }
 
-    pub(super) async fn pay(&self, delivery: &Outgoing) -> Result<Taken, Failure> {
+    pub(super) async fn pay(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let gone = || Failure::Refused("the ERP has no sale of this order any more".to_owned());
         match entry(delivery, &self.options.sales)? {
             Entry::Booking(booking) => {
@@ -33,7 +33,7 @@ impl Session<'_> {
                 self.book(&sale.ok_or_else(gone)?, &self.payment_id(delivery, &booking), &booking).await
             }
             Entry::Note => self.note(self.id_of(&delivery.reference).await?.ok_or_else(gone)?, delivery).await,
-            Entry::Nothing => Ok(Taken::now(None)),
+            Entry::Nothing => Ok(Receipt::created(None)),
         }
     }
 
@@ -47,10 +47,10 @@ impl Session<'_> {
     }
 
     /// Makes the payment unless it is there, and posts it unless it is posted.
-    async fn book(&self, sale: &Json, id: &ExternalId, booking: &Booking) -> Result<Taken, Failure> {
+    async fn book(&self, sale: &Json, id: &ExternalId, booking: &Booking) -> Result<Receipt, Failure> {
         self.check_accounting_right(PAYMENT, "payments").await?;
         let done = |said| match said {
-            Said::Done(_) => Ok(Taken::now(None)),
+            Said::Done(_) => Ok(Receipt::created(None)),
             Said::Refused(text) if is_passing(&text) => Err(Failure::NotDelivered(text)),
             Said::Refused(text) => Err(not_booked(&text)),
         };
@@ -69,28 +69,28 @@ impl Session<'_> {
         let payment =
             self.payment(id).await.map_err(|failure| Failure::Unknown(failure.to_string()))?.ok_or_else(not_shown)?;
         if state(&payment) != "draft" {
-            return Ok(Taken::before(None));
+            return Ok(Receipt::already_there(None));
         }
         done(self.api.call((PAYMENT, "action_post"), &json!({"ids": [value::id(&payment, &["id"])]})).await?)
     }
 
-    async fn note(&self, sale: i64, delivery: &Outgoing) -> Result<Taken, Failure> {
+    async fn note(&self, sale: i64, delivery: &Outgoing) -> Result<Receipt, Failure> {
         if let Some(taken) = self.note_of(sale, delivery).await? {
             return Ok(taken);
         }
         let note = json!({"ids": [sale], "body": html(&words::payment(delivery)?), "body_is_html": true});
         match self.api.call((SALE, "message_post"), &note).await? {
-            Said::Done(_) => Ok(Taken::now(None)),
+            Said::Done(_) => Ok(Receipt::created(None)),
             Said::Refused(text) => Err(Failure::Refused(text)),
         }
     }
 
-    async fn note_of(&self, sale: i64, delivery: &Outgoing) -> Result<Option<Taken>, Failure> {
+    async fn note_of(&self, sale: i64, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
         let id = &delivery.message_id;
         let domain = json!([["model", "=", SALE], ["res_id", "=", sale], ["body", "like", id]]);
         let notes = self.api.search("mail.message", domain, &["body"]).await?;
         // The underscore of an id is a wildcard to Odoo.
         let is_it = |note: &Json| note.text("body").is_some_and(|text| text.contains(id.as_str()));
-        Ok(notes.iter().any(is_it).then(|| Taken::before(None)))
+        Ok(notes.iter().any(is_it).then(|| Receipt::already_there(None)))
     }
 }

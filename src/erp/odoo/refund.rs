@@ -12,7 +12,7 @@ use super::sale::{self, Mapping};
 use super::{Session, html, imported, linked_id, not_shown};
 use crate::erp::comparison;
 use crate::erp::refund::{self, CreditNote};
-use crate::erp::{Failure, Outgoing, Taken, value};
+use crate::erp::{Failure, Outgoing, Receipt, value};
 
 const MODEL: &str = "account.move";
 
@@ -21,13 +21,13 @@ const FIELDS: &[&str] = &["name", "state", "amount_untaxed", "amount_total", "cu
 
 impl Session<'_> {
     /// The credit note of a refund, once it has the amount of the shop.
-    pub(super) async fn find_refund(&self, delivery: &Outgoing) -> Result<Option<Taken>, Failure> {
+    pub(super) async fn find_refund(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
         self.check_accounting_right(MODEL, "credit notes").await?;
         let found = self.credit_note(&refund::read(delivery)?).await?;
         Ok(found.filter(|(.., lacks)| lacks.is_none()).map(|(_, taken, _)| taken))
     }
 
-    pub(super) async fn refund(&self, delivery: &Outgoing) -> Result<Taken, Failure> {
+    pub(super) async fn refund(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         self.check_accounting_right(MODEL, "credit notes").await?;
         let credit = refund::read(delivery)?;
         let taken = match self.credit_note(&credit).await? {
@@ -44,7 +44,7 @@ impl Session<'_> {
         Ok(taken)
     }
 
-    async fn make_credit_note(&self, delivery: &Outgoing, credit: &CreditNote) -> Result<Taken, Failure> {
+    async fn make_credit_note(&self, delivery: &Outgoing, credit: &CreditNote) -> Result<Receipt, Failure> {
         let sale = self
             .find(&delivery.reference, &["name", "state", "invoice_ids", "partner_invoice_id", "currency_id"])
             .await?;
@@ -80,7 +80,7 @@ impl Session<'_> {
     }
 
     /// Finds the credit note of a refund, and makes sure that it is the same. Returns its id, too, and what a draft lacks by rounding.
-    async fn credit_note(&self, credit: &CreditNote) -> Result<Option<(i64, Taken, Option<Decimal>)>, Failure> {
+    async fn credit_note(&self, credit: &CreditNote) -> Result<Option<(i64, Receipt, Option<Decimal>)>, Failure> {
         let Some(id) = self.api.find((MODULE, self.refund_id(credit).name())).await? else { return Ok(None) };
         let Some(note) = self.api.read(MODEL, id, FIELDS).await? else { return Ok(None) };
         let theirs = sale::totals(&note, "invoice_line_ids", &credit.order);
@@ -88,7 +88,7 @@ impl Session<'_> {
         let name = note.text("name").filter(|name| !["", "/"].contains(name)).map(str::to_owned);
         let differs = |difference| Failure::Conflict(format!("the ERP's credit note (id {id}) has {difference}"));
         let lacks = comparison::rounding(&theirs, &credit.order).map_err(differs)?;
-        Ok(Some((id, Taken::before(name), lacks)))
+        Ok(Some((id, Receipt::already_there(name), lacks)))
     }
 }
 

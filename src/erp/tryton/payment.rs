@@ -4,7 +4,7 @@
 use super::rest::Said;
 use super::{SALE, Session, gone, no_id, state, value};
 use crate::erp::payment::{Booking, Entry, entry, not_booked};
-use crate::erp::{Failure, Outgoing, Taken, words};
+use crate::erp::{Failure, Outgoing, Receipt, words};
 use crate::json::Json;
 
 const NOTE: &str = "ir.note";
@@ -13,16 +13,16 @@ const GROUP: &str = "account.payment.group";
 
 impl Session<'_> {
     /// The succeeded payment, or its note.
-    pub(super) async fn find_payment(&self, delivery: &Outgoing) -> Result<Option<Taken>, Failure> {
+    pub(super) async fn find_payment(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
         let Some(sale) = self.sale_id(delivery).await? else { return Ok(None) };
         let Entry::Booking(booking) = entry(delivery, &self.options.sales)? else {
             return self.note_of(sale, delivery).await;
         };
         let payment = self.payment(sale, &booking).await?;
-        Ok(payment.filter(|payment| state(payment) == "succeeded").map(|_| Taken::before(None)))
+        Ok(payment.filter(|payment| state(payment) == "succeeded").map(|_| Receipt::already_there(None)))
     }
 
-    pub(super) async fn pay(&self, delivery: &Outgoing) -> Result<Taken, Failure> {
+    pub(super) async fn pay(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let sale = self.sale_id(delivery).await?;
         let sale = sale.ok_or_else(|| Failure::Refused("the ERP has no sale of this order any more".to_owned()))?;
         let Entry::Booking(booking) = entry(delivery, &self.options.sales)? else {
@@ -33,12 +33,12 @@ impl Session<'_> {
             None => self.make_payment(sale, &booking).await?,
         };
         match state(&payment) {
-            "succeeded" => Ok(Taken::before(None)),
+            "succeeded" => Ok(Receipt::already_there(None)),
             "processing" => {
                 // Else Tryton books it on the day of the request.
                 let rest = self.rest.with("clearing_date", value::date(booking.day));
                 let id = value::id(&payment, &["id"]).ok_or_else(no_id)?;
-                done(rest.press((PAYMENT, id), "succeed", &["state"]).await?).map(|_| Taken::now(None))
+                done(rest.press((PAYMENT, id), "succeed", &["state"]).await?).map(|_| Receipt::created(None))
             }
             other => Err(not_booked(&format!("its state there is '{other}'"))),
         }
@@ -84,7 +84,7 @@ impl Session<'_> {
         value::records(&group, "payments").first().cloned().ok_or_else(no_id)
     }
 
-    async fn note(&self, sale: i64, delivery: &Outgoing) -> Result<Taken, Failure> {
+    async fn note(&self, sale: i64, delivery: &Outgoing) -> Result<Receipt, Failure> {
         if let Some(taken) = self.note_of(sale, delivery).await? {
             return Ok(taken);
         }
@@ -93,7 +93,7 @@ impl Session<'_> {
             ("message", Json::from(words::payment(delivery)?)),
         ]);
         match self.rest.create(NOTE, &note, &[]).await? {
-            Said::Done(_) => Ok(Taken::now(None)),
+            Said::Done(_) => Ok(Receipt::created(None)),
             Said::Refused(text) => Err(Failure::Refused(text)),
             Said::Missing => Err(Failure::Misconfigured("the ERP has no notes at this address".to_owned())),
         }
@@ -103,7 +103,7 @@ impl Session<'_> {
         Ok(self.find(&delivery.reference).await?.and_then(|sale| value::id(&sale, &["id"])))
     }
 
-    async fn note_of(&self, sale: i64, delivery: &Outgoing) -> Result<Option<Taken>, Failure> {
+    async fn note_of(&self, sale: i64, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
         let domain = value::list([
             value::condition("resource", "=", Json::from(resource(sale))),
             value::condition("message", "like", Json::from(format!("%{}%", delivery.message_id))),
@@ -112,7 +112,7 @@ impl Session<'_> {
         // The underscore of an id is a wildcard to Tryton.
         let found =
             notes.iter().any(|note| note.text("message").is_some_and(|text| text.contains(&delivery.message_id)));
-        Ok(found.then(|| Taken::before(None)))
+        Ok(found.then(|| Receipt::already_there(None)))
     }
 }
 

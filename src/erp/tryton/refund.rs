@@ -6,21 +6,21 @@ use super::rest::Said;
 use super::sale::{self, Buyer, Mapping};
 use super::{SALE, Session, catalogue, no_id, value};
 use crate::erp::refund::{self, CreditNote};
-use crate::erp::{Failure, Outgoing, Taken};
+use crate::erp::{Failure, Outgoing, Receipt};
 use crate::json::Json;
 use crate::order::{LineKind, Order, OrderLine, Totals};
 
 impl Session<'_> {
     /// The sale of a refund, once it is driven as far as it is wanted.
-    pub(super) async fn find_refund(&self, delivery: &Outgoing) -> Result<Option<Taken>, Failure> {
+    pub(super) async fn find_refund(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
         let credit = refund::read(delivery)?;
         let sale = self.find(&refund::reference(&credit.refund_id)).await?;
         let Some(sale) = sale else { return Ok(None) };
         let is_done = next_step(&sale, self.options.sales.target)?.is_none();
-        Ok(is_done.then(|| Taken::before(sale::name(&sale))))
+        Ok(is_done.then(|| Receipt::already_there(sale::name(&sale))))
     }
 
-    pub(super) async fn refund(&self, delivery: &Outgoing) -> Result<Taken, Failure> {
+    pub(super) async fn refund(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let credit = refund::read(delivery)?;
         let (reference, order) = (refund::reference(&credit.refund_id), negative(&credit));
         let before = self.find(&reference).await?.is_some();
@@ -28,7 +28,7 @@ impl Session<'_> {
             self.give_back(delivery, &reference, &order).await?;
         }
         let name = self.advance(&reference, &order).await?;
-        Ok(if before { Taken::before(name) } else { Taken::now(name) })
+        Ok(if before { Receipt::already_there(name) } else { Receipt::created(name) })
     }
 
     async fn give_back(&self, delivery: &Outgoing, reference: &str, order: &Order) -> Result<(), Failure> {

@@ -136,7 +136,7 @@ impl MessageRow {
             State::Waiting if self.attempts == 0 => Progress::Waiting,
             State::Waiting => Progress::Retrying,
             State::Leased => Progress::Delivering,
-            State::Parked => Progress::Unresolved,
+            State::DeadLetter => Progress::Unresolved,
             State::Delivered => Progress::Delivered,
             State::Refused => Progress::Refused,
             State::Abandoned => Progress::Abandoned,

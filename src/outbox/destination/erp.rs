@@ -2,9 +2,9 @@
 
 use std::time::Instant;
 
-use super::Way;
+use super::Transport;
 use crate::connection::Connection;
-use crate::connection::outcome::{Failure, Taken};
+use crate::connection::outcome::{Failure, Receipt};
 use crate::erp::{Gateway, Gateways, Outgoing, Pending, Verification};
 use crate::outbox::lease::Leased;
 
@@ -16,7 +16,7 @@ impl ToErp {
     }
 }
 
-impl Way for ToErp {
+impl Transport for ToErp {
     type Message = Outgoing;
 
     fn read(leased: &Leased) -> Result<Outgoing, Failure> {
@@ -28,11 +28,11 @@ impl Way for ToErp {
         message.verification(&*self.0)
     }
 
-    async fn look(&self, message: &Outgoing, until: Instant) -> Result<Option<Taken>, Failure> {
+    async fn look(&self, message: &Outgoing, until: Instant) -> Result<Option<Receipt>, Failure> {
         in_time(until, self.0.find(message)).await
     }
 
-    async fn send(&self, message: &Outgoing, until: Instant) -> Result<Taken, Failure> {
+    async fn send(&self, message: &Outgoing, until: Instant) -> Result<Receipt, Failure> {
         in_time(until, self.0.tell(message)).await
     }
 

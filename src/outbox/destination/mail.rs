@@ -3,9 +3,9 @@
 
 use std::time::Instant;
 
-use super::Way;
+use super::Transport;
 use crate::connection::Connection;
-use crate::connection::outcome::{Failure, Taken};
+use crate::connection::outcome::{Failure, Receipt};
 use crate::erp::Verification;
 use crate::mail::{Letter, Mailer, Mailers};
 use crate::outbox::lease::Leased;
@@ -18,7 +18,7 @@ impl ToMail {
     }
 }
 
-impl Way for ToMail {
+impl Transport for ToMail {
     type Message = Letter;
 
     fn read(leased: &Leased) -> Result<Letter, Failure> {
@@ -29,7 +29,7 @@ impl Way for ToMail {
         Verification::AskAPerson
     }
 
-    async fn send(&self, letter: &Letter, until: Instant) -> Result<Taken, Failure> {
+    async fn send(&self, letter: &Letter, until: Instant) -> Result<Receipt, Failure> {
         self.0.send(letter, until).await
     }
 }

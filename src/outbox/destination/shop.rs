@@ -5,9 +5,9 @@ use std::time::Instant;
 
 use serde_json::{Value, json};
 
-use super::Way;
+use super::Transport;
 use crate::body::Body;
-use crate::connection::outcome::{Failure, Taken, shortened};
+use crate::connection::outcome::{Failure, Receipt, shortened};
 use crate::connection::{Connection, NO_ERP};
 use crate::db;
 use crate::erp::http::{Client, nothing_changed};
@@ -23,8 +23,8 @@ use crate::shop::woocommerce::parcel::{self, ShownIn, Write};
 /// The most bytes of an answer: a large order, or all its notes.
 const MAX_ANSWER: usize = 4 * 1024 * 1024;
 
-const TAKEN: Taken = Taken { erp_reference: None, before: false, detail: "the shop has taken it" };
-const TAKEN_BEFORE: Taken = Taken { erp_reference: None, before: true, detail: "the shop had it already" };
+const TAKEN: Receipt = Receipt { erp_reference: None, before: false, detail: "the shop has taken it" };
+const TAKEN_BEFORE: Receipt = Receipt { erp_reference: None, before: true, detail: "the shop had it already" };
 
 /// The way to one shop.
 #[allow(missing_debug_implementations, reason = "it holds secrets")]
@@ -39,7 +39,7 @@ impl ToShop {
     /// Opens the way of a connection, without asking the shop.
     pub fn open(gateways: &Gateways, connection: &Connection) -> Result<ToShop, Failure> {
         match connection.kind.as_str() {
-            NO_ERP => Err(Failure::NobodyThere),
+            NO_ERP => Err(Failure::NoDestination),
             "woocommerce" => Woocommerce::open(gateways, connection).map(Program::Woocommerce).map(ToShop),
             _ => gateways.open(connection).map(Program::Webhook).map(ToShop),
         }
@@ -74,7 +74,7 @@ fn notice(kind: Kind) -> Notice {
     if kind == Kind::CancelledAtErp { Notice::OrderCancelled } else { Notice::OrderCreated }
 }
 
-impl Way for ToShop {
+impl Transport for ToShop {
     type Message = Outgoing;
 
     fn read(leased: &Leased) -> Result<Outgoing, Failure> {
@@ -94,7 +94,7 @@ impl Way for ToShop {
         self.verification_by(message.notice)
     }
 
-    async fn look(&self, message: &Outgoing, until: Instant) -> Result<Option<Taken>, Failure> {
+    async fn look(&self, message: &Outgoing, until: Instant) -> Result<Option<Receipt>, Failure> {
         let is_there = match &self.0 {
             Program::Woocommerce(shop) => in_time(until, shop.missing(message)).await?.1.is_empty(),
             Program::Webhook(webhook) => in_time(until, webhook.find(message)).await?.is_some(),
@@ -102,7 +102,7 @@ impl Way for ToShop {
         Ok(is_there.then_some(TAKEN_BEFORE))
     }
 
-    async fn send(&self, message: &Outgoing, until: Instant) -> Result<Taken, Failure> {
+    async fn send(&self, message: &Outgoing, until: Instant) -> Result<Receipt, Failure> {
         let taken = match &self.0 {
             Program::Woocommerce(shop) => in_time(until, shop.tell(message)).await?,
             Program::Webhook(webhook) => in_time(until, webhook.tell(message)).await?,
@@ -137,7 +137,7 @@ fn of_the_shop(mut failure: Failure) -> Failure {
         | Failure::NotDelivered(detail)
         | Failure::Unavailable { detail, .. }
         | Failure::Unknown(detail) => *detail = detail.replace("the ERP", "the shop"),
-        Failure::NobodyThere => {}
+        Failure::NoDestination => {}
     }
     failure
 }
@@ -204,7 +204,7 @@ impl Woocommerce {
     }
 
     /// Even the first attempt looks: only the shop knows which lists it has.
-    async fn tell(&self, message: &Outgoing) -> Result<Taken, Failure> {
+    async fn tell(&self, message: &Outgoing) -> Result<Receipt, Failure> {
         let (path, writes) = self.missing(message).await?;
         let taken = if writes.is_empty() { TAKEN_BEFORE } else { TAKEN };
         for (method, rest, body) in writes {

@@ -47,7 +47,7 @@ async fn call(world: &World, number: u32) -> Call {
         key_hash: owner.key_hash,
         command: CreateOrder::SPEC.name,
         key,
-        turn: Gate::default().enter(&operation_id, deadline).await.expect("nobody else is there"),
+        permit: Gate::default().enter(&operation_id, deadline).await.expect("nobody else is there"),
         operation_id,
         fingerprint: Fingerprint::of(&intent),
         member_digests: String::new(),

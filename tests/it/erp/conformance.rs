@@ -1,7 +1,7 @@
 //! What every gateway keeps, whatever ERP is behind it. It knows nothing of the harness, so that it also runs beside a real ERP.
 
 use order_service::db;
-use order_service::erp::{Gateway, Listed, Listing, Notice, Outgoing, Taken};
+use order_service::erp::{Gateway, Listed, Listing, Notice, Outgoing, Receipt};
 
 /// What an ERP needs to be tried.
 #[derive(Clone, Copy, Debug)]
@@ -57,7 +57,7 @@ pub async fn keeps_the_promises(gateway: &dyn Gateway, trial: &Trial<'_>) -> usi
     let order = trial.delivery(Notice::OrderCreated, 1);
     assert_eq!(gateway.find(&order).await, Ok(None), "{kind}: nothing is there yet");
     let nothing = gateway.tell(&trial.delivery(Notice::OrderCancelled, 9)).await;
-    assert!([Ok(Taken::NOTHING_TO_CANCEL), Ok(Taken::CANCELLED)].contains(&nothing), "{kind}: {nothing:?}");
+    assert!([Ok(Receipt::NOTHING_TO_CANCEL), Ok(Receipt::CANCELLED)].contains(&nothing), "{kind}: {nothing:?}");
 
     let first = gateway.tell(&order).await.expect(kind);
     assert!(!first.before && first.erp_reference.is_some(), "{kind}: {first:?}");
@@ -71,8 +71,8 @@ pub async fn keeps_the_promises(gateway: &dyn Gateway, trial: &Trial<'_>) -> usi
     gateway.tell(&payment).await.expect(kind);
     gateway.tell(&payment).await.expect(kind);
     let cancel = trial.delivery(Notice::OrderCancelled, 1);
-    assert_eq!(gateway.tell(&cancel).await, Ok(Taken::CANCELLED), "{kind}");
-    assert_eq!(gateway.tell(&cancel).await, Ok(Taken::CANCELLED_BEFORE), "{kind}");
+    assert_eq!(gateway.tell(&cancel).await, Ok(Receipt::CANCELLED), "{kind}");
+    assert_eq!(gateway.tell(&cancel).await, Ok(Receipt::CANCELLED_BEFORE), "{kind}");
 
     let other = trial.delivery(Notice::OrderCreated, 2);
     gateway.tell(&other).await.expect(kind);

@@ -108,7 +108,7 @@ async fn each_answer_of_a_webhook_means_one_thing() {
             Err(Failure::NotDelivered(_)) => "not delivered",
             Err(Failure::Unavailable { .. }) => "unavailable",
             Err(Failure::Unknown(_)) => "unknown",
-            Err(Failure::NobodyThere) => "nobody there",
+            Err(Failure::NoDestination) => "nobody there",
         };
         assert_eq!(said, meaning, "{step:?}");
     }

@@ -2,7 +2,7 @@
 //! one order is one sales order.
 
 use order_service::connection::Connection;
-use order_service::erp::{Failure, Gateway, Notice, Outgoing, Taken};
+use order_service::erp::{Failure, Gateway, Notice, Outgoing, Receipt};
 use serde_json::{Value, json};
 
 mod customers;
@@ -202,8 +202,8 @@ async fn only_what_is_neither_shipped_nor_invoiced_is_cancelled() {
     odoo.script("sale.order/action_cancel", &[Say::Refusal]);
     let said = "the ERP does not cancel the sale S00001: Nein.".to_owned();
     assert_eq!(gateway.tell(&cancel).await, Err(Failure::Refused(said)));
-    assert_eq!(gateway.tell(&cancel).await, Ok(Taken::CANCELLED));
-    assert_eq!(gateway.tell(&cancel).await, Ok(Taken::CANCELLED_BEFORE));
+    assert_eq!(gateway.tell(&cancel).await, Ok(Receipt::CANCELLED));
+    assert_eq!(gateway.tell(&cancel).await, Ok(Receipt::CANCELLED_BEFORE));
 }
 
 #[actix_web::test]

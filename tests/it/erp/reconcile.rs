@@ -4,7 +4,7 @@ use std::process::Output;
 use std::sync::{Arc, Mutex};
 
 use order_service::db::{self, Pool};
-use order_service::erp::{Failure, Gateway, Listed, Listing, Notice, Outgoing, Pending, Taken, Verification};
+use order_service::erp::{Failure, Gateway, Listed, Listing, Notice, Outgoing, Pending, Receipt, Verification};
 use order_service::reconcile::{Difference, Event, Finding, Reconciler, Summary};
 use serde_json::{Value, json};
 
@@ -51,14 +51,14 @@ impl Gateway for ListingErp {
         Box::pin(async { Ok("it is there".to_owned()) })
     }
 
-    fn find<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<Taken>> {
+    fn find<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<Receipt>> {
         let orders = self.orders.lock().expect("no test panics over it");
         let found = orders.iter().find(|listed| listed.reference == delivery.reference);
-        let found = found.map(|listed| Taken::before(listed.erp_reference.clone()));
+        let found = found.map(|listed| Receipt::already_there(listed.erp_reference.clone()));
         Box::pin(async move { Ok(found) })
     }
 
-    fn tell<'a>(&'a self, _: &'a Outgoing) -> Pending<'a, Taken> {
+    fn tell<'a>(&'a self, _: &'a Outgoing) -> Pending<'a, Receipt> {
         Box::pin(async { Err(Failure::Refused("a comparison tells nothing".to_owned())) })
     }
 

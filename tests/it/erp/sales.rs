@@ -56,7 +56,7 @@ pub fn name_of(failure: &Failure) -> &'static str {
         Failure::NotDelivered(_) => "not delivered",
         Failure::Unavailable { .. } => "unavailable",
         Failure::Unknown(_) => "unknown",
-        Failure::NobodyThere => "nobody there",
+        Failure::NoDestination => "nobody there",
     }
 }
 

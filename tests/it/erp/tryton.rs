@@ -2,7 +2,7 @@
 
 use order_service::body::Body;
 use order_service::connection::Connection;
-use order_service::erp::{Failure, Gateway, Listing, Notice, Taken};
+use order_service::erp::{Failure, Gateway, Listing, Notice, Receipt};
 use order_service::json::parse;
 use order_service::order::Order;
 use serde_json::{Value, json};
@@ -203,7 +203,7 @@ async fn a_cancel_says_when_it_is_too_late_and_a_payment_is_noted_once() {
     let tryton = FakeTryton::start();
     let gateway = gateway(&tryton, OPTIONS);
     let cancel = |reference| delivery(Notice::OrderCancelled, reference, &Value::Null);
-    assert_eq!(gateway.tell(&cancel("web/1")).await, Ok(Taken::NOTHING_TO_CANCEL));
+    assert_eq!(gateway.tell(&cancel("web/1")).await, Ok(Receipt::NOTHING_TO_CANCEL));
     let sent = delivery(Notice::OrderCreated, "web/1", &small(2));
     gateway.tell(&sent).await.expect("it is taken");
     let paid = json!({"paymentId": "pay_1", "amount": "19", "currency": "EUR", "method": "card"});
@@ -225,7 +225,7 @@ async fn a_cancel_says_when_it_is_too_late_and_a_payment_is_noted_once() {
     // A page before Tryton says "not found" of a sale that is there.
     tryton.script("POST cancel", &[Say::Page(404)]);
     assert!(matches!(gateway.tell(&cancel("web/2")).await, Err(Failure::NotDelivered(_))));
-    assert_eq!(gateway.tell(&cancel("web/2")).await, Ok(Taken::CANCELLED));
+    assert_eq!(gateway.tell(&cancel("web/2")).await, Ok(Receipt::CANCELLED));
 }
 
 #[actix_web::test]

@@ -109,11 +109,11 @@ fn carry_answers(mut server: TcpStream, mut client: TcpStream, breaks: &Mutex<bo
     carry(&mut server, &mut client, |_| !*breaks.lock().unwrap_or_else(PoisonError::into_inner));
 }
 
-/// Carries bytes until one side ends, or until `goes_on` says no; then both are shut.
-fn carry(from: &mut TcpStream, to: &mut TcpStream, mut goes_on: impl FnMut(&[u8]) -> bool) {
+/// Carries bytes until one side ends, or until `has_message` says no; then both are shut.
+fn carry(from: &mut TcpStream, to: &mut TcpStream, mut has_message: impl FnMut(&[u8]) -> bool) {
     let mut block = [0; 16 * 1024];
     while let Ok(count) = from.read(&mut block) {
-        if count == 0 || !goes_on(&block[..count]) || to.write_all(&block[..count]).is_err() {
+        if count == 0 || !has_message(&block[..count]) || to.write_all(&block[..count]).is_err() {
             break;
         }
     }

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use order_service::config::Secrets;
-use order_service::connection::outcome::{Failure, Outcome, Taken};
+use order_service::connection::outcome::{Failure, Outcome, Receipt};
 use order_service::connection::{Connection, Destination};
 use order_service::mail::{Letter, Mailer, Mailers};
 use serde_json::json;
@@ -28,11 +28,11 @@ fn letter(address: &str) -> Letter {
     Letter::read("msg_1", &payload.to_string()).expect("it can be read")
 }
 
-async fn send(mailer: &Mailer, timeout: Duration) -> Result<Taken, Failure> {
+async fn send(mailer: &Mailer, timeout: Duration) -> Result<Receipt, Failure> {
     mailer.send(&letter("jana@customer.example"), Instant::now() + timeout).await
 }
 
-fn meaning(sent: &Result<Taken, Failure>) -> &'static str {
+fn meaning(sent: &Result<Receipt, Failure>) -> &'static str {
     Outcome::of(sent).as_str()
 }
 

@@ -7,7 +7,7 @@ use diesel::connection::SimpleConnection;
 use diesel::{Connection, PgConnection};
 use order_service::connection::Destination;
 use order_service::db::Db;
-use order_service::outbox::lease::{self, Terms};
+use order_service::outbox::lease::{self, LeasePolicy};
 use serde_json::json;
 
 use crate::harness::erp::{FakeErp, Step};
@@ -121,7 +121,7 @@ on_both_databases! {
         let shop = shop_with(&world, &erp, "resend");
         let (_, operation_id) = create(&shop, "1").await;
         let mut db = Db::open(&relay_config(world.database(), &[]).database).expect("the database takes connections");
-        let none = Terms { parallel: 4, length: Duration::ZERO, longest: Duration::from_mins(15) };
+        let none = LeasePolicy { parallel: 4, length: Duration::ZERO, max_delay: Duration::from_mins(15) };
         for _ in 0..3 {
             lease::lease(&mut db, TENANT, Destination::Erp, none).expect("it works").expect("it is due");
         }

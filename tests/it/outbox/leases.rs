@@ -5,7 +5,7 @@ use std::time::Duration;
 use order_service::connection::Destination;
 use order_service::connection::outcome::Failure;
 use order_service::db::Db;
-use order_service::outbox::lease::{self, Terms};
+use order_service::outbox::lease::{self, LeasePolicy};
 use order_service::outbox::{Plan, State, record};
 use serde_json::json;
 
@@ -19,7 +19,8 @@ use crate::harness::world::{TENANT, World, on_both_databases, on_postgres};
 use crate::retention::{FORGOTTEN, age_where};
 
 const SOON: Duration = Duration::from_mins(3);
-const TERMS: Terms = Terms { parallel: 4, length: Duration::from_mins(1), longest: Duration::from_mins(15) };
+const TERMS: LeasePolicy =
+    LeasePolicy { parallel: 4, length: Duration::from_mins(1), max_delay: Duration::from_mins(15) };
 
 on_both_databases! {
     /// Stuck claims 13, and field case 67: the stale relay's write is refused.
@@ -59,7 +60,7 @@ on_both_databases! {
         let before = world.rows(columns);
         assert!(before[0]["state"] == "waiting" && is(&before[0], "free"), "{before:?}");
         let mut db = Db::open(&relay_config(world.database(), &[]).database).expect("the database takes connections");
-        let terms = Terms { length: Duration::ZERO, ..TERMS };
+        let terms = LeasePolicy { length: Duration::ZERO, ..TERMS };
         assert_eq!(lease::lease(&mut db, TENANT, Destination::Erp, terms).expect("it works").expect("it is due").1.len(), 1);
         let leased = world.rows(columns);
         assert!(leased[0]["state"] == "leased" && !is(&leased[0], "free") && !is(&leased[0], "endless"), "{leased:?}");
@@ -96,7 +97,7 @@ on_both_databases! {
         end_settle_window(&world);
         let mut db = Db::open(&relay_config(world.database(), &[]).database).expect("the database takes connections");
         // A lease without a length is over at once; it is a lease all the same (field case 10).
-        let none = Terms { length: Duration::ZERO, ..TERMS };
+        let none = LeasePolicy { length: Duration::ZERO, ..TERMS };
         lease::lease(&mut db, TENANT, Destination::Erp, none).expect("it works").expect("it is due");
         assert_eq!(relay.step().await, 1);
         let asked = (erp.requests("GET").len(), erp.requests("POST").len());
@@ -113,7 +114,7 @@ on_both_databases! {
         relay.step().await;
         shop.post(&format!("/v1/operations/{operation_id}/retry"), "again", &json!({})).await.expect(200);
         let mut db = Db::open(&relay_config(world.database(), &[]).database).expect("the database takes connections");
-        let none = Terms { length: Duration::ZERO, ..TERMS };
+        let none = LeasePolicy { length: Duration::ZERO, ..TERMS };
         let leased = lease::lease(&mut db, TENANT, Destination::Erp, none).expect("it works").expect("it is due").1;
         assert!(leased[0].resend_asked, "this attempt may send");
         assert_eq!(relay.step().await, 1);

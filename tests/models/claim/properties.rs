@@ -95,7 +95,7 @@ pub(super) fn cases(guarded: bool) -> Vec<Claim> {
         ("a rival waits for an open transaction", |_, state| {
             state.lock.is_some() && state.calls.iter().filter(|phase| matches!(phase, Phase::Inserting(_))).count() > 1
         }),
-        ("a rival hears that the key is at work", |_, state| told(state).any(|told| told == Told::AtWork)),
+        ("a rival hears that the key is at work", |_, state| told(state).any(|told| told == Told::InProgress)),
         ("the other body is told of the conflict", |_, state| told(state).any(|told| told == Told::Conflict)),
         ("the other body comes first", |protocol, state| {
             state.executions.first().is_some_and(|first| protocol.calls[first.by].body == Body::Other)

@@ -59,7 +59,7 @@ impl Model for Protocol {
             Action::LookUp(call) => self.look_up(&mut next, call)?,
             Action::Insert(call) => self.insert(&mut next, call)?,
             Action::Forget(call) => next.forget(call)?,
-            Action::GiveUp(call) => next.calls[call] = Phase::Answering(Told::AtWork),
+            Action::GiveUp(call) => next.calls[call] = Phase::Answering(Told::InProgress),
             Action::Execute(call) => self.execute(&mut next, call),
             Action::Record(call) => next.record(call)?,
             Action::Commit(call) => self.commit(&mut next, call)?,

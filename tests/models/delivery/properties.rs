@@ -49,7 +49,7 @@ fn promises() -> Vec<Property<Protocol>> {
         Property::always(THERE, |_, state: &State| state.message.place != Place::Delivered || state.erp.orders == 1),
         Property::always(ABSENT, |_, state: &State| match state.message.place {
             Place::Refused | Place::Withdrawn | Place::Abandoned => state.erp.is_surely_absent(),
-            Place::Waiting | Place::Leased | Place::Parked | Place::Delivered => true,
+            Place::Waiting | Place::Leased | Place::DeadLetter | Place::Delivered => true,
         }),
         Property::always(CANCELLED, |_, state: &State| {
             state.order != Order::Cancelled || state.erp.cancelled || state.erp.is_surely_absent()
@@ -67,10 +67,10 @@ fn promises() -> Vec<Property<Protocol>> {
 fn cases() -> Vec<Property<Protocol>> {
     vec![
         Property::sometimes("the ERP has the order, and its answer is lost", |_, state: &State| {
-            state.erp.orders == 1 && matches!(state.message.place, Place::Waiting | Place::Parked)
+            state.erp.orders == 1 && matches!(state.message.place, Place::Waiting | Place::DeadLetter)
         }),
         Property::sometimes("the ERP commits after a relay has timed out", |_, state: &State| {
-            matches!(state.message.place, Place::Waiting | Place::Parked)
+            matches!(state.message.place, Place::Waiting | Place::DeadLetter)
                 && state.erp.requests.iter().any(|request| request.answer.is_none())
         }),
         Property::sometimes("a relay that lost its lease wants to settle", |_, state: &State| {
@@ -92,9 +92,9 @@ fn cases() -> Vec<Property<Protocol>> {
             state.order == Order::Cancelled && state.message.place == Place::Refused
         }),
         Property::sometimes("the ERP refuses the order", |_, state: &State| state.order == Order::Rejected),
-        Property::sometimes("a person has to look", |_, state: &State| state.message.place == Place::Parked),
+        Property::sometimes("a person has to look", |_, state: &State| state.message.place == Place::DeadLetter),
         Property::sometimes("it is parked although the ERP has it", |_, state: &State| {
-            state.message.place == Place::Parked && state.erp.orders == 1
+            state.message.place == Place::DeadLetter && state.erp.orders == 1
         }),
     ]
 }

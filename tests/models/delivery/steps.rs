@@ -64,7 +64,7 @@ impl Model for Protocol {
             }
             Order::Cancelling | Order::Rejected | Order::Cancelled => {}
         }
-        if state.message.place == Place::Parked {
+        if state.message.place == Place::DeadLetter {
             self.actions_of_the_desk(state, actions);
         }
     }
@@ -98,8 +98,8 @@ impl Model for Protocol {
                 next.retries -= 1;
                 next.message = Message { place: Place::Waiting, spent: 0, resend_asked: true, ..next.message };
             }
-            Action::ResolveDelivered => next.conclude(Place::Delivered),
-            Action::Abandon => next.conclude(Place::Abandoned),
+            Action::ResolveDelivered => next.apply(Place::Delivered),
+            Action::Abandon => next.apply(Place::Abandoned),
         }
         // A request that was decided and that nobody waits for is over.
         next.forget_unheard();
@@ -273,19 +273,19 @@ impl Protocol {
         }
         message.resend_asked = false;
         match report.outcome {
-            Outcome::Taken => state.conclude(Place::Delivered),
-            Outcome::Refused => state.conclude(Place::Refused),
-            Outcome::AskAPerson => message.place = Place::Parked,
+            Outcome::Taken => state.apply(Place::Delivered),
+            Outcome::Refused => state.apply(Place::Refused),
+            Outcome::AskAPerson => message.place = Place::DeadLetter,
             Outcome::NotDelivered | Outcome::Unknown => {
                 message.spent = lease.spent + 1;
-                message.place = if message.spent < BUDGET { Place::Waiting } else { Place::Parked };
+                message.place = if message.spent < BUDGET { Place::Waiting } else { Place::DeadLetter };
             }
         }
         Some(())
     }
 
     fn cancel(&self, state: &mut State) {
-        let is_open = matches!(state.message.place, Place::Waiting | Place::Parked);
+        let is_open = matches!(state.message.place, Place::Waiting | Place::DeadLetter);
         if is_open && (state.message.doubt.is_none() || self.has(Flaw::WithdrawsInDoubt)) {
             state.message.place = Place::Withdrawn;
             state.order = Order::Cancelled;
@@ -324,8 +324,8 @@ impl State {
         self.erp.requests.iter_mut().for_each(|request| request.before_lease_end = true);
     }
 
-    /// `outbox::transition::conclude`.
-    fn conclude(&mut self, place: Place) {
+    /// `outbox::transition::apply`.
+    fn apply(&mut self, place: Place) {
         self.message.place = place;
         self.order = match (place, self.order) {
             (Place::Delivered, Order::Accepted) => Order::Confirmed,

@@ -1,7 +1,7 @@
 //! Who buys, as contacts of Odoo's.
 
 use order_service::connection::Connection;
-use order_service::erp::{Failure, Notice, Taken};
+use order_service::erp::{Failure, Notice, Receipt};
 use serde_json::json;
 
 use super::{connection, gateway};
@@ -60,7 +60,7 @@ async fn customers_and_their_addresses_are_made_once_and_never_changed() {
     // Another tenant with the same names in its shop has customers and orders of its own.
     let other = Connection { tenant_id: "other".to_owned(), ..connection(&odoo, OPTIONS) };
     let taken = sales::gateway(&other).tell(&delivery(Notice::OrderCreated, "web/0", &orders[0])).await;
-    assert_eq!(taken, Ok(Taken::now(Some("S00006".to_owned()))));
+    assert_eq!(taken, Ok(Receipt::created(Some("S00006".to_owned()))));
 }
 
 #[actix_web::test]

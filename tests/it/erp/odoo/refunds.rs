@@ -1,6 +1,6 @@
 //! Refunds as credit notes: drafts, each once, and none of them a matter of the orders.
 
-use order_service::erp::{Failure, Taken};
+use order_service::erp::{Failure, Receipt};
 use serde_json::{Value, json};
 
 use super::{connection, created, gateway, orders};
@@ -37,8 +37,8 @@ async fn each_refund_is_one_credit_note_to_the_cent_though_answers_are_lost() {
         assert_eq!(gateway.find(&sent).await, Ok(None));
         odoo.script("account.move/load", &[Say::TruthThenCut]);
         assert!(matches!(gateway.tell(&sent).await, Err(Failure::Unknown(_))), "{id}");
-        assert_eq!(gateway.find(&sent).await, Ok(Some(Taken::before(None))));
-        assert_eq!(gateway.tell(&sent).await, Ok(Taken::before(None)));
+        assert_eq!(gateway.find(&sent).await, Ok(Some(Receipt::already_there(None))));
+        assert_eq!(gateway.tell(&sent).await, Ok(Receipt::already_there(None)));
         let notes = odoo.with(|odoo| odoo.credit_notes.clone());
         let note = notes.last().expect("it is there");
         let total: f64 = amount.parse().expect("a number");
@@ -96,7 +96,7 @@ async fn a_cent_of_rounding_is_a_line_of_the_credit_note_and_asks_nobody() {
         assert!(matches!(gateway.tell(&sent).await, Err(Failure::Unknown(_))), "{step}");
         assert_eq!(gateway.find(&sent).await.map(|found| found.is_some()), Ok(is_done), "{step}");
     }
-    assert_eq!(gateway.tell(&sent).await, Ok(Taken::before(None)));
+    assert_eq!(gateway.tell(&sent).await, Ok(Receipt::already_there(None)));
     let notes = odoo.with(|odoo| odoo.credit_notes.clone());
     assert_eq!(
         (notes.len(), &notes[0]["amount_total"], &notes[0]["invoice_line_ids"]),
