@@ -47,12 +47,11 @@ mod transition;
 pub use connect::connect;
 pub use destination::shop::ToShop;
 pub use enqueue::{
-    Backlog, Cause, backlog, enqueue_mail, enqueue_notice, enqueue_order, enqueue_refund, forget, has_open_hand_over,
-    payload, repeat, tell_shop, waiting, withdraw_hand_over, withdraw_rest,
+    Backlog, Cause, backlog, cause, enqueue_mail, enqueue_notice, enqueue_order, enqueue_refund, forget,
+    has_open_hand_over, payload, repeat, tell_shop, waiting, withdraw_hand_over, withdraw_rest,
 };
 pub use relay::Relay;
 pub use retry::Plan;
-pub use transition::cause;
 
 text_enum! {
     /// The state of a message.

@@ -1,8 +1,8 @@
 //! One attempt, without the database: look where the last outcome is unknown, send where that is safe, and report.
 
+use std::future::{Future, ready};
 use std::time::{Duration, Instant};
 
-use super::destination::Transport;
 use super::lease::Leased;
 use crate::config::RetryPolicy;
 use crate::connection::outcome::{Failure, Receipt};
@@ -10,7 +10,46 @@ use crate::db;
 use crate::erp::Verification;
 use crate::idempotency::Retention;
 
-/// What the relay decides by.
+/// What a destination does. Nothing here tries twice: the relay alone decides that. Each request ends by `until`.
+pub(super) trait Transport: Sync {
+    /// A message as this destination needs it.
+    type Message: Send + Sync;
+
+    /// Reads the stored message.
+    ///
+    /// # Errors
+    /// [`Failure::Conflict`] for one that cannot be read: a person has to look.
+    fn read(leased: &Leased) -> Result<Self::Message, Failure>;
+
+    /// What follows when nobody knows whether an earlier attempt arrived.
+    fn verification(&self, message: &Self::Message) -> Verification;
+
+    /// Looks for what the message would make. `None`: it is not there, as far as the other side knows now.
+    fn look(
+        &self,
+        message: &Self::Message,
+        until: Instant,
+    ) -> impl Future<Output = Result<Option<Receipt>, Failure>> + Send {
+        let _ = (message, until);
+        ready(Ok(None))
+    }
+
+    /// Sends the message, once.
+    fn send(&self, message: &Self::Message, until: Instant) -> impl Future<Output = Result<Receipt, Failure>> + Send;
+
+    /// Drives what is there to the state that it is wanted in, where that takes another request. Returns the other side's own name of
+    /// the order where it has one only now.
+    fn advance(
+        &self,
+        message: &Self::Message,
+        until: Instant,
+    ) -> impl Future<Output = Result<Option<String>, Failure>> + Send {
+        let _ = (message, until);
+        ready(Ok(None))
+    }
+}
+
+/// The settings that an attempt follows.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct DeliveryPolicy {
     pub(super) retry: RetryPolicy,
@@ -113,14 +152,14 @@ impl Time<'_> {
 }
 
 /// Attempts to deliver a message that was leased at a moment: by the database's clock `leased.leased_at`, by this machine's `leased_at`.
-pub(super) async fn deliver<W: Transport>(
-    transport: &W,
+pub(super) async fn deliver<T: Transport>(
+    transport: &T,
     leased: &Leased,
     policy: &DeliveryPolicy,
     leased_at: Instant,
 ) -> Report {
     let time = Time { leased, leased_at, policy };
-    let message = match W::read(leased) {
+    let message = match T::read(leased) {
         Ok(message) => message,
         Err(failure) => return Report::of(Err(failure), leased.unknown_since, time.now()),
     };
@@ -158,9 +197,9 @@ fn needs_look_after_restore(leased: &Leased, verification: Verification, policy:
 
 /// Removes the doubt about an earlier attempt. `Ok` allows sending, and says since when there is still a doubt; `Err` is the end of
 /// this attempt.
-async fn look_first<W: Transport>(
-    transport: &W,
-    message: &W::Message,
+async fn look_first<T: Transport>(
+    transport: &T,
+    message: &T::Message,
     verification: Verification,
     window_ends: db::Instant,
     time: Time<'_>,
@@ -195,9 +234,9 @@ async fn look_first<W: Transport>(
 
 /// An order that the ERP has is driven on. The order is there whatever comes of this, so nothing is to be sent again; a failure
 /// leaves a doubt, and the next attempt finds the order and drives it on.
-async fn advance<W: Transport>(
-    transport: &W,
-    message: &W::Message,
+async fn advance<T: Transport>(
+    transport: &T,
+    message: &T::Message,
     taken: Receipt,
     (until, time): (Instant, Time<'_>),
 ) -> Report {

@@ -13,8 +13,8 @@ use crate::connection::{self, Destination, NO_ERP};
 use crate::db::schema::outbox;
 use crate::db::{self, Db, Fault};
 use crate::erp::Notice;
-use crate::idempotency::Retention;
 use crate::idempotency::operation;
+use crate::idempotency::{Call, Retention, Tx};
 use crate::json::Json;
 use crate::on_db;
 use crate::order::rows::{self, FIRST_VERSION, OrderRow, reference};
@@ -33,6 +33,13 @@ pub struct Cause<'a> {
     pub now: db::Instant,
     /// `false` only after `erp set --kind none`: then no message is written for the ERP.
     pub has_erp: bool,
+}
+
+/// The cause of the messages that a command leaves.
+#[must_use]
+pub fn cause<'a>(tx: &Tx<'a>) -> Cause<'a> {
+    let Call { tenant_id, operation_id, trace_id, .. } = tx.call;
+    Cause { tenant_id, operation_id, trace_id, now: tx.now, has_erp: tx.has_erp }
 }
 
 /// Leaves a message for the ERP about an order, behind those that wait already. `content` are the members that it adds. `false`, and

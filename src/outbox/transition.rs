@@ -2,24 +2,16 @@
 //! person has decided about a dead letter. A hand-over makes its order `confirmed` or `rejected`; a cancel makes it `cancelled`, or `confirmed`
 //! again. What a customer or a shop is told changes no order.
 
-use super::enqueue::{self, Cause};
-use super::{Kind, State, ordering};
+use super::{Kind, State, enqueue, ordering};
 use crate::connection::Destination;
 use crate::db::{self, Db, Fault};
 use crate::erp::Notice;
+use crate::idempotency::Retention;
 use crate::idempotency::operation::{self, Status};
-use crate::idempotency::{Call, Retention, Tx};
 use crate::message;
 use crate::order::rows::{self, Change, FIRST_VERSION, OrderRow};
 use crate::order::{self, names};
 use crate::problem::Code;
-
-/// The cause of the messages that a command leaves.
-#[must_use]
-pub fn cause<'a>(tx: &Tx<'a>) -> Cause<'a> {
-    let Call { tenant_id, operation_id, trace_id, .. } = tx.call;
-    Cause { tenant_id, operation_id, trace_id, now: tx.now, has_erp: tx.has_erp }
-}
 
 /// A message that has a new state, and what the message is about.
 #[derive(Clone, Copy, Debug)]
