@@ -89,7 +89,7 @@ pub fn run<C: Command>(
 
 /// Calls [`run`] until there is an answer. If a rival has committed a row that the command wanted to write, the next try finds it: a
 /// claim of the same key, and then its answer, or the same shop order. If a rival held the key for too long, the answer is that the
-/// key is at work.
+/// key is in progress.
 fn run_until_answered<C: Command + Clone>(
     db: &mut Db,
     call: &Call,
@@ -152,7 +152,7 @@ pub struct Spec {
     pub route: &'static str,
     /// The scope that the API key needs.
     pub scope: &'static str,
-    /// The table of its body.
+    /// The schema of its body: members and rules.
     pub body: &'static body::Object,
     /// Whether an empty body counts as `{}`.
     pub body_may_be_empty: bool,

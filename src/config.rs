@@ -65,7 +65,7 @@ pub struct Config {
     pub cors_origins: CorsOrigins,
     /// `ORDERS_RELAY`: whether this process brings orders to the ERP while it serves.
     pub relay: bool,
-    /// `ORDERS_RELAY_INTERVAL`: how long the relay rests when nothing is due.
+    /// `ORDERS_RELAY_INTERVAL`: how often the relay polls for due messages.
     pub relay_interval: Duration,
     /// `ORDERS_RELAY_PARALLEL`: messages on their way to one ERP at a time.
     pub relay_parallel: u32,

@@ -79,7 +79,7 @@ pub struct Connection {
     pub pause_reason: Option<String>,
     /// Why, as the name of what the last attempt came to.
     pub pause_outcome: Option<Outcome>,
-    /// Since when nothing gets through. A person who changes the connection leaves it: a message that arrives ends it.
+    /// Since when no message arrives. A delivery clears this; a change of the settings does not.
     pub resting_since: Option<db::Instant>,
     /// When the database was last brought back from a copy. The ERP may have orders that the copy lacks.
     pub restored_at: Option<db::Instant>,
@@ -173,7 +173,7 @@ pub fn lock(
     Ok(found?.map(|(connection, now): (Connection, _)| (Connection { destination, ..connection }, now)))
 }
 
-/// Whether the tenant has an ERP, be it one to come. Until the caller's transaction ends, nobody can change that from "none".
+/// `false` if the kind of the tenant's ERP is `none`. Nobody can change that kind until the caller's transaction ends.
 pub fn has_erp(db: &mut Db, tenant_id: &str) -> Result<bool, Fault> {
     let kind = connections::table.find((tenant_id, Destination::Erp)).select(connections::kind);
     let kind: Option<String> = match db {
@@ -282,7 +282,7 @@ pub fn try_misconfigured(db: &mut Db) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Tells the log that a connection began to rest, or is well again: once, and not at every attempt.
+/// Logs that the circuit breaker has opened or closed: once, and not at every attempt.
 pub fn log_breaker(before: &Connection, after: &Connection) {
     let (tenant_id, destination) = (&after.tenant_id, after.destination.as_str());
     match (before.resting_since, after.resting_since) {

@@ -258,8 +258,7 @@ impl Db {
         ))
     }
 
-    /// Commits a write that changes nothing. SQLite keeps one that is rolled back in memory, and a full disk is not felt; a table of
-    /// PostgreSQL grows by it.
+    /// Commits a write that changes nothing, because SQLite notices a full disk only at a commit. PostgreSQL notices it at a trial write.
     pub fn reach_the_disk(&mut self) -> QueryResult<()> {
         match self {
             Db::Postgres(_) | Db::Citus(_) => Ok(()),

@@ -90,7 +90,7 @@ pub trait Driver: Send + Sync {
     fn open(&self, connection: &Connection, access: &Access) -> Result<Box<dyn Gateway>, Failure>;
 }
 
-/// What a gateway gives back in time.
+/// The boxed future of a call to a gateway.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, Failure>> + Send + 'a>>;
 
 /// The ERP of one tenant.

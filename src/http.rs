@@ -1,4 +1,5 @@
-//! The edge: HTTP in, HTTP out. Every route of the service comes from the list of commands or from `READS`.
+//! The edge: HTTP in, HTTP out. The routes come from the list of commands and from `READS`; only the address for shops and Swagger UI are
+//! added by hand.
 
 use std::collections::BTreeMap;
 

@@ -31,7 +31,7 @@ pub struct Call {
     pub command: &'static str,
     /// The client's name for its intent.
     pub key: IdempotencyKey,
-    /// The name of the operation, derived from the four parts above.
+    /// The id of the operation, derived from tenant, client, command and idempotency key.
     pub operation_id: String,
     /// What is asked for, ready to be compared with what the key stands for.
     pub intent: Intent,
@@ -86,7 +86,7 @@ pub struct Tx<'a> {
 /// it is not the client's to choose: a rival holds such a row for milliseconds.
 const ROW_WAIT: Duration = Duration::from_secs(5);
 
-/// A wait for a row that is shorter than this may end before a rival that only takes its time.
+/// A shorter lock timeout could end while a healthy transaction still holds the row.
 const ROW_WAIT_AT_LEAST: Duration = Duration::from_secs(1);
 
 impl Tx<'_> {

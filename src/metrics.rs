@@ -32,7 +32,7 @@ crate::token_enum! {
         Refused = "refused",
         /// The key was used for another request.
         Conflict = "conflict",
-        /// The key was still at work when the wait was over.
+        /// The key was still in progress when the wait was over.
         InProgress = "in_progress",
         /// The key is spent.
         Expired = "expired",

@@ -1,22 +1,21 @@
-//! The outbox: every message to an ERP, a customer or a shop. A message is delivered at least once, and has its effect once.
+//! The outbox: every message to an ERP, a customer or a shop. Delivery is at least once, and its effect is once: the relay sends a
+//! message again only where that is safe, or where a person allows it.
 //!
-//! 1. **Enqueue.** A command writes its message in its own transaction ([`enqueue_order`], [`enqueue_notice`], [`enqueue_mail`], [`tell_shop`]). If the command rolls
-//!    back, there is no message.
-//! 2. **Lease.** The [`Relay`] asks which connections have something due (`due::connections`) and leases messages of each (`lease::lease`): of
-//!    one order one after the other (`ordering`), none while the circuit breaker of the connection is open (`circuit_breaker`).
-//!    COMMIT: no transaction is open while the service talks to the outside.
+//! 1. **Enqueue.** A command writes its message in the same transaction as its other rows ([`enqueue_order`] and its neighbours). If
+//!    the command rolls back, there is no message.
+//! 2. **Lease.** The [`Relay`] asks which connections have due messages (`due::connections`), and leases those (`lease::lease`). The
+//!    messages of one order go in sequence (`ordering`). None goes while the connection's `circuit_breaker` is open. COMMIT: no
+//!    transaction is open while the service talks to the outside.
 //! 3. **Look first?** If an earlier attempt may have arrived, `deliver` looks before it sends, or sends again where that is safe, or
 //!    leaves the question to a person.
-//! 4. **Send**, once, the bytes that the command wrote. A destination is one file below `destination`: how to open the way, how to
-//!    look, how to send.
+//! 4. **Send**, once. Each destination is one file below `destination`, with its `Transport`: how to look, and how to send.
 //! 5. **Retry or dead letter.** `retry::plan` turns the outcome of the attempt ([`Outcome`](crate::connection::outcome::Outcome)) into
 //!    the new [`State`] of the message: waiting for its next attempt, final, or a dead letter, which waits for a person.
-//! 6. **Transition.** `record::commit_attempts` writes that down in one transaction with the new
-//!    [`Status`](crate::idempotency::operation::Status) of the operation and of the order (`transition::apply`), and leases the next
-//!    messages: step 2 again.
+//! 6. **Transition.** `transition::apply` gives the operation and the order their new status. `record::commit_attempts` writes
+//!    steps 5 and 6 in one transaction, and leases the next messages: step 2 again.
 //!
-//! A relay that dies leaves its leases. They end, and the next relay goes on at step 3. [`stuck`] lists the dead letters. A person
-//! decides about each by [`resolution`], and [`audit_log`] records who decided what.
+//! If a relay dies, its leases end, and the next relay goes on at step 3. [`stuck`] lists the dead letters, and the orders that the ERP
+//! refused. A person decides about each by [`resolution`], and [`audit_log`] records who decided what.
 
 use diesel::deserialize::FromSqlRow;
 use diesel::dsl::sql;
@@ -58,7 +57,7 @@ text_enum! {
     pub enum State {
         /// It is to be sent, now or at its next attempt.
         Waiting = "waiting",
-        /// A relay is sending it, or has died over it.
+        /// A relay is sending it, or crashed while it did.
         Leased = "leased",
         /// A dead letter: it waits for a person, and holds up the later messages of its order to the same destination.
         DeadLetter = "parked",

@@ -45,7 +45,7 @@ pub struct CommandRequest {
     pub if_none_match: Option<String>,
     /// The body, a JSON text.
     pub body: Vec<u8>,
-    /// How long to wait for a rival of the same key. `None`, and everything above it, is the limit of the settings.
+    /// How long to wait for another request with the same key. `ORDERS_WAIT_LIMIT` is the default and the maximum.
     pub wait: Option<Duration>,
     /// The W3C trace that this belongs to.
     pub trace_id: String,
@@ -55,7 +55,7 @@ pub struct CommandRequest {
 const SMALL_BODY: usize = 32 * 1024;
 
 /// Of several requests with one key, only one asks the database. Its wait ends a little earlier than that of the
-/// others, so that they can still be told that the key is at work.
+/// others, so that they can still be told that the key is in progress.
 const HEAD_START: Duration = Duration::from_millis(100);
 
 /// How many commands of a tenant may wait for each connection: enough to keep it busy, and few enough that other tenants do not wait

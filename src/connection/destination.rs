@@ -1,4 +1,5 @@
-//! Where a message goes. Each destination has a connection, a pace and a pause of its own, and none waits for another.
+//! Where a message goes. The ERP, the mail server and each shop have their own connection and circuit breaker. Refunds share those of the
+//! ERP.
 
 use std::fmt;
 
@@ -21,7 +22,7 @@ pub enum Destination {
     /// The customer, by e-mail.
     Mail,
     /// The tenant's ERP, for refunds alone: an ERP that takes no credit notes takes orders all the same. They go by its
-    /// connection. The version before passes them over.
+    /// connection. Version 0.1.0 ignores these messages.
     Refunds,
     /// One of the tenant's shops, such as `shop:woocommerce/sk`.
     Shop(ArrayString<{ SHOP.len() + 64 }>),

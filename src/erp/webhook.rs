@@ -1,5 +1,5 @@
 //! An ERP, or what stands before one, that takes messages by HTTP: a signed POST to a URL of the tenant's (Standard
-//! Webhooks), the same bytes in every attempt. What follows an unknown outcome is the tenant's word.
+//! Webhooks), the same bytes in every attempt. What follows an unknown outcome is set by `--unknown-outcome`.
 
 use std::time::Duration;
 
@@ -17,11 +17,11 @@ use crate::connection::outcome::shortened;
 use crate::db;
 use crate::json;
 
-/// What a receiver may mean that does not let us in.
+/// The likely causes of a 401.
 const WHAT_401_MAY_MEAN: &str =
     "that both sides hold the same secret, and that the clocks agree: the signature covers the time";
 
-/// The reference that a check asks for. Hardly an order has it, and to be told of one is as good an answer.
+/// The reference that a check asks for. Both 200 and 404 pass the check.
 const PING: &str = "ping";
 
 /// The `webhook-id` of a check.

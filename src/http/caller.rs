@@ -16,8 +16,8 @@ use crate::api_key::{self, Principal, UNKNOWN_KEY};
 use crate::problem::{Code, Problem};
 use crate::shop::Shop;
 
-/// Whose key a command came with. Where this process has met the key before, the database is not asked yet: the statement that
-/// claims the idempotency key asks whether the API key is still valid and what it may do.
+/// The owner of a command's API key, from the cache of this process. `claim::look_up` checks in the database that the key is still valid,
+/// and has the scope.
 #[derive(Clone, Debug)]
 pub struct KeyOwner(pub Arc<Principal>);
 
@@ -41,8 +41,7 @@ impl FromRequest for KeyOwner {
     }
 }
 
-/// What is said to the owner of a key instead of an answer. A key that was revoked since, or lacks the scope, opens nothing, not
-/// even a word about what else is wrong with the request.
+/// The answer to a request that has a `problem`. 401 and 403 come first: a revoked key learns nothing else about its request.
 pub async fn refuse(
     request: &HttpRequest,
     principal: &Principal,

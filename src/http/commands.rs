@@ -144,7 +144,7 @@ fn in_progress(operation_id: &str, key: &str) -> HttpResponse {
     })
 }
 
-/// A command takes milliseconds; a rival that is still at work after the wait limit is worth a look every second.
+/// A command takes milliseconds; a rival that is still in progress after the wait limit is worth a look every second.
 const RETRY_AFTER_SECONDS: u64 = 1;
 
 #[derive(Serialize)]

@@ -150,7 +150,7 @@ impl Answer {
     /// What was recorded, for a part of this program that has asked.
     ///
     /// # Errors
-    /// The problem where nothing was recorded for this request; 503 while a rival is at work.
+    /// The problem where nothing was recorded for this request; 503 while a rival is in progress.
     pub fn recorded(self) -> Result<Recorded, Problem> {
         match self {
             Answer::First { recorded, .. } | Answer::Replay { recorded, .. } => Ok(recorded),

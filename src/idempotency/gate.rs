@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, TryAcquireError};
 use tokio::time::timeout_at;
 
-/// The keys that are at work in this process.
+/// The keys that are in progress in this process.
 #[derive(Clone, Debug, Default)]
 pub struct Gate {
     queues: Arc<Mutex<HashMap<String, Arc<Waiters>>>>,
@@ -73,7 +73,7 @@ pub struct Permit {
 
 impl Permit {
     /// Says that the database has given the key to this call: from now on, and until the permit ends, a rival that has waited
-    /// long enough may be told that the key is at work.
+    /// long enough may be told that the key is in progress.
     pub fn claimed(&self) {
         self.member.queue.set_holder(Holder::Claimed);
     }

@@ -37,8 +37,8 @@ pub(super) trait Transport: Sync {
     /// Sends the message, once.
     fn send(&self, message: &Self::Message, until: Instant) -> impl Future<Output = Result<Receipt, Failure>> + Send;
 
-    /// Drives what is there to the state that it is wanted in, where that takes another request. Returns the other side's own name of
-    /// the order where it has one only now.
+    /// Moves the document at the destination to its target state, where that takes another request. Returns the number of the document,
+    /// if it gets one only now.
     fn advance(
         &self,
         message: &Self::Message,
@@ -102,7 +102,7 @@ impl Report {
         Report::new(answer, unknown_since)
     }
 
-    /// The way to the destination could not be opened.
+    /// The settings of the connection allow no transport.
     pub(super) fn not_connected(leased: &Leased, failure: Failure) -> Report {
         Report::new(Err(failure), leased.unknown_since)
     }
@@ -232,8 +232,8 @@ async fn look_first<T: Transport>(
     }
 }
 
-/// An order that the ERP has is driven on. The order is there whatever comes of this, so nothing is to be sent again; a failure
-/// leaves a doubt, and the next attempt finds the order and drives it on.
+/// Moves the order at the ERP to its target state, such as confirmed. If that fails, the next attempt finds the order, sends nothing, and
+/// tries this step again.
 async fn advance<T: Transport>(
     transport: &T,
     message: &T::Message,
@@ -250,7 +250,7 @@ async fn advance<T: Transport>(
 }
 
 /// Whether a refusal is the last word. After an unknown outcome an earlier request may have been taken all the same, or may
-/// still be at work: then it takes a look that counts, or a person, to say that the other side does not have it.
+/// still be in progress: then it takes a look that counts, or a person, to say that the other side does not have it.
 fn check_refusal(
     report: Report,
     verification: Verification,

@@ -1,5 +1,4 @@
-//! Where messages go. A destination is one file below this module, which says how to open the way, how to look for what an earlier
-//! attempt may have left, and how to send; and its lines in this file.
+//! Where messages go. A destination is one file below this module, which implements [`Transport`], and its lines in this file.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -16,13 +15,13 @@ mod erp;
 mod mail;
 pub(super) mod shop;
 
-/// What the ways of a process share.
+/// The HTTP and mail clients that all transports of a process share.
 pub(super) struct Destinations {
     gateways: Gateways,
     mailers: Mailers,
 }
 
-/// The open way to a destination of one tenant.
+/// The transport to one destination of one tenant.
 #[derive(Clone)]
 pub(super) enum AnyTransport {
     Erp(Arc<erp::ToErp>),
@@ -38,7 +37,7 @@ impl Destinations {
         }
     }
 
-    /// Opens the way of a connection.
+    /// Makes the transport of a connection.
     ///
     /// # Errors
     /// [`Failure::Misconfigured`], in words that say what to change.

@@ -1,4 +1,4 @@
-//! Commands leave messages here, in their own transaction: if the command rolls back, nothing is sent.
+//! A command enqueues its messages in the same transaction as its other rows: if the command rolls back, nothing is sent.
 
 use std::fmt::Write as _;
 
@@ -42,7 +42,7 @@ pub fn cause<'a>(tx: &Tx<'a>) -> Cause<'a> {
     Cause { tenant_id, operation_id, trace_id, now: tx.now, has_erp: tx.has_erp }
 }
 
-/// Leaves a message for the ERP about an order, behind those that wait already. `content` are the members that it adds. `false`, and
+/// Enqueues a message for the ERP about an order, behind those that wait already. `content` are the members that it adds. `false`, and
 /// nothing is written, where no ERP is to hear of the order.
 pub fn enqueue_notice(
     db: &mut Db,
@@ -59,13 +59,13 @@ pub fn enqueue_notice(
     Ok(is_heard)
 }
 
-/// Whether an ERP, be it one to come, hears of this order. None does where the tenant has none, nor of an order that was made
-/// while it had none: that one is `accepted`, and no hand-over of it is open.
+/// Whether the ERP gets messages about this order. It does not if its kind is `none`, or was `none` when the order came: such an order is
+/// `accepted`, and has no open hand-over.
 fn is_heard_of(db: &mut Db, cause: Cause<'_>, order: &OrderRow) -> Result<bool, Fault> {
     Ok(cause.has_erp && (order.status != Status::Accepted || has_open_hand_over(db, cause.tenant_id, &order.order_id)?))
 }
 
-/// Leaves a refund for the ERP. It waits until the ERP has the order. `false`, and nothing is written, where no ERP has the order or
+/// Enqueues a refund for the ERP. It waits until the ERP has the order. `false`, and nothing is written, where no ERP has the order or
 /// will get it.
 pub fn enqueue_refund(
     db: &mut Db,
@@ -117,7 +117,7 @@ pub fn has_open_hand_over(db: &mut Db, tenant_id: &str, order_id: &str) -> Resul
     Ok(found?.is_some())
 }
 
-/// Leaves a mail to the customer of an order, behind those that wait already, and returns the message's id.
+/// Enqueues a mail to the customer of an order, behind those that wait already, and returns the message's id.
 pub fn enqueue_mail(db: &mut Db, cause: Cause<'_>, order: &OrderRow, mail: &Json) -> Result<String, Fault> {
     append(
         db,
@@ -128,7 +128,7 @@ pub fn enqueue_mail(db: &mut Db, cause: Cause<'_>, order: &OrderRow, mail: &Json
     )
 }
 
-/// Leaves a message for the shop that sold an order, behind those that wait already. `false`, and nothing is written, where nobody has
+/// Enqueues a message for the shop that sold an order, behind those that wait already. `false`, and nothing is written, where nobody has
 /// connected that shop: it may ask for itself.
 pub fn tell_shop(
     db: &mut Db,
@@ -147,7 +147,7 @@ pub fn tell_shop(
     Ok(true)
 }
 
-/// Leaves the message that hands a whole order over. Whatever version it is of, it comes before all else that is told of the
+/// Enqueues the message that hands a whole order over. Whatever version it is of, it comes before all else that is told of the
 /// order: a payment that waits for the hand-over waits for the one that replaces it, too. `false`, and nothing is written, where
 /// the tenant has no ERP.
 pub fn enqueue_order(
@@ -347,7 +347,7 @@ pub fn backlog(db: &mut Db) -> Result<Vec<Backlog>, Fault> {
     Ok(found?)
 }
 
-/// Leaves a message that is over once more, the same bytes under a new name, for another operation. It counts as one that may have
+/// Enqueues a copy of a finished message, with a new id, for another operation. It counts as one that may have
 /// arrived, so that it is looked for first. The row of its order must be locked.
 pub fn repeat(db: &mut Db, cause: Cause<'_>, message_id: &str) -> Result<(), Fault> {
     let (kind, destination, order_id, position, payload): (Kind, Destination, String, i64, String) = on_db!(&mut *db, conn => outbox::table

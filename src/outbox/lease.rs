@@ -68,7 +68,7 @@ pub struct Leased {
     pub number: i32,
     /// The attempts before this one that count against the budget.
     pub spent: i32,
-    /// The end of the first attempt that costs time.
+    /// When the first attempt failed: the time of the retry budget counts from here.
     pub spent_since: Option<db::Instant>,
     /// Since when the ERP may have it; `None`: it surely has not.
     pub unknown_since: Option<db::Instant>,

@@ -188,7 +188,7 @@ pub fn write(
     Ok(written)
 }
 
-/// Records one attempt, however long the database is away. Returns the message if its lease was lost.
+/// Records one attempt, and tries again while the database is away, [`TRIES`] times. Returns the message if its lease was lost.
 pub(super) async fn record_alone(
     pool: &Pool,
     queue: &(String, Destination),

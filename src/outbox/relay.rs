@@ -1,5 +1,5 @@
-//! The relay brings messages to their destinations: [`Relay::run_once`] is the whole of it, and [`Relay::run`] the loop round it. Any
-//! number of relays work on one database.
+//! The relay brings messages to their destinations. [`Relay::run`] polls for due messages, and starts one `serve` task for each tenant
+//! and destination that has some. Any number of relays work on one database.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -36,7 +36,7 @@ pub struct Relay {
     stopping: AtomicBool,
 }
 
-/// A tenant, and one of its ways out.
+/// The messages of one tenant to one destination.
 type Queue = (String, Destination);
 
 /// Attempts that end within this time of each other are written down together. The time is about that of one commit.
@@ -111,7 +111,7 @@ impl Relay {
         self.pool.across("what is due", move |db, tenants| due::connections(db, tenants, max_delay)).await
     }
 
-    /// Attempts, once, what is due of every tenant. Returns how many attempts were made.
+    /// One round of `serve` for every queue: lease, attempt, record. Tests use it to go step by step. Returns the number of attempts.
     ///
     /// # Errors
     /// A [`Fault`] of the database, of the look for what is due or of a record. What was leased is leased until its lease
@@ -175,7 +175,7 @@ impl Relay {
         }
     }
 
-    /// By what more may be leased; `None` when the relay is to stop.
+    /// The limits of the next lease; `None` when the relay is stopping.
     fn leasing(&self) -> Option<LeasePolicy> {
         (!self.stopping.load(Ordering::Relaxed)).then_some(self.leasing)
     }
@@ -230,7 +230,7 @@ impl Relay {
         }
     }
 
-    /// The leased messages with their way. `asked_at` is when the leases were asked for: by this machine's clock they are a little shorter
+    /// The leased messages with their transport. `asked_at` is when the leases were asked for: by this machine's clock they are a little shorter
     /// than by the database's.
     fn jobs(&self, leased: Option<(Connection, Vec<Leased>)>, asked_at: Instant) -> Vec<Job> {
         let Some((connection, leased)) = leased else { return Vec::new() };
@@ -284,7 +284,7 @@ async fn gather(
     ended
 }
 
-/// A leased message, and its way.
+/// A leased message, and the transport to its destination.
 struct Job {
     transport: Result<AnyTransport, Failure>,
     leased: Leased,

@@ -36,7 +36,7 @@ pub(super) fn plan(report: &Report, leased: &Leased, retry: &RetryPolicy, random
         Err(Failure::NoDestination) => in_state(State::Withdrawn),
         // The message is not to blame, so it keeps its whole budget. It is tried again when the circuit breaker lets it.
         Err(Failure::Misconfigured(_)) if leased.destination != Destination::Refunds => in_state(State::Waiting),
-        // The connection may be well, and only the right to make credit notes be missing. So the refund alone rests.
+        // The connection may be well, and only the right to make credit notes be missing. So only the refund waits.
         Err(Failure::Misconfigured(_)) => {
             let pause = probe_after(retry, leased.number.unsigned_abs(), random);
             Plan { next_attempt_at: now + pause, ..in_state(State::Waiting) }

@@ -102,7 +102,7 @@ fn of_operation(kind: Kind, state: State) -> (Status, Option<Code>) {
     }
 }
 
-/// A message to a customer is as far as its operation, in words of its own.
+/// The status of a mail whose operation has this status.
 fn of_mail(status: Status) -> message::Status {
     match status {
         Status::Processing => message::Status::Processing,

@@ -174,7 +174,7 @@ pub fn of_operations(db: &mut Db, tenant_id: &str, operation_ids: &[&str]) -> Re
         let attempts = attempts.remove(&message.message_id).unwrap_or_default();
         let progress = message.progress();
         let state = progress.as_str();
-        // Nothing is sent while the connection rests, whatever the message's own time. A pause that is over is the earlier one.
+        // Nothing is sent while the circuit breaker is open, whatever the message's own time. A pause that is over is the earlier one.
         let next = pauses.get(&message.destination.connection()).copied().flatten().max(Some(message.next_attempt_at));
         let waits = matches!(progress, Progress::Waiting | Progress::Retrying);
         let next_attempt_at = next.filter(|_| waits).map(db::rfc3339);
