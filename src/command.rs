@@ -38,7 +38,7 @@ mod tests;
 
 pub use submit::{CommandRequest, Service};
 
-/// Calls `visitor` for every command of the service. A new command is its file and its line here.
+/// Calls `visitor` for every command that has a route. Add a line here for each new one.
 pub fn visit_commands(visitor: &mut impl CommandVisitor) {
     visitor.visit::<create_order::CreateOrder>();
     visitor.visit::<put_order::PutOrder>();
@@ -59,8 +59,8 @@ pub fn visit_commands(visitor: &mut impl CommandVisitor) {
 /// Carries a command out, once: the claim, its effects, its messages and its recorded answer commit together or not at all. If the
 /// key was claimed before, nothing is carried out, and the answer is the recorded one.
 ///
-/// `command` is what the body said, or the refusal of a body that is not valid, which is recorded like any other.
-/// `already_exists` says that the try before this one failed with [`Fault::AlreadyExists`].
+/// `command` is the parsed command, or the refusal of an invalid body, which is recorded too. `already_exists` says that an earlier try
+/// failed with [`Fault::AlreadyExists`].
 ///
 /// # Errors
 /// A [`Fault`]: nothing happened and the key is free, except after [`Fault::CommitUnknown`].
@@ -87,9 +87,8 @@ pub fn run<C: Command>(
     })
 }
 
-/// Calls [`run`] until there is an answer. If a rival has committed a row that the command wanted to write, the next try finds it: a
-/// claim of the same key, and then its answer, or the same shop order. If a rival held the key for too long, the answer is that the
-/// key is in progress.
+/// Calls [`run`] up to [`TRIES`] times. If a rival has committed the same claim or the same shop order, the next try finds that row. If a
+/// rival holds the key past the timeout, the answer is [`Answer::InProgress`].
 fn run_until_answered<C: Command + Clone>(
     db: &mut Db,
     call: &Call,
@@ -122,15 +121,15 @@ pub trait Command: Sized + Send + 'static {
     /// Makes the command from what is asked for: path, preconditions and body. Pure: no clock, no database.
     ///
     /// # Errors
-    /// `InvalidRequest` with every fault of the body at once, which is recorded under the key; or a problem that is never
-    /// recorded, such as `PreconditionRequired`, which is answered before the claim.
+    /// `InvalidRequest` lists all violations and is recorded under the key. Problems such as `PreconditionRequired` are returned before
+    /// the claim and never recorded.
     fn parse(intent: &Intent) -> Result<Self, Problem>;
 
-    /// Carries it out inside the transaction that claimed the key. It looks before it writes, or writes in a way that
-    /// can only succeed or do nothing: a refusal has nothing to undo.
+    /// Executes the command in the transaction that claimed the key. A command must refuse before it changes a row, because a refusal is
+    /// committed.
     ///
     /// # Errors
-    /// [`Stop::Refused`] is the rules' no, and is recorded; [`Stop::Fault`] undoes all, the claim too.
+    /// [`Stop::Refused`] is recorded. [`Stop::Fault`] rolls back everything, including the claim.
     fn execute(self, tx: &mut Tx<'_>) -> Result<Done, Stop>;
 }
 

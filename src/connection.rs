@@ -56,7 +56,7 @@ macro_rules! columns {
 }
 use columns;
 
-/// How the other side is reached, and how it does.
+/// A destination's settings and circuit breaker.
 #[derive(Clone, Debug, PartialEq, Eq, Queryable)]
 pub struct Connection {
     /// The tenant whose connection it is.
@@ -77,7 +77,7 @@ pub struct Connection {
     pub paused_until: Option<db::Instant>,
     /// Why, for people.
     pub pause_reason: Option<String>,
-    /// Why, as the name of what the last attempt came to.
+    /// The outcome that caused the pause.
     pub pause_outcome: Option<Outcome>,
     /// Since when no message arrives. A delivery clears this; a change of the settings does not.
     pub resting_since: Option<db::Instant>,
@@ -91,8 +91,7 @@ pub struct Connection {
     pub created_at: db::Instant,
 }
 
-/// The kind of connection that says: this tenant has no ERP, and nobody is to be told of its orders. A tenant of which nobody has said
-/// anything has an ERP to come, and its messages wait for it.
+/// The connection kind of a tenant without an ERP. A missing connection is different: messages then wait until an ERP is connected.
 pub const NO_ERP: &str = "none";
 
 /// The connection of the tenant.
@@ -156,7 +155,7 @@ pub fn resting(db: &mut Db) -> Result<Vec<Resting>, Fault> {
     Ok(found)
 }
 
-/// The connection that leads to `channel`, with the database's clock; keeps relays from leasing for it until the transaction ends.
+/// Locks the connection of `destination`, and returns it with the database's time. Other relays wait until the transaction ends.
 pub fn lock(
     db: &mut Db,
     tenant_id: &str,
@@ -207,8 +206,7 @@ impl Connection {
     }
 }
 
-/// Writes a connection down, inside the caller's transaction, in the place of the one that there was. It is new: nothing pauses
-/// it. Says whether the one before led elsewhere.
+/// Replaces the connection in the caller's transaction, with a closed circuit breaker. Returns whether the old connection led elsewhere.
 pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, Fault> {
     // Only a transaction that begins with a write keeps its place on SQLite; the clock is asked for after it.
     let before: Option<Connection> = in_table!(

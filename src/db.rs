@@ -160,8 +160,8 @@ impl Db {
         Ok(())
     }
 
-    /// Changes how long the following statements of the transaction wait for a lock. A transaction begins with the timeout
-    /// for its key, which a client may choose to be zero; rows that a command shares with others are no matter of that.
+    /// Sets the lock timeout for the rest of the transaction. The initial timeout is the client's wait for its key, which may be too
+    /// short for shared rows.
     pub fn wait_for_locks(&mut self, lock_wait: Duration) -> Result<(), Fault> {
         match self {
             Db::Postgres(postgres) | Db::Citus(postgres) => {
@@ -199,8 +199,8 @@ impl Db {
         }
     }
 
-    /// Does the work of a transaction, with the inserts that are still to be sent. If one of them failed, that is the fault to tell:
-    /// the statements after it only say that the transaction is aborted.
+    /// Runs `work` and flushes the buffered inserts. The fault of an insert takes precedence: later statements only report an aborted
+    /// transaction.
     fn perform<T>(&mut self, work: impl FnOnce(&mut Db) -> Result<T, Fault>) -> Result<T, Fault> {
         let worked = work(self);
         if let Db::Postgres(postgres) | Db::Citus(postgres) = self {

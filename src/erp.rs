@@ -56,8 +56,8 @@ pub fn drivers() -> Vec<Box<dyn Driver>> {
     ]
 }
 
-/// One kind of ERP: what a person says to connect a tenant, and the gateway that comes of it. It lives as long as the process,
-/// and keeps what its gateways remember.
+/// One kind of ERP: declares its `erp set` options and opens gateways. A driver lives as long as the process and holds the shared state
+/// of its gateways.
 pub trait Driver: Send + Sync {
     /// Its name: `erp set --kind <name>`.
     fn name(&self) -> &'static str;
@@ -77,7 +77,7 @@ pub trait Driver: Send + Sync {
         command
     }
 
-    /// What was said of its own options, as the connection keeps it: a JSON object.
+    /// The driver's options, as the JSON object that the connection stores.
     fn options(&self, given: &ArgMatches) -> Result<String, Failure> {
         let _ = given;
         Ok("{}".to_owned())
@@ -113,15 +113,15 @@ pub trait Gateway: Send + Sync {
     /// Tells the ERP, once. That it is too late to cancel an order is [`Failure::Refused`].
     fn tell<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Receipt>;
 
-    /// Drives an order that the ERP has to the state it is wanted in. An ERP that does so by itself needs nothing. Returns the
-    /// ERP's own name of the order where it has one only now.
+    /// Moves the order to its target state in the ERP, unless the ERP does so itself. Returns the ERP's order number if this step assigns
+    /// one.
     fn advance<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<String>> {
         let _ = delivery;
         Box::pin(async { Ok(None) })
     }
 
-    /// Lists the orders that the ERP has of ours and that were made there since a moment, page by page: `after` is what the
-    /// page before named as the next. It holds what came in under our names alone, whatever became of it.
+    /// Lists one page of the orders that this service has created in the ERP from `since` on, in any state. `after` is the cursor from
+    /// the previous page.
     fn list<'a>(&'a self, since: db::Instant, after: Option<&'a str>) -> Pending<'a, Listing> {
         let _ = (since, after);
         Box::pin(async { Ok(Listing::CannotList) })

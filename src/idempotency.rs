@@ -25,7 +25,7 @@ pub struct Call {
     pub tenant_id: String,
     /// The application that asks, whichever of its API keys it used.
     pub client_id: String,
-    /// The API key that was used, by the name under which it is stored.
+    /// The hash of the caller's API key.
     pub key_hash: String,
     /// The name of the command: `orders.create`.
     pub command: &'static str,
@@ -78,7 +78,7 @@ pub struct Tx<'a> {
     pub lock_wait: Duration,
     /// `false` only after `erp set --kind none`: then no message is written. Without a connection it is `true`, and messages wait.
     pub has_erp: bool,
-    /// Whether a try just before this one found that a row exists which it wanted to insert.
+    /// Whether an earlier try failed with [`Fault::AlreadyExists`].
     pub already_exists: bool,
 }
 
@@ -90,8 +90,7 @@ const ROW_WAIT: Duration = Duration::from_secs(5);
 const ROW_WAIT_AT_LEAST: Duration = Duration::from_secs(1);
 
 impl Tx<'_> {
-    /// Lets the statements that follow wait long enough for rows that commands share. Where the call may wait long enough for its
-    /// key, this costs no statement.
+    /// Raises the lock timeout for rows that commands share. Sends no statement if the timeout is long enough already.
     pub fn extend_lock_timeout(&mut self) -> Result<(), Fault> {
         if self.lock_wait < ROW_WAIT_AT_LEAST {
             self.db.wait_for_locks(ROW_WAIT)?;

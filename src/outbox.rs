@@ -136,8 +136,8 @@ impl Kind {
         }
     }
 
-    /// The text of the column `kind`. Version 0.1.0 cannot show a list that holds a kind which it does not know. So a newer kind stands
-    /// there as an older one that changes no order, and its destination tells the two apart.
+    /// The text of the column `kind`. Version 0.1.0 cannot list unknown kinds, so a newer kind is stored as an older kind that changes no
+    /// order. [`kind`] restores the real kind from the destination.
     fn column(self) -> &'static str {
         match self {
             Kind::Erp(Notice::RefundCreated) | Kind::Shipped => Notice::PaymentReceived.as_str(),
@@ -159,7 +159,7 @@ impl Kind {
     }
 }
 
-/// What a message of the table `outbox` tells: its column `kind`, unless its destination says more.
+/// SQL for the real [`Kind`] of a message, from the columns `kind` and `channel`.
 pub fn kind() -> SqlLiteral<Text> {
     sql(
         "CASE WHEN outbox.channel = 'erp.refund' THEN 'refund.created' WHEN outbox.channel NOT LIKE 'shop:%' THEN outbox.kind \

@@ -23,11 +23,11 @@ use crate::share::Shares;
 pub struct Service {
     pools: Pools,
     gate: Gate,
-    /// How many large bodies may be computed at a time.
+    /// Limits how many large bodies are parsed at once.
     large_bodies: Arc<Semaphore>,
     /// Where the commands of a tenant wait for a connection.
     places: Shares,
-    /// The same for those with a large body, each of which keeps a connection for as long as a hundred others.
+    /// The queue for large bodies. Each holds a connection as long as a hundred small ones.
     large_places: Shares,
     pool_timeout: Duration,
     wait_limit: Duration,
@@ -51,7 +51,7 @@ pub struct CommandRequest {
     pub trace_id: String,
 }
 
-/// Bytes of a body up to which it is read where it arrived: a usual order takes some ten microseconds.
+/// Bodies up to this size are parsed on the async thread: a usual order takes tens of microseconds.
 const SMALL_BODY: usize = 32 * 1024;
 
 /// Of several requests with one key, only one asks the database. Its wait ends a little earlier than that of the
@@ -98,7 +98,7 @@ impl Service {
         let operation_id = claim::operation_id(&who.tenant_id, &who.client_id, C::SPEC.name, key.as_str());
         let mut permit = self.gate.enter(&operation_id, arrived).await;
         if permit.is_err() {
-            // A caller without the right learns nothing of a key in use, not even by a wait.
+            // Authorise before waiting: the wait would reveal that the key is in use.
             let key_hash = who.key_hash.clone();
             let request = async {
                 let _place = self.places.take(&who.tenant_id).await;
@@ -141,8 +141,8 @@ impl Service {
         answer.map_err(|fault| fault.problem(&trace_id))
     }
 
-    /// Writes what a body of so many `bytes` asks for. A tenant has only so many places in the line before the pool, so that nobody else
-    /// waits behind its crowd.
+    /// Runs `work` on the write pool; the body size `bytes` selects the queue. Each tenant has limited places, so one tenant cannot
+    /// starve the others.
     pub(crate) async fn write<T: Send + 'static>(
         &self,
         tenant_id: &str,
@@ -166,7 +166,7 @@ impl Service {
             return parse(request);
         }
         let _permit = self.large_bodies.acquire().await.expect("the semaphore is never closed");
-        // A panic goes on where the trace of the request is known.
+        // Propagate a panic to the task that has the trace id.
         let parsed = tokio::task::spawn_blocking(move || parse(request)).await;
         parsed.expect("parsing does not panic")
     }

@@ -75,7 +75,7 @@ impl Destination {
         if self == Destination::Refunds { Destination::Erp } else { self }
     }
 
-    /// All that goes by the connection of this one.
+    /// All destinations that share this connection.
     #[must_use]
     pub fn sharing(self) -> Vec<Destination> {
         if self.connection() == Destination::Erp { vec![Destination::Erp, Destination::Refunds] } else { vec![self] }

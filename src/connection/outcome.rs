@@ -120,7 +120,7 @@ pub fn detail(answer: &Result<Receipt, Failure>) -> String {
 /// The most characters of such a sentence that are kept.
 pub const MAX_DETAIL: usize = 500;
 
-/// The other side's own words, as far as they have a place in it.
+/// Truncates the destination's text to half of [`MAX_DETAIL`].
 pub(crate) fn shortened(words: &str) -> String {
     words.chars().take(MAX_DETAIL / 2).collect()
 }

@@ -1,5 +1,5 @@
-//! Connections, and a thread for each. Who wants one waits in a line, as a future without a thread, and not for ever: a crowd can
-//! exhaust neither the threads nor the memory.
+//! The connection pool, with one thread per connection. Callers queue as futures with a timeout, so overload exhausts neither threads nor
+//! memory.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -173,7 +173,7 @@ impl Pool {
     }
 }
 
-/// Work in the line. A thread takes it to do it, or the caller to give it up: after its timeout, or by going away.
+/// Queued work. A thread takes and runs it; the caller removes it on timeout or cancellation.
 struct Waiting<W>(Arc<Mutex<Option<W>>>);
 
 impl<W> Drop for Waiting<W> {
@@ -186,8 +186,8 @@ fn take<W>(waiting: &Mutex<Option<W>>) -> Option<W> {
     waiting.lock().unwrap_or_else(PoisonError::into_inner).take()
 }
 
-/// As many threads as there are connections. One that has done its work takes the next at once, in the order in which it came: nobody
-/// has to be woken for that. Of the runtime only these threads are used: nothing drives its futures and timers.
+/// One thread per connection. A free thread takes the oldest queued work without a wake-up. Only the runtime's blocking threads are used:
+/// nothing drives its futures and timers.
 struct Threads(Option<Runtime>);
 
 impl Threads {
@@ -203,7 +203,7 @@ impl Threads {
 }
 
 impl Drop for Threads {
-    /// Waits for nobody: the pool may go at a place where nothing may wait.
+    /// Does not block: the pool may be dropped in async code.
     fn drop(&mut self) {
         if let Some(threads) = self.0.take() {
             threads.shutdown_background();
@@ -211,7 +211,7 @@ impl Drop for Threads {
     }
 }
 
-/// A connection of the pool. Who has a turn gets one after the work before it, unless the database is away.
+/// Checks out a connection. Each thread finds a free one, unless the database is unreachable.
 fn connect(connections: &r2d2::Pool<Manager>, deadline: Instant) -> Result<r2d2::PooledConnection<Manager>, Fault> {
     connections.get_timeout(deadline.saturating_duration_since(Instant::now())).map_err(|error| {
         let all_are_open = connections.state().connections == connections.max_size();

@@ -114,7 +114,7 @@ impl Webhook {
         self.client.send(request).await
     }
 
-    /// Asks for what has this reference, under a name of the question's own. The body that is signed is empty.
+    /// Builds the look-up of `reference`, with `id` as `webhook-id`. The signature covers an empty body.
     fn question(&self, reference: &str, id: &str, now: db::Instant) -> Result<RequestBuilder, Failure> {
         let timestamp = now.and_utc().timestamp();
         let request = self.client.get(self.look_up_url(reference)?);
@@ -135,7 +135,7 @@ impl Webhook {
         }
     }
 
-    /// The ERP's own name of what it had before: from its answer, or from a look where the answer tells none.
+    /// The ERP's number of an order that it already had: from the answer, or else from a look-up.
     async fn known_as(&self, answer: &Answer, delivery: &Outgoing) -> Option<String> {
         let told = erp_reference(answer);
         if told.is_some() || self.verification(delivery.notice) != Verification::LookAndWait {

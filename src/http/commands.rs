@@ -20,8 +20,8 @@ use crate::idempotency::key::IdempotencyKey;
 use crate::metrics::CommandOutcome;
 use crate::problem::{Links, Problem};
 
-/// Handles one request of command `C`. A key that is not valid (401) or lacks the scope (403) comes before every other fault of the
-/// request: `refuse` asks the database for that before it tells the other fault.
+/// Handles one request of command `C`. An invalid API key (401) or a missing scope (403) takes precedence over other client errors, so
+/// `refuse` checks the API key first.
 ///
 /// # Errors
 /// Every answer that is a problem and was not recorded.
@@ -86,7 +86,7 @@ fn key_of(request: &HttpRequest) -> Result<IdempotencyKey, Problem> {
     IdempotencyKey::from_headers(&values)
 }
 
-/// How the log and the metrics name what became of a command; nothing for requests that never reached the claim.
+/// The outcome label for logs and metrics. `None` for a client error before the claim.
 fn outcome_of(result: &Result<Answer, Problem>) -> Option<CommandOutcome> {
     match result {
         Ok(answer) => Some(match answer {
@@ -144,7 +144,7 @@ fn in_progress(operation_id: &str, key: &str) -> HttpResponse {
     })
 }
 
-/// A command takes milliseconds; a rival that is still in progress after the wait limit is worth a look every second.
+/// How long a client should wait after a 202 before it retries.
 const RETRY_AFTER_SECONDS: u64 = 1;
 
 #[derive(Serialize)]

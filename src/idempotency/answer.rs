@@ -1,5 +1,4 @@
-//! What a command says: done or stopped, and the answers that become of it. An answer is plain data: what is recorded is
-//! what is sent.
+//! The result of a command ([`Done`] or [`Stop`]) and its [`Answer`]. The service sends exactly the bytes that it records.
 
 use std::time::Duration;
 
@@ -24,7 +23,7 @@ pub struct Done {
     pub path: String,
     /// The order that the command is about, where there is one.
     pub order_id: Option<String>,
-    /// Whether the command is carried on elsewhere: its operation is then `processing`, else `succeeded`.
+    /// Whether the command enqueued a message: its operation is then `processing`, else `succeeded`.
     pub has_message: bool,
 }
 
@@ -126,7 +125,7 @@ pub enum Answer {
         /// Whether the rules said no.
         refused: bool,
     },
-    /// An earlier call did; this is its answer again.
+    /// The recorded answer of an earlier call.
     Replay {
         /// What was recorded.
         recorded: Recorded,
@@ -147,7 +146,7 @@ pub enum Answer {
 }
 
 impl Answer {
-    /// What was recorded, for a part of this program that has asked.
+    /// The recorded answer, for callers inside this program.
     ///
     /// # Errors
     /// The problem where nothing was recorded for this request; 503 while a rival is in progress.

@@ -48,8 +48,8 @@ pub fn insert(db: &mut Db, call: &Call) -> Result<db::Instant, Fault> {
     Ok(now)
 }
 
-/// Diesel does not tell a lock time-out from other errors (SQLSTATE 55P03 has no kind, and messages are localised), but a
-/// lock time-out comes just when the call may wait no longer. `trial_write` removes the doubt.
+/// Treats a database error after the call's deadline as a lock timeout; `trial_write` verifies this guess. Diesel has no error kind for
+/// SQLSTATE 55P03, and the error text is localised.
 pub(crate) fn held(call: &Call, fault: Fault) -> Fault {
     match fault {
         Fault::Database(_) if call.timeout().is_zero() => Fault::ClaimHeld,
@@ -67,8 +67,8 @@ fn insert_key(db: &mut Db, claim: &NewClaim<'_>) -> Result<Option<db::Instant>, 
     Ok(created_at?)
 }
 
-/// Claims a key that nobody else uses, and gives it back. After a wait that was too long this tells a rival that holds the very key
-/// (it succeeds) from a lock elsewhere, a full disk or a database that only reads (it fails).
+/// Claims a random key and rolls back. After a lock timeout, success means that a rival held the caller's key. Failure means another
+/// lock, a full disk or a read-only database.
 ///
 /// # Errors
 /// What keeps the tenant's commands from being written right now.
@@ -83,7 +83,7 @@ pub fn trial_write(db: &mut Db, tenant_id: &str) -> Result<(), Fault> {
 /// Nobody else uses the key of a trial write, so that any wait for it is for a lock elsewhere.
 const TRIAL_WAIT: Duration = Duration::from_millis(100);
 
-/// The claim of a key that was won before, with what was recorded under it.
+/// An earlier claim of the key, with its recorded answer.
 #[derive(Debug, Queryable)]
 pub struct Claim {
     fingerprint: String,
@@ -252,7 +252,7 @@ struct NewOperation {
     remember_until: Option<db::Instant>,
 }
 
-/// Records what became of a claimed command, as the last statement of its transaction, and makes the answer of it.
+/// Records the command's outcome as the last row of the transaction, and returns the answer.
 ///
 /// # Errors
 /// A fault of the command passes through: its transaction is rolled back, and the key is free.
@@ -322,8 +322,8 @@ fn refused(call: &Call, problem: Problem) -> Result<(Recorded, OperationResult),
     Ok((recorded, result))
 }
 
-/// The name of the operation that stands for a key: derived from the scope, so that a caller which lost everything but its
-/// key can name it. 128 bits of a SHA-256 over the length-prefixed parts.
+/// Derives the operation id, so that a client can find the operation by its key alone: 128 bits of a SHA-256 over the length-prefixed
+/// arguments.
 #[must_use]
 pub fn operation_id(tenant_id: &str, client_id: &str, command: &str, key: &str) -> String {
     let mut hash = Sha256::new();

@@ -13,8 +13,7 @@ use crate::json::Json;
 /// Bytes of a digest that are kept: enough that a difference is not missed, too few to search for a value.
 const KEPT_BYTES: usize = 8;
 
-/// The most members that are compared of those that the command does not know, and the most bytes of their names: a body
-/// that is not valid cannot make the record long.
+/// Limits on the number of unknown members and the length of their names, so that an invalid body cannot inflate the record.
 const MAX_UNKNOWN: usize = 20;
 const MAX_UNKNOWN_NAME: usize = 64;
 

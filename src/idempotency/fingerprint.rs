@@ -24,11 +24,11 @@ pub struct Intent {
     pub if_match: Option<String>,
     /// The value of `If-None-Match`.
     pub if_none_match: Option<String>,
-    /// The table of the body, which says what of it is content.
+    /// The schema that normalises the body.
     pub table: &'static Object,
     /// The body as it was parsed; an empty body is `{}` where the command allows it.
     pub body: Json,
-    /// What of it is content, by the table. It is needed more than once.
+    /// The normalised body, computed once.
     pub normal: Json,
 }
 

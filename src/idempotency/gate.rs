@@ -34,7 +34,7 @@ impl Default for Waiters {
 enum Holder {
     #[default]
     Unknown,
-    /// The database has given it to the call that has the permit.
+    /// The call that holds the permit has claimed the key.
     Claimed,
     /// A rival in another process was found to hold it, at this moment.
     HeldElsewhere(Instant),
@@ -83,7 +83,7 @@ impl Permit {
         self.member.queue.set_holder(Holder::HeldElsewhere(Instant::now()));
     }
 
-    /// Says that the key has an answer. Those who wait, and those who come while they are here, read it side by side.
+    /// Opens the gate: the key has an answer, which all rivals may now read concurrently.
     pub fn answered(&self) {
         self.member.queue.semaphore.close();
     }

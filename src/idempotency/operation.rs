@@ -1,5 +1,5 @@
-//! What happens to an operation after its command has committed: the end that another command, the relay or a person
-//! gives it, and the way to a person and back. A final state never changes.
+//! The status of an operation after its command has committed. The relay, a person or another command changes the status until it is
+//! final.
 
 use diesel::prelude::*;
 
@@ -34,7 +34,7 @@ impl Status {
     }
 }
 
-/// A forgotten operation is not there for anybody, whether or not the cleaner has been.
+/// Hides forgotten operations, even before the cleaner deletes them.
 #[diesel::dsl::auto_type]
 pub(crate) fn remembered() -> _ {
     operations::remember_until.is_null().or(operations::remember_until.gt(db::Clock.nullable()))

@@ -26,7 +26,7 @@ pub struct Attempt {
     pub detail: Option<String>,
 }
 
-/// Writes down that an attempt of each of these messages begins, whose rows count it already.
+/// Inserts an attempt for each message. The caller has already incremented `outbox.attempts`.
 pub(super) fn begin(db: &mut Db, tenant_id: &str, message_ids: &[String], now: db::Instant) -> Result<(), Fault> {
     on_db!(db, conn => PlannedAnew(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
@@ -44,7 +44,7 @@ pub(super) fn begin(db: &mut Db, tenant_id: &str, message_ids: &[String], now: d
     Ok(())
 }
 
-/// Writes down how the attempts of these messages ended that are under way, one of each.
+/// Records the outcome of each message's running attempt.
 pub(super) fn end(
     db: &mut Db,
     (tenant_id, message_ids): (&str, &[String]),
@@ -66,7 +66,7 @@ pub(super) fn end(
     Ok(())
 }
 
-/// The attempts of these messages, the first first.
+/// The attempts of these messages, oldest first.
 pub fn of_messages(db: &mut Db, tenant_id: &str, message_ids: &[String]) -> Result<Vec<Attempt>, Fault> {
     let rows = on_db!(db, conn => attempts::table
         .filter(attempts::tenant_id.eq(tenant_id))

@@ -1,4 +1,4 @@
-//! What people decided about a delivery, and what was decided for them: who, when and why, for those who ask later.
+//! The audit log: who decided what about a message, when and why.
 
 use diesel::prelude::*;
 

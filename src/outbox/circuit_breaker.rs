@@ -27,7 +27,7 @@ pub(super) enum Breaker {
     HalfOpen,
 }
 
-/// The breaker of a connection. A pause that ends later than the longest one could is none: a clock was wrong when it began.
+/// The breaker of a connection. Ignores a pause that ends more than `max_delay` from now: a wrong clock set that pause.
 pub(super) fn of(connection: &Connection, max_delay: Duration, now: db::Instant) -> Breaker {
     let is_open = connection.paused_until.is_some_and(|until| until > now && until <= now + max_delay);
     if is_open {
@@ -39,7 +39,7 @@ pub(super) fn of(connection: &Connection, max_delay: Duration, now: db::Instant)
     }
 }
 
-/// What the breaker goes by, as the row of the connection has it.
+/// The breaker's state, stored in the connection's row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Count {
     /// Failures in a row; those of a half-open breaker among them, one for each message that tried.
@@ -74,7 +74,7 @@ fn count(attempt: Attempt<'_>, before: Count, retry: &RetryPolicy, random: u64, 
             return Count { paused_until: before.paused_until.max(wished.map(|pause| now + pause)), ..before };
         }
         Outcome::Misconfigured => before.failures.saturating_add(1).max(OPENS_AFTER),
-        // One message that fails again with an unknown outcome is the more likely cause itself.
+        // Repeated unknown outcomes point to the message, not to the connection.
         Outcome::Unknown if again => before.failures,
         // An ERP that says when to come back is not dead.
         _ if wished.is_some() => before.failures.saturating_add(1).min(before.failures.max(OPENS_AFTER - 1)),
@@ -86,7 +86,7 @@ fn count(attempt: Attempt<'_>, before: Count, retry: &RetryPolicy, random: u64, 
     Count { failures, paused_until: pause.max(asked_for) }
 }
 
-/// Counts attempts, one after the other, and returns the connection as it is then. Nothing is written while it does as before.
+/// Counts the attempts in sequence and returns the updated connection. Writes the row only if the breaker changed.
 pub(super) fn report(
     db: &mut Db,
     connection: Connection,
@@ -95,7 +95,7 @@ pub(super) fn report(
     now: db::Instant,
 ) -> Result<Connection, Fault> {
     let stored = Count { failures: connection.failures, paused_until: connection.paused_until };
-    // A pause that a wrong clock has set is none.
+    // Ignore a pause set by a wrong clock.
     let max_delay = now + policy.max_delay;
     let mut after = Count { paused_until: stored.paused_until.filter(|until| *until <= max_delay), ..stored };
     let mut why = (connection.pause_outcome, connection.pause_reason.clone());

@@ -1,5 +1,4 @@
-//! Connects a tenant, for the first time or to another place. What may have arrived at the place before is never sent to the new
-//! one without a person.
+//! Creates or changes a connection. A message that may have reached the old address goes to the new one only if a person allows it.
 
 use std::time::Duration;
 
@@ -24,14 +23,14 @@ pub fn connect(db: &mut Db, wanted: &Connection) -> Result<usize, Fault> {
         let now = db.now()?;
         let its_messages =
             || outbox::tenant_id.eq(&wanted.tenant_id).and(outbox::destination.eq_any(wanted.destination.sharing()));
-        // What is under way goes to the place before, whatever comes of it.
+        // Leased messages may still reach the old address.
         on_db!(&mut *db, conn => diesel::update(outbox::table
             .filter(its_messages())
             .filter(outbox::state.eq(State::Leased)))
             .set(outbox::elsewhere.eq(1))
             .execute(conn))?;
         if wanted.kind == NO_ERP {
-            // It ends now, and not after the pause of a try that will not be.
+            // No retry will follow, so skip the backoff.
             on_db!(&mut *db, conn => diesel::update(outbox::table
                 .filter(its_messages())
                 .filter(outbox::state.eq(State::Waiting)))

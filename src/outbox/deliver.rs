@@ -10,7 +10,7 @@ use crate::db;
 use crate::erp::Verification;
 use crate::idempotency::Retention;
 
-/// What a destination does. Nothing here tries twice: the relay alone decides that. Each request ends by `until`.
+/// Looks up and sends messages at one destination. Only the relay retries. Each request ends by `until`.
 pub(super) trait Transport: Sync {
     /// A message as this destination needs it.
     type Message: Send + Sync;
@@ -67,14 +67,14 @@ pub(super) struct DeliveryPolicy {
 /// The most characters of the ERP's number of an order that are stored: every list of orders shows that number.
 const MAX_REFERENCE: usize = 255;
 
-/// What an attempt came to.
+/// The result of an attempt.
 #[derive(Clone, Debug)]
 pub(super) struct Report {
     /// What the other side said; or why it was not asked.
     pub(super) answer: Result<Receipt, Failure>,
-    /// Since when the other side may have the message without our knowing. `None`: it surely has, or surely has not.
+    /// Since when the outcome is unknown. `None`: the outcome is certain.
     pub(super) unknown_since: Option<db::Instant>,
-    /// Before this moment a look cannot say more than it has said.
+    /// The end of the settle window: do not retry earlier.
     pub(super) not_before: Option<db::Instant>,
     /// Nobody but a person can find out.
     pub(super) ask_a_person: bool,
@@ -85,7 +85,7 @@ impl Report {
         Report { answer, unknown_since, not_before: None, ask_a_person: false }
     }
 
-    /// The report of an answer that came at `now`. `before` is the doubt that there was, where the answer says nothing about it.
+    /// The report of an answer received at `now`. `before` is the earlier `unknown_since`, kept if this request had no effect.
     fn of(answer: Result<Receipt, Failure>, before: Option<db::Instant>, now: db::Instant) -> Report {
         let unknown_since = match &answer {
             Ok(_) | Err(Failure::Refused(_)) => None,
@@ -151,7 +151,7 @@ impl Time<'_> {
     }
 }
 
-/// Attempts to deliver a message that was leased at a moment: by the database's clock `leased.leased_at`, by this machine's `leased_at`.
+/// Makes one delivery attempt. `leased_at` is the start of the lease by this machine's clock; `leased.leased_at` is the database's time.
 pub(super) async fn deliver<T: Transport>(
     transport: &T,
     leased: &Leased,
@@ -188,15 +188,14 @@ pub(super) async fn deliver<T: Transport>(
     check_refusal(report, verification, window_ends, leased)
 }
 
-/// Whether the ERP may know a message that is new here: a copy of the database was brought back, and a shop sends again what the copy
-/// lacks. Where the ERP can be asked, it is, for as long as clients repeat their requests.
+/// Whether even a new message needs a look-up. After a restore from a backup, shops resend lost orders that the ERP may already have.
+/// This applies for one replay window.
 fn needs_look_after_restore(leased: &Leased, verification: Verification, policy: &DeliveryPolicy) -> bool {
     matches!(verification, Verification::LookThenSend | Verification::LookAndWait)
         && leased.restored_at.is_some_and(|at| leased.leased_at < at + policy.retention.replay_window)
 }
 
-/// Removes the doubt about an earlier attempt. `Ok` allows sending, and says since when there is still a doubt; `Err` is the end of
-/// this attempt.
+/// Checks whether an earlier attempt arrived. `Ok` allows sending and holds the new `unknown_since`. `Err` ends this attempt.
 async fn look_first<T: Transport>(
     transport: &T,
     message: &T::Message,
@@ -249,8 +248,8 @@ async fn advance<T: Transport>(
     }
 }
 
-/// Whether a refusal is the last word. After an unknown outcome an earlier request may have been taken all the same, or may
-/// still be in progress: then it takes a look that counts, or a person, to say that the other side does not have it.
+/// Decides whether a refusal is final. After an unknown outcome, an earlier request may have succeeded or may still run. Only a look-up
+/// after the settle window, or a person, can rule that out.
 fn check_refusal(
     report: Report,
     verification: Verification,

@@ -1,4 +1,4 @@
-//! The look for what is due, once a tick.
+//! Polls for due messages, once a tick.
 
 use std::time::Duration;
 

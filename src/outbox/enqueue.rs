@@ -128,8 +128,8 @@ pub fn enqueue_mail(db: &mut Db, cause: Cause<'_>, order: &OrderRow, mail: &Json
     )
 }
 
-/// Enqueues a message for the shop that sold an order, behind those that wait already. `false`, and nothing is written, where nobody has
-/// connected that shop: it may ask for itself.
+/// Enqueues a message for the shop that sold the order. Returns `false` and writes nothing if that shop has no connection; such a shop
+/// can poll.
 pub fn tell_shop(
     db: &mut Db,
     cause: Cause<'_>,
@@ -147,9 +147,8 @@ pub fn tell_shop(
     Ok(true)
 }
 
-/// Enqueues the message that hands a whole order over. Whatever version it is of, it comes before all else that is told of the
-/// order: a payment that waits for the hand-over waits for the one that replaces it, too. `false`, and nothing is written, where
-/// the tenant has no ERP.
+/// Enqueues the hand-over of an order. A hand-over always takes the first position, so a waiting payment also follows a replacement.
+/// Returns `false` and writes nothing if the tenant has no ERP.
 pub fn enqueue_order(
     db: &mut Db,
     cause: Cause<'_>,
@@ -372,9 +371,8 @@ pub fn repeat(db: &mut Db, cause: Cause<'_>, message_id: &str) -> Result<(), Fau
     db.insert(outbox::table, row)
 }
 
-/// Removes the messages of operations that are forgotten, inside the caller's transaction; the same key may name the same
-/// operation anew. One that is still to be delivered stays, and goes on without an operation. Only a version of the program that
-/// called operations final before their messages can have left such a one.
+/// Deletes the messages of forgotten operations in the caller's transaction, because a reused key gets the same operation id. An open
+/// message stays, without an operation. Only older versions of the program left such messages.
 pub fn forget(db: &mut Db, tenant_id: &str, operation_ids: &[String]) -> Result<(), Fault> {
     let open = State::open();
     on_db!(&mut *db, conn => diesel::update(outbox::table

@@ -52,7 +52,7 @@ pub struct Leased {
     pub tenant_id: String,
     /// Its stable name, the same in every attempt.
     pub message_id: String,
-    /// The operation that goes on with it.
+    /// The operation of the message.
     pub operation_id: String,
     /// What it tells.
     pub kind: Kind,
@@ -109,11 +109,11 @@ struct Due {
     trace_id: String,
 }
 
-/// What the index `outbox_by_due` holds. A database uses it only for a statement that says the same.
+/// The predicate of the partial index `outbox_by_due`. A query must repeat it to use the index.
 pub(super) const PENDING: &str = "outbox.state IN ('waiting', 'leased')";
 
-/// Leases what is due of a tenant to a destination, with the connection to send it by. Nothing while its circuit breaker is open,
-/// and never more than the terms allow, whatever other relays there are.
+/// Leases a tenant's due messages to one destination, and returns them with the connection. Respects the circuit breaker, and the
+/// parallel limit over all relays.
 pub fn lease(
     db: &mut Db,
     tenant_id: &str,
@@ -181,7 +181,7 @@ fn correct_times(db: &mut Db, connection: &Connection, leasing: LeasePolicy, now
     Ok(found > 0)
 }
 
-/// The end of every lease of the connection, whatever shares it: of those that run, and of those whose relay did not come back.
+/// The end times of all leases on the connection, running or expired.
 fn ends_of_leases(db: &mut Db, connection: &Connection) -> Result<Vec<db::Instant>, Fault> {
     let ends = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(&connection.tenant_id))
@@ -265,7 +265,7 @@ fn held_up(db: &mut Db, connection: &Connection, found: &[Due]) -> Result<Vec<St
     Ok(waits.map(|due| due.message_id.clone()).collect())
 }
 
-/// Writes down what is known of the attempt of a relay that did not come back.
+/// Records the attempt of an expired lease as unknown.
 fn take_over(db: &mut Db, connection: &Connection, due: Due) -> Result<Due, Fault> {
     // Nobody knows what the lost relay did. It may have sent the message to the ERP at any time until its lease ended,
     // so the doubt begins at that end.
@@ -314,7 +314,7 @@ fn begin(
             // A person's permission to send again is valid for this attempt only: if the relay dies, it may have used
             // the permission.
             outbox::resend_asked.eq(0),
-            // What surely has not arrived anywhere begins anew here.
+            // Clear `elsewhere` if no outcome is unknown.
             outbox::elsewhere.eq(case_when(outbox::unknown_since.is_null(), 0.into_sql::<Integer>())
                 .otherwise(outbox::elsewhere)),
         ))

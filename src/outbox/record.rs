@@ -22,8 +22,7 @@ use crate::order::rows;
 /// How long this waits for a rival that changes the same order.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
 
-/// How often a database that does not take an attempt is asked. After that the lease ends, and the next relay finds the order at the
-/// ERP.
+/// How often the relay tries to record an attempt. After that the lease expires, and the next relay treats the outcome as unknown.
 const TRIES: u32 = 100;
 
 /// The pause between two tries.
@@ -69,7 +68,7 @@ pub(super) fn commit_attempts(
         let leased = leasing.map(|leasing| lease::take(db, &connection, leasing, now)).transpose()?;
         Ok(Committed { lost, next: leased.map(|leased| (connection, leased)) })
     })?;
-    // Only now: what is rolled back did not happen.
+    // Log only after the commit.
     if let Some((before, after)) = change {
         connection::log_breaker(&before, &after);
     }
@@ -84,7 +83,7 @@ fn record<'a>(
     policy: &DeliveryPolicy,
     now: db::Instant,
 ) -> Result<(Vec<&'a FinishedAttempt>, Vec<&'a FinishedAttempt>), Fault> {
-    // The orders before their messages, as every command does.
+    // Lock orders before messages, as every command does.
     let order_ids: Vec<&str> = ended.iter().map(|ended| ended.leased.order_id.as_str()).collect();
     let orders = rows::lock_all(db, tenant_id, &order_ids)?;
     let mut plans = Vec::new();
@@ -201,8 +200,8 @@ pub(super) async fn record_alone(
         let recorded = pool.run_for(&queue.0, move |db| commit_attempts(db, &key, &[attempt], &policy, None)).await;
         tries_left -= 1;
         match recorded {
-            // A record whose COMMIT is in doubt is tried again like the others: the lease's token decides. One that did
-            // arrive then looks like a lost lease, which harms nobody.
+            // Retry after an unknown COMMIT, too: the lease token prevents a second write. A successful COMMIT then looks like a lost
+            // lease, which is harmless.
             Err(fault) if is_transient(&fault) && tries_left > 0 => {
                 let Leased { number, message_id, .. } = &ended.leased;
                 log::warn!("attempt {number} of {message_id} is not written down yet: {fault}");

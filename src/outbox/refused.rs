@@ -32,7 +32,7 @@ pub fn give_up(tx: &mut Tx<'_>, refused: &OrderRow) -> Result<(), Fault> {
     rows::change(tx.db, &tx.call.tenant_id, refused, &change, tx.now)
 }
 
-/// What was to be told of the order when the ERP refused it waited for a person, and now goes on behind the order.
+/// Requeues the messages that became dead letters when the ERP refused their order.
 fn release_held_back(tx: &mut Tx<'_>, refused: &OrderRow) -> Result<(), Fault> {
     let tenant_id = tx.call.tenant_id.as_str();
     let released = enqueue::move_all(tx.db, (tenant_id, &refused.order_id), State::DeadLetter, State::Waiting)?;

@@ -23,7 +23,7 @@ use crate::db::{Fault, Pool};
 use crate::idempotency::Retention;
 use crate::metrics::Metrics;
 
-/// Brings messages to the ERP and mails to the mail server, for every tenant that has them.
+/// Delivers the messages of all tenants to ERPs, mail servers and shops.
 #[allow(missing_debug_implementations, reason = "the pool and the gateways have no Debug")]
 pub struct Relay {
     pool: Pool,
@@ -230,8 +230,7 @@ impl Relay {
         }
     }
 
-    /// The leased messages with their transport. `asked_at` is when the leases were asked for: by this machine's clock they are a little shorter
-    /// than by the database's.
+    /// Pairs leased messages with their transport. Leases count from `asked_at`, so they end slightly earlier here than in the database.
     fn jobs(&self, leased: Option<(Connection, Vec<Leased>)>, asked_at: Instant) -> Vec<Job> {
         let Some((connection, leased)) = leased else { return Vec::new() };
         let transport = self.destinations.open(&connection);

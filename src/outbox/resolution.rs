@@ -35,8 +35,7 @@ pub struct Target {
     is_refused: bool,
 }
 
-/// Finds the operation of this id, which is unresolved or handed over an order that the ERP refused, and locks its order as everybody
-/// does who changes it.
+/// Finds an operation that is unresolved or whose order the ERP refused, and locks the order.
 ///
 /// # Errors
 /// `OperationNotFound` or `OperationNotUnresolved`, or a [`Fault`].
@@ -50,7 +49,7 @@ pub fn lock_undecided(tx: &mut Tx<'_>, operation_id: &str) -> Result<Target, Sto
         }
         None => None,
     };
-    // Only behind the lock the state stands still.
+    // Read again, now under the lock.
     let (status, _) = read(tx, operation_id)?.ok_or_else(not_found)?;
     let is_refused = order.as_ref().is_some_and(|order| order.is_refused() && order.operation_id == operation_id);
     let Some(order) = order.filter(|_| is_refused || status == Status::Unresolved) else {
@@ -185,8 +184,7 @@ fn undelivered(db: &mut Db, tenant_id: &str, operation_id: &str) -> Result<Optio
     Ok(found?)
 }
 
-/// Moves a dead letter to where a person wants it. One that is to be tried again has a new budget, and is sent even where nobody can
-/// look whether it arrived, and to another ERP than before.
+/// Applies a person's decision to a dead letter. A retry gets a new budget, and may be sent without a look-up or to a different ERP.
 fn move_message(
     db: &mut Db,
     (tenant_id, message_id): (&str, &str),

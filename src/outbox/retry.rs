@@ -1,5 +1,5 @@
-//! What follows an attempt: another one after a pause, the end, or a dead letter, which waits for a person. A pure function of what the
-//! attempt came to, of what was spent, and of a random number.
+//! Decides what follows an attempt: a retry, a final state, or a dead letter. A pure function of the report, the retry budget and a
+//! random number.
 
 use std::time::Duration;
 
@@ -14,9 +14,9 @@ use crate::db::{self, Fault};
 /// Where a message is after an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// Where it is.
+    /// The new state.
     pub state: State,
-    /// When it is tried next, where it waits.
+    /// When a waiting message is due.
     pub next_attempt_at: db::Instant,
     /// Since when the other side may have it; `None`: it surely has not, or nobody asks any more.
     pub unknown_since: Option<db::Instant>,
@@ -36,7 +36,7 @@ pub(super) fn plan(report: &Report, leased: &Leased, retry: &RetryPolicy, random
         Err(Failure::NoDestination) => in_state(State::Withdrawn),
         // The message is not to blame, so it keeps its whole budget. It is tried again when the circuit breaker lets it.
         Err(Failure::Misconfigured(_)) if leased.destination != Destination::Refunds => in_state(State::Waiting),
-        // The connection may be well, and only the right to make credit notes be missing. So only the refund waits.
+        // Perhaps only the permission for credit notes is missing, so only the refund waits.
         Err(Failure::Misconfigured(_)) => {
             let pause = probe_after(retry, leased.number.unsigned_abs(), random);
             Plan { next_attempt_at: now + pause, ..in_state(State::Waiting) }
@@ -55,18 +55,17 @@ pub(super) fn plan(report: &Report, leased: &Leased, retry: &RetryPolicy, random
     }
 }
 
-/// Whether a message has no attempt left, counted at its lease. Its time does not count here: it may be over only because no
-/// relay was there.
+/// Whether the message had used all its attempts before this lease. Ignores the time budget, which also runs out while no relay runs.
 pub(super) fn is_spent(leased: &Leased, retry: &RetryPolicy) -> bool {
     u32::try_from(leased.spent).unwrap_or_default() >= retry.attempts
 }
 
-/// Whether a message that failed once more, as its `spent`th attempt that counts, has another.
+/// Whether the retry budget allows another attempt after `spent` failures.
 fn has_another(retry: &RetryPolicy, spent: u32, since: db::Instant, now: db::Instant) -> bool {
     spent < retry.attempts && (now - since).to_std().unwrap_or_default() < retry.budget
 }
 
-/// Not before the pause is over, not before the ERP wants it (within the cap), and not before a look can say anything.
+/// The next attempt waits for the backoff, the capped `Retry-After`, and the settle window.
 fn next_attempt(report: &Report, retry: &RetryPolicy, spent: u32, random: u64, now: db::Instant) -> db::Instant {
     let mut pause = backoff(retry, spent, random);
     if let Some(wished) = wished_pause(&report.answer, retry) {
@@ -81,14 +80,14 @@ pub(super) fn wished_pause(answer: &Result<Receipt, Failure>, retry: &RetryPolic
     Some((*wished).min(retry.cap)).filter(|wished| !wished.is_zero())
 }
 
-/// The pause after so many failures in a row, 1 or more: between nothing and twice the pause of the failure before, but
-/// never over the cap ("full jitter"), so that what failed together does not come back together.
+/// Exponential backoff with full jitter: a random pause up to `base * 2^(failures - 1)`, at most `cap`. The jitter spreads the retries of
+/// messages that failed together.
 pub(super) fn backoff(retry: &RetryPolicy, failures: u32, random: u64) -> Duration {
     Duration::from_millis(random % most_millis(retry, failures).saturating_add(1))
 }
 
-/// The pause before one tries whether the other side works again: as [`backoff`], and half of the most at least. Else a few short draws
-/// in a row would let a fault of three seconds end in a pause of thirty.
+/// The pause before a probe: [`backoff`], but at least half of its upper limit. Otherwise several quick probes could turn a three-second
+/// outage into a thirty-second pause.
 pub(super) fn probe_after(retry: &RetryPolicy, failures: u32, random: u64) -> Duration {
     backoff(retry, failures, random).max(Duration::from_millis(most_millis(retry, failures) / 2))
 }

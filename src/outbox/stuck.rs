@@ -68,13 +68,13 @@ pub struct Tally {
     pub oldest: Option<db::Instant>,
 }
 
-/// What the index `operations_unresolved` holds. A database uses it only for a statement that says the same.
+/// The predicate of the partial index `operations_unresolved`. A query must repeat it to use the index.
 pub(crate) const UNRESOLVED: &str = "operations.status = 'unresolved'";
 
 /// What the index `orders_refused` holds.
 const REFUSED: &str = "orders.status = 'rejected' AND orders.given_up_at IS NULL";
 
-/// How much of a tenant's waits for people, what shops have sent included.
+/// Counts a tenant's stuck entries, including those of the inbox.
 pub fn tally(db: &mut Db, tenant_id: &str) -> Result<Tally, Fault> {
     let (unresolved, since): (i64, Option<db::Instant>) = on_db!(&mut *db, conn => operations::table
         .filter(operations::tenant_id.eq(tenant_id))
@@ -102,7 +102,7 @@ pub fn refunds(db: &mut Db, tenant_id: &str) -> Result<i64, Fault> {
     Ok(unresolved + shop::delivery::only_refunds(db, tenant_id)?)
 }
 
-/// At most `limit` of what waits for people of a tenant, the newest first, behind the place `after`.
+/// Up to `limit` stuck entries of a tenant after the cursor `after`, newest first.
 pub fn list(db: &mut Db, tenant_id: &str, after: Option<&StuckCursor>, limit: i64) -> Result<Vec<Stuck>, Fault> {
     read(db, tenant_id, Part { after, order_id: None, limit })
 }

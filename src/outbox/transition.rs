@@ -1,6 +1,6 @@
-//! What the new state of a message does to its order and its operation. The relay calls this after an attempt, and a command after a
-//! person has decided about a dead letter. A hand-over makes its order `confirmed` or `rejected`; a cancel makes it `cancelled`, or `confirmed`
-//! again. What a customer or a shop is told changes no order.
+//! Updates the order and the operation after an attempt, or after a person's decision about a dead letter. A hand-over makes its order
+//! `confirmed` or `rejected`; a cancel makes the order `cancelled`, or `confirmed` again. Messages to customers and shops change no
+//! order.
 
 use super::{Kind, State, enqueue, ordering};
 use crate::connection::Destination;
@@ -160,10 +160,9 @@ impl Context<'_> {
         rows::change(self.db, self.tenant_id, self.order, &change, self.now)
     }
 
-    /// The order will not be in the ERP. A cancel that waited for it has what it wanted, and nothing more is to be told;
-    /// else payments that waited for it become a matter for a person, until another hand-over follows. What was reserved for
-    /// the order stays reserved: a corrected order may take its place, and only the shop knows whether one will. An order that no
-    /// person gave up waits for one.
+    /// The ERP will not get the order. A waiting cancel succeeds, and the other messages are withdrawn. Without a cancel, waiting
+    /// payments become dead letters until the next hand-over. Stock stays reserved, because the shop may send a corrected order. Without
+    /// `given_up_at`, the order waits for a person.
     fn reject_order(&mut self, given_up_at: Option<db::Instant>) -> Result<(), Fault> {
         if self.order.status == order::Status::Cancelling {
             let rest = enqueue::withdraw_rest(self.db, self.tenant_id, &self.order.order_id)?;

@@ -36,7 +36,7 @@ enum Program {
 }
 
 impl ToShop {
-    /// Opens the way of a connection, without asking the shop.
+    /// Builds the transport without contacting the shop.
     pub fn open(gateways: &Gateways, connection: &Connection) -> Result<ToShop, Failure> {
         match connection.kind.as_str() {
             NO_ERP => Err(Failure::NoDestination),
@@ -168,7 +168,7 @@ impl Woocommerce {
         })
     }
 
-    /// The requests that are missing for the shop to show what the message tells, and the path with which they begin.
+    /// Returns the base path, and the writes that the shop still needs for this message.
     async fn missing(&self, message: &Outgoing) -> Result<(String, Vec<Write>), Failure> {
         let order_id = order_id(message)?;
         if message.notice == Notice::OrderCancelled {
@@ -246,7 +246,7 @@ impl Woocommerce {
             (401, _) | (403, Some(_)) => {
                 Err(Failure::Misconfigured(format!("{}; the key needs the permission Read/Write", detail())))
             }
-            // Without JSON it is a firewall that speaks.
+            // A 4xx without JSON comes from a firewall.
             (408 | 429 | 503, _) | (400..=499, None) => {
                 Err(Failure::Unavailable { detail: detail(), retry_after: retry_after(&answer.headers, now) })
             }
