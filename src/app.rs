@@ -257,7 +257,7 @@ async fn write_used_keys(state: &AppState) {
 /// Starts the cleaner, where it is on.
 fn start_cleaner(state: &AppState, metrics: Arc<Metrics>) -> Option<rt::task::JoinHandle<()>> {
     let interval = state.config.cleaner_interval?;
-    let cleaner = Cleaner::new(state.pools.beside(&state.config.database));
+    let cleaner = Cleaner::new(state.pools.background(&state.config.database));
     Some(rt::spawn(cleaner.run(interval, metrics)))
 }
 

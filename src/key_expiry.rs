@@ -53,5 +53,5 @@ pub fn forget_key(db: &mut Db, call: &Call) -> Result<(), Fault> {
         let now = db.now()?;
         forget(db, scope, &[call.key.as_str()], now)
     });
-    forgotten.map(|_| ()).map_err(|fault| claim::held(call, fault))
+    forgotten.map(|_| ()).map_err(|fault| claim::lock_timeout_as_held(call, fault))
 }

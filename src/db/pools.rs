@@ -83,7 +83,7 @@ impl Pools {
     /// For work that goes on beside the requests: on PostgreSQL one further connection, on SQLite the one with which they write. Two
     /// would have to poll for the lock of the file.
     #[must_use]
-    pub fn beside(&self, url: &DatabaseUrl) -> Pool {
+    pub fn background(&self, url: &DatabaseUrl) -> Pool {
         match url {
             DatabaseUrl::Sqlite(_) => self.writes.clone(),
             DatabaseUrl::Postgres(_) => Pool::single(url, self.writes.timeout),

@@ -115,7 +115,7 @@ impl Webhook {
     }
 
     /// Builds the look-up of `reference`, with `id` as `webhook-id`. The signature covers an empty body.
-    fn question(&self, reference: &str, id: &str, now: db::Instant) -> Result<RequestBuilder, Failure> {
+    fn look_up_request(&self, reference: &str, id: &str, now: db::Instant) -> Result<RequestBuilder, Failure> {
         let timestamp = now.and_utc().timestamp();
         let request = self.client.get(self.look_up_url(reference)?);
         Ok(request
@@ -125,7 +125,7 @@ impl Webhook {
     }
 
     async fn look(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
-        let request = self.question(&delivery.reference, &delivery.message_id, delivery.now)?;
+        let request = self.look_up_request(&delivery.reference, &delivery.message_id, delivery.now)?;
         let answer = self.client.send(request.header("traceparent", traceparent(&delivery.trace_id))).await?;
         match answer.status {
             _ if answer.is_page() => Err(failure_of(&answer, delivery.now)),
@@ -216,7 +216,7 @@ impl Gateway for Webhook {
 
     fn ping(&self, now: db::Instant) -> Pending<'_, String> {
         Box::pin(async move {
-            let request = self.question(PING, PING_ID, now)?.timeout(PING_TIMEOUT);
+            let request = self.look_up_request(PING, PING_ID, now)?.timeout(PING_TIMEOUT);
             let answer = self.client.send(request).await?;
             let (status, looks_up) = (answer.status, self.unknown_outcome == UnknownOutcome::Lookup);
             let wrong = |text: &str| Err(Failure::Misconfigured(format!("the ERP answered {status}: {text}")));

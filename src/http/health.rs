@@ -4,7 +4,6 @@ use std::time::Instant;
 
 use actix_web::{HttpRequest, HttpResponse, web};
 use serde_json::json;
-use tokio::sync::Mutex;
 use utoipa::openapi::schema::ObjectBuilder;
 
 use super::answer::{ProblemError, problem_of};
@@ -50,9 +49,6 @@ pub static READY: Read = Read {
 fn state(word: &str) -> ObjectBuilder {
     ObjectBuilder::new().property("status", one_of(&[word], "The one word of a good answer.")).required("status")
 }
-
-/// The last look at the database: when it began, and what it found.
-pub(super) type Readiness = Mutex<Option<(Instant, Result<(), Problem>)>>;
 
 /// A look writes, and anybody may ask. So one look answers all who asked before it began.
 async fn ready(request: HttpRequest, state: web::Data<AppState>) -> Result<HttpResponse, ProblemError> {

@@ -7,7 +7,6 @@ use actix_web::http::header::TRANSFER_ENCODING;
 use actix_web::web::Bytes;
 use actix_web::{HttpRequest, HttpResponse};
 
-use super::health::Readiness;
 use super::limit::Limit;
 use super::watch::Watch;
 use super::{body, outgoing};
@@ -18,6 +17,9 @@ use crate::config::Config;
 use crate::db::{Db, Fault, OpenError, Pools};
 use crate::problem::{Code, Problem};
 use crate::share::{Share, Shares};
+
+/// The last look at the database: when it began, and what it found.
+pub(super) type Readiness = tokio::sync::Mutex<Option<(std::time::Instant, Result<(), Problem>)>>;
 
 /// What every handler works with.
 #[allow(missing_debug_implementations, reason = "the pools have no Debug")]

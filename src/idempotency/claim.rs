@@ -42,7 +42,7 @@ pub fn insert(db: &mut Db, call: &Call) -> Result<db::Instant, Fault> {
         fingerprint: call.fingerprint.as_str(),
         operation_id: &call.operation_id,
     };
-    let inserted = insert_key(db, &claim).map_err(|fault| held(call, fault))?;
+    let inserted = insert_key(db, &claim).map_err(|fault| lock_timeout_as_held(call, fault))?;
     let now = inserted.ok_or_else(|| Fault::AlreadyExists("the claim".to_owned()))?;
     call.permit.claimed();
     Ok(now)
@@ -50,7 +50,7 @@ pub fn insert(db: &mut Db, call: &Call) -> Result<db::Instant, Fault> {
 
 /// Treats a database error after the call's deadline as a lock timeout; `trial_write` verifies this guess. Diesel has no error kind for
 /// SQLSTATE 55P03, and the error text is localised.
-pub(crate) fn held(call: &Call, fault: Fault) -> Fault {
+pub(crate) fn lock_timeout_as_held(call: &Call, fault: Fault) -> Fault {
     match fault {
         Fault::Database(_) if call.timeout().is_zero() => Fault::ClaimHeld,
         other => other,

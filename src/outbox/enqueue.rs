@@ -51,17 +51,17 @@ pub fn enqueue_notice(
     order: &OrderRow,
     content: &[(&str, &Json)],
 ) -> Result<bool, Fault> {
-    let is_heard = is_heard_of(db, cause, order)?;
-    if is_heard {
+    let is_wanted = goes_to_erp(db, cause, order)?;
+    if is_wanted {
         let to = if notice == Notice::RefundCreated { Destination::Refunds } else { Destination::Erp };
         append(db, cause, (Kind::Erp(notice), to), (&order.order_id, &order.reference, order.version + 1), content)?;
     }
-    Ok(is_heard)
+    Ok(is_wanted)
 }
 
 /// Whether the ERP gets messages about this order. It does not if its kind is `none`, or was `none` when the order came: such an order is
 /// `accepted`, and has no open hand-over.
-fn is_heard_of(db: &mut Db, cause: Cause<'_>, order: &OrderRow) -> Result<bool, Fault> {
+fn goes_to_erp(db: &mut Db, cause: Cause<'_>, order: &OrderRow) -> Result<bool, Fault> {
     Ok(cause.has_erp && (order.status != Status::Accepted || has_open_hand_over(db, cause.tenant_id, &order.order_id)?))
 }
 
