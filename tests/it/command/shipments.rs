@@ -40,6 +40,16 @@ fn shipped(order: &Value) -> Value {
 }
 
 on_both_databases! {
+    async fn the_shipments_of_an_order_name_at_most_two_thousand_items(world: World) {
+        let (warehouse, order_id) = (warehouse(&world), order(&world).await);
+        let crumbs = json!(vec![json!({"lineId": "b", "qty": "0.0001"}); 1_000]);
+        for (name, status) in [("1", 201), ("2", 201), ("3", 409)] {
+            ship(&warehouse, name, &order_id, name, &crumbs).await.expect(status);
+        }
+        ship(&warehouse, "rest", &order_id, "3", &json!([])).await.expect(201);
+        assert_eq!(world.count("shipments"), 3);
+    }
+
     async fn an_order_has_at_most_a_hundred_shipments_and_tells_what_is_open(world: World) {
         let (warehouse, order_id, gram) = (warehouse(&world), order(&world).await, json!([{"lineId": "b", "qty": "0.001"}]));
         for number in (1..100).map(|number| number.to_string()) {
