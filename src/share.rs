@@ -27,7 +27,13 @@ impl Shares {
 
     /// Takes one, after those of the tenant that came before. Bound it with a time-out.
     pub async fn take(&self, tenant_id: &str) -> Share {
-        Share(self.of(tenant_id).acquire_owned().await.expect("the semaphore is never closed"))
+        self.take_many(tenant_id, 1).await
+    }
+
+    /// As [`Shares::take`], `count` at once.
+    pub async fn take_many(&self, tenant_id: &str, count: usize) -> Share {
+        let count = u32::try_from(count.min(self.each)).unwrap_or(u32::MAX);
+        Share(self.of(tenant_id).acquire_many_owned(count).await.expect("the semaphore is never closed"))
     }
 
     /// Takes one where the tenant has not all of its own.
@@ -53,7 +59,8 @@ mod tests {
         let shares = Shares::new(2);
         let (first, _second) = (shares.take("greedy").await, shares.take("greedy").await);
         assert!(shares.try_take("greedy").is_none());
-        let _others = shares.take("other").await;
+        let _others = shares.take_many("other", 2).await;
+        assert!(shares.try_take("other").is_none());
         drop(first);
         assert!(shares.try_take("greedy").is_some());
     }

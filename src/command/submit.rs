@@ -25,6 +25,8 @@ pub struct Service {
     gate: Gate,
     /// Limits how many large bodies are parsed at once.
     large_bodies: Arc<Semaphore>,
+    /// The bytes of the small bodies that a tenant has in memory, parsed.
+    parsed_bytes: Shares,
     /// Where the commands of a tenant wait for a connection.
     places: Shares,
     /// The queue for large bodies. Each holds a connection as long as a hundred small ones.
@@ -54,6 +56,9 @@ pub struct CommandRequest {
 /// Bodies up to this size are parsed on the async thread: a usual order takes tens of microseconds.
 const SMALL_BODY: usize = 32 * 1024;
 
+/// See [`Service::parsed_bytes`]: a thousand usual orders. A hostile body takes sixty times its size once it is parsed.
+const PARSED_BYTES: usize = 2 * 1024 * 1024;
+
 /// Of several requests with one key, only one asks the database. Its wait ends a little earlier than that of the
 /// others, so that they can still be told that the key is in progress.
 const HEAD_START: Duration = Duration::from_millis(100);
@@ -71,6 +76,7 @@ impl Service {
             gate: Gate::default(),
             large_bodies: Arc::new(Semaphore::new(config::cores())),
             places: Shares::new(PLACES * pools.vital().usage().max as usize),
+            parsed_bytes: Shares::new(PARSED_BYTES),
             large_places: Shares::new(1),
             pool_timeout: config.pool_timeout,
             wait_limit: config.wait_limit,
@@ -94,18 +100,21 @@ impl Service {
         let timeout = request.wait.unwrap_or(self.wait_limit).min(self.wait_limit);
         let trace_id = request.trace_id.clone();
         let bytes = request.body.len();
+        let memory = self.parsed_bytes.take_many(&who.tenant_id, bytes.min(SMALL_BODY));
+        let _memory =
+            tokio::time::timeout(self.pool_timeout, memory).await.map_err(|_| Fault::Busy.problem(&trace_id))?;
         let Parsed { intent, fingerprint, member_digests, command } = self.parse::<C>(request).await?;
         let operation_id = claim::operation_id(&who.tenant_id, &who.client_id, C::SPEC.name, key.as_str());
         let mut permit = self.gate.enter(&operation_id, arrived).await;
         if permit.is_err() {
             // Authorise before waiting: the wait would reveal that the key is in use.
             let key_hash = who.key_hash.clone();
-            let request = async {
+            let authorised = async {
                 let _place = self.places.take(&who.tenant_id).await;
                 self.pools.reads.run(move |db| api_key::confirm(db, &key_hash, Some(C::SPEC.scope))).await
             };
-            let request = tokio::time::timeout(self.pool_timeout, request).await.unwrap_or(Err(Fault::Busy));
-            request.map_err(|fault| fault.problem(&trace_id))?;
+            let authorised = tokio::time::timeout(self.pool_timeout, authorised).await.unwrap_or(Err(Fault::Busy));
+            authorised.map_err(|fault| fault.problem(&trace_id))?;
             permit = self.gate.enter(&operation_id, arrived + timeout).await;
         }
         let permit = match permit {
@@ -165,9 +174,14 @@ impl Service {
         if request.body.len() <= SMALL_BODY {
             return parse(request);
         }
-        let _permit = self.large_bodies.acquire().await.expect("the semaphore is never closed");
+        let permit = Arc::clone(&self.large_bodies).acquire_owned().await.expect("the semaphore is never closed");
+        let parsed = tokio::task::spawn_blocking(move || {
+            // The thread keeps the permit: it goes on when the client leaves.
+            let _permit = permit;
+            parse(request)
+        })
+        .await;
         // Propagate a panic to the task that has the trace id.
-        let parsed = tokio::task::spawn_blocking(move || parse(request)).await;
         parsed.expect("parsing does not panic")
     }
 }

@@ -108,6 +108,7 @@ async fn enter<A>(
 where
     A: Future<Output = Result<HttpResponse, Problem>> + 'static,
 {
+    let fields = few(fields)?;
     let Some(who) = signed_in(request, &state).await? else {
         let path = request.uri().path_and_query().map_or("/desk", |path| path.as_str());
         let back = utf8_percent_encode(path, NON_ALPHANUMERIC);
@@ -123,6 +124,13 @@ where
     }
     let (kept, tenant_id) = (state.clone(), who.tenant_id.clone());
     kept.hand_out(&tenant_id, answer(Visit { request: request.clone(), state, who, fields }).await?)
+}
+
+/// Refuses more fields than any page has: each takes memory while its request waits for the database.
+fn few(fields: Vec<(String, String)>) -> Result<Vec<(String, String)>, Problem> {
+    const MOST: usize = 200;
+    let too_many = || Problem::new(Code::MalformedRequest, format!("Send at most {MOST} fields."));
+    Some(fields).filter(|fields| fields.len() <= MOST).ok_or_else(too_many)
 }
 
 /// Checks that a key opens the desk.
@@ -147,7 +155,7 @@ pub async fn read_form(
     let mut payload: Payload = payload.into_inner();
     let form = web::Form::<Vec<(String, String)>>::from_request(request, &mut payload);
     match tokio::time::timeout(state.config.body_timeout, form).await {
-        Ok(Ok(form)) => Ok(form.into_inner()),
+        Ok(Ok(form)) => few(form.into_inner()),
         Ok(Err(_)) => Err(Problem::new(Code::MalformedRequest, "The form cannot be read.")),
         Err(_) => Err(Problem::new(Code::RequestTimeout, "The form did not arrive in time.")),
     }
