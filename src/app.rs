@@ -31,6 +31,9 @@ mod relay_alone;
 
 pub use relay_alone::RelayAlone;
 
+/// How long a stop waits for attempts after the port is closed. One ERP that hangs must not keep all clients out.
+const RELAY_DRAIN: Duration = Duration::from_secs(5);
+
 /// Why the service did not start. Each displays as one line that names what to change.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
@@ -125,7 +128,7 @@ impl App {
         let relaying = self.relay.map(Relaying::start);
         let result = self.server.await;
         if let Some(relaying) = relaying {
-            relaying.stop(self.state.config.drain).await;
+            relaying.stop(self.state.config.drain.min(RELAY_DRAIN)).await;
         }
         watching.abort();
         listening.abort();
