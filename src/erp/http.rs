@@ -86,7 +86,7 @@ impl Client {
             .timeout(timeout)
             .user_agent(concat!("order-service/", env!("CARGO_PKG_VERSION")))
             .build()
-            .expect("the settings are constants and the provider is installed");
+            .expect("the system has root certificates; if not, install ca-certificates");
         Client { http, allow_private }
     }
 
