@@ -35,7 +35,7 @@ fn reasons(world: &World) -> Vec<String> {
 fn figure(world: &World, name: &str) -> Option<i64> {
     let mut readings = Vec::new();
     statements_of(world.database(), |db| {
-        readings = order_service::collector::read(db).expect("the figures can be read")
+        readings = order_service::collector::read(db).expect("the figures can be read");
     });
     readings.iter().find(|reading| reading.figure.name == name).map(|reading| reading.value)
 }

@@ -100,7 +100,7 @@ async fn only_the_other_tenant_stops(world: &World, trouble: &str) {
     shop.get("/readyz").await.expect(200);
     create(&shop, "1").await;
     let arrived = async |count| {
-        eventually(Duration::from_mins(1), "orders", async || (erp.orders().len() == count).then_some(())).await
+        eventually(Duration::from_mins(1), "orders", async || (erp.orders().len() == count).then_some(())).await;
     };
     arrived(1).await;
 
