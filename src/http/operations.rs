@@ -225,7 +225,10 @@ impl Row {
 /// Answers, with `Prefer: wait=N`, only when the operation has changed, is final, or the time is over.
 async fn get(reader: Reader) -> Result<HttpResponse, Problem> {
     let ((mut row, mut delivery), mut response) = (read(&reader).await?, HttpResponse::Ok());
-    if let Some(wait) = prefer::wait(reader.request.headers()).map(|wait| wait.min(MAX_WAIT)) {
+    if let Some(wait) = prefer::wait(reader.request.headers()).map(|wait| wait.min(MAX_WAIT))
+        // A wait is a preference (RFC 7240). A tenant that has too many gets its answer at once, and leaves connections for others.
+        && let Some(_share) = reader.state.long_polls.try_take(&reader.caller.tenant_id)
+    {
         response.insert_header(prefer::applied(wait));
         if !row.status.is_final() {
             let change = reader.state.watch.changed(&reader.caller.tenant_id, &row.operation_id, row.updated_at);

@@ -52,6 +52,8 @@ pub struct AppState {
     answers: Shares,
     /// The tables that a tenant may save at a time.
     pub downloads: Shares,
+    /// The requests of a tenant that may wait for an operation at a time.
+    pub long_polls: Shares,
     /// The contract document with the times of the settings, once somebody has asked for it.
     pub(super) contract: OnceLock<Bytes>,
 }
@@ -77,6 +79,7 @@ impl AppState {
             bodies: Shares::new(LARGE_BODIES),
             answers: Shares::new(LARGE_ANSWERS),
             downloads: Shares::new(DOWNLOADS),
+            long_polls: Shares::new(outgoing::MOST_CONNECTIONS / 5),
             contract: OnceLock::new(),
             config,
         })
