@@ -60,7 +60,8 @@ pub enum NoAnswer {
 }
 
 fn quoted(words: &str) -> String {
-    let words: String = words.chars().take(200).collect();
+    // PostgreSQL stores no U+0000, and the fault would not be shown.
+    let words: String = words.chars().filter(|letter| !letter.is_control()).take(200).collect();
     if words.is_empty() { words } else { format!(" ('{words}')") }
 }
 
