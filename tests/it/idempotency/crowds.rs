@@ -1,7 +1,6 @@
 //! Crowds that no machine has descriptors for: the handlers of the service, called without sockets. A request that waits holds
 //! neither a connection nor a thread, so that the others go on.
 
-use std::cell::Cell;
 use std::future::Future;
 use std::rc::Rc;
 
@@ -13,7 +12,7 @@ use actix_web::{App, rt, web};
 use futures_util::FutureExt;
 use futures_util::future::{LocalBoxFuture, join, join_all};
 use order_service::api_key;
-use order_service::db::Db;
+use order_service::db::{Db, Pool, Pools};
 use order_service::http::{self, AppState, trace};
 use serde_json::{Value, json};
 use tokio::task::unconstrained;
@@ -31,10 +30,22 @@ type Answer = (u16, Value);
 struct Inside {
     database: Database,
     api_key: String,
+    pools: Pools,
     /// Asks, and reads nothing of the answer's body yet.
     ask: Rc<dyn Fn(TestRequest) -> LocalBoxFuture<'static, ServiceResponse>>,
     call: Rc<dyn Fn(TestRequest) -> LocalBoxFuture<'static, Answer>>,
     watching: rt::task::JoinHandle<()>,
+}
+
+/// Keeps every connection of the pool busy until the result is dropped. Else a busy machine serves a crowd as fast as it comes.
+fn occupy(pool: &Pool) -> impl Sized {
+    let one = |_| {
+        let (keep, kept) = std::sync::mpsc::channel::<()>();
+        let mut work = Box::pin(pool.run(move |_| Ok(kept.recv())));
+        assert!(work.as_mut().now_or_never().is_none());
+        (keep, work)
+    };
+    (0..pool.usage().max).map(one).collect::<Vec<_>>()
 }
 
 impl Inside {
@@ -45,6 +56,7 @@ impl Inside {
         let api_key = api_key::issue(&mut db, TENANT, CLIENT, SCOPES).expect("a key can be issued");
         let state = web::Data::new(AppState::open(config).expect("the database opens"));
         let watching = rt::spawn(state.watch.clone().run(state.pools.reads.clone()));
+        let pools = state.pools.clone();
         let app = App::new().app_data(state).wrap(from_fn(trace::middleware)).configure(http::configure);
         let app = Rc::new(init_service(app).await);
         let ask = move |request: TestRequest| {
@@ -65,7 +77,7 @@ impl Inside {
             });
             answer
         };
-        Self { database, api_key, ask, call: Rc::new(call), watching }
+        Self { database, api_key, pools, ask, call: Rc::new(call), watching }
     }
 
     fn post(&self, key: &str) -> impl Future<Output = Answer> + use<> {
@@ -116,27 +128,17 @@ on_both_databases! {
         let other = issue_api_key(&inside.database, "other", CLIENT, SCOPES);
         // From its first order on the crowd is a tenant, and no stranger.
         assert_eq!(inside.post("first").await.0, 201);
-        let ended = Cell::new(0);
-        let crowd = join_all((0..400).map(|number| {
-            let order = inside.post(&format!("crowd-{number}"));
-            async {
-                let (status, _) = order.await;
-                ended.set(ended.get() + 1);
-                status
-            }
-        }));
-        let others = async {
-            // The crowd is there: its first order has come out of the line.
-            while ended.get() == 0 {
-                rt::task::yield_now().await;
-            }
-            let request = TestRequest::post().uri("/v1/orders").insert_header(("Idempotency-Key", "k"));
-            let request = request.insert_header(("Authorization", format!("Bearer {other}"))).set_json(smallest());
-            ((inside.call)(request).await.0, ended.get())
-        };
-        let (crowd, (status, before)) = join(crowd, others).await;
-        assert!(status == 201 && crowd.iter().all(|status| *status == 201));
-        assert!(before < 200, "{before} of 400 orders of the crowd came first");
+        // Each has asked, and none goes on. Only those that stand in the line before the pool are served meanwhile.
+        let mut crowd: Vec<_> = (0..400).map(|number| Box::pin(unconstrained(inside.post(&format!("crowd-{number}"))))).collect();
+        let busy = occupy(&inside.pools.writes);
+        crowd.retain_mut(|order| order.now_or_never().is_none());
+        drop(busy);
+        let request = TestRequest::post().uri("/v1/orders").insert_header(("Idempotency-Key", "k"));
+        let request = request.insert_header(("Authorization", format!("Bearer {other}"))).set_json(smallest());
+        assert_eq!((inside.call)(request).await.0, 201);
+        let before = inside.database.count("orders");
+        assert!(before < 50, "{before} orders of the crowd came first");
+        assert!(join_all(crowd).await.iter().all(|(status, _)| *status == 201));
     }
 
     async fn a_crowd_of_strangers_holds_up_no_client(world: World) {
@@ -149,7 +151,9 @@ on_both_databases! {
         });
         // Each has asked, and none goes on. Whoever stands in the line before the pool is served all the same.
         let mut strangers: Vec<_> = strangers.map(|request| Box::pin(unconstrained((inside.call)(request)))).collect();
+        let busy = occupy(&inside.pools.reads);
         strangers.retain_mut(|stranger| stranger.now_or_never().is_none());
+        drop(busy);
         assert_eq!((read().await.0, inside.post("k").await.0), (200, 201));
         assert!(strangers.pop().expect("they wait").now_or_never().is_none(), "the last stranger came first");
     }
