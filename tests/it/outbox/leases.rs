@@ -178,6 +178,8 @@ on_postgres! {
         relay.drain(&world).await;
         let (_, stuck) = create(&shop, "stuck").await;
         age_where(world.database(), FORGOTTEN, "idempotency_key = 'key-old'");
+        // An answer that is a year overdue would look like a clock that jumped, and the cleaner would wait.
+        world.database().execute("UPDATE operations SET replay_until = remember_until");
         world.database().execute(
             "CREATE FUNCTION doze() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(3600); RETURN OLD; END $$; \
              CREATE TRIGGER doze BEFORE DELETE ON claims FOR EACH ROW EXECUTE FUNCTION doze()",
