@@ -13,7 +13,7 @@ from itertools import count
 
 import page
 from filling import Model
-from ground import DISK, Erp, Postgres, Service
+from ground import DISK, PROGRAM, Erp, Postgres, Service, start
 from load import first_orders, wrk
 
 SPENT_KEYS = 2_000_000
@@ -97,7 +97,8 @@ def cleaner(postgres, model, keys):
     with filled(postgres, model, keys, oldest=500, newest=401) as database, Service(postgres.url(database)) as service:
         alone = wrk(service.serve(ORDERS_CLEANER_INTERVAL="off"), 16, 20, "trickle", next(FIRSTS), PAUSE)
         yield ["alone", "", *page.cells([alone])]
-        service.serve(ORDERS_CLEANER_INTERVAL="100ms")
+        # By hand: the service would take keys that are months overdue for a jump of the clock, and wait for a day.
+        cleaning = start(service.home, PROGRAM, "retention", "run", env=service.settings)
         begin, left, beside = time.monotonic(), keys, []
         while left and time.monotonic() < begin + WATCHED:
             beside.append(wrk(service, 16, 20, "trickle", next(FIRSTS), PAUSE))
@@ -107,6 +108,7 @@ def cleaner(postgres, model, keys):
                 )
             )
             print(f"{left:,} spent keys are left", flush=True)
+        cleaning.kill()
         yield ["beside the cleaner", page.number((keys - left) / (time.monotonic() - begin)), *page.cells(beside)]
 
 
