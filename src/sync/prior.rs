@@ -105,7 +105,8 @@ impl Task<'_> {
         }
         if snapshot.stage == Stage::Unknown {
             return Ok(Some(format!(
-                "Was this bought? The shop has a status '{}' of its own. {TAKE_IT} Then name the status in the settings of the shop.",
+                "Was this bought? The shop has a status '{}' of its own. {TAKE_IT} If not, press 'Done'. 'shop set \
+                 --settings' tells the service what this status means.",
                 snapshot.status()
             )));
         }
