@@ -21,6 +21,7 @@ mod planned_anew;
 mod pool;
 mod pools;
 mod postgres;
+mod queue;
 pub mod schema;
 mod text_enum;
 mod workers;
@@ -30,9 +31,10 @@ pub use cursor::Cursor;
 pub use fault::{FAULT_LOG, Fault};
 pub use migrate::{MigrateError, migrate, migrations_pending, revert};
 pub use planned_anew::PlannedAnew;
-pub use pool::{Pool, Usage};
+pub use pool::{HUNG_AFTER, Pool, Usage};
 pub use pools::{OpenError, Pools};
 pub use postgres::Postgres;
+pub use queue::Lane;
 
 /// How long a statement outside a transaction waits for a lock on PostgreSQL (`lock_timeout` in `connect`). A transaction says for
 /// itself how long it waits.

@@ -1,4 +1,4 @@
-//! What one tenant may have at a time of what all tenants share, such as connections and memory. Who wants more waits for an earlier
+//! What one tenant may have at a time of what all tenants share, such as memory. Who wants more waits for an earlier
 //! one of the same tenant, and for nobody else's.
 
 use std::collections::HashMap;

@@ -8,7 +8,7 @@ use tokio::sync::Semaphore;
 use super::{Command, run_until_answered};
 use crate::api_key::{self, Principal};
 use crate::config::{self, Config};
-use crate::db::{Db, Fault, Pools};
+use crate::db::{Db, Fault, Lane, Pools};
 use crate::idempotency::answer::Answer;
 use crate::idempotency::fingerprint::{Fingerprint, Intent};
 use crate::idempotency::gate::{Gate, GateTimeout};
@@ -27,10 +27,6 @@ pub struct Service {
     large_bodies: Arc<Semaphore>,
     /// The bytes of the small bodies that a tenant has in memory, parsed.
     parsed_bytes: Shares,
-    /// Where the commands of a tenant wait for a connection.
-    places: Shares,
-    /// The queue for large bodies. Each holds a connection as long as a hundred small ones.
-    large_places: Shares,
     pool_timeout: Duration,
     wait_limit: Duration,
     retention: Retention,
@@ -63,10 +59,6 @@ const PARSED_BYTES: usize = 2 * 1024 * 1024;
 /// others, so that they can still be told that the key is in progress.
 const HEAD_START: Duration = Duration::from_millis(100);
 
-/// How many commands of a tenant may wait for each connection: enough to keep it busy, and few enough that other tenants do not wait
-/// long.
-const PLACES: usize = 8;
-
 impl Service {
     /// The service on this database.
     #[must_use]
@@ -75,9 +67,7 @@ impl Service {
             pools: pools.clone(),
             gate: Gate::default(),
             large_bodies: Arc::new(Semaphore::new(config::cores())),
-            places: Shares::new(PLACES * pools.vital().usage().max as usize),
             parsed_bytes: Shares::new(PARSED_BYTES),
-            large_places: Shares::new(1),
             pool_timeout: config.pool_timeout,
             wait_limit: config.wait_limit,
             retention: Retention { replay_window: config.replay_window, key_memory: config.key_memory },
@@ -109,11 +99,8 @@ impl Service {
         if permit.is_err() {
             // Authorise before waiting: the wait would reveal that the key is in use.
             let key_hash = who.key_hash.clone();
-            let authorised = async {
-                let _place = self.places.take(&who.tenant_id).await;
-                self.pools.reads.run(move |db| api_key::confirm(db, &key_hash, Some(C::SPEC.scope))).await
-            };
-            let authorised = tokio::time::timeout(self.pool_timeout, authorised).await.unwrap_or(Err(Fault::Busy));
+            let confirm = move |db: &mut Db| api_key::confirm(db, &key_hash, Some(C::SPEC.scope));
+            let authorised = self.pools.reads.run_here(Lane::Authentication, &who.tenant_id, confirm).await;
             authorised.map_err(|fault| fault.problem(&trace_id))?;
             permit = self.gate.enter(&operation_id, arrived + timeout).await;
         }
@@ -150,22 +137,15 @@ impl Service {
         answer.map_err(|fault| fault.problem(&trace_id))
     }
 
-    /// Runs `work` on the write pool; the body size `bytes` selects the queue. Each tenant has limited places, so one tenant cannot
-    /// starve the others.
+    /// Runs `work` on the write pool, in the lane for a body of so many `bytes`.
     pub(crate) async fn write<T: Send + 'static>(
         &self,
         tenant_id: &str,
         bytes: usize,
         work: impl FnOnce(&mut Db) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, Fault> {
-        let places = if bytes <= SMALL_BODY { &self.places } else { &self.large_places };
-        let place = tokio::time::timeout(self.pool_timeout, places.take(tenant_id)).await;
-        let place = place.map_err(|_| Fault::Busy)?;
-        let work = move |db: &mut Db| {
-            let _place = place;
-            work(db)
-        };
-        self.pools.writes.run_for(tenant_id, work).await
+        let lane = if bytes <= SMALL_BODY { Lane::Commands } else { Lane::LargeCommands };
+        self.pools.writes.run_in(lane, tenant_id, work).await
     }
 
     /// Parses and normalises a request. This needs only the processor; a large body is parsed on a blocking thread, a few at

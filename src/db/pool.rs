@@ -1,12 +1,14 @@
 //! The connection pool, with one thread per connection. Callers queue as futures with a timeout, so overload exhausts neither threads nor
 //! memory.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::runtime::{self, Runtime};
-use tokio::task::JoinHandle;
+use tokio::sync::oneshot;
 
+use super::queue::{Lane, Queue, Ticket};
 use super::workers::Workers;
 use super::{Db, Fault};
 use crate::config::DatabaseUrl;
@@ -63,7 +65,7 @@ enum ManageError {
 const CONNECT_PAUSE: Duration = Duration::from_secs(1);
 
 /// PostgreSQL ends each statement after 90 s. Work that takes this long waits for a server, or a proxy, that hangs.
-const HUNG_AFTER: Duration = Duration::from_mins(2);
+pub const HUNG_AFTER: Duration = Duration::from_mins(2);
 
 /// A bounded number of connections to one database, each used by one piece of work at a time.
 #[derive(Clone)]
@@ -77,12 +79,15 @@ pub struct Pool {
     pub(super) workers: Option<Arc<Workers>>,
 }
 
-/// The connections of a pool, and their threads. Nothing can wake a thread that waits for a server that hangs. So the pool leaves such
-/// a generation behind, and makes a new one.
+/// The connections of a pool, their threads and their queue. Nothing can wake a thread that waits for a server that hangs. So the pool
+/// leaves such a generation behind, and makes a new one.
 pub(super) struct Generation {
     connections: r2d2::Pool<Manager>,
     threads: Threads,
+    queue: Arc<Mutex<Queue<Job>>>,
 }
+
+type Job = Box<dyn FnOnce() + Send>;
 
 impl Generation {
     fn new(url: &DatabaseUrl, size: u32) -> Arc<Generation> {
@@ -92,7 +97,32 @@ impl Generation {
             // r2d2 pauses between two tries to connect for at most half of this.
             .connection_timeout(2 * CONNECT_PAUSE)
             .build_unchecked(Manager(url.clone()));
-        Arc::new(Generation { connections, threads: Threads::new(size) })
+        let queue = Arc::new(Mutex::new(Queue::new(size as usize)));
+        Arc::new(Generation { connections, threads: Threads::new(size), queue })
+    }
+
+    /// Queues a job, and wakes a thread if a connection is free for it.
+    fn enqueue(&self, tenant_id: &str, lane: Lane, job: Job) -> Waiting<'_> {
+        let mut queue = lock(&self.queue);
+        let (ticket, first) = (queue.push(tenant_id, lane, job), queue.start());
+        drop(queue);
+        if first.is_some() {
+            let queue = Arc::clone(&self.queue);
+            self.threads.spawn(move || work_off(&queue, first));
+        }
+        Waiting { queue: &self.queue, ticket }
+    }
+}
+
+/// Runs jobs until none may begin. Under load a thread so takes its next job without a wake-up.
+fn work_off(queue: &Mutex<Queue<Job>>, mut next: Option<(Ticket, Job)>) {
+    while let Some((ticket, job)) = next {
+        let began = Instant::now();
+        // A panic is printed, and the caller gets no result.
+        let _ = catch_unwind(AssertUnwindSafe(job));
+        let mut queue = lock(queue);
+        queue.finish(&ticket, began.elapsed());
+        next = queue.start();
     }
 }
 
@@ -109,18 +139,14 @@ impl Pool {
         Pool { hung_after, workers, ..self }
     }
 
-    fn generation(&self) -> MutexGuard<'_, Arc<Generation>> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Replaces a generation that hangs, unless another caller has done so.
-    fn give_up(&self, hung: &Arc<Generation>) -> Fault {
-        let mut current = self.generation();
-        if Arc::ptr_eq(&current, hung) {
+    /// The generation for new work: a new one, if work of the last one hangs.
+    fn generation(&self) -> Arc<Generation> {
+        let mut current = lock(&self.current);
+        if lock(&current.queue).longest_run() > self.hung_after {
             log::warn!("the database has not answered for {:?}; the pool makes new connections", self.hung_after);
-            *current = Generation::new(&self.url, hung.connections.max_size());
+            *current = Generation::new(&self.url, current.connections.max_size());
         }
-        Fault::Unanswered
+        Arc::clone(&current)
     }
 
     /// One connection, for work that needs no other.
@@ -129,7 +155,7 @@ impl Pool {
         Pool::new(url, 1, timeout)
     }
 
-    /// Runs `work` with a connection of its own, in the order in which the calls came.
+    /// Runs `work` with a connection of its own. For the work of a tenant there are [`Pool::run_for`] and [`Pool::run_in`].
     ///
     /// Once begun, `work` runs to its end even when the caller goes away, unless the process ends first. Waiting costs no thread and
     /// no connection.
@@ -141,53 +167,72 @@ impl Pool {
         &self,
         work: impl FnOnce(&mut Db) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, Fault> {
+        self.run_here(Lane::Background, "", work).await
+    }
+
+    /// As [`Pool::run_in`], but on this pool's own connections also on Citus: for tables that every server has.
+    pub async fn run_here<T: Send + 'static>(
+        &self,
+        lane: Lane,
+        tenant_id: &str,
+        work: impl FnOnce(&mut Db) -> Result<T, Fault> + Send + 'static,
+    ) -> Result<T, Fault> {
         let deadline = Instant::now() + self.timeout;
-        let generation = Arc::clone(&self.generation());
+        let generation = self.generation();
         let connections = generation.connections.clone();
-        let waiting = Waiting(Arc::new(Mutex::new(Some(Box::new(work)))));
-        let next = Arc::clone(&waiting.0);
-        let mut done = generation.threads.spawn(move || {
-            // Nobody hears this: the caller has gone.
-            let work = take(&next).ok_or(Fault::Busy)?;
-            let mut pooled = connect(&connections, deadline)?;
-            let result = work(&mut pooled.db);
-            pooled.sound_at = result.is_ok().then(Instant::now);
-            pooled.has_failed = matches!(result, Err(Fault::Database(_) | Fault::CommitUnknown(_)));
-            result
-        });
+        let (answer, mut done) = oneshot::channel();
+        let job = move || {
+            let result = connect(&connections, deadline).and_then(|mut pooled| {
+                let result = work(&mut pooled.db);
+                pooled.sound_at = result.is_ok().then(Instant::now);
+                pooled.has_failed = matches!(result, Err(Fault::Database(_) | Fault::CommitUnknown(_)));
+                result
+            });
+            // The caller may have gone.
+            drop(answer.send(result));
+        };
+        let waiting = generation.enqueue(tenant_id, lane, Box::new(job));
         let done = match tokio::time::timeout_at(deadline.into(), &mut done).await {
             Ok(done) => done,
-            Err(_) if take(&waiting.0).is_some() => return Err(Fault::Busy),
+            Err(_) if waiting.cancel().is_some() => return Err(Fault::Busy),
             // It has begun.
-            Err(_) => tokio::time::timeout(self.hung_after, done).await.map_err(|_| self.give_up(&generation))?,
+            Err(_) => tokio::time::timeout(self.hung_after, done).await.map_err(|_| Fault::Unanswered)?,
         };
-        done.unwrap_or_else(|panic| Err(Fault::Bug(format!("the work on the database panicked: {panic}"))))
+        done.unwrap_or_else(|_| Err(Fault::Bug("the work on the database panicked".to_owned())))
     }
 
     /// Its connections at this moment.
     #[must_use]
     pub fn usage(&self) -> Usage {
-        let connections = self.generation().connections.clone();
+        let connections = lock(&self.current).connections.clone();
         let state = connections.state();
         Usage { max: connections.max_size(), open: state.connections, idle: state.idle_connections }
     }
 }
 
-/// Queued work. A thread takes and runs it; the caller removes it on timeout or cancellation.
-struct Waiting<W>(Arc<Mutex<Option<W>>>);
+/// A job in the queue. It leaves the queue when its caller goes away.
+struct Waiting<'a> {
+    queue: &'a Mutex<Queue<Job>>,
+    ticket: Ticket,
+}
 
-impl<W> Drop for Waiting<W> {
-    fn drop(&mut self) {
-        take(&self.0);
+impl Waiting<'_> {
+    fn cancel(&self) -> Option<Job> {
+        lock(self.queue).cancel(&self.ticket)
     }
 }
 
-fn take<W>(waiting: &Mutex<Option<W>>) -> Option<W> {
-    waiting.lock().unwrap_or_else(PoisonError::into_inner).take()
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.cancel();
+    }
 }
 
-/// One thread per connection. A free thread takes the oldest queued work without a wake-up. Only the runtime's blocking threads are used:
-/// nothing drives its futures and timers.
+pub(super) fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
+    shared.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// One thread per connection. Only the runtime's blocking threads are used: nothing drives its futures and timers.
 struct Threads(Option<Runtime>);
 
 impl Threads {
@@ -197,8 +242,8 @@ impl Threads {
         Threads(Some(threads.expect("a runtime without timers and sockets asks nothing of the system")))
     }
 
-    fn spawn<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
-        self.0.as_ref().expect("the threads go with the pool").spawn_blocking(work)
+    fn spawn(&self, work: impl FnOnce() + Send + 'static) {
+        self.0.as_ref().expect("the threads go with the pool").spawn_blocking(work);
     }
 }
 
@@ -246,9 +291,12 @@ mod tests {
         pool.run(|_| Ok(())).await.expect("the connection is made");
         let hurried = Pool { timeout: Duration::from_secs(2), hung_after: Duration::ZERO, ..pool.clone() };
         let (_never, answer) = std::sync::mpsc::channel::<()>();
-        let hung = hurried.run(move |_| Ok(answer.recv())).await;
+        let hung = hurried.run_in(Lane::Reads, "acme", move |_| Ok(answer.recv())).await;
         assert!(matches!(hung, Err(Fault::Unanswered)), "{hung:?}");
-        pool.run(Db::now).await.expect("the one old connection still hangs, and a new one answers");
+        let pool = Pool { hung_after: Duration::ZERO, ..pool };
+        pool.run_in(Lane::Reads, "acme", Db::now)
+            .await
+            .expect("the one old connection still hangs, and a new one answers");
     }
 
     #[actix_web::test]

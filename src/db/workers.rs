@@ -1,34 +1,47 @@
 //! Bulkheads for Citus: each of its workers has a pool of its own. A statement for a frozen worker cannot even be cancelled, and keeps
 //! its connection until the worker goes on. In one pool for all, such statements would stop every tenant within a second.
 //!
-//! All these connections lead to the coordinator. Without Citus, [`Pool::run_for`] and [`Pool::across`] are [`Pool::run`].
+//! All these connections lead to the coordinator. Without Citus, all work runs on the one pool.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use diesel::prelude::*;
 use diesel::sql_types::{Array, Text};
 use futures_util::future::join_all;
 
+use super::pool::lock;
 use super::schema::tenants;
-use super::{Db, Fault, Pool, Usage};
+use super::{Db, Fault, Lane, Pool, Usage};
 use crate::config::DatabaseUrl;
 
 /// After this time the coordinator is asked again where a tenant is: it may have been moved.
 const PLACED_FOR: Duration = Duration::from_mins(1);
 
 impl Pool {
-    /// As [`Pool::run`], for work on the rows of one tenant.
+    /// As [`Pool::run`], for what the service does by itself on the rows of one tenant.
     pub async fn run_for<T: Send + 'static>(
         &self,
         tenant_id: &str,
         work: impl FnOnce(&mut Db) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, Fault> {
-        let Some(workers) = &self.workers else { return self.run(work).await };
+        self.run_in(Lane::Background, tenant_id, work).await
+    }
+
+    /// As [`Pool::run`], for work on the rows of one tenant, which waits in this lane of that tenant.
+    pub async fn run_in<T: Send + 'static>(
+        &self,
+        lane: Lane,
+        tenant_id: &str,
+        work: impl FnOnce(&mut Db) -> Result<T, Fault> + Send + 'static,
+    ) -> Result<T, Fault> {
+        let Some(workers) = &self.workers else { return self.run_here(lane, tenant_id, work).await };
         let pool = workers.pool(&Box::pin(workers.of(tenant_id)).await?, workers.size);
         // The wait for a turn, that for a rival of the same key, and the work itself.
-        tokio::time::timeout(3 * workers.timeout, pool.run(work)).await.unwrap_or(Err(Fault::Unanswered))
+        tokio::time::timeout(3 * workers.timeout, pool.run_here(lane, tenant_id, work))
+            .await
+            .unwrap_or(Err(Fault::Unanswered))
     }
 
     /// Asks a question about all tenants (`None`): once, however many they are. Only while a worker does not answer is each worker
@@ -132,8 +145,4 @@ impl Workers {
         }
         tokio::time::timeout(timeout, pool.run(question)).await.unwrap_or(Err(Fault::Unanswered))
     }
-}
-
-fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }

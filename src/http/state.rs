@@ -14,7 +14,7 @@ use crate::api_key::KnownKeys;
 use crate::api_key::last_use::UsedKeys;
 use crate::command::Service;
 use crate::config::Config;
-use crate::db::{Db, Fault, OpenError, Pools};
+use crate::db::{Db, Fault, Lane, OpenError, Pools};
 use crate::problem::{Code, Problem};
 use crate::share::{Share, Shares};
 
@@ -40,10 +40,6 @@ pub struct AppState {
     pub sign_ins: Limit,
     /// The clients that wait for an operation to change.
     pub watch: Watch,
-    /// The database connections that a tenant may read with at a time.
-    reads: Shares,
-    /// The places in the line before the pool for the question who asks. All strangers together count as one tenant.
-    look_ups: Shares,
     /// The last answer of `/readyz`.
     pub(super) readiness: Readiness,
     /// The large bodies that a tenant may send at a time.
@@ -73,8 +69,6 @@ impl AppState {
             limit: Limit::per_second(config.rate_limit),
             sign_ins: Limit::of_sign_ins(),
             watch: Watch::default(),
-            reads: Shares::new(config.pool_size as usize / 2),
-            look_ups: Shares::new(4 * config.pool_size as usize),
             readiness: Readiness::default(),
             bodies: Shares::new(LARGE_BODIES),
             answers: Shares::new(LARGE_ANSWERS),
@@ -109,27 +103,18 @@ impl AppState {
         tenant_id: &str,
         query: impl FnOnce(&mut Db, &str) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, Fault> {
-        let share = tokio::time::timeout(self.config.pool_timeout, self.reads.take(tenant_id)).await;
-        let share = share.map_err(|_| Fault::Busy)?;
         let tenant = tenant_id.to_owned();
-        let work = move |db: &mut Db| {
-            let _share = share;
-            query(db, &tenant)
-        };
-        self.pools.reads.run_for(tenant_id, work).await
+        self.pools.reads.run_in(Lane::Reads, tenant_id, move |db| query(db, &tenant)).await
     }
 
     /// Runs a query that finds out who asks: for a key of a tenant that this process has met, or for a stranger (`None`). So a crowd
-    /// of either waits for itself, and not in the line before the pool.
+    /// of either waits only for itself.
     pub async fn identify<T: Send + 'static>(
         &self,
         tenant_id: Option<&str>,
         query: impl FnOnce(&mut Db) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, Fault> {
-        let share =
-            tokio::time::timeout(self.config.pool_timeout, self.look_ups.take(tenant_id.unwrap_or_default())).await;
-        let _share = share.map_err(|_| Fault::Busy)?;
-        self.pools.reads.run(query).await
+        self.pools.reads.run_here(Lane::Authentication, tenant_id.unwrap_or_default(), query).await
     }
 
     /// Waits until a tenant may send the body of this request. A small one is never waited for.

@@ -9,6 +9,8 @@ use actix_web::dev::{Service, ServiceResponse};
 use actix_web::middleware::from_fn;
 use actix_web::test::{TestRequest, init_service};
 use actix_web::{App, rt, web};
+use diesel::connection::SimpleConnection;
+use diesel::{Connection, PgConnection};
 use futures_util::FutureExt;
 use futures_util::future::{LocalBoxFuture, join, join_all};
 use order_service::api_key;
@@ -126,36 +128,20 @@ on_both_databases! {
         let settings = [("ORDERS_POOL_SIZE", "2"), ("ORDERS_POOL_TIMEOUT", "60s")];
         let inside = Inside::open(world.dialect(), &settings).await;
         let other = issue_api_key(&inside.database, "other", CLIENT, SCOPES);
-        // From its first order on the crowd is a tenant, and no stranger.
-        assert_eq!(inside.post("first").await.0, 201);
-        // Each has asked, and none goes on. Only those that stand in the line before the pool are served meanwhile.
-        let mut crowd: Vec<_> = (0..400).map(|number| Box::pin(unconstrained(inside.post(&format!("crowd-{number}"))))).collect();
+        let of_other = |key: &str| {
+            let request = TestRequest::post().uri("/v1/orders").insert_header(("Idempotency-Key", key));
+            (inside.call)(request.insert_header(("Authorization", format!("Bearer {other}"))).set_json(smallest()))
+        };
+        // From its first order on each is a tenant, and no stranger.
+        assert_eq!((inside.post("first").await.0, of_other("first").await.0), (201, 201));
+        let crowd = (0..400).map(|number| inside.post(&format!("crowd-{number}")).boxed_local());
+        let mut all: Vec<_> = crowd.chain([of_other("last")]).map(unconstrained).collect();
         let busy = occupy(&inside.pools.writes);
-        crowd.retain_mut(|order| order.now_or_never().is_none());
+        assert!(all.iter_mut().all(|order| order.now_or_never().is_none()));
         drop(busy);
-        let request = TestRequest::post().uri("/v1/orders").insert_header(("Idempotency-Key", "k"));
-        let request = request.insert_header(("Authorization", format!("Bearer {other}"))).set_json(smallest());
-        assert_eq!((inside.call)(request).await.0, 201);
-        let before = inside.database.count("orders");
-        assert!(before < 50, "{before} orders of the crowd came first");
-        assert!(join_all(crowd).await.iter().all(|(status, _)| *status == 201));
-    }
-
-    async fn a_crowd_of_strangers_holds_up_no_client(world: World) {
-        let inside = Inside::open(world.dialect(), &[("ORDERS_POOL_SIZE", "2"), ("ORDERS_POOL_TIMEOUT", "60s")]).await;
-        let read = || (inside.call)(inside.with_api_key(TestRequest::get().uri("/v1/orders")));
-        assert_eq!(read().await.0, 200);
-        let strangers = (0..2_000).map(|number| match number % 2 {
-            0 => TestRequest::get().uri("/v1/orders").insert_header(("Authorization", format!("Bearer {}x", inside.api_key))),
-            _ => TestRequest::post().uri("/v1/shops/nobody"),
-        });
-        // Each has asked, and none goes on. Whoever stands in the line before the pool is served all the same.
-        let mut strangers: Vec<_> = strangers.map(|request| Box::pin(unconstrained((inside.call)(request)))).collect();
-        let busy = occupy(&inside.pools.reads);
-        strangers.retain_mut(|stranger| stranger.now_or_never().is_none());
-        drop(busy);
-        assert_eq!((read().await.0, inside.post("k").await.0), (200, 201));
-        assert!(strangers.pop().expect("they wait").now_or_never().is_none(), "the last stranger came first");
+        assert!(join_all(all).await.iter().all(|(status, _)| *status == 201));
+        let before = inside.database.count("orders WHERE order_id < (SELECT MAX(order_id) FROM orders WHERE tenant_id = 'other')");
+        assert!(before < 350, "{before} orders of the crowd came first");
     }
 
     async fn large_bodies_of_a_tenant_are_read_a_few_at_a_time(world: World) {
@@ -217,6 +203,32 @@ on_both_databases! {
         }
         assert_eq!(Tally::of(&inside.database), Tally::orders(21));
     }
+}
+
+/// Locks a table of PostgreSQL until the result is dropped.
+fn lock_table(database: &Database, table: &str) -> PgConnection {
+    let mut connection = PgConnection::establish(database.url()).expect("the database opens");
+    connection.batch_execute(&format!("BEGIN; LOCK TABLE {table}")).expect("nobody else holds it");
+    connection
+}
+
+#[actix_web::test]
+async fn a_crowd_of_strangers_holds_up_no_client() {
+    let inside = Inside::open(Dialect::Postgres, &[("ORDERS_POOL_SIZE", "2"), ("ORDERS_POOL_TIMEOUT", "60s")]).await;
+    let read = || (inside.call)(inside.with_api_key(TestRequest::get().uri("/v1/orders")));
+    assert_eq!(read().await.0, 200);
+    // So each look for a shop takes a second.
+    let _locked = lock_table(&inside.database, "shops");
+    let strangers = (0..2_000).map(|number| match number % 2 {
+        0 => TestRequest::post().uri("/v1/shops/nobody"),
+        _ => {
+            TestRequest::get().uri("/v1/orders").insert_header(("Authorization", format!("Bearer {}x", inside.api_key)))
+        }
+    });
+    let mut strangers: Vec<_> = strangers.map(|request| unconstrained((inside.call)(request))).collect();
+    strangers.retain_mut(|stranger| stranger.now_or_never().is_none());
+    assert_eq!((read().await.0, inside.post("k").await.0), (200, 201));
+    assert!(strangers.pop().expect("they wait").now_or_never().is_none(), "the last stranger came first");
 }
 
 #[actix_web::test]

@@ -96,6 +96,7 @@ const CRATES: &[(&str, &[&str])] = &[
 /// once more, how much of its request's timeout is left, and `outbox/deliver.rs`, how much of its lease.
 const CLOCKS: &[&str] = &[
     "src/db/pool.rs",
+    "src/db/queue.rs",
     "src/db/workers.rs",
     "src/http/access.rs",
     "src/http/health.rs",

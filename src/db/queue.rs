@@ -1,0 +1,160 @@
+//! The queue before a pool's connections. Each tenant waits in lanes of its own, and the lane that has used the least time goes next
+//! (fair queuing). So a tenant with much work, or with slow work, waits for itself, and others wait for one piece of that work at most.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::{Duration, Instant};
+
+/// The kinds of work that a tenant queues separately.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Lane {
+    /// Commands, and the webhooks of shops.
+    Commands,
+    /// The same with a large body. One takes as long as a hundred small ones.
+    LargeCommands,
+    /// What clients and people read.
+    Reads,
+    /// The question who asks. All strangers together count as one tenant.
+    Authentication,
+    /// What the service does by itself, such as the relay's work.
+    Background,
+}
+
+impl Lane {
+    /// How many of a pool's connections the lane may use at a time.
+    fn width(self, connections: usize) -> usize {
+        match self {
+            Lane::Commands | Lane::Background => connections,
+            Lane::Reads | Lane::Authentication => (connections / 2).max(1),
+            Lane::LargeCommands => 1,
+        }
+    }
+}
+
+/// The most time that a lane has to make up for. A tenant whose statement waited a minute for a lock must not wait another.
+const MAX_DEBT: Duration = Duration::from_secs(1);
+
+/// Names a job in the queue.
+#[derive(Clone, Debug)]
+pub(super) struct Ticket {
+    lane: (String, Lane),
+    number: u64,
+}
+
+/// The jobs that wait, and those that run.
+pub(super) struct Queue<J> {
+    connections: usize,
+    lanes: HashMap<(String, Lane), Jobs<J>>,
+    /// When each running job began, by its number.
+    running: HashMap<u64, Instant>,
+    /// The time that the lane had used which went last. A new lane begins here, so that nobody saves time up.
+    virtual_time: Duration,
+    last_number: u64,
+}
+
+/// The jobs of one lane.
+struct Jobs<J> {
+    waiting: BTreeMap<u64, J>,
+    running: usize,
+    used: Duration,
+}
+
+impl<J> Queue<J> {
+    pub(super) fn new(connections: usize) -> Queue<J> {
+        let (lanes, running) = (HashMap::new(), HashMap::new());
+        Queue { connections, lanes, running, virtual_time: Duration::ZERO, last_number: 0 }
+    }
+
+    pub(super) fn push(&mut self, tenant_id: &str, lane: Lane, job: J) -> Ticket {
+        self.last_number += 1;
+        let ticket = Ticket { lane: (tenant_id.to_owned(), lane), number: self.last_number };
+        let empty = Jobs { waiting: BTreeMap::new(), running: 0, used: self.virtual_time };
+        self.lanes.entry(ticket.lane.clone()).or_insert(empty).waiting.insert(ticket.number, job);
+        ticket
+    }
+
+    /// Takes a job out again. `None`: it has begun.
+    pub(super) fn cancel(&mut self, ticket: &Ticket) -> Option<J> {
+        self.lanes.get_mut(&ticket.lane)?.waiting.remove(&ticket.number)
+    }
+
+    /// The job that may begin now, if any. It counts as running until [`Queue::finish`].
+    pub(super) fn start(&mut self) -> Option<(Ticket, J)> {
+        let connections = self.connections;
+        if self.running.len() >= connections {
+            return None;
+        }
+        let (lane, jobs) = self
+            .lanes
+            .iter_mut()
+            .filter(|((_, lane), jobs)| !jobs.waiting.is_empty() && jobs.running < lane.width(connections))
+            .min_by_key(|(_, jobs)| (jobs.used, jobs.running))?;
+        let (number, job) = jobs.waiting.pop_first()?;
+        self.virtual_time = self.virtual_time.max(jobs.used);
+        (jobs.used, jobs.running) = (self.virtual_time, jobs.running + 1);
+        self.running.insert(number, Instant::now());
+        Some((Ticket { lane: lane.clone(), number }, job))
+    }
+
+    /// Charges a lane for the time that its job `took`.
+    pub(super) fn finish(&mut self, ticket: &Ticket, took: Duration) {
+        let now = self.virtual_time;
+        self.running.remove(&ticket.number);
+        if let Some(jobs) = self.lanes.get_mut(&ticket.lane) {
+            (jobs.used, jobs.running) = ((jobs.used + took).min(now + MAX_DEBT), jobs.running - 1);
+        }
+        self.lanes.retain(|_, jobs| jobs.running > 0 || !jobs.waiting.is_empty() || jobs.used > now);
+    }
+
+    /// For how long the oldest running job has run.
+    pub(super) fn longest_run(&self) -> Duration {
+        self.running.values().min().map_or(Duration::ZERO, Instant::elapsed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs so many jobs, one after the other, and returns them. A job is the milliseconds that it takes.
+    fn run(queue: &mut Queue<u64>, count: usize) -> Vec<u64> {
+        let one = |_| {
+            let (ticket, job) = queue.start().expect("one waits");
+            queue.finish(&ticket, Duration::from_millis(job));
+            job
+        };
+        (0..count).map(one).collect()
+    }
+
+    #[test]
+    fn slow_work_of_a_tenant_gets_as_much_time_as_quick_work_of_another() {
+        let mut queue = Queue::new(1);
+        for (tenant_id, job) in [("slow", 100), ("quick", 1)].repeat(400) {
+            queue.push(tenant_id, Lane::Commands, job);
+        }
+        assert_eq!(run(&mut queue, 303).into_iter().filter(|job| *job == 100).count(), 3);
+    }
+
+    #[test]
+    fn a_tenant_neither_saves_time_up_nor_pays_long_for_one_slow_job() {
+        let mut queue = Queue::new(1);
+        for job in [60_000, 60_000, 5] {
+            queue.push("early", Lane::Commands, job);
+        }
+        run(&mut queue, 2);
+        for _ in 0..10 {
+            queue.push("late", Lane::Commands, 400);
+        }
+        assert_eq!(run(&mut queue, 4), [400, 400, 400, 5]);
+    }
+
+    #[test]
+    fn the_reads_of_a_tenant_take_half_of_the_connections() {
+        let mut queue = Queue::new(4);
+        for (tenant_id, begin) in [("greedy", 2), ("other", 2), ("third", 0)] {
+            for _ in 0..10 {
+                queue.push(tenant_id, Lane::Reads, ());
+            }
+            assert_eq!(std::iter::from_fn(|| queue.start()).count(), begin, "{tenant_id}");
+        }
+    }
+}
