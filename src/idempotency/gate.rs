@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, TryAcquireError};
 use tokio::time::timeout_at;
 
+use crate::db::HUNG_AFTER;
+
 /// The keys that are in progress in this process.
 #[derive(Clone, Debug, Default)]
 pub struct Gate {
@@ -21,11 +23,17 @@ struct Waiters {
     /// One permit. The semaphore is closed as soon as nobody needs to wait any more.
     semaphore: Arc<Semaphore>,
     holder: Mutex<Holder>,
+    /// From here on new rivals get a new queue: the call with the permit may hang on its connection for ever.
+    ends_at: Instant,
 }
 
 impl Default for Waiters {
     fn default() -> Waiters {
-        Waiters { semaphore: Arc::new(Semaphore::new(1)), holder: Mutex::default() }
+        Waiters {
+            semaphore: Arc::new(Semaphore::new(1)),
+            holder: Mutex::default(),
+            ends_at: Instant::now() + HUNG_AFTER,
+        }
     }
 }
 
@@ -113,7 +121,7 @@ impl Gate {
     /// # Errors
     /// [`GateTimeout`] when the rivals took too long.
     pub async fn enter(&self, operation_id: &str, deadline: Instant) -> Result<Permit, GateTimeout> {
-        let member = self.join(operation_id);
+        let member = self.join(operation_id, Instant::now());
         let semaphore = Arc::clone(&member.queue.semaphore);
         let permit = match Arc::clone(&semaphore).try_acquire_owned() {
             Ok(permit) => Some(permit),
@@ -128,10 +136,13 @@ impl Gate {
         Ok(Permit { _permit: permit, member })
     }
 
-    fn join(&self, operation_id: &str) -> Member {
+    fn join(&self, operation_id: &str, now: Instant) -> Member {
         let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
-        let queue = Arc::clone(queues.entry(operation_id.to_owned()).or_default());
-        Member { gate: self.clone(), operation_id: operation_id.to_owned(), queue }
+        let queue = queues.entry(operation_id.to_owned()).or_default();
+        if queue.ends_at < now {
+            *queue = Arc::default();
+        }
+        Member { gate: self.clone(), operation_id: operation_id.to_owned(), queue: Arc::clone(queue) }
     }
 }
 
@@ -147,7 +158,8 @@ impl Drop for Member {
     fn drop(&mut self) {
         let mut queues = self.gate.queues.lock().unwrap_or_else(PoisonError::into_inner);
         // The map holds one reference and this member another; new ones are made under the same lock.
-        if Arc::strong_count(&self.queue) == 2 {
+        let is_current = queues.get(&self.operation_id).is_some_and(|queue| Arc::ptr_eq(queue, &self.queue));
+        if is_current && Arc::strong_count(&self.queue) == 2 {
             queues.remove(&self.operation_id);
         }
     }
@@ -215,6 +227,14 @@ mod tests {
         let gate = Gate::default();
         let _other = gate.enter("op_1", soon()).await.unwrap();
         assert!(gate.enter("op_2", Instant::now()).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn a_call_that_hangs_does_not_keep_its_key_for_ever() {
+        let gate = Gate::default();
+        let _hung = gate.enter("op_1", soon()).await.unwrap();
+        drop(gate.join("op_1", soon() + HUNG_AFTER));
+        assert!(gate.enter("op_1", soon()).await.is_ok());
     }
 
     #[tokio::test]
