@@ -9,7 +9,7 @@ use std::time::Duration;
 use actix_cors::Cors;
 use actix_web::dev::{Server, ServerHandle};
 use actix_web::middleware::from_fn;
-use actix_web::{HttpResponse, HttpServer, rt, web};
+use actix_web::{HttpResponse, rt, web};
 use tokio::sync::oneshot;
 
 use crate::api_key::{self, KeyError, SCOPES, last_use};
@@ -19,7 +19,7 @@ use crate::connection::{Connection, Destination, NO_ERP};
 use crate::db::{self, Db, MigrateError, OpenError, Pool, Pools, Usage};
 use crate::desk;
 use crate::erp::{Failure, Gateway, Gateways, sandbox};
-use crate::http::{self, AppState, outgoing, trace, unread};
+use crate::http::{self, AppState, outgoing, server, trace, unread};
 use crate::mail::{self, Mailers};
 use crate::metrics::{Metrics, PoolConnections};
 use crate::outbox;
@@ -271,27 +271,26 @@ fn serve(
 ) -> Result<(Server, SocketAddr), StartError> {
     let (workers, drain) = (config::cores(), state.config.drain);
     let gateways = web::Data::new(gateways(&state.config));
-    let server = HttpServer::new(move || {
+    let app = move || {
         actix_web::App::new()
             .app_data(state.clone())
             .app_data(metrics.clone())
             .app_data(gateways.clone())
             .wrap(from_fn(trace::middleware))
             .wrap(from_fn(unread::middleware))
-            .wrap(from_fn(outgoing::middleware))
             .configure(desk::configure)
             // Other pages may call the API, and never the desk: only there a browser is known by its cookie.
             .service(web::scope("").wrap(cors(&state.config.cors_origins)).configure(http::configure))
+    };
+    let limits = Server::build()
+        .workers(workers)
+        .max_concurrent_connections(outgoing::MOST_CONNECTIONS / workers)
+        .shutdown_timeout(whole_seconds(drain));
+    server::listen(limits, bind, outgoing::WRITE_TIMEOUT, app).map_err(|error| StartError::Bind {
+        setting: "ORDERS_BIND",
+        address: bind,
+        error,
     })
-    .workers(workers)
-    .max_connections(outgoing::MOST_CONNECTIONS / workers)
-    .shutdown_timeout(whole_seconds(drain))
-    .h1_write_buffer_size(outgoing::PIECE)
-    .on_connect(outgoing::limit_connection(outgoing::WRITE_TIMEOUT))
-    .bind(bind)
-    .map_err(|error| StartError::Bind { setting: "ORDERS_BIND", address: bind, error })?;
-    let address = server.addrs()[0];
-    Ok((server.run(), address))
 }
 
 /// A stop that should wait for less than a second waits for one; for nothing, it waits for nothing.
@@ -303,17 +302,13 @@ fn whole_seconds(drain: Duration) -> u64 {
 const SCRAPERS: usize = 64;
 
 fn serve_metrics(bind: SocketAddr, metrics: web::Data<Metrics>) -> Result<(Server, SocketAddr), StartError> {
-    let server = HttpServer::new(move || {
-        actix_web::App::new().app_data(metrics.clone()).route("/metrics", web::get().to(metrics_page))
+    let app = move || actix_web::App::new().app_data(metrics.clone()).route("/metrics", web::get().to(metrics_page));
+    let limits = Server::build().workers(1).max_concurrent_connections(SCRAPERS).disable_signals();
+    server::listen(limits, bind, outgoing::WRITE_TIMEOUT, app).map_err(|error| StartError::Bind {
+        setting: "ORDERS_METRICS_BIND",
+        address: bind,
+        error,
     })
-    .workers(1)
-    .max_connections(SCRAPERS)
-    .disable_signals()
-    .on_connect(outgoing::limit_connection(outgoing::WRITE_TIMEOUT))
-    .bind(bind)
-    .map_err(|error| StartError::Bind { setting: "ORDERS_METRICS_BIND", address: bind, error })?;
-    let address = server.addrs()[0];
-    Ok((server.run(), address))
 }
 
 async fn metrics_page(metrics: web::Data<Metrics>) -> HttpResponse {

@@ -34,6 +34,7 @@ mod prefer;
 mod read;
 mod refunds;
 mod reservations;
+pub mod server;
 mod shipments;
 mod shops;
 mod state;

@@ -1,21 +1,15 @@
 //! How answers go out: in small pieces, and not for ever to a client that does not read. actix copies each piece of a body into the
 //! buffer of its connection, however large the piece is, and has no time limit for writing.
 
-use std::any::Any;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use actix_web::Error;
 use actix_web::body::{BodySize, BoxBody, MessageBody};
-use actix_web::dev::{Extensions, ServiceRequest, ServiceResponse};
-use actix_web::middleware::Next;
 use actix_web::rt::net::TcpStream;
 use actix_web::web::Bytes;
 use socket2::SockRef;
-
-use crate::share::Share;
 
 /// The most connections at a time; further ones wait until one ends. The systemd unit allows as many open files.
 pub const MOST_CONNECTIONS: usize = 10_000;
@@ -33,35 +27,25 @@ const SLOWEST: u64 = 8 * 1024;
 const SEND_BUFFER: usize = 128 * 1024;
 
 /// Limits a new connection: the system ends it when the client has read nothing for `timeout` (`TCP_USER_TIMEOUT`, RFC 5482). Other
-/// systems than Linux do not know that; there [`middleware`] ends the connection with the next piece that the client reads.
-pub fn limit_connection(timeout: Duration) -> impl Fn(&dyn Any, &mut Extensions) + Send + Sync + 'static {
-    move |connection, _| {
-        let Some(stream) = connection.downcast_ref::<TcpStream>() else { return };
-        let socket = SockRef::from(stream);
-        #[cfg(target_os = "linux")]
-        let limited = socket.set_tcp_user_timeout(Some(timeout));
-        #[cfg(not(target_os = "linux"))]
-        let limited = Ok::<(), io::Error>(());
-        if let Err(error) = limited.and_then(|()| socket.set_send_buffer_size(SEND_BUFFER)) {
-            log::debug!("a connection without limits: {error}");
-        }
+/// systems than Linux do not know that; there [`in_pieces`] ends the connection with the next piece that the client reads.
+pub(super) fn limit_connection(stream: &TcpStream, timeout: Duration) {
+    let socket = SockRef::from(stream);
+    #[cfg(target_os = "linux")]
+    let limited = socket.set_tcp_user_timeout(Some(timeout));
+    #[cfg(not(target_os = "linux"))]
+    let limited = Ok::<(), io::Error>(());
+    if let Err(error) = limited.and_then(|()| socket.set_send_buffer_size(SEND_BUFFER)) {
+        log::debug!("a connection without limits: {error}");
     }
 }
 
-/// The middleware: it cuts a large answer into pieces. It belongs outside all others.
-///
-/// # Errors
-/// Those of the service inside.
-pub async fn middleware(
-    request: ServiceRequest,
-    next: Next<impl MessageBody + 'static>,
-) -> Result<ServiceResponse<BoxBody>, Error> {
-    let response = next.call(request).await?;
-    Ok(response.map_body(|_, body| match body.size() {
-        BodySize::None => body.boxed(),
-        BodySize::Sized(length) if length <= PIECE as u64 => body.boxed(),
-        BodySize::Sized(_) | BodySize::Stream => BoxBody::new(Pieces::of(body.boxed())),
-    }))
+/// Cuts a large answer into pieces.
+pub(super) fn in_pieces(body: BoxBody) -> BoxBody {
+    match body.size() {
+        BodySize::None => body,
+        BodySize::Sized(length) if length <= PIECE as u64 => body,
+        BodySize::Sized(_) | BodySize::Stream => BoxBody::new(Pieces::of(body)),
+    }
 }
 
 /// A body in pieces. actix asks for the next one when the client has read most of those before.
@@ -114,17 +98,17 @@ impl MessageBody for Pieces {
     }
 }
 
-/// An answer that is the share of a tenant until it is written or given up.
-pub fn held(body: BoxBody, share: Share) -> BoxBody {
-    BoxBody::new(Held { body, _share: share })
+/// An answer that keeps `guard`, such as the share of a tenant, until it is written or given up.
+pub fn held(body: BoxBody, guard: impl Unpin + 'static) -> BoxBody {
+    BoxBody::new(Held { body, _guard: guard })
 }
 
-struct Held {
+struct Held<G> {
     body: BoxBody,
-    _share: Share,
+    _guard: G,
 }
 
-impl MessageBody for Held {
+impl<G: Unpin> MessageBody for Held<G> {
     type Error = <BoxBody as MessageBody>::Error;
 
     fn size(&self) -> BodySize {
@@ -144,12 +128,13 @@ mod tests {
     use std::time::Duration;
 
     use actix_web::body::{BoxBody, MessageBody, to_bytes};
-    use actix_web::middleware::from_fn;
+    use actix_web::dev::Server;
     use actix_web::web::{self, Bytes};
-    use actix_web::{App, Error, HttpResponse, HttpServer};
+    use actix_web::{App, Error, HttpResponse};
     use futures_util::{StreamExt, stream};
 
-    use super::{MOST_CONNECTIONS, PIECE, Pieces, SLOWEST, WRITE_TIMEOUT, limit_connection, middleware};
+    use super::{MOST_CONNECTIONS, PIECE, Pieces, SLOWEST, WRITE_TIMEOUT};
+    use crate::http::server::listen;
 
     /// More than the buffers of a connection hold.
     const PARTS: usize = 2_000;
@@ -167,11 +152,9 @@ mod tests {
     async fn a_client_that_does_not_read_loses_its_connection() {
         let answers = Arc::new(());
         let data = web::Data::from(Arc::clone(&answers));
-        let app = move || App::new().app_data(data.clone()).wrap(from_fn(middleware)).route("/", web::get().to(large));
-        let server = HttpServer::new(app).workers(1).on_connect(limit_connection(Duration::from_secs(1)));
-        let server = server.bind(("127.0.0.1", 0)).expect("a port is free");
-        let address = server.addrs()[0];
-        let server = server.run();
+        let app = move || App::new().app_data(data.clone()).route("/", web::get().to(large));
+        let server = listen(Server::build().workers(1), ([127, 0, 0, 1], 0).into(), Duration::from_secs(3), app);
+        let (server, address) = server.expect("a port is free");
         let handle = server.handle();
         actix_web::rt::spawn(server);
         let ask = move || {

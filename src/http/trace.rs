@@ -1,4 +1,4 @@
-//! The outermost middleware: each request gets a trace id (W3C Trace Context), one line in the log, and an answer even when
+//! By this middleware each request gets a trace id (W3C Trace Context), one line in the log, and an answer even when
 //! its handler panics.
 
 use std::any::Any;

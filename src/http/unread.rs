@@ -9,13 +9,15 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 
-use actix_web::body::{BodySize, BoxBody, MessageBody};
+use actix_web::body::{BoxBody, MessageBody};
 use actix_web::dev::{Payload, ServiceRequest, ServiceResponse};
 use actix_web::error::{InternalError, PayloadError};
 use actix_web::middleware::Next;
 use actix_web::web::Bytes;
 use actix_web::{Error, HttpMessage};
 use futures_util::Stream;
+
+use super::outgoing::held;
 
 /// The middleware: it holds the body of an HTTP/1 request until the answer is written. It belongs outside all others that
 /// may answer.
@@ -37,9 +39,9 @@ pub async fn middleware(
     let shared = SharedBody(Rc::new(RefCell::new(payload)));
     request.set_payload(Payload::Stream { payload: Box::pin(shared.clone()) });
     match next.call(request).await {
-        Ok(response) => Ok(response.map_body(|_, body| shared.held_by(body.boxed()))),
+        Ok(response) => Ok(response.map_body(|_, body| held(body.boxed(), shared))),
         Err(error) => {
-            let response = error.error_response().map_body(|_, body| shared.held_by(body));
+            let response = error.error_response().map_body(|_, body| held(body, shared));
             Err(InternalError::from_response(error, response).into())
         }
     }
@@ -49,35 +51,11 @@ pub async fn middleware(
 #[derive(Clone)]
 struct SharedBody(Rc<RefCell<Payload>>);
 
-impl SharedBody {
-    fn held_by(self, answer: BoxBody) -> BoxBody {
-        BoxBody::new(HoldingBody { answer, _request: self })
-    }
-}
-
 impl Stream for SharedBody {
     type Item = Result<Bytes, PayloadError>;
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         Pin::new(&mut *self.0.borrow_mut()).poll_next(cx)
-    }
-}
-
-/// The body of an answer that keeps the body of its request.
-struct HoldingBody {
-    answer: BoxBody,
-    _request: SharedBody,
-}
-
-impl MessageBody for HoldingBody {
-    type Error = <BoxBody as MessageBody>::Error;
-
-    fn size(&self) -> BodySize {
-        self.answer.size()
-    }
-
-    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Self::Error>>> {
-        Pin::new(&mut self.answer).poll_next(cx)
     }
 }
 
