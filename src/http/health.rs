@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use actix_web::{HttpRequest, HttpResponse, web};
+use diesel::RunQueryDsl;
 use serde_json::json;
 use utoipa::openapi::schema::ObjectBuilder;
 
@@ -12,6 +13,7 @@ use super::read::{Access, Read};
 use super::state::AppState;
 use crate::db::{self, Db, Fault};
 use crate::idempotency::claim;
+use crate::on_db;
 use crate::problem::{Code, Problem};
 
 /// `GET /healthz`.
@@ -85,8 +87,20 @@ fn look(db: &mut Db) -> Result<bool, Fault> {
     match db {
         // Each server has other tenants: one that is away does not speak for all.
         Db::Citus(_) => {}
-        Db::Postgres(_) | Db::Sqlite(_) => claim::trial_write(db, "")?,
+        Db::Postgres(_) | Db::Sqlite(_) => {
+            claim::trial_write(db, "")?;
+            db.trial(db::LOCK_WAIT, |db| ORDER_TABLES.into_iter().try_for_each(|table| insert_nothing(db, table)))?;
+        }
     }
     db.reach_the_disk()?;
     Ok(true)
+}
+
+/// What a new order writes beside its claim.
+const ORDER_TABLES: [&str; 5] = ["orders", "order_lines", "order_names", "outbox", "operations"];
+
+/// Needs the lock and the right that an insert needs.
+fn insert_nothing(db: &mut Db, table: &str) -> Result<(), Fault> {
+    let insert = diesel::sql_query(format!("INSERT INTO {table} SELECT * FROM {table} WHERE 1 = 0"));
+    Ok(on_db!(db, conn => insert.execute(conn)).map(drop)?)
 }

@@ -232,6 +232,16 @@ async fn a_crowd_of_strangers_holds_up_no_client() {
 }
 
 #[actix_web::test]
+async fn the_service_is_not_ready_while_a_table_of_a_new_order_is_locked() {
+    let inside = Inside::open(Dialect::Postgres, &[("ORDERS_POOL_TIMEOUT", "60s")]).await;
+    let ready = async || (inside.call)(TestRequest::get().uri("/readyz")).await.0;
+    let locked = lock_table(&inside.database, "outbox");
+    assert_eq!(ready().await, 503);
+    drop(locked);
+    assert_eq!(ready().await, 200);
+}
+
+#[actix_web::test]
 async fn one_trial_write_answers_a_crowd_that_asks_whether_the_service_is_ready() {
     let inside = Inside::open(Dialect::Postgres, &[("ORDERS_POOL_TIMEOUT", "60s")]).await;
     // A sequence counts also what is rolled back.
