@@ -15,6 +15,9 @@ use crate::on_db;
 /// How often an ERP is polled.
 const INTERVAL: Duration = Duration::from_secs(30);
 
+/// How far back a poll begins after the clock was ahead. The polls of that time asked for the future, and found nothing.
+const AFTER_A_WRONG_CLOCK: Duration = Duration::from_hours(14 * 24);
+
 /// A poll that lies further ahead than two intervals was planned by a clock that has jumped back since.
 #[diesel::dsl::auto_type(no_type_alias)]
 fn is_due(now: Instant) -> _ {
@@ -37,7 +40,10 @@ pub fn due(db: &mut Db, tenants: Option<&[String]>, kinds: &[&str]) -> Result<Ve
 /// the present: no customer wants to hear of a parcel of last year.
 pub fn begin(db: &mut Db, erp: &Connection) -> Result<Option<(Instant, Instant)>, Fault> {
     let now = db.now()?;
-    let since = erp.polled_until.unwrap_or(now).min(now);
+    let since = match erp.polled_until {
+        Some(until) if until > now + INTERVAL => now - AFTER_A_WRONG_CLOCK,
+        until => until.unwrap_or(now).min(now),
+    };
     let taken = on_db!(db, conn => diesel::update(table.find((&erp.tenant_id, Destination::Erp)).filter(is_due(now)))
         .set((next_poll_at.eq(now + INTERVAL), polled_until.eq(since)))
         .execute(conn))?;

@@ -46,7 +46,9 @@ pub(super) fn plan(report: &Report, leased: &Leased, retry: &RetryPolicy, random
             // budget runs on.
             let counts = !(leased.is_probe && matches!(failure, Failure::NotDelivered(_)));
             let spent = u32::try_from(leased.spent).unwrap_or_default() + u32::from(counts);
-            if report.ask_a_person || !has_another(retry, spent, leased.spent_since.unwrap_or(now), now) {
+            if report.ask_a_person
+                || !has_another(retry, (leased.number.unsigned_abs(), spent), leased.spent_since.unwrap_or(now), now)
+            {
                 return Plan { counts, ..in_state(State::DeadLetter) };
             }
             let next_attempt_at = next_attempt(report, retry, spent, random, now);
@@ -60,9 +62,11 @@ pub(super) fn is_spent(leased: &Leased, retry: &RetryPolicy) -> bool {
     u32::try_from(leased.spent).unwrap_or_default() >= retry.attempts
 }
 
-/// Whether the retry budget allows another attempt after `spent` failures.
-fn has_another(retry: &RetryPolicy, spent: u32, since: db::Instant, now: db::Instant) -> bool {
-    spent < retry.attempts && (now - since).to_std().unwrap_or_default() < retry.budget
+/// Whether the retry budget allows another attempt after so many `attempts`, of which `spent` count. Its time ends it only once the pauses
+/// have grown to their full length: days that pass within the first few attempts are a clock that jumped, or a service that was off.
+fn has_another(retry: &RetryPolicy, (attempts, spent): (u32, u32), since: db::Instant, now: db::Instant) -> bool {
+    let has_just_begun = most_millis(retry, attempts) < millis(retry.cap.min(retry.budget));
+    spent < retry.attempts && (has_just_begun || (now - since).to_std().unwrap_or_default() < retry.budget)
 }
 
 /// The next attempt waits for the backoff, the capped `Retry-After`, and the settle window.
@@ -140,10 +144,11 @@ mod tests {
     #[test]
     fn a_budget_ends_by_attempts_and_by_time() {
         let later = |hours| noon() + Duration::from_hours(hours);
-        assert!(has_another(&RETRY, 19, noon(), later(71)));
-        assert!(!has_another(&RETRY, 20, noon(), noon()));
-        assert!(!has_another(&RETRY, 1, noon(), later(72)));
+        assert!(has_another(&RETRY, (19, 19), noon(), later(71)));
+        assert!(!has_another(&RETRY, (20, 20), noon(), noon()));
+        assert!(!has_another(&RETRY, (11, 1), noon(), later(72)));
+        assert!(has_another(&RETRY, (10, 10), noon(), later(9_600)), "the clock has jumped ahead");
         // A database whose clock was set back gives no endless budget, and takes none away.
-        assert!(has_another(&RETRY, 1, later(1), noon()));
+        assert!(has_another(&RETRY, (11, 1), later(1), noon()));
     }
 }

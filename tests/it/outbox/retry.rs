@@ -61,9 +61,13 @@ on_both_databases! {
         let (_, operation_id) = create(&shop, "1").await;
         relay.step().await;
         world.database().execute("UPDATE outbox SET spent_since = '2000-01-01 00:00:00'");
-        make_due(&world);
-        relay.step().await;
-        assert_eq!((operation(&shop, &operation_id).await["status"].clone(), erp.requests("POST").len()), (json!("unresolved"), 2));
+        // The pauses are 1, 2, 4, 8 and then 10 ms. Before they are that long, years can only come of a clock that has jumped.
+        for status in ["processing", "processing", "processing", "unresolved"] {
+            make_due(&world);
+            relay.step().await;
+            assert_eq!(operation(&shop, &operation_id).await["status"], status);
+        }
+        assert_eq!(erp.requests("POST").len(), 5);
     }
 
     async fn retry_after_is_obeyed_within_the_cap(world: World) {

@@ -1,6 +1,7 @@
 //! The poll of an ERP, before a fake that answers as a real Odoo 19 did. `tests/real_erp/poll.rs` polls a real Tryton.
 
 use order_service::connection::{Connection, Destination};
+use order_service::db::Db;
 use serde_json::{Value, json};
 
 use crate::harness::http::Caller;
@@ -94,6 +95,16 @@ on_both_databases! {
         sales[11]["origin"] = json!("web/1");
         poll(&world, &odoo, &sales).await;
         assert_eq!(world.rows("SELECT reference FROM orders WHERE status <> 'cancelled'"), [json!({"reference": "web/1"})]);
+    }
+
+    async fn a_parcel_that_left_while_our_clock_was_ahead_is_found(world: World) {
+        let odoo = FakeOdoo::start();
+        sell(&world, &connect(&world, &odoo), 1).await;
+        world.database().execute("UPDATE connections SET polled_until = '2999-01-01 12:00:00'");
+        let now = Db::open(&relay_config(world.database(), &[]).database).expect("it opens").now().expect("it has a clock");
+        let mut shipped = sale(1, "sale", &[("customer", "JD1", [1.0, 0.0, 0.0])]);
+        shipped["write_date"] = json!((now - chrono::TimeDelta::days(2)).format("%F %T").to_string());
+        assert_eq!(poll(&world, &odoo, &[shipped]).await.len(), 1);
     }
 
     async fn a_missing_right_is_shown_stops_no_order_and_loses_no_parcel(world: World) {
