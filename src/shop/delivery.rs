@@ -198,7 +198,7 @@ pub fn last(db: &mut Db, shop: &Shop) -> Result<Option<db::Instant>, Fault> {
     Ok(found?)
 }
 
-/// What came about the same order and is as new, or newer, or has only the date of its arrival.
+/// The last five deliveries about the same order that are as new, or newer, or have only the date of their arrival.
 pub fn as_new_as(db: &mut Db, delivery: &Delivery) -> Result<Vec<Delivery>, Fault> {
     let found = on_db!(db, conn => deliveries::table
         .filter(deliveries::tenant_id.eq(&delivery.tenant_id))
@@ -206,6 +206,8 @@ pub fn as_new_as(db: &mut Db, delivery: &Delivery) -> Result<Vec<Delivery>, Faul
         .filter(deliveries::external_order_id.eq(&delivery.external_order_id))
         .filter(deliveries::topic.ne(REFUND))
         .filter(deliveries::modified_at.ge(delivery.modified_at).or(deliveries::modified_at.eq(deliveries::received_at)))
+        .order(deliveries::delivery_id.desc())
+        .limit(5)
         .select(Delivery::as_select())
         .load(conn));
     Ok(found?)

@@ -208,6 +208,9 @@ impl Snapshot {
                  made the webhook is gone: then save the webhook anew."
             ));
         }
+        if body.get(api::TOO_LARGE).is_some() {
+            return Err("The order is larger than a megabyte. If it is to be delivered, make it by hand.".to_owned());
+        }
         let lists = ["line_items", "fee_lines", "shipping_lines", "coupon_lines", "refunds"];
         if let Some(name) = lists.into_iter().find(|name| read::list(&body, name).len() > MAX_ENTRIES) {
             return Err(format!("The order has more than {MAX_ENTRIES} entries in '{name}'. Make it by hand."));

@@ -8,7 +8,7 @@ use chrono::TimeDelta;
 use serde_json::json;
 
 use super::ask::{Asker, NoAnswer, hooks, unreadable};
-use crate::db::{Db, Fault, Instant, Pools};
+use crate::db::{Db, Fault, Instant, Lane, Pools};
 use crate::shop::delivery::{self, Delivery};
 use crate::shop::woocommerce::{self, Settings, Snapshot, Stage, api};
 use crate::shop::{self, Shop, Way};
@@ -92,8 +92,8 @@ async fn catch_up(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAns
             return Ok(());
         }
         let orders = api::orders(&answer).ok_or_else(|| unreadable(&answer))?;
-        let (found, of_shop) = (i32::try_from(orders.len()).unwrap_or(i32::MAX), shop.clone());
-        let newest = pools.writes.run(move |db| keep_news(db, &of_shop, since, orders)).await?;
+        let found = i32::try_from(orders.len()).unwrap_or(i32::MAX);
+        let newest = keep_news(pools, shop, since, orders).await?;
         if found < shop.page_size {
             return Ok(());
         }
@@ -116,28 +116,38 @@ async fn go_on_from(pools: &Pools, shop: &Shop, since: Instant, page_size: i32) 
 }
 
 /// Keeps those of the orders that say something new. Returns how new the newest is, or `since`.
-fn keep_news(db: &mut Db, shop: &Shop, since: Instant, orders: Vec<String>) -> Result<Instant, Fault> {
-    let settings = Settings::read(&shop.settings).unwrap_or_default();
-    let (now, mut newest) = (db.now()?, since);
+async fn keep_news(pools: &Pools, shop: &Shop, since: Instant, orders: Vec<String>) -> Result<Instant, Fault> {
+    let (now, mut newest) = (pools.reads.run(Db::now).await?, since);
+    // Each order takes its own turns at the pool, so that other tenants do not wait for a whole page.
     for body in orders {
+        let settings = Settings::read(&shop.settings).unwrap_or_default();
         let mut delivery = Delivery::new(shop, api::CHANGED, body, now);
-        woocommerce::label(&mut delivery);
+        let compare = move |db: &mut Db| {
+            woocommerce::label(&mut delivery);
+            Ok((is_news(db, &delivery, &settings)?, delivery))
+        };
+        let (is_news, delivery) = pools.reads.run_in(Lane::Reads, &shop.tenant_id, compare).await?;
         // A date in the future does not mean that all before it was seen.
         if delivery.modified_at < now {
             newest = newest.max(delivery.modified_at);
         }
-        let snapshot = Snapshot::read(&delivery, &settings).ok().flatten();
-        let says_the_same = |known: &Delivery| {
-            let known = Snapshot::read(known, &settings).ok().flatten();
-            snapshot.as_ref().zip(known).is_some_and(|(one, other)| one.says_the_same(&other, &shop.channel, &settings))
-        };
-        let known = delivery::as_new_as(db, &delivery)?;
-        if !known.iter().any(|known| woocommerce::outdates(known, &delivery) || says_the_same(known)) {
-            delivery::keep(db, &delivery)?;
+        if is_news {
+            pools.writes.run_for(&shop.tenant_id, move |db| delivery::keep(db, &delivery)).await?;
         }
     }
-    shop::seen(db, shop, newest.max(shop.seen_until))?;
+    let shop = shop.clone();
+    pools.writes.run(move |db| shop::seen(db, &shop, newest.max(shop.seen_until))).await?;
     Ok(newest)
+}
+
+fn is_news(db: &mut Db, delivery: &Delivery, settings: &Settings) -> Result<bool, Fault> {
+    let snapshot = Snapshot::read(delivery, settings).ok().flatten();
+    let says_the_same = |known: &Delivery| match (&snapshot, Snapshot::read(known, settings)) {
+        (Some(one), Ok(Some(other))) => one.says_the_same(&other, &delivery.channel, settings),
+        _ => known.body == delivery.body,
+    };
+    let known = delivery::as_new_as(db, delivery)?;
+    Ok(!known.iter().any(|known| woocommerce::outdates(known, delivery) || says_the_same(known)))
 }
 
 /// Compares the orders that are on their way here with those in the shop, some in each look. An order that is deleted, or comes back
@@ -163,7 +173,8 @@ async fn compare(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnsw
         there.extend(statuses(api::trashed(shop.seen_until - OVERLAP)).await?);
         ids.extend(there.iter().map(|(id, _)| id.clone()));
         let of_shop = shop.clone();
-        let differ = pools.reads.run_for(&shop.tenant_id, move |db| differing(db, &of_shop, &ids, &there)).await?;
+        let differ =
+            pools.reads.run_in(Lane::Reads, &shop.tenant_id, move |db| differing(db, &of_shop, &ids, &there)).await?;
         fetch(pools, asker, shop, differ).await?;
     }
     let of_shop = shop.clone();
@@ -174,12 +185,12 @@ async fn compare(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnsw
 async fn fetch(pools: &Pools, asker: &Asker, shop: &Shop, ids: Vec<String>) -> Result<(), NoAnswer> {
     for id in ids {
         let body = match asker.ask(shop, &api::one(&id)).await {
-            Ok(answer) => api::read(&answer).ok_or_else(|| unreadable(&answer))?.to_string(),
+            Ok(answer) => api::to_keep(&api::read(&answer).ok_or_else(|| unreadable(&answer))?),
             Err(NoAnswer::Status { status: 404, .. }) => json!({ "id": id }).to_string(),
             Err(error) => return Err(error),
         };
-        let shop = shop.clone();
-        pools.writes.run(move |db| keep_present(db, &shop, body)).await?;
+        let of_shop = shop.clone();
+        pools.writes.run_for(&shop.tenant_id, move |db| keep_present(db, &of_shop, body)).await?;
     }
     Ok(())
 }

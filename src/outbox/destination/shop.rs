@@ -23,6 +23,9 @@ use crate::shop::woocommerce::parcel::{self, ShownIn, Write};
 /// The most bytes of an answer: a large order, or all its notes.
 const MAX_ANSWER: usize = 4 * 1024 * 1024;
 
+/// The most bytes of an order's fulfillments or trackings. A change copies one of them, which takes a hundred times its size.
+const MAX_PARCELS: usize = 256 * 1024;
+
 const TAKEN: Receipt = Receipt { erp_reference: None, before: false, detail: "the shop has taken it" };
 const TAKEN_BEFORE: Receipt = Receipt { erp_reference: None, before: true, detail: "the shop had it already" };
 
@@ -191,6 +194,11 @@ impl Woocommerce {
             let Some(listed) = self.ask("GET", &path, None, message.now).await.map_err(nothing_changed)? else {
                 continue;
             };
+            if !matches!(list, ShownIn::Notes) && listed.to_string().len() > MAX_PARCELS {
+                return Err(Failure::Refused(format!(
+                    "{path} of the shop is too long; enter the parcel there by hand"
+                )));
+            }
             let listed =
                 listed.as_array().ok_or_else(|| Failure::NotDelivered(format!("{path} of the shop is no list")))?;
             let writes = match list {

@@ -87,7 +87,24 @@ pub fn read(answer: &str) -> Option<Json> {
 pub fn orders(answer: &str) -> Option<Vec<String>> {
     let answer = read(answer)?;
     let orders = answer.as_array().filter(|orders| orders.len() <= MAX_ORDERS)?;
-    Some(orders.iter().map(Json::to_string).collect())
+    Some(orders.iter().map(to_keep).collect())
+}
+
+/// The most bytes of an order that are kept: as many as its webhook may have by default.
+const MAX_ORDER: usize = 1024 * 1024;
+
+/// The member that marks what is kept of a larger order.
+pub(super) const TOO_LARGE: &str = "_too_large";
+
+/// An order as its webhook would send it. Of a larger one only id and date are kept, for a line for people.
+#[must_use]
+pub fn to_keep(order: &Json) -> String {
+    let whole = order.to_string();
+    if whole.len() <= MAX_ORDER {
+        return whole;
+    }
+    serde_json::json!({ "id": id(order), "date_modified_gmt": instant(order, "date_modified_gmt"), TOO_LARGE: true })
+        .to_string()
 }
 
 /// The id and the status of each order of the answer. `None`: it is no list.
@@ -138,6 +155,12 @@ mod tests {
         assert!(orders(&list(MAX_ORDERS)).is_some());
         assert!(orders(&list(MAX_ORDERS + 1)).is_none());
         assert!(read(&list(600_000)).is_none());
+        let large =
+            format!(r#"[{{"id":7,"date_modified_gmt":"2026-03-02T12:00:00","note":"{}"}}]"#, "x".repeat(MAX_ORDER));
+        assert_eq!(
+            orders(&large).unwrap(),
+            [r#"{"id":"7","date_modified_gmt":"2026-03-02T12:00:00","_too_large":true}"#]
+        );
         // It takes hours where each bracket looks at all blanks.
         assert!(read(&format!("{}x{}", " ".repeat(500_000), "[".repeat(500_000))).is_none());
     }

@@ -14,6 +14,9 @@ use crate::money::exact;
 /// Amounts and quantities from here on are no real ones. Sums of those below it cannot overflow.
 const TOO_LARGE: Decimal = Decimal::from_parts(2_764_472_320, 232_830, 0, false, 0);
 
+/// The most bytes of an id. It becomes a part of idempotency keys and of indexes.
+const MAX_ID: usize = 128;
+
 /// A text that says something, as people read it. The shop writes `""`, `false` or `[]` for what it does not know.
 pub(super) fn text<'a>(of: &'a Json, name: &str) -> Option<Cow<'a, str>> {
     let text = match of.get(name)? {
@@ -66,11 +69,12 @@ pub(super) fn id(of: &Json) -> Option<String> {
 
 /// A member that is an id: a number with every digit, or a plugin's own name.
 pub(super) fn id_in(of: &Json, name: &str) -> Option<String> {
-    match of.get(name)? {
-        Json::Number(number) => Some(number.as_str().to_owned()),
-        Json::Text(text) if !text.is_empty() => Some(text.clone()),
-        _ => None,
-    }
+    let id = match of.get(name)? {
+        Json::Number(number) => number.as_str(),
+        Json::Text(text) => text,
+        _ => return None,
+    };
+    (1..=MAX_ID).contains(&id.len()).then(|| id.to_owned())
 }
 
 /// A moment of the shop, which writes UTC without saying so.

@@ -29,8 +29,9 @@ on_both_databases! {
         let shop = Woo::connect(&world, &[]).await;
         send(&world, &shop, &order("23a", json!({"id": 1, "fee_lines": vec![0; 50_000]}))).await;
         send(&world, &shop, &order("23a", json!({"id": 2, "status": "odd", "number": "9".repeat(100_000)}))).await;
+        send(&world, &shop, &order("23a", json!({"id": "9".repeat(100_000)}))).await;
         let page = world.caller(TENANT, "anna", DESK).get("/v1/stuck").await.expect(200).json();
-        assert_eq!(page["deliveries"].as_array().map(Vec::len), Some(2));
+        assert_eq!(page["deliveries"].as_array().map(Vec::len), Some(3));
         assert!(page.to_string().contains("more than 2000 entries") && page.to_string().len() < 4_000);
     }
 
