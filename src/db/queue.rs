@@ -44,8 +44,8 @@ pub(super) struct Ticket {
 pub(super) struct Queue<J> {
     connections: usize,
     lanes: HashMap<(String, Lane), Jobs<J>>,
-    /// When each running job began, by its number.
-    running: HashMap<u64, Instant>,
+    /// The running jobs, the oldest first, and when each began.
+    running: Vec<(Ticket, Instant)>,
     /// The time that the lane had used which went last. A new lane begins here, so that nobody saves time up.
     virtual_time: Duration,
     last_number: u64,
@@ -60,7 +60,7 @@ struct Jobs<J> {
 
 impl<J> Queue<J> {
     pub(super) fn new(connections: usize) -> Queue<J> {
-        let (lanes, running) = (HashMap::new(), HashMap::new());
+        let (lanes, running) = (HashMap::new(), Vec::new());
         Queue { connections, lanes, running, virtual_time: Duration::ZERO, last_number: 0 }
     }
 
@@ -83,22 +83,29 @@ impl<J> Queue<J> {
         if self.running.len() >= connections {
             return None;
         }
+        // The last connection is for the others, unless the pool is too small to spare one. What has no tenant may take it.
+        let has_room = |tenant_id: &str| {
+            let running = self.running.iter().filter(|(ticket, _)| ticket.lane.0 == tenant_id).count();
+            tenant_id.is_empty() || running < (connections - 1).max(2)
+        };
         let (lane, jobs) = self
             .lanes
             .iter_mut()
             .filter(|((_, lane), jobs)| !jobs.waiting.is_empty() && jobs.running < lane.width(connections))
+            .filter(|((tenant_id, _), _)| has_room(tenant_id))
             .min_by_key(|(_, jobs)| (jobs.used, jobs.running))?;
         let (number, job) = jobs.waiting.pop_first()?;
         self.virtual_time = self.virtual_time.max(jobs.used);
         (jobs.used, jobs.running) = (self.virtual_time, jobs.running + 1);
-        self.running.insert(number, Instant::now());
-        Some((Ticket { lane: lane.clone(), number }, job))
+        let ticket = Ticket { lane: lane.clone(), number };
+        self.running.push((ticket.clone(), Instant::now()));
+        Some((ticket, job))
     }
 
     /// Charges a lane for the time that its job `took`.
     pub(super) fn finish(&mut self, ticket: &Ticket, took: Duration) {
         let now = self.virtual_time;
-        self.running.remove(&ticket.number);
+        self.running.retain(|(running, _)| running.number != ticket.number);
         if let Some(jobs) = self.lanes.get_mut(&ticket.lane) {
             (jobs.used, jobs.running) = ((jobs.used + took).min(now + MAX_DEBT), jobs.running - 1);
         }
@@ -107,7 +114,7 @@ impl<J> Queue<J> {
 
     /// For how long the oldest running job has run.
     pub(super) fn longest_run(&self) -> Duration {
-        self.running.values().min().map_or(Duration::ZERO, Instant::elapsed)
+        self.running.first().map_or(Duration::ZERO, |(_, began)| began.elapsed())
     }
 }
 
@@ -145,6 +152,17 @@ mod tests {
             queue.push("late", Lane::Commands, 400);
         }
         assert_eq!(run(&mut queue, 4), [400, 400, 400, 5]);
+    }
+
+    #[test]
+    fn no_tenant_takes_all_connections() {
+        let mut queue = Queue::new(5);
+        for lane in [Lane::Commands, Lane::Reads, Lane::Background].repeat(5) {
+            queue.push("greedy", lane, "greedy");
+        }
+        assert_eq!(std::iter::from_fn(|| queue.start()).count(), 4);
+        queue.push("other", Lane::Commands, "other");
+        assert_eq!(queue.start().map(|(_, job)| job), Some("other"));
     }
 
     #[test]
