@@ -124,7 +124,8 @@ impl App {
         let collecting =
             self.metrics_server.is_some().then(|| rt::spawn(collector::run(self.state.pools.reads.clone(), metrics)));
         let metrics = self.metrics_server.map(|server| (server.handle(), rt::spawn(server)));
-        let inbox = self.relay.is_some().then(|| rt::spawn(Inbox::new(&self.state.config, &self.state.pools).run()));
+        let inbox =
+            self.relay.is_some().then(|| Inbox::new(&self.state.config, &self.state.pools).start()).transpose()?;
         let relaying = self.relay.map(Relaying::start);
         let result = self.server.await;
         if let Some(relaying) = relaying {
@@ -133,8 +134,7 @@ impl App {
         watching.abort();
         listening.abort();
         housekeeping.abort();
-        // It can be stopped anywhere: what was not written down as done is done again, and has one effect.
-        inbox.inspect(rt::task::JoinHandle::abort);
+        drop(inbox);
         // A database that stands still must not hold up the end.
         let _ = tokio::time::timeout(self.state.config.pool_timeout, write_used_keys(&self.state)).await;
         collecting.inspect(rt::task::JoinHandle::abort);

@@ -9,7 +9,7 @@ use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::join_all;
+use futures_util::future::{join_all, select};
 use serde_json::json;
 
 use crate::api_key::{Principal, inner};
@@ -84,8 +84,17 @@ impl Inbox {
         }
     }
 
-    /// Works until the future is dropped, which may be at any moment. A shop that answers slowly holds up no delivery.
-    pub async fn run(self) {
+    /// Works until the result is dropped, which may be at any moment: what is not recorded as done is done again, and has one effect.
+    /// It has a thread of its own, because it reads megabytes of JSON, and the relay must not wait for that.
+    pub fn start(self) -> std::io::Result<impl Sized> {
+        let (mut stopped, running) = tokio::sync::oneshot::channel::<()>();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let work = move || drop(runtime.block_on(select(Box::pin(self.run()), Box::pin(stopped.closed()))));
+        std::thread::Builder::new().name("inbox".to_owned()).spawn(work).map(|_| running)
+    }
+
+    /// A shop that answers slowly holds up no delivery.
+    async fn run(self) {
         let name = |shop: &Shop| format!("tenant={} shop={}", shop.tenant_id, shop.channel);
         let look = async |shop: Shop| catch_up::look(&self.pools, &self.asker, shop).await;
         tokio::join!(

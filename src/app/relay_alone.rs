@@ -48,9 +48,9 @@ impl RelayAlone {
     pub async fn run(self) -> io::Result<()> {
         let metrics = self.metrics_server.map(|server| (server.handle(), rt::spawn(server)));
         let relaying = Relaying::start(self.relay);
-        let inbox = rt::spawn(self.inbox.run());
+        let inbox = self.inbox.start()?;
         stop_signal().await?;
-        inbox.abort();
+        drop(inbox);
         relaying.stop(self.config.drain).await;
         // What the last attempts came to can be read until here.
         if let Some((handle, serving)) = metrics {

@@ -324,9 +324,10 @@ impl Snapshot {
     #[must_use]
     pub fn payment(&self, order_id: &str, dated: &[ShopRefund]) -> Option<Value> {
         let (paid_at, totals) = (instant(&self.body, "date_paid_gmt")?, Totals::read(&self.body).ok()?);
+        let is_paid_later = self.is_paid_later();
         let is_before = |refund: &ShopRefund| {
             let at = dated.iter().find(|dated| dated.id == refund.id).and_then(|dated| dated.refunded_at);
-            at.filter(|at| *at != paid_at).map_or(self.is_paid_later(), |at| at < paid_at)
+            at.filter(|at| *at != paid_at).map_or(is_paid_later, |at| at < paid_at)
         };
         let refunded: Decimal =
             self.refunds().into_iter().flatten().filter(is_before).map(|refund| refund.amount).sum();
@@ -359,7 +360,8 @@ impl Snapshot {
     /// Its refunds, the newest first. `None`: one of them cannot be read.
     #[must_use]
     pub fn refunds(&self) -> Option<Vec<ShopRefund>> {
-        list(&self.body, "refunds").into_iter().map(|refund| ShopRefund::read(refund, self.currency()?)).collect()
+        let currency = self.currency();
+        list(&self.body, "refunds").into_iter().map(|refund| ShopRefund::read(refund, currency?)).collect()
     }
 
     /// One of its refunds with the lines, from the answer to [`api::refunds`].

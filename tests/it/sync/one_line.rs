@@ -35,6 +35,14 @@ on_both_databases! {
         assert!(page.to_string().contains("more than 2000 entries") && page.to_string().len() < 4_000);
     }
 
+    /// It takes many minutes where each refund reads the currency anew.
+    async fn a_long_text_is_read_once_for_all_refunds(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        let refunds: Vec<_> = (0..2_000).map(|id| json!({"id": id, "total": "-1"})).collect();
+        send(&world, &shop, &order("23a", json!({"currency": format!("EUR{}", "<a>".repeat(50_000)), "refunds": refunds}))).await;
+        assert!(reasons(&world).concat().contains("2000 refunds"));
+    }
+
     async fn what_cannot_be_taken_is_one_line_and_a_decision_stands(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         let mut empty = order("23a", json!({"line_items": [], "shipping_lines": []}));
