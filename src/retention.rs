@@ -20,8 +20,12 @@ pub struct Cleaner {
     connection: Pool,
 }
 
-/// The most rows of one transaction: it holds up others for a moment only.
-const BATCH: u32 = 500;
+/// Begins a sweep whose transactions hold up others for a moment only. On SQLite everybody waits while a row is overwritten, and a row
+/// may have a megabyte.
+fn begin_sweep(db: &mut Db) -> Result<Sweep, Fault> {
+    let rows = if matches!(db, Db::Sqlite(_)) { 20 } else { 500 };
+    Sweep::begin(db, rows)
+}
 
 /// After each batch the cleaner rests for this many times as long as the batch took, its wait for a turn included: it uses
 /// at most a quarter of the time, and less when the database is busy.
@@ -50,7 +54,7 @@ impl Cleaner {
         loop {
             tokio::time::sleep(interval).await;
             let begin = move |db: &mut Db| {
-                let sweep = Sweep::begin(db, BATCH)?;
+                let sweep = begin_sweep(db)?;
                 let is_overdue = sweep.is_overdue(db, interval + JUMP)?;
                 Ok((sweep, is_overdue))
             };
@@ -82,7 +86,7 @@ impl Cleaner {
     /// # Errors
     /// A [`Fault`] ends the sweep; the batches before it are done.
     pub async fn run_once(&self, seen: impl FnMut(&Batch)) -> Result<(), Fault> {
-        self.finish(self.connection.run(move |db| Sweep::begin(db, BATCH)).await?, seen).await
+        self.finish(self.connection.run(begin_sweep).await?, seen).await
     }
 
     async fn finish(&self, mut sweep: Sweep, mut seen: impl FnMut(&Batch)) -> Result<(), Fault> {

@@ -89,10 +89,11 @@ impl Db {
                     .ok_or_else(|| ConnectionError::InvalidConnectionUrl("the path is not valid UTF-8".to_owned()))?;
                 let mut conn = SqliteConnection::establish(path)?;
                 // FULL: what is acknowledged survives a power cut. The busy time-out is for the commands of the command
-                // line that write beside a serving process. What is removed is overwritten: it may be personal.
+                // line that write beside a serving process. What is removed is overwritten: it may be personal. A
+                // write-ahead log that has grown beyond 64 MiB gives the space back.
                 conn.batch_execute(
                     "PRAGMA busy_timeout = 5000; PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; \
-                     PRAGMA foreign_keys = ON; PRAGMA secure_delete = ON",
+                     PRAGMA foreign_keys = ON; PRAGMA secure_delete = ON; PRAGMA journal_size_limit = 67108864",
                 )
                 .map_err(ConnectionError::CouldntSetupConfiguration)?;
                 Ok(Db::Sqlite(conn))
