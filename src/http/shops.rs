@@ -10,6 +10,7 @@ use super::answer::{ProblemError, problem_of};
 use super::caller::caller_is_shop;
 use super::state::AppState;
 use super::{body, path};
+use crate::connection::outcome::shortened;
 use crate::problem::{Code, Problem};
 use crate::shop::delivery::{self, Delivery};
 use crate::shop::{self, Shop, Way, woocommerce};
@@ -58,7 +59,7 @@ pub async fn receive(
     }
     // What is signed is kept, whatever it is. No text of a database holds U+0000.
     let text = String::from_utf8_lossy(&body).replace('\0', "\u{fffd}");
-    let topic = header(&request, woocommerce::TOPIC).unwrap_or_default().to_owned();
+    let topic = shortened(header(&request, woocommerce::TOPIC).unwrap_or_default());
     let tenant_id = shop.tenant_id.clone();
     let kept = state.service.write(&tenant_id, body.len(), move |db| {
         let mut delivery = Delivery::new(&shop, &topic, text, db.now()?);
