@@ -140,7 +140,7 @@ pub fn may_look(who: &Principal) -> Result<(), Problem> {
 
 async fn signed_in(request: &HttpRequest, state: &AppState) -> Result<Option<Principal>, Problem> {
     let Some(token) = token(request) else { return Ok(None) };
-    let found = state.identify(None, move |db| session::owner(db, &token)).await;
+    let found = state.identify_token(token, session::owner, |who| &who.tenant_id).await;
     found.map_err(|fault| fault.problem(TraceId::of(request).as_str()))
 }
 

@@ -26,11 +26,12 @@ pub async fn receive(
     state: web::Data<AppState>,
 ) -> Result<HttpResponse, ProblemError> {
     let path = path::param(&request)?;
-    let found = state.identify(None, move |db| shop::at(db, &path)).await;
+    let found = state.identify_token(path, shop::at, |shop| &shop.tenant_id).await;
     let found = found.map_err(|fault| problem_of(&request, &fault))?;
     let shop = found.ok_or_else(|| Problem::new(Code::RouteNotFound, "No shop has this address."))?;
     caller_is_shop(&request, &shop);
-    let _share = state.admit_body(&shop.tenant_id, &request).await?;
+    // Not the share of the tenant: before the signature is checked, this may be anybody who knows the address.
+    let _share = state.admit_body(&shop.path, &request).await?;
     let body = body::read_any(&request, payload, state.config.max_body, state.config.body_timeout).await?;
     let Some(signature) = header(&request, woocommerce::SIGNATURE) else {
         return if woocommerce::is_test_call(&body) { Ok(HttpResponse::Ok().finish()) } else { Err(unsigned().into()) };

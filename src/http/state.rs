@@ -1,6 +1,7 @@
 //! What every handler works with, and what one tenant may take of it.
 
-use std::sync::OnceLock;
+use std::collections::HashMap;
+use std::sync::{Mutex, OnceLock, PoisonError};
 
 use actix_web::body::{BodySize, MessageBody};
 use actix_web::http::header::TRANSFER_ENCODING;
@@ -40,6 +41,8 @@ pub struct AppState {
     pub sign_ins: Limit,
     /// The clients that wait for an operation to change.
     pub watch: Watch,
+    /// The tenants of the shop addresses and the desk sessions that this process has met. It chooses a lane, and lets nobody in.
+    known_tokens: Mutex<HashMap<String, String>>,
     /// The last answer of `/readyz`.
     pub(super) readiness: Readiness,
     /// The large bodies that a tenant may send at a time.
@@ -69,6 +72,7 @@ impl AppState {
             limit: Limit::per_second(config.rate_limit),
             sign_ins: Limit::of_sign_ins(),
             watch: Watch::default(),
+            known_tokens: Mutex::default(),
             readiness: Readiness::default(),
             bodies: Shares::new(LARGE_BODIES),
             answers: Shares::new(LARGE_ANSWERS),
@@ -88,6 +92,9 @@ const LARGE_BODIES: usize = 8;
 
 /// See [`AppState::answers`].
 const LARGE_ANSWERS: usize = 32;
+
+/// See [`AppState::known_tokens`]; then it begins anew.
+const KNOWN_TOKENS: usize = 10_000;
 
 /// See [`AppState::downloads`].
 const DOWNLOADS: usize = 2;
@@ -115,6 +122,27 @@ impl AppState {
         query: impl FnOnce(&mut Db) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, Fault> {
         self.pools.reads.run_here(Lane::Authentication, tenant_id.unwrap_or_default(), query).await
+    }
+
+    /// As [`AppState::identify`], for the address of a shop or the cookie of the desk. One that was good before waits for no stranger.
+    pub async fn identify_token<T: Send + 'static>(
+        &self,
+        token: String,
+        query: fn(&mut Db, &str) -> Result<Option<T>, Fault>,
+        tenant_of: fn(&T) -> &str,
+    ) -> Result<Option<T>, Fault> {
+        let known = || self.known_tokens.lock().unwrap_or_else(PoisonError::into_inner);
+        let (tenant_id, asked) = (known().get(&token).cloned(), token.clone());
+        let found = self.identify(tenant_id.as_deref(), move |db| query(db, &asked)).await?;
+        let mut known = known();
+        if known.len() >= KNOWN_TOKENS {
+            known.clear();
+        }
+        match &found {
+            Some(found) => known.insert(token, tenant_of(found).to_owned()),
+            None => known.remove(&token),
+        };
+        Ok(found)
     }
 
     /// Waits until a tenant may send the body of this request. A small one is never waited for.
