@@ -102,7 +102,8 @@ async fn catch_up(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAns
         (since, page) = if next > since { (next, 1) } else { (since, page + 1) };
         before = answer;
     }
-    go_on_from(pools, shop, since, shop.page_size).await
+    // A shop that was slow once has answered every page, and has more.
+    go_on_from(pools, shop, since, (shop.page_size * 4).min(shop::MAX_PAGE)).await
 }
 
 /// Has the next look begin just here, and not the overlap before: that may hold more than one look can read.
