@@ -166,6 +166,10 @@ fn channels(db: &mut Db, tenant_id: &str, now: db::Instant) -> Result<Vec<Channe
             of_channel[at] += found.orders;
         }
     }
+    // Clients name channels freely, and each costs two queries.
+    let mut busiest = Vec::from_iter(counts);
+    busiest.sort_by_key(|(_, counts)| -counts.iter().sum::<i64>());
+    let mut counts: BTreeMap<_, _> = busiest.into_iter().take(MOST_CHANNELS).collect();
     for channel in search::channels(db, tenant_id, MOST_CHANNELS)? {
         counts.entry(channel).or_insert_with(|| vec![0; hours.len()]);
     }
