@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::io::{self, Write, stdout};
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
 use order_service::app::{App, DemoKeys, RelayAlone};
@@ -130,7 +132,7 @@ fn run(task: Task) -> Result<ExitCode, Failure> {
 }
 
 fn serve(config: Config) -> Result<(), Failure> {
-    actix_web::rt::System::new().block_on(async {
+    until_stopped(async {
         let app = App::build(config)?;
         let address = app.address();
         log::info!(
@@ -150,7 +152,7 @@ fn serve(config: Config) -> Result<(), Failure> {
 
 fn relay(config: Config) -> Result<(), Failure> {
     db::migrate(&config.database)?;
-    actix_web::rt::System::new().block_on(async {
+    until_stopped(async {
         let relay = RelayAlone::build(config)?;
         log::info!("bringing orders to the ERP; stop with SIGTERM or SIGINT");
         if let Some(address) = relay.metrics_address() {
@@ -160,6 +162,16 @@ fn relay(config: Config) -> Result<(), Failure> {
         log::info!("stopped");
         Ok(())
     })
+}
+
+/// Runs `work`, and then waits a second at most for blocking threads: one may wait for a name server that is away.
+fn until_stopped(work: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+    let runtime = Arc::new(tokio::runtime::Builder::new_current_thread().enable_all().build()?);
+    let result = actix_web::rt::System::with_tokio_rt(|| Arc::clone(&runtime)).block_on(work);
+    if let Some(runtime) = Arc::into_inner(runtime) {
+        runtime.shutdown_timeout(Duration::from_secs(1));
+    }
+    result
 }
 
 /// Shown once, on standard output: the demo keys are not stored anywhere. What stands behind `#` in an address is not sent: the
