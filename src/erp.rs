@@ -40,6 +40,7 @@ mod webhook;
 mod words;
 
 pub use changes::{ChangedSale, Changes, Contents};
+pub use http::require_root_certificates;
 pub use http::{Access, retry_after};
 pub use listing::{Listed, Listing};
 pub use sale_options::Target;

@@ -108,6 +108,9 @@ fn run(task: Task) -> Result<ExitCode, Failure> {
     }
     let config = Config::from_env()?;
     cli::log_lines::begin(&config);
+    if matches!(task, Task::Serve | Task::Relay | Task::Erp(_) | Task::Mail(_) | Task::Shop(_)) {
+        order_service::erp::require_root_certificates()?;
+    }
     match task {
         Task::Serve => serve(config)?,
         Task::Migrate(migrate) => {

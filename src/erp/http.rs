@@ -70,6 +70,12 @@ impl Answer {
     }
 }
 
+/// Checks at the start that TLS can work. The error says what to do.
+pub fn require_root_certificates() -> Result<(), &'static str> {
+    let verifier = rustls_platform_verifier::Verifier::new(Arc::new(rustls::crypto::ring::default_provider()));
+    verifier.map(drop).map_err(|_| "the system has no root certificates; install ca-certificates, or set SSL_CERT_FILE")
+}
+
 impl Client {
     pub(crate) fn new(timeout: Duration, allow_private: bool) -> Client {
         // Another part of the process may have chosen a provider already; that one serves as well.

@@ -158,6 +158,12 @@ fn a_new_sqlite_file_is_for_its_owner_alone() {
     drop(process);
 }
 
+#[test]
+fn without_root_certificates_the_start_says_what_to_install() {
+    let database = Database::empty(Dialect::Sqlite);
+    failed(&process::run(database.url(), &["serve"], &[("SSL_CERT_FILE", "/dev/null")]), &["install ca-certificates"]);
+}
+
 /// The path was mistyped, or the directory is another one. A new database there would take the key, and no service would know it.
 #[test]
 fn a_key_is_not_written_where_no_service_ever_ran() {
