@@ -6,6 +6,7 @@ use std::time::Duration;
 use diesel::connection::SimpleConnection;
 use diesel::{Connection, PgConnection};
 use futures_util::future::{join, join_all, join4};
+use futures_util::{StreamExt, stream};
 use reqwest::Method;
 use serde_json::json;
 
@@ -120,7 +121,7 @@ on_both_databases! {
             let released = caller.post(&path(&answers.0), &key("release"), &json!({})).await;
             [answers.0, answers.1, answers.2, answers.3, released].map(|answer| answer.status.as_u16())
         });
-        assert_eq!(join_all(rounds).await, [[201, 201, 200, 200, 200]; 40]);
+        assert_eq!(stream::iter(rounds).buffered(8).collect::<Vec<_>>().await, [[201, 201, 200, 200, 200]; 40]);
         assert_eq!(level(&entrances[0], "A").await, ["1000", "40", "960"]);
         assert_eq!(level(&entrances[0], "B").await, ["1000", "40", "960"]);
     }

@@ -4,9 +4,15 @@ use std::collections::BTreeMap;
 
 use order_service::config::{Config, Secrets};
 
-/// No fixed port, no demo tenant among the rows, and nothing that moves by itself: no cleaner, no relay.
-pub const QUIET: [(&str, &str); 4] =
-    [("ORDERS_METRICS_BIND", ""), ("ORDERS_DEMO", "off"), ("ORDERS_CLEANER_INTERVAL", "off"), ("ORDERS_RELAY", "off")];
+/// No fixed port, no demo tenant among the rows, and nothing that moves by itself: no cleaner, no relay. And no 503 only because
+/// the machine is busy.
+pub const QUIET: [(&str, &str); 5] = [
+    ("ORDERS_METRICS_BIND", ""),
+    ("ORDERS_DEMO", "off"),
+    ("ORDERS_CLEANER_INTERVAL", "off"),
+    ("ORDERS_RELAY", "off"),
+    ("ORDERS_POOL_TIMEOUT", "15s"),
+];
 
 /// The configuration of a service on this database, on a port that the system gives; `settings` come on top, and with them the
 /// secrets of connections.
