@@ -55,8 +55,8 @@ pub(super) fn country(order: &Order) -> Option<&str> {
     addresses.into_iter().flatten().find_map(|address| address.country.as_deref())
 }
 
-/// The country that the name of a tax tells, such as `21.0% ES VAT`: so Odoo calls those of the one-stop shop. Only ever a hint for
-/// people.
+/// The country that the name of a tax tells, such as `21.0% ES VAT`: so Odoo calls those of the one-stop shop. It may make an order
+/// wait for a person, but it chooses no tax.
 fn country_in(name: &str) -> Option<&str> {
     name.split_whitespace().find(|word| is_country(word))
 }
@@ -80,7 +80,14 @@ pub(super) fn of_rate<'a>(
     let is_alike = !alike.is_empty() && !rate.is_zero() && (of_country(&alike) || !of_country(&of_rate));
     let fitting = if is_alike { alike } else { of_rate };
     let general = chosen(choices, None, rate);
+    let is_foreign = |tax: &Tax| country_in(&tax.name).zip(country).is_some_and(|(named, ours)| named != ours);
     match (fitting.iter().find(|tax| Some(tax.id) == general), fitting.as_slice()) {
+        // Odoo's one-stop shop may have 13 % for Greece alone, though Austria has this rate, too.
+        (None, [tax]) if is_foreign(tax) && !rate.is_zero() => Err(Failure::Conflict(format!(
+            "the only tax that fits has the name of another country; make one for {}, or choose it all the same: {}",
+            country.unwrap_or_default(),
+            written(tax, country)
+        ))),
         (Some(tax), _) | (None, [tax]) => Ok(Some(tax)),
         (None, []) => Ok(None),
         // No tax is as much as one of nothing; an accountant who wants one named names it.
@@ -167,6 +174,21 @@ mod tests {
             let tax = tax.map(|tax| tax.map(|tax| tax.id)).map_err(drop);
             assert_eq!(tax, found, "{rate} {included} {country:?} {choices:?}");
         }
+    }
+
+    #[test]
+    fn the_only_tax_of_a_rate_needs_a_choice_when_it_is_that_of_another_country() {
+        let rate = Decimal::from(13);
+        let taxes = [Tax { id: 73, name: "13.0% GR VAT".to_owned(), rate, included: false }];
+        let found = |country: Option<&str>, choices: &[&str]| {
+            of_rate(&taxes, (rate, true), country, &named(choices)).map(|tax| tax.map(|tax| tax.id)).map_err(drop)
+        };
+        assert_eq!(found(Some("AT"), &[]), Err(()));
+        assert_eq!(found(Some("AT"), &["GR:13=73"]), Err(()));
+        assert_eq!(found(Some("AT"), &["AT:13=73"]), Ok(Some(73)));
+        assert_eq!(found(Some("AT"), &["13=73"]), Ok(Some(73)));
+        assert_eq!(found(Some("GR"), &[]), Ok(Some(73)));
+        assert_eq!(found(None, &[]), Ok(Some(73)));
     }
 
     #[test]
