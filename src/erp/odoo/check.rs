@@ -14,7 +14,7 @@ const RIGHTS: [(&str, &str); 2] =
 /// Fields that Odoo shows only where everything is there, and what to do where it does not.
 const SHOWN: [(&str, &[&str], &str); 2] = [
     // Odoo looks at it when it takes the address of a customer.
-    ("res.partner", &["credit_limit"], "add the group account.group_account_readonly to the user of the key"),
+    ("res.partner", &["credit_limit"], "add the group account.group_account_invoice to the user of the key"),
     (SALE, IS_TOO_LATE, "install the app Inventory, which knows what was shipped"),
 ];
 

@@ -115,7 +115,7 @@ async fn what_the_user_of_the_key_lacks_is_no_fault_of_the_order() {
     odoo.with(|odoo| odoo.forbidden = Some("credit_limit"));
     let with_address = json!({"customerId": "cus_1", "currency": "EUR", "items": [{"sku": "ABC", "qty": 1}],
         "shippingAddress": {"city": "Bonn", "country": "DE"}});
-    let said = "add the group account.group_account_readonly to the user of the key: \
+    let said = "add the group account.group_account_invoice to the user of the key: \
         the user of the key may not do this in the ERP: No rights on the field credit_limit";
     let sent = Outgoing { number: 3, ..created(&with_address) };
     assert_eq!(gateway.tell(&sent).await, Err(Failure::Misconfigured(said.to_owned())));
@@ -380,7 +380,7 @@ on_both_databases! {
         }
         for (missing, wrong) in [
             ("res.partner", "may not create res.partner; add the group base.group_partner_manager"),
-            ("credit_limit", "add the group account.group_account_readonly"),
+            ("credit_limit", "add the group account.group_account_invoice"),
             ("delivery_status", "install the app Inventory"),
         ] {
             odoo.with(|odoo| odoo.forbidden = Some(missing));
