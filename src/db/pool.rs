@@ -34,7 +34,7 @@ impl r2d2::ManageConnection for Manager {
     type Error = ManageError;
 
     fn connect(&self) -> Result<Pooled, ManageError> {
-        Ok(Pooled { db: Db::connect(&self.0)?, sound_at: None, has_failed: false })
+        Ok(Pooled { db: connect_within(self.0.clone(), CONNECT_TIMEOUT)?, sound_at: None, has_failed: false })
     }
 
     fn is_valid(&self, pooled: &mut Pooled) -> Result<(), ManageError> {
@@ -50,8 +50,22 @@ impl r2d2::ManageConnection for Manager {
     }
 }
 
+/// libpq's own limit ends with the sign-in. This one is also for the first statements.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Connects on a thread that can be left behind. r2d2 has three threads to connect with, and a proxy that hangs would keep them for ever.
+fn connect_within(url: DatabaseUrl, timeout: Duration) -> Result<Db, ManageError> {
+    let (made, connection) = std::sync::mpsc::channel();
+    std::thread::Builder::new().spawn(move || drop(made.send(Db::connect(&url))))?;
+    Ok(connection.recv_timeout(timeout).map_err(|_| ManageError::Silent)??)
+}
+
 #[derive(Debug, thiserror::Error)]
 enum ManageError {
+    #[error("no thread to connect with: {0}")]
+    Thread(#[from] std::io::Error),
+    #[error("the server does not answer on a new connection")]
+    Silent,
     #[error("{0}")]
     Connect(#[from] diesel::ConnectionError),
     #[error("{0}")]
@@ -283,6 +297,14 @@ pub(super) fn one_line(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_new_connection_that_hangs_is_left_behind() {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url =
+            DatabaseUrl::Postgres(format!("postgres://shop@{}/orders?connect_timeout=0", silent.local_addr().unwrap()));
+        assert!(matches!(connect_within(url, Duration::from_millis(100)), Err(ManageError::Silent)));
+    }
 
     #[actix_web::test]
     async fn a_pool_whose_connections_hang_makes_new_ones() {
