@@ -52,8 +52,8 @@ pub struct CommandRequest {
 /// Bodies up to this size are parsed on the async thread: a usual order takes tens of microseconds.
 const SMALL_BODY: usize = 32 * 1024;
 
-/// See [`Service::parsed_bytes`]: a thousand usual orders. A hostile body takes sixty times its size once it is parsed.
-const PARSED_BYTES: usize = 2 * 1024 * 1024;
+/// See [`Service::parsed_bytes`]: 250 usual orders. A hostile body takes sixty times its size once it is parsed.
+const PARSED_BYTES: usize = 512 * 1024;
 
 /// Of several requests with one key, only one asks the database. Its wait ends a little earlier than that of the
 /// others, so that they can still be told that the key is in progress.
