@@ -73,14 +73,15 @@ fn configuration(home: &str, address: SocketAddr, services: &[SocketAddr]) -> St
     }
     let mut sample = SAMPLE.to_owned();
     for (from, to) in [
-        ("server 127.0.0.1:8080;", servers.as_str()),
+        ("server 127.0.0.1:8080 max_fails=0;", servers.as_str()),
         ("listen 80;", &format!("listen unix:{home}/plain;")),
         ("listen [::]:80;", ""),
         ("listen 443 ssl http2;", &format!("listen {address};")),
         ("listen [::]:443 ssl http2;", ""),
         ("ssl_certificate /etc/ssl/orders.example.pem;", ""),
         ("ssl_certificate_key /etc/ssl/orders.example.key;", ""),
-        ("proxy_read_timeout 75s;", "proxy_read_timeout 600ms; proxy_connect_timeout 1s; proxy_next_upstream_tries 3;"),
+        ("proxy_connect_timeout 2s;", "proxy_connect_timeout 1s;"),
+        ("proxy_read_timeout 75s;", "proxy_read_timeout 600ms; proxy_next_upstream_tries 3;"),
         ("proxy_next_upstream error timeout;", "proxy_next_upstream error timeout http_502 http_503 non_idempotent;"),
     ] {
         assert!(sample.contains(from), "docs/server/nginx.conf has no '{from}'");
