@@ -2,7 +2,7 @@
 
 use std::slice;
 
-use actix_web::http::header::{CACHE_CONTROL, ETAG, EntityTag, Header, IfNoneMatch};
+use actix_web::http::header::{CACHE_CONTROL, ContentType, ETAG, EntityTag, Header, IfNoneMatch};
 use actix_web::{HttpRequest, HttpResponse};
 use diesel::prelude::*;
 use serde::Serialize;
@@ -10,7 +10,6 @@ use utoipa::ToSchema;
 use utoipa::openapi::Ref;
 use utoipa::openapi::schema::{ArrayBuilder, ObjectBuilder};
 
-use super::answer::problem_of;
 use super::document::headers::RequestHeader;
 use super::document::schemas::{Schemas, Shown, decimal_text, links, one_of};
 use super::operations;
@@ -252,14 +251,16 @@ fn stored(document: &str) -> Result<Json, Fault> {
 }
 
 async fn get(reader: Reader) -> Result<HttpResponse, Problem> {
-    let Found { order, lines, shipped } =
-        reader.find(find, Code::OrderNotFound, "There is no order with this id.").await?;
-    let etag = EntityTag::new_strong(order.version.to_string());
+    let (version, order) = reader.find(find, Code::OrderNotFound, "There is no order with this id.").await?;
+    let etag = EntityTag::new_strong(version.to_string());
     if is_known(&reader.request, &etag) {
         return Ok(HttpResponse::NotModified().insert_header((ETAG, etag)).finish());
     }
-    let order = order.view(Some(&lines), shipped).map_err(|fault| problem_of(&reader.request, &fault))?;
-    Ok(HttpResponse::Ok().insert_header((ETAG, etag)).insert_header((CACHE_CONTROL, "private, no-cache")).json(order))
+    Ok(HttpResponse::Ok()
+        .insert_header((ETAG, etag))
+        .insert_header((CACHE_CONTROL, "private, no-cache"))
+        .content_type(ContentType::json())
+        .body(order))
 }
 
 /// Whether the client has this very version (RFC 9110, section 13.1.2: weak comparison).
@@ -271,14 +272,14 @@ fn is_known(request: &HttpRequest, etag: &EntityTag) -> bool {
     }
 }
 
-/// An order with all that belongs to it.
-struct Found {
-    order: Row,
-    lines: Vec<String>,
-    shipped: Vec<ShipmentRow>,
+/// An answer as text. An order may have a megabyte, so this belongs into the query: there the tenant's lane pays for the time, and no
+/// thread that serves other clients.
+fn written(answer: &impl Serialize) -> String {
+    serde_json::to_string(answer).expect("a view always has a JSON text")
 }
 
-fn find(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<Found>, Fault> {
+/// The version of an order, and the order as text.
+fn find(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<(i64, String)>, Fault> {
     db.snapshot(|db| {
         let row: Option<Row> = on_db!(&mut *db, conn => orders::table
             .find((tenant_id, order_id))
@@ -288,7 +289,7 @@ fn find(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<Found>, F
         let Some(order) = row else { return Ok(None) };
         let lines = rows::lines(db, tenant_id, order_id)?;
         let shipped = shipped(db, tenant_id, slice::from_ref(&order))?;
-        Ok(Some(Found { order, lines, shipped }))
+        Ok(Some((order.version, written(&order.view(Some(&lines), shipped)?))))
     })
 }
 
@@ -318,10 +319,13 @@ async fn list(reader: Reader) -> Result<HttpResponse, Problem> {
             after: query.cursor(),
         };
         let page = search::page(db, tenant_id, &filter, query.limit())?;
-        Ok(Page { orders: entries(db, tenant_id, &page.ids)?, next_cursor: page.next.as_ref().map(Cursor::encode) })
+        Ok(written(&Page {
+            orders: entries(db, tenant_id, &page.ids)?,
+            next_cursor: page.next.as_ref().map(Cursor::encode),
+        }))
     });
     let page = page.await?;
-    Ok(HttpResponse::Ok().json(page))
+    Ok(HttpResponse::Ok().content_type(ContentType::json()).body(page))
 }
 
 /// These orders as entries of a list, the newest first.

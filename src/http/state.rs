@@ -43,6 +43,8 @@ pub struct AppState {
     pub watch: Watch,
     /// The tenants of the shop addresses and the desk sessions that this process has met. It chooses a lane, and lets nobody in.
     known_tokens: Mutex<HashMap<String, String>>,
+    /// The reads of a tenant that are begun, and whose results no handler has taken yet. Results must not pile up in memory.
+    reads: Shares,
     /// The last answer of `/readyz`.
     pub(super) readiness: Readiness,
     /// The large bodies that a tenant may send at a time.
@@ -73,6 +75,7 @@ impl AppState {
             sign_ins: Limit::of_sign_ins(),
             watch: Watch::default(),
             known_tokens: Mutex::default(),
+            reads: Shares::new(config.pool_size as usize),
             readiness: Readiness::default(),
             bodies: Shares::new(LARGE_BODIES),
             answers: Shares::new(LARGE_ANSWERS),
@@ -110,6 +113,8 @@ impl AppState {
         tenant_id: &str,
         query: impl FnOnce(&mut Db, &str) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, Fault> {
+        let share = tokio::time::timeout(self.config.pool_timeout, self.reads.take(tenant_id)).await;
+        let _share = share.map_err(|_| Fault::Busy)?;
         let tenant = tenant_id.to_owned();
         self.pools.reads.run_in(Lane::Reads, tenant_id, move |db| query(db, &tenant)).await
     }
