@@ -50,6 +50,9 @@ pub struct CommandRequest {
 }
 
 /// Bodies up to this size are parsed on the async thread: a usual order takes tens of microseconds.
+const TINY_BODY: usize = 4 * 1024;
+
+/// A command with a larger body waits in [`Lane::LargeCommands`].
 const SMALL_BODY: usize = 32 * 1024;
 
 /// See [`Service::parsed_bytes`]: 250 usual orders. A hostile body takes sixty times its size once it is parsed.
@@ -151,7 +154,7 @@ impl Service {
     /// Parses and normalises a request. This needs only the processor; a large body is parsed on a blocking thread, a few at
     /// a time, so that it holds up neither the other requests nor the memory.
     async fn parse<C: Command>(&self, request: CommandRequest) -> Result<Parsed<C>, Problem> {
-        if request.body.len() <= SMALL_BODY {
+        if request.body.len() <= TINY_BODY {
             return parse(request);
         }
         let permit = Arc::clone(&self.large_bodies).acquire_owned().await.expect("the semaphore is never closed");

@@ -127,7 +127,7 @@ impl Parser<'_> {
             }
             members.push((name.into(), self.value(levels)?));
         }
-        Ok(Json::Object(members))
+        Ok(Json::Object(tight(members)))
     }
 
     fn array(&mut self, levels: usize) -> Result<Json, Malformed> {
@@ -139,7 +139,7 @@ impl Parser<'_> {
             }
             elements.push(self.value(levels)?);
         }
-        Ok(Json::Array(elements))
+        Ok(Json::Array(tight(elements)))
     }
 
     /// Finds the end of the string, and leaves escapes to `serde_json`.
@@ -244,6 +244,14 @@ fn malformed_at(text: &str, at: usize, problem: impl Into<String>) -> Malformed 
         column: before[line_start..].chars().count() + 1,
         problem: problem.into(),
     }
+}
+
+/// A vector begins with room for four. Nested lists of one would take four times the memory that they need.
+fn tight<T>(mut values: Vec<T>) -> Vec<T> {
+    if values.len() == 1 {
+        values.shrink_to_fit();
+    }
+    values
 }
 
 #[cfg(test)]
