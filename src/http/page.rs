@@ -118,7 +118,8 @@ impl Query {
             return query;
         };
         let names: Vec<&str> = known.iter().map(|parameter| parameter.name).collect();
-        for (name, value) in pairs.into_inner() {
+        // So many are too many for any list, and each fault costs a sentence.
+        for (name, value) in pairs.into_inner().into_iter().take(100) {
             if !names.contains(&name.as_str()) {
                 query.fault("", "UnknownParameter", &format!("The parameters are {}.", names.join(", ")));
             } else if value.contains('\0') {

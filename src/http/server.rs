@@ -16,7 +16,7 @@ use actix_service::{ServiceFactory, ServiceFactoryExt, fn_service, map_config};
 use actix_web::body::MessageBody;
 use actix_web::dev::{AppConfig, Server, ServiceRequest, ServiceResponse};
 use actix_web::middleware::{Next, from_fn};
-use actix_web::{App, Error};
+use actix_web::{App, Error, HttpResponse};
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
@@ -26,6 +26,9 @@ use super::outgoing;
 
 /// The most requests that a client may send before it has waited for their answers (RFC 9112, section 9.3.2).
 const MAX_PIPELINED: usize = 8;
+
+/// The most bytes of a query: a little more than RFC 9110, section 4.1, asks for a whole URI.
+const MAX_QUERY: usize = 8 * 1024;
 
 /// The connections that the system keeps until the server accepts them.
 const BACKLOG: i32 = 1024;
@@ -85,6 +88,9 @@ impl Drop for Answering {
 async fn answer(request: ServiceRequest, next: Next<impl MessageBody + 'static>) -> Result<ServiceResponse, Error> {
     let answering = Answering(request.conn_data::<Rc<Cell<Phase>>>().cloned().expect("each socket tells its phase"));
     answering.0.set(Phase::Answering);
+    if request.query_string().len() > MAX_QUERY {
+        return Ok(request.into_response(HttpResponse::UriTooLong().force_close().finish()));
+    }
     let response = next.call(request).await?;
     Ok(response.map_body(|_, body| outgoing::held(outgoing::in_pieces(body.boxed()), answering)))
 }
@@ -96,6 +102,8 @@ struct Socket {
     timeout: Interval,
     /// The requests that have come since all were answered.
     requests: usize,
+    /// Whether an answer waits for the client to read. actix goes on with the next request, and keeps that answer, too.
+    is_blocked: bool,
     /// The last eight bytes that were read.
     tail: u64,
 }
@@ -105,7 +113,7 @@ impl Socket {
         outgoing::limit_connection(&stream, timeout);
         let mut timeout = interval(timeout);
         timeout.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Socket { stream, phase: Rc::new(Cell::new(Phase::Answered)), timeout, requests: 0, tail: 0 }
+        Socket { stream, phase: Rc::new(Cell::new(Phase::Answered)), timeout, requests: 0, is_blocked: false, tail: 0 }
     }
 
     /// Counts the lines that end with the version of HTTP. No line of JSON or of a form does.
@@ -121,7 +129,7 @@ impl Socket {
 
 impl AsyncRead for Socket {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        if self.phase.get() == Phase::Answered {
+        if self.phase.get() == Phase::Answered && !self.is_blocked {
             self.phase.set(Phase::Waiting);
             self.requests = 0;
             self.timeout.reset();
@@ -143,7 +151,9 @@ impl AsyncRead for Socket {
 
 impl AsyncWrite for Socket {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(cx, bytes)
+        let written = Pin::new(&mut self.stream).poll_write(cx, bytes);
+        self.is_blocked = written.is_pending();
+        written
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -199,6 +209,12 @@ mod tests {
     #[actix_web::test]
     async fn the_head_of_a_second_request_has_a_time_limit_and_a_slow_answer_has_none() {
         assert_eq!(answers(vec![GET.replace("/ ", "/slow "), "GET / HT".to_owned()]).await, 1);
+    }
+
+    #[actix_web::test]
+    async fn a_query_has_a_limit() {
+        let with_query = |bytes| GET.replace("/ ", &format!("/?{} ", "a".repeat(bytes)));
+        assert_eq!(answers(vec![with_query(MAX_QUERY), with_query(MAX_QUERY + 1)]).await, 1);
     }
 
     #[actix_web::test]
