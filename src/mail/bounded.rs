@@ -11,8 +11,10 @@ use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 
 /// The most bytes that a mail server may say in one conversation, its certificates included. A usual one says a few thousand.
-/// lettre reads a reply anew with each line, so the time grows with the square of this.
 const MOST: usize = 32 * 1024;
+
+/// Each end of a line counts as so many bytes: lettre reads a reply anew with each line, so the time grows with the square of their number.
+const LINE: usize = 64;
 
 /// A connection that ends with an error when the other side has said too much.
 #[derive(Debug)]
@@ -26,16 +28,22 @@ impl Bounded {
     pub async fn connect(addresses: &[SocketAddr]) -> io::Result<Bounded> {
         Ok(Bounded { stream: TcpStream::connect(addresses).await?, left: MOST })
     }
+
+    /// Counts so many bytes, and the lines in `text`.
+    fn count(&mut self, bytes: usize, text: &[u8]) -> io::Result<()> {
+        let lines = text.split(|byte| *byte == b'\n').count() - 1;
+        let left = self.left.checked_sub(bytes + lines * LINE);
+        self.left = left.ok_or_else(|| io::Error::other("the mail server says too much"))?;
+        Ok(())
+    }
 }
 
 impl AsyncRead for Bounded {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
-        let read = buffer.filled().len() - before;
-        let left = self.left.checked_sub(read);
-        self.left = left.ok_or_else(|| io::Error::other("the mail server says too much"))?;
-        Poll::Ready(Ok(()))
+        let read = &buffer.filled()[before..];
+        Poll::Ready(self.count(read.len(), read))
     }
 }
 
@@ -65,7 +73,10 @@ pub struct Encrypted(pub TlsStream<Bounded>);
 
 impl AsyncRead for Encrypted {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_read(cx, buffer)
+        let before = buffer.filled().len();
+        ready!(Pin::new(&mut self.0).poll_read(cx, buffer))?;
+        // The bytes are counted already, but their lines show only here.
+        Poll::Ready(self.0.get_mut().0.count(0, &buffer.filled()[before..]))
     }
 }
 
