@@ -251,9 +251,15 @@ struct Threads(Option<Runtime>);
 
 impl Threads {
     fn new(count: u32) -> Threads {
-        let threads =
-            runtime::Builder::new_current_thread().max_blocking_threads(count as usize).thread_name("database").build();
-        Threads(Some(threads.expect("a runtime without timers and sockets asks nothing of the system")))
+        // One thread begins now, and all stay: at a bad moment the system may give no new one, and its job would never end.
+        let threads = runtime::Builder::new_current_thread()
+            .max_blocking_threads(count as usize)
+            .thread_keep_alive(Duration::from_hours(365 * 24))
+            .thread_name("database")
+            .build();
+        let threads = Threads(Some(threads.expect("a runtime without timers and sockets asks nothing of the system")));
+        threads.spawn(|| {});
+        threads
     }
 
     fn spawn(&self, work: impl FnOnce() + Send + 'static) {
