@@ -80,6 +80,8 @@ impl NoAnswer {
         match self {
             NoAnswer::Failure(failure) => matches!(failure, Failure::Unknown(_)),
             NoAnswer::Status { status, .. } => *status >= 500,
+            // The answer may have been cut off, by our limit or by that of PHP.
+            NoAnswer::Unreadable(words) => words.is_empty(),
             _ => false,
         }
     }

@@ -78,8 +78,10 @@ async fn look_at(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnsw
 async fn catch_up(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnswer> {
     let (mut since, mut page, mut before) = (shop.seen_until - OVERLAP, 1, String::new());
     for _ in 0..MAX_PAGES {
-        let answer = match asker.ask(shop, &api::changes(since, shop.page_size, page)).await {
-            Ok(answer) => answer,
+        let answer = asker.ask(shop, &api::changes(since, shop.page_size, page)).await;
+        let read = |answer: String| Ok((api::orders(&answer).ok_or_else(|| unreadable(&answer))?, answer));
+        let (orders, answer) = match answer.and_then(read) {
+            Ok(read) => read,
             Err(error) => {
                 let page_size =
                     if error.is_of_a_slow_shop() { (shop.page_size / 4).max(MIN_PAGE) } else { shop.page_size };
@@ -91,7 +93,6 @@ async fn catch_up(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAns
         if page > 1 && answer == before {
             return Ok(());
         }
-        let orders = api::orders(&answer).ok_or_else(|| unreadable(&answer))?;
         let found = i32::try_from(orders.len()).unwrap_or(i32::MAX);
         let newest = keep_news(pools, shop, since, orders).await?;
         if found < shop.page_size {
@@ -186,7 +187,7 @@ async fn compare(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnsw
 async fn fetch(pools: &Pools, asker: &Asker, shop: &Shop, ids: Vec<String>) -> Result<(), NoAnswer> {
     for id in ids {
         let body = match asker.ask(shop, &api::one(&id)).await {
-            Ok(answer) => api::to_keep(&api::read(&answer).ok_or_else(|| unreadable(&answer))?),
+            Ok(answer) => api::order(&answer).ok_or_else(|| unreadable(&answer))?,
             Err(NoAnswer::Status { status: 404, .. }) => json!({ "id": id }).to_string(),
             Err(error) => return Err(error),
         };

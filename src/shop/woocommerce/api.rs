@@ -1,6 +1,8 @@
 //! What WooCommerce is asked by its REST API, and how its answers are read.
 
 use chrono::NaiveDate;
+use serde::de::IgnoredAny;
+use serde_json::value::RawValue;
 
 use super::read::{id, instant, text};
 use crate::db;
@@ -74,20 +76,32 @@ const MAX_ORDERS: usize = 200;
 /// The JSON in an answer. Before it there may be a byte order mark, and the warnings of a PHP that shows them.
 #[must_use]
 pub fn read(answer: &str) -> Option<Json> {
-    let answer = answer.trim_start_matches([' ', '\u{feff}']);
-    // What begins within a line is a part of something that is not whole.
-    let is_begin = |place: &usize| answer[..*place].trim_end_matches([' ', '\u{feff}']).ends_with(['\n', '>']);
-    let begins = answer.match_indices(['[', '{']).map(|(place, _)| place);
-    let begins = begins.filter(|place| *place == 0 || is_begin(place));
-    begins.take(MAX_TRIES).find_map(|place| json::parse(&answer.as_bytes()[place..]).ok())
+    candidates(answer).find_map(|text| json::parse(text.as_bytes()).ok())
 }
 
-/// The orders of the answer, each as its webhook would send it. `None`: it is no list, or longer than any page.
+/// The ends of an answer that may be its JSON.
+fn candidates(answer: &str) -> impl Iterator<Item = &str> {
+    let answer = answer.trim_start_matches([' ', '\u{feff}']);
+    // What begins within a line is a part of something that is not whole.
+    let is_begin = move |place: &usize| answer[..*place].trim_end_matches([' ', '\u{feff}']).ends_with(['\n', '>']);
+    let begins = answer.match_indices(['[', '{']).map(|(place, _)| place);
+    let begins = begins.filter(move |place| *place == 0 || is_begin(place));
+    begins.take(MAX_TRIES).map(move |place| &answer[place..])
+}
+
+/// The orders of the answer, each as its webhook would send it. `None`: it is no list, or longer than any page. The list is only
+/// split here, so that an order that nobody can read hides no other.
 #[must_use]
 pub fn orders(answer: &str) -> Option<Vec<String>> {
-    let answer = read(answer)?;
-    let orders = answer.as_array().filter(|orders| orders.len() <= MAX_ORDERS)?;
-    Some(orders.iter().map(to_keep).collect())
+    let is_page = |text: &&str| serde_json::from_str::<Vec<IgnoredAny>>(text).is_ok_and(|all| all.len() <= MAX_ORDERS);
+    let orders: Vec<&RawValue> = serde_json::from_str(candidates(answer).find(is_page)?).ok()?;
+    Some(orders.into_iter().map(to_keep).collect())
+}
+
+/// As [`orders`], of the answer to [`one`].
+#[must_use]
+pub fn order(answer: &str) -> Option<String> {
+    candidates(answer).find_map(|text| serde_json::from_str(text).ok()).map(to_keep)
 }
 
 /// The most bytes of an order that are kept: as many as its webhook may have by default.
@@ -97,14 +111,17 @@ const MAX_ORDER: usize = 1024 * 1024;
 pub(super) const TOO_LARGE: &str = "_too_large";
 
 /// An order as its webhook would send it. Of a larger one only id and date are kept, for a line for people.
-#[must_use]
-pub fn to_keep(order: &Json) -> String {
-    let whole = order.to_string();
-    if whole.len() <= MAX_ORDER {
-        return whole;
+fn to_keep(order: &RawValue) -> String {
+    #[derive(Default, serde::Deserialize)]
+    struct Head {
+        id: Option<u64>,
+        date_modified_gmt: Option<db::Instant>,
     }
-    serde_json::json!({ "id": id(order), "date_modified_gmt": instant(order, "date_modified_gmt"), TOO_LARGE: true })
-        .to_string()
+    if order.get().len() <= MAX_ORDER {
+        return order.get().to_owned();
+    }
+    let head: Head = serde_json::from_str(order.get()).unwrap_or_default();
+    serde_json::json!({ "id": head.id, "date_modified_gmt": head.date_modified_gmt, TOO_LARGE: true }).to_string()
 }
 
 /// The id and the status of each order of the answer. `None`: it is no list.
@@ -159,10 +176,16 @@ mod tests {
             format!(r#"[{{"id":7,"date_modified_gmt":"2026-03-02T12:00:00","note":"{}"}}]"#, "x".repeat(MAX_ORDER));
         assert_eq!(
             orders(&large).unwrap(),
-            [r#"{"id":"7","date_modified_gmt":"2026-03-02T12:00:00","_too_large":true}"#]
+            [r#"{"id":7,"date_modified_gmt":"2026-03-02T12:00:00","_too_large":true}"#]
         );
         // It takes hours where each bracket looks at all blanks.
         assert!(read(&format!("{}x{}", " ".repeat(500_000), "[".repeat(500_000))).is_none());
+    }
+
+    #[test]
+    fn an_order_that_nobody_can_read_hides_no_other() {
+        let all = [r#"{"id":1,"note":"\u0000"}"#, r#"{"id":2,"note":"\ud800"}"#, r#"{"id":3}"#];
+        assert_eq!(orders(&format!("[{}]", all.join(","))).unwrap(), all);
     }
 
     #[test]
