@@ -43,8 +43,11 @@ pub use ask::{NoAnswer, check, from_day, webhooks};
 pub use erp::ErpPoller;
 use refunds::Refunds;
 
-/// The most deliveries of a shop that are read at a time.
-const BATCH: i64 = 100;
+/// The most deliveries of a shop that are read at a time: each may have a megabyte.
+const BATCH: u8 = 10;
+
+/// After so many batches the shop is read anew: its settings may have changed.
+const BATCHES: u8 = 10;
 
 /// The most tries of one command for one order. Each try before was refused, and a person has changed something since.
 const TRIES: u32 = 100;
@@ -136,19 +139,27 @@ impl Inbox {
     }
 
     async fn serve(&self, shop: Shop) -> Result<(), Fault> {
-        if let Err(problem) = self.work_for(&shop).await {
-            log::warn!("tenant={} shop={}: it goes on later: {}", shop.tenant_id, shop.channel, problem.detail);
+        for _ in 0..BATCHES {
+            let has_more = self.work_for(&shop).await.unwrap_or_else(|problem| {
+                log::warn!("tenant={} shop={}: it goes on later: {}", shop.tenant_id, shop.channel, problem.detail);
+                false
+            });
+            if !has_more {
+                break;
+            }
         }
         Ok(())
     }
 
-    /// Deals with the deliveries of one shop in the order in which they came.
-    async fn work_for(&self, shop: &Shop) -> Result<(), Problem> {
+    /// Deals with a batch of one shop's deliveries in the order in which they came. Says whether the batch was full.
+    async fn work_for(&self, shop: &Shop) -> Result<bool, Problem> {
         let of_shop = shop.clone();
-        let read =
-            move |db: &mut Db| Ok((inner::owner(db, &of_shop.key_hash)?, delivery::waiting(db, &of_shop, BATCH)?));
+        let read = move |db: &mut Db| {
+            Ok((inner::owner(db, &of_shop.key_hash)?, delivery::waiting(db, &of_shop, BATCH.into())?))
+        };
         let (who, waiting) = self.read(shop, read).await?;
         let settings = Settings::read(&shop.settings).map_err(|error| Problem::unavailable(error, 1))?;
+        let is_full = waiting.len() == usize::from(BATCH);
         for delivery in waiting {
             let trace_id = uuid::Uuid::new_v4().simple().to_string();
             let task = Task { inbox: self, shop, who: &who, settings: &settings, delivery: &delivery, trace_id };
@@ -157,7 +168,7 @@ impl Inbox {
             let record = move |db: &mut Db| delivery::record(db, &delivery, &processed, keep_for);
             self.pools.writes.run_for(&shop.tenant_id, record).await.map_err(|fault| fault.problem(""))?;
         }
-        Ok(())
+        Ok(is_full)
     }
 
     async fn read<T: Send + 'static>(
