@@ -14,6 +14,9 @@ use crate::shop::{self, Shop};
 /// The most bytes of an answer: a hundred large orders.
 const MAX_ANSWER: usize = 32 * 1024 * 1024;
 
+/// The most bytes of an order's notes or refunds. Each webhook can make the service ask for them.
+const MAX_DETAILS: usize = 1024 * 1024;
+
 /// The most pages of orders that are counted for people.
 const MAX_PAGES: u32 = 100;
 
@@ -95,20 +98,28 @@ impl Asker {
 
     /// What the shop answers to a question.
     pub(super) async fn ask(&self, shop: &Shop, question: &str) -> Result<String, NoAnswer> {
+        self.ask_up_to(shop, question, MAX_ANSWER).await
+    }
+
+    async fn ask_up_to(&self, shop: &Shop, question: &str, bytes: usize) -> Result<String, NoAnswer> {
         let (url, user, password) = self.way(shop, question)?;
-        let answer =
-            self.client.send_with_consumer_key(("GET", url.clone(), None), (user, password), MAX_ANSWER).await?;
+        let answer = self.client.send_with_consumer_key(("GET", url.clone(), None), (user, password), bytes).await?;
         read(&url, answer)
     }
 
     /// When the first note of an order was written; `None` where it has none.
     pub(super) async fn first_note(&self, shop: &Shop, order_id: &str) -> Result<Option<db::Instant>, NoAnswer> {
-        Ok(api::first_note(&self.ask(shop, &api::notes(order_id)).await?))
+        let answer = self.ask_up_to(shop, &api::notes(order_id), MAX_DETAILS).await?;
+        // A list that was cut off is not a list without notes.
+        if answer.len() >= MAX_DETAILS {
+            return Err(unreadable(""));
+        }
+        Ok(api::first_note(&answer))
     }
 
     /// The refunds of an order, with their lines.
     pub(super) async fn refunds(&self, shop: &Shop, order_id: &str) -> Result<Json, NoAnswer> {
-        let answer = self.ask(shop, &api::refunds(order_id)).await?;
+        let answer = self.ask_up_to(shop, &api::refunds(order_id), MAX_DETAILS).await?;
         api::read(&answer).ok_or_else(|| unreadable(&answer))
     }
 
