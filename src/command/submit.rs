@@ -27,6 +27,8 @@ pub struct Service {
     large_bodies: Arc<Semaphore>,
     /// The bytes of the small bodies that a tenant has in memory, parsed.
     parsed_bytes: Shares,
+    /// The same for its large bodies. A very large one is alone, so a tenant cannot fill `large_bodies` with those.
+    large_parsed_bytes: Shares,
     pool_timeout: Duration,
     wait_limit: Duration,
     retention: Retention,
@@ -71,6 +73,7 @@ impl Service {
             gate: Gate::default(),
             large_bodies: Arc::new(Semaphore::new(config::cores())),
             parsed_bytes: Shares::new(PARSED_BYTES),
+            large_parsed_bytes: Shares::new(PARSED_BYTES),
             pool_timeout: config.pool_timeout,
             wait_limit: config.wait_limit,
             retention: Retention { replay_window: config.replay_window, key_memory: config.key_memory },
@@ -93,7 +96,8 @@ impl Service {
         let timeout = request.wait.unwrap_or(self.wait_limit).min(self.wait_limit);
         let trace_id = request.trace_id.clone();
         let bytes = request.body.len();
-        let memory = self.parsed_bytes.take_many(&who.tenant_id, bytes.min(SMALL_BODY));
+        let budget = if bytes <= SMALL_BODY { &self.parsed_bytes } else { &self.large_parsed_bytes };
+        let memory = budget.take_many(&who.tenant_id, bytes);
         let _memory =
             tokio::time::timeout(self.pool_timeout, memory).await.map_err(|_| Fault::Busy.problem(&trace_id))?;
         let Parsed { intent, fingerprint, member_digests, command } = self.parse::<C>(request).await?;
