@@ -89,7 +89,7 @@ on_both_databases! {
     /// The case that was measured: a look says "absent", and the first request commits after it.
     async fn a_lock_that_outlasts_our_timeout_makes_no_second_sale(world: World) {
         let tryton = Tryton::start();
-        let (wire, relay) = (Wire::to(tryton.address()), relay(&world, &tryton, &[("ORDERS_ERP_TIMEOUT", "3s")]));
+        let (wire, relay) = (Wire::to(tryton.address()), relay(&world, &tryton, &[("ORDERS_ERP_TIMEOUT", "6s")]));
         let shop = shop_at(&world, &tryton, wire.address(), Target::Confirmed);
         // The customer is known, so that the lock delays the sale and nothing before it.
         let (order_id, operation_id) = create(&shop, &order("1")).await;
