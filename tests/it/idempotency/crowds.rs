@@ -43,8 +43,10 @@ struct Inside {
 fn occupy(pool: &Pool) -> impl Sized {
     let one = |_| {
         let (keep, kept) = std::sync::mpsc::channel::<()>();
-        let mut work = Box::pin(pool.run(move |_| Ok(kept.recv())));
+        let (begins, begun) = std::sync::mpsc::channel();
+        let mut work = Box::pin(pool.run(move |_| Ok((begins.send(()), kept.recv()))));
         assert!(work.as_mut().now_or_never().is_none());
+        begun.recv().expect("it gets a connection");
         (keep, work)
     };
     (0..pool.usage().max).map(one).collect::<Vec<_>>()
