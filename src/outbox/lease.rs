@@ -27,6 +27,9 @@ use crate::{load_skip_locked, on_db};
 /// holds the row longer must not delay the other tenants.
 const LOCK_WAIT: Duration = Duration::from_secs(1);
 
+/// Now is when a transaction began. A rival that it waited for may have written a later time, and no clock was wrong.
+const CLOCK_MARGIN: Duration = Duration::from_secs(10);
+
 /// To try whether a connection works again, one message is chosen among this many that have been due the longest.
 const PROBES: usize = 32;
 
@@ -171,7 +174,7 @@ fn correct_times(db: &mut Db, connection: &Connection, leasing: LeasePolicy, now
             .filter(outbox::destination.eq(connection.destination))
             .filter(sql::<Bool>(PENDING))
             .filter(outbox::state.eq(state))
-            .filter(outbox::next_attempt_at.gt(now + leasing.max_delay)))
+            .filter(outbox::next_attempt_at.gt(now + leasing.max_delay + CLOCK_MARGIN)))
             .set(outbox::next_attempt_at.eq(right))
             .execute(conn))?;
     }
