@@ -179,6 +179,7 @@ mod tests {
     /// Sends each text when the one before has an answer. Returns how many answers came until the server closed the connection.
     async fn answers(texts: Vec<String>) -> usize {
         let slow = async || {
+            // The delay is the case under test: an answer that takes longer than the limit for a head.
             tokio::time::sleep(2 * TIMEOUT).await;
             "!"
         };
