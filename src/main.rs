@@ -18,6 +18,9 @@ mod cli;
 
 use cli::Failure;
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 #[derive(Parser)]
 #[command(version, about = "An order service with idempotent commands. Settings come from the environment and .env.")]
 struct Cli {
