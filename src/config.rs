@@ -190,11 +190,11 @@ pub struct RetryPolicy {
     pub budget: Duration,
 }
 
-/// Two connections for each core and one more, as the wiki of PostgreSQL advises for a database server; this process is taken to be
-/// as large as its share of that. A few are needed everywhere, because one may wait for a lock. Many processes on large machines
+/// Two connections for each core and one more, as the wiki of PostgreSQL advises for a database server; this process is taken to be as
+/// large as its share of that. Ten are needed everywhere, because some wait for the disk or for a lock. Many processes on large machines
 /// must not take all that PostgreSQL allows.
 fn automatic_pool_size() -> u32 {
-    u32::try_from(2 * cores() + 1).unwrap_or(u32::MAX).clamp(5, 32)
+    u32::try_from(2 * cores() + 1).unwrap_or(u32::MAX).clamp(10, 32)
 }
 
 /// Whether a first start shows API keys without being asked to: only to somebody who tries the service out and sees them. The output

@@ -24,7 +24,7 @@ fn without_any_setting_the_documented_defaults_hold() {
     assert!(config.database.is_default());
     assert_eq!(config.bind.to_string(), "127.0.0.1:8080");
     assert_eq!(config.metrics_bind.expect("metrics are on").to_string(), "127.0.0.1:9464");
-    assert!((5..=32).contains(&config.pool_size));
+    assert!((10..=32).contains(&config.pool_size));
     assert_eq!(config.pool_timeout, Duration::from_secs(5));
     assert_eq!((config.wait_limit, config.drain), (Duration::from_secs(5), Duration::from_secs(30)));
     assert_eq!(config.replay_window, Duration::from_hours(7 * 24));
