@@ -72,7 +72,7 @@ pub fn run<C: Command>(
 ) -> Result<Answer, Fault> {
     let LookUp { claim, has_erp } = claim::look_up(db, call, C::SPEC.scope)?;
     match claim {
-        Some(claim) if claim.is_forgotten => key_expiry::forget_key(db, call)?,
+        Some(claim) if claim.is_forgotten() => key_expiry::forget_key(db, call)?,
         Some(claim) => return claim.answer(call),
         None => {}
     }

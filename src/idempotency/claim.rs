@@ -97,9 +97,7 @@ pub struct Claim {
     reply_body: Option<String>,
     member_digests: Option<String>,
     replay_until: Option<db::Instant>,
-    is_expired: bool,
-    /// Whether the key memory is over: the key can be claimed anew, once this claim is deleted.
-    pub is_forgotten: bool,
+    remember_until: Option<db::Instant>,
     now: db::Instant,
 }
 
@@ -150,17 +148,12 @@ pub fn look_up(db: &mut Db, call: &Call, scope: &str) -> Result<LookUp, Fault> {
                 operations::reply_body,
                 operations::member_digests,
                 operations::replay_until,
-                operations::replay_until
-                    .is_not_null()
-                    .and(operations::replay_until.le(Clock.nullable()).assume_not_null()),
-                operations::remember_until
-                    .is_not_null()
-                    .and(operations::remember_until.le(Clock.nullable()).assume_not_null()),
+                operations::remember_until,
                 Clock,
             )
                 .nullable(),
         ))
-        .first(conn)
+        .get_result(conn)
         .optional())?;
     let (scopes, erp, claim) = found.map_or((None, None, None), |(scopes, erp, claim)| (Some(scopes), erp, claim));
     api_key::require(scopes.as_deref(), Some(scope))?;
@@ -168,6 +161,17 @@ pub fn look_up(db: &mut Db, call: &Call, scope: &str) -> Result<LookUp, Fault> {
 }
 
 impl Claim {
+    /// Whether the key memory is over: the key can be claimed anew, once this claim is deleted.
+    #[must_use]
+    pub fn is_forgotten(&self) -> bool {
+        self.remember_until.is_some_and(|end| end <= self.now)
+    }
+
+    /// Whether the replay window is over.
+    fn is_expired(&self) -> bool {
+        self.replay_until.is_some_and(|end| end <= self.now)
+    }
+
     /// The answer to a call that found the key taken. The payload is compared before anything of the record is shown.
     ///
     /// # Errors
@@ -178,8 +182,9 @@ impl Claim {
             return Ok(Answer::Conflict(Box::new(self.conflict(call))));
         }
         let expires = self.replay_until.unwrap_or(self.now + call.retention.replay_window);
+        let is_expired = self.is_expired();
         match self.reply_body {
-            Some(body) if !self.is_expired => {
+            Some(body) if !is_expired => {
                 let recorded = Recorded {
                     status: u16::try_from(self.reply_status)
                         .map_err(|_| Fault::Bug(format!("recorded status {}", self.reply_status)))?,
@@ -201,7 +206,7 @@ impl Claim {
             "Another request was made with this key before. This one was not executed."
         };
         let details = match &self.member_digests {
-            Some(stored) if !self.is_expired => difference::differences(&call.intent, stored, &self.fingerprint),
+            Some(stored) if !self.is_expired() => difference::differences(&call.intent, stored, &self.fingerprint),
             _ => Vec::new(),
         };
         Problem { details, links: self.links(), ..Problem::new(Code::IdempotencyKeyConflict, first) }
