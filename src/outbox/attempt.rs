@@ -53,8 +53,11 @@ pub(super) fn end(
     now: db::Instant,
 ) -> Result<(), Fault> {
     let detail: String = detail.chars().filter(|character| *character != '\0').take(MAX_DETAIL).collect();
+    let (Some(first), Some(last)) = (message_ids.iter().min(), message_ids.iter().max()) else { return Ok(()) };
     on_db!(db, conn => diesel::update(attempts::table
         .filter(attempts::tenant_id.eq(tenant_id))
+        // Without the range PostgreSQL reads all attempts of a tenant that its statistics do not know yet.
+        .filter(attempts::message_id.between(first, last))
         .filter(attempts::message_id.eq_any(message_ids))
         .filter(attempts::ended_at.is_null()))
         .set((

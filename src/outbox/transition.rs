@@ -2,16 +2,21 @@
 //! `confirmed` or `rejected`; a cancel makes the order `cancelled`, or `confirmed` again. Messages to customers and shops change no
 //! order.
 
+use diesel::dsl::case_when;
+use diesel::prelude::*;
+use diesel::sql_types::{Nullable, Text};
+
 use super::{Kind, State, enqueue, ordering};
 use crate::connection::Destination;
+use crate::db::schema::orders;
 use crate::db::{self, Db, Fault};
 use crate::erp::Notice;
 use crate::idempotency::Retention;
 use crate::idempotency::operation::{self, Status};
-use crate::message;
 use crate::order::rows::{self, Change, FIRST_VERSION, OrderRow};
 use crate::order::{self, names};
 use crate::problem::Code;
+use crate::{message, on_db};
 
 /// A message that has a new state, and what the message is about.
 #[derive(Clone, Copy, Debug)]
@@ -53,12 +58,12 @@ pub(super) fn apply(
         }
         match transition.kind {
             Kind::Mail => message::set_status(context.db, (tenant_id, transition.message_id), of_mail(status), now)?,
-            Kind::Erp(notice) => context.update_order(notice, transition.state, transition.erp_reference)?,
+            Kind::Erp(notice) => context.update_order(notice, transition.state)?,
             Kind::Shipped | Kind::CancelledAtErp => {}
         }
     }
     operation::update(db, (tenant_id, &succeeded), (Status::Succeeded, None), retention, now)?;
-    names::add(db, tenant_id, transitions.iter().filter_map(name_at_the_erp))?;
+    confirm_orders(db, tenant_id, transitions, now)?;
     // Every later message has changed the version of its order.
     let may_be_followed =
         |transition: &&Transition<'_>| transition.order.version > FIRST_VERSION || !transition.kind.is_hand_over();
@@ -71,11 +76,40 @@ pub(super) fn apply(
     Ok(())
 }
 
-/// What the ERP calls an order that it has taken, for those who will ask for it by that name.
-fn name_at_the_erp<'a>(transition: &Transition<'a>) -> Option<(&'a str, String)> {
-    let is_taken = transition.state == State::Delivered && transition.kind.is_hand_over();
-    let name = transition.erp_reference.filter(|_| is_taken)?;
-    Some((&transition.order.order_id, name.to_owned()))
+/// Confirms the orders that the ERP has taken, and keeps the ERP's names of them. It is one statement, because a backlog consists of these.
+fn confirm_orders(db: &mut Db, tenant_id: &str, transitions: &[Transition<'_>], now: db::Instant) -> Result<(), Fault> {
+    type Name<'a, DB> = Box<dyn BoxableExpression<orders::table, DB, SqlType = Nullable<Text>> + 'a>;
+    let taken: Vec<(&str, Option<&str>)> = transitions
+        .iter()
+        .filter(|transition| transition.state == State::Delivered && transition.kind.is_hand_over())
+        .filter(|taken| taken.order.status == order::Status::Accepted || taken.erp_reference.is_some())
+        .map(|taken| (taken.order.order_id.as_str(), taken.erp_reference))
+        .collect();
+    if taken.is_empty() {
+        return Ok(());
+    }
+    let named = || taken.iter().filter_map(|&(order_id, name)| Some((order_id, name?)));
+    // A cancel may be on its way already: then it goes on.
+    let confirmed = order::Status::Confirmed.into_sql::<Text>();
+    let status = case_when(orders::status.eq(order::Status::Accepted), confirmed).otherwise(orders::status);
+    on_db!(&mut *db, conn => {
+        let mut erp_reference: Name<'_, _> = Box::new(orders::erp_reference);
+        for (order_id, name) in named() {
+            let name = name.into_sql::<Nullable<Text>>();
+            erp_reference = Box::new(case_when(orders::order_id.eq(order_id), name).otherwise(erp_reference));
+        }
+        diesel::update(orders::table)
+            .filter(orders::tenant_id.eq(tenant_id))
+            .filter(orders::order_id.eq_any(taken.iter().map(|(order_id, _)| *order_id)))
+            .set((
+                orders::status.eq(status),
+                orders::erp_reference.eq(erp_reference),
+                orders::version.eq(orders::version + 1),
+                orders::updated_at.eq(now),
+            ))
+            .execute(conn)
+    })?;
+    names::add(db, tenant_id, named().map(|(order_id, name)| (order_id, name.to_owned())))
 }
 
 /// The status of an operation whose message is in this state, and why the operation failed.
@@ -122,29 +156,19 @@ struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// What the order becomes when the ERP has heard this, or will not.
-    fn update_order(&mut self, notice: Notice, state: State, erp_reference: Option<&str>) -> Result<(), Fault> {
+    /// What the order becomes when the ERP has heard this, or will not. A hand-over that arrived is left to [`confirm_orders`].
+    fn update_order(&mut self, notice: Notice, state: State) -> Result<(), Fault> {
         if state == State::Refused && matches!(notice, Notice::OrderCancelled | Notice::RefundCreated) {
             crate::shop::delivery::reopen(self.db, self.tenant_id, &self.order.order_id)?;
         }
         match (notice, state) {
             (_, State::Waiting | State::Leased | State::DeadLetter)
             | (Notice::PaymentReceived | Notice::RefundCreated, _)
-            | (Notice::OrderCreated | Notice::OrderReplaced, State::Withdrawn) => Ok(()),
-            (Notice::OrderCreated | Notice::OrderReplaced, State::Delivered) => {
-                // A cancel may be on its way already: then it goes on.
-                let is_new = self.order.status == order::Status::Accepted;
-                self.set_order(if is_new { order::Status::Confirmed } else { self.order.status }, erp_reference)
-            }
+            | (Notice::OrderCreated | Notice::OrderReplaced, State::Delivered | State::Withdrawn) => Ok(()),
             (Notice::OrderCreated | Notice::OrderReplaced, State::Refused) => self.reject_order(None),
             (Notice::OrderCreated | Notice::OrderReplaced, State::Abandoned) => self.reject_order(Some(self.now)),
-            // What an ERP names when it takes a cancel is not the order.
-            (Notice::OrderCancelled, State::Delivered | State::Withdrawn) => {
-                self.set_order(order::Status::Cancelled, None)
-            }
-            (Notice::OrderCancelled, State::Refused | State::Abandoned) => {
-                self.set_order(order::Status::Confirmed, None)
-            }
+            (Notice::OrderCancelled, State::Delivered | State::Withdrawn) => self.set_order(order::Status::Cancelled),
+            (Notice::OrderCancelled, State::Refused | State::Abandoned) => self.set_order(order::Status::Confirmed),
         }
     }
 
@@ -152,11 +176,11 @@ impl Context<'_> {
         operation::update(self.db, (self.tenant_id, operation_ids), (status, error), self.retention, self.now)
     }
 
-    fn set_order(&mut self, status: order::Status, erp_reference: Option<&str>) -> Result<(), Fault> {
-        if status == self.order.status && erp_reference.is_none() {
+    fn set_order(&mut self, status: order::Status) -> Result<(), Fault> {
+        if status == self.order.status {
             return Ok(());
         }
-        let change = Change { status: Some(status), erp_reference, ..Change::default() };
+        let change = Change { status: Some(status), ..Change::default() };
         rows::change(self.db, self.tenant_id, self.order, &change, self.now)
     }
 
@@ -170,7 +194,7 @@ impl Context<'_> {
             let (cancels, others): (Vec<_>, Vec<_>) = rest.into_iter().partition(is_cancel);
             self.update(&names(cancels), Status::Succeeded, None)?;
             self.update(&names(others), Status::Failed, Some(Code::OrderWithdrawn))?;
-            return self.set_order(order::Status::Cancelled, None);
+            return self.set_order(order::Status::Cancelled);
         }
         let order = (self.tenant_id, self.order.order_id.as_str());
         if given_up_at.is_some() {

@@ -13,6 +13,20 @@ fn same_headers(request: &Request) -> Vec<String> {
 }
 
 on_both_databases! {
+    async fn each_order_of_the_largest_batch_gets_its_own_name_at_the_erp(world: World) {
+        let settings = [("ORDERS_RELAY_PARALLEL", "64"), ("ORDERS_ERP_TIMEOUT", "20s"), ("ORDERS_LEASE", "2m")];
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &settings));
+        let shop = shop_with(&world, &erp, "lookup");
+        for number in 0..64 {
+            create(&shop, &number.to_string()).await;
+        }
+        assert_eq!((relay.step().await, erp.orders().len()), (64, 64));
+        let confirmed = world.rows("SELECT reference, erp_reference FROM orders WHERE status = 'confirmed' AND version = 2");
+        for (number, reference) in (1..).zip(erp.orders()) {
+            assert!(confirmed.contains(&json!({"reference": reference, "erp_reference": format!("SO-{number}")})), "{confirmed:?}");
+        }
+    }
+
     async fn an_order_reaches_the_erp_once_and_everybody_can_see_it(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
