@@ -19,7 +19,7 @@ use crate::connection::{Connection, Destination, NO_ERP};
 use crate::db::{self, Db, MigrateError, OpenError, Pool, Pools, Usage};
 use crate::desk;
 use crate::erp::{Failure, Gateway, Gateways, sandbox};
-use crate::http::{self, AppState, outgoing, server, trace, unread};
+use crate::http::{self, AppState, outgoing, server, trace};
 use crate::mail::{self, Mailers};
 use crate::metrics::{Metrics, PoolConnections};
 use crate::outbox;
@@ -277,7 +277,6 @@ fn serve(
             .app_data(metrics.clone())
             .app_data(gateways.clone())
             .wrap(from_fn(trace::middleware))
-            .wrap(from_fn(unread::middleware))
             .configure(desk::configure)
             // Other pages may call the API, and never the desk: only there a browser is known by its cookie.
             .service(web::scope("").wrap(cors(&state.config.cors_origins)).configure(http::configure))
@@ -286,7 +285,9 @@ fn serve(
         .workers(workers)
         .max_concurrent_connections(outgoing::MOST_CONNECTIONS / workers)
         .shutdown_timeout(whole_seconds(drain));
-    server::listen(limits, bind, outgoing::WRITE_TIMEOUT, app).map_err(|error| StartError::Bind {
+    let patience =
+        server::Patience { timeout: outgoing::WRITE_TIMEOUT, connections: outgoing::IDLE_CONNECTIONS / workers };
+    server::listen(limits, bind, patience, app).map_err(|error| StartError::Bind {
         setting: "ORDERS_BIND",
         address: bind,
         error,
@@ -304,7 +305,8 @@ const SCRAPERS: usize = 64;
 fn serve_metrics(bind: SocketAddr, metrics: web::Data<Metrics>) -> Result<(Server, SocketAddr), StartError> {
     let app = move || actix_web::App::new().app_data(metrics.clone()).route("/metrics", web::get().to(metrics_page));
     let limits = Server::build().workers(1).max_concurrent_connections(SCRAPERS).disable_signals();
-    server::listen(limits, bind, outgoing::WRITE_TIMEOUT, app).map_err(|error| StartError::Bind {
+    let patience = server::Patience { timeout: outgoing::WRITE_TIMEOUT, connections: SCRAPERS / 2 };
+    server::listen(limits, bind, patience, app).map_err(|error| StartError::Bind {
         setting: "ORDERS_METRICS_BIND",
         address: bind,
         error,

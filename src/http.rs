@@ -37,12 +37,13 @@ mod reservations;
 pub mod server;
 mod shipments;
 mod shops;
+mod socket;
 mod state;
 mod stock;
 mod stuck;
 pub mod trace;
 pub mod trace_id;
-pub mod unread;
+mod unread;
 mod watch;
 
 pub use caller::caller_is;

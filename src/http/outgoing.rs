@@ -14,6 +14,9 @@ use socket2::SockRef;
 /// The most connections at a time; further ones wait until one ends. The systemd unit allows as many open files.
 pub const MOST_CONNECTIONS: usize = 10_000;
 
+/// The most of them that wait for their client to send or to read.
+pub const IDLE_CONNECTIONS: usize = 3_000;
+
 /// The most bytes of an answer that are copied for a connection at a time. An answer up to this size goes out as it is.
 pub const PIECE: usize = 16 * 1024;
 
@@ -134,7 +137,7 @@ mod tests {
     use futures_util::{StreamExt, stream};
 
     use super::{MOST_CONNECTIONS, PIECE, Pieces, SLOWEST, WRITE_TIMEOUT};
-    use crate::http::server::listen;
+    use crate::http::server::{Patience, listen};
 
     /// More than the buffers of a connection hold.
     const PARTS: usize = 2_000;
@@ -153,7 +156,8 @@ mod tests {
         let answers = Arc::new(());
         let data = web::Data::from(Arc::clone(&answers));
         let app = move || App::new().app_data(data.clone()).route("/", web::get().to(large));
-        let server = listen(Server::build().workers(1), ([127, 0, 0, 1], 0).into(), Duration::from_secs(3), app);
+        let patience = Patience { timeout: Duration::from_secs(3), connections: 100 };
+        let server = listen(Server::build().workers(1), ([127, 0, 0, 1], 0).into(), patience, app);
         let (server, address) = server.expect("a port is free");
         let handle = server.handle();
         actix_web::rt::spawn(server);

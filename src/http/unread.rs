@@ -18,6 +18,8 @@ use actix_web::{Error, HttpMessage};
 use futures_util::Stream;
 
 use super::outgoing::held;
+use super::server;
+use super::socket::{Control, Demand};
 
 /// The middleware: it holds the body of an HTTP/1 request until the answer is written. It belongs outside all others that
 /// may answer.
@@ -30,13 +32,13 @@ pub async fn middleware(
 ) -> Result<ServiceResponse<BoxBody>, Error> {
     let payload = match request.take_payload() {
         payload @ Payload::H1 { .. } => payload,
-        // Without a body there is nothing to hold, and HTTP/2 ends one stream and not the connection.
+        // Without a body there is nothing to hold.
         other => {
             request.set_payload(other);
             return Ok(next.call(request).await?.map_into_boxed_body());
         }
     };
-    let shared = SharedBody(Rc::new(RefCell::new(payload)));
+    let shared = SharedBody { payload: Rc::new(RefCell::new(payload)), socket: server::control(&request) };
     request.set_payload(Payload::Stream { payload: Box::pin(shared.clone()) });
     match next.call(request).await {
         Ok(response) => Ok(response.map_body(|_, body| held(body.boxed(), shared))),
@@ -49,13 +51,18 @@ pub async fn middleware(
 
 /// The body of the request, for the handler that reads it and for the answer that holds it.
 #[derive(Clone)]
-struct SharedBody(Rc<RefCell<Payload>>);
+struct SharedBody {
+    payload: Rc<RefCell<Payload>>,
+    socket: Rc<Control>,
+}
 
 impl Stream for SharedBody {
     type Item = Result<Bytes, PayloadError>;
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        Pin::new(&mut *self.0.borrow_mut()).poll_next(cx)
+        let next = Pin::new(&mut *self.payload.borrow_mut()).poll_next(cx);
+        self.socket.demand(if next.is_pending() { Demand::Body } else { Demand::Nothing });
+        next
     }
 }
 
@@ -65,12 +72,13 @@ mod tests {
     use std::net::{SocketAddr, TcpStream};
     use std::time::Duration;
 
-    use actix_web::dev::ServerHandle;
+    use actix_web::dev::{Server, ServerHandle};
     use actix_web::middleware::from_fn;
-    use actix_web::{App, HttpRequest, HttpResponse, HttpServer, web};
+    use actix_web::{App, HttpRequest, HttpResponse, web};
     use futures_util::future::join_all;
 
     use crate::http::answer::ProblemError;
+    use crate::http::server::{Patience, listen};
     use crate::http::{body, trace};
 
     async fn length(request: HttpRequest, payload: web::Payload) -> Result<HttpResponse, ProblemError> {
@@ -90,15 +98,13 @@ mod tests {
         let app = || {
             App::new()
                 .wrap(from_fn(trace::middleware))
-                .wrap(from_fn(super::middleware))
                 .route("/length", web::post().to(length))
                 .route("/refuses", web::post().to(refuses))
                 .route("/panics", web::post().to(panics))
         };
-        let server = HttpServer::new(app).workers(1).client_disconnect_timeout(Duration::from_secs(1));
-        let server = server.bind(("127.0.0.1", 0)).expect("a port is free");
-        let address = server.addrs()[0];
-        let server = server.run();
+        let patience = Patience { timeout: Duration::from_mins(1), connections: 100 };
+        let server = listen(Server::build().workers(1), ([127, 0, 0, 1], 0).into(), patience, app);
+        let (server, address) = server.expect("a port is free");
         let handle = server.handle();
         actix_web::rt::spawn(server);
         (address, handle)

@@ -101,6 +101,7 @@ const CLOCKS: &[&str] = &[
     "src/http/access.rs",
     "src/http/health.rs",
     "src/http/outgoing.rs",
+    "src/http/socket.rs",
     "src/command/submit.rs",
     "src/idempotency.rs",
     "src/idempotency/gate.rs",

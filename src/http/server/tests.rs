@@ -1,0 +1,137 @@
+//! The limits of the server, seen from real sockets.
+
+use std::io::ErrorKind;
+
+use actix_web::dev::ServerHandle;
+use actix_web::web::{self, Bytes};
+use futures_util::future::poll_immediate;
+use futures_util::stream;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use super::*;
+use crate::http::socket::MAX_HEAD;
+
+/// How long a test waits for what has to happen.
+const LIMIT: Duration = Duration::from_mins(1);
+const PATIENT: Patience = Patience { timeout: Duration::from_hours(1), connections: 100 };
+const SHORT: Duration = Duration::from_secs(2);
+
+fn get(path: &str) -> String {
+    format!("GET {path} HTTP/1.1\r\nhost: x\r\n\r\n")
+}
+
+fn post(body: &str) -> String {
+    format!("POST / HTTP/1.1\r\nhost: x\r\ncontent-length: {}\r\n\r\n{body}", body.len())
+}
+
+const LAST: &str = "GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
+
+/// A server whose answers all have a `!`.
+fn serve(patience: Patience) -> (SocketAddr, ServerHandle) {
+    let slow = async |_: Bytes| {
+        // The delay is the case under test: an answer that takes longer than the limit for a head.
+        tokio::time::sleep(2 * SHORT).await;
+        "!"
+    };
+    let endless =
+        async || HttpResponse::Ok().streaming(stream::repeat_with(|| Ok::<_, Error>(Bytes::from_static(&[b'!'; 999]))));
+    let app = move || {
+        App::new()
+            .route("/", web::get().to(async || "!"))
+            .route("/", web::post().to(async |body: String| format!("{body}!")))
+            .route("/slow", web::to(slow))
+            .route("/endless", web::get().to(endless))
+    };
+    let server = Server::build().workers(1).shutdown_timeout(3_600);
+    let (server, address) = listen(server, ([127, 0, 0, 1], 0).into(), patience, app).unwrap();
+    let handle = server.handle();
+    actix_web::rt::spawn(server);
+    (address, handle)
+}
+
+/// Sends a text on a new connection, and reads up to the first `!`.
+async fn begin(address: SocketAddr, text: &str) -> TcpStream {
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    stream.write_all(text.as_bytes()).await.unwrap();
+    while stream.read_u8().await.unwrap() != b'!' {}
+    stream
+}
+
+/// Sends a text, and returns all that comes until the server closes the connection.
+async fn rest(mut stream: TcpStream, text: &str) -> String {
+    let (mut heard, (mut from, mut to)) = (Vec::new(), stream.split());
+    let (_, read) = tokio::join!(to.write_all(text.as_bytes()), timeout(LIMIT, from.read_to_end(&mut heard)));
+    let read = read.expect("the server closes the connection").map_err(|error| error.kind());
+    assert!(matches!(read, Ok(_) | Err(ErrorKind::ConnectionReset)), "{read:?}");
+    String::from_utf8(heard).unwrap()
+}
+
+async fn answers(text: &str) -> String {
+    rest(TcpStream::connect(serve(PATIENT).0).await.unwrap(), text).await
+}
+
+#[actix_web::test]
+async fn the_head_of_a_second_request_has_a_time_limit_and_a_slow_answer_has_none() {
+    let (address, _) = serve(Patience { timeout: SHORT, ..PATIENT });
+    assert_eq!(rest(begin(address, &get("/slow")).await, "GET / HT").await, "");
+}
+
+#[actix_web::test]
+async fn a_query_and_a_head_have_a_limit() {
+    let query = |bytes| LAST.replace("/ ", &format!("/?{} ", "a".repeat(bytes)));
+    let head = |bytes: usize| LAST.replace('x', &"x".repeat(bytes + 1 - LAST.len()));
+    for (request, status) in
+        [(query(MAX_QUERY), 200), (query(MAX_QUERY + 1), 414), (head(MAX_HEAD), 200), (head(2 * MAX_HEAD), 400)]
+    {
+        let answer = answers(&request).await;
+        assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{status}: {answer}");
+    }
+}
+
+#[actix_web::test]
+async fn requests_that_are_sent_ahead_are_all_answered_whatever_their_bodies_hold() {
+    let body = get("/").repeat(1_000);
+    let heard = answers(&([get("/").repeat(100), post(&body), post("")].concat().repeat(5) + LAST)).await;
+    assert_eq!((heard.matches('!').count(), heard.matches(&body).count()), (511, 5));
+}
+
+#[actix_web::test]
+async fn a_socket_gives_one_request_and_then_only_what_is_asked_for() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    let request = get(&"/path".repeat(60));
+    client.write_all(request.repeat(10).as_bytes()).await.unwrap();
+    let mut socket = Sockets::new(PATIENT).accept(listener.accept().await.unwrap().0);
+    let mut buffer = vec![0; MAX_HEAD];
+    for demand in [Demand::Head, Demand::Body] {
+        socket.control.demand(demand);
+        assert!((1..2 * request.len()).contains(&socket.read(&mut buffer).await.unwrap()));
+        socket.control.demand(Demand::Nothing);
+        for _ in 0..3 {
+            assert!(poll_immediate(socket.read(&mut buffer)).await.is_none());
+        }
+    }
+}
+
+#[actix_web::test]
+async fn the_oldest_silent_client_makes_room_for_a_new_one() {
+    let (address, _) = serve(Patience { connections: 2, ..PATIENT });
+    let request = post("body");
+    let (begun, end) = request.split_at(request.len() - 1);
+    let silent = async || begin(address, &(get("/") + begun)).await;
+    let (oldest, newer, _newest) = (silent().await, silent().await, silent().await);
+    assert_eq!(rest(oldest, "").await, "");
+    assert!(rest(newer, &format!("{end}{LAST}")).await.contains("body!"));
+}
+
+#[actix_web::test]
+async fn a_stop_waits_for_a_handler_and_not_for_a_silent_client() {
+    let (address, server) = serve(PATIENT);
+    let waits = begin(address, &(get("/") + &post("body").replace("/ ", "/slow "))).await;
+    let _sends_nothing = begin(address, &(get("/") + post("body").trim_end_matches("body"))).await;
+    let _reads_nothing = begin(address, &get("/endless")).await;
+    timeout(LIMIT, server.stop(true)).await.expect("the stop ends");
+    assert!(rest(waits, "").await.ends_with('!'));
+}

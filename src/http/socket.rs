@@ -1,0 +1,218 @@
+//! A client's connection, as actix sees it. actix reads and parses all that a client sends ahead, which takes megabytes, and waits for
+//! ever for the head of a second request. So a [`Socket`] gives it bytes only on demand, and [`Sockets`] closes those that wait too long.
+
+use std::cell::{Cell, RefCell};
+use std::io;
+use std::pin::{Pin, pin};
+use std::rc::{Rc, Weak};
+use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
+
+use futures_util::task::AtomicWaker;
+use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, BufReader, ReadBuf};
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use super::outgoing;
+
+/// The most bytes that actix gets for one demand. A usual order fits, with its head.
+const SLICE: usize = 4 * 1024;
+
+/// The bytes that the head of a request may have. It is refused within two slices after that.
+pub(super) const MAX_HEAD: usize = 16 * 1024;
+
+/// How long a stop waits for a client that is slow to send or to read.
+const GRACE: Duration = Duration::from_secs(3);
+
+/// What the server wants to read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Demand {
+    /// The head of the next request.
+    Head,
+    /// More of the body, which a handler waits for.
+    Body,
+    /// Nothing: a request is handled, or its answer is written.
+    Nothing,
+}
+
+/// What a socket shares with the handlers of its requests.
+pub(super) struct Control {
+    demand: Cell<Demand>,
+    /// When the connection was made, or last got on with a request.
+    since: Cell<Instant>,
+    /// The bytes that were read for [`Demand::Head`] since then.
+    head_bytes: Cell<usize>,
+    /// Whether an answer waits for the client to read.
+    is_blocked: Cell<bool>,
+    /// Whether bytes have come that actix may not read yet.
+    holds_back: Cell<bool>,
+    is_closed: Cell<bool>,
+    task: AtomicWaker,
+}
+
+impl Control {
+    /// Says what is to be read from now on.
+    pub(super) fn demand(&self, demand: Demand) {
+        self.demand.set(demand);
+        if demand != Demand::Body {
+            self.since.set(Instant::now());
+            self.head_bytes.set(0);
+        }
+        self.resume();
+    }
+
+    fn may_read(&self) -> bool {
+        self.demand.get() != Demand::Nothing && !self.is_blocked.get()
+    }
+
+    fn resume(&self) {
+        if self.may_read() && self.holds_back.take() {
+            self.task.wake();
+        }
+    }
+
+    fn waits_for_client(&self) -> bool {
+        self.demand.get() != Demand::Nothing || self.is_blocked.get()
+    }
+
+    fn close(&self) {
+        self.is_closed.set(true);
+        self.task.wake();
+    }
+
+    /// Fails once the socket is closed, and then actix drops it.
+    fn require_open(&self, cx: &Context<'_>) -> io::Result<()> {
+        self.task.register(cx.waker());
+        if self.is_closed.get() { Err(io::ErrorKind::TimedOut.into()) } else { Ok(()) }
+    }
+}
+
+/// How long, and for how many clients, one worker of the server waits.
+#[derive(Clone, Copy, Debug)]
+pub struct Patience {
+    /// How long a client may take for the head of a request, or read nothing of an answer.
+    pub timeout: Duration,
+    /// The most connections that wait for their client. Beyond that the oldest ones are closed, so that a new client gets in.
+    pub connections: usize,
+}
+
+/// The sockets of one worker.
+pub(super) struct Sockets {
+    patience: Patience,
+    open: RefCell<Vec<Weak<Control>>>,
+}
+
+impl Sockets {
+    pub(super) fn new(patience: Patience) -> Sockets {
+        Sockets { patience, open: RefCell::default() }
+    }
+
+    pub(super) fn accept(&self, stream: TcpStream) -> Socket {
+        outgoing::limit_connection(&stream, self.patience.timeout);
+        let control = Rc::new(Control {
+            demand: Cell::new(Demand::Head),
+            since: Cell::new(Instant::now()),
+            head_bytes: Cell::new(0),
+            is_blocked: Cell::new(false),
+            holds_back: Cell::new(false),
+            is_closed: Cell::new(false),
+            task: AtomicWaker::new(),
+        });
+        self.open.borrow_mut().push(Rc::downgrade(&control));
+        if self.open.borrow().len() > self.patience.connections {
+            self.close_idle(self.patience.connections);
+        }
+        Socket { stream: BufReader::with_capacity(SLICE, stream), control, has_given: false }
+    }
+
+    /// Keeps the limits, for ever. Soon after `stop` no client is waited for any more.
+    pub(super) async fn watch(self: Rc<Sockets>, stop: impl Future<Output = ()>) {
+        const TICK: Duration = Duration::from_millis(500);
+        let mut stop = pin!(stop);
+        while timeout(TICK, &mut stop).await.is_err() {
+            self.close_idle(self.patience.connections);
+        }
+        sleep(GRACE).await;
+        loop {
+            self.close_idle(0);
+            sleep(TICK).await;
+        }
+    }
+
+    /// Closes the sockets that wait for their client, except the newest `keep` of them, and those whose head is overdue.
+    fn close_idle(&self, keep: usize) {
+        let mut open = self.open.borrow_mut();
+        open.retain(|control| control.upgrade().is_some_and(|control| !control.is_closed.get()));
+        let mut idle: Vec<_> =
+            open.iter().filter_map(Weak::upgrade).filter(|control| control.waits_for_client()).collect();
+        idle.sort_by_key(|control| control.since.get());
+        let now = Instant::now();
+        for (newer, control) in idle.iter().rev().enumerate() {
+            let is_overdue = control.demand.get() == Demand::Head && now - control.since.get() > self.patience.timeout;
+            if newer >= keep || is_overdue {
+                control.close();
+            }
+        }
+    }
+}
+
+/// A client's connection. What the server does not want yet stays with the system, and TCP makes the client wait.
+pub(super) struct Socket {
+    stream: BufReader<TcpStream>,
+    pub(super) control: Rc<Control>,
+    /// Whether the last read gave bytes. actix parses them only when a read gives none.
+    has_given: bool,
+}
+
+/// The beginning of `bytes` that has at most one request line, which names the version of HTTP. A text that is full of
+/// that name goes in 256 bytes at a time: each slice costs actix a round.
+fn one_request(bytes: &[u8]) -> &[u8] {
+    const VERSION: &[u8] = b"HTTP/1.";
+    let second = bytes.windows(VERSION.len()).enumerate().filter(|(_, window)| *window == VERSION).nth(1);
+    second.map_or(bytes, |(at, _)| &bytes[..at.max(256).min(bytes.len())])
+}
+
+impl AsyncRead for Socket {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let Socket { stream, control, has_given } = self.get_mut();
+        control.require_open(cx)?;
+        let is_unparsed = std::mem::take(has_given);
+        let bytes = ready!(Pin::new(&mut *stream).poll_fill_buf(cx))?;
+        if bytes.is_empty() {
+            return Poll::Ready(Ok(()));
+        }
+        if is_unparsed || !control.may_read() {
+            control.holds_back.set(true);
+            control.resume();
+            return Poll::Pending;
+        }
+        let count = one_request(bytes).len().min(buffer.remaining());
+        // No head has a NUL, so actix answers 400. After an early answer these bytes are the rest of a body, which it drops anyway.
+        buffer.put_slice(if control.head_bytes.get() < MAX_HEAD { &bytes[..count] } else { b"\0" });
+        Pin::new(stream).consume(count);
+        *has_given = true;
+        match control.demand.get() {
+            Demand::Head => control.head_bytes.update(|before| before + count),
+            Demand::Body | Demand::Nothing => control.demand.set(Demand::Nothing),
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.control.require_open(cx)?;
+        let written = Pin::new(&mut self.stream).poll_write(cx, bytes);
+        self.control.is_blocked.set(written.is_pending());
+        self.control.resume();
+        written
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
