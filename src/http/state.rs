@@ -49,6 +49,8 @@ pub struct AppState {
     pub(super) readiness: Readiness,
     /// The large bodies that a tenant may send at a time.
     bodies: Shares,
+    /// Its requests that may wait for one of `bodies`. Each takes a connection.
+    waiting_bodies: Shares,
     /// The large answers that a tenant may have on their way at a time.
     answers: Shares,
     /// The tables that a tenant may save at a time.
@@ -78,6 +80,7 @@ impl AppState {
             reads: Shares::new(config.pool_size as usize),
             readiness: Readiness::default(),
             bodies: Shares::new(LARGE_BODIES),
+            waiting_bodies: Shares::new(WAITING_BODIES),
             answers: Shares::new(LARGE_ANSWERS),
             downloads: Shares::new(DOWNLOADS),
             long_polls: Shares::new(outgoing::MOST_CONNECTIONS / 5),
@@ -92,6 +95,9 @@ pub(super) const LARGE: u64 = 32 * 1024;
 
 /// See [`AppState::bodies`]. Each may have a megabyte, and ten times that once it is read.
 const LARGE_BODIES: usize = 8;
+
+/// See [`AppState::waiting_bodies`].
+const WAITING_BODIES: usize = 200;
 
 /// See [`AppState::answers`].
 const LARGE_ANSWERS: usize = 32;
@@ -153,7 +159,7 @@ impl AppState {
     /// Waits until a tenant may send the body of this request. A small one is never waited for.
     ///
     /// # Errors
-    /// 429 `RateLimited` when others of the tenant took too long.
+    /// 429 `RateLimited` when others of the tenant took too long, or too many wait.
     pub(super) async fn admit_body(&self, tenant_id: &str, request: &HttpRequest) -> Result<Option<Share>, Problem> {
         let is_large = match body::declared_length(request.headers()) {
             Some(length) => length > LARGE,
@@ -162,8 +168,10 @@ impl AppState {
         if !is_large {
             return Ok(None);
         }
+        let too_many = || too_much("Too many large bodies of this tenant are on their way.");
+        let _waiting = self.waiting_bodies.try_take(tenant_id).ok_or_else(too_many)?;
         let share = tokio::time::timeout(self.config.body_timeout, self.bodies.take(tenant_id)).await;
-        share.map(Some).map_err(|_| too_much("Too many large bodies of this tenant are on their way."))
+        share.map(Some).map_err(|_| too_many())
     }
 
     /// Gives an answer to a client of a tenant. A large one counts until the client has read it.

@@ -161,6 +161,22 @@ on_both_databases! {
         assert_eq!(Tally::of(&inside.database), Tally::orders(10));
     }
 
+    async fn only_two_hundred_large_bodies_of_a_tenant_wait(world: World) {
+        let inside = Inside::open(world.dialect(), &[("ORDERS_POOL_TIMEOUT", "60s"), ("ORDERS_BODY_TIMEOUT", "5m")]).await;
+        assert_eq!(inside.post("first").await.0, 201);
+        let padded = smallest().to_string() + &" ".repeat(33_000);
+        let large = |number: u8| {
+            let request = TestRequest::post().uri("/v1/orders").insert_header(("Idempotency-Key", format!("large-{number}")));
+            let request = request.insert_header(("Content-Type", "application/json")).set_payload(padded.clone());
+            Box::pin(unconstrained((inside.call)(inside.with_api_key(request))))
+        };
+        let mut all: Vec<_> = (0..208).map(large).collect();
+        assert!(all.iter_mut().all(|order| order.now_or_never().is_none()));
+        let (one_too_many, all) = join(large(208), join_all(all)).await;
+        assert_eq!((one_too_many.0, all.iter().filter(|(status, _)| *status == 201).count()), (429, 208));
+        assert_eq!(Tally::of(&inside.database), Tally::orders(209));
+    }
+
     async fn a_tenant_that_reads_none_of_its_answers_gets_no_more_of_them(world: World) {
         let inside = Inside::open(world.dialect(), &[]).await;
         let order = with(&json!({"discounts": vec![json!({"code": "€".repeat(255)}); 50]}));
