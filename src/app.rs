@@ -124,8 +124,7 @@ impl App {
         let collecting =
             self.metrics_server.is_some().then(|| rt::spawn(collector::run(self.state.pools.reads.clone(), metrics)));
         let metrics = self.metrics_server.map(|server| (server.handle(), rt::spawn(server)));
-        let inbox =
-            self.relay.is_some().then(|| Inbox::new(&self.state.config, &self.state.pools).start()).transpose()?;
+        let inbox = self.relay.is_some().then(|| rt::spawn(Inbox::new(&self.state.config, &self.state.pools).run()));
         let relaying = self.relay.map(Relaying::start);
         let result = self.server.await;
         if let Some(relaying) = relaying {
@@ -134,7 +133,7 @@ impl App {
         watching.abort();
         listening.abort();
         housekeeping.abort();
-        drop(inbox);
+        inbox.inspect(rt::task::JoinHandle::abort);
         // A database that stands still must not hold up the end.
         let _ = tokio::time::timeout(self.state.config.pool_timeout, write_used_keys(&self.state)).await;
         collecting.inspect(rt::task::JoinHandle::abort);

@@ -65,6 +65,8 @@ pub mod metrics;
 
 pub mod share;
 
+pub mod bulkhead;
+
 pub mod problem;
 
 pub mod body;

@@ -6,10 +6,11 @@
 //! commands come again: their keys are made of shop, order and try, and have one effect.
 
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::{join_all, select};
+use futures_util::future::join_all;
 use serde_json::json;
 
 use crate::api_key::{Principal, inner};
@@ -64,7 +65,7 @@ pub struct Inbox {
     pools: Pools,
     service: Service,
     asker: Asker,
-    erps: ErpPoller,
+    erps: Arc<ErpPoller>,
     /// How long a delivery is kept after it was dealt with.
     keep_for: Duration,
     /// How long it is remembered that a refund was dealt with.
@@ -80,35 +81,24 @@ impl Inbox {
             pools: pools.clone(),
             service: Service::new(config, pools),
             asker: Asker::new(config),
-            erps: ErpPoller::new(config, pools),
+            erps: Arc::new(ErpPoller::new(config, pools)),
             keep_for: config.replay_window,
             key_memory: config.key_memory,
             interval: config.relay_interval,
         }
     }
 
-    /// Works until the result is dropped, which may be at any moment: what is not recorded as done is done again, and has one effect.
-    /// It has a thread of its own, because it reads megabytes of JSON, and the relay must not wait for that.
-    pub fn start(self) -> std::io::Result<impl Sized> {
-        let (mut stopped, running) = tokio::sync::oneshot::channel::<()>();
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let work = move || drop(runtime.block_on(select(Box::pin(self.run()), Box::pin(stopped.closed()))));
-        std::thread::Builder::new().name("inbox".to_owned()).spawn(work).map(|_| running)
-    }
-
-    /// A shop that answers slowly holds up no delivery.
-    async fn run(self) {
+    /// Works until the future is dropped, which may be at any moment: what is not recorded as done is done again, and has one effect.
+    pub async fn run(self) {
         let name = |shop: &Shop| format!("tenant={} shop={}", shop.tenant_id, shop.channel);
-        let look = async |shop: Shop| catch_up::look(&self.pools, &self.asker, shop).await;
+        let inbox = Arc::new(self);
+        let (serving, looking) = (Arc::clone(&inbox), Arc::clone(&inbox));
+        let serve = async move |shop: Shop| serving.serve(shop).await;
+        let look = async move |shop: Shop| catch_up::look(&looking.pools, &looking.asker, shop).await;
         tokio::join!(
-            side_by_side::run(
-                self.interval,
-                async || self.with_work().await,
-                name,
-                async |shop: Shop| self.serve(shop).await
-            ),
-            side_by_side::run(LOOK_OUT, async || self.due_for_a_look().await, name, look),
-            self.erps.run()
+            side_by_side::run(inbox.interval, async || inbox.with_work().await, name, serve),
+            side_by_side::run(LOOK_OUT, async || inbox.due_for_a_look().await, name, look),
+            inbox.erps.run()
         );
     }
 

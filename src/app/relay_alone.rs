@@ -48,9 +48,9 @@ impl RelayAlone {
     pub async fn run(self) -> io::Result<()> {
         let metrics = self.metrics_server.map(|server| (server.handle(), rt::spawn(server)));
         let relaying = Relaying::start(self.relay);
-        let inbox = self.inbox.start()?;
+        let inbox = rt::spawn(self.inbox.run());
         stop_signal().await?;
-        drop(inbox);
+        inbox.abort();
         relaying.stop(self.config.drain).await;
         // What the last attempts came to can be read until here.
         if let Some((handle, serving)) = metrics {

@@ -16,6 +16,7 @@ use super::deliver::{DeliveryPolicy, FinishedAttempt, Report};
 use super::destination::{AnyTransport, Destinations};
 use super::lease::{self, LeasePolicy, Leased};
 use super::{due, ordering, record, retry};
+use crate::bulkhead;
 use crate::config::Config;
 use crate::connection::outcome::{self, Failure, Outcome};
 use crate::connection::{self, Connection, Destination};
@@ -97,7 +98,9 @@ impl Relay {
                     more.notify_one();
                 } else {
                     let more = Arc::new(Notify::new());
-                    let task = serving.spawn(Arc::clone(&self).serve(queue.clone(), Arc::clone(&more)));
+                    let serve = Arc::clone(&self).serve(queue.clone(), Arc::clone(&more));
+                    let name = format!("tenant={} destination={}", queue.0, queue.1);
+                    let task = serving.spawn(async move { bulkhead::run(&name, || serve).await });
                     served.insert(queue, (task, more));
                 }
             }

@@ -1,6 +1,7 @@
 //! Polls ERPs for what became of our sales: shipments, tracking numbers, and cancels by the staff. Each sale is compared with the order here,
 //! and each difference becomes a command. So a second poll changes nothing, and a poll that fails is simply repeated.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use sha2::{Digest, Sha256};
@@ -52,10 +53,11 @@ impl ErpPoller {
     }
 
     /// Polls until the future is dropped. A slow ERP holds up no other, and is not asked twice at a time.
-    pub(super) async fn run(&self) {
+    pub(super) async fn run(self: &Arc<ErpPoller>) {
         let name = |erp: &Connection| format!("tenant={} destination=erp", erp.tenant_id);
-        super::side_by_side::run(TICK, async || self.due().await, name, async |erp: Connection| self.poll(erp).await)
-            .await;
+        let poller = Arc::clone(self);
+        let poll = async move |erp: Connection| poller.poll(erp).await;
+        super::side_by_side::run(TICK, async || self.due().await, name, poll).await;
     }
 
     /// Polls each ERP that is due, once.

@@ -1,20 +1,20 @@
 //! The loop of all work that waits for a shop or an ERP: a slow one holds up no other, and none is served twice at a time.
 
 use std::collections::HashSet;
-use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
+use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt, StreamExt};
 
+use crate::bulkhead;
 use crate::db::Fault;
 
 /// Asks at each `interval` what is `due`, and begins the `work` for each whose `name` is not at work. Runs until it is dropped.
-pub(super) async fn run<T>(
+pub(super) async fn run<T: Send + 'static>(
     interval: Duration,
     due: impl AsyncFn() -> Result<Vec<T>, Fault>,
     name: fn(&T) -> String,
-    work: impl AsyncFn(T) -> Result<(), Fault>,
+    work: impl AsyncFn(T) -> Result<(), Fault> + Clone + Send + 'static,
 ) {
     let (mut at_work, mut names) = (FuturesUnordered::new(), HashSet::<String>::new());
     let next_due = async |pause: Duration| {
@@ -25,11 +25,11 @@ pub(super) async fn run<T>(
             .unwrap_or_default()
     };
     let contained = async |name: String, one: T| {
-        match AssertUnwindSafe(work(one)).catch_unwind().await {
-            Ok(Ok(())) => {}
-            Ok(Err(fault)) => log::warn!("{name}: it goes on later: {fault}"),
-            Err(_) => log::error!("{name}: a fault of the program ended the work; it begins again"),
-        }
+        let (work, of) = (work.clone(), name.clone());
+        let logged = move || async move {
+            work(one).await.unwrap_or_else(|fault| log::warn!("{of}: it goes on later: {fault}"));
+        };
+        bulkhead::run(&name, logged).await;
         name
     };
     let mut asking = Box::pin(next_due(Duration::ZERO));
@@ -55,17 +55,20 @@ mod tests {
     #[tokio::test]
     async fn a_shop_that_never_answers_holds_up_no_other() {
         let (begins, mut begun) = tokio::sync::mpsc::unbounded_channel();
-        let work = async |shop: u8| {
+        let work = async move |shop: u8| {
             begins.send(shop).expect("the test listens");
             if shop == 0 {
                 std::future::pending::<()>().await;
             }
             Ok(())
         };
-        let four = async { [begun.recv().await, begun.recv().await, begun.recv().await, begun.recv().await] };
+        let after_the_silent_one = async {
+            while begun.recv().await != Some(0) {}
+            [begun.recv().await, begun.recv().await, begun.recv().await]
+        };
         tokio::select! {
             () = super::run(Duration::from_millis(1), async || Ok(vec![0_u8, 1]), u8::to_string, work) => panic!("it has no end"),
-            four = four => assert_eq!(four, [0, 1, 1, 1].map(Some)),
+            next = after_the_silent_one => assert_eq!(next, [Some(1); 3]),
         }
     }
 }

@@ -42,6 +42,7 @@ const HEIGHTS: &[(&str, u8)] = &[
     ("config", 2),
     ("metrics", 2),
     ("share", 2),
+    ("bulkhead", 2),
     // The values: parsed, compared and written, without any outside.
     ("body", VALUE),
     ("email", VALUE),
