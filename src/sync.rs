@@ -9,8 +9,8 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use futures_util::future::join_all;
+use futures_util::{FutureExt, StreamExt, stream};
 use serde_json::json;
 
 use crate::api_key::{Principal, inner};
@@ -110,12 +110,13 @@ impl Inbox {
 
     /// Looks whether lines for people have lost their cause here, and takes the shops whose time has come. Of several processes one does.
     async fn due_for_a_look(&self) -> Result<Vec<Shop>, Fault> {
-        for shop in self.pools.reads.run(shop::all).await? {
+        let revisit = async |shop: Shop| {
             let tenant_id = shop.tenant_id.clone();
             if let Err(fault) = self.pools.writes.run_for(&tenant_id, move |db| delivery::revisit(db, &shop)).await {
                 log::warn!("tenant={tenant_id}: the lines of its shop are looked at later: {fault}");
             }
-        }
+        };
+        stream::iter(self.pools.reads.run(shop::all).await?).for_each_concurrent(16, revisit).await;
         self.pools.writes.run(|db| shop::take_looks(db, catch_up::INTERVAL)).await
     }
 

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use diesel::prelude::*;
+use futures_util::future::join_all;
 use tokio::sync::watch;
 
 use crate::db::schema::operations;
@@ -14,6 +15,9 @@ use crate::on_db;
 
 /// How often the database is asked while anybody waits: the longest that a change stays unseen.
 const INTERVAL: Duration = Duration::from_millis(250);
+
+/// How long the others wait for a tenant whose connections are all busy. It is asked again with them.
+const ROUND: Duration = Duration::from_secs(1);
 
 /// The most operations that one query asks for.
 const BATCH: usize = 500;
@@ -64,7 +68,7 @@ impl Watch {
 
     /// Tells every waiting client what the database says now.
     async fn look_once(&self, pool: &Pool) {
-        for (tenant_id, operation_ids) in self.still_watched() {
+        let look = async |(tenant_id, operation_ids): (String, Vec<String>)| {
             for batch in operation_ids.chunks(BATCH) {
                 let (tenant, batch) = (tenant_id.clone(), batch.to_vec());
                 match pool.run_for(&tenant_id, move |db| last_changes(db, &tenant, &batch)).await {
@@ -73,7 +77,8 @@ impl Watch {
                     Err(fault) => log::warn!("watching operations: {fault}"),
                 }
             }
-        }
+        };
+        let _ = tokio::time::timeout(ROUND, join_all(self.still_watched().into_iter().map(look))).await;
     }
 
     /// Forgets what nobody waits for any more, and lists the rest by tenant.
