@@ -238,7 +238,8 @@ pub fn set_fault(db: &mut Db, shop: &Shop, way: Way, fault: Option<&str>) -> Res
         Way::Webhook => (&shop.webhook_fault, shop.webhook_fault_since),
         Way::CatchUp => (&shop.catch_up_fault, shop.catch_up_fault_since),
     };
-    if known.as_deref() == fault {
+    let fault = fault.map(crate::connection::outcome::storable);
+    if *known == fault {
         return Ok(());
     }
     let since = if fault.is_some() { Some(known_since.unwrap_or(db.now()?)) } else { None };

@@ -114,13 +114,29 @@ impl Outcome {
 /// The sentence for people about it.
 #[must_use]
 pub fn detail(answer: &Result<Receipt, Failure>) -> String {
-    answer.as_ref().map_or_else(ToString::to_string, |taken| taken.detail.to_owned())
+    answer.as_ref().map_or_else(|failure| storable(&failure.to_string()), |taken| taken.detail.to_owned())
 }
 
-/// The most characters of such a sentence that are kept.
+/// A text with words of the other side, as a row and a line of the log can hold it: 2,000 characters at most, and without U+0000,
+/// which PostgreSQL refuses.
+pub(crate) fn storable(words: &str) -> String {
+    words.chars().filter(|character| *character != '\0').take(2_000).collect()
+}
+
+/// The most characters of such a sentence that an attempt keeps.
 pub const MAX_DETAIL: usize = 500;
 
 /// Truncates the destination's text to half of [`MAX_DETAIL`].
 pub(crate) fn shortened(words: &str) -> String {
     words.chars().take(MAX_DETAIL / 2).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Failure, detail};
+
+    #[test]
+    fn the_words_of_the_other_side_fit_into_a_row() {
+        assert_eq!(detail(&Err(Failure::Misconfigured("\0č".repeat(100_000)))), "č".repeat(2_000));
+    }
 }

@@ -53,7 +53,7 @@ pub fn begin(db: &mut Db, erp: &Connection) -> Result<Option<(Instant, Instant)>
 /// Ends a poll: until when the changes are known now, and why the poll failed.
 pub fn end(db: &mut Db, erp: &Connection, until: Instant, fault: Option<&str>) -> Result<(), Fault> {
     on_db!(db, conn => diesel::update(table.find((&erp.tenant_id, Destination::Erp)).filter(kind.eq(&erp.kind)))
-        .set((polled_until.eq(until), poll_fault.eq(fault)))
+        .set((polled_until.eq(until), poll_fault.eq(fault.map(super::outcome::storable))))
         .execute(conn))?;
     Ok(())
 }

@@ -52,7 +52,7 @@ pub(super) fn end(
     detail: &str,
     now: db::Instant,
 ) -> Result<(), Fault> {
-    let detail: String = detail.chars().filter(|character| *character != '\0').take(MAX_DETAIL).collect();
+    let detail: String = detail.chars().take(MAX_DETAIL).collect();
     let (Some(first), Some(last)) = (message_ids.iter().min(), message_ids.iter().max()) else { return Ok(()) };
     on_db!(db, conn => diesel::update(attempts::table
         .filter(attempts::tenant_id.eq(tenant_id))
