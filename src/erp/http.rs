@@ -25,6 +25,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most bytes of an answer that are read. An ERP's answer is a name and perhaps a sentence.
 const MAX_ANSWER: usize = 64 * 1024;
 
+/// The most bytes of an error. Odoo sends its traceback along.
+const MAX_ERROR: usize = 1024 * 1024;
+
 /// What it takes to reach an ERP by HTTP: the client, shared by all gateways that speak it, and the secrets.
 #[allow(missing_debug_implementations, reason = "it holds secrets")]
 pub struct Access {
@@ -160,6 +163,7 @@ impl Client {
         let request: Request = request.build().map_err(|error| Failure::Misconfigured(plain(&error)))?;
         let mut response = self.http.execute(request).await.map_err(|error| failure_of(&error))?;
         let (status, headers) = (response.status().as_u16(), response.headers().clone());
+        let most = if response.status().is_success() { most } else { most.min(MAX_ERROR) };
         let mut body = Vec::new();
         loop {
             match response.chunk().await {
@@ -174,7 +178,10 @@ impl Client {
                 Err(error) => return Err(failure_of(&error)),
             }
         }
-        Ok(Answer { status, headers, body: String::from_utf8_lossy(&body).into_owned() })
+        // Each byte that is no UTF-8 becomes three.
+        let lossy =
+            |bytes: &[u8]| String::from_utf8_lossy(&bytes[..bytes.len().min(MAX_ERROR.max(most / 3))]).into_owned();
+        Ok(Answer { status, headers, body: String::from_utf8(body).unwrap_or_else(|error| lossy(error.as_bytes())) })
     }
 }
 

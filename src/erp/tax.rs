@@ -11,6 +11,9 @@ use crate::body::is_country;
 use crate::money::exact;
 use crate::order::Order;
 
+/// The most taxes of an ERP: each tax of each line is compared with all of them.
+const MAX_TAXES: usize = 5_000;
+
 /// A tax on sales.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Tax {
@@ -68,6 +71,11 @@ pub(super) fn of_rate<'a>(
     country: Option<&str>,
     choices: &[Named],
 ) -> Result<Option<&'a Tax>, Failure> {
+    if taxes.len() > MAX_TAXES {
+        return Err(Failure::Misconfigured(format!(
+            "the ERP has more than {MAX_TAXES} taxes on sales; archive those of the past"
+        )));
+    }
     // A price with tax can be said without it, but not the other way. A tax of nothing is in every price.
     let of_rate: Vec<&Tax> =
         taxes.iter().filter(|tax| tax.rate == rate && (included || !tax.included || rate.is_zero())).collect();

@@ -44,11 +44,21 @@ pub struct Malformed {
 /// a member name twice in one object, U+0000 or a lone surrogate in any text, numbers of more than
 /// [`Number::MAX_DIGITS`] digits, and more than [`MAX_LEVELS`] levels.
 pub fn parse(bytes: &[u8]) -> Result<Json, Malformed> {
+    parse_up_to(bytes, MAX_VALUES)
+}
+
+/// As [`parse`], for the answer of an ERP or a shop. Several are in memory at a time, so it may have only 200,000 values: enough for
+/// ten sales of a thousand lines.
+pub fn parse_answer(text: &str) -> Result<Json, Malformed> {
+    parse_up_to(text.as_bytes(), 200_000)
+}
+
+fn parse_up_to(bytes: &[u8], max_values: usize) -> Result<Json, Malformed> {
     let text = str::from_utf8(bytes).map_err(|error| {
         let valid = String::from_utf8_lossy(&bytes[..error.valid_up_to()]);
         malformed_at(&valid, valid.len(), "this byte is not valid UTF-8; send the body in UTF-8")
     })?;
-    let mut parser = Parser { text, at: 0, digits_added: 0, values: 0 };
+    let mut parser = Parser { text, at: 0, digits_added: 0, values: 0, max_values };
     if text.starts_with('\u{feff}') {
         return Err(parser.malformed("the body begins with a byte order mark; send it without one"));
     }
@@ -67,6 +77,7 @@ struct Parser<'a> {
     at: usize,
     digits_added: usize,
     values: usize,
+    max_values: usize,
 }
 
 impl Parser<'_> {
@@ -88,8 +99,8 @@ impl Parser<'_> {
     fn value(&mut self, levels: usize) -> Result<Json, Malformed> {
         self.values += 1;
         match self.next() {
-            _ if self.values > MAX_VALUES => {
-                Err(self.malformed(format!("there are more than {MAX_VALUES} values; send fewer")))
+            _ if self.values > self.max_values => {
+                Err(self.malformed(format!("there are more than {} values; send fewer", self.max_values)))
             }
             Some(b'{' | b'[') if levels == MAX_LEVELS => Err(self.malformed(format!(
                 "objects and arrays stand more than {MAX_LEVELS} levels within each other; send a flatter body"

@@ -14,7 +14,7 @@ use crate::shop::{self, Shop};
 /// The most bytes of an answer: a hundred large orders.
 const MAX_ANSWER: usize = 32 * 1024 * 1024;
 
-/// The most bytes of an order's notes or refunds. Each webhook can make the service ask for them.
+/// The most bytes of an order's notes or refunds, and of the list of webhooks.
 const MAX_DETAILS: usize = 1024 * 1024;
 
 /// The most pages of orders that are counted for people.
@@ -165,7 +165,7 @@ pub async fn webhooks(config: &Config, shop: &Shop) -> Result<Vec<String>, NoAns
 
 /// The topic and the status of each webhook that leads here.
 pub(super) async fn hooks(asker: &Asker, shop: &Shop) -> Result<Vec<(String, String)>, NoAnswer> {
-    let answer = asker.ask(shop, api::WEBHOOKS).await?;
+    let answer = asker.ask_up_to(shop, api::WEBHOOKS, MAX_DETAILS).await?;
     api::webhooks(&answer, &format!("{}{}", shop::ADDRESS, shop.path)).ok_or_else(|| unreadable(&answer))
 }
 

@@ -139,7 +139,7 @@ impl Api {
             let retry_after = self.now.and_then(|now| retry_after(&answer.headers, now));
             return Err(Failure::Unavailable { detail: "the ERP answered 429".to_owned(), retry_after });
         }
-        let Ok(said) = json::parse(answer.body.as_bytes()) else {
+        let Ok(said) = json::parse_answer(&answer.body) else {
             let text =
                 format!("the ERP answered {status} with a page: is the database '{}' there, and up?", self.database);
             return Err(Failure::Unknown(text));

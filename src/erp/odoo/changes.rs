@@ -25,7 +25,7 @@ impl Session<'_> {
         let question =
             json!({"domain": domain, "specification": sale, "order": "id", "limit": PAGE, "count_limit": PAGE});
         let answer = self.shown((SALE, "web_search_read"), &question).await?;
-        let rows = answer.get("records").and_then(Json::as_array);
+        let rows = answer.get("records").and_then(Json::as_array).filter(|rows| rows.len() <= PAGE);
         let rows =
             rows.ok_or_else(|| Failure::NotDelivered("the ERP did not answer with a list of sales".to_owned()))?;
         let mut sales = Vec::new();

@@ -15,15 +15,18 @@ use crate::erp::Failure;
 use crate::erp::options::Named;
 use crate::erp::tax::{self, Tax};
 use crate::erp::units;
-use crate::json::Json;
+use crate::json::{self, Json};
 use crate::money::exact;
 use crate::order::Order;
 
 /// How long an answer is remembered. A price or a tax that was changed in Tryton counts after this time at the latest.
 const REMEMBERED: Duration = Duration::from_mins(5);
 
-/// The most answers that are remembered of one connection.
-const MOST: usize = 20_000;
+/// The most bytes that are remembered of one connection: some ten thousand products.
+const SHELF_BYTES: usize = 4 * 1024 * 1024;
+
+/// The most bytes that Tryton may say of the products of one order.
+const ORDER_BYTES: usize = 1024 * 1024;
 
 /// The most bytes of codes in one question, which is a URL: gunicorn takes no line of 4,094 bytes, and Base64 adds a third. A
 /// single code is shorter.
@@ -33,10 +36,10 @@ const CODES_AT_ONCE: usize = 1_500;
 #[derive(Clone, Default)]
 pub(super) struct Memory(Arc<Mutex<HashMap<String, Arc<Shelf>>>>);
 
-/// Answers by model and key, each with its time.
+/// Answers as JSON text, by model and key, each with its time; and how many bytes were put there.
 #[derive(Default)]
-pub(super) struct Shelf(Mutex<Answers>);
-type Answers = HashMap<(&'static str, String), (db::Instant, Json)>;
+pub(super) struct Shelf(Mutex<(Answers, usize)>);
+type Answers = HashMap<(&'static str, String), (db::Instant, String)>;
 
 impl Memory {
     /// What is remembered of a connection. Another address or other settings are another connection.
@@ -48,20 +51,22 @@ impl Memory {
 
 impl Shelf {
     pub(super) fn get(&self, model: &'static str, key: &str, now: Option<db::Instant>) -> Option<Json> {
-        let answers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (answers, _) = &*self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let (since, answer) = answers.get(&(model, key.to_owned()))?;
         // A clock that was set back makes nothing last longer.
         let age = (now? - *since).to_std().ok()?;
-        (age < REMEMBERED).then(|| answer.clone())
+        (age < REMEMBERED).then(|| json::parse_answer(answer).ok())?
     }
 
     pub(super) fn put(&self, model: &'static str, key: &str, answer: &Json, now: Option<db::Instant>) {
         let Some(now) = now else { return };
-        let mut answers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if answers.len() >= MOST {
-            answers.clear();
+        let answer = answer.to_string();
+        let (answers, bytes) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if *bytes >= SHELF_BYTES {
+            (*answers, *bytes) = Default::default();
         }
-        answers.insert((model, key.to_owned()), (now, answer.clone()));
+        *bytes += key.len() + answer.len();
+        answers.insert((model, key.to_owned()), (now, answer));
     }
 }
 
@@ -205,10 +210,20 @@ impl Asking<'_> {
         fields: Fields<'_>,
     ) -> Result<BTreeMap<String, Vec<Json>>, Failure> {
         let mut found = BTreeMap::<String, Vec<Json>>::new();
-        let mut unknown = Vec::new();
+        let (mut unknown, mut bytes) = (Vec::new(), 0);
+        let mut keep = |text: String, rows: Vec<Json>| {
+            bytes += rows.iter().map(|row| row.to_string().len()).sum::<usize>();
+            if bytes > ORDER_BYTES {
+                return Err(Failure::Conflict(format!(
+                    "the ERP has a megabyte of {model} for this order; make its codes unique"
+                )));
+            }
+            found.insert(text, rows);
+            Ok(())
+        };
         for text in texts {
             match self.shelf.get(model, &text, self.now) {
-                Some(Json::Array(rows)) => drop(found.insert(text, rows)),
+                Some(Json::Array(rows)) => keep(text, rows)?,
                 _ => unknown.push(text),
             }
         }
@@ -223,7 +238,7 @@ impl Asking<'_> {
             }
             for (text, rows) in answers {
                 self.shelf.put(model, &text, &Json::Array(rows.clone()), self.now);
-                found.insert(text, rows);
+                keep(text, rows)?;
             }
         }
         Ok(found)
@@ -284,5 +299,16 @@ mod tests {
         assert_eq!(asked.concat(), codes);
         let longest = vec!["Ж".repeat(255), "😀".repeat(255), "A".to_owned()];
         assert_eq!(portions(longest.clone()), [vec![longest[0].clone()], longest[1..].to_vec()]);
+    }
+
+    #[test]
+    fn what_is_remembered_of_a_tryton_has_a_size() {
+        let (shelf, now) = (super::Shelf::default(), Some(crate::db::Instant::default()));
+        let answer = "x".repeat(super::SHELF_BYTES / 2).into();
+        let known = ["a", "b", "c"].map(|key| {
+            shelf.put("product", key, &answer, now);
+            shelf.get("product", "a", now).is_some_and(|known| known == answer)
+        });
+        assert_eq!(known, [true, true, false]);
     }
 }

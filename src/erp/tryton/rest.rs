@@ -90,7 +90,7 @@ impl Rest {
             url.query_pairs_mut().append_pair("s", &limit.to_string()).append_pair("o", &encoded(&by_id));
         }
         match self.ask(self.client.get(url)).await? {
-            Said::Done(Json::Array(records)) => Ok(records),
+            Said::Done(Json::Array(records)) if limit.is_none_or(|limit| records.len() <= limit) => Ok(records),
             Said::Done(_) => Err(Failure::NotDelivered(format!("the ERP did not answer with a list of {model}"))),
             Said::Refused(text) => Err(Failure::Misconfigured(format!("the ERP does not show its {model}: {text}"))),
             Said::Missing => Err(Failure::Misconfigured(
@@ -184,7 +184,7 @@ impl Rest {
     /// What an answer says of a request that could change something. Tryton answers 400 both when it refuses, with JSON, and
     /// when it fails in the middle or its database is away, with a page of markup: then nobody knows.
     fn meaning(&self, answer: &Answer) -> Result<Said, Failure> {
-        let said = json::parse(answer.body.as_bytes()).ok();
+        let said = json::parse_answer(&answer.body).ok();
         let message = said.as_ref().and_then(|said| said.text("message"));
         match answer.status {
             200 => said.map(Said::Done).ok_or_else(|| Failure::Unknown("the ERP's answer is no JSON".to_owned())),

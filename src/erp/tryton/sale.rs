@@ -199,6 +199,10 @@ impl One<'_> {
 
     fn taxes(&self, product: Option<&Product>) -> Result<Vec<i64>, Failure> {
         if let Some(product) = product.filter(|_| self.own_taxes) {
+            // Each line gets a copy of them.
+            if product.taxes.as_ref().is_some_and(|taxes| taxes.len() > 50) {
+                return Err(refused("its product has more than 50 taxes in the ERP".to_owned()));
+            }
             let hidden = "the user of the key may not read the taxes of products; add the group Account to it";
             return product.taxes.clone().ok_or_else(|| Failure::Misconfigured(hidden.to_owned()));
         }

@@ -76,7 +76,7 @@ const MAX_ORDERS: usize = 200;
 /// The JSON in an answer. Before it there may be a byte order mark, and the warnings of a PHP that shows them.
 #[must_use]
 pub fn read(answer: &str) -> Option<Json> {
-    candidates(answer).find_map(|text| json::parse(text.as_bytes()).ok())
+    candidates(answer).find_map(|text| json::parse_answer(text).ok())
 }
 
 /// The ends of an answer that may be its JSON.
@@ -171,7 +171,7 @@ mod tests {
         let list = |count: usize| format!("[{}0]", "0,".repeat(count - 1));
         assert!(orders(&list(MAX_ORDERS)).is_some());
         assert!(orders(&list(MAX_ORDERS + 1)).is_none());
-        assert!(read(&list(600_000)).is_none());
+        assert!(read(&list(200_000)).is_none());
         let large =
             format!(r#"[{{"id":7,"date_modified_gmt":"2026-03-02T12:00:00","note":"{}"}}]"#, "x".repeat(MAX_ORDER));
         assert_eq!(
