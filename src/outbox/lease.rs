@@ -7,6 +7,7 @@
 //! All times are the database's, and its clock may have been wrong when they were written. So what would wait longer than the longest
 //! pause of the settings is due now.
 
+use std::collections::HashMap;
 use std::slice;
 use std::time::Duration;
 
@@ -101,7 +102,6 @@ struct Due {
     kind: Kind,
     order_id: String,
     state: State,
-    payload: String,
     next_attempt_at: db::Instant,
     attempts: i32,
     spent: i32,
@@ -306,7 +306,8 @@ fn begin(
     let message_ids: Vec<String> = chosen.iter().map(|due| due.message_id.clone()).collect();
     // Together with the message's id, the token identifies one lease of one message.
     let token = uuid::Uuid::new_v4().simple().to_string();
-    on_db!(&mut *db, conn => diesel::update(outbox::table
+    // Only now the payloads are read: each may have a megabyte, and `choose` looks at hundreds of messages.
+    let payloads: Vec<(String, String)> = on_db!(&mut *db, conn => diesel::update(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::message_id.eq_any(&message_ids)))
         .set((
@@ -321,17 +322,19 @@ fn begin(
             outbox::elsewhere.eq(case_when(outbox::unknown_since.is_null(), 0.into_sql::<Integer>())
                 .otherwise(outbox::elsewhere)),
         ))
-        .execute(conn))?;
+        .returning((outbox::message_id, outbox::payload))
+        .get_results(conn))?;
+    let mut payloads: HashMap<String, String> = payloads.into_iter().collect();
     attempt::begin(db, tenant_id, &message_ids, now)?;
     let leased = chosen.into_iter().map(|due| Leased {
         tenant_id: tenant_id.to_owned(),
         token: format!("{token}{}", due.message_id),
+        payload: payloads.remove(&due.message_id).expect("its row is locked"),
         kind: due.kind,
         destination: connection.destination,
         message_id: due.message_id,
         operation_id: due.operation_id,
         order_id: due.order_id,
-        payload: due.payload,
         trace_id: due.trace_id,
         number: due.attempts + 1,
         spent: due.spent,
