@@ -169,14 +169,19 @@ pub fn take(
 fn correct_times(db: &mut Db, connection: &Connection, leasing: LeasePolicy, now: db::Instant) -> Result<bool, Fault> {
     let mut found = 0;
     for (state, right) in [(State::Waiting, now), (State::Leased, now + leasing.length)] {
-        found += on_db!(&mut *db, conn => diesel::update(outbox::table
-            .filter(outbox::tenant_id.eq(&connection.tenant_id))
+        let of_tenant = outbox::table.filter(outbox::tenant_id.eq(&connection.tenant_id));
+        let wrong = of_tenant
             .filter(outbox::destination.eq(connection.destination))
             .filter(sql::<Bool>(PENDING))
             .filter(outbox::state.eq(state))
-            .filter(outbox::next_attempt_at.gt(now + leasing.max_delay + CLOCK_MARGIN)))
-            .set(outbox::next_attempt_at.eq(right))
-            .execute(conn))?;
+            .filter(outbox::next_attempt_at.gt(now + leasing.max_delay + CLOCK_MARGIN));
+        // To wait for a row that a cancel holds could be a deadlock. What is left out comes with the next look.
+        let wrong: Vec<String> = load_skip_locked!(&mut *db, wrong.select(outbox::message_id).limit(1_000))?;
+        if !wrong.is_empty() {
+            found += on_db!(&mut *db, conn => diesel::update(of_tenant.filter(outbox::message_id.eq_any(&wrong)))
+                .set(outbox::next_attempt_at.eq(right))
+                .execute(conn))?;
+        }
     }
     if found > 0 {
         log::warn!("{found} messages of {} were to wait for a time that a wrong clock had set", connection.tenant_id);

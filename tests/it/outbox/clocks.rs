@@ -10,7 +10,8 @@ use serde_json::json;
 
 use crate::harness::erp::{FakeErp, Step};
 use crate::harness::relay::{HandRelay, create, end_leases, make_due, operation, relay_config, shop_with};
-use crate::harness::world::{TENANT, World, on_both_databases};
+use crate::harness::rival::Rival;
+use crate::harness::world::{TENANT, World, on_both_databases, on_postgres};
 
 on_both_databases! {
     async fn what_was_tried_then_is_tried_now(world: World) {
@@ -60,5 +61,19 @@ on_both_databases! {
         end_leases(&world);
         assert_eq!(relay.step().await, 1);
         assert_eq!(operation(&shop, &operation_id).await["status"], "succeeded");
+    }
+}
+
+on_postgres! {
+    async fn a_message_that_a_command_holds_keeps_no_other_in_the_future(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "lookup");
+        let ((held, _), (_, free)) = (create(&shop, "1").await, create(&shop, "2").await);
+        world.database().execute("UPDATE outbox SET next_attempt_at = '2100-01-01 00:00:00'");
+        let cancel = Rival::begin(world.database(), &format!("SELECT 1 FROM outbox WHERE order_id = '{held}' FOR UPDATE"));
+        assert_eq!(relay.step().await, 1);
+        assert_eq!(operation(&shop, &free).await["status"], "succeeded");
+        cancel.roll_back();
+        assert_eq!(relay.step().await, 1);
     }
 }
