@@ -55,7 +55,8 @@ impl Cleaner {
             tokio::time::sleep(interval).await;
             let begin = move |db: &mut Db| {
                 let sweep = begin_sweep(db)?;
-                let is_overdue = sweep.is_overdue(db, interval + JUMP)?;
+                // The rows end the doubt, too: a process may not live for a day.
+                let is_overdue = sweep.is_overdue(db, interval + JUMP)? && !sweep.clock_has_run_for(db, DOUBT)?;
                 Ok((sweep, is_overdue))
             };
             let swept = match self.connection.run(begin).await {

@@ -79,6 +79,19 @@ impl Sweep {
         Ok(false)
     }
 
+    /// Whether a command came between one and two times `span` ago. Then the clock has not jumped by more than that since.
+    pub(super) fn clock_has_run_for(&self, db: &mut Db, span: Duration) -> Result<bool, Fault> {
+        for tenant_id in api_key::tenants(db)? {
+            let then = operations::table
+                .filter(operations::tenant_id.eq(tenant_id))
+                .filter(operations::created_at.between(self.now - 2 * span, self.now - span));
+            if on_db!(&mut *db, conn => diesel::select(exists(then)).get_result(conn))? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Cleans one batch of one tenant, in a transaction. The tenants take turns, so that one with years of rows does not
     /// hold up the others. `None`: nothing is left that was due and not locked.
     ///

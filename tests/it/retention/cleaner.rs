@@ -118,6 +118,15 @@ on_both_databases! {
         assert_eq!(database.rows("SELECT reply_body FROM operations WHERE reply_body IS NOT NULL").len(), 3);
     }
 
+    async fn a_restart_does_not_begin_the_day_of_doubt_anew(world: World) {
+        world.shop();
+        seed(world.database(), "overdue", 3, -500 * DAY, -100 * DAY);
+        let yesterday = crate::retention::clock_plus(world.database(), -DAY - 60);
+        world.database().execute(&format!("UPDATE operations SET created_at = {yesterday}"));
+        world.restart(&[("ORDERS_CLEANER_INTERVAL", "100ms")]).await;
+        eventually(LIMIT, "a sweep", async || (world.count("claims") == 0).then_some(())).await;
+    }
+
     async fn a_sweep_that_fails_is_counted_and_the_next_one_goes_on(world: World) {
         world.restart(&[("ORDERS_CLEANER_INTERVAL", "100ms"), ("ORDERS_METRICS_BIND", "127.0.0.1:0")]).await;
         world.shop();
