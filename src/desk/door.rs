@@ -2,10 +2,9 @@
 
 use std::future::Future;
 
-use actix_web::dev::Payload;
 use actix_web::http::header::{HOST, LOCATION, ORIGIN, RETRY_AFTER};
 use actix_web::http::uri::Authority;
-use actix_web::{FromRequest, HttpRequest, HttpResponse, Route, web};
+use actix_web::{HttpMessage, HttpRequest, HttpResponse, Route, web};
 use askama::Template;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
@@ -24,6 +23,12 @@ const SCOPES: [&str; 2] = ["orders:read", "operations:read"];
 const COOKIE: &str = "__Host-desk";
 /// Its name on the machine itself, which has no HTTPS.
 const LOCAL_COOKIE: &str = "desk";
+
+/// The most bytes of a form.
+const MAX_FORM: usize = 16 * 1024;
+
+/// The longest address that a sign-in leads back to. nginx passes on no answer whose head has more than 4 KiB.
+const MAX_BACK: usize = 1_000;
 
 /// Somebody who is signed in, and what they ask for.
 pub struct Visit {
@@ -78,8 +83,7 @@ where
     A: Future<Output = Result<HttpResponse, Problem>> + 'static,
 {
     web::get().to(move |request: HttpRequest, state: web::Data<AppState>| async move {
-        let fields = web::Query::<Vec<(String, String)>>::from_query(request.query_string());
-        let fields = fields.map(web::Query::into_inner).unwrap_or_default();
+        let fields = fields_of(request.query_string().as_bytes());
         finish(&request, enter(&request, state, fields, answer).await)
     })
 }
@@ -90,11 +94,8 @@ where
     A: Future<Output = Result<HttpResponse, Problem>> + 'static,
 {
     web::post().to(move |request: HttpRequest, payload: web::Payload, state: web::Data<AppState>| async move {
-        let answered = match read_form(&request, payload, &state).await {
-            Ok(fields) => enter(&request, state, fields, answer).await,
-            Err(problem) => Err(problem),
-        };
-        finish(&request, answered)
+        let fields = read_form(&request, payload, &state).await;
+        finish(&request, enter(&request, state, fields, answer).await)
     })
 }
 
@@ -102,16 +103,16 @@ where
 async fn enter<A>(
     request: &HttpRequest,
     state: web::Data<AppState>,
-    fields: Vec<(String, String)>,
+    fields: Result<Vec<(String, String)>, Problem>,
     answer: fn(Visit) -> A,
 ) -> Result<HttpResponse, Problem>
 where
     A: Future<Output = Result<HttpResponse, Problem>> + 'static,
 {
-    let fields = few(fields)?;
+    let fields = fields?;
     let Some(who) = signed_in(request, &state).await? else {
         let path = request.uri().path_and_query().map_or("/desk", |path| path.as_str());
-        let back = utf8_percent_encode(path, NON_ALPHANUMERIC);
+        let back = utf8_percent_encode(own_path(path), NON_ALPHANUMERIC);
         return Ok(go_to(&format!("/desk/sign-in?back={back}")));
     };
     may_look(&who)?;
@@ -126,10 +127,11 @@ where
     kept.hand_out(&tenant_id, answer(Visit { request: request.clone(), state, who, fields }).await?)
 }
 
-/// Refuses more fields than any page has: each takes memory while its request waits for the database.
-fn few(fields: Vec<(String, String)>) -> Result<Vec<(String, String)>, Problem> {
+/// The fields of a query or a form. Refuses more than any page has: each takes time and memory.
+fn fields_of(text: &[u8]) -> Result<Vec<(String, String)>, Problem> {
     const MOST: usize = 200;
     let too_many = || Problem::new(Code::MalformedRequest, format!("Send at most {MOST} fields."));
+    let fields: Vec<_> = url::form_urlencoded::parse(text).into_owned().take(MOST + 1).collect();
     Some(fields).filter(|fields| fields.len() <= MOST).ok_or_else(too_many)
 }
 
@@ -152,11 +154,9 @@ pub async fn read_form(
     state: &AppState,
 ) -> Result<Vec<(String, String)>, Problem> {
     is_own(request)?;
-    let mut payload: Payload = payload.into_inner();
-    let form = web::Form::<Vec<(String, String)>>::from_request(request, &mut payload);
-    match tokio::time::timeout(state.config.body_timeout, form).await {
-        Ok(Ok(form)) => few(form.into_inner()),
-        Ok(Err(_)) => Err(Problem::new(Code::MalformedRequest, "The form cannot be read.")),
+    match tokio::time::timeout(state.config.body_timeout, payload.to_bytes_limited(MAX_FORM)).await {
+        Ok(Ok(Ok(form))) if request.content_type() == "application/x-www-form-urlencoded" => fields_of(&form),
+        Ok(_) => Err(Problem::new(Code::MalformedRequest, "The form cannot be read.")),
         Err(_) => Err(Problem::new(Code::RequestTimeout, "The form did not arrive in time.")),
     }
 }
@@ -203,7 +203,8 @@ fn cookie_name(request: &HttpRequest) -> &'static str {
 pub fn token(request: &HttpRequest) -> Option<String> {
     let cookies = request.headers().get_all("cookie").filter_map(|value| value.to_str().ok());
     let mut pairs = cookies.flat_map(|line| line.split(';')).filter_map(|pair| pair.trim().split_once('='));
-    pairs.find(|(name, _)| *name == cookie_name(request)).map(|(_, value)| value.to_owned())
+    let wanted = cookie_name(request);
+    pairs.find(|(name, _)| *name == wanted).map(|(_, value)| value.to_owned())
 }
 
 /// The header that gives the browser a token, or takes it away where there is none.
@@ -217,7 +218,11 @@ pub fn set_cookie(request: &HttpRequest, token: Option<&str>) -> String {
 pub fn own_path(path: &str) -> &str {
     let rest = path.strip_prefix("/desk");
     let is_own = rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '?']));
-    if is_own && path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\') { path } else { "/desk" }
+    if is_own && path.len() <= MAX_BACK && path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\') {
+        path
+    } else {
+        "/desk"
+    }
 }
 
 /// Sends the browser to another page.

@@ -23,6 +23,9 @@ use super::{outgoing, unread};
 /// The most bytes of a query: a little more than RFC 9110, section 4.1, asks for a whole URI.
 const MAX_QUERY: usize = 8 * 1024;
 
+/// The most entries of all lists in a head together: cookies, entity tags, media types, parameters. Each costs the worker time.
+const MAX_ENTRIES: usize = 500;
+
 /// The connections that the system keeps until the server accepts them.
 const BACKLOG: i32 = 1024;
 
@@ -85,6 +88,12 @@ async fn answer(request: ServiceRequest, next: Next<impl MessageBody + 'static>)
     if request.query_string().len() > MAX_QUERY {
         let advice = format!("Send a query of at most {MAX_QUERY} bytes.");
         return Ok(request.into_response(HttpResponse::UriTooLong().force_close().body(advice)));
+    }
+    let lists =
+        request.headers().iter().flat_map(|(_, value)| value.as_bytes()).chain(request.query_string().as_bytes());
+    if lists.filter(|byte| b",;&".contains(byte)).count() > MAX_ENTRIES {
+        let advice = format!("Send at most {MAX_ENTRIES} entries in the headers and the query together.");
+        return Ok(request.into_response(HttpResponse::RequestHeaderFieldsTooLarge().force_close().body(advice)));
     }
     let response = next.call(request).await?;
     Ok(response.map_body(|_, body| outgoing::held(outgoing::in_pieces(body.boxed()), answering)))

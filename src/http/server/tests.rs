@@ -82,9 +82,15 @@ async fn the_head_of_a_second_request_has_a_time_limit_and_a_slow_answer_has_non
 async fn a_query_and_a_head_have_a_limit() {
     let query = |bytes| LAST.replace("/ ", &format!("/?{} ", "a".repeat(bytes)));
     let head = |bytes: usize| LAST.replace('x', &"x".repeat(bytes + 1 - LAST.len()));
-    for (request, status) in
-        [(query(MAX_QUERY), 200), (query(MAX_QUERY + 1), 414), (head(MAX_HEAD), 200), (head(2 * MAX_HEAD), 400)]
-    {
+    let list = |entries| LAST.replace('x', &"a;".repeat(entries));
+    for (request, status) in [
+        (query(MAX_QUERY), 200),
+        (query(MAX_QUERY + 1), 414),
+        (list(MAX_ENTRIES), 200),
+        (list(MAX_ENTRIES + 1), 431),
+        (head(MAX_HEAD), 200),
+        (head(2 * MAX_HEAD), 400),
+    ] {
         let answer = answers(&request).await;
         assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{status}: {answer}");
     }
