@@ -62,6 +62,9 @@ impl Visit {
     ) -> Result<(Frame, T), Problem> {
         let read =
             move |db: &mut Db, tenant_id: &str| Ok((db.now()?, stuck::tally(db, tenant_id)?, query(db, tenant_id)?));
+        let turn =
+            tokio::time::timeout(self.state.config.pool_timeout, self.state.pages.take(&self.who.tenant_id)).await;
+        let _turn = turn.map_err(|_| Fault::Busy.problem(&self.trace_id()))?;
         let (now, tally, found) = self.read(read).await?;
         let here = self.request.uri().path_and_query().map_or("/desk", |path| path.as_str());
         Ok((Frame::new(&self.who, here, [self.field("q"), self.field("done")], now, tally.count), found))

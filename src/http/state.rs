@@ -53,6 +53,8 @@ pub struct AppState {
     waiting_bodies: Shares,
     /// The large answers that a tenant may have on their way at a time.
     answers: Shares,
+    /// The pages of the desk that are made for a tenant at a time. A large one keeps an HTTP worker busy.
+    pub pages: Shares,
     /// The tables that a tenant may save at a time.
     pub downloads: Shares,
     /// The requests of a tenant that may wait for an operation at a time.
@@ -82,6 +84,7 @@ impl AppState {
             bodies: Shares::new(LARGE_BODIES),
             waiting_bodies: Shares::new(WAITING_BODIES),
             answers: Shares::new(LARGE_ANSWERS),
+            pages: Shares::new(2),
             downloads: Shares::new(DOWNLOADS),
             long_polls: Shares::new(outgoing::MOST_CONNECTIONS / 5),
             contract: OnceLock::new(),
