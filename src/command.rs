@@ -13,7 +13,7 @@ use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::{Call, Tx};
 use crate::key_expiry;
 use crate::order::rows::{self, OrderRow};
-use crate::outbox::cause;
+use crate::outbox::{self, cause};
 use crate::problem::{Code, Problem};
 
 pub mod cancel_order;
@@ -138,6 +138,19 @@ fn lock_order(tx: &mut Tx<'_>, order_id: &str) -> Result<OrderRow, Stop> {
     tx.extend_lock_timeout()?;
     let order = rows::lock(tx.db, &tx.call.tenant_id, order_id)?;
     Ok(order.ok_or_else(rows::not_found)?)
+}
+
+/// For a command that a client can repeat without end, and that leaves a message each time. A cancel and each lease read all messages
+/// of an order, so they have a limit.
+fn require_room(tx: &mut Tx<'_>, OrderRow { order_id, .. }: &OrderRow) -> Result<(), Stop> {
+    const MAX_MESSAGES: i64 = 1_000;
+    if outbox::count_of_order(tx.db, &tx.call.tenant_id, order_id)? >= MAX_MESSAGES {
+        let detail = format!(
+            "The order has caused {MAX_MESSAGES} messages. Look for a client that repeats itself with new keys."
+        );
+        return Err(Problem::about_order(Code::OrderClosed, detail, order_id).into());
+    }
+    Ok(())
 }
 
 /// What the edge and the documentation need to know of a command.

@@ -49,6 +49,7 @@ pub use enqueue::{
     Backlog, Cause, backlog, cause, enqueue_mail, enqueue_notice, enqueue_order, enqueue_refund, forget,
     has_open_hand_over, payload, repeat, tell_shop, waiting, withdraw_hand_over, withdraw_rest,
 };
+pub use ordering::count_of_order;
 pub use relay::Relay;
 pub use retry::Plan;
 

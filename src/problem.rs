@@ -149,7 +149,7 @@ catalogue! {
         "Use the currency of the order.";
     OrderClosed: 409, No, Recorded,
         "The order takes nothing more",
-        "The order is rejected or cancelled. Follow 'links' to see how it stands.";
+        "The order is rejected or cancelled, or has too many messages or reservations. Follow 'links' to see how it stands.";
     Overpayment: 409, No, Recorded,
         "More than the order's total would be paid",
         "Check the amount; 'detail' says what is open. To a command this answer is recorded: a new try needs a new key.";

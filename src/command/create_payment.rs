@@ -3,7 +3,7 @@
 
 use rust_decimal::Decimal;
 
-use super::{Command, Method, Spec, Success, cause, lock_order};
+use super::{Command, Method, Spec, Success, cause, lock_order, require_room};
 use crate::body::Body;
 use crate::db::Fault;
 use crate::erp::Notice;
@@ -65,6 +65,7 @@ impl Command for CreatePayment {
         refuse_closed(&order)?;
         self.refuse_duplicate(tx, &order)?;
         self.refuse_other_currency(&order)?;
+        require_room(tx, &order)?;
         let paid = self.paid_with(&order)?;
         let payment_id = format!("pay_{}", uuid::Uuid::now_v7().simple());
         let row = PaymentRow {

@@ -2,7 +2,7 @@
 //! meant, so that nobody overwrites what they have not seen.
 
 use super::create_order::{new_order, refuse_duplicate, write_order};
-use super::{Command, Method, Spec, Success, cause};
+use super::{Command, Method, Spec, Success, cause, require_room};
 use crate::body::precondition::Precondition;
 use crate::body::{Body, Violation};
 use crate::db::Fault;
@@ -63,6 +63,7 @@ impl Command for PutOrder {
             Code::DuplicateOrder,
             Code::OrderIdentityFixed,
             Code::OrderNotReplaceable,
+            Code::OrderClosed,
             Code::CurrencyMismatch,
             Code::Overpayment,
         ],
@@ -119,6 +120,7 @@ impl PutOrder {
             return Err(self.failed("The order has changed since you read it; If-Match names another version."));
         }
         self.may_replace(&old)?;
+        require_room(tx, &old)?;
         let has_message = if old.status == Status::Rejected {
             refused::hand_over(tx, &old, &self.order)?
         } else {

@@ -1,7 +1,7 @@
 //! `shipments.put`: the ERP tells how a shipment can be followed. Often the carrier gives the number only later.
 
 use super::create_shipment::done;
-use super::{Command, Method, Spec, Success, cause, lock_order};
+use super::{Command, Method, Spec, Success, cause, lock_order, require_room};
 use crate::body::Body;
 use crate::idempotency::Tx;
 use crate::idempotency::answer::{Done, Stop};
@@ -44,7 +44,7 @@ impl Command for PutShipment {
             id_member: "shipmentId",
             example: r#"{"status":"shipped","shipmentId":"shp_019adb5a34c27f10b6c9f1b0d5a1e9c4","operationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","links":{"self":"/v1/shipments/shp_019adb5a34c27f10b6c9f1b0d5a1e9c4","operation":"/v1/operations/op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b"}}"#,
         }],
-        refusals: &[Code::ShipmentNotFound],
+        refusals: &[Code::OrderClosed, Code::ShipmentNotFound],
     };
 
     fn parse(intent: &Intent) -> Result<PutShipment, Problem> {
@@ -56,6 +56,7 @@ impl Command for PutShipment {
         let not_found = || Problem::new(Code::ShipmentNotFound, "There is no shipment with this id.");
         let found = shipment::find(tx.db, tenant_id, &self.shipment_id)?.ok_or_else(not_found)?;
         let order = lock_order(tx, &found.order_id)?;
+        require_room(tx, &order)?;
         // Only behind the lock of its order a shipment stands still.
         let known = shipment::find(tx.db, tenant_id, &self.shipment_id)?.ok_or_else(not_found)?;
         let before: Shipment = rows::read(&known.document)?;

@@ -1,7 +1,7 @@
 //! `messages.send`: the shop wants a mail sent to the order's customer. It is written here, from a template and the order as
 //! it stands, so that every attempt sends the same mail; the relay hands it to the mail server.
 
-use super::{Command, Method, Spec, Success, cause, lock_order};
+use super::{Command, Method, Spec, Success, cause, lock_order, require_room};
 use crate::body::{Body, Text};
 use crate::idempotency::Tx;
 use crate::idempotency::answer::{Done, Stop};
@@ -57,7 +57,7 @@ impl Command for SendMessage {
             id_member: "messageId",
             example: r#"{"status":"processing","messageId":"msg_019adb5a34c27f10b6c9f1b0d5a1e9c4","operationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","links":{"self":"/v1/messages/msg_019adb5a34c27f10b6c9f1b0d5a1e9c4","operation":"/v1/operations/op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b"}}"#,
         }],
-        refusals: &[Code::OrderNotFound, Code::NoRecipient, Code::NothingPaid],
+        refusals: &[Code::OrderNotFound, Code::OrderClosed, Code::NoRecipient, Code::NothingPaid],
     };
 
     fn parse(intent: &Intent) -> Result<SendMessage, Problem> {
@@ -67,6 +67,7 @@ impl Command for SendMessage {
     fn execute(self, tx: &mut Tx<'_>) -> Result<Done, Stop> {
         // The lock keeps the order as it is while it is written about.
         let order = lock_order(tx, &self.0.order_id)?;
+        require_room(tx, &order)?;
         let sent = rows::whole(tx.db, &tx.call.tenant_id, &order)?;
         let Some(recipient) = recipient::of_order(&sent) else {
             let detail = "The order has no customer.email, or it is no address to which mail can be sent.";

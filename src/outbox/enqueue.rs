@@ -267,8 +267,8 @@ pub fn withdraw_rest(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec
     let rows = on_db!(db, conn => diesel::update(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(order_id))
-        .filter(outbox::destination.eq_any(Destination::Erp.sharing()))
-        .filter(outbox::state.eq_any(open)))
+        .filter(outbox::state.eq_any(open))
+        .filter(outbox::destination.eq_any(Destination::Erp.sharing())))
         .set(outbox::state.eq(State::Withdrawn))
         .returning((outbox::operation_id, outbox::kind))
         .get_results(conn));
@@ -285,8 +285,8 @@ pub fn withdraw_refunds(
     let operation_ids: Vec<String> = on_db!(&mut *db, conn => diesel::update(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(order_id))
-        .filter(outbox::destination.eq(Destination::Refunds))
-        .filter(outbox::state.eq_any([State::Waiting, State::DeadLetter])))
+        .filter(outbox::state.eq_any([State::Waiting, State::DeadLetter]))
+        .filter(outbox::destination.eq(Destination::Refunds)))
         .set(outbox::state.eq(State::Withdrawn))
         .returning(outbox::operation_id)
         .get_results(conn))?;
@@ -304,8 +304,8 @@ pub fn move_all(
     let operation_ids = on_db!(db, conn => diesel::update(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(order_id))
-        .filter(outbox::destination.eq(Destination::Erp))
-        .filter(outbox::state.eq(from)))
+        .filter(outbox::state.eq(from))
+        .filter(outbox::destination.eq(Destination::Erp)))
         .set(outbox::state.eq(to))
         .returning(outbox::operation_id)
         .get_results(conn));

@@ -40,8 +40,9 @@ pub(super) fn next(
     let mut open: Vec<OpenMessage> = on_db!(&mut *db, conn => PlannedAnew(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq_any(order_ids))
-        .filter(outbox::destination.eq(destination))
+        // The state first: on SQLite the destination lies behind the payload, which would be read for it.
         .filter(outbox::state.eq_any(open))
+        .filter(outbox::destination.eq(destination))
         .order((outbox::order_id, outbox::position, outbox::message_id))
         .select(OpenMessage::as_select()))
         .load(conn))?;
@@ -109,4 +110,10 @@ fn deliverable(order: &[OpenMessage]) -> impl Iterator<Item = &OpenMessage> {
     let doubtful = order.iter().take_while(|message| waits_for_a_person(message)).count();
     let cancel = order.get(doubtful).filter(|message| doubtful > 0 && message.kind == Notice::OrderCancelled.as_str());
     order.first().into_iter().chain(cancel)
+}
+
+/// How many messages an order has, in any state.
+pub fn count_of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<i64, Fault> {
+    let messages = outbox::table.filter(outbox::tenant_id.eq(tenant_id)).filter(outbox::order_id.eq(order_id));
+    Ok(on_db!(db, conn => PlannedAnew(messages.count()).get_result(conn))?)
 }

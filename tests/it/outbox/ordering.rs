@@ -20,6 +20,25 @@ async fn pay(shop: &Caller, order_id: &str, key: &str) -> String {
 }
 
 on_both_databases! {
+    async fn an_order_has_a_thousand_messages_and_can_still_be_cancelled(world: World) {
+        let shop = world.caller(crate::harness::world::TENANT, "till", &["orders:write", "payments:write", "messages:write"]);
+        let (order_id, _) = create(&shop, "1").await;
+        world.database().execute(
+            "WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 998) \
+             INSERT INTO outbox (tenant_id, message_id, operation_id, kind, order_id, position, state, payload, created_at) \
+             SELECT tenant_id, 'msg_' || n, 'op_' || n, 'payment.received', order_id, 2, 'waiting', '{}', created_at FROM outbox, numbers",
+        );
+        let payment = json!({"orderId": order_id, "amount": "0.01", "currency": "EUR", "method": "card"});
+        shop.post("/v1/payments", "last", &payment).await.expect(201);
+        let mail = json!({"orderId": order_id, "template": "order-confirmation"});
+        for (path, body) in [("/v1/payments", payment), ("/v1/messages", mail)] {
+            assert_eq!(shop.post(path, "more", &body).await.expect(409).error(), "OrderClosed");
+        }
+        assert_eq!((world.count("outbox"), world.count("payments")), (1_000, 1));
+        shop.post(&format!("/v1/orders/{order_id}/cancel"), "cancel", &json!({})).await;
+        assert_eq!(world.rows("SELECT status FROM orders"), [json!({"status": "cancelled"})]);
+    }
+
     async fn the_end_of_a_message_calls_the_next_one(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");

@@ -61,6 +61,12 @@ const CANCELLED: Step = Step::Call(post("/v1/orders/{orderId}/cancel", "{}"));
 const PAID: Step = Step::Call(post("/v1/payments", EIGHT));
 const EIGHT: &str = r#"{"orderId":"{orderId}","amount":"8","currency":"EUR","method":"card","reference":"pi_8"}"#;
 const REFUNDED: Step = Step::Call(post("/v1/refunds", REFUND));
+const FULL: Step = Step::Sql(
+    "WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 1000) \
+     INSERT INTO outbox (tenant_id, message_id, operation_id, kind, order_id, position, state, payload, created_at) \
+     SELECT tenant_id, order_id || n, order_id || n, 'payment.received', order_id, 2, 'delivered', 'null', created_at \
+     FROM orders, numbers WHERE order_id = '{orderId}'",
+);
 const SHIPPED: Step = Step::Call(post("/v1/shipments", SHIPMENT));
 /// The customer of the order of the step before is written to.
 const A_MESSAGE: Step = Step::Call(post("/v1/messages", CONFIRM));
@@ -264,4 +270,13 @@ pub const REFUSALS: &[Refusal] = &[
     refusal("stockGet", Code::SkuNotFound, &[], get("/v1/stock/nothing")),
     refusal("reservationsGet", Code::ReservationNotFound, &[], get("/v1/reservations/nothing")),
     refusal("operationsGet", Code::OperationNotFound, &[], get("/v1/operations/nothing")),
+    // These come last, because each recipe compares all rows.
+    refusal("ordersPut", Code::OrderClosed, &[AN_ORDER, FULL], put("/v1/orders/{orderId}", STANDING, CHEAPER)),
+    refusal("messagesSend", Code::OrderClosed, &[AN_ORDER, FULL], post("/v1/messages", CONFIRM)),
+    refusal(
+        "shipmentsPut",
+        Code::OrderClosed,
+        &[AN_ORDER, SHIPPED, FULL],
+        put("/v1/shipments/{shipmentId}", &[], "{}"),
+    ),
 ];
