@@ -13,6 +13,9 @@ use crate::problem::{Code, Problem};
 use crate::stock::MAX_SKU;
 use crate::stock::reservation::{self, Line, Shortage, Wanted};
 
+/// With so many lines in its reservations an order takes no more: its cancel releases them all in one transaction.
+const MAX_RESERVED_LINES: i64 = 10_000;
+
 /// The reservation that the client wants.
 #[derive(Clone, Debug)]
 pub struct CreateReservation {
@@ -128,6 +131,10 @@ fn not_in_the_future() -> Problem {
 /// An order that is being cancelled takes nothing more: its cancel has already given back what was reserved for it.
 fn require_open(tx: &mut Tx<'_>, order_id: &str) -> Result<(), Stop> {
     let order = lock_order(tx, order_id)?;
+    if reservation::lines_of_order(tx.db, &tx.call.tenant_id, order_id)? >= MAX_RESERVED_LINES {
+        let detail = format!("The order's reservations have {MAX_RESERVED_LINES} lines. Reserve without an orderId.");
+        return Err(Problem::about_order(Code::OrderClosed, detail, order_id).into());
+    }
     match order.status {
         Status::Accepted | Status::Confirmed => Ok(()),
         status @ (Status::Rejected | Status::Cancelling | Status::Cancelled) => {

@@ -357,3 +357,4 @@ diesel::allow_tables_to_appear_in_same_query!(outbox, attempts, connections);
 diesel::allow_tables_to_appear_in_same_query!(outbox, operations);
 diesel::allow_tables_to_appear_in_same_query!(interventions, operations);
 diesel::allow_tables_to_appear_in_same_query!(outbox, messages);
+diesel::allow_tables_to_appear_in_same_query!(reservations, reservation_lines);

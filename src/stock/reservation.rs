@@ -213,6 +213,19 @@ pub fn release_of_order(db: &mut Db, tenant_id: &str, order_id: &str, now: db::I
     Ok(released.len())
 }
 
+/// How many lines the reservations of an order have, in any state.
+pub fn lines_of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<i64, Fault> {
+    let of_order = reservations::table
+        .filter(reservations::tenant_id.eq(tenant_id))
+        .filter(reservations::order_id.eq(order_id))
+        .select(reservations::reservation_id);
+    Ok(on_db!(db, conn => reservation_lines::table
+        .filter(reservation_lines::tenant_id.eq(tenant_id))
+        .filter(reservation_lines::reservation_id.eq_any(of_order))
+        .count()
+        .get_result(conn))?)
+}
+
 fn free_lines(db: &mut Db, tenant_id: &str, reservation_ids: &[String]) -> Result<(), Fault> {
     on_db!(db, conn => diesel::update(reservation_lines::table
             .filter(reservation_lines::tenant_id.eq(tenant_id))

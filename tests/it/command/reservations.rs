@@ -43,6 +43,17 @@ fn let_expire(world: &World) {
 }
 
 on_both_databases! {
+    async fn the_reservations_of_an_order_end_at_ten_thousand_lines(world: World) {
+        let warehouse = warehouse(&world);
+        put(&warehouse, "ABC", "s1", "99999").await.expect(201);
+        let body = json!({"orderId": order(&world, "o1").await, "items": items(&[("ABC", "1")].repeat(1_000))});
+        for number in 0..10 {
+            warehouse.post("/v1/reservations", &number.to_string(), &body).await.expect(201);
+        }
+        assert_eq!(warehouse.post("/v1/reservations", "more", &body).await.expect(409).error(), "OrderClosed");
+        assert_eq!(world.count("reservation_lines"), 10_000);
+    }
+
     async fn a_reservation_holds_its_lines_and_is_read_as_it_was_sent(world: World) {
         let warehouse = warehouse(&world);
         put(&warehouse, "ABC", "s1", "5").await.expect(201);
