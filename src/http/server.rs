@@ -50,6 +50,8 @@ where
         };
         let http = HttpService::build()
             .graceful_shutdown_signal(stopped.clone())
+            // `Sockets` has the limit for heads. actix counts its own from a cached clock, which is late on a busy worker.
+            .client_request_timeout(Duration::ZERO)
             // See `unread` for why it is no less.
             .client_disconnect_timeout(Duration::from_secs(1))
             .h1_write_buffer_size(outgoing::PIECE)

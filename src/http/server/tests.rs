@@ -73,8 +73,9 @@ async fn answers(text: &str) -> String {
 }
 
 #[actix_web::test]
-async fn the_head_of_a_second_request_has_a_time_limit_and_a_slow_answer_has_none() {
+async fn each_head_has_a_time_limit_and_a_slow_answer_has_none() {
     let (address, _) = serve(Patience { timeout: SHORT, ..PATIENT });
+    assert_eq!(rest(TcpStream::connect(address).await.unwrap(), "GET / HT").await, "");
     assert_eq!(rest(begin(address, &get("/slow")).await, "GET / HT").await, "");
 }
 
