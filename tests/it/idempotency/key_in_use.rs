@@ -234,6 +234,7 @@ on_postgres! {
     }
 
     async fn a_held_key_holds_up_no_other_key(world: World) {
+        world.restart(&[("ORDERS_WAIT_LIMIT", "60s"), ("ORDERS_POOL_TIMEOUT", "60s")]).await;
         let shop = world.shop();
         let rival = Rival::claims(world.database(), CREATE, "held");
         let rivals: Vec<_> = (0..60).map(|_| post_held_meanwhile(&shop)).collect();

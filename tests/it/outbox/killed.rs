@@ -46,10 +46,10 @@ on_both_databases! {
         let later = clock_plus(world.database(), 60);
         world.database().execute(&format!("UPDATE outbox SET next_attempt_at = {later}"));
         // Its first round finds nothing due, and the next one would be in a minute.
-        let relay = start(&world, "1m");
-        until(SOON, "the relay is at work", || relay.log().contains("bringing orders to the ERP"));
-        make_due(&world);
+        let mut relay = start(&world, "1m");
+        relay.until_logged("bringing orders to the ERP");
         relay.kill();
+        make_due(&world);
         assert_eq!(world.count("attempts"), 0);
         the_next_relay_ends_it_well(&world, &erp, &shop, &operation_id).await;
         assert_eq!((erp.requests("GET").len(), erp.requests("POST").len()), (0, 1));

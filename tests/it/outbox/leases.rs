@@ -11,8 +11,7 @@ use serde_json::json;
 
 use crate::harness::erp::{FakeErp, Step};
 use crate::harness::relay::{
-    GIVES_UP_SOON, HandRelay, create, end_leases, end_settle_window, make_due, operation, outcomes, relay_config,
-    shop_with,
+    HandRelay, create, end_leases, end_settle_window, make_due, operation, outcomes, relay_config, shop_with,
 };
 use crate::harness::wait::eventually;
 use crate::harness::world::{TENANT, World, on_both_databases, on_postgres};
@@ -70,7 +69,7 @@ on_both_databases! {
     }
 
     async fn a_relay_that_is_slower_than_its_lease_writes_nothing(world: World) {
-        let (erp, slow, quick) = (FakeErp::start(), HandRelay::new(&world, &[GIVES_UP_SOON]), HandRelay::new(&world, &[]));
+        let (erp, slow, quick) = (FakeErp::start(), HandRelay::new(&world, &[]), HandRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         erp.script(&[Step::AcceptThenHang]);
         let (_, operation_id) = create(&shop, "1").await;
@@ -78,6 +77,7 @@ on_both_databases! {
             eventually(SOON, "the request is under way", async || (!erp.orders().is_empty()).then_some(())).await;
             end_leases(&world);
             assert_eq!(quick.step().await, 1);
+            erp.release();
         };
         assert_eq!(tokio::join!(slow.step(), other).0, 1);
         assert!(slow.metrics.render().contains("orders_erp_lost_leases_total 1"));
