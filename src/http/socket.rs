@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 
 use super::outgoing;
 
-/// The most bytes that actix gets for one demand. A usual order fits, with its head.
+/// The most bytes of one read. A usual order fits, with its head.
 const SLICE: usize = 4 * 1024;
 
 /// The bytes that the head of a request may have. It is refused within two slices after that.
@@ -29,8 +29,8 @@ const GRACE: Duration = Duration::from_secs(3);
 pub(super) enum Demand {
     /// The head of the next request.
     Head,
-    /// More of the body, which a handler waits for.
-    Body,
+    /// More of the body, which a handler waits for. So many bytes surely belong to it, and go without a pause.
+    Body(usize),
     /// Nothing: a request is handled, or its answer is written.
     Nothing,
 }
@@ -54,7 +54,7 @@ impl Control {
     /// Says what is to be read from now on.
     pub(super) fn demand(&self, demand: Demand) {
         self.demand.set(demand);
-        if demand != Demand::Body {
+        if !matches!(demand, Demand::Body(_)) {
             self.since.set(Instant::now());
             self.head_bytes.set(0);
         }
@@ -160,7 +160,7 @@ impl Sockets {
 pub(super) struct Socket {
     stream: BufReader<TcpStream>,
     pub(super) control: Rc<Control>,
-    /// Whether the last read gave bytes. actix parses them only when a read gives none.
+    /// Whether the last read gave bytes of a head. actix parses them only when a read gives none.
     has_given: bool,
 }
 
@@ -186,15 +186,20 @@ impl AsyncRead for Socket {
             control.resume();
             return Poll::Pending;
         }
-        let count = one_request(bytes).len().min(buffer.remaining());
+        let count = match control.demand.get() {
+            Demand::Body(owed @ 1..) => bytes.len().min(owed),
+            _ => one_request(bytes).len(),
+        }
+        .min(buffer.remaining());
         // No head has a NUL, so actix answers 400. After an early answer these bytes are the rest of a body, which it drops anyway.
         buffer.put_slice(if control.head_bytes.get() < MAX_HEAD { &bytes[..count] } else { b"\0" });
         Pin::new(stream).consume(count);
-        *has_given = true;
         match control.demand.get() {
             Demand::Head => control.head_bytes.update(|before| before + count),
-            Demand::Body | Demand::Nothing => control.demand.set(Demand::Nothing),
+            Demand::Body(owed) if owed > count => control.demand.set(Demand::Body(owed - count)),
+            Demand::Body(_) | Demand::Nothing => control.demand.set(Demand::Nothing),
         }
+        *has_given = control.demand.get() == Demand::Head;
         Poll::Ready(Ok(()))
     }
 }

@@ -18,8 +18,9 @@ use actix_web::{Error, HttpMessage};
 use futures_util::Stream;
 
 use super::outgoing::held;
-use super::server;
 use super::socket::{Control, Demand};
+use super::state::LARGE;
+use super::{body, server};
 
 /// The middleware: it holds the body of an HTTP/1 request until the answer is written. It belongs outside all others that
 /// may answer.
@@ -38,7 +39,9 @@ pub async fn middleware(
             return Ok(next.call(request).await?.map_into_boxed_body());
         }
     };
-    let shared = SharedBody { payload: Rc::new(RefCell::new(payload)), socket: server::control(&request) };
+    let is_chunked = request.chunked().unwrap_or(true);
+    let left = body::declared_length(request.headers()).filter(|_| !is_chunked).unwrap_or(0);
+    let shared = SharedBody { left, payload: Rc::new(RefCell::new(payload)), socket: server::control(&request) };
     request.set_payload(Payload::Stream { payload: Box::pin(shared.clone()) });
     match next.call(request).await {
         Ok(response) => Ok(response.map_body(|_, body| held(body.boxed(), shared))),
@@ -52,6 +55,8 @@ pub async fn middleware(
 /// The body of the request, for the handler that reads it and for the answer that holds it.
 #[derive(Clone)]
 struct SharedBody {
+    /// What the handler has not read yet of a declared length.
+    left: u64,
     payload: Rc<RefCell<Payload>>,
     socket: Rc<Control>,
 }
@@ -59,9 +64,13 @@ struct SharedBody {
 impl Stream for SharedBody {
     type Item = Result<Bytes, PayloadError>;
 
-    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let next = Pin::new(&mut *self.payload.borrow_mut()).poll_next(cx);
-        self.socket.demand(if next.is_pending() { Demand::Body } else { Demand::Nothing });
+        if let Poll::Ready(Some(Ok(bytes))) = &next {
+            self.left = self.left.saturating_sub(bytes.len() as u64);
+        }
+        let owed = usize::try_from(self.left.min(LARGE)).unwrap_or(0);
+        self.socket.demand(if next.is_pending() { Demand::Body(owed) } else { Demand::Nothing });
         next
     }
 }

@@ -23,7 +23,9 @@ fn get(path: &str) -> String {
 }
 
 fn post(body: &str) -> String {
-    format!("POST / HTTP/1.1\r\nhost: x\r\ncontent-length: {}\r\n\r\n{body}", body.len())
+    // As long as a head with an API key and an idempotency key. After a tiny one that came ahead, actix says "connection: close".
+    let host = "x".repeat(220);
+    format!("POST / HTTP/1.1\r\nhost: {host}\r\ncontent-length: {}\r\n\r\n{body}", body.len())
 }
 
 const LAST: &str = "GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
@@ -112,7 +114,7 @@ async fn a_socket_gives_one_request_and_then_only_what_is_asked_for() {
     client.write_all(request.repeat(10).as_bytes()).await.unwrap();
     let mut socket = Sockets::new(PATIENT).accept(listener.accept().await.unwrap().0);
     let mut buffer = vec![0; MAX_HEAD];
-    for demand in [Demand::Head, Demand::Body] {
+    for demand in [Demand::Head, Demand::Body(0), Demand::Body(5)] {
         socket.control.demand(demand);
         assert!((1..2 * request.len()).contains(&socket.read(&mut buffer).await.unwrap()));
         socket.control.demand(Demand::Nothing);
