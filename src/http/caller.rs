@@ -8,10 +8,10 @@ use actix_web::dev::Payload;
 use actix_web::http::header::AUTHORIZATION;
 use actix_web::{FromRequest, HttpRequest, web};
 
-use super::accept;
 use super::access::RequestNotes;
 use super::answer::{ProblemError, problem_of};
 use super::state::AppState;
+use super::{accept, server};
 use crate::api_key::{self, Principal, UNKNOWN_KEY};
 use crate::problem::{Code, Problem};
 use crate::shop::Shop;
@@ -62,9 +62,10 @@ pub async fn refuse(
     refusal
 }
 
-/// Names the caller in the log line of its request, and remembers that its key was used.
+/// Names the caller in the log line of its request, remembers that its key was used, and counts the connection as its tenant's.
 pub fn caller_is(request: &HttpRequest, principal: &Principal) {
     state(request).used_keys.remember(principal);
+    server::protect(request, state(request).connections.try_take(&principal.tenant_id));
     RequestNotes::of(request).caller(&principal.tenant_id, &principal.client_id);
 }
 

@@ -14,7 +14,7 @@ use socket2::SockRef;
 /// The most connections at a time; further ones wait until one ends. The systemd unit allows as many open files.
 pub const MOST_CONNECTIONS: usize = 10_000;
 
-/// The most of them that wait for their client to send or to read.
+/// The most of them that wait for their client to send or to read, or work for no tenant.
 pub const IDLE_CONNECTIONS: usize = 3_000;
 
 /// The most bytes of an answer that are copied for a connection at a time. An answer up to this size goes out as it is.

@@ -13,12 +13,13 @@ use actix_service::{ServiceFactory, ServiceFactoryExt, fn_service, map_config};
 use actix_web::body::MessageBody;
 use actix_web::dev::{AppConfig, Server, ServiceRequest, ServiceResponse};
 use actix_web::middleware::{Next, from_fn};
-use actix_web::{App, Error, HttpResponse};
+use actix_web::{App, Error, HttpRequest, HttpResponse};
 use socket2::SockRef;
 
 pub use super::socket::Patience;
 use super::socket::{Control, Demand, Socket, Sockets};
 use super::{outgoing, unread};
+use crate::share::Share;
 
 /// The most bytes of a query: a little more than RFC 9110, section 4.1, asks for a whole URI.
 const MAX_QUERY: usize = 8 * 1024;
@@ -75,12 +76,20 @@ struct Answering(Rc<Control>);
 impl Drop for Answering {
     fn drop(&mut self) {
         self.0.demand(Demand::Head);
+        self.0.share.take();
     }
 }
 
 /// The socket of a request.
 pub(super) fn control(request: &ServiceRequest) -> Rc<Control> {
     request.conn_data::<Rc<Control>>().cloned().expect("each socket shares its control")
+}
+
+/// Keeps the socket of a request from being closed for a new one, if its tenant has a `share` of the connections left.
+pub(super) fn protect(request: &HttpRequest, share: Option<Share>) {
+    if let Some(control) = request.conn_data::<Rc<Control>>() {
+        control.share.replace(share);
+    }
 }
 
 /// The outermost middleware.

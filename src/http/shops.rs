@@ -9,7 +9,7 @@ use actix_web::{HttpRequest, HttpResponse, web};
 use super::answer::{ProblemError, problem_of};
 use super::caller::caller_is_shop;
 use super::state::AppState;
-use super::{body, path};
+use super::{body, path, server};
 use crate::connection::outcome::shortened;
 use crate::problem::{Code, Problem};
 use crate::shop::delivery::{self, Delivery};
@@ -58,6 +58,7 @@ pub async fn receive(
         told.map_err(|fault| problem_of(&request, &fault))?;
         return Err(problem.into());
     }
+    server::protect(&request, state.connections.try_take(&shop.tenant_id));
     // What is signed is kept, whatever it is. No text of a database holds U+0000.
     let text = String::from_utf8_lossy(&body).replace('\0', "\u{fffd}");
     let topic = shortened(header(&request, woocommerce::TOPIC).unwrap_or_default());

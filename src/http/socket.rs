@@ -14,6 +14,7 @@ use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use super::outgoing;
+use crate::share::Share;
 
 /// The most bytes of one read. A usual order fits, with its head.
 const SLICE: usize = 4 * 1024;
@@ -42,10 +43,14 @@ pub(super) struct Control {
     since: Cell<Instant>,
     /// The bytes that were read for [`Demand::Head`] since then.
     head_bytes: Cell<usize>,
+    /// When the connection was made, or last worked for a tenant. The requests of a stranger make it no younger.
+    used_at: Cell<Instant>,
     /// Whether an answer waits for the client to read.
     is_blocked: Cell<bool>,
     /// Whether bytes have come that actix may not read yet.
     holds_back: Cell<bool>,
+    /// The tenant's share of the connections, while a request of it is handled. Without one the socket may have to make room.
+    pub(super) share: RefCell<Option<Share>>,
     is_closed: Cell<bool>,
     task: AtomicWaker,
 }
@@ -54,6 +59,9 @@ impl Control {
     /// Says what is to be read from now on.
     pub(super) fn demand(&self, demand: Demand) {
         self.demand.set(demand);
+        if self.share.borrow().is_some() {
+            self.used_at.set(Instant::now());
+        }
         if !matches!(demand, Demand::Body(_)) {
             self.since.set(Instant::now());
             self.head_bytes.set(0);
@@ -92,7 +100,8 @@ impl Control {
 pub struct Patience {
     /// How long a client may take for the head of a request, or read nothing of an answer.
     pub timeout: Duration,
-    /// The most connections that wait for their client. Beyond that the oldest ones are closed, so that a new client gets in.
+    /// The most connections that wait for their client, or work for no tenant. Beyond that the oldest ones are closed, so that a new
+    /// client gets in.
     pub connections: usize,
 }
 
@@ -113,14 +122,16 @@ impl Sockets {
             demand: Cell::new(Demand::Head),
             since: Cell::new(Instant::now()),
             head_bytes: Cell::new(0),
+            used_at: Cell::new(Instant::now()),
             is_blocked: Cell::new(false),
             holds_back: Cell::new(false),
+            share: RefCell::default(),
             is_closed: Cell::new(false),
             task: AtomicWaker::new(),
         });
         self.open.borrow_mut().push(Rc::downgrade(&control));
         if self.open.borrow().len() > self.patience.connections {
-            self.close_idle(self.patience.connections);
+            self.make_room();
         }
         Socket { stream: BufReader::with_capacity(SLICE, stream), control, has_given: false }
     }
@@ -130,26 +141,30 @@ impl Sockets {
         const TICK: Duration = Duration::from_millis(500);
         let mut stop = pin!(stop);
         while timeout(TICK, &mut stop).await.is_err() {
-            self.close_idle(self.patience.connections);
+            self.make_room();
         }
         sleep(GRACE).await;
         loop {
-            self.close_idle(0);
+            self.all().iter().filter(|control| control.waits_for_client()).for_each(|control| control.close());
             sleep(TICK).await;
         }
     }
 
-    /// Closes the sockets that wait for their client, except the newest `keep` of them, and those whose head is overdue.
-    fn close_idle(&self, keep: usize) {
+    fn all(&self) -> Vec<Rc<Control>> {
         let mut open = self.open.borrow_mut();
         open.retain(|control| control.upgrade().is_some_and(|control| !control.is_closed.get()));
-        let mut idle: Vec<_> =
-            open.iter().filter_map(Weak::upgrade).filter(|control| control.waits_for_client()).collect();
-        idle.sort_by_key(|control| control.since.get());
+        open.iter().filter_map(Weak::upgrade).collect()
+    }
+
+    /// Closes the sockets that are beyond its [`Patience`].
+    fn make_room(&self) {
+        let mut idle = self.all();
+        idle.retain(|control| control.waits_for_client() || control.share.borrow().is_none());
+        idle.sort_by_key(|control| control.used_at.get());
         let now = Instant::now();
         for (newer, control) in idle.iter().rev().enumerate() {
             let is_overdue = control.demand.get() == Demand::Head && now - control.since.get() > self.patience.timeout;
-            if newer >= keep || is_overdue {
+            if newer >= self.patience.connections || is_overdue {
                 control.close();
             }
         }

@@ -47,6 +47,10 @@ pub struct AppState {
     reads: Shares,
     /// The last answer of `/readyz`.
     pub(super) readiness: Readiness,
+    /// The requests of a tenant that keep their connections, whoever else comes.
+    pub(super) connections: Shares,
+    /// Its bodies between [`USUAL`] and [`LARGE`] that are in memory.
+    medium_bodies: Shares,
     /// The large bodies that a tenant may send at a time.
     bodies: Shares,
     /// Its requests that may wait for one of `bodies`. Each takes a connection.
@@ -81,6 +85,8 @@ impl AppState {
             known_tokens: Mutex::default(),
             reads: Shares::new(config.pool_size as usize),
             readiness: Readiness::default(),
+            connections: Shares::new(outgoing::MOST_CONNECTIONS / 4),
+            medium_bodies: Shares::new(WAITING_BODIES),
             bodies: Shares::new(LARGE_BODIES),
             waiting_bodies: Shares::new(WAITING_BODIES),
             answers: Shares::new(LARGE_ANSWERS),
@@ -96,10 +102,13 @@ impl AppState {
 /// Bytes from which on a body or an answer is large: it counts while it is in memory. A usual order has a few thousand.
 pub(super) const LARGE: u64 = 32 * 1024;
 
+/// A body up to this size comes with its head, so that to wait would save no memory.
+const USUAL: u64 = 4 * 1024;
+
 /// See [`AppState::bodies`]. Each may have a megabyte, and ten times that once it is read.
 const LARGE_BODIES: usize = 8;
 
-/// See [`AppState::waiting_bodies`].
+/// See [`AppState::waiting_bodies`] and [`AppState::medium_bodies`].
 const WAITING_BODIES: usize = 200;
 
 /// See [`AppState::answers`].
@@ -164,16 +173,14 @@ impl AppState {
     /// # Errors
     /// 429 `RateLimited` when others of the tenant took too long, or too many wait.
     pub(super) async fn admit_body(&self, tenant_id: &str, request: &HttpRequest) -> Result<Option<Share>, Problem> {
-        let is_large = match body::declared_length(request.headers()) {
-            Some(length) => length > LARGE,
-            None => request.headers().contains_key(TRANSFER_ENCODING),
-        };
-        if !is_large {
-            return Ok(None);
-        }
         let too_many = || too_much("Too many large bodies of this tenant are on their way.");
-        let _waiting = self.waiting_bodies.try_take(tenant_id).ok_or_else(too_many)?;
-        let share = tokio::time::timeout(self.config.body_timeout, self.bodies.take(tenant_id)).await;
+        let (shares, _waiting) = match body::declared_length(request.headers()) {
+            None if !request.headers().contains_key(TRANSFER_ENCODING) => return Ok(None),
+            Some(..=USUAL) => return Ok(None),
+            Some(length) if length <= LARGE => (&self.medium_bodies, None),
+            _ => (&self.bodies, Some(self.waiting_bodies.try_take(tenant_id).ok_or_else(too_many)?)),
+        };
+        let share = tokio::time::timeout(self.config.body_timeout, shares.take(tenant_id)).await;
         share.map(Some).map_err(|_| too_many())
     }
 

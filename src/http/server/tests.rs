@@ -12,6 +12,7 @@ use tokio::time::timeout;
 
 use super::*;
 use crate::http::socket::MAX_HEAD;
+use crate::share::Shares;
 
 /// How long a test waits for what has to happen.
 const LIMIT: Duration = Duration::from_mins(1);
@@ -32,7 +33,8 @@ const LAST: &str = "GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
 
 /// A server whose answers all have a `!`.
 fn serve(patience: Patience) -> (SocketAddr, ServerHandle) {
-    let slow = async |_: Bytes| {
+    let slow = async |request: HttpRequest, _: Bytes| {
+        protect(&request, Shares::new(1).try_take("acme"));
         // The delay is the case under test: an answer that takes longer than the limit for a head.
         tokio::time::sleep(2 * SHORT).await;
         "!"
@@ -44,6 +46,7 @@ fn serve(patience: Patience) -> (SocketAddr, ServerHandle) {
             .route("/", web::get().to(async || "!"))
             .route("/", web::post().to(async |body: String| format!("{body}!")))
             .route("/slow", web::to(slow))
+            .route("/never", web::get().to(std::future::pending::<String>))
             .route("/endless", web::get().to(endless))
     };
     let server = Server::build().workers(1).shutdown_timeout(3_600);
@@ -133,6 +136,16 @@ async fn the_oldest_silent_client_makes_room_for_a_new_one() {
     let (oldest, newer, _newest) = (silent().await, silent().await, silent().await);
     assert_eq!(rest(oldest, "").await, "");
     assert!(rest(newer, &format!("{end}{LAST}")).await.contains("body!"));
+}
+
+#[actix_web::test]
+async fn the_request_of_a_stranger_makes_room_and_that_of_a_tenant_does_not() {
+    let (address, _) = serve(Patience { connections: 1, ..PATIENT });
+    let mut tenant = begin(address, &(get("/") + &get("/slow"))).await;
+    let stranger = begin(address, &(get("/") + &get("/never"))).await;
+    let _newest = TcpStream::connect(address).await.unwrap();
+    assert_eq!(rest(stranger, "").await, "");
+    while tenant.read_u8().await.expect("it gets its answer") != b'!' {}
 }
 
 #[actix_web::test]
