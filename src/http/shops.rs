@@ -11,6 +11,7 @@ use super::caller::caller_is_shop;
 use super::state::AppState;
 use super::{body, path, server};
 use crate::connection::outcome::shortened;
+use crate::db::{Db, Lane};
 use crate::problem::{Code, Problem};
 use crate::shop::delivery::{self, Delivery};
 use crate::shop::{self, Shop, Way, woocommerce};
@@ -54,7 +55,9 @@ pub async fn receive(
         if shop.webhook_fault == fault {
             return Err(problem.into());
         }
-        let told = state.pools.writes.run(move |db| shop::set_fault(db, &shop, Way::Webhook, fault.as_deref())).await;
+        let tenant_id = shop.tenant_id.clone();
+        let tell = move |db: &mut Db| shop::set_fault(db, &shop, Way::Webhook, fault.as_deref());
+        let told = state.pools.writes.run_here(Lane::Authentication, &tenant_id, tell).await;
         told.map_err(|fault| problem_of(&request, &fault))?;
         return Err(problem.into());
     }
