@@ -181,12 +181,15 @@ pub fn with_work(db: &mut Db, tenants: Option<&[String]>) -> Result<Vec<Shop>, F
         .inner_join(shops::table.on(its_shop))
         .filter(delivery::is_waiting())
         .filter(shops::paused_at.is_null())
+        // Only the names: the row of a shop would be compared once for each delivery.
+        .select((shops::tenant_id, shops::channel))
         .distinct();
-    let found = on_db!(db, conn => match tenants {
-        None => all.select(Shop::as_select()).load(conn),
-        Some(tenants) => all.filter(deliveries::tenant_id.eq_any(tenants)).select(Shop::as_select()).load(conn),
-    });
-    Ok(found?)
+    let names: Vec<(String, String)> = on_db!(&mut *db, conn => match tenants {
+        None => all.load(conn),
+        Some(tenants) => all.filter(deliveries::tenant_id.eq_any(tenants)).load(conn),
+    })?;
+    let shop = |name| Ok(on_db!(&mut *db, conn => shops::table.find(name).select(Shop::as_select()).first(conn))?);
+    names.into_iter().map(shop).collect()
 }
 
 /// Takes the shops that are to be asked now for changes. Each of them is due again after `interval`.
