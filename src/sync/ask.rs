@@ -12,7 +12,7 @@ use crate::shop::woocommerce::api;
 use crate::shop::{self, Shop};
 
 /// The most bytes of an answer: a hundred large orders.
-const MAX_ANSWER: usize = 32 * 1024 * 1024;
+const MAX_ANSWER: usize = 16 * 1024 * 1024;
 
 /// The most bytes of an order's notes or refunds, and of the list of webhooks.
 const MAX_DETAILS: usize = 1024 * 1024;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use chrono::TimeDelta;
 use serde_json::json;
+use sha2::{Digest, Sha256};
 
 use super::ask::{Asker, NoAnswer, hooks, unreadable};
 use crate::db::{Db, Fault, Instant, Lane, Pools};
@@ -76,11 +77,13 @@ async fn look_at(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnsw
 
 /// Keeps what has changed in the shop since the last look.
 async fn catch_up(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnswer> {
-    let (mut since, mut page, mut before) = (shop.seen_until - OVERLAP, 1, String::new());
+    let (mut since, mut page, mut before) = (shop.seen_until - OVERLAP, 1, None);
     for _ in 0..MAX_PAGES {
         let answer = asker.ask(shop, &api::changes(since, shop.page_size, page)).await;
-        let read = |answer: String| Ok((api::orders(&answer).ok_or_else(|| unreadable(&answer))?, answer));
-        let (orders, answer) = match answer.and_then(read) {
+        let read = |answer: String| {
+            Ok((api::orders(&answer).ok_or_else(|| unreadable(&answer))?, Some(Sha256::digest(&answer))))
+        };
+        let (orders, digest) = match answer.and_then(read) {
             Ok(read) => read,
             Err(error) => {
                 let page_size =
@@ -90,7 +93,7 @@ async fn catch_up(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAns
             }
         };
         // A shop that says the same whatever page it is asked for would do so for ever.
-        if page > 1 && answer == before {
+        if page > 1 && digest == before {
             return Ok(());
         }
         let found = i32::try_from(orders.len()).unwrap_or(i32::MAX);
@@ -101,7 +104,7 @@ async fn catch_up(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAns
         // A page that is full of one moment has another behind it.
         let next = newest - BOUND;
         (since, page) = if next > since { (next, 1) } else { (since, page + 1) };
-        before = answer;
+        before = digest;
     }
     // A shop that was slow once has answered every page, and has more.
     go_on_from(pools, shop, since, (shop.page_size * 4).min(shop::MAX_PAGE)).await
