@@ -162,14 +162,13 @@ impl Service {
             return parse(request);
         }
         let permit = Arc::clone(&self.large_bodies).acquire_owned().await.expect("the semaphore is never closed");
-        let parsed = tokio::task::spawn_blocking(move || {
-            // The thread keeps the permit: it goes on when the client leaves.
+        let parsed = tokio::spawn(async move {
+            // A task keeps the permit. It goes on when the client leaves, and ends where the system gives no thread.
             let _permit = permit;
-            parse(request)
-        })
-        .await;
+            tokio::task::spawn_blocking(move || parse(request)).await
+        });
         // Propagate a panic to the task that has the trace id.
-        parsed.expect("parsing does not panic")
+        parsed.await.flatten().expect("parsing does not panic")
     }
 }
 

@@ -4,7 +4,6 @@
 
 use std::error::Error;
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -270,8 +269,10 @@ impl Resolve for CheckedResolver {
         let allow_private = self.allow_private;
         Box::pin(async move {
             let host = name.as_str().to_owned();
-            let found = tokio::net::lookup_host((host.as_str(), 0)).await.map(Iterator::collect::<Vec<SocketAddr>>);
-            let Ok(addresses) = found else { return Err(AddressError::Unknown(host).into()) };
+            let addresses = address::resolve(&host, 0).await;
+            if addresses.is_empty() {
+                return Err(AddressError::Unknown(host).into());
+            }
             // One bad address condemns the name: which of several is connected to is not for us to say.
             if !allow_private && addresses.iter().any(|address| !is_public(address.ip())) {
                 return Err(AddressError::Private(host).into());

@@ -239,8 +239,7 @@ impl Smtp {
     }
 
     async fn resolve(&self) -> Result<Vec<SocketAddr>, Failure> {
-        let found = tokio::net::lookup_host((self.host.as_str(), self.port)).await;
-        let addresses: Vec<SocketAddr> = found.map(Iterator::collect).unwrap_or_default();
+        let addresses = address::resolve(&self.host, self.port).await;
         if addresses.is_empty() {
             return Err(Failure::Misconfigured(format!("the host name '{}' cannot be resolved", self.host)));
         }
