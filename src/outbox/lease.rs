@@ -143,14 +143,18 @@ pub fn take(
     now: db::Instant,
 ) -> Result<Vec<Leased>, Fault> {
     let breaker = circuit_breaker::of(connection, leasing.max_delay, now);
-    let parallel = match breaker {
-        Breaker::Open => return Ok(Vec::new()),
-        Breaker::HalfOpen => 1,
-        Breaker::Closed => leasing.parallel as usize,
-    };
+    if breaker == Breaker::Open {
+        return Ok(Vec::new());
+    }
     let ends = ends_of_leases(db, connection)?;
     let under_way = ends.iter().filter(|end| **end > now).count();
-    let free = parallel.saturating_sub(under_way);
+    let mut free = (leasing.parallel as usize).saturating_sub(under_way);
+    if breaker == Breaker::HalfOpen {
+        // One message tries. A lease from before the end of the pause is no such try: its relay may be gone.
+        let pause_end = connection.paused_until.filter(|until| *until <= now);
+        let is_probe = |end: &db::Instant| *end > now && pause_end.is_none_or(|at| *end >= at + leasing.length);
+        free = free.min(usize::from(!ends.iter().any(is_probe)));
+    }
     if free == 0 {
         return Ok(Vec::new());
     }

@@ -105,6 +105,22 @@ on_both_databases! {
         assert_eq!(outcomes(&operation(&shop, &operation_id).await), ["unknown", "unknown", "unknown"]);
     }
 
+    async fn the_lease_of_a_lost_relay_does_not_prolong_a_pause(world: World) {
+        let shop = shop_with(&world, &FakeErp::start(), "lookup");
+        let mut db = Db::open(&relay_config(world.database(), &[]).database).expect("the database takes connections");
+        let terms = LeasePolicy { length: Duration::from_mins(10), ..TERMS };
+        let mut lease = || lease::lease(&mut db, TENANT, Destination::Erp, terms).expect("it works").map(|(_, leased)| leased.len());
+        create(&shop, "lost").await;
+        assert_eq!(lease(), Some(1));
+        let [end, pause_end] = [500, -5].map(|seconds| crate::retention::clock_plus(world.database(), seconds));
+        world.database().execute(&format!(
+            "UPDATE outbox SET next_attempt_at = {end}; UPDATE connections SET failures = 9, paused_until = {pause_end}"
+        ));
+        create(&shop, "1").await;
+        create(&shop, "2").await;
+        assert_eq!([lease(), lease()], [Some(1), None], "one message tries, and only one");
+    }
+
     /// A person had looked before the relay sent and died; what has happened since only another look can tell.
     async fn a_permission_to_send_again_is_for_one_attempt(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
