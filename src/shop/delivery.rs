@@ -291,7 +291,7 @@ fn is_told(db: &mut Db, delivery: &Delivery, reason: &str, is_newest: bool) -> R
 
 /// Ends what older deliveries about the order left to people, and forgets what was decided about anything but `reason`.
 fn end_older(db: &mut Db, delivery: &Delivery, reason: &str, forget_at: db::Instant) -> Result<(), Fault> {
-    on_db!(db, conn => diesel::update(deliveries::table
+    let older: Vec<String> = on_db!(&mut *db, conn => db::PlannedAnew(deliveries::table
         .filter(deliveries::tenant_id.eq(&delivery.tenant_id))
         .filter(deliveries::channel.eq(&delivery.channel))
         .filter(deliveries::external_order_id.eq(&delivery.external_order_id))
@@ -299,7 +299,19 @@ fn end_older(db: &mut Db, delivery: &Delivery, reason: &str, forget_at: db::Inst
         .filter(deliveries::topic.ne(REFUND))
         .filter(deliveries::state.ne(DeliveryState::Waiting))
         .filter(deliveries::reason.ne(ENDED))
-        .filter(deliveries::state.eq(DeliveryState::Stuck).or(deliveries::reason.ne(reason))))
+        .filter(deliveries::state.eq(DeliveryState::Stuck).or(deliveries::reason.ne(reason)))
+        // An order has one or two. A hostile shop leaves hundreds, and SQLite writes each anew with its body.
+        .order((deliveries::state.desc(), deliveries::delivery_id.desc()))
+        .limit(20)
+        .select(deliveries::delivery_id))
+        .load(conn))?;
+    if older.is_empty() {
+        return Ok(());
+    }
+    on_db!(db, conn => diesel::update(deliveries::table
+        .filter(deliveries::tenant_id.eq(&delivery.tenant_id))
+        .filter(deliveries::delivery_id.eq_any(&older))
+        .filter(deliveries::state.ne(DeliveryState::Waiting)))
         .set((
             deliveries::state.eq(DeliveryState::Done),
             deliveries::reason.eq(ENDED),
