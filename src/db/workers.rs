@@ -19,6 +19,9 @@ use crate::config::DatabaseUrl;
 /// After this time the coordinator is asked again where a tenant is: it may have been moved.
 const PLACED_FOR: Duration = Duration::from_mins(1);
 
+/// How long a question about all tenants may take. After a failover it may hang on the old server, and the next one finds the new.
+const ASKED_FOR: Duration = Duration::from_secs(8);
+
 impl Pool {
     /// As [`Pool::run`], for what the service does by itself on the rows of one tenant.
     pub async fn run_for<T: Send + 'static>(
@@ -51,7 +54,10 @@ impl Pool {
         what: &str,
         question: impl Fn(&mut Db, Option<&[String]>) -> Result<Vec<T>, Fault> + Copy + Send + Sync + 'static,
     ) -> Result<Vec<T>, Fault> {
-        let Some(workers) = &self.workers else { return self.run(move |db| question(db, None)).await };
+        let Some(workers) = &self.workers else {
+            let found = tokio::time::timeout(ASKED_FOR.max(self.timeout), self.run(move |db| question(db, None))).await;
+            return found.unwrap_or(Err(Fault::Unanswered));
+        };
         if let Ok(found) = workers.ask(what, workers.timeout / 2, move |db| question(db, None)).await {
             return Ok(found);
         }
