@@ -125,11 +125,8 @@ pub fn lease(
 ) -> Result<Option<(Connection, Vec<Leased>)>, Fault> {
     db.transaction(LOCK_WAIT, |db| {
         let Some((connection, now)) = connection::lock(db, tenant_id, destination)? else { return Ok(None) };
-        let mut leased = take(db, &connection, leasing, now)?;
-        // A look saw something due, so a time in the rows may be wrong.
-        if leased.is_empty() && correct_times(db, &connection, leasing, now)? {
-            leased = take(db, &connection, leasing, now)?;
-        }
+        correct_times(db, &connection, leasing, now)?;
+        let leased = take(db, &connection, leasing, now)?;
         Ok(if leased.is_empty() { None } else { Some((connection, leased)) })
     })
 }
@@ -169,8 +166,8 @@ pub fn take(
 }
 
 /// Corrects times that a wrong clock has set too far in the future: a waiting message is due now, and a lease lasts as long as one that
-/// begins now. Says whether there was any.
-fn correct_times(db: &mut Db, connection: &Connection, leasing: LeasePolicy, now: db::Instant) -> Result<bool, Fault> {
+/// begins now.
+fn correct_times(db: &mut Db, connection: &Connection, leasing: LeasePolicy, now: db::Instant) -> Result<(), Fault> {
     let mut found = 0;
     for (state, right) in [(State::Waiting, now), (State::Leased, now + leasing.length)] {
         let of_tenant = outbox::table.filter(outbox::tenant_id.eq(&connection.tenant_id));
@@ -190,7 +187,7 @@ fn correct_times(db: &mut Db, connection: &Connection, leasing: LeasePolicy, now
     if found > 0 {
         log::warn!("{found} messages of {} were to wait for a time that a wrong clock had set", connection.tenant_id);
     }
-    Ok(found > 0)
+    Ok(())
 }
 
 /// The end times of all leases on the connection, running or expired.

@@ -24,7 +24,8 @@ on_both_databases! {
             "UPDATE outbox SET next_attempt_at = '2100-01-01 00:00:00', spent_since = '2099-12-31 00:00:00'; \
              UPDATE connections SET paused_until = '2100-01-01 00:00:00'",
         );
-        assert_eq!(relay.step().await, 1);
+        create(&shop, "2").await;
+        assert_eq!(relay.step().await, 2, "a new order does not hide it");
         assert_eq!(operation(&shop, &operation_id).await["status"], "succeeded");
         assert_eq!(world.rows("SELECT paused_until FROM connections"), [json!({"paused_until": null})]);
     }
