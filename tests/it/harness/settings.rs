@@ -17,6 +17,7 @@ pub const QUIET: [(&str, &str); 5] = [
 /// The configuration of a service on this database, on a port that the system gives; `settings` come on top, and with them the
 /// secrets of connections.
 pub fn config(database_url: &str, settings: &[(&str, &str)]) -> Config {
+    let database_url = &*patient(database_url);
     let mut map =
         BTreeMap::from([("DATABASE_URL", database_url), ("ORDERS_BIND", "127.0.0.1:0"), ("ORDERS_POOL_SIZE", "4")]);
     map.extend(QUIET);
@@ -25,4 +26,10 @@ pub fn config(database_url: &str, settings: &[(&str, &str)]) -> Config {
         .unwrap_or_else(|error| panic!("the settings of the test are good: {error}"));
     let secrets = map.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
     Config { secrets: secrets.collect::<Secrets>(), ..read }
+}
+
+/// The URL of a database with more time to connect: on a busy machine a sign-in takes longer than the service's five seconds.
+fn patient(database_url: &str) -> String {
+    let is_plain = database_url.starts_with("postgres://") && !database_url.contains('?');
+    format!("{database_url}{}", if is_plain { "?connect_timeout=25" } else { "" })
 }
