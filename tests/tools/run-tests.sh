@@ -12,7 +12,11 @@ trap 'rm -rf -- "$home"' EXIT
 : >"$home/failed"
 
 $cargo test --locked --no-run "$@"
-total=$($cargo test --locked --quiet "$@" -- --list 2>/dev/null | grep -c ': test$' || true)
+case " $* " in
+*" -- "*) dashes= ;;
+*) dashes=-- ;;
+esac
+total=$($cargo test --locked --quiet "$@" ${dashes:+"$dashes"} --list 2>/dev/null | grep -c ': test$' || true)
 
 number=0
 { $cargo test --locked --no-fail-fast "$@" 2>&1 || echo "the tests" >>"$home/failed"; } | tee "$home/log" |
