@@ -106,7 +106,10 @@ async fn answer(request: ServiceRequest, next: Next<impl MessageBody + 'static>)
         let advice = format!("Send at most {MAX_ENTRIES} entries in the headers and the query together.");
         return Ok(request.into_response(HttpResponse::RequestHeaderFieldsTooLarge().force_close().body(advice)));
     }
-    let response = next.call(request).await?;
+    let response = tokio::select! {
+        response = next.call(request) => response?,
+        error = answering.0.closed() => return Err(error.into()),
+    };
     Ok(response.map_body(|_, body| outgoing::held(outgoing::in_pieces(body.boxed()), answering)))
 }
 

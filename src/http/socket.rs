@@ -88,6 +88,11 @@ impl Control {
         self.task.wake();
     }
 
+    /// Ready once the socket is closed. actix does not notice that by itself after the client has ended its half.
+    pub(super) async fn closed(&self) -> io::Error {
+        std::future::poll_fn(|cx| self.require_open(cx).err().map_or(Poll::Pending, Poll::Ready)).await
+    }
+
     /// Fails once the socket is closed, and then actix drops it.
     fn require_open(&self, cx: &Context<'_>) -> io::Result<()> {
         self.task.register(cx.waker());

@@ -142,7 +142,8 @@ async fn the_oldest_silent_client_makes_room_for_a_new_one() {
 async fn the_request_of_a_stranger_makes_room_and_that_of_a_tenant_does_not() {
     let (address, _) = serve(Patience { connections: 1, ..PATIENT });
     let mut tenant = begin(address, &(get("/") + &get("/slow"))).await;
-    let stranger = begin(address, &(get("/") + &get("/never"))).await;
+    // After what is no request, actix reads no more.
+    let stranger = begin(address, &(get("/") + &get("/never") + "\0")).await;
     let _newest = TcpStream::connect(address).await.unwrap();
     assert_eq!(rest(stranger, "").await, "");
     while tenant.read_u8().await.expect("it gets its answer") != b'!' {}
