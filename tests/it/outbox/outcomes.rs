@@ -13,6 +13,18 @@ fn same_headers(request: &Request) -> Vec<String> {
 }
 
 on_both_databases! {
+    async fn an_operation_tells_its_newest_hundred_attempts(world: World) {
+        let shop = world.shop();
+        let (_, operation_id) = create(&shop, "1").await;
+        world.database().execute(
+            "WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 150) \
+             INSERT INTO attempts (tenant_id, message_id, number, started_at, trace_id) \
+             SELECT tenant_id, message_id, n, created_at, trace_id FROM outbox, numbers; UPDATE outbox SET attempts = 150",
+        );
+        let attempts = operation(&shop, &operation_id).await["erp"]["attempts"].take();
+        assert_eq!((attempts.as_array().map(Vec::len), &attempts[0]["number"]), (Some(100), &json!(51)));
+    }
+
     async fn each_order_of_the_largest_batch_gets_its_own_name_at_the_erp(world: World) {
         let settings = [("ORDERS_RELAY_PARALLEL", "64"), ("ORDERS_ERP_TIMEOUT", "20s"), ("ORDERS_LEASE", "2m")];
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &settings));
