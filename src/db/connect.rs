@@ -11,7 +11,7 @@ use diesel::sqlite::SqliteConnection;
 use diesel::{ConnectionError, sql_query};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use super::pool::one_line;
+use super::pool::{CONNECT_TIMEOUT, connect_within, one_line};
 use super::pools::require_directory;
 use super::{Db, OpenError, Postgres, citus};
 use crate::config::DatabaseUrl;
@@ -27,10 +27,12 @@ const FAILOVER: [(&str, &str); 6] = [
     ("target_session_attrs", "read-write"),
 ];
 
-/// The settings of a session. A client that hangs inside a transaction gives its key back; a statement that runs away ends. Both in
-/// far more time than any request needs, and a statement in more than the longest wait for a key (60 s). The last one is of no use to
+/// The settings of a session. A client that hangs inside a transaction gives its key back; a statement that runs away ends. Both in far
+/// more time than any request needs, and a statement in more than the longest wait for a key (60 s). After a cut of the network the
+/// server gives a session up as soon as we do, or it would count against `max_connections` for hours. The last setting is of no use to
 /// PostgreSQL: it shows whether the others have arrived.
 const SESSION: &str = "-c idle_in_transaction_session_timeout=30s -c statement_timeout=90s -c lock_timeout=1s \
+                       -c tcp_keepalives_idle=5 -c tcp_keepalives_interval=2 -c tcp_keepalives_count=2 \
                        -c client_min_messages=warning -c orders.session=on";
 
 /// What a new connection says of the database.
@@ -76,7 +78,7 @@ impl Db {
             // The files that SQLite puts beside it get the same rights. What goes wrong here goes wrong below, and is told there.
             let _ = File::options().write(true).create_new(true).mode(0o600).open(path);
         }
-        Db::connect(url).map_err(|error| OpenError::Connect(one_line(&error.to_string())))
+        connect_within(url.clone(), CONNECT_TIMEOUT).map_err(|error| OpenError::Connect(one_line(&error.to_string())))
     }
 
     /// Opens a connection and sets it up.

@@ -51,17 +51,17 @@ impl r2d2::ManageConnection for Manager {
 }
 
 /// libpq's own limit ends with the sign-in. This one is also for the first statements.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Connects on a thread that can be left behind. r2d2 has three threads to connect with, and a proxy that hangs would keep them for ever.
-fn connect_within(url: DatabaseUrl, timeout: Duration) -> Result<Db, ManageError> {
+pub(super) fn connect_within(url: DatabaseUrl, timeout: Duration) -> Result<Db, ManageError> {
     let (made, connection) = std::sync::mpsc::channel();
     std::thread::Builder::new().spawn(move || drop(made.send(Db::connect(&url))))?;
     Ok(connection.recv_timeout(timeout).map_err(|_| ManageError::Silent)??)
 }
 
 #[derive(Debug, thiserror::Error)]
-enum ManageError {
+pub(super) enum ManageError {
     #[error("no thread to connect with: {0}")]
     Thread(#[from] std::io::Error),
     #[error("the server does not answer on a new connection")]
