@@ -167,8 +167,10 @@ impl Service {
             let _permit = permit;
             tokio::task::spawn_blocking(move || parse(request)).await
         });
+        let parsed =
+            parsed.await.map_err(|_| Problem::unavailable("The machine is overloaded. Nothing happened.", 1))?;
         // Propagate a panic to the task that has the trace id.
-        parsed.await.flatten().expect("parsing does not panic")
+        parsed.expect("parsing does not panic")
     }
 }
 
