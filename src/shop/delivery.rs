@@ -128,6 +128,13 @@ impl Delivery {
         }
     }
 
+    /// Whether the other one was dealt with, and this one never. Then this one came later, even if our clock was put back in between.
+    pub(super) fn is_next_after(&self, other: &Delivery) -> bool {
+        other.state != DeliveryState::Waiting
+            && self.state == DeliveryState::Waiting
+            && self.updated_at == self.received_at
+    }
+
     fn is_dated(&self) -> bool {
         self.modified_at != self.received_at
     }

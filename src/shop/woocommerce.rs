@@ -97,7 +97,8 @@ pub fn label(delivery: &mut Delivery) {
 pub fn outdates(one: &Delivery, other: &Delivery) -> bool {
     let date = |of: &Delivery| instant(&json::parse(of.body.as_bytes()).ok()?, "date_modified_gmt");
     let is_later_change = || other.received_at > one.received_at && date(one).is_some_and(|at| date(other) >= Some(at));
-    one.is_newer_than(other) && !is_later_change()
+    let came_by_a_slow_clock = || other.is_next_after(one) && date(one).is_some_and(|at| date(other) > Some(at));
+    one.is_newer_than(other) && !is_later_change() && !came_by_a_slow_clock()
 }
 
 /// What differs from shop to shop.

@@ -35,6 +35,14 @@ on_both_databases! {
         assert!(page.to_string().contains("more than 2000 entries") && page.to_string().len() < 4_000);
     }
 
+    async fn a_cancel_counts_though_our_clock_is_behind(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        send(&world, &shop, &order("23a", json!({"date_modified_gmt": "2099-01-01T00:00:00"}))).await;
+        world.database().execute("UPDATE deliveries SET modified_at = '2099-01-01 00:00:00', received_at = '2099-01-01 00:00:01'");
+        send(&world, &shop, &order("23a", json!({"date_modified_gmt": "2099-01-01T00:05:00", "status": "cancelled"}))).await;
+        assert_eq!(world.rows("SELECT status FROM orders"), [json!({"status": "cancelled"})]);
+    }
+
     /// It takes many minutes where each refund reads the currency anew.
     async fn a_long_text_is_read_once_for_all_refunds(world: World) {
         let shop = Woo::connect(&world, &[]).await;
