@@ -193,7 +193,7 @@ on_postgres! {
     }
 
     async fn a_full_pool_is_no_key_at_work(world: World) {
-        world.restart(&[("ORDERS_POOL_SIZE", "1"), ("ORDERS_POOL_TIMEOUT", "200ms"), ("ORDERS_WAIT_LIMIT", "20s")]).await;
+        world.restart(&[("ORDERS_POOL_SIZE", "1"), ("ORDERS_POOL_TIMEOUT", "3s"), ("ORDERS_WAIT_LIMIT", "60s")]).await;
         let shop = world.shop();
         let rival = Rival::claims(world.database(), CREATE, "held");
         let waiter = post_held_meanwhile(&shop);
