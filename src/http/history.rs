@@ -26,7 +26,7 @@ pub static GET: Read = Read {
     tag: "orders",
     access: Access::Scope("operations:read"),
     summary: "Read the history of an order",
-    description: "What happened to an order, the oldest first: the commands of every client, payments, refunds, shipments, mails, every attempt to \
+    description: "What happened to an order, the oldest first: the commands of every client, payments, refunds, shipments, mails, the attempts to \
         tell the ERP or the mail server of it, and what people decided, with their reasons. Commands, mails, attempts and decisions are told as long as the idempotency key of their \
         operation is remembered; payments, refunds and shipments always. Of an order with more than 500 commands or payments, the newest 500 of each.",
     query: &[],
