@@ -231,12 +231,12 @@ async fn get(reader: Reader) -> Result<HttpResponse, Problem> {
     {
         response.insert_header(prefer::applied(wait));
         if !row.status.is_final() {
+            // The attempts may have a hundred kilobytes, and thousands of requests may wait.
+            drop(delivery);
             let change = reader.state.watch.changed(&reader.caller.tenant_id, &row.operation_id, row.updated_at);
-            let has_changed = tokio::time::timeout(wait, change).await.is_ok();
+            let _ = tokio::time::timeout(wait, change).await;
             reader.confirm().await?;
-            if has_changed {
-                (row, delivery) = read(&reader).await?;
-            }
+            (row, delivery) = read(&reader).await?;
         }
     }
     if !row.status.is_final() {
