@@ -14,7 +14,8 @@ pub const MAX_LEVELS: usize = 64;
 
 /// The most digits that all exponents of a body together may stand for beyond what was sent. A few bytes such as `1e990` are
 /// a thousand digits, and a body of them would be a thousand times as large in memory as on the wire.
-const MAX_DIGITS_ADDED: usize = 64 * 1024;
+/// A short body may add its own length, or the smaller of these: the limits of a tenant count the bytes on the wire.
+const MAX_DIGITS_ADDED: (usize, usize) = (2 * 1024, 64 * 1024);
 
 /// The most values of a text: as many as fit into a mebibyte. In memory each takes some forty times its two bytes.
 const MAX_VALUES: usize = 512 * 1024;
@@ -203,7 +204,7 @@ impl Parser<'_> {
             ))
         })?;
         self.digits_added += number.as_str().len().saturating_sub(literal.len());
-        if self.digits_added > MAX_DIGITS_ADDED {
+        if self.digits_added > self.text.len().clamp(MAX_DIGITS_ADDED.0, MAX_DIGITS_ADDED.1) {
             return Err(
                 self.malformed("the exponents up to here stand for too many digits; write numbers without them")
             );

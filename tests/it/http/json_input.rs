@@ -232,6 +232,15 @@ fn a_number_that_would_fill_pages_is_malformed_and_costs_nothing() {
     assert!(parse("9".repeat(1_001).as_bytes()).is_err());
 }
 
+#[test]
+fn exponents_make_no_small_body_large() {
+    let numbers = |count, blanks| format!("[{}0]{}", "1e990,".repeat(count), " ".repeat(blanks));
+    for (count, blanks) in [(2, 0), (10, 10_000), (66, 500_000)] {
+        assert!(parse(numbers(count, blanks).as_bytes()).is_ok(), "{count}");
+        assert!(malformed(numbers(count + 1, blanks).as_bytes()).problem.contains("too many digits"), "{count}");
+    }
+}
+
 /// With `serde_json`'s feature `arbitrary_precision` on, a number travels through serde as an object with a member of a
 /// private name, and `RawValue` does likewise; code that goes through serde then takes such an object for a number.
 /// Our numbers never pass through serde: whatever the feature is, such an object stays an object and `300` a number.
