@@ -32,6 +32,8 @@ pub(super) enum Demand {
     Head,
     /// More of the body, which a handler waits for. So many bytes surely belong to it, and go without a pause.
     Body(usize),
+    /// The same for a body in chunks. At most so many bytes go without a pause, up to where it may end.
+    Chunks(usize),
     /// Nothing: a request is handled, or its answer is written.
     Nothing,
 }
@@ -62,7 +64,7 @@ impl Control {
         if self.share.borrow().is_some() {
             self.used_at.set(Instant::now());
         }
-        if !matches!(demand, Demand::Body(_)) {
+        if matches!(demand, Demand::Head | Demand::Nothing) {
             self.since.set(Instant::now());
             self.head_bytes.set(0);
         }
@@ -192,6 +194,11 @@ fn one_request(bytes: &[u8]) -> &[u8] {
     second.map_or(bytes, |(at, _)| &bytes[..at.max(256).min(bytes.len())])
 }
 
+/// Whether a body in chunks may end in these bytes: with an empty line (RFC 9112, section 7.1), which may have begun before them.
+fn may_end_chunks(bytes: &[u8]) -> bool {
+    matches!(bytes, [b'\r' | b'\n', ..]) || bytes.windows(3).any(|window| window == b"\n\r\n")
+}
+
 impl AsyncRead for Socket {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let Socket { stream, control, has_given } = self.get_mut();
@@ -213,12 +220,15 @@ impl AsyncRead for Socket {
         .min(buffer.remaining());
         // No head has a NUL, so actix answers 400. After an early answer these bytes are the rest of a body, which it drops anyway.
         buffer.put_slice(if control.head_bytes.get() < MAX_HEAD { &bytes[..count] } else { b"\0" });
-        Pin::new(stream).consume(count);
         match control.demand.get() {
             Demand::Head => control.head_bytes.update(|before| before + count),
             Demand::Body(owed) if owed > count => control.demand.set(Demand::Body(owed - count)),
-            Demand::Body(_) | Demand::Nothing => control.demand.set(Demand::Nothing),
+            Demand::Chunks(most) if most > count && !may_end_chunks(&bytes[..count]) => {
+                control.demand.set(Demand::Chunks(most - count));
+            }
+            Demand::Body(_) | Demand::Chunks(_) | Demand::Nothing => control.demand.set(Demand::Nothing),
         }
+        Pin::new(stream).consume(count);
         *has_given = control.demand.get() == Demand::Head;
         Poll::Ready(Ok(()))
     }

@@ -40,7 +40,7 @@ pub async fn middleware(
         }
     };
     let is_chunked = request.chunked().unwrap_or(true);
-    let left = body::declared_length(request.headers()).filter(|_| !is_chunked).unwrap_or(0);
+    let left = body::declared_length(request.headers()).filter(|_| !is_chunked);
     let shared = SharedBody { left, payload: Rc::new(RefCell::new(payload)), socket: server::control(&request) };
     request.set_payload(Payload::Stream { payload: Box::pin(shared.clone()) });
     match next.call(request).await {
@@ -56,7 +56,7 @@ pub async fn middleware(
 #[derive(Clone)]
 struct SharedBody {
     /// What the handler has not read yet of a declared length.
-    left: u64,
+    left: Option<u64>,
     payload: Rc<RefCell<Payload>>,
     socket: Rc<Control>,
 }
@@ -67,10 +67,16 @@ impl Stream for SharedBody {
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let next = Pin::new(&mut *self.payload.borrow_mut()).poll_next(cx);
         if let Poll::Ready(Some(Ok(bytes))) = &next {
-            self.left = self.left.saturating_sub(bytes.len() as u64);
+            self.left = self.left.map(|left| left.saturating_sub(bytes.len() as u64));
         }
-        let owed = usize::try_from(self.left.min(LARGE)).unwrap_or(0);
-        self.socket.demand(if next.is_pending() { Demand::Body(owed) } else { Demand::Nothing });
+        let at_once = usize::try_from(self.left.unwrap_or(LARGE).min(LARGE)).unwrap_or(0);
+        let is_of_tenant = self.socket.share.borrow().is_some();
+        self.socket.demand(match self.left {
+            _ if next.is_ready() => Demand::Nothing,
+            Some(_) => Demand::Body(at_once),
+            // Tiny chunks take ten times their size in actix. A tenant has few such bodies at a time, and strangers have thousands.
+            None => Demand::Chunks(if is_of_tenant { at_once } else { 0 }),
+        });
         next
     }
 }

@@ -109,15 +109,36 @@ async fn requests_that_are_sent_ahead_are_all_answered_whatever_their_bodies_hol
     assert_eq!((heard.matches('!').count(), heard.matches(&body).count()), (511, 5));
 }
 
-#[actix_web::test]
-async fn a_socket_gives_one_request_and_then_only_what_is_asked_for() {
+/// A client that has sent this text, and the server's socket for it.
+async fn socket_with(text: &str) -> (TcpStream, Socket) {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    client.write_all(text.as_bytes()).await.unwrap();
+    (client, Sockets::new(PATIENT).accept(listener.accept().await.unwrap().0))
+}
+
+#[actix_web::test]
+async fn chunks_come_without_a_pause_up_to_their_end() {
+    // The end moves over the border between two slices.
+    for size in 8_170..8_190 {
+        let body = format!("{size:x}\r\n{}\r\n0\r\n\r\n", "a".repeat(size));
+        let (_client, mut socket) = socket_with(&(body + &get("/").repeat(200))).await;
+        socket.control.demand(Demand::Chunks(usize::MAX));
+        let mut buffer = vec![0; MAX_HEAD];
+        let mut given = socket.read(&mut buffer).await.unwrap();
+        while let Some(count) = poll_immediate(socket.read(&mut buffer)).await {
+            given += count.unwrap();
+        }
+        assert!((size..size + 300).contains(&given), "{size}: {given}");
+    }
+}
+
+#[actix_web::test]
+async fn a_socket_gives_one_request_and_then_only_what_is_asked_for() {
     let request = get(&"/path".repeat(60));
-    client.write_all(request.repeat(10).as_bytes()).await.unwrap();
-    let mut socket = Sockets::new(PATIENT).accept(listener.accept().await.unwrap().0);
+    let (_client, mut socket) = socket_with(&request.repeat(10)).await;
     let mut buffer = vec![0; MAX_HEAD];
-    for demand in [Demand::Head, Demand::Body(0), Demand::Body(5)] {
+    for demand in [Demand::Head, Demand::Chunks(0), Demand::Body(5)] {
         socket.control.demand(demand);
         assert!((1..2 * request.len()).contains(&socket.read(&mut buffer).await.unwrap()));
         socket.control.demand(Demand::Nothing);
