@@ -151,10 +151,10 @@ impl Relay {
             if under_way.is_empty() {
                 return;
             }
-            let has_room = under_way.len() < self.leasing.parallel as usize;
             let next = tokio::select! {
                 next = under_way.join_next() => next,
-                () = more.notified(), if has_room => None,
+                // Also without room for another attempt: the lease corrects what a wrong clock has written.
+                () = more.notified() => None,
             };
             let ended = gather(next, &mut under_way).await;
             jobs = if ended.is_empty() {

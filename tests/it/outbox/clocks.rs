@@ -9,8 +9,12 @@ use order_service::outbox::lease::{self, LeasePolicy};
 use serde_json::json;
 
 use crate::harness::erp::{FakeErp, Step};
-use crate::harness::relay::{HandRelay, create, end_leases, make_due, operation, relay_config, shop_with};
+use crate::harness::process::Process;
+use crate::harness::relay::{
+    FAST, HandRelay, SECRET, create, end_leases, make_due, operation, relay_config, shop_with,
+};
 use crate::harness::rival::Rival;
+use crate::harness::wait::{eventually, until};
 use crate::harness::world::{TENANT, World, on_both_databases, on_postgres};
 
 on_both_databases! {
@@ -30,6 +34,21 @@ on_both_databases! {
         assert_eq!(world.rows("SELECT paused_until FROM connections"), [json!({"paused_until": null})]);
     }
 
+    async fn a_relay_without_room_corrects_the_times_too(world: World) {
+        let erp = FakeErp::start();
+        let shop = shop_with(&world, &erp, "lookup");
+        erp.script(&[Step::HangThenAccept]);
+        create(&shop, "1").await;
+        create(&shop, "2").await;
+        let busy = [SECRET, ("ORDERS_RELAY_PARALLEL", "1"), ("ORDERS_ERP_TIMEOUT", "4m"), ("ORDERS_LEASE", "10m")];
+        let _relay = Process::relay(world.database().url(), &[&FAST[..], &busy].concat());
+        erp.wait_for_posts(1);
+        world.database().execute("UPDATE outbox SET next_attempt_at = '2100-01-01 00:00:00' WHERE state = 'waiting'");
+        let wrong = "SELECT 1 AS one FROM outbox WHERE next_attempt_at > '2099-01-01 00:00:00'";
+        until(Duration::from_mins(1), "the time is right", || world.rows(wrong).is_empty());
+        assert_eq!(erp.requests("POST").len(), 1);
+    }
+
     async fn a_doubt_that_arose_then_ends(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_ERP_SETTLE", "1s")]));
         let shop = shop_with(&world, &erp, "lookup");
@@ -41,7 +60,7 @@ on_both_databases! {
         assert_eq!(relay.step().await, 1, "it looks, and the time in which the ERP may still work on it begins");
         let wrong = "SELECT count(*) AS found FROM outbox WHERE unknown_since > '2099-01-01 00:00:00' OR next_attempt_at > '2099-01-01 00:00:00'";
         assert_eq!(world.rows(wrong), [json!({"found": 0})]);
-        crate::harness::wait::eventually(Duration::from_mins(3), "the order to be delivered", async || {
+        eventually(Duration::from_mins(3), "the order to be delivered", async || {
             relay.step().await;
             (operation(&shop, &operation_id).await["status"] == "succeeded").then_some(())
         })
