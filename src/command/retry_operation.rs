@@ -1,7 +1,7 @@
 //! `operations.retry`: a person wants an unresolved operation tried again, with a new budget. Who asked
 //! and why is written down.
 
-use super::{Command, Method, Spec, Success};
+use super::{Command, Method, Spec, Success, require_room};
 use crate::body::{Body, Text};
 use crate::idempotency::Tx;
 use crate::idempotency::answer::{Done, Stop};
@@ -44,7 +44,7 @@ impl Command for RetryOperation {
             id_member: resolution::TARGET_MEMBER,
             example: r#"{"status":"processing","targetOperationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","operationId":"op_5be3a94d7f8a2b4c6d8e0f1a2b6f1d0c","links":{"self":"/v1/operations/op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","operation":"/v1/operations/op_5be3a94d7f8a2b4c6d8e0f1a2b6f1d0c"}}"#,
         }],
-        refusals: &[Code::OperationNotFound, Code::OperationNotUnresolved],
+        refusals: &[Code::OperationNotFound, Code::OperationNotUnresolved, Code::OrderClosed],
     };
 
     fn parse(intent: &Intent) -> Result<RetryOperation, Problem> {
@@ -53,6 +53,9 @@ impl Command for RetryOperation {
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<Done, Stop> {
         let target = resolution::lock_undecided(tx, &self.operation_id)?;
+        if let Some(order) = target.refused_order() {
+            require_room(tx, order)?;
+        }
         Ok(target.decide(tx, Decision::Retry, self.why.reason.as_deref())?)
     }
 }

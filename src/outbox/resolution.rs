@@ -85,6 +85,12 @@ pub enum Decision<'a> {
 }
 
 impl Target {
+    /// The order, if the ERP refused it. A retry hands it over by a new message.
+    #[must_use]
+    pub fn refused_order(&self) -> Option<&OrderRow> {
+        self.is_refused.then_some(&self.order)
+    }
+
     /// Carries the decision out, and writes it down with its reason. Returns the answer: the target, and how it stands now.
     pub fn decide(self, tx: &mut Tx<'_>, decision: Decision<'_>, reason: Option<&str>) -> Result<Done, Fault> {
         let call = tx.call;

@@ -67,6 +67,11 @@ const FULL: Step = Step::Sql(
      SELECT tenant_id, order_id || n, order_id || n, 'payment.received', order_id, 2, 'delivered', 'null', created_at \
      FROM orders, numbers WHERE order_id = '{orderId}'",
 );
+/// The ERP has refused the order of the step before.
+const REFUSED: Step = Step::Sql(
+    "UPDATE orders SET status = 'rejected' WHERE order_id = '{orderId}'; \
+     UPDATE outbox SET state = 'refused' WHERE order_id = '{orderId}'",
+);
 const SHIPPED: Step = Step::Call(post("/v1/shipments", SHIPMENT));
 /// The customer of the order of the step before is written to.
 const A_MESSAGE: Step = Step::Call(post("/v1/messages", CONFIRM));
@@ -272,6 +277,12 @@ pub const REFUSALS: &[Refusal] = &[
     refusal("operationsGet", Code::OperationNotFound, &[], get("/v1/operations/nothing")),
     // These come last, because each recipe compares all rows.
     refusal("ordersPut", Code::OrderClosed, &[AN_ORDER, FULL], put("/v1/orders/{orderId}", STANDING, CHEAPER)),
+    refusal(
+        "operationsRetry",
+        Code::OrderClosed,
+        &[AN_ORDER, REFUSED, FULL],
+        post("/v1/operations/{operationId}/retry", "{}"),
+    ),
     refusal("messagesSend", Code::OrderClosed, &[AN_ORDER, FULL], post("/v1/messages", CONFIRM)),
     refusal(
         "shipmentsPut",
