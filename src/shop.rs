@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
+use diesel::expression::SqlLiteral;
 use diesel::prelude::*;
+use diesel::sql_types::Bool;
 
 use crate::api_key::{self, inner};
 use crate::db::schema::{deliveries, orders, shops};
@@ -176,10 +178,19 @@ pub fn of_tenant(db: &mut Db, tenant_id: &str) -> Result<Vec<Shop>, Fault> {
 
 /// The shops that have sent something that is still to be done, and are not paused: those of some tenants, or of all.
 pub fn with_work(db: &mut Db, tenants: Option<&[String]>) -> Result<Vec<Shop>, Fault> {
+    with_deliveries(db, tenants, delivery::is_waiting())
+}
+
+/// As [`with_work`], the shops that have sent something that waits for a person.
+pub fn with_stuck(db: &mut Db, tenants: Option<&[String]>) -> Result<Vec<Shop>, Fault> {
+    with_deliveries(db, tenants, delivery::is_stuck())
+}
+
+fn with_deliveries(db: &mut Db, tenants: Option<&[String]>, in_state: SqlLiteral<Bool>) -> Result<Vec<Shop>, Fault> {
     let its_shop = shops::tenant_id.eq(deliveries::tenant_id).and(shops::channel.eq(deliveries::channel));
     let all = deliveries::table
         .inner_join(shops::table.on(its_shop))
-        .filter(delivery::is_waiting())
+        .filter(in_state)
         .filter(shops::paused_at.is_null())
         // Only the names: the row of a shop would be compared once for each delivery.
         .select((shops::tenant_id, shops::channel))

@@ -9,8 +9,8 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::join_all;
-use futures_util::{FutureExt, StreamExt, stream};
 use serde_json::json;
 
 use crate::api_key::{Principal, inner};
@@ -92,31 +92,38 @@ impl Inbox {
     pub async fn run(self) {
         let name = |shop: &Shop| format!("tenant={} shop={}", shop.tenant_id, shop.channel);
         let inbox = Arc::new(self);
-        let (serving, looking) = (Arc::clone(&inbox), Arc::clone(&inbox));
+        let (serving, looking, revisiting) = (Arc::clone(&inbox), Arc::clone(&inbox), Arc::clone(&inbox));
         let serve = async move |shop: Shop| serving.serve(shop).await;
         let look = async move |shop: Shop| catch_up::look(&looking.pools, &looking.asker, shop).await;
+        let revisit = async move |shop: Shop| revisiting.revisit(shop).await;
         tokio::join!(
             side_by_side::run(inbox.interval, async || inbox.with_work().await, name, serve),
             side_by_side::run(LOOK_OUT, async || inbox.due_for_a_look().await, name, look),
+            side_by_side::run(LOOK_OUT, async || inbox.with_stuck().await, name, revisit),
             inbox.erps.run()
         );
     }
 
-    /// Asks, once, the shops whose time has come what has changed.
+    /// Looks once what has changed: here, and in the shops whose time has come.
     pub async fn look(&self) -> Result<(), Fault> {
+        for shop in self.with_stuck().await? {
+            self.revisit(shop).await?;
+        }
         let shops = self.due_for_a_look().await?.into_iter();
         join_all(shops.map(|shop| catch_up::look(&self.pools, &self.asker, shop))).await.into_iter().collect()
     }
 
-    /// Looks whether lines for people have lost their cause here, and takes the shops whose time has come. Of several processes one does.
+    async fn with_stuck(&self) -> Result<Vec<Shop>, Fault> {
+        self.pools.reads.across("what waits for people", shop::with_stuck).await
+    }
+
+    /// Looks whether lines for people have lost their cause here.
+    async fn revisit(&self, shop: Shop) -> Result<(), Fault> {
+        self.pools.writes.run_for(&shop.tenant_id.clone(), move |db| delivery::revisit(db, &shop)).await
+    }
+
+    /// Takes the shops whose time has come. Of several processes one does.
     async fn due_for_a_look(&self) -> Result<Vec<Shop>, Fault> {
-        let revisit = async |shop: Shop| {
-            let tenant_id = shop.tenant_id.clone();
-            if let Err(fault) = self.pools.writes.run_for(&tenant_id, move |db| delivery::revisit(db, &shop)).await {
-                log::warn!("tenant={tenant_id}: the lines of its shop are looked at later: {fault}");
-            }
-        };
-        stream::iter(self.pools.reads.run(shop::all).await?).for_each_concurrent(16, revisit).await;
         self.pools.writes.run(|db| shop::take_looks(db, catch_up::INTERVAL)).await
     }
 

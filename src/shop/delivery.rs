@@ -87,7 +87,7 @@ pub fn is_waiting() -> SqlLiteral<Bool> {
 }
 
 /// In the words of the index `deliveries_stuck`.
-fn is_stuck() -> SqlLiteral<Bool> {
+pub(super) fn is_stuck() -> SqlLiteral<Bool> {
     sql("deliveries.state = 'stuck'")
 }
 
