@@ -158,7 +158,7 @@ pub fn take(
     let mut chosen = Vec::new();
     if under_way < ends.len() {
         for due in choose(db, (connection, breaker), State::Leased, free, now)? {
-            chosen.push(take_over(db, connection, due)?);
+            chosen.push(take_over(db, connection, due, now)?);
         }
     }
     chosen.extend(choose(db, (connection, breaker), State::Waiting, free - chosen.len(), now)?);
@@ -275,18 +275,14 @@ fn held_up(db: &mut Db, connection: &Connection, found: &[Due]) -> Result<Vec<St
 }
 
 /// Records the attempt of an expired lease as unknown.
-fn take_over(db: &mut Db, connection: &Connection, due: Due) -> Result<Due, Fault> {
-    // Nobody knows what the lost relay did. It may have sent the message to the ERP at any time until its lease ended,
-    // so the doubt begins at that end.
+fn take_over(db: &mut Db, connection: &Connection, due: Due, now: db::Instant) -> Result<Due, Fault> {
+    // Nobody knows what the lost relay did. If the clock has jumped ahead, it is even alive and its request is under way. So the settle
+    // window begins now, and not at the end of the lease.
     let lost_at = due.next_attempt_at;
     let key = (connection.tenant_id.as_str(), slice::from_ref(&due.message_id));
     attempt::end(db, key, Outcome::Unknown, "the relay stopped before it knew the outcome", lost_at)?;
-    let due = Due {
-        spent: due.spent + 1,
-        spent_since: due.spent_since.or(Some(lost_at)),
-        unknown_since: Some(lost_at),
-        ..due
-    };
+    let due =
+        Due { spent: due.spent + 1, spent_since: due.spent_since.or(Some(lost_at)), unknown_since: Some(now), ..due };
     on_db!(db, conn => diesel::update(outbox::table.find((&connection.tenant_id, &due.message_id)))
         .set((
             outbox::spent.eq(due.spent),

@@ -18,6 +18,22 @@ use crate::harness::wait::{eventually, until};
 use crate::harness::world::{TENANT, World, on_both_databases, on_postgres};
 
 on_both_databases! {
+    async fn a_jump_while_a_request_is_under_way_sends_nothing_twice(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        erp.ignore_keys();
+        erp.script(&[Step::HangThenAccept]);
+        create(&shop_with(&world, &erp, "lookup"), "1").await;
+        let jump = async {
+            eventually(Duration::from_mins(3), "the request", async || erp.requests("POST").pop()).await;
+            end_leases(&world);
+            assert_eq!(relay.step().await, 1);
+            erp.release();
+        };
+        tokio::join!(relay.step(), jump);
+        relay.drain(&world).await;
+        assert_eq!((erp.requests("POST").len(), world.count("orders WHERE status = 'confirmed'")), (1, 1));
+    }
+
     async fn what_was_tried_then_is_tried_now(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
@@ -68,7 +84,7 @@ on_both_databases! {
     }
 
     async fn a_lease_of_then_lasts_no_longer_than_one_of_now(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_ERP_SETTLE", "0s")]));
         let shop = shop_with(&world, &erp, "lookup");
         let (_, operation_id) = create(&shop, "1").await;
         let mut db = Db::open(&relay_config(world.database(), &[]).database).expect("the database takes connections");

@@ -24,7 +24,7 @@ const TERMS: LeasePolicy =
 on_both_databases! {
     /// Stuck claims 13, and field case 67: the stale relay's write is refused.
     async fn a_dead_relays_message_is_taken_over_and_its_token_is_worth_nothing(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_ERP_SETTLE", "0s")]));
         let shop = shop_with(&world, &erp, "lookup");
         let (_, operation_id) = create(&shop, "1").await;
         let mut db = Db::open(&relay_config(world.database(), &[]).database).expect("the database takes connections");
