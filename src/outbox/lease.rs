@@ -229,8 +229,8 @@ fn choose(
         }
     }
     if is_probe {
-        // The message with the fewest failures is the best test of the connection.
-        found.sort_by_key(|due| due.spent);
+        // The message with the fewest attempts is the best test of the connection, and so all take turns.
+        found.sort_by_key(|due| due.attempts);
     }
     found.truncate(wanted);
     Ok(found)

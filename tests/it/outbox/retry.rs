@@ -27,6 +27,20 @@ async fn create_owned(shop: &Caller, number: i32) {
 }
 
 on_both_databases! {
+    async fn the_messages_take_turns_to_try_a_connection(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "lookup");
+        create(&shop, "good").await;
+        world.database().execute("UPDATE outbox SET attempts = 2, spent = 2; UPDATE connections SET failures = 5");
+        erp.always("web/bad", Step::Status(401));
+        create(&shop, "bad").await;
+        for _ in 0..4 {
+            make_due(&world);
+            relay.step().await;
+        }
+        assert_eq!(erp.orders(), ["web/good"]);
+    }
+
     /// Field case 92: the requests are the schedule's and no more.
     async fn when_the_budget_is_spent_a_person_has_to_look(world: World) {
         // The default number of attempts, and two relays, which together try as often as one.
