@@ -16,6 +16,10 @@ use crate::db::{self, Db, Fault};
 /// After this many failures in a row the breaker opens.
 const OPENS_AFTER: i32 = 5;
 
+/// A message that is told "later" again and again may be the cause itself, as a mail to a full mailbox is. It lets the count grow only
+/// this far, to a pause of eight times `ORDERS_RETRY_BASE`.
+const BY_REPEATS: i32 = OPENS_AFTER + 3;
+
 /// How a breaker stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Breaker {
@@ -78,6 +82,7 @@ fn count(attempt: Attempt<'_>, before: Count, retry: &RetryPolicy, random: u64, 
         Outcome::Unknown if again => before.failures,
         // An ERP that says when to come back is not dead.
         _ if wished.is_some() => before.failures.saturating_add(1).min(before.failures.max(OPENS_AFTER - 1)),
+        Outcome::Unavailable if again && before.failures >= BY_REPEATS => before.failures,
         Outcome::Unknown | Outcome::NotDelivered | Outcome::Unavailable => before.failures.saturating_add(1),
     };
     let pauses = u32::try_from(failures - OPENS_AFTER + 1).unwrap_or_default();
@@ -110,7 +115,8 @@ pub(super) fn report(
     };
     let telling: Vec<&&FinishedAttempt> = ended.iter().filter(says_something).collect();
     for FinishedAttempt { leased, report } in &telling {
-        let attempt = Attempt { answer: &report.answer, again: leased.spent > 0, is_probe: leased.is_probe };
+        let attempt =
+            Attempt { answer: &report.answer, again: leased.spent_since.is_some(), is_probe: leased.is_probe };
         let next = count(attempt, after, &policy.retry, random()?, now);
         if next.paused_until != after.paused_until {
             why = (Some(Outcome::of(&report.answer)), Some(outcome::detail(&report.answer)));
@@ -220,6 +226,17 @@ mod tests {
             let open = Count { failures: 99, paused_until: Some(after_noon(900_000)) };
             assert_eq!(first(&answer, open, 7), after(0), "the ERP answered");
         }
+    }
+
+    #[test]
+    fn a_message_that_is_put_off_again_and_again_keeps_the_pause_short() {
+        let (answer, mut breaker) = (unavailable(None), after(0));
+        for _ in 0..100 {
+            let attempt = Attempt { answer: &answer, again: true, is_probe: breaker.failures >= OPENS_AFTER };
+            breaker = count(attempt, breaker, &RETRY, 8_000, noon());
+        }
+        assert_eq!(breaker.paused_until, Some(after_noon(8_000)));
+        assert_eq!(first(&answer, breaker, 16_000).paused_until, Some(after_noon(16_000)), "another one fails too");
     }
 
     #[test]
