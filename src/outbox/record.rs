@@ -130,7 +130,7 @@ struct MessageChange {
 impl MessageChange {
     fn by(leased: &Leased, answer: &Result<Receipt, Failure>, plan: &Plan, now: db::Instant) -> MessageChange {
         let last_outcome = Outcome::of(answer);
-        let begins = plan.counts || last_outcome == Outcome::NotDelivered;
+        let begins = plan.counts || matches!(last_outcome, Outcome::NotDelivered | Outcome::Unavailable);
         MessageChange {
             state: plan.state,
             lease_token: None,

@@ -44,14 +44,17 @@ pub(super) fn plan(report: &Report, leased: &Leased, retry: &RetryPolicy, random
         Err(failure @ (Failure::NotDelivered(_) | Failure::Unavailable { .. } | Failure::Unknown(_))) => {
             // The connection was known to be down. So this failure does not count as an attempt; only the time of the
             // budget runs on.
-            let counts = !(leased.is_probe && matches!(failure, Failure::NotDelivered(_)));
+            let counts = !leased.is_probe || matches!(failure, Failure::Unknown(_));
             let spent = u32::try_from(leased.spent).unwrap_or_default() + u32::from(counts);
             if report.ask_a_person
                 || !has_another(retry, (leased.number.unsigned_abs(), spent), leased.spent_since.unwrap_or(now), now)
             {
                 return Plan { counts, ..in_state(State::DeadLetter) };
             }
-            let next_attempt_at = next_attempt(report, retry, spent, random, now);
+            // The pause of the breaker stays short for a message that is put off again and again, so its own pause grows.
+            let is_put_off = !counts && matches!(failure, Failure::Unavailable { .. });
+            let failures = if is_put_off { leased.number.unsigned_abs() } else { spent };
+            let next_attempt_at = next_attempt(report, retry, failures, random, now);
             Plan { next_attempt_at, counts, ..in_state(State::Waiting) }
         }
     }
@@ -70,8 +73,8 @@ fn has_another(retry: &RetryPolicy, (attempts, spent): (u32, u32), since: db::In
 }
 
 /// The next attempt waits for the backoff, the capped `Retry-After`, and the settle window.
-fn next_attempt(report: &Report, retry: &RetryPolicy, spent: u32, random: u64, now: db::Instant) -> db::Instant {
-    let mut pause = backoff(retry, spent, random);
+fn next_attempt(report: &Report, retry: &RetryPolicy, failures: u32, random: u64, now: db::Instant) -> db::Instant {
+    let mut pause = backoff(retry, failures, random);
     if let Some(wished) = wished_pause(&report.answer, retry) {
         pause = pause.max(wished);
     }

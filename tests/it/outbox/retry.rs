@@ -49,9 +49,14 @@ on_both_databases! {
         let shop = shop_with(&world, &erp, "lookup");
         erp.always("web/1", Step::Busy("0"));
         let (_, operation_id) = create(&shop, "1").await;
+        // As if other orders got through in between: the connection is not to blame.
+        let time_passes = || {
+            make_due(&world);
+            world.database().execute("UPDATE connections SET failures = 0");
+        };
         for round in 1..=10 {
             for relay in [&one, &other] {
-                make_due(&world);
+                time_passes();
                 assert_eq!(relay.step().await, 1, "round {round}");
                 assert_eq!(relay.step().await + one.step().await, 0, "nobody tries before the next attempt is due");
             }
@@ -64,8 +69,25 @@ on_both_databases! {
 
         // A person's retry has a new budget.
         shop.post(&format!("/v1/operations/{operation_id}/retry"), "r", &json!({})).await.expect(200);
-        one.drain(&world).await;
+        for _ in 0..25 {
+            time_passes();
+            one.step().await;
+        }
         assert_eq!((operation(&shop, &operation_id).await["status"].clone(), erp.requests("POST").len()), (json!("unresolved"), 40));
+    }
+
+    async fn a_night_behind_a_proxy_leaves_no_order_to_a_person(world: World) {
+        for status in [502, 503] {
+            let settings = [("ORDERS_RETRY_ATTEMPTS", "8"), ("ORDERS_ERP_SETTLE", "0s")];
+            let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &settings));
+            let shop = shop_with(&world, &erp, "lookup");
+            erp.script(&vec![Step::Status(status); if status == 502 { 1 } else { 15 }]);
+            erp.script_look_ups(&[Step::Status(status); 14]);
+            let (_, operation_id) = create(&shop, &status.to_string()).await;
+            relay.drain(&world).await;
+            let done = operation(&shop, &operation_id).await;
+            assert_eq!((&done["status"], outcomes(&done).len(), erp.orders().len()), (&json!("succeeded"), 16, 1));
+        }
     }
 
     async fn the_time_of_a_budget_ends_too(world: World) {
