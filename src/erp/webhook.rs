@@ -180,6 +180,8 @@ fn failure_of(answer: &Answer, now: db::Instant) -> Failure {
         303 => Failure::Unknown(detail),
         300..=399 | 408 | 425 | 429 | 503 => unavailable(detail),
         400..=499 if answer.is_page() => unavailable(detail),
+        // So a proxy answers that has no route during a deploy. It says nothing about the message.
+        403..=405 if json::parse(answer.body.as_bytes()).is_err() => unavailable(detail),
         400..=499 => Failure::Refused(detail),
         _ => Failure::Unknown(detail),
     }

@@ -183,6 +183,8 @@ pub(super) async fn deliver<T: Transport>(
     let until = time.request_deadline();
     let report = match transport.send(&message, until).await {
         Ok(taken) => advance(transport, &message, taken, (until, time)).await,
+        // The "not found" before it may have come from a proxy as well, so the next attempt looks again.
+        Err(failure @ Failure::Unavailable { .. }) => Report::new(Err(failure), leased.unknown_since),
         Err(failure) => Report::of(Err(failure), doubt, time.now()),
     };
     check_refusal(report, verification, window_ends, leased)

@@ -20,6 +20,8 @@ use super::wait::until;
 /// A test waits so long for a request; far longer than any relay of the tests pauses.
 const SOON: Duration = Duration::from_mins(3);
 
+const PAGE_HEADERS: &str = "content-type: text/html; charset=utf-8\r\nlocation: /login\r\n";
+
 /// What the ERP does with one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
@@ -39,6 +41,8 @@ pub enum Step {
     Status(u16),
     /// Takes nothing. What stands before it answers this status with an HTML page.
     Page(u16),
+    /// Takes nothing. A proxy before it has no route, and says so in plain text.
+    NoRoute,
     /// Takes it and answers 200 with this text.
     AcceptWith(&'static str),
     /// Takes nothing and answers 422 with these words for people.
@@ -314,10 +318,8 @@ fn act(state: &State, request: &Request, step: Step) -> Option<String> {
             Some(take(state, request))
         }
         Step::Status(status) => Some(answer(status, "", r#"{"message":"the ERP's own words"}"#)),
-        Step::Page(status) => {
-            let headers = "content-type: text/html; charset=utf-8\r\nlocation: /login\r\n";
-            Some(answer(status, headers, "<!DOCTYPE html>\n<title>Log in</title>"))
-        }
+        Step::Page(status) => Some(answer(status, PAGE_HEADERS, "<!DOCTYPE html>\n<title>Log in</title>")),
+        Step::NoRoute => Some(answer(404, "", "404 page not found")),
         Step::AcceptWith(text) => {
             take(state, request);
             // The type that PHP gives to every text.

@@ -13,6 +13,18 @@ fn same_headers(request: &Request) -> Vec<String> {
 }
 
 on_both_databases! {
+    async fn a_proxy_without_a_route_neither_refuses_nor_doubles_an_order(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_ERP_SETTLE", "0s")]));
+        let shop = shop_with(&world, &erp, "lookup");
+        erp.ignore_keys();
+        erp.script(&[Step::AcceptThenCut, Step::NoRoute]);
+        erp.script_look_ups(&[Step::NoRoute]);
+        let (_, operation_id) = create(&shop, "1").await;
+        relay.drain(&world).await;
+        assert_eq!(outcomes(&operation(&shop, &operation_id).await), ["unknown", "unavailable", "already_there"]);
+        assert_eq!(erp.orders(), ["web/1"]);
+    }
+
     async fn an_operation_tells_its_newest_hundred_attempts(world: World) {
         let shop = world.shop();
         let (_, operation_id) = create(&shop, "1").await;
