@@ -171,7 +171,7 @@ impl Session<'_> {
     async fn require(&self, models: &[&str], rights: &[&str], group: &str) -> Result<(), Failure> {
         let question = Json::object([("models", value::list(models.iter().copied().map(Json::from)))]);
         let Said::Done(access) = self.rest.call("ir.model.access", "get_access", &question).await? else {
-            return Err(Failure::Misconfigured("the user of the key may not ask for its rights".to_owned()));
+            return Err(Failure::Misconfigured(format!("{NO_RIGHT} ask for its rights")));
         };
         // Tryton answers 1 where its database has no truth values.
         let allowed = |answer: &Json| {
@@ -181,7 +181,7 @@ impl Session<'_> {
             for right in rights {
                 if !value::at(&access, &[model, right]).is_some_and(allowed) {
                     return Err(Failure::Misconfigured(format!(
-                        "the user of the key may not {right} {model}; add the group {group} to it"
+                        "{NO_RIGHT} {right} {model}; add the group {group} to it"
                     )));
                 }
             }
@@ -283,6 +283,9 @@ fn state(sale: &Json) -> &str {
 fn no_id() -> Failure {
     Failure::NotDelivered("the ERP's answer has no id".to_owned())
 }
+
+/// How the failure begins that tells of a missing right.
+const NO_RIGHT: &str = "the user of the key may not";
 
 fn gone() -> Failure {
     Failure::Conflict("the sale has just been deleted in the ERP".to_owned())

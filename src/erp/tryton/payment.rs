@@ -53,7 +53,10 @@ impl Session<'_> {
         }
         self.require(&[PAYMENT, GROUP], &["read", "create", "write"], "Payment").await.map_err(
             |failure| match failure {
-                Failure::Misconfigured(text) => not_booked(&format!("{text}, and let that group create {GROUP}")),
+                // A name server or a key that is wrong for a moment is no missing right.
+                Failure::Misconfigured(text) if text.starts_with(super::NO_RIGHT) => {
+                    not_booked(&format!("{text}, and let that group create {GROUP}"))
+                }
                 other => other,
             },
         )?;
