@@ -4,6 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use lettre::transport::smtp::client::AsyncTokioStream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -25,8 +26,15 @@ pub struct Bounded {
 
 impl Bounded {
     /// Connects to the first of these addresses that answers.
-    pub async fn connect(addresses: &[SocketAddr]) -> io::Result<Bounded> {
-        Ok(Bounded { stream: TcpStream::connect(addresses).await?, left: MOST })
+    /// Each address gets a part of the `timeout`: one that is silent, such as IPv6 without a route, must not hide the others.
+    pub async fn connect(addresses: &[SocketAddr], timeout: Duration) -> Option<Bounded> {
+        for address in addresses {
+            let part = timeout / u32::try_from(addresses.len()).unwrap_or(u32::MAX).min(5);
+            if let Ok(Ok(stream)) = tokio::time::timeout(part, TcpStream::connect(address)).await {
+                return Some(Bounded { stream, left: MOST });
+            }
+        }
+        None
     }
 
     /// Counts so many bytes, and the lines in `text`.

@@ -219,9 +219,7 @@ impl Smtp {
 
     /// A connection on which the mail server can say only so much, encrypted where it has to be from its first byte.
     async fn connect(&self, addresses: &[SocketAddr]) -> Result<Box<dyn AsyncTokioStream>, Failure> {
-        let Ok(Ok(stream)) = tokio::time::timeout(CONNECT_TIMEOUT, Bounded::connect(addresses)).await else {
-            return Err(self.broken_off());
-        };
+        let stream = Bounded::connect(addresses, CONNECT_TIMEOUT).await.ok_or_else(|| self.broken_off())?;
         if self.encryption == Encryption::Upgraded {
             return Ok(Box::new(stream));
         }
