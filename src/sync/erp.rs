@@ -1,7 +1,8 @@
 //! Polls ERPs for what became of our sales: shipments, tracking numbers, and cancels by the staff. Each sale is compared with the order here,
-//! and each difference becomes a command. So a second poll changes nothing, and a poll that fails is simply repeated.
+//! and each difference becomes a command. So a second poll changes nothing, and after a failure the next one goes on at the same page.
 
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use sha2::{Digest, Sha256};
@@ -32,6 +33,9 @@ const OVERLAP: Duration = Duration::from_mins(10);
 /// The most pages of one poll: an ERP that never comes to an end has a fault.
 const MAX_PAGES: usize = 20_000;
 
+/// After so many failures of one page its list begins anew: the sales before that page may have changed again.
+const PAGE_TRIES: u8 = 10;
+
 /// The client whose commands these are, and what it may do.
 const CLIENT: &str = "erp/poll";
 const SCOPES: &[&str] = &[CancelledAtErp::SPEC.scope, CreateShipment::SPEC.scope];
@@ -42,6 +46,20 @@ pub struct ErpPoller {
     pools: Pools,
     service: Service,
     gateways: Gateways,
+    /// By tenant. Behind a rate limit a long list would never end if each poll began at its top.
+    unfinished: Mutex<HashMap<String, Progress>>,
+}
+
+/// How far a list of changed sales is read.
+struct Progress {
+    /// Which list: when the connection was made, and since when the sales have changed.
+    list: (Instant, Instant),
+    /// When its first page was asked for. What changed later is in the next list.
+    began: Instant,
+    /// The id of the last sale that is dealt with.
+    after: i64,
+    /// How often the next page has failed.
+    failures: u8,
 }
 
 impl ErpPoller {
@@ -49,7 +67,7 @@ impl ErpPoller {
     #[must_use]
     pub fn new(config: &Config, pools: &Pools) -> ErpPoller {
         let gateways = Gateways::new(config.secrets.clone(), config.erp_timeout, config.erp_allow_private);
-        ErpPoller { pools: pools.clone(), service: Service::new(config, pools), gateways }
+        ErpPoller { pools: pools.clone(), service: Service::new(config, pools), gateways, unfinished: Mutex::default() }
     }
 
     /// Polls until the future is dropped. A slow ERP holds up no other, and is not asked twice at a time.
@@ -83,25 +101,32 @@ impl ErpPoller {
         else {
             return Ok(());
         };
-        let fault = Box::pin(self.follow_changes(&erp, since - OVERLAP)).await.err();
+        let (unfinished, list) =
+            (|| self.unfinished.lock().unwrap_or_else(PoisonError::into_inner), (erp.created_at, since));
+        let known =
+            unfinished().remove(&erp.tenant_id).filter(|known| known.list == list && known.failures < PAGE_TRIES);
+        let mut progress = known.unwrap_or(Progress { list, began: now, after: 0, failures: 0 });
+        let fault = Box::pin(self.follow_changes(&erp, since - OVERLAP, &mut progress)).await.err();
         let fault = fault.map(|why| format!("Shipments and cancelled sales do not come back from the ERP: {why}"));
         if let (Some(fault), None) = (&fault, &erp.poll_fault) {
             log::warn!("tenant={} reason={fault:?}", erp.tenant_id);
         }
-        let until = if fault.is_some() { since } else { now };
+        let until = if fault.is_some() { since } else { progress.began };
+        if fault.is_some() && progress.after > 0 {
+            unfinished().insert(erp.tenant_id.clone(), Progress { failures: progress.failures + 1, ..progress });
+        }
         self.pools.writes.run_for(&erp.tenant_id.clone(), move |db| poll::end(db, &erp, until, fault.as_deref())).await
     }
 
-    async fn follow_changes(&self, erp: &Connection, since: Instant) -> Result<(), String> {
+    async fn follow_changes(&self, erp: &Connection, since: Instant, progress: &mut Progress) -> Result<(), String> {
         let gateway = self.gateways.open(erp).map_err(|failure| failure.to_string())?;
-        let mut after = 0;
         for _ in 0..MAX_PAGES {
-            let page = gateway.changes(since, after).await.map_err(|failure| failure.to_string())?;
+            let page = gateway.changes(since, progress.after).await.map_err(|failure| failure.to_string())?;
             for sale in page.sales {
                 self.follow(erp, sale).await.map_err(|problem| problem.detail)?;
             }
             match page.next {
-                Some(next) if next > after => after = next,
+                Some(next) if next > progress.after => (progress.after, progress.failures) = (next, 0),
                 Some(_) => break,
                 None => return Ok(()),
             }

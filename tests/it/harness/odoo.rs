@@ -86,6 +86,8 @@ pub struct Odoo {
     pub orders: Vec<Value>,
     /// The sales orders that were shipped or cancelled, with their lines and deliveries.
     pub changed: Vec<Value>,
+    /// How many more pages of these it gives, where it has a limit.
+    pub pages_left: Option<u8>,
     /// Its credit notes, with their totals.
     pub credit_notes: Vec<Value>,
     /// Its payments.
@@ -194,7 +196,9 @@ impl Odoo {
                 self.external.get(&id).map(shown).ok_or_else(|| no(500, "builtins.ValueError", &words))
             }
             "fields_get" => Ok(json!({"carrier_id": {"type": "many2one"}})),
+            "web_search_read" if self.pages_left == Some(0) => Ok(json!("too many requests")),
             "web_search_read" => {
+                self.pages_left = self.pages_left.map(|left| left - 1);
                 let (after, since) = (sent["domain"][0][2].as_u64(), text(&sent["domain"][6][2]));
                 let is_asked = |sale: &&Value| sale["id"].as_u64() > after && text(&sale["write_date"]) >= since;
                 Ok(json!({"records": self.changed.iter().filter(is_asked).take(10).collect::<Vec<_>>()}))

@@ -1,7 +1,8 @@
 //! The poll of an ERP, before a fake that answers as a real Odoo 19 did. `tests/real_erp/poll.rs` polls a real Tryton.
 
 use order_service::connection::{Connection, Destination};
-use order_service::db::Db;
+use order_service::db::{Db, Pools};
+use order_service::sync::ErpPoller;
 use serde_json::{Value, json};
 
 use crate::harness::http::Caller;
@@ -105,6 +106,23 @@ on_both_databases! {
         let mut shipped = sale(1, "sale", &[("customer", "JD1", [1.0, 0.0, 0.0])]);
         shipped["write_date"] = json!((now - chrono::TimeDelta::days(2)).format("%F %T").to_string());
         assert_eq!(poll(&world, &odoo, &[shipped]).await.len(), 1);
+    }
+
+    async fn a_poll_goes_on_where_a_rate_limit_ended_the_last(world: World) {
+        let odoo = FakeOdoo::start();
+        let shop = connect(&world, &odoo);
+        for id in 1..=11 {
+            sell(&world, &shop, id).await;
+            odoo.with(|odoo| odoo.changed.push(sale(id, "sale", &[("customer", "JD1", [1.0, 0.0, 0.0])])));
+        }
+        let config = relay_config(world.database(), &[]);
+        let poller = ErpPoller::new(&config, &Pools::single(&config.database, config.erp_timeout).expect("it opens"));
+        for expected in [(10, 1), (11, 0)] {
+            odoo.with(|odoo| odoo.pages_left = Some(1));
+            world.database().execute("UPDATE connections SET next_poll_at = NULL");
+            poller.run_once().await.expect("the database works");
+            assert_eq!((world.count("shipments"), world.count("connections WHERE poll_fault IS NOT NULL")), expected);
+        }
     }
 
     async fn a_missing_right_is_shown_stops_no_order_and_loses_no_parcel(world: World) {
