@@ -4,14 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use chrono::{NaiveDate, TimeDelta};
-use hmac::{Hmac, KeyInit, Mac};
 use rust_decimal::Decimal;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use sha2::Sha256;
 
 use super::delivery::{About, Delivery};
 use crate::body::{Body, Violation};
@@ -28,11 +24,13 @@ pub mod parcel;
 mod read;
 mod refund;
 mod totals;
+mod webhook;
 
 pub use read::plain;
 use read::{id, instant, list, text};
 pub use refund::ShopRefund;
 use totals::Totals;
+pub use webhook::{SIGNATURE, TOPIC, is_signed, is_test_call};
 
 /// What a person does in the shop. `{secret}` stands for the name of the variable that holds the secret.
 pub const INSTRUCTIONS: &str = "\
@@ -41,34 +39,6 @@ updated', 'Order deleted' and 'Order restored'. Each has the status 'Active', th
 The shop must reach that address: put the public name of your proxy in the place of 'http://' and the host. WordPress sends only \
 to the ports 80, 443 and 8080, and not to private addresses.
 If the service ran already when {secret} was set, start it anew.";
-
-/// The header with the signature.
-pub const SIGNATURE: &str = "x-wc-webhook-signature";
-
-/// The header that names the event, such as `order.created`.
-pub const TOPIC: &str = "x-wc-webhook-topic";
-
-/// Whether this is the unsigned call that a shop makes when its webhook is saved. It wants to hear 200, and says nothing else.
-#[must_use]
-pub fn is_test_call(body: &[u8]) -> bool {
-    let number = body.strip_prefix(b"webhook_id=");
-    number.is_some_and(|number| !number.is_empty() && number.iter().all(u8::is_ascii_digit))
-}
-
-/// Whether the shop that has this secret signed these bytes: Base64 of their HMAC-SHA256. Compared in constant time.
-#[must_use]
-pub fn is_signed(secret: &str, body: &[u8], signature: &str) -> bool {
-    let mut mac =
-        Hmac::<Sha256>::new_from_slice(without_markup(secret).as_bytes()).expect("HMAC takes a key of any length");
-    mac.update(body);
-    STANDARD.decode(signature).is_ok_and(|signature| mac.verify_slice(&signature).is_ok())
-}
-
-/// The secret as WordPress signs with it: it stores `&` and `<` as markup, and takes that away again.
-fn without_markup(secret: &str) -> String {
-    let entities = [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&#039;", "'"), ("&amp;", "&")];
-    entities.into_iter().fold(secret.trim().to_owned(), |text, (entity, letter)| text.replace(entity, letter))
-}
 
 /// The topic of an order that was just bought.
 const CREATED: &str = "order.created";

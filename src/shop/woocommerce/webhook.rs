@@ -1,0 +1,34 @@
+//! The headers of WooCommerce's webhooks, and their signature.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use hmac::{Hmac, KeyInit, Mac};
+use sha2::Sha256;
+
+/// The header with the signature.
+pub const SIGNATURE: &str = "x-wc-webhook-signature";
+
+/// The header that names the event, such as `order.created`.
+pub const TOPIC: &str = "x-wc-webhook-topic";
+
+/// Whether this is the unsigned call that a shop makes when its webhook is saved. It wants to hear 200, and says nothing else.
+#[must_use]
+pub fn is_test_call(body: &[u8]) -> bool {
+    let number = body.strip_prefix(b"webhook_id=");
+    number.is_some_and(|number| !number.is_empty() && number.iter().all(u8::is_ascii_digit))
+}
+
+/// Whether the shop that has this secret signed these bytes: Base64 of their HMAC-SHA256. Compared in constant time.
+#[must_use]
+pub fn is_signed(secret: &str, body: &[u8], signature: &str) -> bool {
+    let mut mac =
+        Hmac::<Sha256>::new_from_slice(without_markup(secret).as_bytes()).expect("HMAC takes a key of any length");
+    mac.update(body);
+    STANDARD.decode(signature).is_ok_and(|signature| mac.verify_slice(&signature).is_ok())
+}
+
+/// The secret as WordPress signs with it: it stores `&` and `<` as markup, and takes that away again.
+fn without_markup(secret: &str) -> String {
+    let entities = [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&#039;", "'"), ("&amp;", "&")];
+    entities.into_iter().fold(secret.trim().to_owned(), |text, (entity, letter)| text.replace(entity, letter))
+}
