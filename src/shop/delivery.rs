@@ -44,7 +44,7 @@ pub const TAKEN: &str = "order.taken";
 const MAX_REASON: usize = 2_000;
 
 /// A clock that is less ahead by this was put right. Below it, deliveries only took different times to come.
-const CLOCK_WAS_SET: TimeDelta = TimeDelta::seconds(30);
+pub(super) const CLOCK_WAS_SET: TimeDelta = TimeDelta::seconds(30);
 
 /// The reason of what says nothing any more, because a newer delivery about the same order does.
 const ENDED: &str = "";

@@ -43,6 +43,20 @@ on_both_databases! {
         assert_eq!(world.rows("SELECT status FROM orders"), [json!({"status": "cancelled"})]);
     }
 
+    async fn a_deletion_that_came_while_our_clock_was_ahead_hides_no_later_change(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        let bought = order("23a", json!({}));
+        send(&world, &shop, &bought).await;
+        shop.try_send(&Capture::signed("order.deleted", &json!({"id": bought["id"]}))).await.expect(200);
+        world.database().execute(
+            "UPDATE deliveries SET modified_at = '2099-01-01 00:00:00', received_at = '2099-01-01 00:00:00' WHERE topic = 'order.deleted'",
+        );
+        work(&world, &inbox(&world, &[])).await;
+        assert!(reasons(&world).concat().contains("has deleted the order"));
+        send(&world, &shop, &bought).await;
+        assert_eq!(reasons(&world), Vec::<String>::new());
+    }
+
     /// It takes many minutes where each refund reads the currency anew.
     async fn a_long_text_is_read_once_for_all_refunds(world: World) {
         let shop = Woo::connect(&world, &[]).await;
