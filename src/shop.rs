@@ -126,14 +126,15 @@ pub fn new(db: &mut Db, (tenant_id, channel): (&str, &str), kind: Kind, secret_n
 
 /// Writes a shop down, in the place of the one that its channel had. Rights that were revoked are given anew.
 pub fn save(db: &mut Db, mut shop: Shop) -> Result<(), Fault> {
-    if api_key::confirm(db, &shop.key_hash, None).is_err() {
+    let had_no_rights = api_key::confirm(db, &shop.key_hash, None).is_err();
+    if had_no_rights {
         shop.key_hash = inner::issue(db, &shop.tenant_id, &shop.channel, SCOPES)?;
     }
     db.transaction(db::LOCK_WAIT, |db| {
         let place = shops::table.find((&shop.tenant_id, &shop.channel));
         on_db!(&mut *db, conn => diesel::delete(place).execute(conn))?;
-        on_db!(db, conn => diesel::insert_into(shops::table).values(&shop).execute(conn))?;
-        Ok(())
+        on_db!(&mut *db, conn => diesel::insert_into(shops::table).values(&shop).execute(conn))?;
+        if had_no_rights { delivery::retry_stuck(db, &shop) } else { Ok(()) }
     })
 }
 

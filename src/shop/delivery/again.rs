@@ -47,6 +47,14 @@ pub fn revisit(db: &mut Db, shop: &Shop) -> Result<(), Fault> {
     Ok(())
 }
 
+/// Has all stuck deliveries of a shop dealt with again, because it has its rights back.
+pub fn retry_stuck(db: &mut Db, shop: &Shop) -> Result<(), Fault> {
+    let of_shop = deliveries::tenant_id.eq(&shop.tenant_id).and(deliveries::channel.eq(&shop.channel));
+    let stuck = deliveries::table.filter(of_shop).filter(is_stuck()).filter(deliveries::topic.ne(REFUND));
+    on_db!(db, conn => diesel::update(stuck).set(deliveries::state.eq(DeliveryState::Waiting)).execute(conn))?;
+    Ok(())
+}
+
 /// Has the last delivery about an order dealt with again, because the ERP has refused what came of it. A shop reads no operation.
 pub fn reopen(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<(), Fault> {
     let (channel, external_order_id): (String, Option<String>) = on_db!(&mut *db, conn => orders::table

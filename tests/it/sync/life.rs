@@ -38,6 +38,16 @@ on_both_databases! {
         assert_eq!((Tally::of(world.database()), reasons(&world)), (Tally::default(), Vec::new()));
     }
 
+    async fn what_came_while_the_shop_had_no_rights_is_taken_when_they_are_back(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        world.database().execute("UPDATE api_keys SET revoked_at = created_at");
+        live(&world, &shop, &["01a"]).await;
+        assert_eq!((orders(&world).len(), reasons(&world).len()), (0, 1));
+        Woo::connect(&world, &[]).await;
+        work(&world, &inbox(&world, &[])).await;
+        assert_eq!((orders(&world).len(), reasons(&world).len()), (1, 0));
+    }
+
     async fn two_deliveries_with_one_id_are_two_orders(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         live(&world, &shop, &["04a", "04b"]).await;
