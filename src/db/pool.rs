@@ -2,7 +2,7 @@
 //! memory.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use tokio::runtime::{self, Runtime};
@@ -89,6 +89,8 @@ pub struct Pool {
     url: DatabaseUrl,
     pub(super) timeout: Duration,
     hung_after: Duration,
+    /// Whether only one generation is left behind at a time.
+    renews_once: bool,
     /// Only on Citus.
     pub(super) workers: Option<Arc<Workers>>,
 }
@@ -99,12 +101,14 @@ pub(super) struct Generation {
     connections: r2d2::Pool<Manager>,
     threads: Threads,
     queue: Arc<Mutex<Queue<Job>>>,
+    /// The queue of the generation before, as long as work of it hangs.
+    left_behind: Weak<Mutex<Queue<Job>>>,
 }
 
 type Job = Box<dyn FnOnce() + Send>;
 
 impl Generation {
-    fn new(url: &DatabaseUrl, size: u32) -> Arc<Generation> {
+    fn new(url: &DatabaseUrl, size: u32, left_behind: Weak<Mutex<Queue<Job>>>) -> Arc<Generation> {
         let connections = r2d2::Pool::builder()
             .max_size(size)
             .min_idle(Some(1))
@@ -112,7 +116,7 @@ impl Generation {
             .connection_timeout(2 * CONNECT_PAUSE)
             .build_unchecked(Manager(url.clone()));
         let queue = Arc::new(Mutex::new(Queue::new(size as usize)));
-        Arc::new(Generation { connections, threads: Threads::new(size), queue })
+        Arc::new(Generation { connections, threads: Threads::new(size), queue, left_behind })
     }
 
     /// Queues a job, and wakes a thread if a connection is free for it.
@@ -142,23 +146,23 @@ fn work_off(queue: &Mutex<Queue<Job>>, mut next: Option<(Ticket, Job)>) {
 
 impl Pool {
     pub(super) fn new(url: &DatabaseUrl, size: u32, timeout: Duration) -> Pool {
-        let current = Arc::new(Mutex::new(Generation::new(url, size)));
+        let current = Arc::new(Mutex::new(Generation::new(url, size, Weak::new())));
         let hung_after = if matches!(url, DatabaseUrl::Postgres(_)) { HUNG_AFTER } else { Duration::MAX };
-        Pool { current, url: url.clone(), timeout, hung_after, workers: None }
+        Pool { current, url: url.clone(), timeout, hung_after, renews_once: false, workers: None }
     }
 
-    /// The same pool, with the workers of Citus if there are any. New connections would hang on a frozen worker as the old ones do.
-    pub(super) fn with(self, workers: Option<Arc<Workers>>) -> Pool {
-        let hung_after = if workers.is_some() { Duration::MAX } else { self.hung_after };
-        Pool { hung_after, workers, ..self }
+    /// The same pool for Citus. New connections hang on a frozen worker as the old ones do, and must not use up those of the coordinator.
+    pub(super) fn on_citus(self, workers: Option<Arc<Workers>>) -> Pool {
+        Pool { renews_once: true, workers, ..self }
     }
 
     /// The generation for new work: a new one, if work of the last one hangs.
     fn generation(&self) -> Arc<Generation> {
         let mut current = lock(&self.current);
-        if lock(&current.queue).longest_run() > self.hung_after {
+        let may_renew = !self.renews_once || current.left_behind.strong_count() == 0;
+        if may_renew && lock(&current.queue).longest_run() > self.hung_after {
             log::warn!("the database has not answered for {:?}; the pool makes new connections", self.hung_after);
-            *current = Generation::new(&self.url, current.connections.max_size());
+            *current = Generation::new(&self.url, current.connections.max_size(), Arc::downgrade(&current.queue));
         }
         Arc::clone(&current)
     }
@@ -218,7 +222,7 @@ impl Pool {
     /// Its connections at this moment.
     #[must_use]
     pub fn usage(&self) -> Usage {
-        let connections = lock(&self.current).connections.clone();
+        let connections = self.generation().connections.clone();
         let state = connections.state();
         Usage { max: connections.max_size(), open: state.connections, idle: state.idle_connections }
     }
@@ -325,6 +329,20 @@ mod tests {
         pool.run_in(Lane::Reads, "acme", Db::now)
             .await
             .expect("the one old connection still hangs, and a new one answers");
+    }
+
+    #[actix_web::test]
+    async fn on_citus_only_one_generation_is_left_behind() {
+        let home = tempfile::tempdir().unwrap();
+        let pool = Pool::single(&DatabaseUrl::Sqlite(home.path().join("orders.db")), Duration::from_secs(2));
+        let pool = Pool { hung_after: Duration::ZERO, ..pool.on_citus(None) };
+        let mut frozen = Vec::new();
+        for is_begun in [true, true, false] {
+            let (never, answer) = std::sync::mpsc::channel::<()>();
+            frozen.push(never);
+            let hung = pool.run(move |_| Ok(answer.recv())).await;
+            assert_eq!(matches!(hung, Err(Fault::Unanswered)), is_begun, "{hung:?}");
+        }
     }
 
     #[actix_web::test]

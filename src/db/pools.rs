@@ -68,7 +68,10 @@ impl Pools {
 
     fn on(db: &Db, url: &DatabaseUrl, size: u32, timeout: Duration) -> Pools {
         let workers = matches!(db, Db::Citus(_)).then(|| Arc::new(Workers::new(url, size, timeout)));
-        let pool = |size| Pool::new(url, size, timeout).with(workers.clone());
+        let pool = |size| {
+            let pool = Pool::new(url, size, timeout);
+            if workers.is_some() { pool.on_citus(workers.clone()) } else { pool }
+        };
         let reads = pool(size);
         let writes = if matches!(db, Db::Postgres(_)) { reads.clone() } else { pool(1) };
         Pools { reads, writes, serving: None }
@@ -86,6 +89,9 @@ impl Pools {
     pub fn background(&self, url: &DatabaseUrl) -> Pool {
         match url {
             DatabaseUrl::Sqlite(_) => self.writes.clone(),
+            DatabaseUrl::Postgres(_) if self.writes.workers.is_some() => {
+                Pool::single(url, self.writes.timeout).on_citus(None)
+            }
             DatabaseUrl::Postgres(_) => Pool::single(url, self.writes.timeout),
         }
     }

@@ -106,7 +106,10 @@ impl Workers {
     }
 
     fn pool(&self, name: &str, size: u32) -> Pool {
-        lock(&self.pools).entry(name.to_owned()).or_insert_with(|| Pool::new(&self.url, size, self.timeout)).clone()
+        lock(&self.pools)
+            .entry(name.to_owned())
+            .or_insert_with(|| Pool::new(&self.url, size, self.timeout).on_citus(None))
+            .clone()
     }
 
     /// The worker of a tenant.
