@@ -69,13 +69,15 @@ pub(super) fn end(
     Ok(())
 }
 
-/// The newest hundred attempts of each of these messages, oldest first. A misconfigured connection is tried without end.
+/// The newest attempts of each of these messages, oldest first: 100 of one, and 500 of all together. A misconfigured connection is tried
+/// without end.
 pub fn of_messages(db: &mut Db, tenant_id: &str, message_ids: &[String]) -> Result<Vec<Attempt>, Fault> {
+    let each = (500 / i32::try_from(message_ids.len().max(1)).unwrap_or(i32::MAX)).clamp(1, 100);
     let its_message = outbox::tenant_id.eq(attempts::tenant_id).and(outbox::message_id.eq(attempts::message_id));
     let rows = on_db!(db, conn => attempts::table
         .inner_join(outbox::table.on(its_message))
         .filter(outbox::message_id.eq_any(message_ids))
-        .filter(attempts::number.gt(outbox::attempts - 100))
+        .filter(attempts::number.gt(outbox::attempts - each))
         .filter(attempts::tenant_id.eq(tenant_id))
         .filter(attempts::message_id.eq_any(message_ids))
         .order((attempts::message_id, attempts::number))

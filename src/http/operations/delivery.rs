@@ -74,7 +74,7 @@ pub struct ErpDelivery {
     /// When it is tried next, while it waits: at its own time, or when the connection's pause is over.
     #[schema(format = DateTime, required)]
     next_attempt_at: Option<String>,
-    /// The newest 100 attempts, the oldest first.
+    /// The newest 100 attempts, the oldest first. The operations of a page share 500.
     attempts: Vec<AttemptView>,
 }
 
@@ -89,7 +89,7 @@ pub struct MessageDelivery {
     /// When it is tried next, while it waits: at its own time, or when the connection's pause is over.
     #[schema(format = DateTime, required)]
     next_attempt_at: Option<String>,
-    /// The newest 100 attempts, the oldest first.
+    /// The newest 100 attempts, the oldest first. The operations of a page share 500.
     attempts: Vec<AttemptView>,
 }
 

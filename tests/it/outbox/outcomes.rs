@@ -28,6 +28,9 @@ on_both_databases! {
     async fn an_operation_tells_its_newest_hundred_attempts(world: World) {
         let shop = world.shop();
         let (_, operation_id) = create(&shop, "1").await;
+        for number in 2..=10 {
+            create(&shop, &number.to_string()).await;
+        }
         world.database().execute(
             "WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 150) \
              INSERT INTO attempts (tenant_id, message_id, number, started_at, trace_id) \
@@ -35,6 +38,7 @@ on_both_databases! {
         );
         let attempts = operation(&shop, &operation_id).await["erp"]["attempts"].take();
         assert_eq!((attempts.as_array().map(Vec::len), &attempts[0]["number"]), (Some(100), &json!(51)));
+        assert_eq!(shop.get("/v1/operations").await.expect(200).text().matches("startedAt").count(), 500);
     }
 
     async fn each_order_of_the_largest_batch_gets_its_own_name_at_the_erp(world: World) {
