@@ -32,13 +32,22 @@ impl Shares {
 
     /// As [`Shares::take`], `count` at once.
     pub async fn take_many(&self, tenant_id: &str, count: usize) -> Share {
-        let count = u32::try_from(count.min(self.each)).unwrap_or(u32::MAX);
+        let count = self.at_most_all(count);
         Share(self.of(tenant_id).acquire_many_owned(count).await.expect("the semaphore is never closed"))
     }
 
     /// Takes one where the tenant has not all of its own.
     pub fn try_take(&self, tenant_id: &str) -> Option<Share> {
-        self.of(tenant_id).try_acquire_owned().ok().map(Share)
+        self.try_take_many(tenant_id, 1)
+    }
+
+    /// As [`Shares::try_take`], `count` at once.
+    pub fn try_take_many(&self, tenant_id: &str, count: usize) -> Option<Share> {
+        self.of(tenant_id).try_acquire_many_owned(self.at_most_all(count)).ok().map(Share)
+    }
+
+    fn at_most_all(&self, count: usize) -> u32 {
+        u32::try_from(count.min(self.each)).unwrap_or(u32::MAX)
     }
 
     fn of(&self, tenant_id: &str) -> Arc<Semaphore> {
@@ -62,6 +71,7 @@ mod tests {
         let _others = shares.take_many("other", 2).await;
         assert!(shares.try_take("other").is_none());
         drop(first);
+        assert!(shares.try_take_many("greedy", 9).is_none() && shares.try_take_many("third", 9).is_some());
         assert!(shares.try_take("greedy").is_some());
     }
 }

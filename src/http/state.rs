@@ -55,7 +55,7 @@ pub struct AppState {
     bodies: Shares,
     /// Its requests that may wait for one of `bodies`. Each takes a connection.
     waiting_bodies: Shares,
-    /// The large answers that a tenant may have on their way at a time.
+    /// The large answers that a tenant may have on their way at a time. One counts once for each mebibyte.
     answers: Shares,
     /// The pages of the desk that are made for a tenant at a time. A large one keeps an HTTP worker busy.
     pub pages: Shares,
@@ -189,10 +189,12 @@ impl AppState {
     /// # Errors
     /// 429 `RateLimited` when the tenant has too many that nobody reads.
     pub fn hand_out(&self, tenant_id: &str, answer: HttpResponse) -> Result<HttpResponse, Problem> {
-        if matches!(answer.body().size(), BodySize::None | BodySize::Sized(..=LARGE)) {
-            return Ok(answer);
-        }
-        let share = self.answers.try_take(tenant_id);
+        let megabytes = match answer.body().size() {
+            BodySize::None | BodySize::Sized(..=LARGE) => return Ok(answer),
+            BodySize::Sized(bytes) => usize::try_from(bytes.div_ceil(1024 * 1024)).unwrap_or(usize::MAX),
+            BodySize::Stream => 1,
+        };
+        let share = self.answers.try_take_many(tenant_id, megabytes);
         let share = share.ok_or_else(|| too_much("Too many large answers to this tenant are not read yet."))?;
         Ok(answer.map_body(|_, body| outgoing::held(body, share)))
     }
