@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::access::RequestNotes;
 use super::answer::ProblemError;
 use super::caller::{KeyOwner, refuse};
-use super::state::{AppState, LARGE};
+use super::state::AppState;
 use super::trace_id::TraceId;
 use super::{body, path, prefer};
 use crate::command::{Command, CommandRequest};
@@ -65,8 +65,11 @@ async fn submit<C: Command + Clone>(
 ) -> Result<Answer, Problem> {
     let share = state.admit_body(&caller.0.tenant_id, request).await?;
     let body = body::read(request, payload, state.config.max_body, state.config.body_timeout).await?;
-    // Until the command has its answer the body is in memory. One that came in chunks counted as large, and may not be.
-    let _share = share.filter(|_| body.len() as u64 > LARGE || body::declared_length(request.headers()).is_some());
+    // Until the command has its answer the body is in memory.
+    let _share = match body::declared_length(request.headers()) {
+        Some(_) => share,
+        None => state.weigh_body(&caller.0.tenant_id, body.len() as u64, share),
+    };
     let [if_match, if_none_match] = [IF_MATCH, IF_NONE_MATCH].map(|name| header_text(request, name));
     let trace_id = TraceId::of(request).as_str().to_owned();
     let parameters = path::params(request)?;

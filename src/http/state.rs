@@ -184,6 +184,15 @@ impl AppState {
         share.map(Some).map_err(|_| too_many())
     }
 
+    /// The share of a body that came in chunks, now that its size is known. It has counted as `large`.
+    pub(super) fn weigh_body(&self, tenant_id: &str, bytes: u64, large: Option<Share>) -> Option<Share> {
+        match bytes {
+            ..=USUAL => None,
+            _ if bytes <= LARGE => self.medium_bodies.try_take(tenant_id).or(large),
+            _ => large,
+        }
+    }
+
     /// Gives an answer to a client of a tenant. A large one counts until the client has read it.
     ///
     /// # Errors
