@@ -9,6 +9,7 @@ use super::cases::{Case, Found};
 use super::door::{Visit, go_to, html, own_path};
 use super::frame::{Frame, with_done};
 use super::words::{Moment, span};
+use crate::db::{Db, Fault};
 use crate::erp::Gateways;
 use crate::outbox::stuck;
 use crate::problem::Problem;
@@ -103,12 +104,12 @@ impl Preview {
 
 /// `GET /desk/stuck`.
 pub async fn show(visit: Visit) -> Result<HttpResponse, Problem> {
-    let (frame, cases) = matching(&visit).await?;
-    let sent = if visit.field("cause").is_empty() {
-        visit.look(|db, tenant_id| delivery::stuck(db, tenant_id, None, LIMIT)).await?.1
-    } else {
-        Vec::new()
-    };
+    let of_shops = if visit.field("cause").is_empty() { LIMIT } else { 0 };
+    // One look for both: between two, hundreds of requests would wait with their cases in memory.
+    let both =
+        visit.look(move |db, tenant_id| Ok((find(db, tenant_id)?, delivery::stuck(db, tenant_id, None, of_shops)?)));
+    let (frame, (found, sent)) = both.await?;
+    let cases = matching(&visit, found);
     let shown = i64::try_from(cases.len() + sent.len()).unwrap_or(LIMIT);
     let mut groups: Vec<(String, Vec<Case>)> = Vec::new();
     for case in cases {
@@ -143,8 +144,8 @@ pub async fn show(visit: Visit) -> Result<HttpResponse, Problem> {
 
 /// `GET /desk/stuck/retry`: what would be tried again, before it is.
 pub async fn preview(visit: Visit) -> Result<HttpResponse, Problem> {
-    let (frame, cases) = matching(&visit).await?;
-    let (safe, unsafe_ones) = cases.into_iter().partition(|case| case.verdict.is_safe());
+    let (frame, found) = visit.look(find).await?;
+    let (safe, unsafe_ones) = matching(&visit, found).into_iter().partition(|case| case.verdict.is_safe());
     let back = own_path(visit.field("back")).to_owned();
     Ok(html(&Preview { frame, cause: visit.field("cause").to_owned(), safe, unsafe_ones, back }))
 }
@@ -152,9 +153,13 @@ pub async fn preview(visit: Visit) -> Result<HttpResponse, Problem> {
 /// `POST /desk/stuck/retry`: tries everything again that matches and is safe, each as a command of its own. Two clicks have the same
 /// keys, and so one effect.
 pub async fn retry(visit: Visit) -> Result<HttpResponse, Problem> {
-    let (_, cases) = matching(&visit).await?;
-    for case in cases.iter().filter(|case| case.verdict.is_safe()) {
-        let operation_id = &case.stuck.operation_id;
+    let (_, found) = visit.look(find).await?;
+    let safe: Vec<String> = matching(&visit, found)
+        .iter()
+        .filter(|case| case.verdict.is_safe())
+        .map(|case| case.stuck.operation_id.clone())
+        .collect();
+    for operation_id in &safe {
         let key = format!("{}.{operation_id}", visit.field("key"));
         let tried = act::submit_retry(&visit, operation_id, &key).await;
         // Somebody else may have decided meanwhile.
@@ -167,17 +172,16 @@ pub async fn retry(visit: Visit) -> Result<HttpResponse, Problem> {
     Ok(go_to(&with_done("/desk/stuck", "bulk")))
 }
 
+fn find(db: &mut Db, tenant_id: &str) -> Result<Found, Fault> {
+    let stuck = stuck::list(db, tenant_id, None, LIMIT)?;
+    Found::read(db, tenant_id, stuck)
+}
+
 /// What waits, of one cause where the address names one.
-async fn matching(visit: &Visit) -> Result<(Frame, Vec<Case>), Problem> {
-    let (frame, found) = visit
-        .look(|db, tenant_id| {
-            let stuck = stuck::list(db, tenant_id, None, LIMIT)?;
-            Found::read(db, tenant_id, stuck)
-        })
-        .await?;
+fn matching(visit: &Visit, found: Found) -> Vec<Case> {
     let gateways = visit.request.app_data::<web::Data<Gateways>>().expect("the app is built with them");
     let mut cases = found.judge(gateways);
     let cause = visit.field("cause");
     cases.retain(|case| cause.is_empty() || case.cause.trim() == cause);
-    Ok((frame, cases))
+    cases
 }
