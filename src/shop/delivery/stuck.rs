@@ -18,6 +18,12 @@ use crate::shop::Shop;
 /// The advice in each reason that a person can end by taking the order as it is.
 pub const TAKE_IT: &str = "If it is to be delivered, take it.";
 
+/// The most reasons that are read for a page, and the bytes after which an order gets no further one.
+const MOST_REASONS: (u16, usize) = (2_000, 4_000);
+
+/// What stands in the place of the rest.
+const MORE: &str = "More may wait than fits here: compare the order with the shop.";
+
 /// What people know an order by.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -210,15 +216,23 @@ fn reasons(db: &mut Db, tenant_id: &str, of: &[Row]) -> Result<HashMap<(String, 
         .filter(is_stuck())
         .filter(deliveries::external_order_id.eq_any(ids))
         .order((deliveries::updated_at, deliveries::delivery_id))
+        .limit(MOST_REASONS.0.into())
         .select((deliveries::channel, deliveries::external_order_id, deliveries::reason)))
         .load(conn))?;
+    if found.len() == usize::from(MOST_REASONS.0) {
+        let last_alone = |(_, _, channel, id, reason, ..): &Row| {
+            Some(((channel.clone(), id.clone()?), format!("{} {MORE}", reason.as_ref()?)))
+        };
+        return Ok(of.iter().filter_map(last_alone).collect());
+    }
     let mut reasons: HashMap<(String, String), String> = HashMap::new();
     for (channel, id, reason) in found {
         let words = reasons.entry((channel, id.unwrap_or_default())).or_default();
-        if !words.is_empty() {
-            words.push(' ');
+        if words.len() < MOST_REASONS.1 {
+            words.extend([if words.is_empty() { "" } else { " " }, &reason.unwrap_or_default()]);
+        } else if !words.ends_with(MORE) {
+            words.extend([" ", MORE]);
         }
-        words.push_str(&reason.unwrap_or_default());
     }
     Ok(reasons)
 }

@@ -57,6 +57,21 @@ on_both_databases! {
         assert_eq!(reasons(&world), Vec::<String>::new());
     }
 
+    async fn the_line_of_an_order_has_an_end_and_says_so(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        send(&world, &shop, &order("23a", json!({"line_items": [], "shipping_lines": []}))).await;
+        for copies in [200, 2_000] {
+            world.database().execute(&format!(
+                "WITH RECURSIVE numbers (n) AS (SELECT {copies} UNION ALL SELECT n + 1 FROM numbers WHERE n < 2 * {copies}) \
+                 INSERT INTO deliveries (tenant_id, delivery_id, channel, external_order_id, modified_at, topic, body, state, reason, received_at, updated_at) \
+                 SELECT tenant_id, delivery_id || n, channel, external_order_id, modified_at, 'refund', '', state, reason, received_at, updated_at \
+                 FROM deliveries, numbers WHERE topic <> 'refund'"
+            ));
+            let page = world.caller(TENANT, "anna", DESK).get("/v1/stuck").await.expect(200).text();
+            assert!(page.len() < 8_000 && page.matches("More may wait").count() == 1, "{page}");
+        }
+    }
+
     /// It takes many minutes where each refund reads the currency anew.
     async fn a_long_text_is_read_once_for_all_refunds(world: World) {
         let shop = Woo::connect(&world, &[]).await;
