@@ -157,7 +157,7 @@ pub struct Hour {
     pub orders: i64,
 }
 
-/// How many orders came in since a moment, by channel and hour.
+/// How many orders came in since a moment, by channel and hour: the 10,000 busiest, because a client names channels freely.
 pub fn hours(db: &mut Db, tenant_id: &str, since: db::Instant) -> Result<Vec<Hour>, Fault> {
     let hour = match db {
         Db::Postgres(_) | Db::Citus(_) => "to_char(created_at, 'YYYY-MM-DD HH24')",
@@ -166,12 +166,12 @@ pub fn hours(db: &mut Db, tenant_id: &str, since: db::Instant) -> Result<Vec<Hou
     let text = format!("SELECT channel, {hour} AS begins, count(*) AS orders FROM orders WHERE tenant_id = ");
     let found = match db {
         Db::Postgres(postgres) | Db::Citus(postgres) => {
-            diesel::sql_query(text + "$1 AND created_at >= $2 GROUP BY 1, 2")
+            diesel::sql_query(text + "$1 AND created_at >= $2 GROUP BY 1, 2 ORDER BY 3 DESC LIMIT 10000")
                 .bind::<Text, _>(tenant_id)
                 .bind::<Timestamp, _>(since)
                 .load(postgres.connection())
         }
-        Db::Sqlite(conn) => diesel::sql_query(text + "? AND created_at >= ? GROUP BY 1, 2")
+        Db::Sqlite(conn) => diesel::sql_query(text + "? AND created_at >= ? GROUP BY 1, 2 ORDER BY 3 DESC LIMIT 10000")
             .bind::<Text, _>(tenant_id)
             .bind::<Timestamp, _>(since)
             .load(conn),

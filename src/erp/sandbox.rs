@@ -22,6 +22,9 @@ const DOWN_FOR: i32 = 3;
 /// How long an order with the fault `slow` takes.
 const SLOW: Duration = Duration::from_secs(3);
 
+/// With so many orders the sandboxes begin anew, as at a restart.
+const MAX_ORDERS: usize = 100_000;
+
 /// The orders of every tenant: by tenant and reference, whether it is cancelled.
 type Orders = Arc<Mutex<HashMap<(String, String), bool>>>;
 
@@ -92,6 +95,9 @@ impl Sandbox {
 
     fn store(&self, delivery: &Outgoing) -> Receipt {
         let mut orders = self.orders.lock().unwrap_or_else(PoisonError::into_inner);
+        if orders.len() >= MAX_ORDERS {
+            orders.clear();
+        }
         let known = orders.insert(self.key(delivery), false).is_some();
         let number = Some(number_of(delivery));
         if known { Receipt::already_there(number) } else { Receipt::created(number) }

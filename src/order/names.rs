@@ -83,7 +83,7 @@ const BY_SHOP_ID: &str = "WITH RECURSIVE known (channel) AS ( \
         SELECT (SELECT MIN(channel) FROM orders WHERE tenant_id = $1 AND channel > known.channel) FROM known \
         WHERE known.channel IS NOT NULL \
     ) \
-    SELECT order_id FROM known JOIN orders USING (channel) WHERE tenant_id = $1 AND external_order_id = $2";
+    SELECT order_id FROM known JOIN orders USING (channel) WHERE tenant_id = $1 AND external_order_id = $2 LIMIT 1000";
 
 /// What [`BY_SHOP_ID`] finds.
 #[derive(QueryableByName)]
@@ -92,7 +92,7 @@ struct Found {
     order_id: String,
 }
 
-/// The ids of the orders with this id of the shop, one a channel.
+/// The ids of the orders with this id of the shop, one a channel, and 1,000 at most.
 pub fn by_shop_id(db: &mut Db, tenant_id: &str, external_order_id: &str) -> Result<Vec<String>, Fault> {
     let found: Vec<Found> = on_db!(db, conn => sql_query(BY_SHOP_ID)
         .bind::<Text, _>(tenant_id)

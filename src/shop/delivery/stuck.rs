@@ -6,7 +6,7 @@ use std::time::Duration;
 use diesel::dsl::{count_star, min, sql};
 use diesel::expression::SqlLiteral;
 use diesel::prelude::*;
-use diesel::sql_types::Bool;
+use diesel::sql_types::{BigInt, Bool};
 use serde::{Deserialize, Serialize};
 
 use super::{DeliveryState, REFUND, TAKEN, is_stuck};
@@ -125,16 +125,15 @@ pub fn tally(db: &mut Db, tenant_id: &str) -> Result<(i64, Option<db::Instant>),
 
 /// How many of these orders wait only because of refunds.
 pub fn only_refunds(db: &mut Db, tenant_id: &str) -> Result<i64, Fault> {
-    let found: Vec<(String, Option<String>, bool)> = on_db!(db, conn => deliveries::table
+    let found: Vec<i64> = on_db!(db, conn => deliveries::table
         .filter(deliveries::tenant_id.eq(tenant_id))
         .filter(is_stuck())
-        .select((deliveries::channel, deliveries::external_order_id, deliveries::topic.eq(REFUND)))
+        .group_by((deliveries::channel, deliveries::external_order_id))
+        .having(sql::<Bool>(&format!("count(*) FILTER (WHERE deliveries.topic <> '{REFUND}') = 0")))
+        .select(sql::<BigInt>("count(*) OVER ()"))
+        .limit(1)
         .load(conn))?;
-    let mut orders = HashMap::new();
-    for (channel, id, is_refund) in found {
-        *orders.entry((channel, id)).or_insert(true) &= is_refund;
-    }
-    Ok(orders.into_values().map(i64::from).sum())
+    Ok(found.into_iter().sum())
 }
 
 /// What people are shown of an order that waits for them. The bodies are not: they may be large, and there may be many.
