@@ -86,7 +86,7 @@ where
     A: Future<Output = Result<HttpResponse, Problem>> + 'static,
 {
     web::get().to(move |request: HttpRequest, state: web::Data<AppState>| async move {
-        let fields = fields_of(request.query_string().as_bytes());
+        let fields = async { fields_of(request.query_string().as_bytes()) };
         finish(&request, enter(&request, state, fields, answer).await)
     })
 }
@@ -97,8 +97,11 @@ where
     A: Future<Output = Result<HttpResponse, Problem>> + 'static,
 {
     web::post().to(move |request: HttpRequest, payload: web::Payload, state: web::Data<AppState>| async move {
-        let fields = read_form(&request, payload, &state).await;
-        finish(&request, enter(&request, state, fields, answer).await)
+        if let Err(problem) = is_own(&request) {
+            return finish(&request, Err(problem));
+        }
+        let fields = read_form(&request, payload, &state, MAX_FORM);
+        finish(&request, enter(&request, state.clone(), fields, answer).await)
     })
 }
 
@@ -106,13 +109,12 @@ where
 async fn enter<A>(
     request: &HttpRequest,
     state: web::Data<AppState>,
-    fields: Result<Vec<(String, String)>, Problem>,
+    fields: impl Future<Output = Result<Vec<(String, String)>, Problem>>,
     answer: fn(Visit) -> A,
 ) -> Result<HttpResponse, Problem>
 where
     A: Future<Output = Result<HttpResponse, Problem>> + 'static,
 {
-    let fields = fields?;
     let Some(who) = signed_in(request, &state).await? else {
         let path = request.uri().path_and_query().map_or("/desk", |path| path.as_str());
         let back = utf8_percent_encode(own_path(path), NON_ALPHANUMERIC);
@@ -121,6 +123,9 @@ where
     may_look(&who)?;
     crate::http::caller_is(request, &who);
     state.limit.count(&who)?;
+    // Only now: the form of a stranger takes no memory.
+    let _share = state.admit_body(&who.tenant_id, request).await?;
+    let fields = fields.await?;
     // No text of a database holds what is refused here; PostgreSQL would refuse the whole query, as if it were broken.
     path::params(request)?;
     if fields.iter().any(|(_, value)| value.contains('\0')) {
@@ -155,9 +160,10 @@ pub async fn read_form(
     request: &HttpRequest,
     payload: web::Payload,
     state: &AppState,
+    max_bytes: usize,
 ) -> Result<Vec<(String, String)>, Problem> {
     is_own(request)?;
-    match tokio::time::timeout(state.config.body_timeout, payload.to_bytes_limited(MAX_FORM)).await {
+    match tokio::time::timeout(state.config.body_timeout, payload.to_bytes_limited(max_bytes)).await {
         Ok(Ok(Ok(form))) if request.content_type() == "application/x-www-form-urlencoded" => fields_of(&form),
         Ok(_) => Err(Problem::new(Code::MalformedRequest, "The form cannot be read.")),
         Err(_) => Err(Problem::new(Code::RequestTimeout, "The form did not arrive in time.")),

@@ -11,6 +11,9 @@ use crate::http::AppState;
 use crate::http::trace_id::TraceId;
 use crate::problem::{Code, Problem};
 
+/// The most bytes of a form that anybody may send: a key, and the address to go back to.
+const MAX_FORM: usize = 4 * 1024;
+
 #[derive(Template)]
 #[template(path = "sign_in.html")]
 struct Page<'a> {
@@ -37,7 +40,7 @@ pub async fn show(request: HttpRequest) -> HttpResponse {
 
 /// `POST /desk/sign-in`.
 pub async fn sign_in(request: HttpRequest, payload: web::Payload, state: web::Data<AppState>) -> HttpResponse {
-    let fields = match read_form(&request, payload, &state).await {
+    let fields = match read_form(&request, payload, &state, MAX_FORM).await {
         Ok(fields) => fields,
         Err(problem) => return finish(&request, Err(problem)),
     };
@@ -84,7 +87,7 @@ async fn close(state: &AppState, token: String) -> Result<(), Fault> {
 
 /// `POST /desk/sign-out`.
 pub async fn sign_out(request: HttpRequest, payload: web::Payload, state: web::Data<AppState>) -> HttpResponse {
-    if let Err(problem) = read_form(&request, payload, &state).await {
+    if let Err(problem) = read_form(&request, payload, &state, MAX_FORM).await {
         return finish(&request, Err(problem));
     }
     if let Some(token) = token(&request)

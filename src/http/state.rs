@@ -172,7 +172,7 @@ impl AppState {
     ///
     /// # Errors
     /// 429 `RateLimited` when others of the tenant took too long, or too many wait.
-    pub(super) async fn admit_body(&self, tenant_id: &str, request: &HttpRequest) -> Result<Option<Share>, Problem> {
+    pub async fn admit_body(&self, tenant_id: &str, request: &HttpRequest) -> Result<Option<Share>, Problem> {
         let too_many = || too_much("Too many large bodies of this tenant are on their way.");
         let (shares, _waiting) = match body::declared_length(request.headers()) {
             None if !request.headers().contains_key(TRANSFER_ENCODING) => return Ok(None),

@@ -72,6 +72,12 @@ on_both_databases! {
         assert_eq!(status(&last, &last_cookie).await, 303);
     }
 
+    async fn a_stranger_gets_no_large_form_read(world: World) {
+        let (browser, long) = (world.stranger(), "x".repeat(20_000));
+        ask(&browser, Method::POST, "/desk/sign-in", "", &[("key", &long[..5_000])]).await.expect(400);
+        ask(&browser, Method::POST, "/desk/stuck/retry", "", &[("key", &long)]).await.expect(303);
+    }
+
     async fn the_limit_of_a_client_counts_at_the_desk_and_sign_ins_have_one_of_their_own(world: World) {
         world.restart(&[("ORDERS_RATE_LIMIT", "3")]).await;
         let (browser, cookie) = signed_in(&world, LOOK).await;
