@@ -5,17 +5,23 @@ use percent_encoding::percent_decode_str;
 
 use crate::problem::{Code, Problem};
 
+/// The most bytes of a path, decoded: twice the longest name that the service takes. PostgreSQL cannot index 2,700.
+const MAX_PATH: usize = 2 * 1024;
+
 /// The decoded parameters of the path.
 ///
 /// # Errors
 /// 400 `MalformedRequest` for percent-escapes that are not UTF-8, in which the router would see the same replacement
-/// character for different bytes, and for U+0000, which no text of the database can hold.
+/// character for different bytes, and for what the database cannot hold: U+0000, or more than 2 KiB.
 pub fn params(request: &HttpRequest) -> Result<Vec<(String, String)>, Problem> {
     let path = percent_decode_str(request.uri().path())
         .decode_utf8()
         .map_err(|_| malformed("The path holds percent-escapes that are not UTF-8."))?;
     if path.contains('\0') {
         return Err(malformed("The path holds the character U+0000."));
+    }
+    if path.len() > MAX_PATH {
+        return Err(malformed("The path is longer than any that exists. Check the id in it."));
     }
     // The router has decoded all but the escapes of '%', '/' and '+', which would have changed the path.
     let decoded = |value| percent_decode_str(value).decode_utf8_lossy().into_owned();
@@ -68,7 +74,7 @@ mod tests {
 
     #[actix_web::test]
     async fn what_is_not_text_is_malformed_and_never_replaced() {
-        for path in ["/stock/%FF", "/stock/%C4", "/stock/a%00b"] {
+        for path in ["/stock/%FF", "/stock/%C4", "/stock/a%00b", &format!("/stock/{}", "a".repeat(3_000))] {
             assert_eq!(answer(path).await, (400, "MalformedRequest".to_owned()), "{path}");
         }
     }
