@@ -8,7 +8,7 @@ mod number;
 mod parse;
 
 pub use number::Number;
-pub use parse::{MAX_LEVELS, Malformed, parse, parse_answer};
+pub use parse::{MAX_LEVELS, Malformed, parse, parse_answer, parse_up_to};
 
 use std::borrow::Cow;
 use std::fmt;

@@ -218,6 +218,7 @@ impl Task<'_> {
         let mut reason = None;
         if prior.order.is_none() {
             reason = self.begin(snapshot, &prior, counts).await?;
+            drop(prior);
             prior = self.prior().await?;
         }
         let Some((row, order)) = prior.order.as_ref().filter(|_| counts && reason.is_none()) else {

@@ -54,7 +54,8 @@ pub fn parse_answer(text: &str) -> Result<Json, Malformed> {
     parse_up_to(text.as_bytes(), 200_000)
 }
 
-fn parse_up_to(bytes: &[u8], max_values: usize) -> Result<Json, Malformed> {
+/// As [`parse`], for a text with at most so many values.
+pub fn parse_up_to(bytes: &[u8], max_values: usize) -> Result<Json, Malformed> {
     let text = str::from_utf8(bytes).map_err(|error| {
         let valid = String::from_utf8_lossy(&bytes[..error.valid_up_to()]);
         malformed_at(&valid, valid.len(), "this byte is not valid UTF-8; send the body in UTF-8")
@@ -260,7 +261,7 @@ fn malformed_at(text: &str, at: usize, problem: impl Into<String>) -> Malformed 
 
 /// A vector begins with room for four. Nested lists of one would take four times the memory that they need.
 fn tight<T>(mut values: Vec<T>) -> Vec<T> {
-    if values.len() == 1 {
+    if values.len() < 3 {
         values.shrink_to_fit();
     }
     values

@@ -49,10 +49,16 @@ const RESTORED: &str = "order.restored";
 /// How fast the clock of a shop may be. Within that, its dates still tell which of two deliveries is the newer one.
 const FAST_CLOCK: TimeDelta = TimeDelta::minutes(5);
 
+/// Reads what a shop sent. The inbox has three of these in memory for each shop, so each may have 100,000 values: a megabyte of a real
+/// order has fewer.
+fn parse(delivery: &Delivery) -> Result<Json, json::Malformed> {
+    json::parse_up_to(delivery.body.as_bytes(), 100_000)
+}
+
 /// Writes down which order a delivery is about and how new it is, so that it is found by that. What tells no date, such as a
 /// deletion, or one in the future, is as new as its arrival: else nothing would be newer than it for years.
 pub fn label(delivery: &mut Delivery) {
-    let Ok(body) = json::parse(delivery.body.as_bytes()) else { return };
+    let Ok(body) = parse(delivery) else { return };
     delivery.external_order_id = id(&body);
     // An order that comes back from the trash has the date from before.
     let is_dated = ![RESTORED, api::PRESENT].contains(&delivery.topic.as_str());
@@ -65,7 +71,7 @@ pub fn label(delivery: &mut Delivery) {
 /// in a shop whose clock is slow: the dates in the two orders tell.
 #[must_use]
 pub fn outdates(one: &Delivery, other: &Delivery) -> bool {
-    let date = |of: &Delivery| instant(&json::parse(of.body.as_bytes()).ok()?, "date_modified_gmt");
+    let date = |of: &Delivery| instant(&parse(of).ok()?, "date_modified_gmt");
     let is_later_change = || other.received_at > one.received_at && date(one).is_some_and(|at| date(other) >= Some(at));
     // Our clock was put back between the two. A deletion has no date that could tell.
     let was_put_back = one.received_at > other.received_at + CLOCK_WAS_SET;
@@ -174,7 +180,7 @@ impl Snapshot {
         if !delivery.topic.starts_with("order.") {
             return Ok(None);
         }
-        let body = json::parse(delivery.body.as_bytes()).map_err(|error| format!("The shop sent no JSON: {error}"))?;
+        let body = parse(delivery).map_err(|error| format!("The shop sent no JSON: {error}"))?;
         if id(&body).is_none() {
             let words = body.text("message").unwrap_or("it has no id");
             return Err(format!(

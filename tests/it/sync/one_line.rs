@@ -72,6 +72,12 @@ on_both_databases! {
         }
     }
 
+    async fn an_order_of_countless_values_is_left_to_a_person(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        send(&world, &shop, &order("23a", json!({"plugin": vec![0; 100_000]}))).await;
+        assert!(world.count("orders") == 0 && reasons(&world).concat().contains("values"), "{:?}", reasons(&world));
+    }
+
     /// It takes many minutes where each refund reads the currency anew.
     async fn a_long_text_is_read_once_for_all_refunds(world: World) {
         let shop = Woo::connect(&world, &[]).await;
