@@ -166,7 +166,7 @@ crate::body! {
         amount: Option<Amount>,
         /// The tax on the discount.
         tax_amount: Option<Amount>,
-        /// The `lineId`s of the lines that it lowered.
+        /// The `lineId`s of the lines that it lowered. All discounts together name 20,000 at most.
         applies_to: List<Id, 0, MAX_LINES>,
     }
 

@@ -8,6 +8,9 @@ use crate::body::{Violations, code, valid};
 use crate::json::Json;
 use std::collections::{HashMap, HashSet};
 
+/// The most lines that all discounts name together. Each takes four bytes in a body, and a hundred in each command about the order.
+const MAX_DISCOUNTED: usize = 20_000;
+
 /// Adds the violations of all rules.
 pub(super) fn check(body: &Json, violations: &mut Violations) {
     let lines = body.get("items").and_then(Json::as_array).unwrap_or_default();
@@ -143,6 +146,12 @@ fn only_reductions_are_negative(lines: &[Json], violations: &mut Violations) {
 
 fn discounts_name_lines(body: &Json, ids: &LineIds, violations: &mut Violations) {
     let discounts = body.get("discounts").and_then(Json::as_array).unwrap_or_default();
+    let named: usize =
+        discounts.iter().filter_map(|discount| discount.get("appliesTo")?.as_array()).map(<[_]>::len).sum();
+    if named > MAX_DISCOUNTED {
+        let advice = format!("The discounts name more than {MAX_DISCOUNTED} lines together; leave `appliesTo` out.");
+        violations.add("/discounts", code::TOO_LONG, advice);
+    }
     for (index, discount) in discounts.iter().enumerate() {
         let applies_to = discount.get("appliesTo").and_then(Json::as_array).unwrap_or_default();
         for (place, id) in applies_to.iter().enumerate() {

@@ -27,6 +27,16 @@ fn an_order_names_its_customer_by_id_or_by_data() {
 }
 
 #[test]
+fn the_discounts_of_an_order_name_twenty_thousand_lines_at_most() {
+    let discount = serde_json::json!({"code": "X", "appliesTo": vec!["a"; 1_000]});
+    for (count, expected) in [(20, &NONE[..]), (21, &["/discounts TooLong"])] {
+        let order = serde_json::json!({"customerId": "c", "currency": "EUR", "discounts": vec![&discount; count],
+            "items": [{"lineId": "a", "sku": "A", "qty": 1}]});
+        assert_eq!(violations(&order.to_string()), expected);
+    }
+}
+
+#[test]
 fn a_product_needs_a_sku_or_a_name_and_other_lines_do_not() {
     assert_eq!(violations(&order_of_lines(r#"{"qty":1}"#)), ["/items/0/sku Required"]);
     assert_eq!(violations(&order_of_lines(r#"{"qty":1,"name":""}"#)), ["/items/0/sku Required"]);
