@@ -8,7 +8,7 @@ use super::{DecimalRule, Field, Kind, Member, Object, Presence, Rule, Sign, Viol
 use crate::json::Json;
 use crate::money::Currency;
 
-/// The longest member name, in characters, that a pointer repeats; a longer unknown name is reported at its object.
+/// The longest member name, in bytes, that a pointer repeats; a longer unknown name is reported at its object.
 const NAME_IN_POINTER: usize = 200;
 
 impl Object {
@@ -70,7 +70,7 @@ impl Walk<'_> {
         let advice = bag.map_or(String::new(), |bag| format!(" Data of your own goes into `{}`.", bag.name));
         let message = format!("This member is not known here. Known: {}.{advice}", known.join(", "));
         for name in names {
-            if name.chars().nth(NAME_IN_POINTER).is_some() {
+            if name.len() > NAME_IN_POINTER {
                 self.violation(code::UNKNOWN_MEMBER, "A member with a very long name is not known here; leave it out.");
             } else {
                 self.within(name, |walk| walk.violation(code::UNKNOWN_MEMBER, message.as_str()));

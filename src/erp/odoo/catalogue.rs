@@ -8,6 +8,7 @@ use serde_json::json;
 use super::api::Api;
 use super::options::Options;
 use super::{decimal, linked_id, linked_name};
+use crate::connection::outcome::shortened;
 use crate::erp::options::Named;
 use crate::erp::tax::{self, Tax};
 use crate::erp::units::{counts_pieces, odoo_name};
@@ -44,7 +45,7 @@ impl Catalogue {
         let taxes = api.search("account.tax", on_sales, &["name", "amount", "price_include"]).await?;
         let pricelists = api.search("product.pricelist", json!([]), &["name", "currency_id"]).await?;
         let tax = |row: &Json| {
-            let (id, name) = (value::id(row, &["id"])?, row.text("name")?.to_owned());
+            let (id, name) = (value::id(row, &["id"])?, shortened(row.text("name")?));
             let included = row.get("price_include").and_then(Json::as_bool).unwrap_or_default();
             Some(Tax { id, name, rate: decimal(row, "amount")?.normalize(), included })
         };

@@ -10,6 +10,7 @@ use rust_decimal::Decimal;
 use super::options::Options;
 use super::rest::{Fields, Rest};
 use super::{Shop, value};
+use crate::connection::outcome::shortened;
 use crate::db;
 use crate::erp::Failure;
 use crate::erp::options::Named;
@@ -187,7 +188,7 @@ impl Asking<'_> {
         ]);
         let rows = self.remembered("account.tax", "", domain, &["name", "rate"]).await?;
         let tax = |row: &Json| {
-            let (id, name) = (value::id(row, &["id"])?, row.text("name").unwrap_or_default().to_owned());
+            let (id, name) = (value::id(row, &["id"])?, shortened(row.text("name").unwrap_or_default()));
             let rate = (value::decimal(row, &["rate"])? * Decimal::ONE_HUNDRED).normalize();
             Some(Tax { id, name, rate, included: false })
         };
