@@ -70,8 +70,8 @@ on_both_databases! {
         connect(&world, TENANT, &erp, "lookup");
         world.database().execute("UPDATE outbox SET elsewhere = 0");
         the_next_relay_ends_it_well(&world, &erp, &shop, &operation_id).await;
-        // The next one cannot know how far it had come, and looks first.
-        assert_eq!((erp.requests("GET").len(), erp.requests("POST").len()), (1, 1));
+        // The next one cannot know how far it had come, and looks first: at once, and after the settle window.
+        assert_eq!((erp.requests("GET").len(), erp.requests("POST").len()), (2, 1));
     }
 
     async fn after_the_request_was_sent_and_before_the_erp_did_anything(world: World) {
