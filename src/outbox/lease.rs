@@ -229,8 +229,8 @@ fn choose(
         }
     }
     if is_probe {
-        // The message with the fewest attempts is the best test of the connection, and so all take turns.
-        found.sort_by_key(|due| due.attempts);
+        // A new message is the best test of the connection. The others take turns: one of them may be to blame.
+        found.sort_by_key(|due| due.attempts > 0);
     }
     found.truncate(wanted);
     Ok(found)

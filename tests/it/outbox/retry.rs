@@ -31,11 +31,11 @@ on_both_databases! {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         create(&shop, "good").await;
-        world.database().execute("UPDATE outbox SET attempts = 2, spent = 2; UPDATE connections SET failures = 5");
+        world.database().execute("UPDATE outbox SET attempts = 50, spent = 2; UPDATE connections SET failures = 5");
         erp.always("web/bad", Step::Status(401));
         create(&shop, "bad").await;
-        for _ in 0..4 {
-            make_due(&world);
+        for _ in 0..2 {
+            world.database().execute("UPDATE connections SET paused_until = NULL");
             relay.step().await;
         }
         assert_eq!(erp.orders(), ["web/good"]);
