@@ -128,6 +128,10 @@ impl Webhook {
         let request = self.look_up_request(&delivery.reference, &delivery.message_id, delivery.now)?;
         let answer = self.client.send(request.header("traceparent", traceparent(&delivery.trace_id))).await?;
         match answer.status {
+            // A proxy says that the ERP is down (RFC 9110, sections 15.6.3 and 15.6.5), and a look-up changes nothing.
+            502 | 504 => {
+                Err(Failure::Unavailable { detail: failure_of(&answer, delivery.now).to_string(), retry_after: None })
+            }
             _ if answer.is_page() => Err(failure_of(&answer, delivery.now)),
             200 => Ok(Some(Receipt::already_there(erp_reference(&answer)))),
             404 => Ok(None),

@@ -229,9 +229,6 @@ async fn look_first<T: Transport>(
         }
         // A look that fails has changed nothing, and says nothing about the message.
         Err(Failure::Refused(detail)) => Err(Box::new(Report::still_unknown(leased, detail))),
-        Err(Failure::Unknown(detail)) => {
-            Err(Box::new(Report::new(Err(Failure::Unavailable { detail, retry_after: None }), leased.unknown_since)))
-        }
         Err(failure) => Err(Box::new(Report::new(Err(failure), leased.unknown_since))),
     }
 }

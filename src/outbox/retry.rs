@@ -42,9 +42,10 @@ pub(super) fn plan(report: &Report, leased: &Leased, retry: &RetryPolicy, random
             Plan { next_attempt_at: now + pause, ..in_state(State::Waiting) }
         }
         Err(failure @ (Failure::NotDelivered(_) | Failure::Unavailable { .. } | Failure::Unknown(_))) => {
-            // The connection was known to be down. So this failure does not count as an attempt; only the time of the
-            // budget runs on.
-            let counts = !leased.is_probe || matches!(failure, Failure::Unknown(_));
+            // The connection was known to be down, or says when it will be back. So this failure does not count as an attempt; only the
+            // time of the budget runs on.
+            let is_down = leased.is_probe || wished_pause(&report.answer, retry).is_some();
+            let counts = !is_down || matches!(failure, Failure::Unknown(_));
             let spent = u32::try_from(leased.spent).unwrap_or_default() + u32::from(counts);
             if report.ask_a_person
                 || !has_another(retry, (leased.number.unsigned_abs(), spent), leased.spent_since.unwrap_or(now), now)

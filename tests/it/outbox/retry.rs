@@ -77,13 +77,13 @@ on_both_databases! {
     }
 
     async fn a_night_behind_a_proxy_leaves_no_order_to_a_person(world: World) {
-        for status in [502, 503] {
+        for (name, step, posts) in [("proxy", Step::Status(502), 1), ("busy", Step::Status(503), 15), ("planned", Step::Busy("600"), 15)] {
             let settings = [("ORDERS_RETRY_ATTEMPTS", "8"), ("ORDERS_ERP_SETTLE", "0s")];
             let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &settings));
             let shop = shop_with(&world, &erp, "lookup");
-            erp.script(&vec![Step::Status(status); if status == 502 { 1 } else { 15 }]);
-            erp.script_look_ups(&[Step::Status(status); 14]);
-            let (_, operation_id) = create(&shop, &status.to_string()).await;
+            erp.script(&vec![step; posts]);
+            erp.script_look_ups(&[step; 14]);
+            let (_, operation_id) = create(&shop, name).await;
             relay.drain(&world).await;
             let done = operation(&shop, &operation_id).await;
             assert_eq!((&done["status"], outcomes(&done).len(), erp.orders().len()), (&json!("succeeded"), 16, 1));
