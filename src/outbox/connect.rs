@@ -2,9 +2,13 @@
 
 use std::time::Duration;
 
+use diesel::dsl::sql;
 use diesel::prelude::*;
+use diesel::sql_types::Bool;
 
 use super::State;
+use super::lease::PENDING;
+use crate::connection::outcome::Outcome;
 use crate::connection::{self, Connection, NO_ERP};
 use crate::db::schema::outbox;
 use crate::db::{Db, Fault};
@@ -17,12 +21,22 @@ const LOCK_WAIT: Duration = Duration::from_secs(5);
 /// relay gives each to a person.
 pub fn connect(db: &mut Db, wanted: &Connection) -> Result<usize, Fault> {
     db.transaction(LOCK_WAIT, |db| {
-        if !connection::replace(db, wanted)? {
-            return Ok(0);
-        }
+        let is_elsewhere = connection::replace(db, wanted)?;
         let now = db.now()?;
         let its_messages =
             || outbox::tenant_id.eq(&wanted.tenant_id).and(outbox::destination.eq_any(wanted.destination.sharing()));
+        // A person has repaired something, so what was put off goes at once.
+        on_db!(&mut *db, conn => diesel::update(outbox::table
+            .filter(its_messages())
+            .filter(sql::<Bool>(PENDING))
+            .filter(outbox::state.eq(State::Waiting))
+            .filter(outbox::next_attempt_at.gt(now))
+            .filter(outbox::last_outcome.eq(Outcome::Unavailable)))
+            .set(outbox::next_attempt_at.eq(now))
+            .execute(conn))?;
+        if !is_elsewhere {
+            return Ok(0);
+        }
         // Leased messages may still reach the old address.
         on_db!(&mut *db, conn => diesel::update(outbox::table
             .filter(its_messages())

@@ -27,6 +27,15 @@ async fn create_owned(shop: &Caller, number: i32) {
 }
 
 on_both_databases! {
+    async fn a_repair_ends_the_pause_of_a_message_too(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_CAP", "1h")]));
+        erp.script(&[Step::Busy("1800")]);
+        create(&shop_with(&world, &erp, "lookup"), "1").await;
+        assert_eq!([relay.step().await, relay.step().await], [1, 0]);
+        shop_with(&world, &erp, "lookup");
+        assert_eq!((relay.step().await, erp.orders().len()), (1, 1));
+    }
+
     async fn the_messages_take_turns_to_try_a_connection(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
