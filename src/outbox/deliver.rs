@@ -169,13 +169,13 @@ pub(super) async fn deliver<T: Transport>(
         None if needs_look_after_restore(leased, verification, policy) => Some(leased.leased_at),
         None => None,
     };
-    let doubt = match window_ends {
-        None => None,
-        Some(window_ends) => match look_first(transport, &message, verification, window_ends, time).await {
-            Ok(doubt) => doubt,
-            Err(report) => return *report,
-        },
-    };
+    if let Some(window_ends) = window_ends
+        && let Err(report) = look_first(transport, &message, verification, window_ends, time).await
+    {
+        return *report;
+    }
+    // A doubt stays until a request gets its answer: the first request may still commit, and a proxy may have said "not found".
+    let doubt = leased.unknown_since;
     if !time.is_enough() {
         let detail = "the lease was nearly over before anything was sent";
         return Report::new(Err(Failure::NotDelivered(detail.to_owned())), doubt);
@@ -183,8 +183,6 @@ pub(super) async fn deliver<T: Transport>(
     let until = time.request_deadline();
     let report = match transport.send(&message, until).await {
         Ok(taken) => advance(transport, &message, taken, (until, time)).await,
-        // The "not found" before it may have come from a proxy as well, so the next attempt looks again.
-        Err(failure @ Failure::Unavailable { .. }) => Report::new(Err(failure), leased.unknown_since),
         Err(failure) => Report::of(Err(failure), doubt, time.now()),
     };
     check_refusal(report, verification, window_ends, leased)
@@ -197,18 +195,18 @@ fn needs_look_after_restore(leased: &Leased, verification: Verification, policy:
         && leased.restored_at.is_some_and(|at| leased.leased_at < at + policy.retention.replay_window)
 }
 
-/// Checks whether an earlier attempt arrived. `Ok` allows sending and holds the new `unknown_since`. `Err` ends this attempt.
+/// Checks whether an earlier attempt arrived. `Ok` allows sending. `Err` ends this attempt.
 async fn look_first<T: Transport>(
     transport: &T,
     message: &T::Message,
     verification: Verification,
     window_ends: db::Instant,
     time: Time<'_>,
-) -> Result<Option<db::Instant>, Box<Report>> {
+) -> Result<(), Box<Report>> {
     let leased = time.leased;
     match verification {
-        Verification::SendAgain => return Ok(leased.unknown_since),
-        Verification::AskAPerson if leased.resend_asked => return Ok(leased.unknown_since),
+        Verification::SendAgain => return Ok(()),
+        Verification::AskAPerson if leased.resend_asked => return Ok(()),
         Verification::AskAPerson => {
             return Err(Box::new(Report::for_a_person(leased, "nobody but a person can tell whether it arrived")));
         }
@@ -219,10 +217,7 @@ async fn look_first<T: Transport>(
             let found = Receipt { before: true, ..found };
             Err(Box::new(advance(transport, message, found, (time.request_deadline(), time)).await))
         }
-        // Even if the ERP refuses a second order, the first request may still commit: the doubt stays until a request
-        // gets its answer.
-        Ok(None) if verification == Verification::LookThenSend => Ok(leased.unknown_since),
-        Ok(None) if window_ends <= leased.leased_at => Ok(None),
+        Ok(None) if verification == Verification::LookThenSend || window_ends <= leased.leased_at => Ok(()),
         Ok(None) => {
             let report = Report::still_unknown(leased, "not found yet, but the other side may still be working on it");
             Err(Box::new(Report { not_before: Some(window_ends), ..report }))
