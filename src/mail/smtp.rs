@@ -258,13 +258,11 @@ impl Smtp {
         let detail = format!("the mail server answered {code}: {}", shortened(&words));
         // 530 and 535: the server wants a login, or another one (RFC 4954, section 6).
         let wants_login = ["530", "535"].contains(&code.to_string().as_str());
-        // The sender's quota, or its right to relay (RFC 3463, sections 3.5 and 3.8). No mail is to blame, and none must be lost to it.
-        let is_about_us = words.starts_with("5.4.5") || (stage == Stage::Recipient && words.starts_with("5.7."));
         match stage {
             _ if error.is_transient() => Failure::Unavailable { detail, retry_after: None },
             Stage::Entrance => Failure::Misconfigured(detail),
             Stage::Recipient | Stage::Content if wants_login => Failure::Misconfigured(detail),
-            _ if is_about_us => Failure::Unavailable { detail, retry_after: None },
+            _ if is_about_us(&words) => Failure::Unavailable { detail, retry_after: None },
             Stage::Recipient | Stage::Content => Failure::Refused(detail),
         }
     }
@@ -280,6 +278,15 @@ impl Smtp {
         }
         self.broken_off()
     }
+}
+
+/// Whether a refusal is about the sender's quota, or its right to send. No mail is to blame, and none must be lost to it. The codes of
+/// RFC 3463 do not tell that from a recipient who is barred, so these are the words of the common servers.
+fn is_about_us(words: &str) -> bool {
+    let words = words.to_lowercase();
+    let known =
+        ["submissionquota", "relay access denied", "relay not permitted", "relaying denied", "sender address rejected"];
+    words.starts_with("5.4.5") || known.iter().any(|known| words.contains(known))
 }
 
 /// TLS with the certificates that the system trusts.
