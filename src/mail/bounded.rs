@@ -29,7 +29,7 @@ impl Bounded {
     /// Each address gets a part of the `timeout`: one that is silent, such as IPv6 without a route, must not hide the others.
     pub async fn connect(addresses: &[SocketAddr], timeout: Duration) -> Option<Bounded> {
         for address in addresses {
-            let part = timeout / u32::try_from(addresses.len()).unwrap_or(u32::MAX).min(5);
+            let part = if addresses.len() > 1 { timeout / 2 } else { timeout };
             if let Ok(Ok(stream)) = tokio::time::timeout(part, TcpStream::connect(address)).await {
                 return Some(Bounded { stream, left: MOST });
             }
