@@ -89,7 +89,7 @@ pub struct Pool {
     url: DatabaseUrl,
     pub(super) timeout: Duration,
     hung_after: Duration,
-    /// Whether only one generation is left behind at a time.
+    /// Whether it waits an hour before it leaves a second generation behind.
     renews_once: bool,
     /// Only on Citus.
     pub(super) workers: Option<Arc<Workers>>,
@@ -159,9 +159,10 @@ impl Pool {
     /// The generation for new work: a new one, if work of the last one hangs.
     fn generation(&self) -> Arc<Generation> {
         let mut current = lock(&self.current);
-        let may_renew = !self.renews_once || current.left_behind.strong_count() == 0;
-        if may_renew && lock(&current.queue).longest_run() > self.hung_after {
-            log::warn!("the database has not answered for {:?}; the pool makes new connections", self.hung_after);
+        let is_again = self.renews_once && current.left_behind.strong_count() > 0;
+        let hung_after = if is_again { Duration::from_hours(1) } else { self.hung_after };
+        if lock(&current.queue).longest_run() > hung_after {
+            log::warn!("the database has not answered for {hung_after:?}; the pool makes new connections");
             *current = Generation::new(&self.url, current.connections.max_size(), Arc::downgrade(&current.queue));
         }
         Arc::clone(&current)
