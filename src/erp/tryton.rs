@@ -171,7 +171,7 @@ impl Session<'_> {
     async fn require(&self, models: &[&str], rights: &[&str], group: &str) -> Result<(), Failure> {
         let question = Json::object([("models", value::list(models.iter().copied().map(Json::from)))]);
         let Said::Done(access) = self.rest.call("ir.model.access", "get_access", &question).await? else {
-            return Err(Failure::Misconfigured(format!("{NO_RIGHT} ask for its rights")));
+            return Err(Failure::Misconfigured("the ERP does not tell the rights of the user of the key".to_owned()));
         };
         // Tryton answers 1 where its database has no truth values.
         let allowed = |answer: &Json| {

@@ -123,7 +123,8 @@ fn done(said: Said) -> Result<Json, Failure> {
     match said {
         Said::Done(record) => Ok(record),
         Said::Refused(text) => Err(not_booked(&text)),
-        Said::Missing => Err(not_booked("it has just been deleted")),
+        // A proxy says the same during a deploy. The next attempt looks for the sale and the payment.
+        Said::Missing => Err(Failure::Unknown("the ERP answered 404 while the payment was booked".to_owned())),
     }
 }
 

@@ -194,7 +194,9 @@ impl Rest {
                 "the ERP does not accept the key in {}; make one in Tryton and allow it (application 'rest')",
                 self.key_name
             ))),
-            403 => Err(Failure::Misconfigured("the user of the key may not do this in the ERP".to_owned())),
+            403 => Err(Failure::Misconfigured(
+                "the ERP answered 403: the user of the key may not do this in the ERP".to_owned(),
+            )),
             300..=399 | 405 => Err(Failure::Misconfigured(status_of(answer))),
             429 => Err(Failure::Unavailable { detail: status_of(answer), retry_after: self.retry_after(answer) }),
             // The proxy before Tryton says it, too, and may be told to take more.
