@@ -180,7 +180,7 @@ impl Snapshot {
         if !delivery.topic.starts_with("order.") {
             return Ok(None);
         }
-        let body = parse(delivery).map_err(|error| format!("The shop sent no JSON: {error}"))?;
+        let body = parse(delivery).map_err(|error| format!("The shop sent no JSON that can be read: {error}"))?;
         if id(&body).is_none() {
             let words = body.text("message").unwrap_or("it has no id");
             return Err(format!(
