@@ -15,8 +15,8 @@ use crate::on_db;
 /// How often an ERP is polled.
 const INTERVAL: Duration = Duration::from_secs(30);
 
-/// How far back a poll begins after the clock was ahead. The polls of that time asked for the future, and found nothing.
-const AFTER_A_WRONG_CLOCK: Duration = Duration::from_hours(14 * 24);
+/// How far back a poll begins that has missed something: after a restore, or after a clock that was ahead.
+const REWIND: Duration = Duration::from_hours(14 * 24);
 
 /// A poll that lies further ahead than two intervals was planned by a clock that has jumped back since.
 #[diesel::dsl::auto_type(no_type_alias)]
@@ -41,7 +41,7 @@ pub fn due(db: &mut Db, tenants: Option<&[String]>, kinds: &[&str]) -> Result<Ve
 pub fn begin(db: &mut Db, erp: &Connection) -> Result<Option<(Instant, Instant)>, Fault> {
     let now = db.now()?;
     let since = match erp.polled_until {
-        Some(until) if until > now + INTERVAL => now - AFTER_A_WRONG_CLOCK,
+        Some(until) if until > now + INTERVAL => now - REWIND,
         until => until.unwrap_or(now).min(now),
     };
     let taken = on_db!(db, conn => diesel::update(table.find((&erp.tenant_id, Destination::Erp)).filter(is_due(now)))
@@ -50,11 +50,26 @@ pub fn begin(db: &mut Db, erp: &Connection) -> Result<Option<(Instant, Instant)>
     Ok((taken == 1).then_some((since, now)))
 }
 
-/// Ends a poll: until when the changes are known now, and why the poll failed.
-pub fn end(db: &mut Db, erp: &Connection, until: Instant, fault: Option<&str>) -> Result<(), Fault> {
+/// Ends a poll: until when the changes are known now, and why the poll failed. A [`rewind`] since its begin stands.
+pub fn end(
+    db: &mut Db,
+    erp: &Connection,
+    (since, until): (Instant, Instant),
+    fault: Option<&str>,
+) -> Result<(), Fault> {
     on_db!(db, conn => diesel::update(table.find((&erp.tenant_id, Destination::Erp)).filter(kind.eq(&erp.kind)))
+        .filter(polled_until.eq(since))
         .set((polled_until.eq(until), poll_fault.eq(fault.map(super::outcome::storable))))
         .execute(conn))?;
+    Ok(())
+}
+
+/// Has the next poll begin far back. After a restore the polls pass over the sales of lost orders, until the shop sends these again.
+pub fn rewind(db: &mut Db, erp: &Connection, now: Instant) -> Result<(), Fault> {
+    let Some(until) = erp.polled_until else { return Ok(()) };
+    // Always another time, so that a poll which is under way does not end it.
+    let back = (now - REWIND).min(until - Duration::from_secs(1));
+    on_db!(db, conn => diesel::update(table.find((&erp.tenant_id, Destination::Erp))).set(polled_until.eq(back)).execute(conn))?;
     Ok(())
 }
 

@@ -62,6 +62,14 @@ pub(super) fn commit_attempts(
         }
         // It is missing while a person changes it.
         let Some((connection, _)) = connection else { return Ok(Committed { lost, next: None }) };
+        let was_there = |ended: &&FinishedAttempt| {
+            ended.leased.kind.is_hand_over() && Outcome::of(&ended.report.answer) == Outcome::AlreadyThere
+        };
+        if connection.restored_at.is_some_and(|at| now < at + policy.retention.replay_window)
+            && in_time.iter().any(was_there)
+        {
+            connection::poll::rewind(db, &connection, now)?;
+        }
         let before = connection.clone();
         let connection = circuit_breaker::report(db, connection, &in_time, policy, now)?;
         change = Some((before, connection.clone()));

@@ -115,7 +115,10 @@ impl ErpPoller {
         if fault.is_some() && progress.after > 0 {
             unfinished().insert(erp.tenant_id.clone(), Progress { failures: progress.failures + 1, ..progress });
         }
-        self.pools.writes.run_for(&erp.tenant_id.clone(), move |db| poll::end(db, &erp, until, fault.as_deref())).await
+        self.pools
+            .writes
+            .run_for(&erp.tenant_id.clone(), move |db| poll::end(db, &erp, (since, until), fault.as_deref()))
+            .await
     }
 
     async fn follow_changes(&self, erp: &Connection, since: Instant, progress: &mut Progress) -> Result<(), String> {

@@ -42,6 +42,14 @@ fn sale(id: u32, state: &str, transfers: &[(&str, &str, [f64; 3])]) -> Value {
         "order_line": [line(1, "TEE", 1.0), line(0, "TEE", 2.0), line(2, "COFFEE", 0.5), service]})
 }
 
+/// The first sale, with a parcel that left two days ago.
+fn shipped_days_ago(world: &World) -> Value {
+    let now = Db::open(&relay_config(world.database(), &[]).database).expect("it opens").now().expect("it has a clock");
+    let mut shipped = sale(1, "sale", &[("customer", "JD1", [1.0, 0.0, 0.0])]);
+    shipped["write_date"] = json!((now - chrono::TimeDelta::days(2)).format("%F %T").to_string());
+    shipped
+}
+
 /// Polls twice an ERP that shows these sales; the second poll must change nothing. Returns tracking number and items of each shipment.
 async fn poll(world: &World, odoo: &FakeOdoo, sales: &[Value]) -> Vec<Value> {
     odoo.with(|odoo| odoo.changed = sales.to_vec());
@@ -102,10 +110,18 @@ on_both_databases! {
         let odoo = FakeOdoo::start();
         sell(&world, &connect(&world, &odoo), 1).await;
         world.database().execute("UPDATE connections SET polled_until = '2999-01-01 12:00:00'");
-        let now = Db::open(&relay_config(world.database(), &[]).database).expect("it opens").now().expect("it has a clock");
-        let mut shipped = sale(1, "sale", &[("customer", "JD1", [1.0, 0.0, 0.0])]);
-        shipped["write_date"] = json!((now - chrono::TimeDelta::days(2)).format("%F %T").to_string());
-        assert_eq!(poll(&world, &odoo, &[shipped]).await.len(), 1);
+        assert_eq!(poll(&world, &odoo, &[shipped_days_ago(&world)]).await.len(), 1);
+    }
+
+    async fn an_order_that_comes_again_after_a_restore_gets_its_parcel(world: World) {
+        let odoo = FakeOdoo::start();
+        sell(&world, &connect(&world, &odoo), 1).await;
+        assert_eq!(poll(&world, &odoo, &[shipped_days_ago(&world)]).await.len(), 0, "the polls are past it");
+        world.database().execute(
+            "UPDATE connections SET restored_at = created_at; UPDATE orders SET status = 'accepted'; UPDATE outbox SET state = 'waiting'",
+        );
+        assert_eq!(HandRelay::new(&world, &[]).step().await, 1);
+        assert_eq!(poll(&world, &odoo, &[shipped_days_ago(&world)]).await.len(), 1);
     }
 
     async fn a_poll_goes_on_where_a_rate_limit_ended_the_last(world: World) {
