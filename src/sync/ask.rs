@@ -43,6 +43,9 @@ pub enum NoAnswer {
         "WordPress does not know that it is reached by HTTPS, and takes no key: let its proxy send X-Forwarded-Proto, and wp-config.php read it"
     )]
     UnseenTls,
+    /// WooCommerce itself has no such order. A proxy, or WordPress during an update, says 404 too.
+    #[error("the shop has no such order")]
+    NoOrder,
     /// It does not let us in, or has a fault.
     #[error("the shop answers with the status {status}{}; {}", quoted(words), advice(*status))]
     Status {
@@ -140,6 +143,7 @@ fn read(asked: &Url, answer: Answer) -> Result<String, NoAnswer> {
     match answer.status {
         200 => Ok(answer.body),
         300..=399 => Err(NoAnswer::Redirect(header("location").split('?').next().unwrap_or_default().to_owned())),
+        404 if answer.body.contains("order_invalid_id") => Err(NoAnswer::NoOrder),
         401 if is_unseen => Err(NoAnswer::UnseenTls),
         status => Err(NoAnswer::Status { status, words: api::words(&answer.body) }),
     }

@@ -53,11 +53,16 @@ pub(super) async fn look(pools: &Pools, asker: &Asker, mut shop: Shop) -> Result
 
 async fn look_at(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnswer> {
     catch_up(pools, asker, shop).await?;
-    compare(pools, asker, shop).await?;
+    let compared = compare(pools, asker, shop).await;
     let of_shop = shop.clone();
     let unanswered =
         pools.reads.run_for(&shop.tenant_id, move |db| delivery::unanswered(db, &of_shop, LEFT_TO_PEOPLE)).await?;
-    fetch(pools, asker, shop, unanswered).await?;
+    let fetched = fetch(pools, asker, shop, unanswered).await;
+    compared.and(fetched).and(check_webhooks(pools, asker, shop).await)
+}
+
+/// Writes down whether the shop has switched a webhook off.
+async fn check_webhooks(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnswer> {
     // A key that may read orders need not see webhooks.
     let Ok(hooks) = hooks(asker, shop).await else { return Ok(()) };
     let off: Vec<String> = hooks.into_iter().filter(|(_, status)| status != "active").map(|(topic, _)| topic).collect();
@@ -167,6 +172,9 @@ async fn compare(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnsw
     let (open, left_to_people) = pools.reads.run_for(&shop.tenant_id, read).await?;
     let is_full = i64::try_from(open.len()) == Ok(COMPARED);
     let until = open.last().filter(|_| is_full).map(|(at, _)| *at);
+    // Also if these fail: their turn comes again, and the others must get theirs.
+    let of_shop = shop.clone();
+    pools.writes.run(move |db| shop::compared(db, &of_shop, until)).await?;
     let mut ids: BTreeSet<String> = open.into_iter().map(|(_, id)| id).chain(left_to_people).collect();
     if !ids.is_empty() {
         let statuses = async |question: String| {
@@ -182,22 +190,27 @@ async fn compare(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnsw
             pools.reads.run_in(Lane::Reads, &shop.tenant_id, move |db| differing(db, &of_shop, &ids, &there)).await?;
         fetch(pools, asker, shop, differ).await?;
     }
-    let of_shop = shop.clone();
-    Ok(pools.writes.run(move |db| shop::compared(db, &of_shop, until)).await?)
+    Ok(())
 }
 
-/// Asks for each of these orders as it is now.
+/// Asks for each of these orders as it is now. One that the shop cannot show holds up no other.
 async fn fetch(pools: &Pools, asker: &Asker, shop: &Shop, ids: Vec<String>) -> Result<(), NoAnswer> {
+    let mut fetched = Ok(());
     for id in ids {
-        let body = match asker.ask(shop, &api::one(&id)).await {
-            Ok(answer) => api::order(&answer).ok_or_else(|| unreadable(&answer))?,
-            Err(NoAnswer::Status { status: 404, .. }) => json!({ "id": id }).to_string(),
+        let answer = asker.ask(shop, &api::one(&id)).await;
+        let body = match answer.and_then(|answer| api::order(&answer).ok_or_else(|| unreadable(&answer))) {
+            Ok(body) => body,
+            Err(NoAnswer::NoOrder) => json!({ "id": id }).to_string(),
+            Err(error @ (NoAnswer::Status { status: 404 | 500, .. } | NoAnswer::Unreadable(_))) => {
+                fetched = Err(error);
+                continue;
+            }
             Err(error) => return Err(error),
         };
         let of_shop = shop.clone();
         pools.writes.run_for(&shop.tenant_id, move |db| keep_present(db, &of_shop, body)).await?;
     }
-    Ok(())
+    fetched
 }
 
 /// Keeps what the shop has at this moment.

@@ -28,6 +28,8 @@ pub(super) struct Api {
     noted: String,
     /// What PHP writes before its answers.
     warning: String,
+    /// The order for which a proxy answers 404.
+    unrouted: &'static str,
     /// It gives its first page, whatever it is asked for.
     repeats: bool,
     /// It answers its first question when everybody who waits here was asked.
@@ -60,8 +62,13 @@ impl Behaviour for Api {
         }
         if let Some(id) = path.strip_prefix("/wp-json/wc/v3/orders/") {
             let found = self.orders.iter().find(|order| order["id"].as_u64() == id.parse().ok());
+            let gone = if id == self.unrouted {
+                "404 page not found"
+            } else {
+                r#"{"code":"woocommerce_rest_shop_order_invalid_id"}"#
+            };
             return found
-                .map_or_else(|| answer(404, "", "{}"), |order| answer(200, "", &format!("{}{order}", self.warning)));
+                .map_or_else(|| answer(404, "", gone), |order| answer(200, "", &format!("{}{order}", self.warning)));
         }
         if let Some(ids) = query.split('&').find_map(|part| part.strip_prefix("include=")) {
             let is_meant = |order: &&Value| {
@@ -140,6 +147,17 @@ pub(super) async fn look(world: &World) {
 }
 
 on_both_databases! {
+    async fn only_woocommerce_itself_says_that_an_order_is_deleted(world: World) {
+        let api = Scripted::<Api>::start();
+        connect(&world, &api).await;
+        api.with(|api| api.orders = vec![order(1, "2026-12-17T07:00:00"), order(2, "2026-12-17T07:00:00")]);
+        look(&world).await;
+        api.with(|api| (api.orders, api.unrouted) = (Vec::new(), "1001"));
+        look(&world).await;
+        assert_eq!(world.rows("SELECT external_order_id AS id FROM deliveries WHERE state = 'stuck'"), [json!({"id": "1002"})]);
+        assert_eq!(world.count("shops WHERE catch_up_fault LIKE '%404%'"), 1);
+    }
+
     async fn a_clock_that_was_ahead_hides_no_order(world: World) {
         let api = Scripted::<Api>::start();
         connect(&world, &api).await;
