@@ -159,8 +159,8 @@ impl Api {
                 wrong(format!("the ERP has no {model}; is the app that brings it installed?"))
             }
             (400 | 404 | 422, _) => Ok(Said::Refused(words)),
-            // An error of Python's own is about what we sent; any other is about Odoo or its database.
-            (500, name) if name.starts_with("builtins.") => Ok(Said::Refused(words)),
+            // These errors are about what we sent; any other is about Odoo, its machine or its database.
+            (500, "builtins.ValueError" | "builtins.TypeError" | "builtins.KeyError") => Ok(Said::Refused(words)),
             _ => Err(Failure::Unknown(format!("the ERP answered {status}"))),
         }
     }
