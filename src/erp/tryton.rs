@@ -210,6 +210,10 @@ impl Session<'_> {
 
     async fn create(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let made = self.make(delivery).await;
+        if let Err(Failure::Refused(_) | Failure::Conflict(_)) = made {
+            // People add the missing tax or price now, and try again.
+            self.asking().shelf.clear();
+        }
         if let Err(Failure::Refused(_)) = made {
             self.check_rights().await?;
         }

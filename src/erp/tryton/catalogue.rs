@@ -59,6 +59,10 @@ impl Shelf {
         (age < REMEMBERED).then(|| json::parse_answer(answer).ok())?
     }
 
+    pub(super) fn clear(&self) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Default::default();
+    }
+
     pub(super) fn put(&self, model: &'static str, key: &str, answer: &Json, now: Option<db::Instant>) {
         let Some(now) = now else { return };
         let answer = answer.to_string();
