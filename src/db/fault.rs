@@ -54,6 +54,7 @@ impl From<DieselError> for Fault {
             }
             DieselError::DatabaseError(
                 DatabaseErrorKind::ClosedConnection
+                | DatabaseErrorKind::UnableToSendCommand
                 | DatabaseErrorKind::ReadOnlyTransaction
                 | DatabaseErrorKind::Unknown,
                 _,
