@@ -66,7 +66,8 @@ impl Visit {
             tokio::time::timeout(self.state.config.pool_timeout, self.state.pages.take(&self.who.tenant_id)).await;
         let _turn = turn.map_err(|_| Fault::Busy.problem(&self.trace_id()))?;
         let (now, tally, found) = self.read(read).await?;
-        let here = self.request.uri().path_and_query().map_or("/desk", |path| path.as_str());
+        // It stands in each form, and a page may have hundreds.
+        let here = self.request.uri().path_and_query().map_or("/desk", |path| own_path(path.as_str()));
         Ok((Frame::new(&self.who, here, [self.field("q"), self.field("done")], now, tally.count), found))
     }
 

@@ -72,6 +72,19 @@ on_both_databases! {
         assert_eq!(status(&last, &last_cookie).await, 303);
     }
 
+    async fn a_long_query_is_not_repeated_in_the_forms(world: World) {
+        let erp = FakeErp::start();
+        erp.script(&[Step::Status(422)]);
+        let (order_id, _) = create(&shop_with(&world, &erp, "lookup"), "1").await;
+        HandRelay::new(&world, &[]).step().await;
+        let (browser, cookie) = signed_in(&world, &[LOOK, &["operations:manage"]].concat()).await;
+        for (length, is_repeated) in [(100, true), (2_000, false)] {
+            let query = "z".repeat(length);
+            let page = ask(&browser, Method::GET, &format!("/desk/orders/{order_id}?x={query}"), &cookie, &[]).await;
+            assert_eq!(page.expect(200).text().contains(&query), is_repeated);
+        }
+    }
+
     async fn a_stranger_gets_no_large_form_read(world: World) {
         let (browser, long) = (world.stranger(), "x".repeat(20_000));
         ask(&browser, Method::POST, "/desk/sign-in", "", &[("key", &long[..5_000])]).await.expect(400);
