@@ -68,9 +68,13 @@ pub async fn sign_in(request: HttpRequest, payload: web::Payload, state: web::Da
 async fn open(request: &HttpRequest, state: &AppState, key: &str) -> Result<String, Problem> {
     let trace_id = TraceId::of(request);
     let key = key.to_owned();
-    let who = state.identify(None, move |db| api_key::authenticate(db, &key)).await;
+    let known = state.known_keys.owner(&key);
+    let who = state
+        .identify(known.as_ref().map(|known| known.tenant_id.as_str()), move |db| api_key::authenticate(db, &key))
+        .await;
     let who = who.map_err(|fault| fault.problem(trace_id.as_str()))?;
     let who = who.ok_or_else(|| Problem::new(Code::Unauthenticated, UNKNOWN_KEY))?;
+    state.known_keys.remember(who.clone());
     may_look(&who)?;
     state.sign_ins.count(&who)?;
     let begun = state.pools.writes.run(move |db| session::begin(db, &who.key_hash)).await;
