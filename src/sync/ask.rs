@@ -142,7 +142,7 @@ fn read(asked: &Url, answer: Answer) -> Result<String, NoAnswer> {
     let is_unseen = asked.scheme() == "https" && header("link").starts_with("<http://");
     match answer.status {
         200 => Ok(answer.body),
-        300..=399 => Err(NoAnswer::Redirect(header("location").split('?').next().unwrap_or_default().to_owned())),
+        300..=399 => Err(NoAnswer::Redirect(shortened(header("location").split('?').next().unwrap_or_default()))),
         404 if answer.body.contains("order_invalid_id") => Err(NoAnswer::NoOrder),
         401 if is_unseen => Err(NoAnswer::UnseenTls),
         status => Err(NoAnswer::Status { status, words: api::words(&answer.body) }),
@@ -228,5 +228,17 @@ mod tests {
             let said = read(&url, answer).expect_err("it is no list").to_string();
             assert!(said.contains(words), "{said}");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_redirect_is_a_short_reason() {
+        let headers = [("location".parse().unwrap(), "x".repeat(100_000).parse().unwrap())].into_iter().collect();
+        let answer = Answer { status: 302, headers, body: String::new() };
+        assert!(read(&"https://shop.example".parse().unwrap(), answer).unwrap_err().to_string().len() < 500);
     }
 }
