@@ -78,6 +78,12 @@ on_both_databases! {
         assert!(world.count("orders") == 0 && reasons(&world).concat().contains("values"), "{:?}", reasons(&world));
     }
 
+    async fn a_date_that_no_database_holds_is_no_date(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        send(&world, &shop, &order("23a", json!({"date_modified_gmt": "-9999-01-01T00:00:00"}))).await;
+        assert_eq!(world.count("deliveries WHERE modified_at = received_at"), 1);
+    }
+
     /// It takes many minutes where each refund reads the currency anew.
     async fn a_long_text_is_read_once_for_all_refunds(world: World) {
         let shop = Woo::connect(&world, &[]).await;
