@@ -45,9 +45,10 @@ impl Task<'_> {
             return Ok(Refunds { others: vec![(ids.join(","), Some(words))], ..Refunds::default() });
         };
         let (delivery, order_id) = (self.delivery.clone(), row.order_id.clone());
+        let names: Vec<String> = in_shop.iter().map(|refund| delivery::refund::name(&delivery, &refund.id)).collect();
         let read = move |db: &mut Db| {
             let recorded = refund::of_order(db, &delivery.tenant_id, &order_id)?;
-            Ok((delivery::refund::rows(db, &delivery)?, delivery::refund::refused(db, &recorded)?, recorded))
+            Ok((delivery::refund::rows(db, &delivery, &names)?, delivery::refund::refused(db, &recorded)?, recorded))
         };
         let (told, refused, recorded) = self.inbox.read(self.shop, read).await?;
         let mut refunds = Refunds { has_commands: !recorded.is_empty(), ..Refunds::default() };

@@ -21,13 +21,14 @@ pub fn name(delivery: &Delivery, refund_id: &str) -> String {
     format!("dlv_{}", &hex::encode(Sha256::digest(name))[..32])
 }
 
-/// The rows of the refunds of the order that this delivery is about.
-pub fn rows(db: &mut Db, delivery: &Delivery) -> Result<Vec<Delivery>, Fault> {
+/// The rows of the refunds of the order that this delivery is about: the stuck ones, and those with these `names`.
+pub fn rows(db: &mut Db, delivery: &Delivery, names: &[String]) -> Result<Vec<Delivery>, Fault> {
     let found = on_db!(db, conn => deliveries::table
         .filter(deliveries::tenant_id.eq(&delivery.tenant_id))
         .filter(deliveries::channel.eq(&delivery.channel))
         .filter(deliveries::external_order_id.eq(&delivery.external_order_id))
         .filter(deliveries::topic.eq(REFUND))
+        .filter(deliveries::state.eq(DeliveryState::Stuck).or(deliveries::delivery_id.eq_any(names)))
         .select(Delivery::as_select())
         .load(conn));
     Ok(found?)
@@ -65,9 +66,11 @@ pub(super) fn record(
     about: Option<&str>,
     (now, forget_at): (db::Instant, db::Instant),
 ) -> Result<(), Fault> {
-    for row in rows(db, delivery)? {
-        let stays = refunds.iter().any(|(id, reason)| name(delivery, id) == row.delivery_id && *reason == row.reason);
-        if row.state == DeliveryState::Stuck && !stays {
+    let names: Vec<String> = refunds.iter().map(|(id, _)| name(delivery, id)).collect();
+    for row in rows(db, delivery, &[])? {
+        let stays =
+            names.iter().zip(refunds).any(|(name, (_, reason))| *name == row.delivery_id && *reason == row.reason);
+        if !stays {
             let place = deliveries::table.find((&row.tenant_id, &row.delivery_id));
             on_db!(&mut *db, conn => diesel::delete(place.filter(is_stuck())).execute(conn))?;
         }
