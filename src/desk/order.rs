@@ -101,8 +101,8 @@ fn read(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<Read>, Fa
     let entry = queries::entries(db, tenant_id, &[order_id])?.remove(order_id);
     let mut stuck = stuck::of_order(db, tenant_id, order_id)?;
     // The hand-over and the newest fifty. Each has three forms; the others move up when these are decided.
-    let older = stuck.split_off(stuck.len().min(50));
-    stuck.extend(older.into_iter().filter(|one| one.operation_id == row.operation_id));
+    let rest = stuck.split_off(stuck.len().min(50));
+    stuck.extend(rest.into_iter().filter(|one| one.operation_id == row.operation_id));
     let cases = Found::read(db, tenant_id, stuck)?;
     let shipments = shipment::read(&shipment::of_orders(db, tenant_id, &[order_id])?)?;
     Ok(entry.map(|entry| Read { entry, row, order, shipments, events, cases }))
