@@ -4,6 +4,7 @@ use chrono::NaiveDate;
 use url::Url;
 
 use crate::config::{Config, Secrets};
+use crate::connection::outcome::shortened;
 use crate::db::{self, Fault};
 use crate::erp::Failure;
 use crate::erp::http::{Answer, Client};
