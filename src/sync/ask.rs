@@ -230,11 +230,6 @@ mod tests {
             assert!(said.contains(words), "{said}");
         }
     }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
 
     #[test]
     fn a_long_redirect_is_a_short_reason() {
