@@ -252,8 +252,8 @@ pub fn withdraw_hand_over(db: &mut Db, tenant_id: &str, order_id: &str) -> Resul
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(order_id))
         .filter(outbox::state.eq_any(open))
-        .filter(outbox::unknown_since.is_null())
-        .filter(outbox::kind.eq_any(hand_overs)))
+        .filter(outbox::kind.eq_any(hand_overs))
+        .filter(outbox::unknown_since.is_null()))
         .set(outbox::state.eq(State::Withdrawn))
         .returning(outbox::operation_id)
         .get_results(conn))?;

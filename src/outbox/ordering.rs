@@ -40,7 +40,6 @@ pub(super) fn next(
     let mut open: Vec<OpenMessage> = on_db!(&mut *db, conn => PlannedAnew(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq_any(order_ids))
-        // The state first: on SQLite the destination lies behind the payload, which would be read for it.
         .filter(outbox::state.eq_any(open))
         .filter(outbox::destination.eq(destination))
         .order((outbox::order_id, outbox::position, outbox::message_id))
