@@ -121,8 +121,8 @@ impl App {
         let housekeeping = rt::spawn(keep_house(self.state.clone()));
         let metrics = self.metrics.into_inner();
         let cleaning = start_cleaner(&self.state, Arc::clone(&metrics));
-        let collecting =
-            self.metrics_server.is_some().then(|| rt::spawn(collector::run(self.state.pools.reads.clone(), metrics)));
+        let pool = self.metrics_server.as_ref().map(|_| self.state.pools.background_reads(&self.state.config.database));
+        let collecting = pool.map(|pool| rt::spawn(collector::run(pool, metrics)));
         let metrics = self.metrics_server.map(|server| (server.handle(), rt::spawn(server)));
         let inbox = self.relay.is_some().then(|| rt::spawn(Inbox::new(&self.state.config, &self.state.pools).run()));
         let relaying = self.relay.map(Relaying::start);

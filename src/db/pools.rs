@@ -96,6 +96,12 @@ impl Pools {
         }
     }
 
+    /// As [`Pools::background`], for long reads. They must not take the last connection, which a busy tenant leaves to the others.
+    #[must_use]
+    pub fn background_reads(&self, url: &DatabaseUrl) -> Pool {
+        if matches!(url, DatabaseUrl::Sqlite(_)) { self.reads.clone() } else { self.background(url) }
+    }
+
     /// The connections of both ways together.
     #[must_use]
     pub fn usage(&self) -> Usage {
