@@ -6,7 +6,7 @@ use askama::Template;
 
 use super::door::{finish, go_to, html, is_local, may_look, own_path, read_form, set_cookie, token};
 use crate::api_key::{self, UNKNOWN_KEY, session};
-use crate::db::Fault;
+use crate::db::{Fault, Lane};
 use crate::http::AppState;
 use crate::http::trace_id::TraceId;
 use crate::problem::{Code, Problem};
@@ -83,8 +83,10 @@ async fn open(request: &HttpRequest, state: &AppState, key: &str) -> Result<Stri
 
 /// Ends a session. A token that is nobody's costs no write.
 async fn close(state: &AppState, token: String) -> Result<(), Fault> {
-    match state.identify(None, move |db| Ok(session::owner(db, &token)?.map(|_| token))).await? {
-        Some(token) => state.pools.writes.run(move |db| session::end(db, &token)).await,
+    match state.identify_token(token.clone(), session::owner, |who| &who.tenant_id).await? {
+        Some(who) => {
+            state.pools.writes.run_here(Lane::Commands, &who.tenant_id, move |db| session::end(db, &token)).await
+        }
         None => Ok(()),
     }
 }
