@@ -45,6 +45,8 @@ pub fn begin(db: &mut Db, erp: &Connection) -> Result<Option<(Instant, Instant)>
         until => until.unwrap_or(now).min(now),
     };
     let taken = on_db!(db, conn => diesel::update(table.find((&erp.tenant_id, Destination::Erp)).filter(is_due(now)))
+        // After a rewind the next tick reads the row anew.
+        .filter(polled_until.is_null().or(polled_until.ge(erp.polled_until)))
         .set((next_poll_at.eq(now + INTERVAL), polled_until.eq(since)))
         .execute(conn))?;
     Ok((taken == 1).then_some((since, now)))
