@@ -284,8 +284,15 @@ impl Smtp {
 /// RFC 3463 do not tell that from a recipient who is barred, so these are the words of the common servers.
 fn is_about_us(words: &str) -> bool {
     let words = words.to_lowercase();
-    let known =
-        ["submissionquota", "relay access denied", "relay not permitted", "relaying denied", "sender address rejected"];
+    let known = [
+        "submissionquota",
+        "relay access denied",
+        "relay not permitted",
+        "relaying denied",
+        "relay denied",
+        "unable to relay",
+        "sender address rejected",
+    ];
     words.starts_with("5.4.5") || known.iter().any(|known| words.contains(known))
 }
 
