@@ -291,6 +291,11 @@ fn no_id() -> Failure {
 /// How the failure begins that tells of a missing right.
 const NO_RIGHT: &str = "the user of the key may not";
 
+/// A 404 for a sale that a search has just shown. A proxy says it during a deploy; the search of the next attempt tells the truth.
+fn not_shown() -> Failure {
+    Failure::NotDelivered("the ERP answered 404 for a sale that it has just shown".to_owned())
+}
+
 fn gone() -> Failure {
     Failure::Conflict("the sale has just been deleted in the ERP".to_owned())
 }

@@ -114,9 +114,9 @@ impl Asker {
     /// When the first note of an order was written; `None` where it has none.
     pub(super) async fn first_note(&self, shop: &Shop, order_id: &str) -> Result<Option<db::Instant>, NoAnswer> {
         let answer = self.ask_up_to(shop, &api::notes(order_id), MAX_DETAILS).await?;
-        // A list that was cut off is not a list without notes.
-        if answer.len() >= MAX_DETAILS {
-            return Err(unreadable(""));
+        // A list that was cut off, or a maintenance page, is not a list without notes.
+        if answer.len() >= MAX_DETAILS || !matches!(api::read(&answer), Some(Json::Array(_))) {
+            return Err(unreadable(&answer));
         }
         Ok(api::first_note(&answer))
     }

@@ -158,6 +158,8 @@ impl Api {
             (404, "werkzeug.exceptions.NotFound") => {
                 wrong(format!("the ERP has no {model}; is the app that brings it installed?"))
             }
+            // Odoo names its errors; a gateway before it does not.
+            (404, "") => Err(Failure::NotDelivered(format!("the ERP answered 404: {words}"))),
             (400 | 404 | 422, _) => Ok(Said::Refused(words)),
             // These errors are about what we sent; any other is about Odoo, its machine or its database.
             (500, "builtins.ValueError" | "builtins.TypeError" | "builtins.KeyError") => Ok(Said::Refused(words)),

@@ -23,7 +23,7 @@ impl Session<'_> {
                 let name = sale::name(sale).unwrap_or_default();
                 Err(Failure::Conflict(format!("the ERP's sale ({name}) takes no line for the rounding: {text}")))
             }
-            Said::Missing => Err(gone()),
+            Said::Missing => Err(super::not_shown()),
         }
     }
 

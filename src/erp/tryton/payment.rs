@@ -2,7 +2,7 @@
 //! comment would be printed for the customer. Tryton keeps neither unique, so that each is looked for before it is made.
 
 use super::rest::Said;
-use super::{SALE, Session, gone, no_id, state, value};
+use super::{SALE, Session, no_id, state, value};
 use crate::erp::payment::{Booking, Entry, entry, not_booked};
 use crate::erp::{Failure, Outgoing, Receipt, words};
 use crate::json::Json;
@@ -70,7 +70,7 @@ impl Session<'_> {
 
     /// Makes a group with this payment in it, as the wizard "Process Payments" leaves them: the REST API has no wizards.
     async fn make_payment(&self, sale: i64, booking: &Booking) -> Result<Json, Failure> {
-        let sold = self.rest.record(SALE, sale, &["party"]).await?.ok_or_else(gone)?;
+        let sold = self.rest.record(SALE, sale, &["party"]).await?.ok_or_else(super::not_shown)?;
         let (journal, kind) = (("journal", value::integer(booking.journal)), ("kind", Json::from("receivable")));
         let payment = Json::object([
             journal.clone(),

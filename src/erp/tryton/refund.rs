@@ -36,7 +36,7 @@ impl Session<'_> {
         let origin = self.find(&delivery.reference).await?.ok_or_else(gone)?;
         let origin = value::id(&origin, &["id"]).ok_or_else(no_id)?;
         let fields = ["party", "invoice_address", "shipment_address"];
-        let sold = self.rest.record(SALE, origin, &fields).await?.ok_or_else(gone)?;
+        let sold = self.rest.record(SALE, origin, &fields).await?.ok_or_else(super::not_shown)?;
         let linked = |field| value::id(&sold, &[field]).or_else(|| value::id(&sold, &[field, "id"]));
         let [party, invoice_address, shipment_address] = fields.map(linked);
         let buyer = Buyer {

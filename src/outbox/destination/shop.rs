@@ -254,11 +254,13 @@ impl Woocommerce {
             (401, _) | (403, Some(_)) => {
                 Err(Failure::Misconfigured(format!("{}; the key needs the permission Read/Write", detail())))
             }
-            // A 4xx without JSON comes from a firewall.
-            (408 | 429 | 503, _) | (400..=499, None) => {
+            (400..=407 | 409..=428 | 430..=499, Some(said)) if said.text("code").is_some() => {
+                Err(Failure::Refused(detail()))
+            }
+            // A 4xx without a code of WordPress comes from a firewall or a gateway.
+            (400..=499 | 503, _) => {
                 Err(Failure::Unavailable { detail: detail(), retry_after: retry_after(&answer.headers, now) })
             }
-            (400..=499, Some(_)) => Err(Failure::Refused(detail())),
             _ => Err(Failure::Unknown(detail())),
         }
     }
