@@ -99,7 +99,9 @@ impl Transport for ToShop {
 
     async fn look(&self, message: &Outgoing, until: Instant) -> Result<Option<Receipt>, Failure> {
         let is_there = match &self.0 {
-            Program::Woocommerce(shop) => in_time(until, shop.missing(message)).await?.1.is_empty(),
+            Program::Woocommerce(shop) => {
+                in_time(until, shop.missing(message)).await.map_err(nothing_changed)?.1.is_empty()
+            }
             Program::Webhook(webhook) => in_time(until, webhook.find(message)).await?.is_some(),
         };
         Ok(is_there.then_some(TAKEN_BEFORE))
