@@ -248,7 +248,11 @@ fn imported(delivery: &Outgoing, said: Said, found: Result<Option<Receipt>, Fail
 /// Odoo's "no" to an import. What passes by itself in its database looks the same: where it is known it never counts, and else only the
 /// last one does.
 fn refused_at_last(delivery: &Outgoing, text: String) -> Failure {
-    if is_passing(&text) || delivery.number < LAST_WORD { Failure::NotDelivered(text) } else { Failure::Refused(text) }
+    if delivery.number < LAST_WORD { Failure::NotDelivered(text) } else { refused_unless_passing(text) }
+}
+
+fn refused_unless_passing(text: String) -> Failure {
+    if is_passing(&text) { Failure::NotDelivered(text) } else { Failure::Refused(text) }
 }
 
 /// Whether these are PostgreSQL's words for two requests that met: "could not serialize access", "deadlock detected". It says them in the

@@ -24,7 +24,7 @@ impl Session<'_> {
         let now = now.map_err(|failure| Failure::Unknown(failure.to_string()))?;
         let Some(now) = now.filter(|sale| state(sale) == "cancel") else {
             let words = if let Said::Refused(text) = said { text } else { "it gave no reason".to_owned() };
-            return Err(Failure::Refused(format!("the ERP does not cancel the sale {name}: {words}")));
+            return Err(super::refused_unless_passing(format!("the ERP does not cancel the sale {name}: {words}")));
         };
         match too_late(&now) {
             None => Ok(Receipt::CANCELLED),

@@ -81,7 +81,7 @@ impl Session<'_> {
         let note = json!({"ids": [sale], "body": html(&words::payment(delivery)?), "body_is_html": true});
         match self.api.call((SALE, "message_post"), &note).await? {
             Said::Done(_) => Ok(Receipt::created(None)),
-            Said::Refused(text) => Err(Failure::Refused(text)),
+            Said::Refused(text) => Err(super::refused_unless_passing(text)),
         }
     }
 
