@@ -210,10 +210,6 @@ impl Session<'_> {
 
     async fn create(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let made = self.make(delivery).await;
-        if let Err(Failure::Refused(_) | Failure::Conflict(_)) = made {
-            // People add the missing tax or price now, and try again.
-            self.asking().shelf.clear();
-        }
         if let Err(Failure::Refused(_)) = made {
             self.check_rights().await?;
         }
@@ -358,6 +354,7 @@ impl Gateway for Tryton {
                 Notice::PaymentReceived => session.pay(delivery).await,
                 Notice::RefundCreated => session.refund(delivery).await,
             }
+            .inspect_err(|failure| self.shelf.forget_after(failure))
         })
     }
 
@@ -368,7 +365,11 @@ impl Gateway for Tryton {
     fn advance<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<String>> {
         Box::pin(async {
             let order = delivery.order()?;
-            self.session(Some(delivery.now)).await?.advance(&delivery.reference, &order).await
+            self.session(Some(delivery.now))
+                .await?
+                .advance(&delivery.reference, &order)
+                .await
+                .inspect_err(|failure| self.shelf.forget_after(failure))
         })
     }
 

@@ -59,8 +59,11 @@ impl Shelf {
         (age < REMEMBERED).then(|| json::parse_answer(answer).ok())?
     }
 
-    pub(super) fn clear(&self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Default::default();
+    /// Forgets all after a failure that goes to people: they add the missing tax or price, and try again.
+    pub(super) fn forget_after(&self, failure: &Failure) {
+        if matches!(failure, Failure::Refused(_) | Failure::Conflict(_)) {
+            *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Default::default();
+        }
     }
 
     pub(super) fn put(&self, model: &'static str, key: &str, answer: &Json, now: Option<db::Instant>) {
