@@ -1,5 +1,7 @@
 //! The embedded migrations of both databases, up and down.
 
+use std::time::Duration;
+
 use diesel::Connection;
 use diesel::connection::SimpleConnection;
 use diesel::migration::{MigrationConnection, MigrationVersion};
@@ -11,6 +13,9 @@ use crate::config::DatabaseUrl;
 
 const POSTGRES: EmbeddedMigrations = embed_migrations!("migrations/postgres");
 const SQLITE: EmbeddedMigrations = embed_migrations!("migrations/sqlite");
+
+/// How long a migration leaves a table to the requests before it asks for it again.
+const LOCKED_PAUSE: Duration = Duration::from_secs(3);
 
 /// Why the schema could not be brought up to date.
 #[derive(Debug, thiserror::Error)]
@@ -60,7 +65,20 @@ fn migrate_postgres(conn: &mut PgConnection) -> Result<Vec<String>, MigrateError
     if !is_pending(conn.has_pending_migration(POSTGRES))? {
         return Ok(Vec::new());
     }
-    in_turn(conn, |conn| names(conn.run_pending_migrations(POSTGRES)))
+    loop {
+        let applied = in_turn(conn, |conn| {
+            // All requests queue behind a change that waits for its table, and a backup can hold that for hours.
+            conn.batch_execute("SET LOCAL lock_timeout = '500ms'")?;
+            names(conn.run_pending_migrations(POSTGRES))
+        });
+        match applied {
+            Err(MigrateError::Failed(why)) if why.contains("lock timeout") => {
+                log::warn!("a migration waits for a table that is in use, such as by a backup: {why}");
+                std::thread::sleep(LOCKED_PAUSE);
+            }
+            applied => return applied,
+        }
+    }
 }
 
 /// Changes the schema in one transaction, while every other process that wants to waits. A new index on a large table takes longer than

@@ -12,8 +12,9 @@ use crate::harness::http::Caller;
 use crate::harness::orders::Tally;
 use crate::harness::process::Process;
 use crate::harness::relay::{HandRelay, create, shop_with};
+use crate::harness::rival::{Rival, until_waiting};
 use crate::harness::settings::config;
-use crate::harness::world::{World, on_both_databases};
+use crate::harness::world::{World, on_both_databases, on_postgres};
 
 const WRITTEN_BEFORE: &str = include_str!("upgrade/version_before.sql");
 
@@ -91,5 +92,18 @@ on_both_databases! {
         assert_eq!(relay.step().await, 1);
         assert_eq!(erp.orders(), ["web/before", "web/after", "web/back"]);
         assert_eq!(Tally::of(world.database()), Tally::orders(3));
+    }
+}
+
+on_postgres! {
+    async fn a_migration_that_waits_for_a_table_lets_the_requests_pass(world: World) {
+        let (shop, url) = (world.shop(), config(world.database().url(), &[]).database);
+        world.database().execute("DROP INDEX orders_changed; DELETE FROM __diesel_schema_migrations WHERE version = '20261225000031'");
+        let forgotten = Rival::begin(world.database(), "LOCK TABLE orders IN ROW EXCLUSIVE MODE");
+        let migrating = std::thread::spawn(move || migrate(&url).expect("it ends well"));
+        until_waiting(world.database(), 1).await;
+        create(&shop, "1").await;
+        forgotten.roll_back();
+        assert_eq!(migrating.join().expect("it does not panic").len(), 1);
     }
 }
