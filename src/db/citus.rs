@@ -59,7 +59,8 @@ struct Table {
     name: String,
 }
 
-/// Some of our tables. That of the migrations stays where it is, so that a process can start while a server is away.
+/// Some of our tables. That of the migrations stays where it is, so that a process can start while a server is away. So does a table
+/// of somebody else that has no tenant.
 fn tables(conn: &mut PgConnection, which: &str) -> QueryResult<Vec<Table>> {
     sql_query(format!(
         "WITH ours AS ( \
@@ -67,7 +68,8 @@ fn tables(conn: &mut PgConnection, which: &str) -> QueryResult<Vec<Table>> {
                  SELECT FROM pg_dist_partition WHERE logicalrelid = pg_class.oid AND (partkey IS NOT NULL OR repmodel = 't') \
              ) AS is_spread \
              FROM pg_class \
-             WHERE relkind = 'r' AND relnamespace = current_schema()::regnamespace AND relname <> '__diesel_schema_migrations' \
+             WHERE relkind = 'r' AND relnamespace = current_schema()::regnamespace \
+             AND (relname = 'desk_sessions' OR EXISTS (SELECT FROM pg_attribute WHERE attrelid = pg_class.oid AND attname = 'tenant_id')) \
          ) SELECT name FROM ours WHERE {which}"
     ))
     .load(conn)

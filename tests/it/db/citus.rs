@@ -61,7 +61,7 @@ fn a_migration_spreads_each_table_once_by_its_tenant() {
 
     // As a restore makes them: the table that points to the other one is older, and has rows.
     database.execute(
-        "CREATE TABLE child (tenant_id TEXT); CREATE TABLE parent (tenant_id TEXT PRIMARY KEY); INSERT INTO child VALUES (NULL); \
+        "CREATE TABLE scratch (note TEXT); CREATE TABLE child (tenant_id TEXT); CREATE TABLE parent (tenant_id TEXT PRIMARY KEY); INSERT INTO child VALUES (NULL); \
          ALTER TABLE child ADD FOREIGN KEY (tenant_id) REFERENCES parent",
     );
     assert_eq!(migrate(&url).expect("nothing is pending"), [] as [&str; 0]);
