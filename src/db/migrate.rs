@@ -74,6 +74,7 @@ fn migrate_postgres(conn: &mut PgConnection) -> Result<Vec<String>, MigrateError
         match applied {
             Err(MigrateError::Failed(why)) if why.contains("lock timeout") => {
                 log::warn!("a migration waits for a table that is in use, such as by a backup: {why}");
+                #[expect(clippy::disallowed_methods, reason = "to wait for the lock itself would stop the requests")]
                 std::thread::sleep(LOCKED_PAUSE);
             }
             applied => return applied,
