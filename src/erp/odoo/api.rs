@@ -160,9 +160,10 @@ impl Api {
             }
             // Odoo names its errors; a gateway before it does not.
             (404, "") => Err(Failure::NotDelivered(format!("the ERP answered 404: {words}"))),
-            (400 | 404 | 422, _) => Ok(Said::Refused(words)),
             // These errors are about what we sent; any other is about Odoo, its machine or its database.
-            (500, "builtins.ValueError" | "builtins.TypeError" | "builtins.KeyError") => Ok(Said::Refused(words)),
+            (400 | 404 | 422, _) | (500, "builtins.ValueError" | "builtins.TypeError" | "builtins.KeyError") => {
+                Ok(Said::Refused(words))
+            }
             (500, name) if name.starts_with("builtins.") => {
                 Err(Failure::Unknown(format!("the ERP answered 500: {words}")))
             }
