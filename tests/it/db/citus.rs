@@ -61,8 +61,8 @@ fn a_migration_spreads_each_table_once_by_its_tenant() {
 
     // As a restore makes them: the table that points to the other one is older, and has rows.
     database.execute(
-        "CREATE TABLE scratch (note TEXT); CREATE TABLE child (tenant_id TEXT); CREATE TABLE parent (tenant_id TEXT PRIMARY KEY); INSERT INTO child VALUES (NULL); \
-         ALTER TABLE child ADD FOREIGN KEY (tenant_id) REFERENCES parent",
+        "CREATE TABLE scratch (note TEXT); CREATE TABLE child (tenant_id TEXT); CREATE TABLE parent (tenant_id TEXT PRIMARY KEY); \
+         INSERT INTO child VALUES (NULL); ALTER TABLE child ADD FOREIGN KEY (tenant_id) REFERENCES parent",
     );
     assert_eq!(migrate(&url).expect("nothing is pending"), [] as [&str; 0]);
     let more: Vec<Value> = spread(&database)[tables.len()..].iter().map(|table| table["name"].clone()).collect();
