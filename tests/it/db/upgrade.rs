@@ -9,11 +9,12 @@ use serde_json::{Value, json};
 use crate::harness::database::{Database, Dialect};
 use crate::harness::erp::FakeErp;
 use crate::harness::http::Caller;
-use crate::harness::orders::Tally;
+use crate::harness::orders::{Tally, smallest};
 use crate::harness::process::Process;
 use crate::harness::relay::{HandRelay, create, shop_with};
 use crate::harness::rival::{Rival, until_waiting};
 use crate::harness::settings::config;
+use crate::harness::wait::eventually;
 use crate::harness::world::{World, on_both_databases, on_postgres};
 
 const WRITTEN_BEFORE: &str = include_str!("upgrade/version_before.sql");
@@ -102,7 +103,8 @@ on_postgres! {
         let forgotten = Rival::begin(world.database(), "LOCK TABLE orders IN ROW EXCLUSIVE MODE");
         let migrating = std::thread::spawn(move || migrate(&url).expect("it ends well"));
         until_waiting(world.database(), 1).await;
-        create(&shop, "1").await;
+        let is_taken = async || (shop.post("/v1/orders", "one", &smallest()).await.status == 201).then_some(());
+        eventually(std::time::Duration::from_secs(20), "an order gets through", is_taken).await;
         forgotten.roll_back();
         assert_eq!(migrating.join().expect("it does not panic").len(), 1);
     }
