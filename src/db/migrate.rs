@@ -1,7 +1,5 @@
 //! The embedded migrations of both databases, up and down.
 
-use std::time::Duration;
-
 use diesel::Connection;
 use diesel::connection::SimpleConnection;
 use diesel::migration::{MigrationConnection, MigrationVersion};
@@ -14,15 +12,17 @@ use crate::config::DatabaseUrl;
 const POSTGRES: EmbeddedMigrations = embed_migrations!("migrations/postgres");
 const SQLITE: EmbeddedMigrations = embed_migrations!("migrations/sqlite");
 
-/// How long a migration leaves a table to the requests before it asks for it again.
-const LOCKED_PAUSE: Duration = Duration::from_secs(3);
-
 /// Why the schema could not be brought up to date.
 #[derive(Debug, thiserror::Error)]
 pub enum MigrateError {
     /// The database cannot be reached.
     #[error(transparent)]
     Open(#[from] OpenError),
+    /// Another session holds a table that a migration changes.
+    #[error(
+        "a migration needs a table that a backup, a vacuum or a long transaction holds; nothing was changed: start again later"
+    )]
+    TableInUse,
     /// A migration failed; the ones before it stay applied.
     #[error("migration failed: {0}")]
     Failed(String),
@@ -65,20 +65,14 @@ fn migrate_postgres(conn: &mut PgConnection) -> Result<Vec<String>, MigrateError
     if !is_pending(conn.has_pending_migration(POSTGRES))? {
         return Ok(Vec::new());
     }
-    loop {
-        let applied = in_turn(conn, |conn| {
-            // All requests queue behind a change that waits for its table, and a backup can hold that for hours.
-            conn.batch_execute("SET LOCAL lock_timeout = '500ms'")?;
-            names(conn.run_pending_migrations(POSTGRES))
-        });
-        match applied {
-            Err(MigrateError::Failed(why)) if why.contains("lock timeout") => {
-                log::warn!("a migration waits for a table that is in use, such as by a backup: {why}");
-                #[expect(clippy::disallowed_methods, reason = "to wait for the lock itself would stop the requests")]
-                std::thread::sleep(LOCKED_PAUSE);
-            }
-            applied => return applied,
-        }
+    let applied = in_turn(conn, |conn| {
+        // All requests queue behind a change that waits for its table, and a backup can hold that for hours.
+        conn.batch_execute("SET LOCAL lock_timeout = '500ms'")?;
+        names(conn.run_pending_migrations(POSTGRES))
+    });
+    match applied {
+        Err(MigrateError::Failed(why)) if why.contains("lock timeout") => Err(MigrateError::TableInUse),
+        applied => applied,
     }
 }
 

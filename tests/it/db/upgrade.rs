@@ -9,12 +9,11 @@ use serde_json::{Value, json};
 use crate::harness::database::{Database, Dialect};
 use crate::harness::erp::FakeErp;
 use crate::harness::http::Caller;
-use crate::harness::orders::{Tally, smallest};
+use crate::harness::orders::Tally;
 use crate::harness::process::Process;
 use crate::harness::relay::{HandRelay, create, shop_with};
-use crate::harness::rival::{Rival, until_waiting};
+use crate::harness::rival::Rival;
 use crate::harness::settings::config;
-use crate::harness::wait::eventually;
 use crate::harness::world::{World, on_both_databases, on_postgres};
 
 const WRITTEN_BEFORE: &str = include_str!("upgrade/version_before.sql");
@@ -97,15 +96,12 @@ on_both_databases! {
 }
 
 on_postgres! {
-    async fn a_migration_that_waits_for_a_table_lets_the_requests_pass(world: World) {
-        let (shop, url) = (world.shop(), config(world.database().url(), &[]).database);
+    async fn a_migration_does_not_queue_for_a_table_ahead_of_the_requests(world: World) {
+        let url = config(world.database().url(), &[]).database;
         world.database().execute("DROP INDEX orders_changed; DELETE FROM __diesel_schema_migrations WHERE version = '20261225000031'");
         let forgotten = Rival::begin(world.database(), "LOCK TABLE orders IN ROW EXCLUSIVE MODE");
-        let migrating = std::thread::spawn(move || migrate(&url).expect("it ends well"));
-        until_waiting(world.database(), 1).await;
-        let is_taken = async || (shop.post("/v1/orders", "one", &smallest()).await.status == 201).then_some(());
-        eventually(std::time::Duration::from_secs(20), "an order gets through", is_taken).await;
+        assert!(migrate(&url).expect_err("the table is held").to_string().ends_with("start again later"));
         forgotten.roll_back();
-        assert_eq!(migrating.join().expect("it does not panic").len(), 1);
+        assert_eq!(migrate(&url).expect("the table is free").len(), 1);
     }
 }
