@@ -211,6 +211,8 @@ on_postgres! {
         assert_eq!(lease::lease(&mut db, TENANT, Destination::Erp, TERMS).expect("it works").expect("it is due").1.len(), 1);
         end_leases(&world);
         assert_eq!(relay.step().await, 1);
+        end_settle_window(&world);
+        relay.drain(&world).await;
         assert_eq!(operation(&shop, &stuck).await["status"], "succeeded");
         assert_eq!(world.rows(&format!("SELECT count(*) AS found {asleep}")), [json!({"found": 1})], "it still sleeps");
         // The trigger itself could not be dropped: the sleeper holds its table.
