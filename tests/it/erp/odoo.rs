@@ -42,6 +42,9 @@ async fn each_answer_means_one_thing_and_a_step_before_the_order_leaves_no_doubt
         (Say::Error(422, "odoo.exceptions.ValidationError"), "misconfigured", "not delivered"),
         (Say::Error(500, "builtins.ValueError"), "misconfigured", "not delivered"),
         (Say::Error(500, "psycopg2.InterfaceError"), "not delivered", "unknown"),
+        (Say::Error(500, "builtins.OSError"), "not delivered", "unknown"),
+        // A gateway without a route.
+        (Say::Error(404, ""), "not delivered", "not delivered"),
         // The database is down, or has another name.
         (Say::Page(404), "not delivered", "unknown"),
         (Say::Page(301), "not delivered", "unknown"),

@@ -90,6 +90,17 @@ async fn a_refusal_by_the_unique_reference_is_the_order_being_there() {
 }
 
 #[actix_web::test]
+async fn the_catalogue_is_read_anew_after_a_refusal() {
+    let tryton = FakeTryton::start();
+    let gateway = gateway(&tryton, OPTIONS);
+    tryton.script("POST sale.sale", &[Say::Truth, Say::Refusal]);
+    for (reference, expected) in [("web/1", (true, 1)), ("web/2", (false, 1)), ("web/2", (true, 2))] {
+        let told = gateway.tell(&delivery(Notice::OrderCreated, reference, &small(2))).await;
+        assert_eq!((told.is_ok(), tryton.requests("GET product.product")), expected);
+    }
+}
+
+#[actix_web::test]
 async fn a_right_that_lacks_is_no_fault_of_the_order() {
     let tryton = FakeTryton::start();
     tryton.forbid();

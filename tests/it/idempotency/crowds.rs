@@ -161,6 +161,23 @@ on_both_databases! {
         assert_eq!(Tally::of(&inside.database), Tally::orders(10));
     }
 
+    async fn a_body_in_chunks_counts_by_its_real_size(world: World) {
+        let inside = Inside::open(world.dialect(), &[("ORDERS_POOL_TIMEOUT", "60s"), ("ORDERS_BODY_TIMEOUT", "1s")]).await;
+        assert_eq!(inside.post("first").await.0, 201);
+        let chunked = |number: u8| {
+            let request = TestRequest::post().uri("/v1/orders").set_payload(smallest().to_string() + &" ".repeat(5_000));
+            let key = format!("chunked-{number}");
+            let headers = [("Idempotency-Key", key.as_str()), ("Content-Type", "application/json"), ("Transfer-Encoding", "chunked"), ("Content-Length", "")];
+            Box::pin(unconstrained((inside.call)(inside.with_api_key(headers.into_iter().fold(request, TestRequest::insert_header)))))
+        };
+        let mut all: Vec<_> = (0..208).map(chunked).collect();
+        let busy = occupy(&inside.pools.writes);
+        assert!(all.iter_mut().all(|order| order.now_or_never().is_none()));
+        assert_eq!(chunked(208).await.0, 429, "200 count as medium ones, and 8 as large ones");
+        drop(busy);
+        assert!(join_all(all).await.iter().all(|(status, _)| *status == 201));
+    }
+
     async fn only_two_hundred_large_bodies_of_a_tenant_wait(world: World) {
         let inside = Inside::open(world.dialect(), &[("ORDERS_POOL_TIMEOUT", "60s"), ("ORDERS_BODY_TIMEOUT", "5m")]).await;
         assert_eq!(inside.post("first").await.0, 201);

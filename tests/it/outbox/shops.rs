@@ -195,7 +195,7 @@ on_both_databases! {
 
     async fn what_a_shop_refuses_waits_for_a_person_and_holds_up_what_follows(world: World) {
         let sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
-        sold.shop.script("POST notes", &[Say::Refusal, Say::Refusal]);
+        sold.shop.script("POST notes", &[Say::Error(404, "a gateway has no route"), Say::Refusal, Say::Refusal]);
         let first = text(&sold.ship("OUT/1", json!({"items": [{"lineId": "108", "qty": 1}]})).await, "operationId");
         let second = text(&sold.ship("OUT/2", json!({})).await, "operationId");
         sold.relay.drain(&world).await;

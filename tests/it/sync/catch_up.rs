@@ -342,9 +342,11 @@ on_both_databases! {
             api.orders = vec![late];
             "2026-12-24T00:09:58".clone_into(&mut api.noted);
         });
-        api.script("/wp-json/wc/v3/orders/320/notes", &[Say::Page(503)]);
+        api.script("/wp-json/wc/v3/orders/320/notes", &[Say::Page(503), Say::Rubbish]);
         look(&world).await;
         assert!(matches!(&reasons(&world)[..], [one] if one.contains("the status 503")));
+        look(&world).await;
+        assert!(matches!(&reasons(&world)[..], [one] if one.contains("in maintenance")));
         look(&world).await;
         assert_eq!((orders(&world), reasons(&world)), (vec![json!(["320", "accepted", "0"])], Vec::new()));
     }
