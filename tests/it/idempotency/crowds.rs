@@ -171,10 +171,8 @@ on_both_databases! {
             Box::pin(unconstrained((inside.call)(inside.with_api_key(headers.into_iter().fold(request, TestRequest::insert_header)))))
         };
         let mut all: Vec<_> = (0..208).map(chunked).collect();
-        let busy = occupy(&inside.pools.writes);
         assert!(all.iter_mut().all(|order| order.now_or_never().is_none()));
         assert_eq!(chunked(208).await.0, 429, "200 count as medium ones, and 8 as large ones");
-        drop(busy);
         assert!(join_all(all).await.iter().all(|(status, _)| *status == 201));
     }
 
