@@ -12,6 +12,7 @@ use actix_server::ServerBuilder;
 use actix_service::{ServiceFactory, ServiceFactoryExt, fn_service, map_config};
 use actix_web::body::MessageBody;
 use actix_web::dev::{AppConfig, Server, ServiceRequest, ServiceResponse};
+use actix_web::http::header::UPGRADE;
 use actix_web::middleware::{Next, from_fn};
 use actix_web::{App, Error, HttpRequest, HttpResponse};
 use socket2::SockRef;
@@ -105,6 +106,11 @@ async fn answer(request: ServiceRequest, next: Next<impl MessageBody + 'static>)
     if lists.filter(|byte| b",;&".contains(byte)).count() > MAX_ENTRIES {
         let advice = format!("Send at most {MAX_ENTRIES} entries in the headers and the query together.");
         return Ok(request.into_response(HttpResponse::RequestHeaderFieldsTooLarge().force_close().body(advice)));
+    }
+    // With this header actix reads a body up to the end of the connection, whatever length the limits of a tenant have counted.
+    if request.headers().get_all(UPGRADE).any(|to| to.as_bytes().trim_ascii().eq_ignore_ascii_case(b"websocket")) {
+        let advice = "This service has no WebSocket. Leave the header 'Upgrade' out.";
+        return Ok(request.into_response(HttpResponse::BadRequest().force_close().body(advice)));
     }
     let response = tokio::select! {
         response = next.call(request) => response?,

@@ -103,6 +103,17 @@ async fn a_query_and_a_head_have_a_limit() {
 }
 
 #[actix_web::test]
+async fn no_upgrade_makes_a_body_longer_than_it_was_declared() {
+    // Java's client offers h2c with every request.
+    for (protocol, status) in [("WebSocket", 400), ("h2c", 200)] {
+        let answer =
+            answers(&post("body").replace("host:", &format!("upgrade: {protocol}\r\nconnection: close\r\nhost:")))
+                .await;
+        assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{answer}");
+    }
+}
+
+#[actix_web::test]
 async fn requests_that_are_sent_ahead_are_all_answered_whatever_their_bodies_hold() {
     let body = get("/").repeat(1_000);
     let heard = answers(&([get("/").repeat(100), post(&body), post("")].concat().repeat(5) + LAST)).await;
