@@ -159,7 +159,12 @@ impl Service {
     /// a time, so that it holds up neither the other requests nor the memory.
     async fn parse<C: Command>(&self, request: CommandRequest) -> Result<Parsed<C>, Problem> {
         if request.body.len() <= TINY_BODY {
-            return parse(request);
+            let parsed = parse(request);
+            if parsed.is_err() {
+                // Nothing else makes it wait with its tenant's share. Thousands would be parsed before another client's turn.
+                tokio::task::yield_now().await;
+            }
+            return parsed;
         }
         let permit = Arc::clone(&self.large_bodies).acquire_owned().await.expect("the semaphore is never closed");
         let parsed = tokio::spawn(async move {
