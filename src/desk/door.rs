@@ -164,6 +164,10 @@ pub async fn read_form(
     max_bytes: usize,
 ) -> Result<Vec<(String, String)>, Problem> {
     is_own(request)?;
+    // No browser sends chunks, and tiny ones take thirty times their size.
+    if request.headers().contains_key("transfer-encoding") {
+        return Err(Problem::new(Code::MalformedRequest, "Send the form with a Content-Length."));
+    }
     match tokio::time::timeout(state.config.body_timeout, payload.to_bytes_limited(max_bytes)).await {
         Ok(Ok(Ok(form))) if request.content_type() == "application/x-www-form-urlencoded" => fields_of(&form),
         Ok(_) => Err(Problem::new(Code::MalformedRequest, "The form cannot be read.")),

@@ -89,6 +89,9 @@ on_both_databases! {
         let (browser, long) = (world.stranger(), "x".repeat(20_000));
         ask(&browser, Method::POST, "/desk/sign-in", "", &[("key", &long[..5_000])]).await.expect(400);
         ask(&browser, Method::POST, "/desk/stuck/retry", "", &[("key", &long)]).await.expect(303);
+        let mut raw = world.raw();
+        raw.send(b"POST /desk/sign-in HTTP/1.1\r\nHost: localhost\r\nSec-Fetch-Site: same-origin\r\nTransfer-Encoding: chunked\r\n\r\n");
+        assert_eq!(raw.answer().status, Some(400));
     }
 
     async fn the_limit_of_a_client_counts_at_the_desk_and_sign_ins_have_one_of_their_own(world: World) {
