@@ -82,7 +82,10 @@ fn configuration(home: &str, address: SocketAddr, services: &[SocketAddr]) -> St
         ("ssl_certificate_key /etc/ssl/orders.example.key;", ""),
         ("proxy_connect_timeout 2s;", "proxy_connect_timeout 1s;"),
         ("proxy_read_timeout 75s;", "proxy_read_timeout 600ms; proxy_next_upstream_tries 3;"),
-        ("proxy_next_upstream error timeout;", "proxy_next_upstream error timeout http_502 http_503 non_idempotent;"),
+        (
+            "proxy_next_upstream error timeout non_idempotent;",
+            "proxy_next_upstream error timeout http_502 http_503 non_idempotent;",
+        ),
     ] {
         assert!(sample.contains(from), "docs/server/nginx.conf has no '{from}'");
         sample = sample.replace(from, to);
