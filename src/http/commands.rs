@@ -51,6 +51,8 @@ pub async fn handle<C: Command + Clone>(
     }
     answer
         .and_then(|answer| respond(answer, key.as_str()))
+        // Only a refusal can be large. It is recorded, so the same key gets it later.
+        .and_then(|response| state.hand_out(&caller.0.tenant_id, response))
         .map(|response| with_preference(response, wait))
         .map_err(|problem| ProblemError { problem, idempotency_key: Some(key.as_str().to_owned()) })
 }

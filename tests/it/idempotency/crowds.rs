@@ -204,8 +204,12 @@ on_both_databases! {
         assert_eq!((refused.status().as_u16(), refused.headers().get("retry-after").is_some()), (429, true));
         let small = inside.with_api_key(TestRequest::get().uri("/v1/orders?status=cancelled"));
         assert_eq!((inside.ask)(small).await.status(), 200);
+        let unknown: serde_json::Value = (0..100).map(|number| (format!("{number:0>190}"), 0)).collect();
+        let invalid = || TestRequest::post().uri("/v1/orders").insert_header(("Idempotency-Key", "invalid")).set_json(&unknown);
+        let long_refusal = async || (inside.ask)(inside.with_api_key(invalid())).await.status();
+        assert_eq!(long_refusal().await, 429);
         drop(unread);
-        assert_eq!(list(1).await.status(), 200);
+        assert_eq!([list(1).await.status(), long_refusal().await], [200, 400]);
     }
 
     async fn who_waits_for_an_operation_holds_no_connection(world: World) {
