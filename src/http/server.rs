@@ -22,7 +22,7 @@ use super::socket::{Control, Demand, Socket, Sockets};
 use super::{outgoing, unread};
 use crate::share::Share;
 
-/// The most bytes of a query: a little more than RFC 9110, section 4.1, asks for a whole URI.
+/// The most bytes of a query, and of a path: a little more than RFC 9110, section 4.1, asks for a whole URI.
 const MAX_QUERY: usize = 8 * 1024;
 
 /// The most entries of all lists in a head together: cookies, entity tags, media types, parameters. Each costs the worker time.
@@ -97,8 +97,8 @@ pub(super) fn protect(request: &HttpRequest, share: Option<Share>) {
 async fn answer(request: ServiceRequest, next: Next<impl MessageBody + 'static>) -> Result<ServiceResponse, Error> {
     let answering = Answering(control(&request));
     answering.0.demand(Demand::Nothing);
-    if request.query_string().len() > MAX_QUERY {
-        let advice = format!("Send a query of at most {MAX_QUERY} bytes.");
+    if request.query_string().len().max(request.path().len()) > MAX_QUERY {
+        let advice = format!("Send a path and a query of at most {MAX_QUERY} bytes each.");
         return Ok(request.into_response(HttpResponse::UriTooLong().force_close().body(advice)));
     }
     let lists =

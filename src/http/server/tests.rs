@@ -92,6 +92,7 @@ async fn a_query_and_a_head_have_a_limit() {
     for (request, status) in [
         (query(MAX_QUERY), 200),
         (query(MAX_QUERY + 1), 414),
+        (query(MAX_QUERY).replace('?', ""), 414),
         (list(MAX_ENTRIES), 200),
         (list(MAX_ENTRIES + 1), 431),
         (head(MAX_HEAD), 200),
