@@ -354,7 +354,11 @@ impl Task<'_> {
         let asked = CommandRequest { trace_id: self.trace_id.clone(), ..asked };
         for attempt in 1..=TRIES {
             let key = format!("{channel}:{}:{what}:{attempt}", external_order_id.as_deref().unwrap_or_default());
-            let key = IdempotencyKey::from_headers(&[key.as_bytes()])?;
+            let Ok(key) = IdempotencyKey::from_headers(&[key.as_bytes()]) else {
+                return Ok(Some(
+                    "Its id in the shop is too long, or has a blank or a letter that is not ASCII.".to_owned(),
+                ));
+            };
             let answer = match self.inbox.service.submit::<C>(self.who, &key, asked.clone()).await {
                 // Only what passes by itself is waited for.
                 Err(problem) if problem.after_seconds.is_none() => return Ok(Some(problem.detail)),

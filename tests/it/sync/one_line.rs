@@ -84,6 +84,14 @@ on_both_databases! {
         assert_eq!(world.count("deliveries WHERE modified_at = received_at"), 1);
     }
 
+    async fn an_id_that_makes_no_key_holds_up_no_later_order(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        shop.send_order(&order("23a", json!({"id": "a b"}))).await;
+        shop.send_order(&order("23a", json!({}))).await;
+        inbox(&world, &[]).run_once().await.expect("the database works");
+        assert!(world.count("orders") == 1 && reasons(&world).concat().contains("has a blank"), "{:?}", reasons(&world));
+    }
+
     /// It takes many minutes where each refund reads the currency anew.
     async fn a_long_text_is_read_once_for_all_refunds(world: World) {
         let shop = Woo::connect(&world, &[]).await;
