@@ -169,7 +169,13 @@ impl Sockets {
         idle.retain(|control| control.waits_for_client() || control.share.borrow().is_none());
         idle.sort_by_key(|control| control.used_at.get());
         let now = Instant::now();
+        // A tenth more places are for slow clients in the middle of a tenant's request: a crowd of quick ones is always newer.
+        let mut spare = self.patience.connections.div_ceil(10);
         for (newer, control) in idle.iter().rev().enumerate() {
+            if newer >= self.patience.connections && spare > 0 && control.share.borrow().is_some() {
+                spare -= 1;
+                continue;
+            }
             let is_overdue = control.demand.get() == Demand::Head && now - control.since.get() > self.patience.timeout;
             if newer >= self.patience.connections || is_overdue {
                 control.close();

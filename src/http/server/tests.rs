@@ -46,6 +46,13 @@ fn serve(patience: Patience) -> (SocketAddr, ServerHandle) {
             .route("/", web::get().to(async || "!"))
             .route("/", web::post().to(async |body: String| format!("{body}!")))
             .route("/slow", web::to(slow))
+            .route(
+                "/tenant",
+                web::to(async |request: HttpRequest, body: web::Payload| {
+                    protect(&request, Shares::new(1).try_take("acme"));
+                    body.to_bytes().await
+                }),
+            )
             .route("/never", web::get().to(std::future::pending::<String>))
             .route("/endless", web::get().to(endless))
     };
@@ -180,6 +187,14 @@ async fn the_request_of_a_stranger_makes_room_and_that_of_a_tenant_does_not() {
     let _newest = TcpStream::connect(address).await.unwrap();
     assert_eq!(rest(stranger, "").await, "");
     while tenant.read_u8().await.expect("it gets its answer") != b'!' {}
+}
+
+#[actix_web::test]
+async fn a_slow_body_of_a_tenant_has_a_spare_place() {
+    let (address, _) = serve(Patience { connections: 1, ..PATIENT });
+    let slow = begin(address, &(get("/") + post("body!").replace("/ ", "/tenant ").trim_end_matches('!'))).await;
+    let _newer = (begin(address, &get("/")).await, begin(address, &get("/")).await);
+    assert!(rest(slow, &format!("!{LAST}")).await.contains("body!"));
 }
 
 #[actix_web::test]
