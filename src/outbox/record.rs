@@ -22,8 +22,9 @@ use crate::order::rows;
 /// How long this waits for a rival that changes the same order.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
 
-/// How often the relay tries to record an attempt. After that the lease expires, and the next relay treats the outcome as unknown.
-const TRIES: u32 = 100;
+/// How often the relay tries to record an attempt at least. It goes on while the lease lasts; then the next relay treats the outcome as
+/// unknown.
+const TRIES: u128 = 100;
 
 /// The pause between two tries.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -195,14 +196,14 @@ pub fn write(
     Ok(written)
 }
 
-/// Records one attempt, and tries again while the database is away, [`TRIES`] times. Returns the message if its lease was lost.
+/// Records one attempt, and tries again while the database is away. Returns the message if its lease was lost.
 pub(super) async fn record_alone(
     pool: &Pool,
     queue: &(String, Destination),
     ended: &FinishedAttempt,
     policy: DeliveryPolicy,
 ) -> Result<Vec<String>, Fault> {
-    let mut tries_left = TRIES;
+    let mut tries_left = TRIES.max(policy.lease.as_millis() / PAUSE.as_millis());
     loop {
         let (key, attempt) = (queue.clone(), ended.clone());
         let recorded = pool.run_for(&queue.0, move |db| commit_attempts(db, &key, &[attempt], &policy, None)).await;
