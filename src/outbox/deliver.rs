@@ -212,7 +212,8 @@ async fn look_first<T: Transport>(
         }
         Verification::LookThenSend | Verification::LookAndWait => {}
     }
-    match transport.look(message, time.request_deadline()).await {
+    let until = time.request_deadline();
+    match transport.look(message, until).await {
         Ok(Some(found)) => {
             let found = Receipt { before: true, ..found };
             Err(Box::new(advance(transport, message, found, (time.request_deadline(), time)).await))
@@ -221,6 +222,10 @@ async fn look_first<T: Transport>(
         Ok(None) => {
             let report = Report::still_unknown(leased, "not found yet, but the other side may still be working on it");
             Err(Box::new(Report { not_before: Some(window_ends), ..report }))
+        }
+        // The other side stands still, perhaps with the first request unread. Its time for that request begins anew.
+        Err(failure) if Instant::now() >= until => {
+            Err(Box::new(Report::new(Err(failure), leased.unknown_since.map(|_| time.now()))))
         }
         // A look that fails has changed nothing, and says nothing about the message.
         Err(Failure::Refused(detail)) => Err(Box::new(Report::still_unknown(leased, detail))),

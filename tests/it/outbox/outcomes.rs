@@ -3,7 +3,9 @@
 use serde_json::{Value, json};
 
 use crate::harness::erp::{FakeErp, Request, Step};
-use crate::harness::relay::{GIVES_UP_SOON, HandRelay, create, make_due, operation, order, outcomes, shop_with};
+use crate::harness::relay::{
+    GIVES_UP_SOON, HandRelay, create, end_settle_window, make_due, operation, order, outcomes, shop_with,
+};
 use crate::harness::world::{World, on_both_databases};
 
 /// The headers that no attempt changes: all but the time, the signature over it, and the span of the trace.
@@ -13,6 +15,20 @@ fn same_headers(request: &Request) -> Vec<String> {
 }
 
 on_both_databases! {
+    async fn the_settle_window_does_not_run_while_the_erp_stands_still(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[GIVES_UP_SOON]));
+        erp.script(&[Step::HangThenAccept]);
+        erp.script_look_ups(&[Step::Hang]);
+        create(&shop_with(&world, &erp, "lookup"), "1").await;
+        relay.step().await;
+        end_settle_window(&world);
+        for _ in 0..2 {
+            make_due(&world);
+            assert_eq!(relay.step().await, 1);
+        }
+        assert_eq!((erp.requests("POST").len(), erp.requests("GET").len()), (1, 2));
+    }
+
     async fn a_proxy_without_a_route_neither_refuses_nor_doubles_an_order(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_ERP_SETTLE", "0s")]));
         let shop = shop_with(&world, &erp, "lookup");
