@@ -54,8 +54,13 @@ pub(super) fn plan(report: &Report, leased: &Leased, retry: &RetryPolicy, random
             }
             // The pause of the breaker stays short for a message that is put off again and again, so its own pause grows.
             let is_put_off = !counts && matches!(failure, Failure::Unavailable { .. });
-            let failures = if is_put_off { leased.number.unsigned_abs() } else { spent };
-            let next_attempt_at = next_attempt(report, retry, failures, random, now);
+            let pause = if is_put_off {
+                let failing_for = leased.spent_since.and_then(|since| (now - since).to_std().ok()).unwrap_or_default();
+                backoff(retry, leased.number.unsigned_abs(), random).min(failing_for.max(retry.base))
+            } else {
+                backoff(retry, spent, random)
+            };
+            let next_attempt_at = next_attempt(report, retry, pause, now);
             Plan { next_attempt_at, counts, ..in_state(State::Waiting) }
         }
     }
@@ -74,8 +79,7 @@ fn has_another(retry: &RetryPolicy, (attempts, spent): (u32, u32), since: db::In
 }
 
 /// The next attempt waits for the backoff, the capped `Retry-After`, and the settle window.
-fn next_attempt(report: &Report, retry: &RetryPolicy, failures: u32, random: u64, now: db::Instant) -> db::Instant {
-    let mut pause = backoff(retry, failures, random);
+fn next_attempt(report: &Report, retry: &RetryPolicy, mut pause: Duration, now: db::Instant) -> db::Instant {
     if let Some(wished) = wished_pause(&report.answer, retry) {
         pause = pause.max(wished);
     }

@@ -27,6 +27,16 @@ async fn create_owned(shop: &Caller, number: i32) {
 }
 
 on_both_databases! {
+    async fn attempts_of_an_earlier_trouble_make_no_pause_long(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_CAP", "1d")]));
+        let shop = shop_with(&world, &erp, "lookup");
+        erp.script(&[Step::Busy("1")]);
+        let (_, operation_id) = create(&shop, "1").await;
+        world.database().execute("UPDATE outbox SET attempts = 40");
+        relay.step().await;
+        assert_eq!(pause(&operation(&shop, &operation_id).await), 1);
+    }
+
     async fn a_repair_ends_the_pause_of_a_message_too(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_CAP", "1h")]));
         erp.script(&[Step::Busy("1800")]);
