@@ -115,8 +115,10 @@ pub(super) fn report(
     };
     let telling: Vec<&&FinishedAttempt> = ended.iter().filter(says_something).collect();
     for FinishedAttempt { leased, report } in &telling {
-        let attempt =
-            Attempt { answer: &report.answer, again: leased.spent_since.is_some(), is_probe: leased.is_probe };
+        // "Not found yet" ends no message, but it is the answer that a probe asks for.
+        let answered = Ok(Receipt::already_there(None));
+        let answer = if leased.is_probe && report.not_before.is_some() { &answered } else { &report.answer };
+        let attempt = Attempt { answer, again: leased.spent_since.is_some(), is_probe: leased.is_probe };
         let next = count(attempt, after, &policy.retry, random()?, now);
         if next.paused_until != after.paused_until {
             why = (Some(Outcome::of(&report.answer)), Some(outcome::detail(&report.answer)));

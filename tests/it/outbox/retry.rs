@@ -27,6 +27,13 @@ async fn create_owned(shop: &Caller, number: i32) {
 }
 
 on_both_databases! {
+    async fn a_look_up_that_is_answered_closes_the_breaker(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        create(&shop_with(&world, &erp, "lookup"), "1").await;
+        world.database().execute("UPDATE outbox SET unknown_since = created_at; UPDATE connections SET failures = 9");
+        assert_eq!((relay.step().await, erp.orders().len(), world.count("connections WHERE failures = 0")), (1, 0, 1));
+    }
+
     async fn attempts_of_an_earlier_trouble_make_no_pause_long(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_CAP", "1d")]));
         let shop = shop_with(&world, &erp, "lookup");
