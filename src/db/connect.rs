@@ -103,12 +103,16 @@ impl Db {
         }
     }
 
-    /// Asks a live connection whether the next transaction may write.
+    /// Asks a live connection whether the next transaction may write. If not, the connection is to be dropped.
     pub(super) fn may_write(&mut self) -> QueryResult<bool> {
         match self {
             Db::Postgres(postgres) | Db::Citus(postgres) => {
                 let setting = diesel::select(current_setting("transaction_read_only"));
                 let only_reads: String = setting.get_result(postgres.connection())?;
+                if only_reads != "off" {
+                    // A pooler keeps its own connection to the server, unless its client leaves inside a transaction.
+                    postgres.connection().batch_execute("BEGIN")?;
+                }
                 Ok(only_reads == "off")
             }
             Db::Sqlite(conn) => conn.batch_execute("SELECT 1").map(|()| true),

@@ -10,9 +10,11 @@ use tempfile::TempDir;
 use url::Url;
 
 use crate::harness::cluster::unprivileged_user;
+use crate::harness::database::Database;
 use crate::harness::orders::{Tally, smallest};
 use crate::harness::ports::free_port;
-use crate::harness::wait::until;
+use crate::harness::rival::Rival;
+use crate::harness::wait::{eventually, until};
 use crate::harness::world::{World, on_postgres};
 
 /// `PgBouncer`, which ends with this value.
@@ -61,6 +63,18 @@ impl Drop for Pooler {
 }
 
 on_postgres! {
+    async fn a_poolers_connection_that_only_reads_is_given_up_too(world: World) {
+        let pooler = Pooler::start(world.database().url());
+        world.restart(&[("DATABASE_URL", &pooler.url)]).await;
+        let (shop, through) = (world.shop(), Database::guest(&pooler.url));
+        // The setting stays with each of the pooler's three connections.
+        [(); 3].map(|()| Rival::begin(&through, "SET default_transaction_read_only = on")).into_iter().for_each(Rival::commit);
+        let is_taken = async || (shop.post("/v1/orders", "one", &smallest()).await.status == 201).then_some(());
+        eventually(Duration::from_mins(1), "an order is taken", is_taken).await;
+        assert_eq!(Tally::of(world.database()), Tally::orders(1));
+        world.restart(&[]).await;
+    }
+
     async fn a_pooler_may_give_each_transaction_another_connection(world: World) {
         let pooler = Pooler::start(world.database().url());
         world.restart(&[("DATABASE_URL", &pooler.url), ("ORDERS_POOL_SIZE", "8")]).await;
