@@ -177,7 +177,7 @@ pub(super) async fn deliver<T: Transport>(
     // A doubt stays until a request gets its answer: the first request may still commit, and a proxy may have said "not found".
     let doubt = leased.unknown_since;
     if !time.is_enough() {
-        let detail = "the lease was nearly over before anything was sent";
+        let detail = "the lease was nearly over before anything was sent; if this repeats, raise ORDERS_LEASE";
         return Report::new(Err(Failure::NotDelivered(detail.to_owned())), doubt);
     }
     let until = time.request_deadline();
