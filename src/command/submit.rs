@@ -109,6 +109,9 @@ impl Service {
             let confirm = move |db: &mut Db| api_key::confirm(db, &key_hash, Some(C::SPEC.scope));
             let authorised = self.pools.reads.run_here(Lane::Authentication, &who.tenant_id, confirm).await;
             authorised.map_err(|fault| fault.problem(&trace_id))?;
+            if let Some(renewed_at) = self.pools.writes.renewed_at() {
+                self.gate.reopen(&operation_id, renewed_at);
+            }
             permit = self.gate.enter(&operation_id, arrived + timeout).await;
         }
         let permit = match permit {

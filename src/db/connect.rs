@@ -4,6 +4,7 @@ use std::fs::File;
 use std::os::unix::fs::OpenOptionsExt;
 
 use diesel::connection::{CacheSize, SimpleConnection};
+use diesel::dsl::sql;
 use diesel::pg::PgConnection;
 use diesel::prelude::*;
 use diesel::sql_types::{Bool, Text};
@@ -103,6 +104,14 @@ impl Db {
         }
     }
 
+    /// The timeline of a server of PostgreSQL when this connection was made. Each promotion of a standby raises it.
+    pub(super) fn timeline(&self) -> Option<u32> {
+        match self {
+            Db::Postgres(postgres) | Db::Citus(postgres) => postgres.timeline,
+            Db::Sqlite(_) => None,
+        }
+    }
+
     /// Asks a live connection whether the next transaction may write. If not, the connection is to be dropped.
     pub(super) fn may_write(&mut self) -> QueryResult<bool> {
         match self {
@@ -140,11 +149,14 @@ fn connect_to_postgres(url: &str) -> Result<Db, ConnectionError> {
         // that of somebody else.
         conn.set_prepared_statement_cache_size(CacheSize::Disabled);
     }
+    // The name of a WAL file begins with the timeline. Some hosted servers do not tell it.
+    let wal_file = diesel::select(sql::<Text>("pg_walfile_name(pg_current_wal_lsn())")).get_result::<String>(&mut conn);
+    let timeline = wal_file.ok().and_then(|name| u32::from_str_radix(name.get(..8)?, 16).ok());
     if found.is_citus {
         citus::set_up(&mut conn).map_err(ConnectionError::CouldntSetupConfiguration)?;
-        return Ok(Db::Citus(Postgres::new(conn)));
+        return Ok(Db::Citus(Postgres::new(conn, timeline)));
     }
-    Ok(Db::Postgres(Postgres::new(conn)))
+    Ok(Db::Postgres(Postgres::new(conn, timeline)))
 }
 
 /// The URL with the parameters of [`FAILOVER`] that it does not set itself.

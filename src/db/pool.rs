@@ -8,13 +8,14 @@ use std::time::{Duration, Instant};
 use tokio::runtime::{self, Runtime};
 use tokio::sync::oneshot;
 
+use super::failover::Failover;
 use super::queue::{Lane, Queue, Ticket};
 use super::workers::Workers;
 use super::{Db, Fault};
 use crate::config::DatabaseUrl;
 
 /// Makes and checks the connections of one database.
-struct Manager(DatabaseUrl);
+struct Manager(DatabaseUrl, Arc<Failover>);
 
 /// A connection, and how it did its last work.
 struct Pooled {
@@ -34,7 +35,10 @@ impl r2d2::ManageConnection for Manager {
     type Error = ManageError;
 
     fn connect(&self) -> Result<Pooled, ManageError> {
-        Ok(Pooled { db: connect_within(self.0.clone(), CONNECT_TIMEOUT)?, sound_at: None, has_failed: false })
+        let Manager(url, failover) = self;
+        let db = failover.take_spare().map_or_else(|| connect_within(url.clone(), CONNECT_TIMEOUT), Ok)?;
+        failover.connected(db.timeline());
+        Ok(Pooled { db, sound_at: None, has_failed: false })
     }
 
     fn is_valid(&self, pooled: &mut Pooled) -> Result<(), ManageError> {
@@ -79,7 +83,13 @@ pub(super) enum ManageError {
 const CONNECT_PAUSE: Duration = Duration::from_secs(1);
 
 /// PostgreSQL ends each statement after 90 s. Work that takes this long waits for a server, or a proxy, that hangs.
-pub const HUNG_AFTER: Duration = Duration::from_mins(2);
+const HUNG_AFTER: Duration = Duration::from_mins(2);
+
+/// When work takes this long, the pool looks whether a standby has taken over.
+const STALLED_AFTER: Duration = Duration::from_secs(2);
+
+/// How often a caller whose work is late looks whether the pool has left that work behind.
+const LOOK_AGAIN: Duration = Duration::from_millis(250);
 
 /// A bounded number of connections to one database, each used by one piece of work at a time.
 #[derive(Clone)]
@@ -103,20 +113,26 @@ pub(super) struct Generation {
     queue: Arc<Mutex<Queue<Job>>>,
     /// The queue of the generation before, as long as work of it hangs.
     left_behind: Weak<Mutex<Queue<Job>>>,
+    /// When it took the place of the generation before.
+    renewed_at: Option<Instant>,
+    failover: Arc<Failover>,
 }
 
 type Job = Box<dyn FnOnce() + Send>;
 
 impl Generation {
-    fn new(url: &DatabaseUrl, size: u32, left_behind: Weak<Mutex<Queue<Job>>>) -> Arc<Generation> {
+    fn new(url: &DatabaseUrl, size: u32, before: Option<&Generation>) -> Arc<Generation> {
+        let failover = before.map_or_else(Arc::default, |before| Arc::clone(&before.failover));
         let connections = r2d2::Pool::builder()
             .max_size(size)
             .min_idle(Some(1))
             // r2d2 pauses between two tries to connect for at most half of this.
             .connection_timeout(2 * CONNECT_PAUSE)
-            .build_unchecked(Manager(url.clone()));
+            .build_unchecked(Manager(url.clone(), Arc::clone(&failover)));
         let queue = Arc::new(Mutex::new(Queue::new(size as usize)));
-        Arc::new(Generation { connections, threads: Threads::new(size), queue, left_behind })
+        let left_behind = before.map_or_else(Weak::new, |before| Arc::downgrade(&before.queue));
+        let renewed_at = before.map(|_| Instant::now());
+        Arc::new(Generation { connections, threads: Threads::new(size), queue, left_behind, renewed_at, failover })
     }
 
     /// Queues a job, and wakes a thread if a connection is free for it.
@@ -146,7 +162,7 @@ fn work_off(queue: &Mutex<Queue<Job>>, mut next: Option<(Ticket, Job)>) {
 
 impl Pool {
     pub(super) fn new(url: &DatabaseUrl, size: u32, timeout: Duration) -> Pool {
-        let current = Arc::new(Mutex::new(Generation::new(url, size, Weak::new())));
+        let current = Arc::new(Mutex::new(Generation::new(url, size, None)));
         let hung_after = if matches!(url, DatabaseUrl::Postgres(_)) { HUNG_AFTER } else { Duration::MAX };
         Pool { current, url: url.clone(), timeout, hung_after, renews_once: false, workers: None }
     }
@@ -161,11 +177,32 @@ impl Pool {
         let mut current = lock(&self.current);
         let is_again = self.renews_once && current.left_behind.strong_count() > 0;
         let hung_after = if is_again { Duration::from_hours(1) } else { self.hung_after };
-        if lock(&current.queue).longest_run() > hung_after {
-            log::warn!("the database has not answered for {hung_after:?}; the pool makes new connections");
-            *current = Generation::new(&self.url, current.connections.max_size(), Arc::downgrade(&current.queue));
+        let longest_run = lock(&current.queue).longest_run();
+        let is_stalled = longest_run > STALLED_AFTER;
+        if longest_run > hung_after || is_stalled && current.failover.happened(longest_run) {
+            log::warn!("the database has not answered for {longest_run:.0?}; the pool makes new connections");
+            *current = Generation::new(&self.url, current.connections.max_size(), Some(&current));
+        } else if is_stalled {
+            current.failover.probe(&self.url);
         }
         Arc::clone(&current)
+    }
+
+    /// When the pool last left connections behind. Work that began before may never end.
+    #[must_use]
+    pub fn renewed_at(&self) -> Option<Instant> {
+        let of_workers = self.workers.as_ref().and_then(|workers| workers.renewed_at());
+        self.generation().renewed_at.max(of_workers)
+    }
+
+    /// Ready when the pool has left this generation behind.
+    async fn has_left(&self, generation: &Arc<Generation>) {
+        loop {
+            tokio::time::sleep(LOOK_AGAIN).await;
+            if !Arc::ptr_eq(generation, &self.generation()) {
+                return;
+            }
+        }
     }
 
     /// One connection, for work that needs no other.
@@ -215,7 +252,10 @@ impl Pool {
             Ok(done) => done,
             Err(_) if waiting.cancel().is_some() => return Err(Fault::Busy),
             // It has begun.
-            Err(_) => tokio::time::timeout(self.hung_after, done).await.map_err(|_| Fault::Unanswered)?,
+            Err(_) => tokio::select! {
+                done = tokio::time::timeout(self.hung_after, done) => done.map_err(|_| Fault::Unanswered)?,
+                () = self.has_left(&generation) => return Err(Fault::Unanswered),
+            },
         };
         done.unwrap_or_else(|_| Err(Fault::Bug("the work on the database panicked".to_owned())))
     }
@@ -306,78 +346,4 @@ pub(super) fn one_line(text: &str) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_new_connection_that_hangs_is_left_behind() {
-        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let url =
-            DatabaseUrl::Postgres(format!("postgres://shop@{}/orders?connect_timeout=0", silent.local_addr().unwrap()));
-        assert!(matches!(connect_within(url, Duration::from_millis(100)), Err(ManageError::Silent)));
-    }
-
-    #[actix_web::test]
-    async fn a_pool_whose_connections_hang_makes_new_ones() {
-        let home = tempfile::tempdir().unwrap();
-        let pool = Pool::single(&DatabaseUrl::Sqlite(home.path().join("orders.db")), Duration::from_secs(20));
-        pool.run(|_| Ok(())).await.expect("the connection is made");
-        let hurried = Pool { timeout: Duration::from_secs(2), hung_after: Duration::ZERO, ..pool.clone() };
-        let (_never, answer) = std::sync::mpsc::channel::<()>();
-        let hung = hurried.run_in(Lane::Reads, "acme", move |_| Ok(answer.recv())).await;
-        assert!(matches!(hung, Err(Fault::Unanswered)), "{hung:?}");
-        let pool = Pool { hung_after: Duration::ZERO, ..pool };
-        pool.run_in(Lane::Reads, "acme", Db::now)
-            .await
-            .expect("the one old connection still hangs, and a new one answers");
-    }
-
-    #[actix_web::test]
-    async fn on_citus_only_one_generation_is_left_behind() {
-        let home = tempfile::tempdir().unwrap();
-        let pool = Pool::single(&DatabaseUrl::Sqlite(home.path().join("orders.db")), Duration::from_secs(2));
-        let pool = Pool { hung_after: Duration::ZERO, ..pool.on_citus(None) };
-        let mut frozen = Vec::new();
-        for is_begun in [true, true, false] {
-            let (never, answer) = std::sync::mpsc::channel::<()>();
-            frozen.push(never);
-            let hung = pool.run(move |_| Ok(answer.recv())).await;
-            assert_eq!(matches!(hung, Err(Fault::Unanswered)), is_begun, "{hung:?}");
-        }
-    }
-
-    #[actix_web::test]
-    async fn what_is_given_up_in_the_line_is_never_done_and_takes_no_memory() {
-        let home = tempfile::tempdir().unwrap();
-        let pool = Pool::single(&DatabaseUrl::Sqlite(home.path().join("orders.db")), Duration::from_mins(1));
-        let hurried = Pool { timeout: Duration::from_secs(1), ..pool.clone() };
-        pool.run(|_| Ok(())).await.expect("the connection is made");
-
-        let (has_begun, begun) = tokio::sync::oneshot::channel();
-        let (may_end, end) = std::sync::mpsc::channel();
-        let first = actix_web::rt::spawn({
-            let hurried = hurried.clone();
-            let work = move |_: &mut Db| {
-                has_begun.send(()).expect("the test waits for it");
-                end.recv().expect("the test lets it end");
-                Ok(())
-            };
-            async move { hurried.run(work).await }
-        });
-        begun.await.expect("the thread is free");
-
-        let given_up = Arc::new(());
-        for goes_away in [false, true] {
-            let theirs = Arc::clone(&given_up);
-            let waiting = hurried.run(move |_| -> Result<(), Fault> { panic!("{theirs:?} was given up") });
-            let timeout = if goes_away { Duration::ZERO } else { Duration::from_mins(1) };
-            let answer = tokio::time::timeout(timeout, waiting).await;
-            assert!(if goes_away { answer.is_err() } else { matches!(answer, Ok(Err(Fault::Busy))) });
-            assert_eq!(Arc::strong_count(&given_up), 1);
-        }
-
-        may_end.send(()).expect("the first one still works");
-        first.await.expect("it does not panic").expect("what has begun is not given up");
-        pool.run(|_| Ok(())).await.expect("the line goes on");
-    }
-}
+mod tests;

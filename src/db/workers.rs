@@ -105,6 +105,10 @@ impl Workers {
         lock(&self.pools).values().map(Pool::usage).collect()
     }
 
+    pub(super) fn renewed_at(&self) -> Option<Instant> {
+        lock(&self.pools).values().filter_map(Pool::renewed_at).max()
+    }
+
     fn pool(&self, name: &str, size: u32) -> Pool {
         lock(&self.pools)
             .entry(name.to_owned())

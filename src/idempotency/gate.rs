@@ -9,8 +9,6 @@ use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, TryAcquireError};
 use tokio::time::timeout_at;
 
-use crate::db::HUNG_AFTER;
-
 /// The keys that are in progress in this process.
 #[derive(Clone, Debug, Default)]
 pub struct Gate {
@@ -23,17 +21,12 @@ struct Waiters {
     /// One permit. The semaphore is closed as soon as nobody needs to wait any more.
     semaphore: Arc<Semaphore>,
     holder: Mutex<Holder>,
-    /// From here on new rivals get a new queue: the call with the permit may hang on its connection for ever.
-    ends_at: Instant,
+    began: Instant,
 }
 
 impl Default for Waiters {
     fn default() -> Waiters {
-        Waiters {
-            semaphore: Arc::new(Semaphore::new(1)),
-            holder: Mutex::default(),
-            ends_at: Instant::now() + HUNG_AFTER,
-        }
+        Waiters { semaphore: Arc::new(Semaphore::new(1)), holder: Mutex::default(), began: Instant::now() }
     }
 }
 
@@ -121,7 +114,7 @@ impl Gate {
     /// # Errors
     /// [`GateTimeout`] when the rivals took too long.
     pub async fn enter(&self, operation_id: &str, deadline: Instant) -> Result<Permit, GateTimeout> {
-        let member = self.join(operation_id, Instant::now());
+        let member = self.join(operation_id);
         let semaphore = Arc::clone(&member.queue.semaphore);
         let permit = match Arc::clone(&semaphore).try_acquire_owned() {
             Ok(permit) => Some(permit),
@@ -136,12 +129,18 @@ impl Gate {
         Ok(Permit { _permit: permit, member })
     }
 
-    fn join(&self, operation_id: &str, now: Instant) -> Member {
+    /// Gives further rivals a new queue, if the key's queue began `before` this time. The call with its permit may hang for ever, on a
+    /// connection that the pool has left behind.
+    pub fn reopen(&self, operation_id: &str, before: Instant) {
+        let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
+        if queues.get(operation_id).is_some_and(|queue| queue.began < before) {
+            queues.remove(operation_id);
+        }
+    }
+
+    fn join(&self, operation_id: &str) -> Member {
         let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
         let queue = queues.entry(operation_id.to_owned()).or_default();
-        if queue.ends_at < now {
-            *queue = Arc::default();
-        }
         Member { gate: self.clone(), operation_id: operation_id.to_owned(), queue: Arc::clone(queue) }
     }
 }
@@ -232,8 +231,11 @@ mod tests {
     #[tokio::test]
     async fn a_call_that_hangs_does_not_keep_its_key_for_ever() {
         let gate = Gate::default();
+        let earlier = Instant::now();
         let _hung = gate.enter("op_1", soon()).await.unwrap();
-        drop(gate.join("op_1", soon() + HUNG_AFTER));
+        gate.reopen("op_1", earlier);
+        assert!(gate.enter("op_1", soon()).await.is_err(), "it works on a connection of the new generation");
+        gate.reopen("op_1", Instant::now());
         assert!(gate.enter("op_1", soon()).await.is_ok());
     }
 

@@ -221,6 +221,15 @@ pub const FAULTS: &[Fault] = &[
     Fault {
         most_strikes: 1,
         ..strikes(
+            "primary-frozen",
+            "the primary stands still for good, synchronous standby promoted",
+            &[Ground::on(Place::PostgresPair).processes(2)],
+            &[Strike::PromoteBesideFrozen],
+        )
+    },
+    Fault {
+        most_strikes: 1,
+        ..strikes(
             "failover-survived",
             "the old server only reads after a failover, and keeps its connections",
             &[POSTGRES.processes(2)],

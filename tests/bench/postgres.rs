@@ -34,6 +34,8 @@ pub struct Postgres {
     password: String,
     options: Vec<String>,
     postmaster: Option<Child>,
+    /// Its processes that stand still.
+    frozen: Vec<u32>,
     home: TempDir,
 }
 
@@ -49,6 +51,7 @@ impl Postgres {
             password: uuid::Uuid::new_v4().simple().to_string(),
             options: Vec::new(),
             postmaster: None,
+            frozen: Vec::new(),
             home,
         };
         let password_file = server.home.path().join("password");
@@ -120,6 +123,7 @@ impl Postgres {
             password: self.password.clone(),
             options: vec!["-p".to_owned(), port.to_string()],
             postmaster: None,
+            frozen: Vec::new(),
             home,
         };
         let mut copy = self.program("pg_basebackup");
@@ -160,11 +164,20 @@ impl Postgres {
         Database::guest(&self.url(name))
     }
 
-    /// Its processes: the first one, and those that serve a database and look after it.
-    pub fn processes(&self, database: &str) -> Vec<u32> {
-        let others = self.look(database).rows("SELECT pid FROM pg_stat_activity");
+    /// Lets its processes stand still: the first one, and those that serve a database and look after it.
+    pub fn freeze(&mut self) {
+        let others = self.look(DATABASE).rows("SELECT pid FROM pg_stat_activity");
         let others = others.iter().filter_map(|row| row["pid"].as_u64()?.try_into().ok());
-        self.postmaster.iter().map(Child::id).chain(others).collect()
+        let all = self.postmaster.iter().map(Child::id).chain(others);
+        self.frozen = all.filter(|process| signal("-STOP", *process)).collect();
+        assert!(self.frozen.len() > 1, "the processes are ours");
+    }
+
+    /// Lets them go on.
+    pub fn thaw(&mut self) {
+        for process in self.frozen.drain(..) {
+            signal("-CONT", process);
+        }
     }
 
     /// Runs a statement as the superuser.
@@ -194,6 +207,7 @@ impl Postgres {
 
 impl Drop for Postgres {
     fn drop(&mut self) {
+        self.thaw();
         let Some(mut postmaster) = self.postmaster.take() else { return };
         // The immediate stop takes its children along; both fail only where it has ended already.
         signal("-QUIT", postmaster.id());

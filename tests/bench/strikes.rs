@@ -9,7 +9,6 @@ use diesel::connection::SimpleConnection;
 use diesel::{Connection, PgConnection};
 use fastrand::Rng;
 
-use crate::harness::process::signal;
 use crate::harness::proxy::Mode;
 use crate::http;
 use crate::postgres::DATABASE;
@@ -45,6 +44,8 @@ pub enum Strike {
     RestartPostgres,
     /// The primary is killed with -9 and the standby promoted.
     Promote,
+    /// The primary stands still for good, with its connections open, and the standby is promoted.
+    PromoteBesideFrozen,
     /// All processes of PostgreSQL stand still, and go on.
     FreezePostgres,
     /// The server only reads on the connections that it has, as an old primary does; new connections write.
@@ -103,8 +104,13 @@ pub fn strike(strike: Strike, stage: &mut Stage, progress: &Progress, rng: &mut 
             server.start_again();
             Instant::now()
         }
-        Strike::Promote => {
-            stage.servers.first_mut().expect("a primary").end("-KILL");
+        Strike::Promote | Strike::PromoteBesideFrozen => {
+            let primary = stage.servers.first_mut().expect("a primary");
+            if strike == Strike::Promote {
+                primary.end("-KILL")
+            } else {
+                primary.freeze()
+            }
             wait_for_failures(progress, rng.u64(1..8));
             stage.servers.last().expect("a standby").promote();
             Instant::now()
@@ -149,12 +155,11 @@ fn wait_for_orders(progress: &Progress, count: u64) {
     progress.wait(LIMIT, |counts| counts.answered >= before + count || counts.over);
 }
 
-fn freeze_postgres(stage: &Stage, rng: &mut Rng) -> Instant {
-    let processes = stage.servers.last().expect("a run on PostgreSQL").processes(DATABASE);
-    let all = |name| processes.iter().filter(|process| signal(name, **process)).count();
-    assert!(all("-STOP") > 1, "the processes are ours");
+fn freeze_postgres(stage: &mut Stage, rng: &mut Rng) -> Instant {
+    let server = stage.servers.last_mut().expect("a run on PostgreSQL");
+    server.freeze();
     pause(Duration::from_millis(rng.u64(2000..4000)));
-    all("-CONT");
+    server.thaw();
     Instant::now()
 }
 

@@ -5,11 +5,13 @@ use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use order_service::db::migrate;
 
 use crate::harness::cluster::Cluster;
 use crate::harness::database::Database;
 use crate::harness::http::Caller;
-use crate::harness::orders::smallest;
+use crate::harness::orders::{Tally, smallest};
+use crate::harness::settings::config;
 use crate::harness::wait::{eventually, until};
 use crate::harness::world::{CLIENT, SCOPES, TENANT, World, issue_api_key, on_postgres};
 
@@ -23,15 +25,18 @@ struct Scene {
     shop: Caller,
 }
 
+/// Makes the role and the database of the service, and returns the address of the server.
+fn prepare(server: &Cluster) -> String {
+    for statement in ["CREATE ROLE shop LOGIN PASSWORD 'first'", "CREATE DATABASE orders OWNER shop"] {
+        server.execute(statement);
+    }
+    server.url("").split_once('@').expect("a URL of the harness").1.trim_end_matches('/').to_owned()
+}
+
 impl Scene {
-    /// `parameters` end the URL of the database.
-    async fn set(world: &World, server: Cluster, parameters: &str) -> Self {
-        for statement in ["CREATE ROLE shop LOGIN PASSWORD 'first'", "CREATE DATABASE orders OWNER shop"] {
-            server.execute(statement);
-        }
-        let url = server.url("orders");
-        let (_, address) = url.split_once('@').expect("a URL of the harness");
-        let own = format!("postgres://shop@{address}?{parameters}");
+    /// `end` is the URL of the database after the address of `server`.
+    async fn set(world: &World, server: Cluster, end: &str) -> Self {
+        let (own, url) = (format!("postgres://shop@{}{end}", prepare(&server)), server.url("orders"));
         let settings = [("DATABASE_URL", own.as_str()), ("ORDERS_POOL_SIZE", "3"), ("ORDERS_POOL_TIMEOUT", "500ms")];
         world.restart(&settings).await;
         let key = issue_api_key(&Database::guest(&url), TENANT, CLIENT, SCOPES);
@@ -78,7 +83,7 @@ on_postgres! {
             fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).expect("libpq reads no other");
         };
         write("first");
-        let scene = Scene::set(&world, Cluster::alone(), &format!("passfile={}", file.display())).await;
+        let scene = Scene::set(&world, Cluster::alone(), &format!("/orders?passfile={}", file.display())).await;
 
         scene.server.execute("ALTER ROLE shop PASSWORD 'second'");
         scene.end_connections("the password is another one").await;
@@ -100,12 +105,30 @@ on_postgres! {
 
     /// The old server goes on with the connections that it has, and only reads. New connections reach the new one.
     async fn connections_that_survive_a_failover_are_given_up(world: World) {
-        let scene = Scene::set(&world, Cluster::alone(), "password=first").await;
+        let scene = Scene::set(&world, Cluster::alone(), "/orders?password=first").await;
         // The sessions that are open have not heard of the first setting.
         scene.server.execute("ALTER DATABASE orders SET default_transaction_read_only = off");
         scene.server.execute("ALTER SYSTEM SET default_transaction_read_only = on");
         scene.server.execute("SELECT pg_reload_conf()");
         until(RECOVERY, "the server has read its settings", || scene.server.administer("COMMENT ON ROLE shop IS ''").is_err());
         scene.comes_back("new connections may write").await;
+    }
+
+    /// The old server never goes on, and its system keeps the connections open. The pool alone would wait for two minutes.
+    async fn a_server_that_hangs_is_left_for_the_one_that_took_over(world: World) {
+        let next = Cluster::promoted();
+        let address = prepare(&next);
+        migrate(&config(&format!("postgres://shop:first@{address}/orders"), &[]).database).expect("it is empty");
+        let rows = Database::guest(&next.url("orders"));
+        let key = issue_api_key(&rows, TENANT, CLIENT, SCOPES);
+        let scene = Scene::set(&world, Cluster::alone(), &format!(",{address}/orders?password=first")).await;
+
+        let _asleep = scene.server.freeze();
+        let hung = tokio::time::timeout(RECOVERY, scene.orders("hung")).await;
+        assert!(hung.is_ok_and(|statuses| statuses.contains(&503)), "no request waits for the old server");
+        // The same client repeats the same keys, although their first requests still hang.
+        let scene = Scene { shop: scene.shop.with_api_key(Some(key)), ..scene };
+        scene.comes_back("hung").await;
+        assert_eq!(Tally::of(&rows), Tally::orders(3));
     }
 }

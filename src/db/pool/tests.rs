@@ -1,0 +1,73 @@
+//! The pool when connections hang, and when callers give up.
+
+use super::*;
+
+#[test]
+fn a_new_connection_that_hangs_is_left_behind() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url =
+        DatabaseUrl::Postgres(format!("postgres://shop@{}/orders?connect_timeout=0", silent.local_addr().unwrap()));
+    assert!(matches!(connect_within(url, Duration::from_millis(100)), Err(ManageError::Silent)));
+}
+
+#[actix_web::test]
+async fn a_pool_whose_connections_hang_makes_new_ones() {
+    let home = tempfile::tempdir().unwrap();
+    let pool = Pool::single(&DatabaseUrl::Sqlite(home.path().join("orders.db")), Duration::from_secs(20));
+    pool.run(|_| Ok(())).await.expect("the connection is made");
+    let hurried = Pool { timeout: Duration::from_secs(2), hung_after: Duration::ZERO, ..pool.clone() };
+    let (_never, answer) = std::sync::mpsc::channel::<()>();
+    let hung = hurried.run_in(Lane::Reads, "acme", move |_| Ok(answer.recv())).await;
+    assert!(matches!(hung, Err(Fault::Unanswered)), "{hung:?}");
+    let pool = Pool { hung_after: Duration::ZERO, ..pool };
+    pool.run_in(Lane::Reads, "acme", Db::now).await.expect("the one old connection still hangs, and a new one answers");
+}
+
+#[actix_web::test]
+async fn on_citus_only_one_generation_is_left_behind() {
+    let home = tempfile::tempdir().unwrap();
+    let pool = Pool::single(&DatabaseUrl::Sqlite(home.path().join("orders.db")), Duration::from_secs(2));
+    let pool = Pool { hung_after: Duration::ZERO, ..pool.on_citus(None) };
+    let mut frozen = Vec::new();
+    for is_begun in [true, true, false] {
+        let (never, answer) = std::sync::mpsc::channel::<()>();
+        frozen.push(never);
+        let hung = pool.run(move |_| Ok(answer.recv())).await;
+        assert_eq!(matches!(hung, Err(Fault::Unanswered)), is_begun, "{hung:?}");
+    }
+}
+
+#[actix_web::test]
+async fn what_is_given_up_in_the_line_is_never_done_and_takes_no_memory() {
+    let home = tempfile::tempdir().unwrap();
+    let pool = Pool::single(&DatabaseUrl::Sqlite(home.path().join("orders.db")), Duration::from_mins(1));
+    let hurried = Pool { timeout: Duration::from_secs(1), ..pool.clone() };
+    pool.run(|_| Ok(())).await.expect("the connection is made");
+
+    let (has_begun, begun) = tokio::sync::oneshot::channel();
+    let (may_end, end) = std::sync::mpsc::channel();
+    let first = actix_web::rt::spawn({
+        let hurried = hurried.clone();
+        let work = move |_: &mut Db| {
+            has_begun.send(()).expect("the test waits for it");
+            end.recv().expect("the test lets it end");
+            Ok(())
+        };
+        async move { hurried.run(work).await }
+    });
+    begun.await.expect("the thread is free");
+
+    let given_up = Arc::new(());
+    for goes_away in [false, true] {
+        let theirs = Arc::clone(&given_up);
+        let waiting = hurried.run(move |_| -> Result<(), Fault> { panic!("{theirs:?} was given up") });
+        let timeout = if goes_away { Duration::ZERO } else { Duration::from_mins(1) };
+        let answer = tokio::time::timeout(timeout, waiting).await;
+        assert!(if goes_away { answer.is_err() } else { matches!(answer, Ok(Err(Fault::Busy))) });
+        assert_eq!(Arc::strong_count(&given_up), 1);
+    }
+
+    may_end.send(()).expect("the first one still works");
+    first.await.expect("it does not panic").expect("what has begun is not given up");
+    pool.run(|_| Ok(())).await.expect("the line goes on");
+}
