@@ -101,6 +101,8 @@ pub struct Pool {
     hung_after: Duration,
     /// Whether it waits an hour before it leaves a second generation behind.
     renews_once: bool,
+    /// When work last failed on a full disk.
+    disk_full_at: Arc<Mutex<Option<Instant>>>,
     /// Only on Citus.
     pub(super) workers: Option<Arc<Workers>>,
 }
@@ -164,7 +166,15 @@ impl Pool {
     pub(super) fn new(url: &DatabaseUrl, size: u32, timeout: Duration) -> Pool {
         let current = Arc::new(Mutex::new(Generation::new(url, size, None)));
         let hung_after = if matches!(url, DatabaseUrl::Postgres(_)) { HUNG_AFTER } else { Duration::MAX };
-        Pool { current, url: url.clone(), timeout, hung_after, renews_once: false, workers: None }
+        Pool {
+            current,
+            url: url.clone(),
+            timeout,
+            hung_after,
+            renews_once: false,
+            disk_full_at: Arc::default(),
+            workers: None,
+        }
     }
 
     /// The same pool for Citus. New connections hang on a frozen worker as the old ones do, and must not use up those of the coordinator.
@@ -257,7 +267,17 @@ impl Pool {
                 () = self.has_left(&generation) => return Err(Fault::Unanswered),
             },
         };
-        done.unwrap_or_else(|_| Err(Fault::Bug("the work on the database panicked".to_owned())))
+        let result = done.unwrap_or_else(|_| Err(Fault::Bug("the work on the database panicked".to_owned())));
+        if result.as_ref().is_err_and(Fault::is_disk_full) {
+            *lock(&self.disk_full_at) = Some(Instant::now());
+        }
+        result
+    }
+
+    /// Whether work has failed on a full disk `within` this time.
+    #[must_use]
+    pub fn met_full_disk(&self, within: Duration) -> bool {
+        lock(&self.disk_full_at).is_some_and(|at| at.elapsed() < within)
     }
 
     /// Its connections at this moment.

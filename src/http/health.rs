@@ -1,6 +1,6 @@
 //! `/healthz`: the process is alive. `/readyz`: it can do its work.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use actix_web::{HttpRequest, HttpResponse, web};
 use diesel::RunQueryDsl;
@@ -64,7 +64,13 @@ async fn ready(request: HttpRequest, state: web::Data<AppState>) -> Result<HttpR
     Ok(HttpResponse::Ok().json(json!({ "status": "ready" })))
 }
 
+/// A trial write is small, and may find room on a disk that has none for an order. So the last real write counts for this long.
+const FULL_FOR: Duration = Duration::from_secs(5);
+
 async fn check(request: &HttpRequest, state: &AppState) -> Result<(), Problem> {
+    if state.pools.vital().met_full_disk(FULL_FOR) {
+        return Err(Problem::unavailable("The disk of the database is full.", FULL_FOR.as_secs()));
+    }
     // A database that stands still answers nothing, and the caller wants to know it soon.
     let looked = tokio::time::timeout(state.config.pool_timeout, state.pools.vital().run(look)).await;
     let problem = match looked.unwrap_or(Err(Fault::Busy)) {

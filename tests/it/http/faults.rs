@@ -185,6 +185,32 @@ on_both_databases! {
         assert_eq!(Tally::of(world.database()), Tally::orders(2));
     }
 
+    async fn a_disk_with_room_for_a_trial_and_none_for_an_order_is_not_ready(world: World) {
+        let shop = world.shop();
+        let (fill, free) = match world.database().dialect() {
+            Dialect::Postgres => (
+                "CREATE FUNCTION no_room() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN \
+                     RAISE disk_full USING MESSAGE = 'could not extend file \"base/1/2\": No space left on device'; END $$; \
+                 CREATE TRIGGER no_room BEFORE INSERT ON outbox FOR EACH ROW EXECUTE FUNCTION no_room()",
+                "DROP TRIGGER no_room ON outbox",
+            ),
+            Dialect::Sqlite => (
+                "CREATE TRIGGER no_room BEFORE INSERT ON outbox BEGIN SELECT RAISE(ABORT, 'database or disk is full'); END",
+                "DROP TRIGGER no_room",
+            ),
+        };
+        world.database().execute(fill);
+        eventually(LIMIT, "a service that is not ready", async || {
+            is_unavailable(&shop.post("/v1/orders", "one", &smallest()).await);
+            shop.get("/readyz").await.text().contains("disk of the database is full").then_some(())
+        })
+        .await;
+        world.database().execute(free);
+        eventually(LIMIT, "a service that is ready", async || (shop.get("/readyz").await.status == 200).then_some(())).await;
+        shop.post("/v1/orders", "one", &smallest()).await.expect(201);
+        assert_eq!(Tally::of(world.database()), Tally::orders(1));
+    }
+
     async fn a_table_that_is_missing_tells_nothing(world: World) {
         let shop = world.shop();
         world.database().execute("ALTER TABLE outbox RENAME TO elsewhere");
