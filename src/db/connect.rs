@@ -115,27 +115,45 @@ impl Db {
     /// Asks a live connection whether the next transaction may write. If not, the connection is to be dropped.
     pub(super) fn may_write(&mut self) -> QueryResult<bool> {
         match self {
-            Db::Postgres(postgres) | Db::Citus(postgres) => {
-                let setting = diesel::select(current_setting("transaction_read_only"));
-                let only_reads: String = setting.get_result(postgres.connection())?;
-                if only_reads != "off" {
-                    // A pooler keeps its own connection to the server, unless its client leaves inside a transaction.
-                    postgres.connection().batch_execute("BEGIN")?;
-                }
-                Ok(only_reads == "off")
-            }
+            Db::Postgres(postgres) | Db::Citus(postgres) => may_write(postgres.connection()),
             Db::Sqlite(conn) => conn.batch_execute("SELECT 1").map(|()| true),
         }
     }
 }
 
-fn connect_to_postgres(url: &str) -> Result<Db, ConnectionError> {
-    let url = with_failover(url);
-    let mut conn = match PgConnection::establish(&with_session(&url)) {
+fn may_write(conn: &mut PgConnection) -> QueryResult<bool> {
+    let only_reads: String = diesel::select(current_setting("transaction_read_only")).get_result(conn)?;
+    if only_reads != "off" {
+        // A pooler keeps its own connection to the server, unless its client leaves inside a transaction.
+        conn.batch_execute("BEGIN")?;
+    }
+    Ok(only_reads == "off")
+}
+
+fn establish(url: &str) -> Result<PgConnection, ConnectionError> {
+    match PgConnection::establish(&with_session(url)) {
         // A pooler that knows no options says so: "unsupported startup parameter: options" (PgBouncer).
-        Err(ConnectionError::BadConnection(words)) if words.contains("options") => PgConnection::establish(&url),
+        Err(ConnectionError::BadConnection(words)) if words.contains("options") => PgConnection::establish(url),
         made => made,
-    }?;
+    }
+}
+
+/// libpq judges a server by its greeting. A pooler repeats the first greeting that it heard, also when that standby is the primary by
+/// now. So where libpq finds no server that writes, one of them is asked.
+fn establish_writing(url: &str) -> Result<PgConnection, ConnectionError> {
+    match establish(url) {
+        Err(ConnectionError::BadConnection(words)) if words.contains("session is read-only") => {
+            let mut conn = establish(&format!("{url}&target_session_attrs=any&load_balance_hosts=random"))?;
+            // Behind a pooler no statement may be prepared.
+            conn.set_prepared_statement_cache_size(CacheSize::Disabled);
+            if may_write(&mut conn) == Ok(true) { Ok(conn) } else { Err(ConnectionError::BadConnection(words)) }
+        }
+        made => made,
+    }
+}
+
+fn connect_to_postgres(url: &str) -> Result<Db, ConnectionError> {
+    let mut conn = establish_writing(&with_failover(url))?;
     let found: Found = sql_query(FIND).get_result(&mut conn).map_err(ConnectionError::CouldntSetupConfiguration)?;
     if found.encoding != "UTF8" {
         return Err(ConnectionError::BadConnection(format!(

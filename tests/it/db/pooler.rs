@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use tempfile::TempDir;
 use url::Url;
 
-use crate::harness::cluster::unprivileged_user;
+use crate::harness::cluster::{Cluster, unprivileged_user};
 use crate::harness::database::Database;
 use crate::harness::orders::{Tally, smallest};
 use crate::harness::ports::free_port;
@@ -72,6 +72,21 @@ on_postgres! {
         let is_taken = async || (shop.post("/v1/orders", "one", &smallest()).await.status == 201).then_some(());
         eventually(Duration::from_mins(1), "an order is taken", is_taken).await;
         assert_eq!(Tally::of(world.database()), Tally::orders(1));
+        world.restart(&[]).await;
+    }
+
+    /// As a pooler that met the standby a moment before its promotion.
+    async fn a_pooler_that_remembers_a_server_that_only_read_is_not_believed(world: World) {
+        let name = world.database().url().rsplit('/').next().expect("a URL has a path");
+        let pooler = Pooler::start(world.database().url());
+        Cluster::shared().execute(&format!("ALTER DATABASE {name} SET default_transaction_read_only = on"));
+        Database::guest(&pooler.url).execute("SELECT 1");
+        Cluster::shared().execute(&format!("ALTER DATABASE {name} RESET default_transaction_read_only"));
+        // The pooler drops the connection of a client that leaves inside a transaction, and keeps its greeting.
+        Database::guest(&pooler.url).execute("BEGIN");
+        world.restart(&[("DATABASE_URL", &pooler.url)]).await;
+        world.shop().post("/v1/orders", "one", &smallest()).await.expect(201);
+        assert_eq!(Tally::of(&Database::guest(world.database().url())), Tally::orders(1));
         world.restart(&[]).await;
     }
 
