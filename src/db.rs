@@ -260,15 +260,6 @@ impl Db {
             TransactionManagerStatus::Valid(status) if status.transaction_depth().is_none()
         ))
     }
-
-    /// Commits a write that changes nothing, because SQLite notices a full disk only at a commit. PostgreSQL notices it at a trial write.
-    pub fn reach_the_disk(&mut self) -> QueryResult<()> {
-        match self {
-            Db::Postgres(_) | Db::Citus(_) => Ok(()),
-            // The program has no use for this number.
-            Db::Sqlite(conn) => conn.batch_execute("PRAGMA user_version = 0"),
-        }
-    }
 }
 
 /// An instant as the API writes it: RFC 3339 in UTC, with milliseconds.

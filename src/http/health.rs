@@ -3,8 +3,9 @@
 use std::time::{Duration, Instant};
 
 use actix_web::{HttpRequest, HttpResponse, web};
-use diesel::RunQueryDsl;
+use diesel::connection::SimpleConnection;
 use serde_json::json;
+use tokio::task::JoinHandle;
 use utoipa::openapi::schema::ObjectBuilder;
 
 use super::answer::{ProblemError, problem_of};
@@ -52,13 +53,21 @@ fn state(word: &str) -> ObjectBuilder {
     ObjectBuilder::new().property("status", one_of(&[word], "The one word of a good answer.")).required("status")
 }
 
-/// A look writes, and anybody may ask. So one look answers all who asked before it began.
+/// The looks at the database. A look writes, and anybody may ask, so one caller at a time begins one.
+#[derive(Default)]
+pub(super) struct Readiness {
+    /// When the last check began, and what it found. It answers all who asked before it began.
+    last: Option<(Instant, Result<(), Problem>)>,
+    /// The looks that are under way, two at most. One connection may hang alone; but where every COMMIT hangs, more would take all.
+    looks: Vec<JoinHandle<Result<bool, Fault>>>,
+}
+
 async fn ready(request: HttpRequest, state: web::Data<AppState>) -> Result<HttpResponse, ProblemError> {
     let asked_at = Instant::now();
-    let mut last = state.readiness.lock().await;
-    let (_, found) = match &*last {
-        Some(look) if look.0 > asked_at => look.clone(),
-        _ => last.insert((Instant::now(), check(&request, &state).await)).clone(),
+    let Readiness { last, looks } = &mut *state.readiness.lock().await;
+    let (_, found) = match last {
+        Some(checked) if checked.0 > asked_at => checked.clone(),
+        _ => last.insert((Instant::now(), check(&request, &state, looks).await)).clone(),
     };
     found?;
     Ok(HttpResponse::Ok().json(json!({ "status": "ready" })))
@@ -67,13 +76,23 @@ async fn ready(request: HttpRequest, state: web::Data<AppState>) -> Result<HttpR
 /// A trial write is small, and may find room on a disk that has none for an order. So the last real write counts for this long.
 const FULL_FOR: Duration = Duration::from_secs(5);
 
-async fn check(request: &HttpRequest, state: &AppState) -> Result<(), Problem> {
-    if state.pools.vital().met_full_disk(FULL_FOR) {
+async fn check(
+    request: &HttpRequest,
+    state: &AppState,
+    looks: &mut Vec<JoinHandle<Result<bool, Fault>>>,
+) -> Result<(), Problem> {
+    let pool = state.pools.vital().clone();
+    if pool.met_full_disk(FULL_FOR) {
         return Err(Problem::unavailable("The disk of the database is full.", FULL_FOR.as_secs()));
     }
+    looks.retain(|look| !look.is_finished());
+    if looks.len() < 2 {
+        looks.push(tokio::spawn(async move { pool.run(look).await }));
+    }
+    let newest = looks.last_mut().expect("there is one now");
     // A database that stands still answers nothing, and the caller wants to know it soon.
-    let looked = tokio::time::timeout(state.config.pool_timeout, state.pools.vital().run(look)).await;
-    let problem = match looked.unwrap_or(Err(Fault::Busy)) {
+    let looked = tokio::time::timeout(state.config.pool_timeout, newest).await;
+    let problem = match looked.ok().and_then(Result::ok).unwrap_or(Err(Fault::Busy)) {
         Ok(true) => return Ok(()),
         Ok(false) => Problem::unavailable("The database lacks migrations; run 'order-service migrate'.", 5),
         Err(Fault::Bug(message)) => {
@@ -85,28 +104,26 @@ async fn check(request: &HttpRequest, state: &AppState) -> Result<(), Problem> {
     Err(problem)
 }
 
-/// Whether the database has every migration, and takes a write.
+/// Whether the database has every migration, and commits a write. Only a COMMIT waits for a synchronous standby, and only there SQLite
+/// meets a full disk.
 fn look(db: &mut Db) -> Result<bool, Fault> {
     if db::migrations_pending(db).map_err(|error| Fault::Bug(error.to_string()))? {
         return Ok(false);
     }
-    match db {
-        // Each server has other tenants: one that is away does not speak for all.
-        Db::Citus(_) => {}
-        Db::Postgres(_) | Db::Sqlite(_) => {
-            claim::trial_write(db, "")?;
-            db.trial(db::LOCK_WAIT, |db| ORDER_TABLES.into_iter().try_for_each(|table| insert_nothing(db, table)))?;
-        }
+    // Each server of Citus has other tenants: one that is away does not speak for all.
+    if !matches!(db, Db::Citus(_)) {
+        db.transaction(db::LOCK_WAIT, |db| {
+            touch_tables(db)?;
+            claim::claim_and_release(db, "")
+        })?;
     }
-    db.reach_the_disk()?;
     Ok(true)
 }
 
-/// What a new order writes beside its claim.
-const ORDER_TABLES: [&str; 5] = ["orders", "order_lines", "order_names", "outbox", "operations"];
-
-/// Needs the lock and the right that an insert needs.
-fn insert_nothing(db: &mut Db, table: &str) -> Result<(), Fault> {
-    let insert = diesel::sql_query(format!("INSERT INTO {table} SELECT * FROM {table} WHERE 1 = 0"));
-    Ok(on_db!(db, conn => insert.execute(conn)).map(drop)?)
+/// Needs the locks and the rights that a new order needs beside its claim, and changes no row.
+fn touch_tables(db: &mut Db) -> Result<(), Fault> {
+    let reads = ["api_keys", "connections"].map(|table| format!("SELECT * FROM {table} WHERE 1 = 0;"));
+    let writes = ["orders", "order_lines", "order_names", "outbox", "operations"]
+        .map(|table| format!("INSERT INTO {table} SELECT * FROM {table} WHERE 1 = 0;"));
+    Ok(on_db!(db, conn => conn.batch_execute(&(reads.concat() + &writes.concat())))?)
 }

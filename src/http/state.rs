@@ -8,6 +8,7 @@ use actix_web::http::header::TRANSFER_ENCODING;
 use actix_web::web::Bytes;
 use actix_web::{HttpRequest, HttpResponse};
 
+use super::health::Readiness;
 use super::limit::Limit;
 use super::watch::Watch;
 use super::{body, outgoing};
@@ -18,9 +19,6 @@ use crate::config::Config;
 use crate::db::{Db, Fault, Lane, OpenError, Pools};
 use crate::problem::{Code, Problem};
 use crate::share::{Share, Shares};
-
-/// The last look at the database: when it began, and what it found.
-pub(super) type Readiness = tokio::sync::Mutex<Option<(std::time::Instant, Result<(), Problem>)>>;
 
 /// What every handler works with.
 #[allow(missing_debug_implementations, reason = "the pools have no Debug")]
@@ -46,7 +44,7 @@ pub struct AppState {
     /// The reads of a tenant that are begun, and whose results no handler has taken yet. Results must not pile up in memory.
     reads: Shares,
     /// The last answer of `/readyz`.
-    pub(super) readiness: Readiness,
+    pub(super) readiness: tokio::sync::Mutex<Readiness>,
     /// The requests of a tenant that keep their connections, whoever else comes.
     pub(super) connections: Shares,
     /// Its bodies between [`USUAL`] and [`LARGE`] that are in memory.
@@ -84,7 +82,7 @@ impl AppState {
             watch: Watch::default(),
             known_tokens: Mutex::default(),
             reads: Shares::new(config.pool_size as usize),
-            readiness: Readiness::default(),
+            readiness: tokio::sync::Mutex::default(),
             connections: Shares::new(outgoing::MOST_CONNECTIONS / 4),
             medium_bodies: Shares::new(WAITING_BODIES),
             bodies: Shares::new(LARGE_BODIES),

@@ -73,11 +73,18 @@ fn insert_key(db: &mut Db, claim: &NewClaim<'_>) -> Result<Option<db::Instant>, 
 /// # Errors
 /// What keeps the tenant's commands from being written right now.
 pub fn trial_write(db: &mut Db, tenant_id: &str) -> Result<(), Fault> {
+    db.trial(TRIAL_WAIT, |db| claim_and_release(db, tenant_id))
+}
+
+/// Claims a random key and deletes the claim, in the caller's transaction. Its COMMIT then has to write, and changes nothing.
+pub fn claim_and_release(db: &mut Db, tenant_id: &str) -> Result<(), Fault> {
     // No client can send this key: a blank is not allowed in one.
     let key = format!("trial {}", uuid::Uuid::new_v4());
     let claim =
         NewClaim { tenant_id, client_id: "", command: "", idempotency_key: &key, fingerprint: "", operation_id: "" };
-    db.trial(TRIAL_WAIT, |db| insert_key(db, &claim)).map(drop)
+    insert_key(db, &claim)?;
+    on_db!(db, conn => diesel::delete(claims::table.find((tenant_id, "", "", &key))).execute(conn))?;
+    Ok(())
 }
 
 /// Nobody else uses the key of a trial write, so that any wait for it is for a lock elsewhere.

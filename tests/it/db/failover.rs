@@ -114,6 +114,25 @@ on_postgres! {
         scene.comes_back("new connections may write").await;
     }
 
+    async fn the_service_is_not_ready_while_commits_wait_for_a_standby(world: World) {
+        let scene = Scene::set(&world, Cluster::alone(), "/orders?password=first&options=-csynchronous_commit%3Don").await;
+        let set_standby = |name: &str| {
+            scene.server.execute(&format!("ALTER SYSTEM SET synchronous_standby_names = '{name}'"));
+            scene.server.execute("SELECT pg_reload_conf()");
+        };
+        let waiting = || Database::guest(&scene.server.url("orders")).rows(
+            "SELECT DISTINCT pid FROM pg_stat_activity JOIN pg_locks USING (pid) WHERE wait_event = 'SyncRep' AND relation = 'claims'::regclass",
+        );
+        set_standby("away");
+        eventually(RECOVERY, "a commit waits", async || (!scene.is_ready().await && !waiting().is_empty()).then_some(())).await;
+        for _ in 0..4 {
+            assert!(!scene.is_ready().await);
+        }
+        assert!(waiting().len() < 3, "the looks of /readyz leave connections for reads");
+        set_standby("");
+        scene.comes_back("commits wait no more").await;
+    }
+
     /// The old server never goes on, and its system keeps the connections open. The pool alone would wait for two minutes.
     async fn a_server_that_hangs_is_left_for_the_one_that_took_over(world: World) {
         let next = Cluster::promoted();

@@ -173,6 +173,8 @@ fn start_keeper(programs: &Path, home: &Path, port: u16, user: Option<(u32, u32)
         .arg(programs)
         .arg(home)
         .arg(port.to_string())
+        // Without these no commit would wait for a synchronous standby.
+        .args(["wal_level = replica", "max_wal_senders = 1"])
         .current_dir(home)
         // PGPORT, PGDATA and the like of a developer's shell must not reach this server.
         .env_clear()

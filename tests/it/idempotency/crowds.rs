@@ -272,10 +272,13 @@ async fn a_crowd_of_strangers_holds_up_no_client() {
 async fn the_service_is_not_ready_while_a_table_of_a_new_order_is_locked() {
     let inside = Inside::open(Dialect::Postgres, &[("ORDERS_POOL_TIMEOUT", "60s")]).await;
     let ready = async || (inside.call)(TestRequest::get().uri("/readyz")).await.0;
-    let locked = lock_table(&inside.database, "outbox");
-    assert_eq!(ready().await, 503);
-    drop(locked);
-    assert_eq!(ready().await, 200);
+    for table in ["outbox", "api_keys", "connections"] {
+        let locked = lock_table(&inside.database, table);
+        assert_eq!(ready().await, 503, "{table}");
+        drop(locked);
+        assert_eq!(ready().await, 200);
+    }
+    assert_eq!(inside.database.count("claims"), 0);
 }
 
 #[actix_web::test]

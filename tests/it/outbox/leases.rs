@@ -198,7 +198,7 @@ on_postgres! {
         world.database().execute("UPDATE operations SET replay_until = remember_until");
         world.database().execute(
             "CREATE FUNCTION doze() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(3600); RETURN OLD; END $$; \
-             CREATE TRIGGER doze BEFORE DELETE ON claims FOR EACH ROW EXECUTE FUNCTION doze()",
+             CREATE TRIGGER doze BEFORE DELETE ON claims FOR EACH ROW WHEN (OLD.client_id <> '') EXECUTE FUNCTION doze()",
         );
         world.restart(&[("ORDERS_CLEANER_INTERVAL", "1s")]).await;
         let shop = shop.at(world.address());
