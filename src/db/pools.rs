@@ -4,9 +4,12 @@ use std::fs::File;
 use std::sync::Arc;
 use std::time::Duration;
 
+use diesel::connection::SimpleConnection;
+
 use super::workers::Workers;
-use super::{Db, Pool, Usage};
+use super::{Db, LOCK_WAIT, Pool, Usage};
 use crate::config::DatabaseUrl;
+use crate::on_db;
 
 /// The two ways to the database. On PostgreSQL they are one pool. SQLite has one writer by nature: a pool of one for
 /// writing makes rivals queue in order instead of failing with "database is locked". On Citus a write that names no tenant
@@ -40,6 +43,9 @@ pub enum OpenError {
     /// The lock file beside the SQLite file cannot be made.
     #[error("DATABASE_URL: cannot lock {0:?}: {1}")]
     Lock(std::path::PathBuf, std::io::Error),
+    /// SQLite can only read the file.
+    #[error("DATABASE_URL: {0:?} can only be read; let this user write it, and its files -wal and -shm")]
+    ReadOnly(std::path::PathBuf),
     /// The database did not let us in.
     #[error("DATABASE_URL: cannot connect: {0}")]
     Connect(String),
@@ -58,15 +64,16 @@ impl Pools {
             }
             DatabaseUrl::Postgres(_) => None,
         };
-        Ok(Pools { serving, ..Pools::on(&Db::open_or_make(url)?, url, size, timeout) })
+        Ok(Pools { serving, ..Pools::on(Db::open_or_make(url)?, url, size, timeout)? })
     }
 
     /// The pools of a program that serves nobody, such as a relay alone: another process may serve the same SQLite file.
     pub fn single(url: &DatabaseUrl, timeout: Duration) -> Result<Pools, OpenError> {
-        Ok(Pools::on(&Db::open(url)?, url, 1, timeout))
+        Pools::on(Db::open(url)?, url, 1, timeout)
     }
 
-    fn on(db: &Db, url: &DatabaseUrl, size: u32, timeout: Duration) -> Pools {
+    fn on(mut db: Db, url: &DatabaseUrl, size: u32, timeout: Duration) -> Result<Pools, OpenError> {
+        require_writing(&mut db, url)?;
         let workers = matches!(db, Db::Citus(_)).then(|| Arc::new(Workers::new(url, size, timeout)));
         let pool = |size| {
             let pool = Pool::new(url, size, timeout);
@@ -74,7 +81,7 @@ impl Pools {
         };
         let reads = pool(size);
         let writes = if matches!(db, Db::Postgres(_)) { reads.clone() } else { pool(1) };
-        Pools { reads, writes, serving: None }
+        Ok(Pools { reads, writes, serving: None })
     }
 
     /// The pool by which to tell whether the process can work. On Citus a worker that is away does not speak for all.
@@ -112,6 +119,17 @@ impl Pools {
             open: a.open + b.open,
             idle: a.idle + b.idle,
         })
+    }
+}
+
+/// SQLite opens a file for reading where it may not write. A process then keeps it so, also when the rights are mended.
+fn require_writing(db: &mut Db, url: &DatabaseUrl) -> Result<(), OpenError> {
+    let DatabaseUrl::Sqlite(path) = url else { return Ok(()) };
+    // The program has no use for this number.
+    match db.trial(LOCK_WAIT, |db| Ok(on_db!(db, conn => conn.batch_execute("PRAGMA user_version = 0"))?)) {
+        Err(fault) if fault.to_string().contains("readonly") => Err(OpenError::ReadOnly(path.clone())),
+        // A lock or a full disk passes by itself.
+        _ => Ok(()),
     }
 }
 

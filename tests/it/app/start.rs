@@ -159,6 +159,17 @@ fn a_new_sqlite_file_is_for_its_owner_alone() {
 }
 
 #[test]
+fn a_sqlite_file_that_can_only_be_read_stops_the_start() {
+    let database = Database::migrated(Dialect::Sqlite);
+    // Rights mean nothing to root. But SQLite also only reads a file whose header names a later version for writing.
+    let path = database.url().trim_start_matches("sqlite://");
+    let mut bytes = std::fs::read(path).expect("the file is there");
+    bytes[18] = 3;
+    std::fs::write(path, bytes).expect("the file is ours");
+    fails_with(database.url(), &[], &["DATABASE_URL", "can only be read"]);
+}
+
+#[test]
 fn without_root_certificates_the_start_says_what_to_install() {
     let database = Database::empty(Dialect::Sqlite);
     failed(&process::run(database.url(), &["serve"], &[("SSL_CERT_FILE", "/dev/null")]), &["install ca-certificates"]);
