@@ -225,7 +225,7 @@ impl Session<'_> {
         row.extend(line.into_iter().map(|(column, text)| (of_line(column), text)));
         match self.api.load(&format!("{model}.line"), &[row]).await? {
             Said::Done(_) => Ok(()),
-            Said::Refused(text) if is_passing(&text) => Err(Failure::NotDelivered(text)),
+            Said::Refused(text) if is_passing(&text) => Err(not_now(text)),
             Said::Refused(text) => Err(why(&text)),
         }
     }
@@ -252,16 +252,31 @@ fn refused_at_last(delivery: &Outgoing, text: String) -> Failure {
 }
 
 fn refused_unless_passing(text: String) -> Failure {
-    if is_passing(&text) { Failure::NotDelivered(text) } else { Failure::Refused(text) }
+    if is_passing(&text) { not_now(text) } else { Failure::Refused(text) }
 }
 
-/// Whether these are PostgreSQL's words for two requests that met: "could not serialize access", "deadlock detected". It says them in the
-/// language of its server: English, German, French, Spanish, Italian.
+/// One huge order may meet a time-out again and again. As `unavailable` it does not make the pause of all orders long.
+fn not_now(detail: String) -> Failure {
+    Failure::Unavailable { detail, retry_after: None }
+}
+
+/// Whether these are the words of Odoo's PostgreSQL for a fault that is not about the record.
 fn is_passing(words: &str) -> bool {
+    // Two requests met. PostgreSQL says it in the language of its server: English, German, French, Spanish, Italian.
+    const RIVALS: [&str; 6] =
+        ["serialize access", "serialisieren", "sérialiser", "serializar", "serializzare", "deadlock"];
+    const BAD_DAYS: [&str; 8] = [
+        "could not extend file",
+        "no space left",
+        "read-only transaction",
+        "lock timeout",
+        "could not obtain lock",
+        "statement timeout",
+        "out of memory",
+        "out of shared memory",
+    ];
     let words = words.to_lowercase();
-    ["serialize access", "serialisieren", "sérialiser", "serializar", "serializzare", "deadlock"]
-        .iter()
-        .any(|stem| words.contains(stem))
+    RIVALS.iter().chain(&BAD_DAYS).any(|stem| words.contains(stem))
 }
 
 fn cancelled(sale: &Json) -> Failure {

@@ -51,7 +51,7 @@ impl Session<'_> {
         self.check_accounting_right(PAYMENT, "payments").await?;
         let done = |said| match said {
             Said::Done(_) => Ok(Receipt::created(None)),
-            Said::Refused(text) if is_passing(&text) => Err(Failure::NotDelivered(text)),
+            Said::Refused(text) if is_passing(&text) => Err(super::not_now(text)),
             Said::Refused(text) => Err(not_booked(&text)),
         };
         let linked = |field| linked_id(sale, field).map(|id| id.to_string()).unwrap_or_default();

@@ -94,18 +94,21 @@ async fn a_failure_behind_200_is_not_delivered_and_refused_at_the_third_attempt(
 }
 
 #[actix_web::test]
-async fn two_requests_that_met_in_the_database_never_refuse_an_order() {
+async fn a_passing_fault_of_the_database_never_refuses_an_order() {
     for words in [
         "could not serialize access due to concurrent update",
         "konnte Zugriff nicht serialisieren wegen gleichzeitiger Aktualisierung",
         "deadlock detected",
+        "could not extend file \"base/16384/20511\": No space left on device",
+        "Unknown database error: 'cannot execute INSERT in a read-only transaction'",
+        "canceling statement due to lock timeout",
     ] {
         let odoo = FakeOdoo::start();
         let gateway = gateway(&odoo);
         let sent = Outgoing { number: 9, ..created(&small(2)) };
         for request in ["res.partner/load", "sale.order/load"] {
             odoo.script(request, &[Say::Words(words)]);
-            assert!(matches!(gateway.tell(&sent).await, Err(Failure::NotDelivered(_))), "{request}: {words}");
+            assert!(matches!(gateway.tell(&sent).await, Err(Failure::Unavailable { .. })), "{request}: {words}");
         }
         assert!(gateway.tell(&sent).await.is_ok_and(|taken| !taken.before));
     }
