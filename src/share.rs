@@ -16,7 +16,15 @@ pub struct Shares {
 
 /// One of these things. It is given back when this is dropped.
 #[derive(Debug)]
-pub struct Share(#[expect(dead_code, reason = "only its end matters")] OwnedSemaphorePermit);
+pub struct Share(OwnedSemaphorePermit);
+
+impl Share {
+    /// A number that all shares of this kind and this tenant have, and no others.
+    #[must_use]
+    pub fn owner(&self) -> usize {
+        Arc::as_ptr(self.0.semaphore()).addr()
+    }
+}
 
 impl Shares {
     /// At most `each` for a tenant, and one at least.

@@ -32,6 +32,7 @@ pub async fn receive(
     let shop = found.ok_or_else(|| Problem::new(Code::RouteNotFound, "No shop has this address."))?;
     caller_is_shop(&request, &shop);
     // Not the share of the tenant: before the signature is checked, this may be anybody who knows the address.
+    server::protect(&request, state.unverified.try_take(&shop.path));
     let _share = state.admit_body(&shop.path, &request).await?;
     let body = body::read_any(&request, payload, state.config.max_body, state.config.body_timeout).await?;
     let Some(signature) = header(&request, woocommerce::SIGNATURE) else {

@@ -2,6 +2,8 @@
 //! ever for the head of a second request. So a [`Socket`] gives it bytes only on demand, and [`Sockets`] closes those that wait too long.
 
 use std::cell::{Cell, RefCell};
+use std::cmp::Reverse;
+use std::collections::HashMap;
 use std::io;
 use std::pin::{Pin, pin};
 use std::rc::{Rc, Weak};
@@ -167,20 +169,26 @@ impl Sockets {
     fn make_room(&self) {
         let mut idle = self.all();
         idle.retain(|control| control.waits_for_client() || control.share.borrow().is_none());
-        idle.sort_by_key(|control| control.used_at.get());
+        idle.sort_by_key(|control| Reverse(control.used_at.get()));
+        let beyond = idle.split_off(idle.len().min(self.patience.connections));
         let now = Instant::now();
-        // A tenth more places are for slow clients in the middle of a tenant's request: a crowd of quick ones is always newer.
-        let mut spare = self.patience.connections.div_ceil(10);
-        for (newer, control) in idle.iter().rev().enumerate() {
-            if newer >= self.patience.connections && spare > 0 && control.share.borrow().is_some() {
-                spare -= 1;
-                continue;
-            }
-            let is_overdue = control.demand.get() == Demand::Head && now - control.since.get() > self.patience.timeout;
-            if newer >= self.patience.connections || is_overdue {
-                control.close();
+        idle.retain(|control| {
+            control.demand.get() == Demand::Head && now - control.since.get() > self.patience.timeout
+        });
+        // A tenth more places are for slow clients in the middle of a tenant's request: a crowd of quick ones is always newer. The
+        // tenants take turns, so that one of them cannot have all these places.
+        let mut counts: HashMap<usize, usize> = HashMap::new();
+        let mut turns = Vec::new();
+        for control in beyond {
+            let owner = control.share.borrow().as_ref().map(Share::owner);
+            match owner {
+                Some(owner) => turns.push((*counts.entry(owner).and_modify(|count| *count += 1).or_default(), control)),
+                None => control.close(),
             }
         }
+        turns.sort_by_key(|(turn, _)| *turn);
+        let without_place = turns.iter().skip(self.patience.connections.div_ceil(10)).map(|(_, control)| control);
+        idle.iter().chain(without_place).for_each(|control| control.close());
     }
 }
 

@@ -47,6 +47,8 @@ pub struct AppState {
     pub(super) readiness: tokio::sync::Mutex<Readiness>,
     /// The requests of a tenant that keep their connections, whoever else comes.
     pub(super) connections: Shares,
+    /// The same for the address of a shop, until the signature is checked.
+    pub(super) unverified: Shares,
     /// Its bodies between [`USUAL`] and [`LARGE`] that are in memory.
     medium_bodies: Shares,
     /// The large bodies that a tenant may send at a time.
@@ -84,6 +86,7 @@ impl AppState {
             reads: Shares::new(config.pool_size as usize),
             readiness: tokio::sync::Mutex::default(),
             connections: Shares::new(outgoing::MOST_CONNECTIONS / 4),
+            unverified: Shares::new(UNVERIFIED),
             medium_bodies: Shares::new(WAITING_BODIES),
             bodies: Shares::new(LARGE_BODIES),
             waiting_bodies: Shares::new(WAITING_BODIES),
@@ -108,6 +111,9 @@ const LARGE_BODIES: usize = 8;
 
 /// See [`AppState::waiting_bodies`] and [`AppState::medium_bodies`].
 const WAITING_BODIES: usize = 200;
+
+/// See [`AppState::unverified`]. A shop sends a few webhooks at a time.
+const UNVERIFIED: usize = 50;
 
 /// See [`AppState::answers`].
 const LARGE_ANSWERS: usize = 32;

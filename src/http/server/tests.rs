@@ -41,15 +41,17 @@ fn serve(patience: Patience) -> (SocketAddr, ServerHandle) {
     };
     let endless =
         async || HttpResponse::Ok().streaming(stream::repeat_with(|| Ok::<_, Error>(Bytes::from_static(&[b'!'; 999]))));
+    let shares = web::Data::new(Shares::new(100));
     let app = move || {
         App::new()
+            .app_data(shares.clone())
             .route("/", web::get().to(async || "!"))
             .route("/", web::post().to(async |body: String| format!("{body}!")))
             .route("/slow", web::to(slow))
             .route(
                 "/tenant",
-                web::to(async |request: HttpRequest, body: web::Payload| {
-                    protect(&request, Shares::new(1).try_take("acme"));
+                web::to(async |request: HttpRequest, body: web::Payload, shares: web::Data<Shares>| {
+                    protect(&request, shares.try_take(request.query_string()));
                     body.to_bytes().await
                 }),
             )
@@ -190,10 +192,18 @@ async fn the_request_of_a_stranger_makes_room_and_that_of_a_tenant_does_not() {
 }
 
 #[actix_web::test]
-async fn a_slow_body_of_a_tenant_has_a_spare_place() {
-    let (address, _) = serve(Patience { connections: 1, ..PATIENT });
-    let slow = begin(address, &(get("/") + post("body!").replace("/ ", "/tenant ").trim_end_matches('!'))).await;
-    let _newer = (begin(address, &get("/")).await, begin(address, &get("/")).await);
+async fn a_slow_body_of_a_tenant_has_a_spare_place_that_no_other_tenant_takes() {
+    // Two spare places.
+    let (address, _) = serve(Patience { connections: 11, ..PATIENT });
+    let slow_body = async |tenant: &str| {
+        begin(address, &(get("/") + post("body!").replace("/ ", &format!("/tenant?{tenant} ")).trim_end_matches('!')))
+            .await
+    };
+    let slow = slow_body("honest").await;
+    let mut newer = Vec::new();
+    for _ in 0..20 {
+        newer.extend([slow_body("greedy").await, begin(address, &get("/")).await]);
+    }
     assert!(rest(slow, &format!("!{LAST}")).await.contains("body!"));
 }
 
