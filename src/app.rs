@@ -10,7 +10,6 @@ use actix_cors::Cors;
 use actix_web::dev::{Server, ServerHandle};
 use actix_web::middleware::from_fn;
 use actix_web::{HttpResponse, rt, web};
-use tokio::sync::oneshot;
 
 use crate::api_key::{self, KeyError, SCOPES, last_use};
 use crate::collector;
@@ -27,6 +26,7 @@ use crate::outbox::{Relay, ToShop};
 use crate::retention::Cleaner;
 use crate::sync::Inbox;
 
+mod background;
 mod relay_alone;
 
 pub use relay_alone::RelayAlone;
@@ -123,26 +123,17 @@ impl App {
         let cleaning = start_cleaner(&self.state, Arc::clone(&metrics));
         let pool = self.metrics_server.as_ref().map(|_| self.state.pools.background_reads(&self.state.config.database));
         let collecting = pool.map(|pool| rt::spawn(collector::run(pool, metrics)));
-        let metrics = self.metrics_server.map(|server| (server.handle(), rt::spawn(server)));
-        let inbox = self.relay.is_some().then(|| rt::spawn(Inbox::new(&self.state.config, &self.state.pools).run()));
-        let relaying = self.relay.map(Relaying::start);
-        let result = self.server.await;
-        if let Some(relaying) = relaying {
-            relaying.stop(self.state.config.drain.min(RELAY_DRAIN)).await;
-        }
+        let work = self.relay.map(|relay| (relay, Inbox::new(&self.state.config, &self.state.pools)));
+        let drain = self.state.config.drain.min(RELAY_DRAIN);
+        let result = background::run(self.server, self.metrics_server, work, drain).await;
         watching.abort();
         listening.abort();
         housekeeping.abort();
-        inbox.inspect(rt::task::JoinHandle::abort);
         // A database that stands still must not hold up the end.
         let _ = tokio::time::timeout(self.state.config.pool_timeout, write_used_keys(&self.state)).await;
         collecting.inspect(rt::task::JoinHandle::abort);
         // It can be stopped anywhere: a batch that has begun still commits, or is undone with the process.
         cleaning.inspect(rt::task::JoinHandle::abort);
-        if let Some((handle, serving)) = metrics {
-            handle.stop(false).await;
-            serving.await.map_err(io::Error::other)??;
-        }
         result
     }
 }
@@ -208,30 +199,6 @@ pub fn check_connection(config: &Config, wanted: &Connection) -> Result<(), Fail
 
 fn mailers(config: &Config) -> Mailers {
     Mailers::new(config.secrets.clone(), config.erp_allow_private)
-}
-
-/// The relay of this process, at work.
-struct Relaying {
-    stop: oneshot::Sender<()>,
-    task: rt::task::JoinHandle<()>,
-}
-
-impl Relaying {
-    fn start(relay: Arc<Relay>) -> Relaying {
-        let (stop, stopped) = oneshot::channel();
-        // A sender that is gone says stop, too.
-        let task = rt::spawn(relay.run(async move { drop(stopped.await) }));
-        Relaying { stop, task }
-    }
-
-    /// Lets the attempts under way end. One that takes longer is cut off: its outcome is then unknown, and the next relay looks.
-    async fn stop(self, timeout: Duration) {
-        drop(self.stop);
-        let task = self.task.abort_handle();
-        if tokio::time::timeout(timeout, self.task).await.is_err() {
-            task.abort();
-        }
-    }
 }
 
 /// Once a minute: keeps the memory of the rate limit as small as the number of clients that are at work, and writes down which keys

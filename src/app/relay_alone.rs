@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use actix_web::dev::Server;
-use actix_web::{rt, web};
+use actix_web::web;
 
-use super::{Relaying, StartError, metrics_of, serve_metrics, stop_signal};
+use super::{StartError, background, metrics_of, serve_metrics, stop_signal};
 use crate::config::Config;
 use crate::db::Pools;
 use crate::outbox::Relay;
@@ -46,17 +46,6 @@ impl RelayAlone {
 
     /// Brings orders to the ERP until SIGTERM or SIGINT; attempts under way end first.
     pub async fn run(self) -> io::Result<()> {
-        let metrics = self.metrics_server.map(|server| (server.handle(), rt::spawn(server)));
-        let relaying = Relaying::start(self.relay);
-        let inbox = rt::spawn(self.inbox.run());
-        stop_signal().await?;
-        inbox.abort();
-        relaying.stop(self.config.drain).await;
-        // What the last attempts came to can be read until here.
-        if let Some((handle, serving)) = metrics {
-            handle.stop(false).await;
-            serving.await.map_err(io::Error::other)??;
-        }
-        Ok(())
+        background::run(stop_signal(), self.metrics_server, Some((self.relay, self.inbox)), self.config.drain).await
     }
 }

@@ -1,0 +1,68 @@
+//! What a process does beside its requests: the relay, the inbox, and the server of its metrics.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix_web::dev::Server;
+use futures_util::FutureExt;
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+
+use crate::outbox::Relay;
+use crate::sync::Inbox;
+
+/// Runs these tasks `until` that is ready. Attempts that are under way then have `drain` to end. One that takes longer is cut off: its
+/// outcome is unknown, and the next relay looks.
+///
+/// # Errors
+/// At once when one of the tasks ends, such as by a panic. A process that is started again is better than one that does half of its work.
+pub(super) async fn run(
+    until: impl Future<Output = io::Result<()>>,
+    metrics: Option<Server>,
+    work: Option<(Arc<Relay>, Inbox)>,
+    drain: Duration,
+) -> io::Result<()> {
+    let mut tasks = JoinSet::new();
+    let ((stop, stopped), (drains, drained)) = (oneshot::channel::<()>(), oneshot::channel::<()>());
+    let scrapes = metrics.as_ref().map(Server::handle);
+    if let Some(server) = metrics {
+        tasks.spawn_local(server.map(|ended| format!("the server of the metrics has ended: {ended:?}")));
+    }
+    let inbox = work.map(|(relay, inbox)| {
+        let relaying = relay.run(stopped.map(drop)).map(|()| drop(drains));
+        tasks.spawn_local(relaying.map(|()| "the relay has ended".to_owned()));
+        tasks.spawn_local(inbox.run().map(|()| "the inbox has ended".to_owned()))
+    });
+    let result = tokio::select! {
+        result = until => result,
+        Some(ended) = tasks.join_next() => return Err(io::Error::other(ended?)),
+    };
+    drop(stop);
+    if let Some(inbox) = inbox {
+        inbox.abort();
+        let _ = tokio::time::timeout(drain, drained).await;
+    }
+    // What the last attempts came to can be read until here.
+    if let Some(scrapes) = scrapes {
+        scrapes.stop(false).await;
+    }
+    result
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::app::serve_metrics;
+    use crate::metrics::{Metrics, PoolConnections};
+
+    #[actix_web::test]
+    async fn a_task_that_ends_by_itself_ends_the_process() {
+        let metrics = actix_web::web::Data::new(Metrics::new(PoolConnections::default));
+        let (server, _) = serve_metrics(([127, 0, 0, 1], 0).into(), metrics).unwrap();
+        let _stopping = server.handle().stop(false);
+        let running = run(std::future::pending(), Some(server), None, Duration::ZERO);
+        let ended = tokio::time::timeout(Duration::from_mins(1), running).await.expect("it does not go on");
+        assert!(ended.unwrap_err().to_string().contains("metrics"));
+    }
+}
