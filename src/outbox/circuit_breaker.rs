@@ -43,6 +43,27 @@ pub(super) fn of(connection: &Connection, max_delay: Duration, now: db::Instant)
     }
 }
 
+/// Which message tries for a half-open breaker. Any of them may fail for a reason of its own, so they take turns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Probe {
+    /// The oldest one that was never tried; without one, the one that has been due the longest.
+    Oldest,
+    /// The newest one that was never tried: the older ones may share a fault, such as one broken product.
+    Newest,
+    /// One that was tried before: the other side may put off every first try, as greylisting does (RFC 6647).
+    Repeat,
+}
+
+impl Probe {
+    pub(super) fn after(failures: i32) -> Probe {
+        match failures % 3 {
+            0 => Probe::Newest,
+            1 if failures > BY_REPEATS => Probe::Repeat,
+            _ => Probe::Oldest,
+        }
+    }
+}
+
 /// The breaker's state, stored in the connection's row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Count {
@@ -65,6 +86,8 @@ struct Attempt<'a> {
 /// Counts an attempt.
 fn count(attempt: Attempt<'_>, before: Count, retry: &RetryPolicy, random: u64, now: db::Instant) -> Count {
     let Attempt { answer, again, is_probe } = attempt;
+    // A repeat whose turn it was counts, or the turn would never pass.
+    let again = again && Probe::after(before.failures) != Probe::Repeat;
     let was_open = before.failures >= OPENS_AFTER;
     // A closed breaker pauses only because the ERP asked for it. What comes of earlier requests does not end that.
     let asked_for = before.paused_until.filter(|until| !was_open && *until > now);

@@ -16,7 +16,7 @@ use diesel::expression::SqlLiteral;
 use diesel::prelude::*;
 use diesel::sql_types::{Bool, Integer, Text};
 
-use super::circuit_breaker::{self, Breaker};
+use super::circuit_breaker::{self, Breaker, Probe};
 use super::{Kind, State, attempt, kind, ordering};
 use crate::connection::outcome::Outcome;
 use crate::connection::{self, Connection, Destination};
@@ -31,7 +31,7 @@ const LOCK_WAIT: Duration = Duration::from_secs(1);
 /// Now is when a transaction began. A rival that it waited for may have written a later time, and no clock was wrong.
 const CLOCK_MARGIN: Duration = Duration::from_secs(10);
 
-/// To try whether a connection works again, one message is chosen among this many that have been due the longest.
+/// To try whether a connection works again, one message is chosen among this many.
 const PROBES: usize = 32;
 
 /// How many messages are read for each that is wanted: more only if the first ones have to wait for another message.
@@ -155,13 +155,14 @@ pub fn take(
     if free == 0 {
         return Ok(Vec::new());
     }
+    let probe = (breaker == Breaker::HalfOpen).then(|| Probe::after(connection.failures));
     let mut chosen = Vec::new();
     if under_way < ends.len() {
-        for due in choose(db, (connection, breaker), State::Leased, free, now)? {
+        for due in choose(db, (connection, probe), State::Leased, free, now)? {
             chosen.push(take_over(db, connection, due, now)?);
         }
     }
-    chosen.extend(choose(db, (connection, breaker), State::Waiting, free - chosen.len(), now)?);
+    chosen.extend(choose(db, (connection, probe), State::Waiting, free - chosen.len(), now)?);
     begin(db, (connection, breaker), chosen, leasing.length, now)
 }
 
@@ -206,16 +207,15 @@ fn ends_of_leases(db: &mut Db, connection: &Connection) -> Result<Vec<db::Instan
 /// they do not hide those that can be sent.
 fn choose(
     db: &mut Db,
-    (connection, breaker): (&Connection, Breaker),
+    (connection, probe): (&Connection, Option<Probe>),
     state: State,
     wanted: usize,
     now: db::Instant,
 ) -> Result<Vec<Due>, Fault> {
-    let is_probe = breaker == Breaker::HalfOpen;
     let mut found = Vec::new();
     for looks in SCAN_FACTORS {
-        let width = if is_probe { wanted * looks.max(PROBES) } else { wanted * looks };
-        found = longest_due(db, connection, state, width, now)?;
+        let width = if probe.is_some() { wanted * looks.max(PROBES) } else { wanted * looks };
+        found = due(db, connection, (state, probe), width, now)?;
         let held_up = held_up(db, connection, &found)?;
         if held_up.is_empty() {
             break;
@@ -228,23 +228,27 @@ fn choose(
             break;
         }
     }
-    if is_probe {
-        // A new message is the best test of the connection. The others take turns: one of them may be to blame.
-        found.sort_by_key(|due| due.attempts > 0);
+    if probe == Some(Probe::Newest) && found.iter().all(|due| due.attempts > 0) {
+        // Without a new message, the newest is the one that has just failed.
+        return choose(db, (connection, Some(Probe::Oldest)), state, wanted, now);
+    }
+    if let Some(probe) = probe {
+        found.sort_by_key(|due| (due.attempts > 0) != (probe == Probe::Repeat));
     }
     found.truncate(wanted);
     Ok(found)
 }
 
-/// The messages in this state that are due the longest.
-fn longest_due(
+/// The messages in this state that are due the longest; for [`Probe::Newest`], the shortest.
+fn due(
     db: &mut Db,
     connection: &Connection,
-    state: State,
+    (state, probe): (State, Option<Probe>),
     limit: usize,
     now: db::Instant,
 ) -> Result<Vec<Due>, Fault> {
     let limit = i64::try_from(limit).unwrap_or(i64::MAX);
+    let order = if probe == Some(Probe::Newest) { "outbox.next_attempt_at DESC" } else { "outbox.next_attempt_at" };
     // A row that a command is withdrawing right now is locked, and is skipped.
     let rows = load_skip_locked!(
         db,
@@ -255,7 +259,7 @@ fn longest_due(
             .filter(outbox::state.eq(state))
             .filter(outbox::next_attempt_at.le(now))
             .filter(outbox::kind.eq_any(Kind::known()))
-            .order(outbox::next_attempt_at)
+            .order(sql::<Text>(order))
             .limit(limit)
             .select(Due::as_select())
     );

@@ -242,6 +242,39 @@ on_both_databases! {
         assert_eq!(operation(&shop, &bad).await["status"], "processing");
     }
 
+    async fn many_poisoned_orders_do_not_keep_the_breaker_from_a_good_one(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "lookup");
+        erp.always("web/bad", Step::Status(500));
+        for number in 0..45 {
+            create(&shop, &format!("bad-{number}")).await;
+        }
+        create(&shop, "good").await;
+        for under_way in [4, 4, 1, 1] {
+            world.database().execute("UPDATE connections SET paused_until = NULL");
+            assert_eq!(relay.step().await, under_way);
+        }
+        assert_eq!(erp.orders(), ["web/good"]);
+    }
+
+    /// As a mail server does that puts off every first try.
+    async fn a_message_gets_its_second_try_while_new_ones_wait(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "lookup");
+        erp.always("", Step::Busy("0"));
+        for number in 0..20 {
+            create(&shop, &number.to_string()).await;
+        }
+        for _ in 0..9 {
+            world.database().execute(
+                "UPDATE connections SET paused_until = NULL; UPDATE outbox SET next_attempt_at = (SELECT max(created_at) FROM outbox) WHERE attempts > 0",
+            );
+            relay.step().await;
+        }
+        let tries = world.rows("SELECT attempts, count(*) AS messages FROM outbox WHERE attempts <> 1 GROUP BY 1 ORDER BY 1");
+        assert_eq!(tries, [json!({"attempts": 0, "messages": 6}), json!({"attempts": 2, "messages": 1})]);
+    }
+
     async fn no_more_than_the_limit_is_under_way_whatever_relays_there_are(world: World) {
         let (erp, one, two) = (FakeErp::start(), HandRelay::new(&world, &[]), HandRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
