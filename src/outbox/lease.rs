@@ -46,6 +46,8 @@ pub struct LeasePolicy {
     pub length: Duration,
     /// The longest that anything can have to wait by the settings: a pause or a lease.
     pub max_delay: Duration,
+    /// Whether leases that have ended are taken over. Not while this relay, or another one, may still have an outcome to record.
+    pub takes_over: bool,
 }
 
 /// A message that a relay holds until its lease ends.
@@ -157,7 +159,7 @@ pub fn take(
     }
     let probe = (breaker == Breaker::HalfOpen).then(|| Probe::after(connection.failures));
     let mut chosen = Vec::new();
-    if under_way < ends.len() {
+    if leasing.takes_over && under_way < ends.len() {
         for due in choose(db, (connection, probe), State::Leased, free, now)? {
             chosen.push(take_over(db, connection, due, now)?);
         }

@@ -22,11 +22,7 @@ use crate::order::rows;
 /// How long this waits for a rival that changes the same order.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
 
-/// How often the relay tries to record an attempt at least. It goes on while the lease lasts; then the next relay treats the outcome as
-/// unknown.
-const TRIES: u128 = 100;
-
-/// The pause between two tries.
+/// The pause between two tries to record an attempt.
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// The result of [`commit_attempts`].
@@ -196,24 +192,27 @@ pub fn write(
     Ok(written)
 }
 
-/// Records one attempt, and tries again while the database is away. Returns the message if its lease was lost.
+/// Records one attempt, and tries again while the database is away: for the longest pause of the settings, and so beyond the end of the
+/// lease. Returns the message if its lease was lost.
 pub(super) async fn record_alone(
     pool: &Pool,
     queue: &(String, Destination),
     ended: &FinishedAttempt,
     policy: DeliveryPolicy,
 ) -> Result<Vec<String>, Fault> {
-    let mut tries_left = TRIES.max(policy.lease.as_millis() / PAUSE.as_millis());
+    let mut tries: u32 = 0;
     loop {
         let (key, attempt) = (queue.clone(), ended.clone());
         let recorded = pool.run_for(&queue.0, move |db| commit_attempts(db, &key, &[attempt], &policy, None)).await;
-        tries_left -= 1;
+        tries += 1;
         match recorded {
             // Retry after an unknown COMMIT, too: the lease token prevents a second write. A successful COMMIT then looks like a lost
             // lease, which is harmless.
-            Err(fault) if is_transient(&fault) && tries_left > 0 => {
+            Err(fault) if is_transient(&fault) && PAUSE * tries < policy.max_delay => {
                 let Leased { number, message_id, .. } = &ended.leased;
-                log::warn!("attempt {number} of {message_id} is not written down yet: {fault}");
+                if tries.is_power_of_two() {
+                    log::warn!("attempt {number} of {message_id} is not written down yet: {fault}");
+                }
                 tokio::time::sleep(PAUSE).await;
             }
             recorded => return recorded.map(|committed| committed.lost),

@@ -4,8 +4,8 @@
 use std::collections::HashMap;
 use std::future::Future;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
@@ -20,7 +20,7 @@ use crate::bulkhead;
 use crate::config::Config;
 use crate::connection::outcome::{self, Failure, Outcome};
 use crate::connection::{self, Connection, Destination};
-use crate::db::{Fault, Pool};
+use crate::db::{Db, Fault, Pool};
 use crate::idempotency::Retention;
 use crate::metrics::Metrics;
 
@@ -35,6 +35,26 @@ pub struct Relay {
     interval: Duration,
     /// Whether nothing more is to be leased.
     stopping: AtomicBool,
+    outage: Outage,
+}
+
+/// When the database last failed to say what is due.
+#[derive(Clone, Default)]
+struct Outage(Arc<Mutex<Option<Instant>>>);
+
+impl Outage {
+    /// No lease is taken over for this time after an outage. The relays that hold them may have an outcome to record.
+    const GRACE: Duration = Duration::from_secs(12);
+
+    fn goes_on(&self) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    }
+
+    /// To be asked when a transaction begins: it may have waited for the whole outage.
+    fn limit(&self, leasing: LeasePolicy) -> LeasePolicy {
+        let is_over = self.0.lock().unwrap_or_else(PoisonError::into_inner).is_none_or(|at| at.elapsed() > Self::GRACE);
+        LeasePolicy { takes_over: leasing.takes_over && is_over, ..leasing }
+    }
 }
 
 /// The messages of one tenant to one destination.
@@ -56,7 +76,7 @@ impl Relay {
             destinations: Destinations::new(config),
             pool,
             metrics,
-            leasing: LeasePolicy { parallel: config.relay_parallel, length: config.lease, max_delay },
+            leasing: LeasePolicy { parallel: config.relay_parallel, length: config.lease, max_delay, takes_over: true },
             policy: DeliveryPolicy {
                 retry: config.retry,
                 settle_window: config.erp_settle,
@@ -67,6 +87,7 @@ impl Relay {
             },
             interval: config.relay_interval,
             stopping: AtomicBool::new(false),
+            outage: Outage::default(),
         }
     }
 
@@ -90,6 +111,7 @@ impl Relay {
             while serving.try_join_next().is_some() {}
             served.retain(|_, (task, _)| !task.is_finished());
             let due = self.due().await.unwrap_or_else(|fault| {
+                self.outage.goes_on();
                 log::warn!("the relay cannot see what is due: {fault}");
                 Vec::new()
             });
@@ -122,7 +144,7 @@ impl Relay {
     pub async fn run_once(&self) -> Result<usize, Fault> {
         let due = self.due().await?;
         let rounds = join_all(due.iter().map(async |queue| {
-            let jobs = self.lease(queue).await;
+            let jobs = self.lease(queue, self.leasing(true)).await;
             let ended = join_all(jobs.into_iter().map(|job| self.attempt(job))).await;
             if !ended.is_empty() && self.record(queue, &ended, None).await.is_none() {
                 let alone = ended.iter().map(|ended| self.record_alone(queue, ended));
@@ -142,7 +164,10 @@ impl Relay {
     /// only itself. `more` says that something is due while others are under way.
     async fn serve(self: Arc<Relay>, queue: Queue, more: Arc<Notify>) {
         let mut under_way = JoinSet::new();
-        let mut jobs = self.lease(&queue).await;
+        // Each task that still has an outcome to record holds a copy.
+        let unrecorded = Arc::new(());
+        let leasing = || self.leasing(Arc::strong_count(&unrecorded) == 1);
+        let mut jobs = self.lease(&queue, leasing()).await;
         loop {
             for job in jobs {
                 let relay = Arc::clone(&self);
@@ -158,18 +183,19 @@ impl Relay {
             };
             let ended = gather(next, &mut under_way).await;
             jobs = if ended.is_empty() {
-                self.lease(&queue).await
-            } else if let Some(jobs) = self.record(&queue, &ended, self.leasing()).await {
+                self.lease(&queue, leasing()).await
+            } else if let Some(jobs) = self.record(&queue, &ended, leasing()).await {
                 jobs
             } else {
                 for ended in ended {
-                    let (relay, queue) = (Arc::clone(&self), queue.clone());
+                    let (relay, queue, unrecorded) = (Arc::clone(&self), queue.clone(), Arc::clone(&unrecorded));
                     under_way.spawn(async move {
                         if let Err(fault) = relay.record_alone(&queue, &ended).await {
                             log::warn!(
                                 "an attempt could not be recorded; its lease ends, and another follows: {fault}"
                             );
                         }
+                        drop(unrecorded);
                         None
                     });
                 }
@@ -179,16 +205,16 @@ impl Relay {
     }
 
     /// The limits of the next lease; `None` when the relay is stopping.
-    fn leasing(&self) -> Option<LeasePolicy> {
-        (!self.stopping.load(Ordering::Relaxed)).then_some(self.leasing)
+    fn leasing(&self, takes_over: bool) -> Option<LeasePolicy> {
+        (!self.stopping.load(Ordering::Relaxed)).then_some(LeasePolicy { takes_over, ..self.leasing })
     }
 
     /// Leases what is due of a connection. A fault is logged, and changes nothing for the others.
-    async fn lease(&self, (tenant_id, destination): &Queue) -> Vec<Job> {
-        let Some(leasing) = self.leasing() else { return Vec::new() };
+    async fn lease(&self, (tenant_id, destination): &Queue, leasing: Option<LeasePolicy>) -> Vec<Job> {
+        let Some(leasing) = leasing else { return Vec::new() };
         let asked_at = Instant::now();
-        let (key, destination) = (tenant_id.clone(), *destination);
-        match self.pool.run_for(tenant_id, move |db| lease::lease(db, &key, destination, leasing)).await {
+        let (key, destination, outage) = (tenant_id.clone(), *destination, self.outage.clone());
+        match self.pool.run_for(tenant_id, move |db| lease::lease(db, &key, destination, outage.limit(leasing))).await {
             Ok(leased) => self.jobs(leased, asked_at),
             Err(fault) => {
                 log::warn!("the relay cannot lease for {tenant_id}: {fault}");
@@ -201,12 +227,11 @@ impl Relay {
     /// One of them may be to blame; then each is to be recorded alone, so that it does not hold up the others.
     async fn record(&self, queue: &Queue, ended: &[FinishedAttempt], leasing: Option<LeasePolicy>) -> Option<Vec<Job>> {
         let asked_at = Instant::now();
-        let (policy, key, attempts) = (self.policy, queue.clone(), ended.to_vec());
-        match self
-            .pool
-            .run_for(&queue.0, move |db| record::commit_attempts(db, &key, &attempts, &policy, leasing))
-            .await
-        {
+        let (policy, key, attempts, outage) = (self.policy, queue.clone(), ended.to_vec(), self.outage.clone());
+        let commit = move |db: &mut Db| {
+            record::commit_attempts(db, &key, &attempts, &policy, leasing.map(|leasing| outage.limit(leasing)))
+        };
+        match self.pool.run_for(&queue.0, commit).await {
             Ok(done) => {
                 self.tell_lost(&done.lost);
                 Some(self.jobs(done.next, asked_at))
@@ -291,4 +316,21 @@ struct Job {
     transport: Result<AnyTransport, Failure>,
     leased: Leased,
     asked_at: Instant,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_lease_is_taken_over_right_after_an_outage_of_the_database() {
+        let leasing = LeasePolicy { parallel: 1, length: Duration::ZERO, max_delay: Duration::ZERO, takes_over: true };
+        let outage = Outage::default();
+        let of_a_waiting_transaction = outage.clone();
+        assert!(of_a_waiting_transaction.limit(leasing).takes_over);
+        outage.goes_on();
+        assert!(!of_a_waiting_transaction.limit(leasing).takes_over);
+        *outage.0.lock().unwrap() = Instant::now().checked_sub(2 * Outage::GRACE);
+        assert!(outage.limit(leasing).takes_over);
+    }
 }

@@ -78,6 +78,11 @@ impl HandRelay {
         self.relay.run_once().await
     }
 
+    /// Runs by itself until `scene` is over, and then ends what is under way.
+    pub async fn run_beside(self, scene: impl Future<Output = ()>) {
+        Arc::new(self.relay).run(scene).await;
+    }
+
     /// Rounds until there is nothing to do any more, without waiting for anything: what is due later counts as due now.
     pub async fn drain(&self, world: &World) {
         for _ in 0..200 {

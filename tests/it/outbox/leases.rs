@@ -19,7 +19,7 @@ use crate::retention::{FORGOTTEN, age_where};
 
 const SOON: Duration = Duration::from_mins(3);
 const TERMS: LeasePolicy =
-    LeasePolicy { parallel: 4, length: Duration::from_mins(1), max_delay: Duration::from_mins(15) };
+    LeasePolicy { parallel: 4, length: Duration::from_mins(1), max_delay: Duration::from_mins(15), takes_over: true };
 
 on_both_databases! {
     /// Stuck claims 13, and field case 67: the stale relay's write is refused.
@@ -172,6 +172,28 @@ on_postgres! {
         assert_eq!(world.rows("SELECT last_value FROM tries"), [json!({"last_value": 3})]);
         assert_eq!(operation(&shop, &operation_id).await["status"], "succeeded");
         assert_eq!((erp.requests("POST").len(), erp.requests("GET").len()), (1, 0));
+    }
+
+    /// The database takes no outcome for longer than a lease lasts.
+    async fn a_relay_does_not_take_over_the_lease_whose_outcome_it_knows(world: World) {
+        let erp = FakeErp::start();
+        let shop = shop_with(&world, &erp, "hold");
+        let (_, operation_id) = create(&shop, "1").await;
+        world.database().execute(
+            "CREATE SEQUENCE tries; \
+             CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM nextval('tries'); RAISE disk_full; END $$; \
+             CREATE TRIGGER refuse BEFORE UPDATE ON outbox FOR EACH ROW WHEN (NEW.state = 'delivered') EXECUTE FUNCTION refuse()",
+        );
+        let bad_day = async {
+            eventually(SOON, "the record fails again", async || world.rows("SELECT 1 AS one FROM tries WHERE last_value > 1").pop()).await;
+            end_leases(&world);
+            create(&shop, "2").await;
+            eventually(SOON, "the relay has leased since", async || (erp.orders().len() == 2).then_some(())).await;
+            world.database().execute("CREATE OR REPLACE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RETURN NEW; END $$");
+        };
+        HandRelay::new(&world, &[]).run_beside(bad_day).await;
+        assert_eq!(operation(&shop, &operation_id).await["status"], "succeeded");
+        assert_eq!(world.rows("SELECT DISTINCT attempts FROM outbox"), [json!({"attempts": 1})]);
     }
 
     /// Field case 69: the command fails behind its message, and runs again inside; what was rolled back was never written.

@@ -13,7 +13,7 @@ use crate::retention::clock_plus;
 use crate::retention::plans::{PLAN_OF, plan, statements_of};
 
 const TERMS: LeasePolicy =
-    LeasePolicy { parallel: 4, length: Duration::from_mins(1), max_delay: Duration::from_mins(15) };
+    LeasePolicy { parallel: 4, length: Duration::from_mins(1), max_delay: Duration::from_mins(15), takes_over: true };
 
 /// A thousand tenants with an ERP and nothing to do, and one whose 20,000 orders wait for it, half of them with a payment.
 fn fill(database: &Database) {
