@@ -119,7 +119,12 @@ impl Inbox {
 
     /// Looks whether lines for people have lost their cause here.
     async fn revisit(&self, shop: Shop) -> Result<(), Fault> {
-        self.pools.writes.run_for(&shop.tenant_id.clone(), move |db| delivery::revisit(db, &shop)).await
+        let tenant_id = shop.tenant_id.clone();
+        for id in self.pools.reads.run_for(&tenant_id, move |db| delivery::outdated(db, &shop)).await? {
+            let of = tenant_id.clone();
+            self.pools.writes.run_for(&tenant_id, move |db| delivery::revisit(db, &of, &id)).await?;
+        }
+        Ok(())
     }
 
     /// Takes the shops whose time has come. Of several processes one does.

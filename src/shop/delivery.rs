@@ -19,7 +19,7 @@ mod again;
 pub mod refund;
 mod stuck;
 
-pub use again::{ASKED_AGAIN, forget_untaken, reopen, retry_stuck, revisit, unanswered};
+pub use again::{ASKED_AGAIN, forget_untaken, outdated, reopen, retry_stuck, revisit, unanswered};
 pub use stuck::{About, Stuck, TAKE_IT, decide, left_to_people, only_refunds, stuck, take, tally};
 
 text_enum! {

@@ -26,8 +26,9 @@ pub fn unanswered(db: &mut Db, shop: &Shop, limit: i64) -> Result<Vec<String>, F
     Ok(found.into_iter().flatten().collect())
 }
 
-/// Has the stuck deliveries dealt with again whose orders have changed here since, such as by a cancel at the desk.
-pub fn revisit(db: &mut Db, shop: &Shop) -> Result<(), Fault> {
+/// At most a thousand of the stuck deliveries whose orders have changed here since, such as by a cancel at the desk. It looks at all that
+/// are stuck, so it is no work for the one writer of SQLite.
+pub fn outdated(db: &mut Db, shop: &Shop) -> Result<Vec<String>, Fault> {
     let now = db.now()?;
     let changed = orders::table
         .filter(orders::tenant_id.eq(&shop.tenant_id))
@@ -36,12 +37,20 @@ pub fn revisit(db: &mut Db, shop: &Shop) -> Result<(), Fault> {
         .filter(orders::external_order_id.eq(deliveries::external_order_id))
         .filter(orders::updated_at.gt(deliveries::updated_at))
         .filter(orders::updated_at.le(now));
-    on_db!(db, conn => diesel::update(deliveries::table
+    Ok(on_db!(db, conn => deliveries::table
         .filter(deliveries::tenant_id.eq(&shop.tenant_id))
         .filter(deliveries::channel.eq(&shop.channel))
         .filter(is_stuck())
         .filter(deliveries::topic.ne(REFUND))
-        .filter(exists(changed)))
+        .filter(exists(changed))
+        .select(deliveries::delivery_id)
+        .limit(1_000)
+        .load(conn))?)
+}
+
+/// Has a stuck delivery dealt with again.
+pub fn revisit(db: &mut Db, tenant_id: &str, delivery_id: &str) -> Result<(), Fault> {
+    on_db!(db, conn => diesel::update(deliveries::table.find((tenant_id, delivery_id)).filter(is_stuck()))
         .set(deliveries::state.eq(DeliveryState::Waiting))
         .execute(conn))?;
     Ok(())
