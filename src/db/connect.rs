@@ -24,7 +24,7 @@ const FAILOVER: [(&str, &str); 6] = [
     ("keepalives_idle", "5"),
     ("keepalives_interval", "2"),
     ("keepalives_count", "2"),
-    ("tcp_user_timeout", "10000"),
+    ("tcp_user_timeout", "8000"),
     ("target_session_attrs", "read-write"),
 ];
 
@@ -34,7 +34,7 @@ const FAILOVER: [(&str, &str); 6] = [
 /// PostgreSQL: it shows whether the others have arrived.
 const SESSION: &str = "-c idle_in_transaction_session_timeout=30s -c statement_timeout=90s -c lock_timeout=1s \
                        -c tcp_keepalives_idle=5 -c tcp_keepalives_interval=2 -c tcp_keepalives_count=2 \
-                       -c client_min_messages=warning -c orders.session=on";
+                       -c tcp_user_timeout=8000 -c client_min_messages=warning -c orders.session=on";
 
 /// What a new connection says of the database.
 #[derive(QueryableByName)]
@@ -205,7 +205,7 @@ mod tests {
 
     #[test]
     fn a_url_keeps_its_own_parameters_and_gets_the_others() {
-        let others = "keepalives_idle=5&keepalives_interval=2&keepalives_count=2&tcp_user_timeout=10000&\
+        let others = "keepalives_idle=5&keepalives_interval=2&keepalives_count=2&tcp_user_timeout=8000&\
                       target_session_attrs=read-write";
         assert_eq!(with_failover("postgres://h/d"), format!("postgres://h/d?connect_timeout=5&{others}"));
         assert_eq!(
