@@ -292,6 +292,8 @@ fn is_about_us(words: &str) -> bool {
         "relay denied",
         "unable to relay",
         "sender address rejected",
+        "client host",
+        "authentication required",
     ];
     words.starts_with("5.4.5") || known.iter().any(|known| words.contains(known))
 }
