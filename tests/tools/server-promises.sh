@@ -34,7 +34,8 @@ curl -s http://127.0.0.1:9090/api/v1/rules | grep -q OrdersConnectionRests
 dpkg-deb --extract /root/order-service_0.1.0-1_amd64.deb /srv/other
 systemd-run --unit=other --uid=order-service --working-directory=/var/lib/order-service \
     --setenv=ORDERS_BIND=127.0.0.1:8081 --setenv=ORDERS_METRICS_BIND= /srv/other/usr/bin/order-service serve
-sed -i 's/^    server 127.0.0.1:8080;/&\n    server 127.0.0.1:8081;/' /etc/nginx/sites-enabled/order-service
+sed -i 's/^    server 127.0.0.1:8080\(.*\)/&\n    server 127.0.0.1:8081\1/' /etc/nginx/sites-enabled/order-service
+grep -q 8081 /etc/nginx/sites-enabled/order-service
 systemctl reload nginx
 key=$(runuser -u order-service -- order-service key add --tenant acme --client second-shop --scopes orders:write)
 order() {
