@@ -137,7 +137,20 @@ fn run(task: Task) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// One file for each client, and the rest for the database, ERPs and shops. The systemd unit allows as many.
+const OPEN_FILES: u64 = 16_384;
+
+/// A shell or a container often begins with 1,024 open files, and allows more to a process that asks.
+fn raise_file_limit() {
+    if let Ok(files @ ..OPEN_FILES) = rlimit::increase_nofile_limit(OPEN_FILES) {
+        log::warn!(
+            "this process may open {files} files, and a crowd can take them all; allow it {OPEN_FILES} (ulimit -n)"
+        );
+    }
+}
+
 fn serve(config: Config) -> Result<(), Failure> {
+    raise_file_limit();
     until_stopped(async {
         let app = App::build(config)?;
         let address = app.address();

@@ -170,6 +170,21 @@ fn a_sqlite_file_that_can_only_be_read_stops_the_start() {
 }
 
 #[test]
+fn a_low_limit_of_open_files_is_raised_and_what_still_lacks_is_said() {
+    let home = tempfile::tempdir().expect("a directory");
+    let script = r#"ulimit -n 300 && ulimit -Sn 200 && exec "$0" serve"#;
+    // The database stops the start after that.
+    let output = Command::new("sh")
+        .args(["-c", script, env!("CARGO_BIN_EXE_order-service")])
+        .env("DATABASE_URL", "sqlite://no/such/orders.db")
+        .env_remove("RUST_LOG")
+        .current_dir(home.path())
+        .output()
+        .expect("sh runs");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("may open 300 files"), "{output:?}");
+}
+
+#[test]
 fn without_root_certificates_the_start_says_what_to_install() {
     let database = Database::empty(Dialect::Sqlite);
     failed(&process::run(database.url(), &["serve"], &[("SSL_CERT_FILE", "/dev/null")]), &["install ca-certificates"]);
