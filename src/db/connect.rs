@@ -52,11 +52,6 @@ const FIND: &str = "SELECT current_setting('server_encoding') AS encoding, \
                     current_setting('orders.session', true) IS NOT NULL AS has_session, \
                     to_regclass('pg_dist_partition') IS NOT NULL AS is_citus";
 
-diesel::define_sql_function! {
-    /// The value of a setting of PostgreSQL, on this connection.
-    fn current_setting(name: Text) -> Text;
-}
-
 impl Db {
     /// Opens one connection outside any pool, for the commands of the command line and for tests. A SQLite file that is not
     /// there is not made: a command in the wrong directory would write where no service ever looks.
@@ -122,7 +117,9 @@ impl Db {
 }
 
 fn may_write(conn: &mut PgConnection) -> QueryResult<bool> {
-    let only_reads: String = diesel::select(current_setting("transaction_read_only")).get_result(conn)?;
+    // Diesel does not prepare such a text, and behind a pooler it must not.
+    let only_reads: String =
+        diesel::select(sql::<Text>("current_setting('transaction_read_only')")).get_result(conn)?;
     if only_reads != "off" {
         // A pooler keeps its own connection to the server, unless its client leaves inside a transaction.
         conn.batch_execute("BEGIN")?;
@@ -138,18 +135,22 @@ fn establish(url: &str) -> Result<PgConnection, ConnectionError> {
     }
 }
 
-/// libpq judges a server by its greeting. A pooler repeats the first greeting that it heard, also when that standby is the primary by
-/// now. So where libpq finds no server that writes, one of them is asked.
+/// libpq judges a server by its greeting, and tries no further host after a refusal. But a pooler repeats the first greeting that it
+/// heard, whatever has become of that server. So each connection is asked, and after a failure hosts are drawn by lot.
 fn establish_writing(url: &str) -> Result<PgConnection, ConnectionError> {
-    match establish(url) {
-        Err(ConnectionError::BadConnection(words)) if words.contains("session is read-only") => {
-            let mut conn = establish(&format!("{url}&target_session_attrs=any&load_balance_hosts=random"))?;
-            // Behind a pooler no statement may be prepared.
-            conn.set_prepared_statement_cache_size(CacheSize::Disabled);
-            if may_write(&mut conn) == Ok(true) { Ok(conn) } else { Err(ConnectionError::BadConnection(words)) }
-        }
-        made => made,
-    }
+    let writing = |url: &str| {
+        let mut conn = establish(url)?;
+        let may_write = may_write(&mut conn).map_err(ConnectionError::CouldntSetupConfiguration)?;
+        may_write.then_some(conn).ok_or_else(|| ConnectionError::BadConnection("the server is read-only".to_owned()))
+    };
+    writing(url).or_else(|error| {
+        let words = error.to_string();
+        let has_several_hosts = url.contains(',');
+        let draws =
+            if has_several_hosts { 2 } else { usize::from(words.contains("read-only") || words.contains("standby")) };
+        let any = format!("{url}&target_session_attrs=any&load_balance_hosts=random");
+        (0..draws).find_map(|_| writing(&any).ok()).ok_or(error)
+    })
 }
 
 fn connect_to_postgres(url: &str) -> Result<Db, ConnectionError> {

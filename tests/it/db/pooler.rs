@@ -6,14 +6,17 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use order_service::api_key;
+use order_service::db::Db;
 use tempfile::TempDir;
 use url::Url;
 
 use crate::harness::cluster::{Cluster, unprivileged_user};
-use crate::harness::database::Database;
+use crate::harness::database::{Database, Dialect};
 use crate::harness::orders::{Tally, smallest};
 use crate::harness::ports::free_port;
 use crate::harness::rival::Rival;
+use crate::harness::settings::config;
 use crate::harness::wait::{eventually, until};
 use crate::harness::world::{World, on_postgres};
 
@@ -27,12 +30,17 @@ struct Pooler {
 impl Pooler {
     /// Starts one before the server of this URL. It has fewer connections to the server than clients.
     fn start(database_url: &str) -> Self {
+        Self::to(database_url, "")
+    }
+
+    /// The same, with further `parameters` of its connections to the server.
+    fn to(database_url: &str, parameters: &str) -> Self {
         let home = tempfile::tempdir().expect("a directory");
         let (file, port) = (home.path().join("pgbouncer.ini"), free_port());
         let mut url = Url::parse(database_url).expect("a URL of the harness");
         let (password, server) = (url.password().expect("it has one"), url.port().expect("it has one"));
         let settings = format!(
-            "[databases]\n* = host=127.0.0.1 port={server} user=postgres password={password}\n[pgbouncer]\n\
+            "[databases]\n* = host=127.0.0.1 port={server} user=postgres password={password} {parameters}\n[pgbouncer]\n\
              listen_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\nauth_type = any\npool_mode = transaction\n\
              default_pool_size = 3\n"
         );
@@ -88,6 +96,22 @@ on_postgres! {
         world.shop().post("/v1/orders", "one", &smallest()).await.expect(201);
         assert_eq!(Tally::of(&Database::guest(world.database().url())), Tally::orders(1));
         world.restart(&[]).await;
+    }
+
+    /// The first pooler greets as the primary did, and its server only reads now. The second one leads to the new primary.
+    async fn of_two_poolers_the_one_that_writes_is_found(world: World) {
+        let old = Database::migrated(Dialect::Postgres);
+        let name = |url: &str| url.rsplit('/').next().expect("a URL has a path").to_owned();
+        let stale = Pooler::to(world.database().url(), &format!("dbname={}", name(old.url())));
+        let good = Pooler::start(world.database().url());
+        let port = |pooler: &Pooler| Url::parse(&pooler.url).expect("a URL").port().expect("it has one");
+        let both = stale.url.replace(&format!(":{}/", port(&stale)), &format!(":{},127.0.0.1:{}/", port(&stale), port(&good)));
+        Database::guest(&stale.url).execute("BEGIN");
+        Cluster::shared().execute(&format!("ALTER DATABASE {} SET default_transaction_read_only = on", name(old.url())));
+        let url = config(&both, &[]).database;
+        let mut db = eventually(Duration::from_mins(1), "a connection", async || Db::open(&url).ok()).await;
+        api_key::issue(&mut db, "found", "shop", &["orders:read"]).expect("the connection writes");
+        assert_eq!(world.rows("SELECT tenant_id FROM tenants WHERE tenant_id = 'found'").len(), 1);
     }
 
     async fn a_pooler_may_give_each_transaction_another_connection(world: World) {
