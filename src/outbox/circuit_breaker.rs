@@ -134,7 +134,9 @@ pub(super) fn report(
     };
     let says_something = |ended: &&&FinishedAttempt| {
         let is_same = ended.leased.connection_made_at == connection.created_at;
-        is_same && connection.kind != NO_ERP && !is_about_refunds(ended)
+        // An old doubt goes to a person without a request.
+        let asked_nobody = ended.report.ask_a_person && ended.leased.unknown_since.is_some();
+        is_same && connection.kind != NO_ERP && !is_about_refunds(ended) && !asked_nobody
     };
     let telling: Vec<&&FinishedAttempt> = ended.iter().filter(says_something).collect();
     for FinishedAttempt { leased, report } in &telling {

@@ -136,11 +136,14 @@ on_both_databases! {
     async fn what_nobody_can_look_for_waits_for_a_person_after_a_restore(world: World) {
         let (erp, home) = (FakeErp::start(), TempDir::new().expect("a directory"));
         let shop = shop_with(&world, &erp, "hold");
-        create(&shop, "1").await;
+        for number in 0..12 {
+            create(&shop, &number.to_string()).await;
+        }
         let restored = copy_and_restore(world.database().url(), home.path());
-        HandRelay::on(&restored, &[]).step().await;
+        let relay = HandRelay::on(&restored, &[]);
+        assert_eq!([relay.step().await, relay.step().await, relay.step().await], [4; 3], "no breaker opens");
         assert_eq!(erp.requests("POST").len(), 0);
-        assert_eq!(restored.rows("SELECT status FROM operations"), [json!({"status": "unresolved"})]);
+        assert_eq!(restored.rows("SELECT DISTINCT status FROM operations"), [json!({"status": "unresolved"})]);
     }
 }
 
