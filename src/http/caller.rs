@@ -109,6 +109,8 @@ async fn authenticate(request: &HttpRequest) -> Result<Principal, Problem> {
     let known_keys = &state(request).known_keys;
     let known = known_keys.owner(&key);
     let tenant_id = known.as_ref().map(|known| known.tenant_id.as_str());
+    // Before the database has answered, a crowd of strangers could push this connection out.
+    server::protect(request, tenant_id.and_then(|tenant_id| state(request).connections.try_take(tenant_id)));
     let found = state(request).identify(tenant_id, move |db| api_key::authenticate(db, &key)).await;
     let found = found.map_err(|fault| problem_of(request, &fault))?;
     match (&known, &found) {

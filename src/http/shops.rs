@@ -27,6 +27,9 @@ pub async fn receive(
     state: web::Data<AppState>,
 ) -> Result<HttpResponse, ProblemError> {
     let path = path::param(&request)?;
+    if state.knows_token(&path) {
+        server::protect(&request, state.unverified.try_take(&path));
+    }
     let found = state.identify_token(path, shop::at, |shop| &shop.tenant_id).await;
     let found = found.map_err(|fault| problem_of(&request, &fault))?;
     let shop = found.ok_or_else(|| Problem::new(Code::RouteNotFound, "No shop has this address."))?;

@@ -172,6 +172,11 @@ impl AppState {
         Ok(found)
     }
 
+    /// Whether [`AppState::identify_token`] has found this one before.
+    pub(super) fn knows_token(&self, token: &str) -> bool {
+        self.known_tokens.lock().unwrap_or_else(PoisonError::into_inner).contains_key(token)
+    }
+
     /// Waits until a tenant may send the body of this request. A small one is never waited for.
     ///
     /// # Errors
