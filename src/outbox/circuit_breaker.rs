@@ -1,8 +1,9 @@
 //! The circuit breaker of a connection. While it is **closed**, messages go out side by side. After failures in a row, or one that
 //! blames the connection itself, it **opens**: nothing is sent for a pause. When the pause is over it is **half-open**: one message
-//! tries. If that fails, the pause grows, from seconds to `ORDERS_RETRY_CAP`; if it gets an answer, the breaker closes.
+//! tries. If it gets an answer, the breaker closes.
 //!
-//! So a name server, a certificate or a key that is wrong for a moment costs seconds. Only the report to people says "misconfigured".
+//! The pause stays at some seconds: the other side may be back at any moment, and the messages that failed may have a fault of their own.
+//! It grows to `ORDERS_RETRY_CAP` only while each try does harm: a wrong key may lock an account, and a doubt may be work for a person.
 
 use std::time::Duration;
 
@@ -16,9 +17,8 @@ use crate::db::{self, Db, Fault};
 /// After this many failures in a row the breaker opens.
 const OPENS_AFTER: i32 = 5;
 
-/// A message that is told "later" again and again may be the cause itself, as a mail to a full mailbox is. It lets the count grow only
-/// this far, to a pause of eight times `ORDERS_RETRY_BASE`.
-const BY_REPEATS: i32 = OPENS_AFTER + 3;
+/// After tries that do no harm, the pause is at most that of this count: eight times `ORDERS_RETRY_BASE`.
+const SHORT_PAUSE: i32 = OPENS_AFTER + 3;
 
 /// How a breaker stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +58,7 @@ impl Probe {
     pub(super) fn after(failures: i32) -> Probe {
         match failures % 3 {
             0 => Probe::Newest,
-            1 if failures > BY_REPEATS => Probe::Repeat,
+            1 => Probe::Repeat,
             _ => Probe::Oldest,
         }
     }
@@ -67,7 +67,7 @@ impl Probe {
 /// The breaker's state, stored in the connection's row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Count {
-    /// Failures in a row; those of a half-open breaker among them, one for each message that tried.
+    /// Failures in a row. While the pause stays short, it goes round the three counts of the turns of [`Probe`].
     failures: i32,
     /// Until when nothing is sent.
     paused_until: Option<db::Instant>,
@@ -81,13 +81,15 @@ struct Attempt<'a> {
     again: bool,
     /// Whether it was sent while the breaker was half-open.
     is_probe: bool,
+    /// Whether it has left a doubt that only a person can end.
+    needs_a_person: bool,
 }
 
 /// Counts an attempt.
 fn count(attempt: Attempt<'_>, before: Count, retry: &RetryPolicy, random: u64, now: db::Instant) -> Count {
-    let Attempt { answer, again, is_probe } = attempt;
-    // A repeat whose turn it was counts, or the turn would never pass.
-    let again = again && Probe::after(before.failures) != Probe::Repeat;
+    let Attempt { answer, again, is_probe, needs_a_person } = attempt;
+    let does_harm = needs_a_person || Outcome::of(answer) == Outcome::Misconfigured;
+    let next = before.failures.saturating_add(1);
     let was_open = before.failures >= OPENS_AFTER;
     // A closed breaker pauses only because the ERP asked for it. What comes of earlier requests does not end that.
     let asked_for = before.paused_until.filter(|until| !was_open && *until > now);
@@ -100,15 +102,16 @@ fn count(attempt: Attempt<'_>, before: Count, retry: &RetryPolicy, random: u64, 
         _ if was_open && !is_probe => {
             return Count { paused_until: before.paused_until.max(wished.map(|pause| now + pause)), ..before };
         }
-        Outcome::Misconfigured => before.failures.saturating_add(1).max(OPENS_AFTER),
+        Outcome::Misconfigured => next.max(OPENS_AFTER),
         // Repeated unknown outcomes point to the message, not to the connection.
-        Outcome::Unknown if again => before.failures,
+        Outcome::Unknown if again && !is_probe => before.failures,
         // An ERP that says when to come back is not dead.
-        _ if wished.is_some() => before.failures.saturating_add(1).min(before.failures.max(OPENS_AFTER - 1)),
-        Outcome::Unavailable if again && before.failures >= BY_REPEATS => before.failures,
-        Outcome::Unknown | Outcome::NotDelivered | Outcome::Unavailable => before.failures.saturating_add(1),
+        _ if wished.is_some() => next.min(before.failures.max(OPENS_AFTER - 1)),
+        _ if does_harm || next <= SHORT_PAUSE + 1 => next,
+        Outcome::Unknown | Outcome::NotDelivered | Outcome::Unavailable => SHORT_PAUSE - 1,
     };
-    let pauses = u32::try_from(failures - OPENS_AFTER + 1).unwrap_or_default();
+    let counted = if does_harm { failures } else { failures.min(SHORT_PAUSE) };
+    let pauses = u32::try_from(counted - OPENS_AFTER + 1).unwrap_or_default();
     let grown = (pauses > 0).then(|| probe_after(retry, pauses, random));
     let pause = wished.max(grown).map(|pause| now + pause);
     Count { failures, paused_until: pause.max(asked_for) }
@@ -143,7 +146,8 @@ pub(super) fn report(
         // "Not found yet" ends no message, but it is the answer that a probe asks for.
         let answered = Ok(Receipt::already_there(None));
         let answer = if leased.is_probe && report.not_before.is_some() { &answered } else { &report.answer };
-        let attempt = Attempt { answer, again: leased.spent_since.is_some(), is_probe: leased.is_probe };
+        let again = leased.spent_since.is_some();
+        let attempt = Attempt { answer, again, is_probe: leased.is_probe, needs_a_person: report.ask_a_person };
         let next = count(attempt, after, &policy.retry, random()?, now);
         if next.paused_until != after.paused_until {
             why = (Some(Outcome::of(&report.answer)), Some(outcome::detail(&report.answer)));
@@ -171,7 +175,7 @@ pub(super) fn report(
 mod tests {
     use std::time::Duration;
 
-    use super::{Attempt, Breaker, Count, OPENS_AFTER, count, of};
+    use super::{Attempt, Breaker, Count, OPENS_AFTER, Probe, count, of};
     use crate::config::RetryPolicy;
     use crate::connection::outcome::{Failure, Receipt};
     use crate::connection::{Connection, Destination};
@@ -198,10 +202,13 @@ mod tests {
         Count { failures, paused_until: None }
     }
 
+    fn attempt(answer: &Answer, is_probe: bool) -> Attempt<'_> {
+        Attempt { answer, again: false, is_probe, needs_a_person: false }
+    }
+
     /// A message that fails for the first time, by a closed breaker or as the one that tries.
     fn first(answer: &Answer, before: Count, random: u64) -> Count {
-        let attempt = Attempt { answer, again: false, is_probe: before.failures >= OPENS_AFTER };
-        count(attempt, before, &RETRY, random, noon())
+        count(attempt(answer, before.failures >= OPENS_AFTER), before, &RETRY, random, noon())
     }
 
     fn unavailable(seconds: Option<u64>) -> Answer {
@@ -235,14 +242,8 @@ mod tests {
             first(&away, after(LAST), 700),
             Count { failures: OPENS_AFTER, paused_until: Some(after_noon(700)) }
         );
-        // A message that failed before says nothing new of the connection, and a probe of that kind does not let the pause grow.
-        let again =
-            |before, is_probe| count(Attempt { answer: &unknown, again: true, is_probe }, before, &RETRY, 700, noon());
-        assert_eq!(again(after(LAST), false), after(LAST));
-        assert_eq!(
-            again(after(OPENS_AFTER), true),
-            Count { failures: OPENS_AFTER, paused_until: Some(after_noon(700)) }
-        );
+        let again = Attempt { again: true, ..attempt(&unknown, false) };
+        assert_eq!(count(again, after(LAST), &RETRY, 700, noon()), after(LAST), "it says nothing new");
         let answers: [Answer; 4] = [
             Ok(Receipt::created(None)),
             Ok(Receipt::already_there(None)),
@@ -256,14 +257,29 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_is_put_off_again_and_again_keeps_the_pause_short() {
-        let (answer, mut breaker) = (unavailable(None), after(0));
-        for _ in 0..100 {
-            let attempt = Attempt { answer: &answer, again: true, is_probe: breaker.failures >= OPENS_AFTER };
-            breaker = count(attempt, breaker, &RETRY, 8_000, noon());
+    fn tries_that_do_no_harm_keep_the_pause_short_and_take_turns() {
+        let answers =
+            [unavailable(None), Err(Failure::Unknown(String::new())), Err(Failure::NotDelivered(String::new()))];
+        for answer in answers {
+            let (mut breaker, mut turns) = (after(0), Vec::new());
+            for _ in 0..100 {
+                breaker = first(&answer, breaker, 8_000);
+                assert!(breaker.paused_until <= Some(after_noon(8_000)), "{answer:?}");
+                turns.push(Probe::after(breaker.failures));
+            }
+            assert_eq!(turns[97..], [Probe::Oldest, Probe::Newest, Probe::Repeat]);
+            let wrong = first(&Err(Failure::Misconfigured(String::new())), breaker, 0);
+            assert_eq!(wrong.paused_until, Some(after_noon(4_000)), "a long pause has to grow first");
         }
-        assert_eq!(breaker.paused_until, Some(after_noon(8_000)));
-        assert_eq!(first(&answer, breaker, 16_000).paused_until, Some(after_noon(16_000)), "another one fails too");
+    }
+
+    #[test]
+    fn the_pause_grows_while_each_try_is_work_for_a_person() {
+        let (unknown, mut breaker) = (Err(Failure::Unknown(String::new())), after(OPENS_AFTER));
+        for _ in 0..20 {
+            breaker = count(Attempt { needs_a_person: true, ..attempt(&unknown, true) }, breaker, &RETRY, 0, noon());
+        }
+        assert_eq!(breaker.paused_until, Some(noon() + RETRY.cap / 2));
     }
 
     #[test]
@@ -279,8 +295,7 @@ mod tests {
         // Sixteen that were under way when it opened are one failure, and not sixteen.
         let open = first(&wrong, after(0), 800);
         for _ in 0..15 {
-            let late = Attempt { answer: &wrong, again: false, is_probe: false };
-            assert_eq!(count(late, open, &RETRY, 999, noon()), open);
+            assert_eq!(count(attempt(&wrong, false), open, &RETRY, 999, noon()), open);
         }
     }
 
@@ -297,7 +312,7 @@ mod tests {
         for other in [unavailable(Some(10)), Err(Failure::NotDelivered(String::new()))] {
             assert_eq!(first(&other, asked, 7).paused_until, seconds(30));
         }
-        let over = Attempt { answer: &Ok(Receipt::created(None)), again: false, is_probe: false };
-        assert_eq!(count(over, asked, &RETRY, 7, noon() + Duration::from_secs(30)), after(0));
+        let taken = Ok(Receipt::created(None));
+        assert_eq!(count(attempt(&taken, false), asked, &RETRY, 7, noon() + Duration::from_secs(30)), after(0));
     }
 }

@@ -135,7 +135,7 @@ struct MessageChange {
 impl MessageChange {
     fn by(leased: &Leased, answer: &Result<Receipt, Failure>, plan: &Plan, now: db::Instant) -> MessageChange {
         let last_outcome = Outcome::of(answer);
-        let begins = plan.counts || matches!(last_outcome, Outcome::NotDelivered | Outcome::Unavailable);
+        let begins = matches!(last_outcome, Outcome::NotDelivered | Outcome::Unavailable | Outcome::Unknown);
         MessageChange {
             state: plan.state,
             lease_token: None,

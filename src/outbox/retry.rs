@@ -11,6 +11,10 @@ use crate::connection::Destination;
 use crate::connection::outcome::{Failure, Receipt};
 use crate::db::{self, Fault};
 
+/// While a connection is down, a message is tried this many times as often: its pause is at most this part of the time since it first
+/// failed.
+const PROBES_PER_DOUBLING: u32 = 8;
+
 /// Where a message is after an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Plan {
@@ -44,19 +48,17 @@ pub(super) fn plan(report: &Report, leased: &Leased, retry: &RetryPolicy, random
         Err(failure @ (Failure::NotDelivered(_) | Failure::Unavailable { .. } | Failure::Unknown(_))) => {
             // The connection was known to be down, or says when it will be back. So this failure does not count as an attempt; only the
             // time of the budget runs on.
-            let is_down = leased.is_probe || wished_pause(&report.answer, retry).is_some();
-            let counts = !is_down || matches!(failure, Failure::Unknown(_));
+            let counts = !leased.is_probe && wished_pause(&report.answer, retry).is_none();
             let spent = u32::try_from(leased.spent).unwrap_or_default() + u32::from(counts);
-            if report.ask_a_person
-                || !has_another(retry, (leased.number.unsigned_abs(), spent), leased.spent_since.unwrap_or(now), now)
-            {
+            let doublings = leased.number.unsigned_abs() / if leased.is_probe { PROBES_PER_DOUBLING } else { 1 };
+            if report.ask_a_person || !has_another(retry, (doublings, spent), leased.spent_since.unwrap_or(now), now) {
                 return Plan { counts, ..in_state(State::DeadLetter) };
             }
-            // The pause of the breaker stays short for a message that is put off again and again, so its own pause grows.
-            let is_put_off = !counts && matches!(failure, Failure::Unavailable { .. });
-            let pause = if is_put_off {
+            // The pause of the breaker stays short. A message that has reached the other side may be the cause, so its own pause grows.
+            let pause = if !counts && !matches!(failure, Failure::NotDelivered(_)) {
                 let failing_for = leased.spent_since.and_then(|since| (now - since).to_std().ok()).unwrap_or_default();
-                backoff(retry, leased.number.unsigned_abs(), random).min(failing_for.max(retry.base))
+                backoff(retry, leased.number.unsigned_abs(), random)
+                    .min((failing_for / PROBES_PER_DOUBLING).max(retry.base))
             } else {
                 backoff(retry, spent, random)
             };
@@ -71,10 +73,10 @@ pub(super) fn is_spent(leased: &Leased, retry: &RetryPolicy) -> bool {
     u32::try_from(leased.spent).unwrap_or_default() >= retry.attempts
 }
 
-/// Whether the retry budget allows another attempt after so many `attempts`, of which `spent` count. Its time ends it only once the pauses
+/// Whether the retry budget allows another attempt after so many `doublings` of the pause, and `spent` attempts. Its time ends it only once the pauses
 /// have grown to their full length: days that pass within the first few attempts are a clock that jumped, or a service that was off.
-fn has_another(retry: &RetryPolicy, (attempts, spent): (u32, u32), since: db::Instant, now: db::Instant) -> bool {
-    let has_just_begun = most_millis(retry, attempts) < millis(retry.cap.min(retry.budget));
+fn has_another(retry: &RetryPolicy, (doublings, spent): (u32, u32), since: db::Instant, now: db::Instant) -> bool {
+    let has_just_begun = most_millis(retry, doublings) < millis(retry.cap.min(retry.budget));
     spent < retry.attempts && (has_just_begun || (now - since).to_std().unwrap_or_default() < retry.budget)
 }
 

@@ -93,7 +93,7 @@ on_both_databases! {
         }
         let waiting = operation(&shop, &operation_id).await;
         assert_eq!((&waiting["status"], outcomes(&waiting)), (&json!("processing"), vec!["not_delivered".to_owned(); 30]));
-        world.database().execute("UPDATE outbox SET spent_since = '2000-01-01 00:00:00'");
+        world.database().execute("UPDATE outbox SET spent_since = '2000-01-01 00:00:00', attempts = 100");
         make_due(&world);
         relay.step().await;
         assert_eq!(operation(&shop, &operation_id).await["status"], "unresolved");

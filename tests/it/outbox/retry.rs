@@ -132,6 +132,15 @@ on_both_databases! {
         assert_eq!(erp.requests("POST").len(), 5);
     }
 
+    async fn a_clock_that_jumps_during_a_short_outage_ends_no_budget(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_BASE", "1s"), ("ORDERS_RETRY_CAP", "15m")]));
+        erp.always("", Step::Status(503));
+        create(&shop_with(&world, &erp, "lookup"), "1").await;
+        // The probes of two minutes.
+        world.database().execute("UPDATE outbox SET attempts = 20, spent_since = '2000-01-01 00:00:00'; UPDATE connections SET failures = 9");
+        assert_eq!((relay.step().await, world.count("outbox WHERE state = 'waiting'")), (1, 1));
+    }
+
     async fn retry_after_is_obeyed_within_the_cap(world: World) {
         for (number, (asked, least, most)) in (0_i32..).zip([("30", 30, 31), ("86400", 60, 60), ("99999999999999999999", 60, 60), ("soon", 0, 1),
             ("Thu, 01 Jan 1970 00:00:00 GMT", 0, 1), ("Fri, 01 Jan 2100 00:00:00 GMT", 60, 60)]) {
@@ -257,6 +266,30 @@ on_both_databases! {
         assert_eq!(erp.orders(), ["web/good"]);
     }
 
+    async fn a_good_order_that_comes_after_many_poisoned_ones_waits_for_seconds(world: World) {
+        let settings = [("ORDERS_RETRY_BASE", "1s"), ("ORDERS_RETRY_CAP", "15m"), ("ORDERS_RETRY_ATTEMPTS", "3"), ("ORDERS_ERP_SETTLE", "0s")];
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &settings));
+        let shop = shop_with(&world, &erp, "lookup");
+        erp.always("web/bad", Step::Status(500));
+        for number in 0..10 {
+            create(&shop, &format!("bad-{number}")).await;
+        }
+        assert_eq!([relay.step().await, relay.step().await], [4, 4]);
+        for _ in 0..40 {
+            make_due(&world);
+            relay.step().await;
+        }
+        let soon = crate::retention::clock_plus(world.database(), 9);
+        assert_eq!(world.count(&format!("connections WHERE paused_until < {soon}")), 1);
+        assert_eq!(world.count("outbox WHERE state = 'waiting'"), 10, "an ERP that fails all orders uses up none of their attempts");
+        create(&shop, "good").await;
+        for _ in 0..3 {
+            world.database().execute("UPDATE connections SET paused_until = NULL");
+            relay.step().await;
+        }
+        assert_eq!(erp.orders(), ["web/good"]);
+    }
+
     /// As a mail server does that puts off every first try.
     async fn a_message_gets_its_second_try_while_new_ones_wait(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
@@ -271,8 +304,7 @@ on_both_databases! {
             );
             relay.step().await;
         }
-        let tries = world.rows("SELECT attempts, count(*) AS messages FROM outbox WHERE attempts <> 1 GROUP BY 1 ORDER BY 1");
-        assert_eq!(tries, [json!({"attempts": 0, "messages": 6}), json!({"attempts": 2, "messages": 1})]);
+        assert_eq!((world.count("attempts"), world.count("outbox WHERE attempts > 0")), (15, 13), "two of seven tries were repeats");
     }
 
     async fn no_more_than_the_limit_is_under_way_whatever_relays_there_are(world: World) {
