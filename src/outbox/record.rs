@@ -192,6 +192,18 @@ pub fn write(
     Ok(written)
 }
 
+/// Ends leases whose messages nobody has sent. They are due again, with all their attempts.
+pub(super) fn give_back(db: &mut Db, connection: &Connection, unsent: &[Leased]) -> Result<(), Fault> {
+    let answer = Err(Failure::NotDelivered("the database answered too late, and nothing was sent".to_owned()));
+    db.transaction(LOCK_WAIT, |db| {
+        let now = db.now()?;
+        let waiting =
+            |unknown_since| Plan { state: State::Waiting, next_attempt_at: now, unknown_since, counts: false };
+        let plans: Vec<_> = unsent.iter().map(|leased| (leased, &answer, waiting(leased.unknown_since))).collect();
+        write(db, &connection.tenant_id, &plans, now).map(drop)
+    })
+}
+
 /// Records one attempt, and tries again while the database is away: for the longest pause of the settings, and so beyond the end of the
 /// lease. Returns the message if its lease was lost.
 pub(super) async fn record_alone(

@@ -9,17 +9,18 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 use tokio::task::{AbortHandle, JoinError, JoinSet};
 
 use super::deliver::{DeliveryPolicy, FinishedAttempt, Report};
 use super::destination::{AnyTransport, Destinations};
 use super::lease::{self, LeasePolicy, Leased};
-use super::{due, ordering, record, retry};
+use super::record::{self, Committed};
+use super::{due, ordering, retry};
 use crate::bulkhead;
 use crate::config::Config;
 use crate::connection::outcome::{self, Failure, Outcome};
-use crate::connection::{self, Connection, Destination};
+use crate::connection::{self, Destination};
 use crate::db::{Db, Fault, Pool};
 use crate::idempotency::Retention;
 use crate::metrics::Metrics;
@@ -210,37 +211,25 @@ impl Relay {
     }
 
     /// Leases what is due of a connection. A fault is logged, and changes nothing for the others.
-    async fn lease(&self, (tenant_id, destination): &Queue, leasing: Option<LeasePolicy>) -> Vec<Job> {
+    async fn lease(&self, queue: &Queue, leasing: Option<LeasePolicy>) -> Vec<Job> {
         let Some(leasing) = leasing else { return Vec::new() };
-        let asked_at = Instant::now();
-        let (key, destination, outage) = (tenant_id.clone(), *destination, self.outage.clone());
-        match self.pool.run_for(tenant_id, move |db| lease::lease(db, &key, destination, outage.limit(leasing))).await {
-            Ok(leased) => self.jobs(leased, asked_at),
-            Err(fault) => {
-                log::warn!("the relay cannot lease for {tenant_id}: {fault}");
-                Vec::new()
-            }
-        }
+        let ((tenant_id, destination), outage) = (queue.clone(), self.outage.clone());
+        let lease = move |db: &mut Db| {
+            Ok(Committed { lost: Vec::new(), next: lease::lease(db, &tenant_id, destination, outage.limit(leasing))? })
+        };
+        let jobs = self.jobs(queue, lease).await;
+        jobs.inspect_err(|fault| log::warn!("the relay cannot lease for {}: {fault}", queue.0)).unwrap_or_default()
     }
 
     /// Records attempts of one connection, and leases by `leasing` what comes next, in one transaction. `None`: nothing was written.
     /// One of them may be to blame; then each is to be recorded alone, so that it does not hold up the others.
     async fn record(&self, queue: &Queue, ended: &[FinishedAttempt], leasing: Option<LeasePolicy>) -> Option<Vec<Job>> {
-        let asked_at = Instant::now();
         let (policy, key, attempts, outage) = (self.policy, queue.clone(), ended.to_vec(), self.outage.clone());
         let commit = move |db: &mut Db| {
             record::commit_attempts(db, &key, &attempts, &policy, leasing.map(|leasing| outage.limit(leasing)))
         };
-        match self.pool.run_for(&queue.0, commit).await {
-            Ok(done) => {
-                self.tell_lost(&done.lost);
-                Some(self.jobs(done.next, asked_at))
-            }
-            Err(fault) => {
-                log::warn!("{} attempts are not written down yet: {fault}", ended.len());
-                None
-            }
-        }
+        let jobs = self.jobs(queue, commit).await;
+        jobs.inspect_err(|fault| log::warn!("{} attempts are not written down yet: {fault}", ended.len())).ok()
     }
 
     async fn record_alone(&self, queue: &Queue, ended: &FinishedAttempt) -> Result<(), Fault> {
@@ -258,11 +247,29 @@ impl Relay {
         }
     }
 
-    /// Pairs leased messages with their transport. Leases count from `asked_at`, so they end slightly earlier here than in the database.
-    fn jobs(&self, leased: Option<(Connection, Vec<Leased>)>, asked_at: Instant) -> Vec<Job> {
-        let Some((connection, leased)) = leased else { return Vec::new() };
+    /// Runs a transaction that leases, and pairs its messages with their transport.
+    ///
+    /// A slow database may commit after the pool has stopped waiting. Nobody would send these messages, and nobody would know that: so
+    /// they are given back.
+    async fn jobs(
+        &self,
+        (tenant_id, _): &Queue,
+        transaction: impl FnOnce(&mut Db) -> Result<Committed, Fault> + Send + 'static,
+    ) -> Result<Vec<Job>, Fault> {
+        // Leases count from here, so they end slightly earlier for this relay than in the database.
+        let asked_at = Instant::now();
+        let (hand_over, mut handed_over) = oneshot::channel();
+        let work = move |db: &mut Db| match hand_over.send(transaction(db)?) {
+            Err(Committed { next: Some((connection, unsent)), .. }) => record::give_back(db, &connection, &unsent),
+            _ => Ok(()),
+        };
+        let worked = self.pool.run_for(tenant_id, work).await;
+        handed_over.close();
+        let Ok(Committed { lost, next }) = handed_over.try_recv() else { return worked.map(|()| Vec::new()) };
+        self.tell_lost(&lost);
+        let Some((connection, leased)) = next else { return Ok(Vec::new()) };
         let transport = self.destinations.open(&connection);
-        leased.into_iter().map(|leased| Job { transport: transport.clone(), leased, asked_at }).collect()
+        Ok(leased.into_iter().map(|leased| Job { transport: transport.clone(), leased, asked_at }).collect())
     }
 
     /// One attempt.

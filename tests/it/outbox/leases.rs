@@ -13,6 +13,7 @@ use crate::harness::erp::{FakeErp, Step};
 use crate::harness::relay::{
     HandRelay, create, end_leases, end_settle_window, make_due, operation, outcomes, relay_config, shop_with,
 };
+use crate::harness::rival::Rival;
 use crate::harness::wait::eventually;
 use crate::harness::world::{TENANT, World, on_both_databases, on_postgres};
 use crate::retention::{FORGOTTEN, age_where};
@@ -194,6 +195,28 @@ on_postgres! {
         HandRelay::new(&world, &[]).run_beside(bad_day).await;
         assert_eq!(operation(&shop, &operation_id).await["status"], "succeeded");
         assert_eq!(world.rows("SELECT DISTINCT attempts FROM outbox"), [json!({"attempts": 1})]);
+    }
+
+    /// A doubt about this order would be work for a person.
+    async fn a_lease_that_commits_after_the_relay_has_stopped_waiting_is_given_back(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "hold");
+        let (_, operation_id) = create(&shop, "1").await;
+        world.database().execute(
+            "CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql SET lock_timeout = 0 AS \
+             $$ BEGIN PERFORM pg_advisory_xact_lock(1); RETURN NEW; END $$; \
+             CREATE TRIGGER slow BEFORE UPDATE ON outbox FOR EACH ROW EXECUTE FUNCTION slow()",
+        );
+        let slowness = Rival::begin(world.database(), "SELECT pg_advisory_xact_lock(1)");
+        let waits = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'advisory' AND datname = current_database()";
+        tokio::select! {
+            _ = relay.step() => panic!("the lease waits for the lock"),
+            _ = eventually(SOON, "the lease has begun", async || world.rows(waits).pop()) => {}
+        }
+        slowness.commit();
+        assert_eq!(relay.step().await, 1);
+        let done = operation(&shop, &operation_id).await;
+        assert_eq!((outcomes(&done), erp.orders().len()), (vec!["not_delivered".into(), "delivered".into()], 1));
     }
 
     /// Field case 69: the command fails behind its message, and runs again inside; what was rolled back was never written.
