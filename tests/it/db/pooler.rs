@@ -109,7 +109,7 @@ on_postgres! {
         Database::guest(&stale.url).execute("BEGIN");
         Cluster::shared().execute(&format!("ALTER DATABASE {} SET default_transaction_read_only = on", name(old.url())));
         let url = config(&both, &[]).database;
-        let mut db = eventually(Duration::from_mins(1), "a connection", async || Db::open(&url).ok()).await;
+        let mut db = Db::open(&url).expect("the second pooler lets us in");
         api_key::issue(&mut db, "found", "shop", &["orders:read"]).expect("the connection writes");
         assert_eq!(world.rows("SELECT tenant_id FROM tenants WHERE tenant_id = 'found'").len(), 1);
     }
