@@ -15,7 +15,6 @@ mod clock;
 mod connect;
 pub mod copy;
 mod cursor;
-mod failover;
 mod fault;
 mod migrate;
 mod planned_anew;
@@ -24,6 +23,7 @@ mod pools;
 mod postgres;
 mod queue;
 pub mod schema;
+mod stall;
 mod text_enum;
 mod workers;
 

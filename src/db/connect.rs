@@ -18,14 +18,15 @@ use super::{Db, OpenError, Postgres, citus};
 use crate::config::DatabaseUrl;
 
 /// How libpq finds the server that writes, and finds out that one is gone which says nothing more: in ten seconds, instead of the
-/// system's hours.
-const FAILOVER: [(&str, &str); 6] = [
+/// system's hours. By the name of the application, `stall` finds our sessions.
+const FAILOVER: [(&str, &str); 7] = [
     ("connect_timeout", "3"),
     ("keepalives_idle", "5"),
     ("keepalives_interval", "2"),
     ("keepalives_count", "2"),
     ("tcp_user_timeout", "8000"),
     ("target_session_attrs", "read-write"),
+    ("application_name", "order-service"),
 ];
 
 /// The settings of a session. A client that hangs inside a transaction gives its key back; a statement that runs away ends. Both in far
@@ -96,14 +97,6 @@ impl Db {
                 .map_err(ConnectionError::CouldntSetupConfiguration)?;
                 Ok(Db::Sqlite(conn))
             }
-        }
-    }
-
-    /// The timeline of a server of PostgreSQL when this connection was made. Each promotion of a standby raises it.
-    pub(super) fn timeline(&self) -> Option<u32> {
-        match self {
-            Db::Postgres(postgres) | Db::Citus(postgres) => postgres.timeline,
-            Db::Sqlite(_) => None,
         }
     }
 
@@ -183,14 +176,11 @@ fn connect_to_postgres(url: &str) -> Result<Db, ConnectionError> {
         // that of somebody else.
         conn.set_prepared_statement_cache_size(CacheSize::Disabled);
     }
-    // The name of a WAL file begins with the timeline. Some hosted servers do not tell it.
-    let wal_file = diesel::select(sql::<Text>("pg_walfile_name(pg_current_wal_lsn())")).get_result::<String>(&mut conn);
-    let timeline = wal_file.ok().and_then(|name| u32::from_str_radix(name.get(..8)?, 16).ok());
     if found.is_citus {
         citus::set_up(&mut conn).map_err(ConnectionError::CouldntSetupConfiguration)?;
-        return Ok(Db::Citus(Postgres::new(conn, timeline)));
+        return Ok(Db::Citus(Postgres::new(conn)));
     }
-    Ok(Db::Postgres(Postgres::new(conn, timeline)))
+    Ok(Db::Postgres(Postgres::new(conn)))
 }
 
 /// The URL with the parameters of [`FAILOVER`] that it does not set itself.
@@ -222,7 +212,7 @@ mod tests {
     #[test]
     fn a_url_keeps_its_own_parameters_and_gets_the_others() {
         let others = "keepalives_idle=5&keepalives_interval=2&keepalives_count=2&tcp_user_timeout=8000&\
-                      target_session_attrs=read-write";
+                      target_session_attrs=read-write&application_name=order-service";
         assert_eq!(with_failover("postgres://h/d"), format!("postgres://h/d?connect_timeout=3&{others}"));
         assert_eq!(
             with_failover("postgres://h/d?connect_timeout=9"),

@@ -8,14 +8,14 @@ use std::time::{Duration, Instant};
 use tokio::runtime::{self, Runtime};
 use tokio::sync::oneshot;
 
-use super::failover::Failover;
 use super::queue::{Lane, Queue, Ticket};
+use super::stall::Stall;
 use super::workers::Workers;
 use super::{Db, Fault};
 use crate::config::DatabaseUrl;
 
 /// Makes and checks the connections of one database.
-struct Manager(DatabaseUrl, Arc<Failover>);
+struct Manager(DatabaseUrl, Arc<Stall>);
 
 /// A connection, and how it did its last work.
 struct Pooled {
@@ -35,9 +35,8 @@ impl r2d2::ManageConnection for Manager {
     type Error = ManageError;
 
     fn connect(&self) -> Result<Pooled, ManageError> {
-        let Manager(url, failover) = self;
-        let db = failover.take_spare().map_or_else(|| connect_within(url.clone(), CONNECT_TIMEOUT), Ok)?;
-        failover.connected(db.timeline());
+        let Manager(url, stall) = self;
+        let db = stall.take_spare().map_or_else(|| connect_within(url.clone(), CONNECT_TIMEOUT), Ok)?;
         Ok(Pooled { db, sound_at: None, has_failed: false })
     }
 
@@ -82,11 +81,8 @@ pub(super) enum ManageError {
 /// A database that is back is found again within this time. It is no limit for a request, which has its own.
 const CONNECT_PAUSE: Duration = Duration::from_secs(1);
 
-/// PostgreSQL ends each statement after 90 s. Work that takes this long waits for a server, or a proxy, that hangs.
+/// PostgreSQL ends each statement after 90 s. Work that takes this long hangs, whatever [`Stall`] has heard.
 const HUNG_AFTER: Duration = Duration::from_mins(2);
-
-/// When work takes this long, the pool looks whether a standby has taken over.
-const STALLED_AFTER: Duration = Duration::from_secs(2);
 
 /// How often a caller whose work is late looks whether the pool has left that work behind.
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
@@ -117,24 +113,24 @@ pub(super) struct Generation {
     left_behind: Weak<Mutex<Queue<Job>>>,
     /// When it took the place of the generation before.
     renewed_at: Option<Instant>,
-    failover: Arc<Failover>,
+    stall: Arc<Stall>,
 }
 
 type Job = Box<dyn FnOnce() + Send>;
 
 impl Generation {
     fn new(url: &DatabaseUrl, size: u32, before: Option<&Generation>) -> Arc<Generation> {
-        let failover = before.map_or_else(Arc::default, |before| Arc::clone(&before.failover));
+        let stall = before.map_or_else(Arc::default, |before| Arc::clone(&before.stall));
         let connections = r2d2::Pool::builder()
             .max_size(size)
             .min_idle(Some(1))
             // r2d2 pauses between two tries to connect for at most half of this.
             .connection_timeout(2 * CONNECT_PAUSE)
-            .build_unchecked(Manager(url.clone(), Arc::clone(&failover)));
+            .build_unchecked(Manager(url.clone(), Arc::clone(&stall)));
         let queue = Arc::new(Mutex::new(Queue::new(size as usize)));
         let left_behind = before.map_or_else(Weak::new, |before| Arc::downgrade(&before.queue));
         let renewed_at = before.map(|_| Instant::now());
-        Arc::new(Generation { connections, threads: Threads::new(size), queue, left_behind, renewed_at, failover })
+        Arc::new(Generation { connections, threads: Threads::new(size), queue, left_behind, renewed_at, stall })
     }
 
     /// Queues a job, and wakes a thread if a connection is free for it.
@@ -188,12 +184,9 @@ impl Pool {
         let is_again = self.renews_once && current.left_behind.strong_count() > 0;
         let hung_after = if is_again { Duration::from_hours(1) } else { self.hung_after };
         let longest_run = lock(&current.queue).longest_run();
-        let is_stalled = longest_run > STALLED_AFTER;
-        if longest_run > hung_after || is_stalled && current.failover.happened(longest_run) {
+        if longest_run > hung_after || current.stall.is_lost(longest_run, &self.url) {
             log::warn!("the database has not answered for {longest_run:.0?}; the pool makes new connections");
             *current = Generation::new(&self.url, current.connections.max_size(), Some(&current));
-        } else if is_stalled {
-            current.failover.probe(&self.url);
         }
         Arc::clone(&current)
     }

@@ -10,8 +10,6 @@ use diesel::result::Error;
 /// The connection, and the inserts that it has not sent yet.
 pub struct Postgres {
     connection: PgConnection,
-    /// See [`Db::timeline`](super::Db::timeline).
-    pub(super) timeline: Option<u32>,
     collected: Vec<Insert>,
     /// Why they failed. Every statement after that fails too, and says less.
     failure: Option<Error>,
@@ -21,8 +19,8 @@ pub struct Postgres {
 pub(super) type Insert = Box<dyn QueryFragment<Pg> + Send>;
 
 impl Postgres {
-    pub(super) fn new(connection: PgConnection, timeline: Option<u32>) -> Postgres {
-        Postgres { connection, timeline, collected: Vec::new(), failure: None }
+    pub(super) fn new(connection: PgConnection) -> Postgres {
+        Postgres { connection, collected: Vec::new(), failure: None }
     }
 
     /// The connection, for a statement that has to see all inserts before it: so they are sent now.

@@ -11,6 +11,7 @@ use crate::harness::cluster::Cluster;
 use crate::harness::database::Database;
 use crate::harness::http::Caller;
 use crate::harness::orders::{Tally, smallest};
+use crate::harness::proxy::{Mode, Proxy};
 use crate::harness::settings::config;
 use crate::harness::wait::{eventually, until};
 use crate::harness::world::{CLIENT, SCOPES, TENANT, World, issue_api_key, on_postgres};
@@ -131,6 +132,30 @@ on_postgres! {
         assert!(waiting().len() < 3, "the looks of /readyz leave connections for reads");
         set_standby("");
         scene.comes_back("commits wait no more").await;
+    }
+
+    async fn connections_that_hang_at_a_proxy_are_given_up_and_slow_ones_are_not(world: World) {
+        let (proxy, url) = Proxy::to(world.database().url());
+        world.restart(&[("DATABASE_URL", &url), ("ORDERS_POOL_SIZE", "1"), ("ORDERS_POOL_TIMEOUT", "500ms")]).await;
+        let shop = world.shop();
+        let is_taken = async |key| (shop.post("/v1/orders", key, &smallest()).await.status == 201).then_some(());
+        world.database().execute(
+            "CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(8); RETURN NEW; END $$; \
+             CREATE TRIGGER slow BEFORE INSERT ON orders FOR EACH ROW EXECUTE FUNCTION slow()",
+        );
+        eventually(RECOVERY, "a slow order is waited for", async || {
+            let answer = shop.post("/v1/orders", "slow", &smallest()).await;
+            assert!(!answer.json().to_string().contains("does not answer"), "it was given up");
+            (answer.status == 201).then_some(())
+        })
+        .await;
+        world.database().execute("DROP TRIGGER slow ON orders");
+        proxy.set(Mode::Hang);
+        let taken = eventually(RECOVERY, "new connections work", async || is_taken("hung").await);
+        tokio::time::timeout(RECOVERY, taken).await.expect("no request waits for the old connection");
+        assert_eq!(Tally::of(world.database()), Tally::orders(2));
+        drop(proxy);
+        world.restart(&[]).await;
     }
 
     /// The old server never goes on, and its system keeps the connections open. The pool alone would wait for two minutes.

@@ -12,6 +12,8 @@ pub enum Mode {
     Whole,
     /// It is cut: what was connected is not any more, and who connects is cut off at once.
     Cut,
+    /// What was connected stays so, and no answer comes any more. New connections work.
+    Hang,
     /// It breaks when the next COMMIT comes, before the server hears of it.
     BreakBeforeCommit,
     /// It breaks when the next COMMIT is answered, before the client hears of it.
@@ -30,6 +32,8 @@ struct State {
     mode: Mode,
     /// Both ends of every connection, to be shut from outside.
     ends: Vec<TcpStream>,
+    /// So many of the first of them hang.
+    hanging: usize,
 }
 
 impl Proxy {
@@ -40,7 +44,8 @@ impl Proxy {
         let server = place.parse().expect("the host is an address and a port");
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free");
         let address = listener.local_addr().expect("a bound listener has an address");
-        let shared = Arc::new(Shared { server, state: Mutex::new(State { mode: Mode::Whole, ends: Vec::new() }) });
+        let shared =
+            Arc::new(Shared { server, state: Mutex::new(State { mode: Mode::Whole, ends: Vec::new(), hanging: 0 }) });
         let accepting = Arc::clone(&shared);
         // It ends with the process: its listener takes no harm from standing open.
         thread::spawn(move || accepting.accept(&listener));
@@ -63,6 +68,7 @@ impl Shared {
     fn set(&self, mode: Mode) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.mode = mode;
+        state.hanging = if mode == Mode::Hang { state.ends.len() } else { 0 };
         if mode == Mode::Cut {
             state.ends.drain(..).for_each(|end| shut(&end));
         }
@@ -75,27 +81,35 @@ impl Shared {
                 continue;
             }
             let server = TcpStream::connect(self.server).expect("the server of the tests runs");
+            let place = state.ends.len();
             state.ends.extend([copy_of(&client), copy_of(&server)]);
             drop(state);
             let breaks = Arc::new(Mutex::new(false));
             let (shared, other) = (Arc::clone(&self), Arc::clone(&breaks));
             let (from, to) = (copy_of(&client), copy_of(&server));
             thread::spawn(move || shared.carry_requests(from, to, &other));
-            thread::spawn(move || carry_answers(server, client, &breaks));
+            let shared = Arc::clone(&self);
+            let hangs = move || place < shared.state.lock().unwrap_or_else(PoisonError::into_inner).hanging;
+            thread::spawn(move || carry_answers(server, client, &breaks, hangs));
         }
     }
 
     /// Carries what the client says, and looks for its COMMIT.
     fn carry_requests(&self, mut client: TcpStream, mut server: TcpStream, breaks: &Mutex<bool>) {
-        carry(&mut client, &mut server, |bytes| {
-            if !commits(bytes) {
-                return true;
-            }
-            let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-            let mode = std::mem::replace(&mut state.mode, Mode::Whole);
-            *breaks.lock().unwrap_or_else(PoisonError::into_inner) = mode == Mode::BreakAfterCommit;
-            mode != Mode::BreakBeforeCommit
-        });
+        carry(
+            &mut client,
+            &mut server,
+            || false,
+            |bytes| {
+                if !commits(bytes) {
+                    return true;
+                }
+                let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+                let mode = std::mem::replace(&mut state.mode, Mode::Whole);
+                *breaks.lock().unwrap_or_else(PoisonError::into_inner) = mode == Mode::BreakAfterCommit;
+                mode != Mode::BreakBeforeCommit
+            },
+        );
     }
 }
 
@@ -105,15 +119,20 @@ fn commits(bytes: &[u8]) -> bool {
     bytes.windows(word.len()).any(|some| some == word)
 }
 
-fn carry_answers(mut server: TcpStream, mut client: TcpStream, breaks: &Mutex<bool>) {
-    carry(&mut server, &mut client, |_| !*breaks.lock().unwrap_or_else(PoisonError::into_inner));
+fn carry_answers(mut server: TcpStream, mut client: TcpStream, breaks: &Mutex<bool>, hangs: impl Fn() -> bool) {
+    carry(&mut server, &mut client, hangs, |_| !*breaks.lock().unwrap_or_else(PoisonError::into_inner));
 }
 
-/// Carries bytes until one side ends, or until `has_message` says no; then both are shut.
-fn carry(from: &mut TcpStream, to: &mut TcpStream, mut has_message: impl FnMut(&[u8]) -> bool) {
+/// Carries bytes until one side ends, or until `has_message` says no; then both are shut. While it `hangs`, bytes get lost.
+fn carry(
+    from: &mut TcpStream,
+    to: &mut TcpStream,
+    hangs: impl Fn() -> bool,
+    mut has_message: impl FnMut(&[u8]) -> bool,
+) {
     let mut block = [0; 16 * 1024];
     while let Ok(count) = from.read(&mut block) {
-        if count == 0 || !has_message(&block[..count]) || to.write_all(&block[..count]).is_err() {
+        if count == 0 || !has_message(&block[..count]) || !hangs() && to.write_all(&block[..count]).is_err() {
             break;
         }
     }

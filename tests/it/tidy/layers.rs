@@ -96,9 +96,9 @@ const CRATES: &[(&str, &[&str])] = &[
 /// Where a request or a tick of the relay or of the cleaner begins, and where a connection is given out. Below it, time is a parameter; `idempotency` asks
 /// once more, how much of its request's timeout is left, and `outbox/deliver.rs`, how much of its lease.
 const CLOCKS: &[&str] = &[
-    "src/db/failover.rs",
     "src/db/pool.rs",
     "src/db/queue.rs",
+    "src/db/stall.rs",
     "src/db/workers.rs",
     "src/http/access.rs",
     "src/http/health.rs",
