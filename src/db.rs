@@ -25,6 +25,7 @@ mod queue;
 pub mod schema;
 mod stall;
 mod text_enum;
+mod timeline;
 mod workers;
 
 pub use clock::Clock;

@@ -14,7 +14,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::pool::{CONNECT_TIMEOUT, connect_within, one_line};
 use super::pools::require_directory;
-use super::{Db, OpenError, Postgres, citus};
+use super::{Db, OpenError, Postgres, citus, timeline};
 use crate::config::DatabaseUrl;
 
 /// How libpq finds the server that writes, and finds out that one is gone which says nothing more: in ten seconds, instead of the
@@ -132,8 +132,10 @@ fn establish(url: &str) -> Result<PgConnection, ConnectionError> {
 fn establish_writing(url: &str) -> Result<PgConnection, ConnectionError> {
     let writing = |url: &str| {
         let mut conn = establish(url)?;
-        let may_write = may_write(&mut conn).map_err(ConnectionError::CouldntSetupConfiguration)?;
-        may_write.then_some(conn).ok_or_else(|| ConnectionError::BadConnection("the server is read-only".to_owned()))
+        if !may_write(&mut conn).map_err(ConnectionError::CouldntSetupConfiguration)? {
+            return Err(ConnectionError::BadConnection("the server is read-only".to_owned()));
+        }
+        timeline::require_newest(&mut conn).map(|()| conn)
     };
     let mut refusals = Vec::new();
     for host in each_host(url) {

@@ -2,10 +2,11 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use order_service::db::migrate;
+use order_service::db::{Db, migrate};
 
 use crate::harness::cluster::Cluster;
 use crate::harness::database::Database;
@@ -73,6 +74,25 @@ impl Scene {
         })
         .await;
     }
+}
+
+#[test]
+fn an_old_primary_that_has_started_again_is_refused() {
+    let server = Cluster::alone();
+    let url = config(&format!("postgres://shop:first@{}/orders", prepare(&server)), &[]).database;
+    let stopped = |script: &str| {
+        server.control("stop");
+        let done = Command::new("sh").args(["-ec", script]).current_dir(server.home()).status();
+        assert!(done.is_ok_and(|status| status.success()), "{script}");
+        server.control("restart");
+    };
+    Db::open(&url).map(drop).expect("it is the primary");
+    stopped("cp -a data old; touch data/standby.signal; chmod a+rw data/standby.signal");
+    server.control("promote");
+    Db::open(&url).map(drop).expect("it is the new primary");
+    stopped("mv data new; mv old data");
+    let refusal = Db::open(&url).map(drop).expect_err("orders there would be lost");
+    assert!(refusal.to_string().contains("old primary"), "{refusal}");
 }
 
 on_postgres! {
@@ -160,7 +180,7 @@ on_postgres! {
 
     /// The old server never goes on, and its system keeps the connections open. The pool alone would wait for two minutes.
     async fn a_server_that_hangs_is_left_for_the_one_that_took_over(world: World) {
-        let next = Cluster::promoted();
+        let next = Cluster::alone();
         let address = prepare(&next);
         migrate(&config(&format!("postgres://shop:first@{address}/orders"), &[]).database).expect("it is empty");
         let rows = Database::guest(&next.url("orders"));

@@ -51,20 +51,15 @@ impl Cluster {
         Self::start()
     }
 
-    /// A server of its own that was a standby, and is promoted.
-    pub fn promoted() -> Self {
-        let server = Self::start();
-        std::fs::write(server.home.join("data/standby.signal"), "").expect("the directory is ours");
-        for task in ["restart", "promote"] {
-            let mut control = Command::new(find_programs().expect(MISSING).join("pg_ctl"));
-            control.args([task, "--pgdata=data", "--log=log", "--wait", "--silent"]).current_dir(&server.home);
-            if let Some((uid, gid)) = unprivileged_user() {
-                control.uid(uid).gid(gid);
-            }
-            assert!(control.status().is_ok_and(|status| status.success()), "pg_ctl {task}");
+    /// Runs a task of `pg_ctl`, such as `stop`, and waits for it. Only new connections work after that.
+    pub fn control(&self, task: &str) {
+        let mut control = Command::new(find_programs().expect(MISSING).join("pg_ctl"));
+        control.args([task, "--pgdata=data", "--log=log", "--wait", "--silent"]).current_dir(&self.home);
+        if let Some((uid, gid)) = unprivileged_user() {
+            control.uid(uid).gid(gid);
         }
-        let admin = PgConnection::establish(&server.url("postgres")).expect("it takes connections again");
-        Self { admin: Mutex::new(admin), ..server }
+        let done = control.output().expect("the program is there");
+        assert!(done.status.success(), "pg_ctl {task}: {done:?}");
     }
 
     /// Runs one statement as the superuser.

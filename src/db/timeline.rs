@@ -1,0 +1,41 @@
+//! Keeps the service from an old primary that has started again after a failover. It writes, too, and orders there would be lost. Each
+//! promotion begins a higher timeline of PostgreSQL, so the process never goes back to a lower one.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+
+use diesel::pg::PgConnection;
+use diesel::prelude::*;
+use diesel::sql_types::{BigInt, Integer};
+
+use super::pool::lock;
+
+/// Where a server stands in the history of its cluster.
+#[derive(QueryableByName)]
+struct Timeline {
+    /// The same on a primary and all its copies. A database that was moved by a dump or an upgrade has another, and begins at 1.
+    #[diesel(sql_type = BigInt)]
+    cluster: i64,
+    #[diesel(sql_type = Integer)]
+    number: i32,
+}
+
+/// The name of a WAL file begins with the timeline.
+const TIMELINE: &str = "SELECT system_identifier AS cluster, \
+    ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int AS number FROM pg_control_system()";
+
+/// The highest timeline of each cluster that this process has met, whichever pool it was.
+static HIGHEST: Mutex<BTreeMap<i64, i32>> = Mutex::new(BTreeMap::new());
+
+/// Refuses a server whose successor this process has met. Some hosted servers do not tell their timeline, and pass.
+pub(super) fn require_newest(conn: &mut PgConnection) -> ConnectionResult<()> {
+    let Ok(Timeline { cluster, number }) = diesel::sql_query(TIMELINE).get_result(conn) else { return Ok(()) };
+    let highest =
+        *lock(&HIGHEST).entry(cluster).and_modify(|highest| *highest = number.max(*highest)).or_insert(number);
+    if number == highest {
+        return Ok(());
+    }
+    Err(ConnectionError::BadConnection(format!(
+        "the server is an old primary (timeline {number}, and {highest} was seen); to go back to it, restore as docs/running.md says"
+    )))
+}
