@@ -41,7 +41,7 @@ pub enum StartError {
     #[error(transparent)]
     Open(#[from] OpenError),
     /// The schema cannot be brought up to date.
-    #[error("DATABASE_URL: {0}")]
+    #[error(transparent)]
     Migrate(#[from] MigrateError),
     /// The demo tenant cannot be made.
     #[error("ORDERS_DEMO: {0}")]
@@ -125,7 +125,10 @@ impl App {
         let collecting = pool.map(|pool| rt::spawn(collector::run(pool, metrics)));
         let work = self.relay.map(|relay| (relay, Inbox::new(&self.state.config, &self.state.pools)));
         let drain = self.state.config.drain.min(RELAY_DRAIN);
-        let result = background::run(self.server, self.metrics_server, work, drain).await;
+        let result = tokio::select! {
+            result = background::run(self.server, self.metrics_server, work, drain) => result,
+            error = self.state.pools.lost_file() => Err(error),
+        };
         watching.abort();
         listening.abort();
         housekeeping.abort();

@@ -21,6 +21,7 @@ pub struct RelayAlone {
     metrics_server: Option<Server>,
     metrics_address: Option<SocketAddr>,
     config: Config,
+    pools: Pools,
 }
 
 impl RelayAlone {
@@ -32,10 +33,10 @@ impl RelayAlone {
         let pools = Pools::single(&config.database, config.pool_timeout)?;
         let metrics = web::Data::new(metrics_of(&pools));
         let inbox = Inbox::new(&config, &pools);
-        let relay = Arc::new(Relay::new(&config, pools.writes, metrics.clone().into_inner()));
+        let relay = Arc::new(Relay::new(&config, pools.writes.clone(), metrics.clone().into_inner()));
         let (metrics_server, metrics_address) =
             config.metrics_bind.map(|bind| serve_metrics(bind, metrics)).transpose()?.unzip();
-        Ok(RelayAlone { relay, inbox, metrics_server, metrics_address, config })
+        Ok(RelayAlone { relay, inbox, metrics_server, metrics_address, config, pools })
     }
 
     /// The address of the metrics, where they are on.
@@ -46,6 +47,10 @@ impl RelayAlone {
 
     /// Brings orders to the ERP until SIGTERM or SIGINT; attempts under way end first.
     pub async fn run(self) -> io::Result<()> {
-        background::run(stop_signal(), self.metrics_server, Some((self.relay, self.inbox)), self.config.drain).await
+        let work = Some((self.relay, self.inbox));
+        tokio::select! {
+            result = background::run(stop_signal(), self.metrics_server, work, self.config.drain) => result,
+            error = self.pools.lost_file() => Err(error),
+        }
     }
 }

@@ -72,6 +72,12 @@ impl Db {
     pub(super) fn open_or_make(url: &DatabaseUrl) -> Result<Db, OpenError> {
         require_directory(url)?;
         if let DatabaseUrl::Sqlite(path) = url {
+            // A new file would take that journal for its own, and spoil the old one when it is back.
+            let mut journal = path.clone();
+            journal.as_mut_os_string().push("-wal");
+            if !path.exists() && journal.exists() {
+                return Err(OpenError::OnlyJournal(journal));
+            }
             // The files that SQLite puts beside it get the same rights. What goes wrong here goes wrong below, and is told there.
             let _ = File::options().write(true).create_new(true).mode(0o600).open(path);
         }

@@ -1,6 +1,9 @@
 //! The pools of a process, and the lock that lets only one process serve a SQLite file.
 
 use std::fs::File;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +27,15 @@ pub struct Pools {
     /// SQLite: the lock that keeps a second serving process away from the file, held as long as the pools live.
     #[expect(dead_code, reason = "only its end matters")]
     serving: Option<Arc<File>>,
+    /// SQLite: the name of the file, and which file had that name when it was opened.
+    file: Option<(PathBuf, Option<FileId>)>,
+}
+
+/// The device and the inode of a file.
+type FileId = (u64, u64);
+
+fn file_id(path: &std::path::Path) -> io::Result<FileId> {
+    path.metadata().map(|file| (file.dev(), file.ino()))
 }
 
 /// Why the database could not be opened for serving.
@@ -31,21 +43,26 @@ pub struct Pools {
 pub enum OpenError {
     /// The directory of the SQLite file does not exist.
     #[error("DATABASE_URL: the directory {0:?} does not exist; create it, or name another path")]
-    NoDirectory(std::path::PathBuf),
+    NoDirectory(PathBuf),
     /// The SQLite file does not exist.
     #[error(
         "DATABASE_URL: there is no database {0:?}; name that of the service, or make one by 'order-service migrate'"
     )]
-    NoFile(std::path::PathBuf),
+    NoFile(PathBuf),
+    /// The SQLite file is gone, and its journal is still there.
+    #[error(
+        "DATABASE_URL: the database of the journal {0:?} is gone; bring it back, or remove the journal to begin anew"
+    )]
+    OnlyJournal(PathBuf),
     /// Another process serves this SQLite file.
     #[error("DATABASE_URL: another process serves {0:?}; a SQLite file has one serving process, PostgreSQL any number")]
-    AlreadyServed(std::path::PathBuf),
+    AlreadyServed(PathBuf),
     /// The lock file beside the SQLite file cannot be made.
     #[error("DATABASE_URL: cannot lock {0:?}: {1}")]
-    Lock(std::path::PathBuf, std::io::Error),
+    Lock(PathBuf, io::Error),
     /// SQLite can only read the file.
     #[error("DATABASE_URL: {0:?} can only be read; let this user write it, and its files -wal and -shm")]
-    ReadOnly(std::path::PathBuf),
+    ReadOnly(PathBuf),
     /// The database did not let us in.
     #[error("DATABASE_URL: cannot connect: {0}")]
     Connect(String),
@@ -81,7 +98,22 @@ impl Pools {
         };
         let reads = pool(size);
         let writes = if matches!(db, Db::Postgres(_)) { reads.clone() } else { pool(1) };
-        Ok(Pools { reads, writes, serving: None })
+        let file = if let DatabaseUrl::Sqlite(path) = url { Some((path.clone(), file_id(path).ok())) } else { None };
+        Ok(Pools { reads, writes, serving: None, file })
+    }
+
+    /// Ready when the SQLite file has lost its name: it was removed, or a volume was mounted over it. The open connections would go on
+    /// writing to a file that the next start does not find.
+    pub async fn lost_file(&self) -> io::Error {
+        let Some((path, Some(opened))) = &self.file else { return std::future::pending().await };
+        let mut seconds = tokio::time::interval(Duration::from_secs(1));
+        while file_id(path).map_or_else(|error| error.kind() != io::ErrorKind::NotFound, |id| id == *opened) {
+            seconds.tick().await;
+        }
+        io::Error::other(format!(
+            "DATABASE_URL: {} is not the file that was opened any more; start again",
+            path.display()
+        ))
     }
 
     /// The pool by which to tell whether the process can work. On Citus a worker that is away does not speak for all.
@@ -152,7 +184,7 @@ pub(super) fn lock_file(path: &std::path::Path) -> Result<File, OpenError> {
     let file = path.canonicalize().unwrap_or_else(|_| path.to_owned());
     let mut name = file.into_os_string();
     name.push(".serving");
-    let lock = std::path::PathBuf::from(name);
+    let lock = PathBuf::from(name);
     let file = File::create(&lock).map_err(|error| OpenError::Lock(lock.clone(), error))?;
     match file.try_lock() {
         Ok(()) => Ok(file),

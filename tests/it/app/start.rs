@@ -169,6 +169,19 @@ fn a_sqlite_file_that_can_only_be_read_stops_the_start() {
     fails_with(database.url(), &[], &["DATABASE_URL", "can only be read"]);
 }
 
+/// As when its volume is mounted after the start.
+#[test]
+fn a_sqlite_file_that_is_replaced_ends_the_process() {
+    let (served, other) = (Database::migrated(Dialect::Sqlite), Database::migrated(Dialect::Sqlite));
+    let mut process = Process::serve(served.url(), &[]);
+    let [from, to] = [&other, &served].map(|database| database.url().trim_start_matches("sqlite://"));
+    std::fs::rename(from, to).expect("the files are ours");
+    assert_eq!(process.wait().code(), Some(1));
+    assert!(process.log().contains("is not the file that was opened"), "{}", process.log());
+    std::fs::remove_file(to).and_then(|()| std::fs::write(format!("{to}-wal"), "")).expect("the files are ours");
+    fails_with(served.url(), &[], &["DATABASE_URL", "bring it back"]);
+}
+
 #[test]
 fn a_low_limit_of_open_files_is_raised_and_what_still_lacks_is_said() {
     let home = tempfile::tempdir().expect("a directory");
