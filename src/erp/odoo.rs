@@ -27,6 +27,7 @@ mod check;
 mod customer;
 mod external_id;
 mod options;
+mod passing;
 mod payment;
 mod price;
 mod refund;
@@ -36,6 +37,7 @@ use api::{Api, Said};
 use catalogue::{Catalogue, Units};
 use external_id::{ExternalId, MODULE};
 use options::Options;
+use passing::is_passing;
 use sale::{FIELDS, Mapping};
 
 const SALE: &str = "sale.order";
@@ -258,25 +260,6 @@ fn refused_unless_passing(text: String) -> Failure {
 /// One huge order may meet a time-out again and again. As `unavailable` it does not make the pause of all orders long.
 fn not_now(detail: String) -> Failure {
     Failure::Unavailable { detail, retry_after: None }
-}
-
-/// Whether these are the words of Odoo's PostgreSQL for a fault that is not about the record.
-fn is_passing(words: &str) -> bool {
-    // Two requests met. PostgreSQL says it in the language of its server: English, German, French, Spanish, Italian.
-    const RIVALS: [&str; 6] =
-        ["serialize access", "serialisieren", "sérialiser", "serializar", "serializzare", "deadlock"];
-    const BAD_DAYS: [&str; 8] = [
-        "could not extend file",
-        "no space left",
-        "read-only transaction",
-        "lock timeout",
-        "could not obtain lock",
-        "statement timeout",
-        "out of memory",
-        "out of shared memory",
-    ];
-    let words = words.to_lowercase();
-    RIVALS.iter().chain(&BAD_DAYS).any(|stem| words.contains(stem))
 }
 
 fn cancelled(sale: &Json) -> Failure {

@@ -286,6 +286,14 @@ fn is_about_us(words: &str) -> bool {
     let words = words.to_lowercase();
     let known = [
         "submissionquota",
+        "throttl",
+        "sending rate",
+        "rate limit",
+        "ratelimit",
+        "sending limit",
+        "sending quota",
+        "message quota",
+        "per hour",
         "relay access denied",
         "relay not permitted",
         "relaying denied",

@@ -102,6 +102,8 @@ async fn a_passing_fault_of_the_database_never_refuses_an_order() {
         "could not extend file \"base/16384/20511\": No space left on device",
         "Unknown database error: 'cannot execute INSERT in a read-only transaction'",
         "canceling statement due to lock timeout",
+        "konnte Datei »base/16384/20511« nicht erweitern: Auf dem Gerät ist kein Speicherplatz mehr verfügbar",
+        "database is not accepting commands to avoid wraparound data loss in database \"odoo\"",
     ] {
         let odoo = FakeOdoo::start();
         let gateway = gateway(&odoo);

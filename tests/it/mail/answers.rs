@@ -61,6 +61,7 @@ async fn each_answer_of_a_mail_server_means_one_thing() {
         (Step::Say(Moment::Recipient, "554 5.7.1 relay access denied"), "unavailable"),
         (Step::Say(Moment::Recipient, "554 5.7.1 Client host [192.0.2.1] blocked"), "unavailable"),
         (Step::Say(Moment::Content, "550 5.4.5 daily quota exceeded"), "unavailable"),
+        (Step::Say(Moment::Content, "554 Throttling failure: Maximum sending rate exceeded"), "unavailable"),
         (Step::Say(Moment::Recipient, "554 5.7.1 Recipient address rejected"), "refused"),
         (Step::Cut(Moment::Recipient), "not_delivered"),
         (Step::Hang(Moment::Recipient), "not_delivered"),
