@@ -2,6 +2,7 @@
 //! large orders, sign-ins, Swagger UI. Meanwhile the shop of another tenant sends its orders, one after the other.
 //! How long they take is judged where `TEST_PROGRAM` names a release build: `make bench-faults` does.
 
+use std::collections::VecDeque;
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -146,11 +147,13 @@ fn take(address: SocketAddr, asks: impl Iterator<Item = Vec<u8>>, over: &AtomicB
     }
 }
 
-/// Opens so many connections, asks each for the script of Swagger UI, and reads nothing.
+/// Keeps so many connections, asks each for the script of Swagger UI, and reads nothing. The service ends such a connection after
+/// 30 s, so each is made anew before that.
 fn strangers(address: SocketAddr, over: &AtomicBool) {
     let ask = request("GET", "/docs/swagger-ui-bundle.js", &[], "");
-    let mut silent: Vec<TcpStream> = Vec::new();
+    let mut silent: VecDeque<(TcpStream, Instant)> = VecDeque::new();
     while !over.load(Ordering::SeqCst) {
+        silent.pop_front_if(|(_, since)| since.elapsed() > Duration::from_secs(25));
         if silent.len() == STRANGERS {
             pause(Duration::from_millis(100));
             continue;
@@ -158,7 +161,7 @@ fn strangers(address: SocketAddr, over: &AtomicBool) {
         if let Some(mut stream) = http::connect(address)
             && stream.write_all(&ask).is_ok()
         {
-            silent.push(stream);
+            silent.push_back((stream, Instant::now()));
         }
     }
 }
