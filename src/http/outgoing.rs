@@ -18,7 +18,7 @@ pub const MOST_CONNECTIONS: usize = 10_000;
 pub const IDLE_CONNECTIONS: usize = 3_000;
 
 /// The most bytes of an answer that are copied for a connection at a time. An answer up to this size goes out as it is.
-pub const PIECE: usize = 16 * 1024;
+pub const PIECE: usize = 8 * 1024;
 
 /// How long a client may read nothing before its connection ends.
 pub const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -140,7 +140,7 @@ mod tests {
     use crate::http::server::{Patience, listen};
 
     /// More than the buffers of a connection hold.
-    const PARTS: usize = 2_000;
+    const PARTS: usize = 4_000;
 
     /// An answer that holds `theirs` until it is written or given up.
     async fn large(theirs: web::Data<()>) -> HttpResponse {
