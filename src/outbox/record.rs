@@ -15,15 +15,12 @@ use super::{State, attempt, circuit_breaker};
 use crate::connection::outcome::{self, Failure, Outcome, Receipt};
 use crate::connection::{self, Connection, Destination};
 use crate::db::schema::outbox;
-use crate::db::{self, Db, Fault, Pool};
+use crate::db::{self, Db, Fault};
 use crate::on_db;
 use crate::order::rows;
 
 /// How long this waits for a rival that changes the same order.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
-
-/// The pause between two tries to record an attempt.
-const PAUSE: Duration = Duration::from_millis(200);
 
 /// The result of [`commit_attempts`].
 #[derive(Debug)]
@@ -40,7 +37,7 @@ pub(super) fn commit_attempts(
     (tenant_id, destination): &(String, Destination),
     ended: &[FinishedAttempt],
     policy: &DeliveryPolicy,
-    leasing: Option<LeasePolicy>,
+    leasing: impl FnOnce() -> Option<LeasePolicy>,
 ) -> Result<Committed, Fault> {
     let mut change = None;
     let committed = db.transaction(LOCK_WAIT, |db| {
@@ -70,7 +67,7 @@ pub(super) fn commit_attempts(
         let before = connection.clone();
         let connection = circuit_breaker::report(db, connection, &in_time, policy, now)?;
         change = Some((before, connection.clone()));
-        let leased = leasing.map(|leasing| lease::take(db, &connection, leasing, now)).transpose()?;
+        let leased = leasing().map(|leasing| lease::take(db, &connection, leasing, now)).transpose()?;
         Ok(Committed { lost, next: leased.map(|leased| (connection, leased)) })
     })?;
     // Log only after the commit.
@@ -204,35 +201,8 @@ pub(super) fn give_back(db: &mut Db, connection: &Connection, unsent: &[Leased])
     })
 }
 
-/// Records one attempt, and tries again while the database is away: for the longest pause of the settings, and so beyond the end of the
-/// lease. Returns the message if its lease was lost.
-pub(super) async fn record_alone(
-    pool: &Pool,
-    queue: &(String, Destination),
-    ended: &FinishedAttempt,
-    policy: DeliveryPolicy,
-) -> Result<Vec<String>, Fault> {
-    let mut tries: u32 = 0;
-    loop {
-        let (key, attempt) = (queue.clone(), ended.clone());
-        let recorded = pool.run_for(&queue.0, move |db| commit_attempts(db, &key, &[attempt], &policy, None)).await;
-        tries += 1;
-        match recorded {
-            // Retry after an unknown COMMIT, too: the lease token prevents a second write. A successful COMMIT then looks like a lost
-            // lease, which is harmless.
-            Err(fault) if is_transient(&fault) && PAUSE * tries < policy.max_delay => {
-                let Leased { number, message_id, .. } = &ended.leased;
-                if tries.is_power_of_two() {
-                    log::warn!("attempt {number} of {message_id} is not written down yet: {fault}");
-                }
-                tokio::time::sleep(PAUSE).await;
-            }
-            recorded => return recorded.map(|committed| committed.lost),
-        }
-    }
-}
-
-fn is_transient(fault: &Fault) -> bool {
+/// Whether a transaction that failed so may pass later.
+pub(super) fn is_transient(fault: &Fault) -> bool {
     match fault {
         Fault::Busy
         | Fault::Unreachable(_)

@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::future::Future;
 use std::pin::pin;
+use std::slice;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -39,22 +40,30 @@ pub struct Relay {
     outage: Outage,
 }
 
-/// When the database last failed to say what is due.
+/// When the database last failed the relay: for one queue, or for all (`None`).
 #[derive(Clone, Default)]
-struct Outage(Arc<Mutex<Option<Instant>>>);
+struct Outage(Arc<Mutex<HashMap<Option<Queue>, Instant>>>);
 
 impl Outage {
-    /// No lease is taken over for this time after an outage. The relays that hold them may have an outcome to record.
-    const GRACE: Duration = Duration::from_secs(12);
+    /// No lease is taken over for this time after an outage. The relay that holds it, also this one, may have an outcome to record.
+    /// On Citus a try to record it fails only after 15 s.
+    const GRACE: Duration = Duration::from_secs(16);
 
-    fn goes_on(&self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    /// A transaction that takes this long was an outage, too.
+    const SLOW: Duration = Duration::from_secs(5);
+
+    fn goes_on(&self, queue: Option<&Queue>) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(queue.cloned(), Instant::now());
     }
 
-    /// To be asked when a transaction begins: it may have waited for the whole outage.
-    fn limit(&self, leasing: LeasePolicy) -> LeasePolicy {
-        let is_over = self.0.lock().unwrap_or_else(PoisonError::into_inner).is_none_or(|at| at.elapsed() > Self::GRACE);
-        LeasePolicy { takes_over: leasing.takes_over && is_over, ..leasing }
+    /// To be asked inside a transaction that was `asked_at` that time: it may have waited for the whole outage.
+    fn limit(&self, queue: &Queue, asked_at: Instant, leasing: LeasePolicy) -> LeasePolicy {
+        if asked_at.elapsed() > Self::SLOW {
+            self.goes_on(Some(queue));
+        }
+        let mut recent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        recent.retain(|_, at| at.elapsed() < Self::GRACE);
+        LeasePolicy { takes_over: recent.keys().all(|of| of.as_ref().is_some_and(|of| of != queue)), ..leasing }
     }
 }
 
@@ -63,6 +72,9 @@ type Queue = (String, Destination);
 
 /// Attempts that end within this time of each other are written down together. The time is about that of one commit.
 const BATCH_WINDOW: Duration = Duration::from_millis(2);
+
+/// The pause between two tries to record an attempt.
+const RECORD_AGAIN: Duration = Duration::from_millis(200);
 
 /// How long the first statement is waited for: on Citus it needs every worker.
 const START: Duration = Duration::from_secs(5);
@@ -112,7 +124,7 @@ impl Relay {
             while serving.try_join_next().is_some() {}
             served.retain(|_, (task, _)| !task.is_finished());
             let due = self.due().await.unwrap_or_else(|fault| {
-                self.outage.goes_on();
+                self.outage.goes_on(None);
                 log::warn!("the relay cannot see what is due: {fault}");
                 Vec::new()
             });
@@ -145,9 +157,9 @@ impl Relay {
     pub async fn run_once(&self) -> Result<usize, Fault> {
         let due = self.due().await?;
         let rounds = join_all(due.iter().map(async |queue| {
-            let jobs = self.lease(queue, self.leasing(true)).await;
+            let jobs = self.lease(queue).await;
             let ended = join_all(jobs.into_iter().map(|job| self.attempt(job))).await;
-            if !ended.is_empty() && self.record(queue, &ended, None).await.is_none() {
+            if !ended.is_empty() && self.record(queue, &ended, None).await.is_err() {
                 let alone = ended.iter().map(|ended| self.record_alone(queue, ended));
                 join_all(alone).await.into_iter().collect::<Result<Vec<()>, Fault>>()?;
             }
@@ -165,10 +177,7 @@ impl Relay {
     /// only itself. `more` says that something is due while others are under way.
     async fn serve(self: Arc<Relay>, queue: Queue, more: Arc<Notify>) {
         let mut under_way = JoinSet::new();
-        // Each task that still has an outcome to record holds a copy.
-        let unrecorded = Arc::new(());
-        let leasing = || self.leasing(Arc::strong_count(&unrecorded) == 1);
-        let mut jobs = self.lease(&queue, leasing()).await;
+        let mut jobs = self.lease(&queue).await;
         loop {
             for job in jobs {
                 let relay = Arc::clone(&self);
@@ -184,19 +193,18 @@ impl Relay {
             };
             let ended = gather(next, &mut under_way).await;
             jobs = if ended.is_empty() {
-                self.lease(&queue, leasing()).await
-            } else if let Some(jobs) = self.record(&queue, &ended, leasing()).await {
+                self.lease(&queue).await
+            } else if let Ok(jobs) = self.record(&queue, &ended, self.leasing()).await {
                 jobs
             } else {
                 for ended in ended {
-                    let (relay, queue, unrecorded) = (Arc::clone(&self), queue.clone(), Arc::clone(&unrecorded));
+                    let (relay, queue) = (Arc::clone(&self), queue.clone());
                     under_way.spawn(async move {
                         if let Err(fault) = relay.record_alone(&queue, &ended).await {
                             log::warn!(
                                 "an attempt could not be recorded; its lease ends, and another follows: {fault}"
                             );
                         }
-                        drop(unrecorded);
                         None
                     });
                 }
@@ -206,44 +214,55 @@ impl Relay {
     }
 
     /// The limits of the next lease; `None` when the relay is stopping.
-    fn leasing(&self, takes_over: bool) -> Option<LeasePolicy> {
-        (!self.stopping.load(Ordering::Relaxed)).then_some(LeasePolicy { takes_over, ..self.leasing })
+    fn leasing(&self) -> Option<LeasePolicy> {
+        (!self.stopping.load(Ordering::Relaxed)).then_some(self.leasing)
     }
 
     /// Leases what is due of a connection. A fault is logged, and changes nothing for the others.
-    async fn lease(&self, queue: &Queue, leasing: Option<LeasePolicy>) -> Vec<Job> {
-        let Some(leasing) = leasing else { return Vec::new() };
-        let ((tenant_id, destination), outage) = (queue.clone(), self.outage.clone());
-        let lease = move |db: &mut Db| {
-            Ok(Committed { lost: Vec::new(), next: lease::lease(db, &tenant_id, destination, outage.limit(leasing))? })
+    async fn lease(&self, queue: &Queue) -> Vec<Job> {
+        let Some(leasing) = self.leasing() else { return Vec::new() };
+        let (key, outage) = (queue.clone(), self.outage.clone());
+        let lease = move |db: &mut Db, asked_at| {
+            let next = lease::lease(db, &key.0, key.1, || outage.limit(&key, asked_at, leasing))?;
+            Ok(Committed { lost: Vec::new(), next })
         };
         let jobs = self.jobs(queue, lease).await;
         jobs.inspect_err(|fault| log::warn!("the relay cannot lease for {}: {fault}", queue.0)).unwrap_or_default()
     }
 
-    /// Records attempts of one connection, and leases by `leasing` what comes next, in one transaction. `None`: nothing was written.
-    /// One of them may be to blame; then each is to be recorded alone, so that it does not hold up the others.
-    async fn record(&self, queue: &Queue, ended: &[FinishedAttempt], leasing: Option<LeasePolicy>) -> Option<Vec<Job>> {
+    /// Records attempts of one connection, and leases by `leasing` what comes next, in one transaction.
+    async fn record(
+        &self,
+        queue: &Queue,
+        ended: &[FinishedAttempt],
+        leasing: Option<LeasePolicy>,
+    ) -> Result<Vec<Job>, Fault> {
         let (policy, key, attempts, outage) = (self.policy, queue.clone(), ended.to_vec(), self.outage.clone());
-        let commit = move |db: &mut Db| {
-            record::commit_attempts(db, &key, &attempts, &policy, leasing.map(|leasing| outage.limit(leasing)))
+        let commit = move |db: &mut Db, asked_at| {
+            let leasing = || leasing.map(|leasing| outage.limit(&key, asked_at, leasing));
+            record::commit_attempts(db, &key, &attempts, &policy, leasing)
         };
-        let jobs = self.jobs(queue, commit).await;
-        jobs.inspect_err(|fault| log::warn!("{} attempts are not written down yet: {fault}", ended.len())).ok()
+        self.jobs(queue, commit).await
     }
 
+    /// Records one attempt after its batch has failed: another one may be to blame. Tries again while the database is away, for the
+    /// longest pause of the settings, and so beyond the end of the lease.
     async fn record_alone(&self, queue: &Queue, ended: &FinishedAttempt) -> Result<(), Fault> {
-        let lost = record::record_alone(&self.pool, queue, ended, self.policy).await?;
-        self.tell_lost(&lost);
-        Ok(())
-    }
-
-    fn tell_lost(&self, messages: &[String]) {
-        for message_id in messages {
-            self.metrics.count_lost_lease();
-            log::warn!(
-                "an attempt of {message_id} lost its lease before it was recorded: another relay has it, and looks first"
-            );
+        let mut tries: u32 = 0;
+        loop {
+            tries += 1;
+            match self.record(queue, slice::from_ref(ended), None).await {
+                // Retry after an unknown COMMIT, too: the lease token prevents a second write. A successful COMMIT then looks like a lost
+                // lease, which is harmless.
+                Err(fault) if record::is_transient(&fault) && RECORD_AGAIN * tries < self.policy.max_delay => {
+                    let Leased { number, message_id, .. } = &ended.leased;
+                    if tries.is_power_of_two() {
+                        log::warn!("attempt {number} of {message_id} is not written down yet: {fault}");
+                    }
+                    tokio::time::sleep(RECORD_AGAIN).await;
+                }
+                recorded => return recorded.map(drop),
+            }
         }
     }
 
@@ -253,20 +272,28 @@ impl Relay {
     /// they are given back.
     async fn jobs(
         &self,
-        (tenant_id, _): &Queue,
-        transaction: impl FnOnce(&mut Db) -> Result<Committed, Fault> + Send + 'static,
+        queue: &Queue,
+        transaction: impl FnOnce(&mut Db, Instant) -> Result<Committed, Fault> + Send + 'static,
     ) -> Result<Vec<Job>, Fault> {
         // Leases count from here, so they end slightly earlier for this relay than in the database.
         let asked_at = Instant::now();
         let (hand_over, mut handed_over) = oneshot::channel();
-        let work = move |db: &mut Db| match hand_over.send(transaction(db)?) {
+        let work = move |db: &mut Db| match hand_over.send(transaction(db, asked_at)?) {
             Err(Committed { next: Some((connection, unsent)), .. }) => record::give_back(db, &connection, &unsent),
             _ => Ok(()),
         };
-        let worked = self.pool.run_for(tenant_id, work).await;
+        let worked = self.pool.run_for(&queue.0, work).await;
+        if worked.is_err() || asked_at.elapsed() > Outage::SLOW {
+            self.outage.goes_on(Some(queue));
+        }
         handed_over.close();
         let Ok(Committed { lost, next }) = handed_over.try_recv() else { return worked.map(|()| Vec::new()) };
-        self.tell_lost(&lost);
+        for message_id in lost {
+            self.metrics.count_lost_lease();
+            log::warn!(
+                "an attempt of {message_id} lost its lease before it was recorded: another relay has it, and looks first"
+            );
+        }
         let Some((connection, leased)) = next else { return Ok(Vec::new()) };
         let transport = self.destinations.open(&connection);
         Ok(leased.into_iter().map(|leased| Job { transport: transport.clone(), leased, asked_at }).collect())
@@ -332,12 +359,16 @@ mod tests {
     #[test]
     fn no_lease_is_taken_over_right_after_an_outage_of_the_database() {
         let leasing = LeasePolicy { parallel: 1, length: Duration::ZERO, max_delay: Duration::ZERO, takes_over: true };
-        let outage = Outage::default();
-        let of_a_waiting_transaction = outage.clone();
-        assert!(of_a_waiting_transaction.limit(leasing).takes_over);
-        outage.goes_on();
-        assert!(!of_a_waiting_transaction.limit(leasing).takes_over);
-        *outage.0.lock().unwrap() = Instant::now().checked_sub(2 * Outage::GRACE);
-        assert!(outage.limit(leasing).takes_over);
+        let (outage, queues) =
+            (Outage::default(), ["one", "other"].map(|tenant| (tenant.to_owned(), Destination::Erp)));
+        let take_over = || queues.each_ref().map(|queue| outage.limit(queue, Instant::now(), leasing).takes_over);
+        outage.goes_on(Some(&queues[0]));
+        assert_eq!(take_over(), [false, true]);
+        outage.goes_on(None);
+        assert_eq!(take_over(), [false, false]);
+        outage.0.lock().unwrap().values_mut().for_each(|at| *at -= Outage::GRACE);
+        assert_eq!(take_over(), [true, true]);
+        let long_ago = Instant::now().checked_sub(2 * Outage::SLOW).unwrap();
+        assert!(!outage.limit(&queues[0], long_ago, leasing).takes_over, "the transaction itself has waited");
     }
 }
