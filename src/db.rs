@@ -16,6 +16,7 @@ mod connect;
 pub mod copy;
 mod cursor;
 mod fault;
+mod hosts;
 mod migrate;
 mod planned_anew;
 mod pool;

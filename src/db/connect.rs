@@ -14,13 +14,13 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::pool::{CONNECT_TIMEOUT, connect_within, one_line};
 use super::pools::require_directory;
-use super::{Db, OpenError, Postgres, citus, timeline};
+use super::{Db, OpenError, Postgres, citus, hosts, timeline};
 use crate::config::DatabaseUrl;
 
 /// How libpq finds the server that writes, and finds out that one is gone which says nothing more: in ten seconds, instead of the
 /// system's hours. By the name of the application, `stall` finds our sessions.
 const FAILOVER: [(&str, &str); 7] = [
-    ("connect_timeout", "3"),
+    ("connect_timeout", "5"),
     ("keepalives_idle", "5"),
     ("keepalives_interval", "2"),
     ("keepalives_count", "2"),
@@ -134,7 +134,7 @@ fn establish(url: &str) -> Result<PgConnection, ConnectionError> {
     }
 }
 
-/// Connects to the first host that writes. libpq would do that, too, but it tries no further host after a refusal.
+/// Connects to one host, if it is the one to write at.
 fn establish_writing(url: &str) -> Result<PgConnection, ConnectionError> {
     let writing = |url: &str| {
         let mut conn = establish(url)?;
@@ -143,34 +143,16 @@ fn establish_writing(url: &str) -> Result<PgConnection, ConnectionError> {
         }
         timeline::require_newest(&mut conn).map(|()| conn)
     };
-    let mut refusals = Vec::new();
-    for host in each_host(url) {
-        let made = writing(&host).or_else(|error| {
-            // libpq judges a server by its greeting. But a pooler repeats the first one that it heard, whatever has become of that server.
-            let by_greeting = ["read-only", "standby"].iter().any(|word| error.to_string().contains(word));
-            let again = by_greeting.then(|| writing(&format!("{host}&target_session_attrs=any")).ok());
-            again.flatten().ok_or(error)
-        });
-        match made {
-            Ok(conn) => return Ok(conn),
-            Err(error) => refusals.push(error.to_string()),
-        }
-    }
-    Err(ConnectionError::BadConnection(refusals.join("; ")))
-}
-
-/// A URL for each host of `postgres://user@one,two/database`.
-fn each_host(url: &str) -> impl Iterator<Item = String> {
-    let find = |from: usize, marks: [char; 2]| url[from..].find(marks).map_or(url.len(), |at| from + at);
-    let authority = url.find("://").map_or(0, |at| at + 3);
-    let user_end = find(authority, ['@', '/']);
-    let start = if url[user_end..].starts_with('@') { user_end + 1 } else { authority };
-    let end = find(start, ['/', '?']);
-    url[start..end].split(',').map(move |host| [&url[..start], host, &url[end..]].concat())
+    writing(url).or_else(|error| {
+        // libpq judges a server by its greeting. But a pooler repeats the first one that it heard, whatever has become of that server.
+        let by_greeting = ["read-only", "standby"].iter().any(|word| error.to_string().contains(word));
+        let again = by_greeting.then(|| writing(&format!("{url}&target_session_attrs=any")).ok());
+        again.flatten().ok_or(error)
+    })
 }
 
 fn connect_to_postgres(url: &str) -> Result<Db, ConnectionError> {
-    let mut conn = establish_writing(&with_failover(url))?;
+    let mut conn = hosts::connect(&with_failover(url), establish_writing)?;
     let found: Found = sql_query(FIND).get_result(&mut conn).map_err(ConnectionError::CouldntSetupConfiguration)?;
     if found.encoding != "UTF8" {
         return Err(ConnectionError::BadConnection(format!(
@@ -215,28 +197,17 @@ fn with_parameter(mut url: String, (name, value): &(&str, &str)) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{each_host, with_failover, with_session};
+    use super::{with_failover, with_session};
 
     #[test]
     fn a_url_keeps_its_own_parameters_and_gets_the_others() {
         let others = "keepalives_idle=5&keepalives_interval=2&keepalives_count=2&tcp_user_timeout=8000&\
                       target_session_attrs=read-write&application_name=order-service";
-        assert_eq!(with_failover("postgres://h/d"), format!("postgres://h/d?connect_timeout=3&{others}"));
+        assert_eq!(with_failover("postgres://h/d"), format!("postgres://h/d?connect_timeout=5&{others}"));
         assert_eq!(
             with_failover("postgres://h/d?connect_timeout=9"),
             format!("postgres://h/d?connect_timeout=9&{others}")
         );
-    }
-
-    #[test]
-    fn each_host_gets_a_url_of_its_own() {
-        let each = |url| each_host(url).collect::<Vec<_>>();
-        assert_eq!(
-            each("postgres://u:p,?@a:1,[::1]:2/d?x=,"),
-            ["postgres://u:p,?@a:1/d?x=,", "postgres://u:p,?@[::1]:2/d?x=,"]
-        );
-        assert_eq!(each("postgres://a,b?x=1"), ["postgres://a?x=1", "postgres://b?x=1"]);
-        assert_eq!(each("postgres:///d?host=/a,/b&user=u@v"), ["postgres:///d?host=/a,/b&user=u@v"]);
     }
 
     #[test]

@@ -15,7 +15,7 @@ use super::{Db, Fault};
 use crate::config::DatabaseUrl;
 
 /// Makes and checks the connections of one database.
-struct Manager(DatabaseUrl, Arc<Stall>);
+struct Manager(DatabaseUrl);
 
 /// A connection, and how it did its last work.
 struct Pooled {
@@ -35,8 +35,7 @@ impl r2d2::ManageConnection for Manager {
     type Error = ManageError;
 
     fn connect(&self) -> Result<Pooled, ManageError> {
-        let Manager(url, stall) = self;
-        let db = stall.take_spare().map_or_else(|| connect_within(url.clone(), CONNECT_TIMEOUT), Ok)?;
+        let db = connect_within(self.0.clone(), CONNECT_TIMEOUT)?;
         Ok(Pooled { db, sound_at: None, has_failed: false })
     }
 
@@ -120,17 +119,23 @@ type Job = Box<dyn FnOnce() + Send>;
 
 impl Generation {
     fn new(url: &DatabaseUrl, size: u32, before: Option<&Generation>) -> Arc<Generation> {
-        let stall = before.map_or_else(Arc::default, |before| Arc::clone(&before.stall));
         let connections = r2d2::Pool::builder()
             .max_size(size)
             .min_idle(Some(1))
             // r2d2 pauses between two tries to connect for at most half of this.
             .connection_timeout(2 * CONNECT_PAUSE)
-            .build_unchecked(Manager(url.clone(), Arc::clone(&stall)));
+            .build_unchecked(Manager(url.clone()));
         let queue = Arc::new(Mutex::new(Queue::new(size as usize)));
         let left_behind = before.map_or_else(Weak::new, |before| Arc::downgrade(&before.queue));
         let renewed_at = before.map(|_| Instant::now());
-        Arc::new(Generation { connections, threads: Threads::new(size), queue, left_behind, renewed_at, stall })
+        Arc::new(Generation {
+            connections,
+            threads: Threads::new(size),
+            queue,
+            left_behind,
+            renewed_at,
+            stall: Arc::default(),
+        })
     }
 
     /// Queues a job, and wakes a thread if a connection is free for it.

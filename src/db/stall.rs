@@ -23,18 +23,15 @@ const LOST_AFTER: Duration = Duration::from_secs(4);
 /// Work that the server had just ended needs this long at most to end here, too.
 const ON_ITS_WAY: Duration = Duration::from_millis(500);
 
-/// The time between two questions, and the same while an earlier one hangs. Each is a connection beside those of the pool.
-const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(2));
-
-/// The most questions that hang at a time.
-const QUESTIONS: usize = 60;
+/// The time between two questions. It doubles with each one that hangs: that may keep a place in a pooler for good.
+const PAUSE: Duration = Duration::from_secs(1);
 
 /// Whether a transaction of this service is a second old and still moves. A server with `track_activities = off` may have one.
 const HAS_SLOW_WORK: &str = "EXISTS (SELECT FROM pg_stat_activity WHERE pid <> pg_backend_pid() \
     AND (usename, datname, application_name) = (session_user, current_database(), current_setting('application_name')) \
     AND (state = 'disabled' OR xact_start < now() - interval '1 s' AND (state = 'active' OR state_change > now() - interval '2 s')))";
 
-/// Watches the oldest work of one pool.
+/// Watches the oldest work on the connections of one pool.
 #[derive(Default)]
 pub(super) struct Stall(Mutex<Asked>);
 
@@ -45,8 +42,6 @@ struct Asked {
     under_way: Arc<()>,
     /// When the server said that it has no slow work, if that was its last answer.
     missed_at: Option<Instant>,
-    /// The connection of that answer. The pool takes it: a server that hangs makes each new one slow.
-    spare: Option<Db>,
 }
 
 impl Stall {
@@ -59,9 +54,8 @@ impl Stall {
         if let Some(since) = asked.missed_at.map(|at| at.elapsed()).filter(|since| age > *since + LOST_AFTER) {
             return since > ON_ITS_WAY;
         }
-        let under_way = Arc::strong_count(&asked.under_way) - 1;
-        let pause = if under_way == 0 { PAUSES.0 } else { PAUSES.1 };
-        if under_way < QUESTIONS && asked.at.is_none_or(|at| at.elapsed() > pause) {
+        let pause = PAUSE * (1 << (Arc::strong_count(&asked.under_way) - 1).min(8));
+        if asked.at.is_none_or(|at| at.elapsed() > pause) {
             asked.at = Some(Instant::now());
             let (stall, url, question) = (Arc::clone(self), url.clone(), Arc::clone(&asked.under_way));
             // Where the system gives no thread, the next question tries again.
@@ -74,12 +68,7 @@ impl Stall {
         let mut db = Db::connect(url).ok()?;
         let has_work: bool =
             on_db!(&mut db, conn => diesel::select(sql::<Bool>(HAS_SLOW_WORK)).get_result(conn)).ok()?;
-        let mut asked = lock(&self.0);
-        (asked.missed_at, asked.spare) = (!has_work).then(|| (Instant::now(), db)).unzip();
+        lock(&self.0).missed_at = (!has_work).then(Instant::now);
         Some(())
-    }
-
-    pub(super) fn take_spare(&self) -> Option<Db> {
-        lock(&self.0).spare.take()
     }
 }
