@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use diesel::expression::SqlLiteral;
+use diesel::dsl::sql;
 use diesel::prelude::*;
-use diesel::sql_types::Bool;
+use diesel::sql_types::{Bool, Text};
 
 use crate::api_key::{self, inner};
 use crate::db::schema::{deliveries, orders, shops};
@@ -178,30 +178,60 @@ pub fn of_tenant(db: &mut Db, tenant_id: &str) -> Result<Vec<Shop>, Fault> {
 }
 
 /// The shops that have sent something that is still to be done, and are not paused: those of some tenants, or of all.
+///
+/// It reads the index page by page, and each page begins behind the last shop: a backlog of millions costs one page.
 pub fn with_work(db: &mut Db, tenants: Option<&[String]>) -> Result<Vec<Shop>, Fault> {
-    with_deliveries(db, tenants, delivery::is_waiting())
-}
-
-/// As [`with_work`], the shops that have sent something that waits for a person.
-pub fn with_stuck(db: &mut Db, tenants: Option<&[String]>) -> Result<Vec<Shop>, Fault> {
-    with_deliveries(db, tenants, delivery::is_stuck())
-}
-
-fn with_deliveries(db: &mut Db, tenants: Option<&[String]>, in_state: SqlLiteral<Bool>) -> Result<Vec<Shop>, Fault> {
-    let its_shop = shops::tenant_id.eq(deliveries::tenant_id).and(shops::channel.eq(deliveries::channel));
-    let all = deliveries::table
-        .inner_join(shops::table.on(its_shop))
-        .filter(in_state)
-        .filter(shops::paused_at.is_null())
-        // Only the names: the row of a shop would be compared once for each delivery.
-        .select((shops::tenant_id, shops::channel))
-        .distinct();
-    let names: Vec<(String, String)> = on_db!(&mut *db, conn => match tenants {
-        None => all.load(conn),
-        Some(tenants) => all.filter(deliveries::tenant_id.eq_any(tenants)).load(conn),
+    let name = (deliveries::tenant_id, deliveries::channel);
+    let names = by_pages(|(tenant_id, channel): (String, String)| {
+        // Each id begins with `dlv_`. Without this bound for it, SQLite would walk through all rows of the last shop.
+        let behind = sql::<Bool>("(deliveries.tenant_id, deliveries.channel, deliveries.delivery_id) > (");
+        let behind = behind.bind::<Text, _>(tenant_id).sql(", ").bind::<Text, _>(channel).sql(", 'zzzz')");
+        let page = deliveries::table.filter(delivery::is_waiting()).filter(behind).select(name).order(name).limit(PAGE);
+        on_db!(&mut *db, conn => match tenants {
+            None => page.load(conn),
+            Some(tenants) => page.filter(deliveries::tenant_id.eq_any(tenants)).load(conn),
+        })
     })?;
-    let shop = |name| Ok(on_db!(&mut *db, conn => shops::table.find(name).select(Shop::as_select()).first(conn))?);
-    names.into_iter().map(shop).collect()
+    let mut found = Vec::new();
+    for name in names {
+        let shop = shops::table.find(name).filter(shops::paused_at.is_null());
+        found.extend(on_db!(&mut *db, conn => shop.select(Shop::as_select()).load(conn))?);
+    }
+    Ok(found)
+}
+
+/// As [`with_work`], the shops of the tenants that have something that waits for a person.
+pub fn with_stuck(db: &mut Db, tenants: Option<&[String]>) -> Result<Vec<Shop>, Fault> {
+    let name = deliveries::tenant_id;
+    let names = by_pages(|last: String| {
+        let page =
+            deliveries::table.filter(delivery::is_stuck()).filter(name.gt(last)).select(name).order(name).limit(PAGE);
+        on_db!(&mut *db, conn => match tenants {
+            None => page.load(conn),
+            Some(tenants) => page.filter(name.eq_any(tenants)).load(conn),
+        })
+    })?;
+    let theirs = shops::table.filter(shops::tenant_id.eq_any(names)).filter(shops::paused_at.is_null());
+    Ok(on_db!(db, conn => theirs.select(Shop::as_select()).load(conn))?)
+}
+
+/// The rows of a page of [`by_pages`].
+const PAGE: i64 = 200;
+
+/// All names, each once. `page_behind` reads sorted names that are greater than the given one.
+fn by_pages<T: Clone + Default + PartialEq>(
+    mut page_behind: impl FnMut(T) -> QueryResult<Vec<T>>,
+) -> QueryResult<Vec<T>> {
+    let mut names: Vec<T> = Vec::new();
+    loop {
+        let page = page_behind(names.last().cloned().unwrap_or_default())?;
+        let is_full = i64::try_from(page.len()) == Ok(PAGE);
+        names.extend(page);
+        names.dedup();
+        if !is_full {
+            return Ok(names);
+        }
+    }
 }
 
 /// Takes the shops that are to be asked now for changes. Each of them is due again after `interval`.

@@ -207,10 +207,10 @@ pub fn last(db: &mut Db, shop: &Shop) -> Result<Option<db::Instant>, Fault> {
 
 /// The last five deliveries about the same order that are as new, or newer, or have only the date of their arrival.
 pub fn as_new_as(db: &mut Db, delivery: &Delivery) -> Result<Vec<Delivery>, Fault> {
+    let recent = again::recent(db, &delivery.tenant_id, (&delivery.channel, delivery.external_order_id.as_deref()))?;
     let found = on_db!(db, conn => deliveries::table
         .filter(deliveries::tenant_id.eq(&delivery.tenant_id))
-        .filter(deliveries::channel.eq(&delivery.channel))
-        .filter(deliveries::external_order_id.eq(&delivery.external_order_id))
+        .filter(deliveries::delivery_id.eq_any(&recent))
         .filter(deliveries::topic.ne(REFUND))
         .filter(deliveries::modified_at.ge(delivery.modified_at).or(deliveries::modified_at.eq(deliveries::received_at)))
         .order(deliveries::delivery_id.desc())

@@ -1,6 +1,7 @@
 //! Shops that send their orders by themselves, with what a real WooCommerce sent.
 
 mod any_order;
+mod backlog;
 mod catch_up;
 mod docs;
 mod erp;

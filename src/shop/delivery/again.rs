@@ -70,10 +70,10 @@ pub fn reopen(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<(), Fault>
         .find((tenant_id, order_id))
         .select((orders::channel, orders::external_order_id))
         .first(conn))?;
+    let recent = recent(db, tenant_id, (&channel, external_order_id.as_deref()))?;
     let last: Option<String> = on_db!(&mut *db, conn => deliveries::table
         .filter(deliveries::tenant_id.eq(tenant_id))
-        .filter(deliveries::channel.eq(&channel))
-        .filter(deliveries::external_order_id.eq(&external_order_id))
+        .filter(deliveries::delivery_id.eq_any(&recent))
         .filter(deliveries::topic.ne(REFUND))
         .filter(deliveries::reason.is_null().or(is_stuck()))
         .filter(deliveries::body.ne(""))
@@ -86,6 +86,22 @@ pub fn reopen(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<(), Fault>
         .set((deliveries::state.eq(DeliveryState::Waiting), deliveries::forget_at.eq(None::<db::Instant>)))
         .execute(conn))?;
     Ok(())
+}
+
+/// The hundred newest deliveries about an order. Asked for the last ones by their ids, a database would look at all of the tenant.
+pub(super) fn recent(
+    db: &mut Db,
+    tenant_id: &str,
+    (channel, order): (&str, Option<&str>),
+) -> Result<Vec<String>, Fault> {
+    Ok(on_db!(db, conn => deliveries::table
+        .filter(deliveries::tenant_id.eq(tenant_id))
+        .filter(deliveries::channel.eq(channel))
+        .filter(deliveries::external_order_id.eq(order))
+        .order(deliveries::modified_at.desc())
+        .limit(100)
+        .select(deliveries::delivery_id)
+        .load(conn))?)
 }
 
 /// Forgets what a shop said of orders that were left alone. They are news again when orders are taken from an earlier day on.
