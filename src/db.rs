@@ -20,6 +20,7 @@ mod hosts;
 mod migrate;
 mod planned_anew;
 mod pool;
+mod pooled;
 mod pools;
 mod postgres;
 mod queue;

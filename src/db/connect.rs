@@ -12,7 +12,8 @@ use diesel::sqlite::SqliteConnection;
 use diesel::{ConnectionError, sql_query};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use super::pool::{CONNECT_TIMEOUT, connect_within, one_line};
+use super::pool::one_line;
+use super::pooled::{CONNECT_TIMEOUT, connect_within};
 use super::pools::require_directory;
 use super::{Db, OpenError, Postgres, citus, hosts, timeline};
 use crate::config::DatabaseUrl;

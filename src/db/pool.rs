@@ -2,80 +2,19 @@
 //! memory.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use tokio::runtime::{self, Runtime};
 use tokio::sync::oneshot;
 
+use super::pooled::{Log, Manager};
 use super::queue::{Lane, Queue, Ticket};
 use super::stall::Stall;
 use super::workers::Workers;
 use super::{Db, Fault};
 use crate::config::DatabaseUrl;
-
-/// Makes and checks the connections of one database.
-struct Manager(DatabaseUrl);
-
-/// A connection, and how it did its last work.
-struct Pooled {
-    db: Db,
-    /// When it last did its work without a fault.
-    sound_at: Option<Instant>,
-    /// The database failed on it. What is wrong may last as long as the connection, and a new one costs little.
-    has_failed: bool,
-}
-
-/// A connection that worked within this time is used without a test. Under load that saves one round trip for every
-/// request.
-const SOUND_FOR: Duration = Duration::from_millis(100);
-
-impl r2d2::ManageConnection for Manager {
-    type Connection = Pooled;
-    type Error = ManageError;
-
-    fn connect(&self) -> Result<Pooled, ManageError> {
-        let db = connect_within(self.0.clone(), CONNECT_TIMEOUT)?;
-        Ok(Pooled { db, sound_at: None, has_failed: false })
-    }
-
-    fn is_valid(&self, pooled: &mut Pooled) -> Result<(), ManageError> {
-        if pooled.sound_at.is_some_and(|at| at.elapsed() < SOUND_FOR) {
-            return Ok(());
-        }
-        if pooled.db.may_write()? { Ok(()) } else { Err(ManageError::OnlyReads) }
-    }
-
-    /// A connection that is still inside a transaction (a panic, a failed rollback) is dropped: the database undoes it.
-    fn has_broken(&self, pooled: &mut Pooled) -> bool {
-        pooled.has_failed || !pooled.db.is_idle()
-    }
-}
-
-/// libpq's own limit ends with the sign-in. This one is also for the first statements.
-pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Connects on a thread that can be left behind. r2d2 has three threads to connect with, and a proxy that hangs would keep them for ever.
-pub(super) fn connect_within(url: DatabaseUrl, timeout: Duration) -> Result<Db, ManageError> {
-    let (made, connection) = std::sync::mpsc::channel();
-    std::thread::Builder::new().spawn(move || drop(made.send(Db::connect(&url))))?;
-    Ok(connection.recv_timeout(timeout).map_err(|_| ManageError::Silent)??)
-}
-
-#[derive(Debug, thiserror::Error)]
-pub(super) enum ManageError {
-    #[error("no thread to connect with: {0}")]
-    Thread(#[from] std::io::Error),
-    #[error("the server does not answer on a new connection")]
-    Silent,
-    #[error("{0}")]
-    Connect(#[from] diesel::ConnectionError),
-    #[error("{0}")]
-    Ping(#[from] diesel::result::Error),
-    /// After a failover the old server may go on with the connections that it has.
-    #[error("the server only reads on this connection, which is given up")]
-    OnlyReads,
-}
 
 /// A database that is back is found again within this time. It is no limit for a request, which has its own.
 const CONNECT_PAUSE: Duration = Duration::from_secs(1);
@@ -113,18 +52,22 @@ pub(super) struct Generation {
     /// When it took the place of the generation before.
     renewed_at: Option<Instant>,
     stall: Arc<Stall>,
+    /// See [`Manager`].
+    is_left: Arc<AtomicBool>,
 }
 
 type Job = Box<dyn FnOnce() + Send>;
 
 impl Generation {
     fn new(url: &DatabaseUrl, size: u32, before: Option<&Generation>) -> Arc<Generation> {
+        let is_left = Arc::default();
         let connections = r2d2::Pool::builder()
             .max_size(size)
             .min_idle(Some(1))
             // r2d2 pauses between two tries to connect for at most half of this.
             .connection_timeout(2 * CONNECT_PAUSE)
-            .build_unchecked(Manager(url.clone()));
+            .error_handler(Box::new(Log))
+            .build_unchecked(Manager { url: url.clone(), is_left: Arc::clone(&is_left) });
         let queue = Arc::new(Mutex::new(Queue::new(size as usize)));
         let left_behind = before.map_or_else(Weak::new, |before| Arc::downgrade(&before.queue));
         let renewed_at = before.map(|_| Instant::now());
@@ -135,6 +78,7 @@ impl Generation {
             left_behind,
             renewed_at,
             stall: Arc::default(),
+            is_left,
         })
     }
 
@@ -191,6 +135,9 @@ impl Pool {
         let longest_run = lock(&current.queue).longest_run();
         if longest_run > hung_after || current.stall.is_lost(longest_run, &self.url) {
             log::warn!("the database has not answered for {longest_run:.0?}; the pool makes new connections");
+            current.is_left.store(true, Ordering::Relaxed);
+            // Each idle connection now fails its test, and is closed.
+            drop(current.connections.try_get());
             *current = Generation::new(&self.url, current.connections.max_size(), Some(&current));
         }
         Arc::clone(&current)

@@ -1,6 +1,7 @@
 //! The pool when connections hang, and when callers give up.
 
 use super::*;
+use crate::db::pooled::{ManageError, connect_within};
 
 #[test]
 fn a_new_connection_that_hangs_is_left_behind() {
@@ -21,6 +22,21 @@ async fn a_pool_whose_connections_hang_makes_new_ones() {
     assert!(matches!(hung, Err(Fault::Unanswered)), "{hung:?}");
     let pool = Pool { hung_after: Duration::ZERO, ..pool };
     pool.run_in(Lane::Reads, "acme", Db::now).await.expect("the one old connection still hangs, and a new one answers");
+}
+
+#[test]
+fn a_generation_that_is_left_behind_closes_the_connections_that_do_not_hang() {
+    let home = tempfile::tempdir().unwrap();
+    let url = DatabaseUrl::Sqlite(home.path().join("orders.db"));
+    let pool = Pool { hung_after: Duration::ZERO, ..Pool::new(&url, 3, Duration::ZERO) };
+    let old = pool.generation();
+    let [_hangs, late, idle] = [(); 3].map(|()| old.connections.get_timeout(Duration::from_mins(1)).unwrap());
+    drop(idle);
+    let (_never, answer) = std::sync::mpsc::channel::<()>();
+    let _waiting = old.enqueue("", Lane::Reads, Box::new(move || answer.recv().unwrap_or_default()));
+    while Arc::ptr_eq(&old, &pool.generation()) {}
+    drop(late);
+    assert_eq!(old.connections.state().connections, 1);
 }
 
 #[actix_web::test]

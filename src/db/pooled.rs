@@ -1,0 +1,98 @@
+//! What r2d2 needs to know: how a connection of the pool is made, and when it is given up.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use super::Db;
+use crate::config::DatabaseUrl;
+
+/// Makes and checks the connections of one database.
+pub(super) struct Manager {
+    pub(super) url: DatabaseUrl,
+    /// Whether the pool has left these connections behind. Those that do not hang must not keep their places at a server or a pooler.
+    pub(super) is_left: Arc<AtomicBool>,
+}
+
+impl Manager {
+    fn require_use(&self) -> Result<(), ManageError> {
+        if self.is_left.load(Ordering::Relaxed) { Err(ManageError::Left) } else { Ok(()) }
+    }
+}
+
+/// Logs why a connection failed.
+#[derive(Debug)]
+pub(super) struct Log;
+
+impl r2d2::HandleError<ManageError> for Log {
+    fn handle_error(&self, error: ManageError) {
+        if !matches!(error, ManageError::Left) {
+            log::error!(target: "r2d2", "{error}");
+        }
+    }
+}
+
+/// A connection, and how it did its last work.
+pub(super) struct Pooled {
+    pub(super) db: Db,
+    /// When it last did its work without a fault.
+    pub(super) sound_at: Option<Instant>,
+    /// The database failed on it. What is wrong may last as long as the connection, and a new one costs little.
+    pub(super) has_failed: bool,
+}
+
+/// A connection that worked within this time is used without a test. Under load that saves one round trip for every
+/// request.
+const SOUND_FOR: Duration = Duration::from_millis(100);
+
+impl r2d2::ManageConnection for Manager {
+    type Connection = Pooled;
+    type Error = ManageError;
+
+    fn connect(&self) -> Result<Pooled, ManageError> {
+        self.require_use()?;
+        let db = connect_within(self.url.clone(), CONNECT_TIMEOUT)?;
+        self.require_use()?;
+        Ok(Pooled { db, sound_at: None, has_failed: false })
+    }
+
+    fn is_valid(&self, pooled: &mut Pooled) -> Result<(), ManageError> {
+        self.require_use()?;
+        if pooled.sound_at.is_some_and(|at| at.elapsed() < SOUND_FOR) {
+            return Ok(());
+        }
+        if pooled.db.may_write()? { Ok(()) } else { Err(ManageError::OnlyReads) }
+    }
+
+    /// A connection that is still inside a transaction (a panic, a failed rollback) is dropped: the database undoes it.
+    fn has_broken(&self, pooled: &mut Pooled) -> bool {
+        pooled.has_failed || self.require_use().is_err() || !pooled.db.is_idle()
+    }
+}
+
+/// libpq's own limit ends with the sign-in. This one is also for the first statements.
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Connects on a thread that can be left behind. r2d2 has three threads to connect with, and a proxy that hangs would keep them for ever.
+pub(super) fn connect_within(url: DatabaseUrl, timeout: Duration) -> Result<Db, ManageError> {
+    let (made, connection) = std::sync::mpsc::channel();
+    std::thread::Builder::new().spawn(move || drop(made.send(Db::connect(&url))))?;
+    Ok(connection.recv_timeout(timeout).map_err(|_| ManageError::Silent)??)
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ManageError {
+    #[error("no thread to connect with: {0}")]
+    Thread(#[from] std::io::Error),
+    #[error("the server does not answer on a new connection")]
+    Silent,
+    #[error("{0}")]
+    Connect(#[from] diesel::ConnectionError),
+    #[error("{0}")]
+    Ping(#[from] diesel::result::Error),
+    /// After a failover the old server may go on with the connections that it has.
+    #[error("the server only reads on this connection, which is given up")]
+    OnlyReads,
+    #[error("these connections were given up")]
+    Left,
+}
