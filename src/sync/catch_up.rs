@@ -185,9 +185,15 @@ async fn compare(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnsw
         // A busy shop has too many orders to compare them all soon. What it has put into the trash is seen at once.
         there.extend(statuses(api::trashed(shop.seen_until - OVERLAP)).await?);
         ids.extend(there.iter().map(|(id, _)| id.clone()));
-        let of_shop = shop.clone();
-        let differ =
-            pools.reads.run_in(Lane::Reads, &shop.tenant_id, move |db| differing(db, &of_shop, &ids, &there)).await?;
+        let mut differ = Vec::new();
+        // One job for each: an order may have a megabyte, and hundreds of these would look like a database that hangs.
+        for id in ids {
+            let status = there.iter().find(|(known, _)| *known == id).map(|(_, status)| status);
+            let (of_shop, body) = (shop.clone(), json!({ "id": id, "status": status }).to_string());
+            if pools.reads.run_in(Lane::Reads, &shop.tenant_id, move |db| differs(db, &of_shop, body)).await? {
+                differ.push(id);
+            }
+        }
         fetch(pools, asker, shop, differ).await?;
     }
     Ok(())
@@ -220,25 +226,13 @@ fn keep_present(db: &mut Db, shop: &Shop, body: String) -> Result<(), Fault> {
     delivery::keep(db, &delivery)
 }
 
-/// Those of the orders that are elsewhere in the shop than it has said.
-fn differing(
-    db: &mut Db,
-    shop: &Shop,
-    ids: &BTreeSet<String>,
-    there: &[(String, String)],
-) -> Result<Vec<String>, Fault> {
-    let (settings, now, mut differ) = (Settings::read(&shop.settings).unwrap_or_default(), db.now()?, Vec::new());
-    for id in ids {
-        let status = there.iter().find(|(known, _)| known == id).map(|(_, status)| status);
-        let body = json!({ "id": id, "status": status });
-        let mut delivery = Delivery::new(shop, api::PRESENT, body.to_string(), now);
-        woocommerce::label(&mut delivery);
-        let stage = |delivery: &Delivery| Snapshot::read(delivery, &settings).ok().flatten().map(|order| order.stage);
-        // What the shop said is forgotten after a while; the order was bought then.
-        let said = delivery::newest(db, &delivery)?.map_or(Some(Stage::Bought), |newest| stage(&newest));
-        if stage(&delivery) != said {
-            differ.push(id.clone());
-        }
-    }
-    Ok(differ)
+/// Whether the order in `body` is elsewhere in the shop than it has said.
+fn differs(db: &mut Db, shop: &Shop, body: String) -> Result<bool, Fault> {
+    let settings = Settings::read(&shop.settings).unwrap_or_default();
+    let mut delivery = Delivery::new(shop, api::PRESENT, body, db.now()?);
+    woocommerce::label(&mut delivery);
+    let stage = |delivery: &Delivery| Snapshot::read(delivery, &settings).ok().flatten().map(|order| order.stage);
+    // What the shop said is forgotten after a while; the order was bought then.
+    let said = delivery::newest(db, &delivery)?.map_or(Some(Stage::Bought), |newest| stage(&newest));
+    Ok(stage(&delivery) != said)
 }
