@@ -25,9 +25,11 @@ pub struct Service {
     gate: Gate,
     /// Limits how many large bodies are parsed at once.
     large_bodies: Arc<Semaphore>,
+    /// A tenant's part of `large_bodies`, so that tenants take turns at them.
+    parsers: Shares,
     /// The bytes of the small bodies that a tenant has in memory, parsed.
     parsed_bytes: Shares,
-    /// The same for its large bodies. A very large one is alone, so a tenant cannot fill `large_bodies` with those.
+    /// The same for its large bodies.
     large_parsed_bytes: Shares,
     pool_timeout: Duration,
     wait_limit: Duration,
@@ -54,6 +56,9 @@ pub struct CommandRequest {
 /// Bodies up to this size are parsed on the async thread: a usual order takes tens of microseconds.
 const TINY_BODY: usize = 4 * 1024;
 
+/// The most values of such a body. An order with ten lines has 150, and a hostile body of the same size 2,000.
+const TINY_VALUES: usize = 250;
+
 /// A command with a larger body waits in [`Lane::LargeCommands`].
 const SMALL_BODY: usize = 32 * 1024;
 
@@ -72,6 +77,7 @@ impl Service {
             pools: pools.clone(),
             gate: Gate::default(),
             large_bodies: Arc::new(Semaphore::new(config::cores())),
+            parsers: Shares::new(config::cores() / 2),
             parsed_bytes: Shares::new(PARSED_BYTES),
             large_parsed_bytes: Shares::new(PARSED_BYTES),
             pool_timeout: config.pool_timeout,
@@ -100,7 +106,7 @@ impl Service {
         let memory = budget.take_many(&who.tenant_id, bytes);
         let _memory =
             tokio::time::timeout(self.pool_timeout, memory).await.map_err(|_| Fault::Busy.problem(&trace_id))?;
-        let Parsed { intent, fingerprint, member_digests, command } = self.parse::<C>(request).await?;
+        let Parsed { intent, fingerprint, member_digests, command } = self.parse::<C>(&who.tenant_id, request).await?;
         let operation_id = claim::operation_id(&who.tenant_id, &who.client_id, C::SPEC.name, key.as_str());
         let mut permit = self.gate.enter(&operation_id, arrived).await;
         if permit.is_err() {
@@ -160,8 +166,8 @@ impl Service {
 
     /// Parses and normalises a request. This needs only the processor; a large body is parsed on a blocking thread, a few at
     /// a time, so that it holds up neither the other requests nor the memory.
-    async fn parse<C: Command>(&self, request: CommandRequest) -> Result<Parsed<C>, Problem> {
-        if request.body.len() <= TINY_BODY {
+    async fn parse<C: Command>(&self, tenant_id: &str, request: CommandRequest) -> Result<Parsed<C>, Problem> {
+        if is_tiny(&request.body) {
             let parsed = parse(request);
             if parsed.is_err() {
                 // Nothing else makes it wait with its tenant's share. Thousands would be parsed before another client's turn.
@@ -169,10 +175,11 @@ impl Service {
             }
             return parsed;
         }
+        let turn = self.parsers.take(tenant_id).await;
         let permit = Arc::clone(&self.large_bodies).acquire_owned().await.expect("the semaphore is never closed");
         let parsed = tokio::spawn(async move {
             // A task keeps the permit. It goes on when the client leaves, and ends where the system gives no thread.
-            let _permit = permit;
+            let _permit = (turn, permit);
             tokio::task::spawn_blocking(move || parse(request)).await
         });
         let parsed =
@@ -180,6 +187,10 @@ impl Service {
         // Propagate a panic to the task that has the trace id.
         parsed.expect("parsing does not panic")
     }
+}
+
+fn is_tiny(body: &[u8]) -> bool {
+    body.len() <= TINY_BODY && body.iter().filter(|byte| matches!(byte, b',' | b'[' | b'{')).count() <= TINY_VALUES
 }
 
 /// A command and its fingerprint; or the refusal of a body that is not valid.
@@ -208,5 +219,17 @@ fn parse<C: Command>(request: CommandRequest) -> Result<Parsed<C>, Problem> {
             let member_digests = difference::member_digests(&intent, &fingerprint);
             Ok(Parsed { intent, fingerprint, member_digests, command })
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_short_body_of_many_values_is_not_parsed_beside_the_requests_of_others() {
+        let line = r#"{"sku":"ABC","name":"Tea","qty":2,"unitPrice":"9.90","taxRate":"19"}"#;
+        assert!(is_tiny(format!(r#"{{"items":[{}]}}"#, [line; 20].join(",")).as_bytes()));
+        assert!(!is_tiny(format!("[{}]", ["[[0]]"; 100].join(",")).as_bytes()));
     }
 }
