@@ -110,7 +110,14 @@ impl Browser {
     pub async fn sign_in(&self, key: &str) {
         self.go("/desk").await;
         self.fill("Your API key", key).await;
+        self.run("window.isOld = true").await;
         self.click("Sign in").await;
+        // A click does not wait for its page, which would overtake the next one that a test asks for.
+        let is_new = async || {
+            let read = self.driver.execute("return !window.isOld", Vec::new()).await;
+            read.is_ok_and(|answer| answer.json() == true).then_some(())
+        };
+        eventually(SOON, "the page after the sign-in", is_new).await;
     }
 
     /// What the page says, as a person reads it.
