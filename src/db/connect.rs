@@ -15,7 +15,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use super::pool::one_line;
 use super::pooled::{CONNECT_TIMEOUT, connect_within};
 use super::pools::require_directory;
-use super::{Db, OpenError, Postgres, citus, hosts, timeline};
+use super::{Db, OpenError, Postgres, citus, copy, hosts, timeline};
 use crate::config::DatabaseUrl;
 
 /// How libpq finds the server that writes, and finds out that one is gone which says nothing more: in ten seconds, instead of the
@@ -74,8 +74,7 @@ impl Db {
         require_directory(url)?;
         if let DatabaseUrl::Sqlite(path) = url {
             // A new file would take that journal for its own, and spoil the old one when it is back.
-            let mut journal = path.clone();
-            journal.as_mut_os_string().push("-wal");
+            let journal = copy::beside(path, "-wal");
             if !path.exists() && journal.exists() {
                 return Err(OpenError::OnlyJournal(journal));
             }

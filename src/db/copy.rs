@@ -46,7 +46,7 @@ pub fn backup(url: &DatabaseUrl, to: &Path) -> Result<(), CopyError> {
     }
     let mut db = Db::open(url)?;
     // A file under this name is always complete.
-    let part = background(to, ".part");
+    let part = beside(to, ".part");
     let copied = copy_into(&mut db, &part).and_then(|()| rename(&part, to));
     if copied.is_err() {
         let _ = fs::remove_file(&part);
@@ -81,8 +81,8 @@ impl Restoring {
         let place = sqlite_path(url, "bring it back with pg_restore or psql, then run 'order-service restored'")?;
         require_directory(url)?;
         let nobody_serves = lock_file(place)?;
-        let copy = background(place, ".restoring");
-        for leftover in [copy.clone(), background(&copy, "-wal"), background(&copy, "-shm")] {
+        let copy = beside(place, ".restoring");
+        for leftover in [copy.clone(), beside(&copy, "-wal"), beside(&copy, "-shm")] {
             let _ = fs::remove_file(leftover);
         }
         let mut file = private_file(&copy)?;
@@ -113,13 +113,13 @@ impl Restoring {
     /// Puts the copy into its place. Returns the new name of the database that was there, which ends in `now`.
     pub fn finish(self, now: super::Instant) -> Result<Option<PathBuf>, CopyError> {
         let old = format!(".before-{}", now.format("%Y%m%dT%H%M%SZ"));
-        let old = self.place.exists().then(|| background(&self.place, &old));
+        let old = self.place.exists().then(|| beside(&self.place, &old));
         if let Some(old) = &old {
             // Its journal belongs to it. Beside the copy it would destroy the copy.
             for part in ["-wal", "-shm", ""] {
-                let from = background(&self.place, part);
+                let from = beside(&self.place, part);
                 if from.exists() {
-                    rename(&from, &background(old, part))?;
+                    rename(&from, &beside(old, part))?;
                 }
             }
         }
@@ -136,7 +136,7 @@ fn sqlite_path<'a>(url: &'a DatabaseUrl, instead: &'static str) -> Result<&'a Pa
 }
 
 /// The path with something behind its name.
-fn background(path: &Path, end: &str) -> PathBuf {
+pub(super) fn beside(path: &Path, end: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(end);
     PathBuf::from(name)
