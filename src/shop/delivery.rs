@@ -18,9 +18,11 @@ use crate::{email, on_db, text_enum};
 mod again;
 pub mod refund;
 mod stuck;
+mod told;
 
 pub use again::{ASKED_AGAIN, forget_untaken, outdated, reopen, retry_stuck, revisit, unanswered};
 pub use stuck::{About, Stuck, TAKE_IT, decide, left_to_people, only_refunds, stuck, take, tally};
+use told::{MOST_STUCK, Told};
 
 text_enum! {
     /// How far a delivery is.
@@ -246,11 +248,9 @@ pub fn record(
     let about = processed.about.as_ref().map(About::to_json);
     db.transaction(db::LOCK_WAIT, |db| {
         let now = db.now()?;
-        let is_known =
-            reason.as_ref().map_or(Ok(false), |reason| is_told(db, delivery, reason, processed.is_newest))?;
-        let state = if reason.is_some() && !is_known { DeliveryState::Stuck } else { DeliveryState::Done };
-        // A delivery that was outdated when it came has decided nothing.
-        let kept = reason.as_deref().or((!processed.is_newest).then_some(ENDED));
+        let told = told::of_order(db, &delivery.tenant_id, (&delivery.channel, delivery.external_order_id.as_deref()))?;
+        let (of_refunds, told): (Vec<Told>, Vec<Told>) = told.into_iter().partition(Told::is_refund);
+        let (state, kept) = outcome(delivery, reason.as_deref(), processed.is_newest, &told);
         let is_mine = on_db!(&mut *db, conn => diesel::update(deliveries::table
             .find((&delivery.tenant_id, &delivery.delivery_id))
             .filter(is_waiting()))
@@ -269,49 +269,43 @@ pub fn record(
             return commands.try_for_each(|(id, _)| refund::end(db, delivery, id, now + key_memory));
         }
         if processed.is_newest {
-            end_older(db, delivery, reason.as_deref().unwrap_or(ENDED), now + keep_for)?;
+            end_older(db, delivery, &told, reason.as_deref(), now + keep_for)?;
         }
-        refunds
-            .map_or(Ok(()), |refunds| refund::record(db, delivery, refunds, about.as_deref(), (now, now + key_memory)))
+        let Some(refunds) = refunds else { return Ok(()) };
+        refund::record(db, delivery, (refunds, &of_refunds), about.as_deref(), (now, now + key_memory))
     })
 }
 
-/// Whether people have been told the same: they have decided about it, or it still waits. In the place of the latter comes the newest.
-fn is_told(db: &mut Db, delivery: &Delivery, reason: &str, is_newest: bool) -> Result<bool, Fault> {
-    let told: &[DeliveryState] =
-        if is_newest { &[DeliveryState::Done] } else { &[DeliveryState::Done, DeliveryState::Stuck] };
-    let same = deliveries::table
-        .filter(deliveries::tenant_id.eq(&delivery.tenant_id))
-        .filter(deliveries::channel.eq(&delivery.channel))
-        .filter(deliveries::delivery_id.ne(&delivery.delivery_id))
-        .filter(deliveries::reason.eq(reason));
-    let found = match &delivery.external_order_id {
-        Some(id) => on_db!(db, conn => diesel::select(exists(same
-            .filter(deliveries::external_order_id.eq(id))
-            .filter(deliveries::state.eq_any(told)))).get_result(conn)),
-        None => on_db!(db, conn => diesel::select(exists(same
-            .filter(deliveries::external_order_id.is_null())
-            .filter(deliveries::state.eq(DeliveryState::Stuck)))).get_result(conn)),
-    };
-    Ok(found?)
+/// The state and the reason of a delivery that was dealt with, after what people were `told` about its order.
+fn outcome<'a>(
+    delivery: &Delivery,
+    reason: Option<&'a str>,
+    is_newest: bool,
+    told: &[Told],
+) -> (DeliveryState, Option<&'a str>) {
+    let (stuck, decided): (Vec<&Told>, Vec<&Told>) = told.iter().partition(|told| told.is_stuck());
+    let says_it = |told: &[&Told]| told.iter().any(|told| told.reason.as_deref() == reason);
+    match reason {
+        // A delivery that was outdated when it came has decided nothing.
+        None => (DeliveryState::Done, (!is_newest).then_some(ENDED)),
+        Some(_) if delivery.external_order_id.is_some() && says_it(&decided) => (DeliveryState::Done, reason),
+        // People have yet to look at the order. Only the newest delivery takes the place of those that tell them so.
+        Some(_) if !is_newest && (says_it(&stuck) || stuck.len() >= MOST_STUCK) => (DeliveryState::Done, Some(ENDED)),
+        Some(_) => (DeliveryState::Stuck, reason),
+    }
 }
 
 /// Ends what older deliveries about the order left to people, and forgets what was decided about anything but `reason`.
-fn end_older(db: &mut Db, delivery: &Delivery, reason: &str, forget_at: db::Instant) -> Result<(), Fault> {
-    let older: Vec<String> = on_db!(&mut *db, conn => db::PlannedAnew(deliveries::table
-        .filter(deliveries::tenant_id.eq(&delivery.tenant_id))
-        .filter(deliveries::channel.eq(&delivery.channel))
-        .filter(deliveries::external_order_id.eq(&delivery.external_order_id))
-        .filter(deliveries::delivery_id.ne(&delivery.delivery_id))
-        .filter(deliveries::topic.ne(REFUND))
-        .filter(deliveries::state.ne(DeliveryState::Waiting))
-        .filter(deliveries::reason.ne(ENDED))
-        .filter(deliveries::state.eq(DeliveryState::Stuck).or(deliveries::reason.ne(reason)))
-        // An order has one or two. A hostile shop leaves hundreds, and SQLite writes each anew with its body.
-        .order((deliveries::state.desc(), deliveries::delivery_id.desc()))
-        .limit(20)
-        .select(deliveries::delivery_id))
-        .load(conn))?;
+fn end_older(
+    db: &mut Db,
+    delivery: &Delivery,
+    told: &[Told],
+    reason: Option<&str>,
+    forget_at: db::Instant,
+) -> Result<(), Fault> {
+    let older = told.iter().filter(|told| told.is_stuck() || told.reason.as_deref() != reason);
+    // SQLite writes each anew with its body.
+    let older: Vec<&str> = older.take(MOST_STUCK).map(|told| told.delivery_id.as_str()).collect();
     if older.is_empty() {
         return Ok(());
     }

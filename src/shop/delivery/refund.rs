@@ -6,7 +6,7 @@ use diesel::dsl::exists;
 use diesel::prelude::*;
 use sha2::{Digest, Sha256};
 
-use super::{Delivery, DeliveryState, REFUND, is_stuck, keep};
+use super::{Delivery, DeliveryState, REFUND, Told, is_stuck, keep};
 use crate::db::schema::{deliveries, operations};
 use crate::db::{self, Db, Fault};
 use crate::on_db;
@@ -58,20 +58,20 @@ pub(super) fn end(db: &mut Db, delivery: &Delivery, refund_id: &str, forget_at: 
 }
 
 /// Writes the rows of all refunds of an order: the id of each, and why a person has to look. A row that is done stays as it is, and
-/// a stuck row goes when its refund is gone.
+/// a stuck row goes when its refund is gone. `told` are the rows that are there, and have a reason.
 pub(super) fn record(
     db: &mut Db,
     delivery: &Delivery,
-    refunds: &[(String, Option<String>)],
+    (refunds, told): (&[(String, Option<String>)], &[Told]),
     about: Option<&str>,
     (now, forget_at): (db::Instant, db::Instant),
 ) -> Result<(), Fault> {
     let names: Vec<String> = refunds.iter().map(|(id, _)| name(delivery, id)).collect();
-    for row in rows(db, delivery, &[])? {
+    for row in told.iter().filter(|row| row.is_stuck()) {
         let stays =
             names.iter().zip(refunds).any(|(name, (_, reason))| *name == row.delivery_id && *reason == row.reason);
         if !stays {
-            let place = deliveries::table.find((&row.tenant_id, &row.delivery_id));
+            let place = deliveries::table.find((&delivery.tenant_id, &row.delivery_id));
             on_db!(&mut *db, conn => diesel::delete(place.filter(is_stuck())).execute(conn))?;
         }
     }

@@ -9,7 +9,7 @@ use diesel::prelude::*;
 use diesel::sql_types::{BigInt, Bool};
 use serde::{Deserialize, Serialize};
 
-use super::{DeliveryState, REFUND, TAKEN, is_stuck};
+use super::{DeliveryState, REFUND, TAKEN, is_stuck, told};
 use crate::db::schema::{deliveries, orders};
 use crate::db::{self, Db, Fault, PlannedAnew};
 use crate::on_db;
@@ -48,7 +48,7 @@ impl About {
 fn is_last_of_order() -> SqlLiteral<Bool> {
     sql("NOT EXISTS (SELECT 1 FROM deliveries AS later WHERE later.tenant_id = deliveries.tenant_id \
          AND later.channel = deliveries.channel AND later.external_order_id = deliveries.external_order_id \
-         AND later.state = 'stuck' AND (later.updated_at > deliveries.updated_at \
+         AND later.state = 'stuck' AND later.reason <> '' AND (later.updated_at > deliveries.updated_at \
          OR (later.updated_at = deliveries.updated_at AND later.delivery_id > deliveries.delivery_id)))")
 }
 
@@ -69,15 +69,15 @@ pub fn decide(
         .first(conn)
         .optional())?;
     let Some((channel, external_order_id)) = found else { return Ok(false) };
-    let is_meant = deliveries::delivery_id
-        .eq(delivery_id)
-        .or(deliveries::channel.eq(&channel).and(deliveries::external_order_id.eq(&external_order_id)));
+    let told = external_order_id.map_or(Ok(Vec::new()), |id| told::of_order(db, tenant_id, (&channel, Some(&id))))?;
+    let meant = told.iter().filter(|told| told.is_stuck()).map(|told| told.delivery_id.as_str());
+    let meant: Vec<&str> = meant.chain([delivery_id]).collect();
     // The names of refunds are no topic of a shop.
     let spared = if state == DeliveryState::Done { "" } else { REFUND };
     on_db!(db, conn => diesel::update(deliveries::table
         .filter(deliveries::tenant_id.eq(tenant_id))
+        .filter(deliveries::delivery_id.eq_any(meant))
         .filter(is_stuck())
-        .filter(is_meant)
         .filter(deliveries::topic.ne(spared)))
         .set((
             deliveries::state.eq(state),

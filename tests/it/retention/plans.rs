@@ -51,6 +51,10 @@ fn literals(values: &str) -> Vec<String> {
 }
 
 fn literal(value: &str) -> String {
+    if value == "None" {
+        return "NULL".to_owned();
+    }
+    let value = value.strip_prefix("Some(").and_then(|value| value.strip_suffix(')')).unwrap_or(value);
     match value.strip_prefix('[') {
         Some(list) => format!("'{{{}}}'", list.trim_end_matches(']')),
         None => format!("'{}'", value.trim_matches('"')),

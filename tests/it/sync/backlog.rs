@@ -1,6 +1,10 @@
 //! What one shop has piled up costs the others nothing.
 
-use order_service::shop::{self, Shop, delivery};
+use std::time::Duration;
+
+use order_service::db::Db;
+use order_service::shop::delivery::{self, DeliveryState, Processed};
+use order_service::shop::{self, Shop};
 
 use crate::harness::database::Dialect;
 use crate::harness::relay::create;
@@ -32,7 +36,59 @@ async fn fill(world: &World) {
     }
 }
 
+/// Records the first delivery that waits as one about which a person has to look.
+fn record(db: &mut Db, reason: &str, is_newest: bool) {
+    let shop = shop::of_tenant(db, TENANT).expect("it works").remove(0);
+    let first = delivery::waiting(db, &shop, 1).expect("it works").remove(0);
+    let processed = Processed { reason: Some(reason.to_owned()), is_newest, refunds: Some(Vec::new()), about: None };
+    delivery::record(db, &first, &processed, (Duration::from_hours(1), Duration::from_hours(1))).expect("it works");
+}
+
+/// Leaves the 5,000 that wait, and has them be about this order.
+fn all_are_about(world: &World, order: &str) {
+    world.database().execute(&format!(
+        "DELETE FROM deliveries WHERE external_order_id = '15'; \
+         UPDATE deliveries SET external_order_id = {order}, reason = NULL WHERE state = 'waiting'; ANALYZE deliveries"
+    ));
+}
+
 on_both_databases! {
+    async fn the_writer_reads_no_backlog_to_record_a_delivery_or_a_decision(world: World) {
+        fill(&world).await;
+        all_are_about(&world, "'o7'");
+        let asked = statements_of(world.database(), |db| {
+            record(db, "new", true);
+            let (name, now) = (format!("{CHANNEL}stuck8"), db.now().expect("it works"));
+            assert!(delivery::decide(db, (TENANT, &name), DeliveryState::Done, now, Duration::ZERO).expect("it works"));
+        });
+        assert_eq!(world.count("deliveries WHERE state = 'done'"), 2, "the older one of 'o7', and 'o8'");
+        let asked: Vec<&String> = asked.iter().filter(|sql| sql.contains("deliveries") && !sql.contains("body")).collect();
+        assert_eq!(asked.len(), 6, "{asked:#?}");
+        for statement in asked {
+            let plan = plan(world.database(), statement).concat();
+            let by_name = ["deliveries_pkey", "delivery_id=?", "delivery_id = "].iter().any(|step| plan.contains(step));
+            assert!(plan.contains("deliveries_told") || by_name && !plan.contains("Seq Scan"), "{statement}\n{plan}");
+        }
+    }
+
+    async fn twenty_deliveries_about_an_order_wait_for_people_and_no_more(world: World) {
+        fill(&world).await;
+        for (order, theirs) in [("'new'", "= 'new'"), ("NULL", "IS NULL")] {
+            all_are_about(&world, order);
+            statements_of(world.database(), |db| (0..25).for_each(|number| record(db, &number.to_string(), false)));
+            assert_eq!(world.count(&format!("deliveries WHERE state = 'stuck' AND external_order_id {theirs}")), 20);
+        }
+    }
+
+    async fn a_reason_that_comes_twice_is_no_decision_of_a_person(world: World) {
+        fill(&world).await;
+        all_are_about(&world, "'new'");
+        for is_newest in [false, false, true] {
+            statements_of(world.database(), |db| record(db, "the same", is_newest));
+            assert_eq!(world.count("deliveries WHERE state = 'stuck' AND reason = 'the same'"), 1);
+        }
+    }
+
     async fn the_backlog_of_a_shop_costs_the_inbox_one_page(world: World) {
         fill(&world).await;
         let channels = |shops: Vec<Shop>| shops.into_iter().map(|shop| shop.channel).collect::<Vec<_>>();

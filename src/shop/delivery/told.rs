@@ -1,0 +1,59 @@
+//! What people were told about an order of a shop: what waits for them, and what they have decided.
+//!
+//! A shop can send millions of deliveries about one order, and SQLite has one writer for all tenants. So a transaction reads this short
+//! list, and changes rows by their names alone.
+
+use diesel::dsl::sql;
+use diesel::prelude::*;
+use diesel::sql_types::Bool;
+
+use super::{DeliveryState, REFUND};
+use crate::db::schema::deliveries;
+use crate::db::{Db, Fault, PlannedAnew};
+use crate::on_db;
+
+/// The most deliveries about one order that wait for a person, beside its refunds. An order has one or two.
+pub(super) const MOST_STUCK: usize = 20;
+
+/// The most rows that are read: all that are stuck, and the last decisions.
+const MOST_READ: i64 = 200;
+
+/// A delivery, or the row of a refund, that has a reason.
+#[derive(Debug, Queryable, Selectable)]
+#[diesel(table_name = deliveries)]
+pub(super) struct Told {
+    pub(super) delivery_id: String,
+    topic: String,
+    state: DeliveryState,
+    pub(super) reason: Option<String>,
+}
+
+impl Told {
+    pub(super) fn is_stuck(&self) -> bool {
+        self.state == DeliveryState::Stuck
+    }
+
+    pub(super) fn is_refund(&self) -> bool {
+        self.topic == REFUND
+    }
+}
+
+/// The stuck rows first, and of each kind the newest first. Without `order`, those of the deliveries that name no order.
+pub(super) fn of_order(
+    db: &mut Db,
+    tenant_id: &str,
+    (channel, order): (&str, Option<&str>),
+) -> Result<Vec<Told>, Fault> {
+    let told = deliveries::table
+        .filter(deliveries::tenant_id.eq(tenant_id))
+        .filter(deliveries::channel.eq(channel))
+        // In the words of the index `deliveries_told`.
+        .filter(sql::<Bool>("deliveries.reason <> ''"))
+        .filter(deliveries::state.ne(DeliveryState::Waiting))
+        .order((deliveries::state.desc(), deliveries::updated_at.desc(), deliveries::delivery_id.desc()))
+        .limit(MOST_READ);
+    Ok(on_db!(db, conn => match order {
+        Some(id) => PlannedAnew(told.filter(deliveries::external_order_id.eq(id)).select(Told::as_select())).load(conn),
+        None => PlannedAnew(told.filter(deliveries::external_order_id.is_null()).select(Told::as_select())).load(conn),
+    })?)
+}
