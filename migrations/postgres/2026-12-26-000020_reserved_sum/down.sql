@@ -1,0 +1,3 @@
+-- Only SQLite needs this change: everybody waits for its one writer.
+
+SELECT 1;
