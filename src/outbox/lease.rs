@@ -8,8 +8,8 @@
 //! pause of the settings is due now.
 
 use std::collections::HashMap;
-use std::slice;
 use std::time::Duration;
+use std::{mem, slice};
 
 use diesel::dsl::{case_when, sql};
 use diesel::expression::SqlLiteral;
@@ -36,6 +36,9 @@ const PROBES: usize = 32;
 
 /// How many messages are read for each that is wanted: more only if the first ones have to wait for another message.
 const SCAN_FACTORS: [usize; 3] = [1, 8, 64];
+
+/// The bytes of messages at which a look beyond the wanted ones ends. SQLite reads and writes each whole, while all tenants wait.
+const SCANNED_BYTES: i64 = 4 * 1024 * 1024;
 
 /// How a relay leases.
 #[derive(Clone, Copy, Debug)]
@@ -218,7 +221,7 @@ fn choose(
     let mut found = Vec::new();
     for looks in SCAN_FACTORS {
         let width = if probe.is_some() { wanted * looks.max(PROBES) } else { wanted * looks };
-        found = due(db, connection, (state, probe), width, now)?;
+        found = due(db, connection, (state, probe), (wanted, width), now)?;
         let held_up = held_up(db, connection, &found)?;
         if held_up.is_empty() {
             break;
@@ -242,19 +245,17 @@ fn choose(
     Ok(found)
 }
 
-/// The messages in this state that are due the longest; for [`Probe::Newest`], the shortest.
+/// The messages in this state that are due the longest; for [`Probe::Newest`], the shortest. `width` of them, or fewer where they are
+/// large, but not fewer than `wanted`.
 fn due(
     db: &mut Db,
     connection: &Connection,
     (state, probe): (State, Option<Probe>),
-    limit: usize,
+    (wanted, width): (usize, usize),
     now: db::Instant,
 ) -> Result<Vec<Due>, Fault> {
-    let limit = i64::try_from(limit).unwrap_or(i64::MAX);
     let order = if probe == Some(Probe::Newest) { "outbox.next_attempt_at DESC" } else { "outbox.next_attempt_at" };
-    // A row that a command is withdrawing right now is locked, and is skipped.
-    let rows = load_skip_locked!(
-        db,
+    let first = |count: usize| {
         outbox::table
             .filter(outbox::tenant_id.eq(&connection.tenant_id))
             .filter(outbox::destination.eq(connection.destination))
@@ -263,10 +264,18 @@ fn due(
             .filter(outbox::next_attempt_at.le(now))
             .filter(outbox::kind.eq_any(Kind::known()))
             .order(sql::<Text>(order))
-            .limit(limit)
-            .select(Due::as_select())
-    );
-    Ok(rows?)
+            .limit(i64::try_from(count).unwrap_or(i64::MAX))
+    };
+    let mut count = wanted;
+    if width > wanted {
+        // Neither database reads a text for its length in bytes.
+        let size = sql::<Integer>("octet_length(outbox.payload)");
+        let sizes: Vec<i32> = on_db!(&mut *db, conn => first(width).select(size).load(conn))?;
+        let sums = sizes.into_iter().scan(0, |sum, size| Some(mem::replace(sum, *sum + i64::from(size))));
+        count = sums.take_while(|before| *before < SCANNED_BYTES).count().max(wanted);
+    }
+    // A row that a command is withdrawing right now is locked, and is skipped.
+    Ok(load_skip_locked!(db, first(count).select(Due::as_select()))?)
 }
 
 /// Those of `found` that have to wait for another message of their order. A hand-over never has to.

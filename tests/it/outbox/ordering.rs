@@ -39,6 +39,23 @@ on_both_databases! {
         assert_eq!(world.rows("SELECT status FROM orders"), [json!({"status": "cancelled"})]);
     }
 
+    async fn one_lease_postpones_a_few_megabytes_of_messages(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_BASE", "1h"), ("ORDERS_RETRY_CAP", "1h")]));
+        let shop = shop_with(&world, &erp, "lookup");
+        let (order_id, _) = create(&shop, "1").await;
+        pay(&shop, &order_id, "p").await;
+        world.database().execute(&format!(
+            "WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 100) \
+             INSERT INTO outbox (tenant_id, message_id, operation_id, kind, order_id, position, state, payload, created_at, next_attempt_at) \
+             SELECT tenant_id, 'large' || n, 'op_' || n, kind, order_id, 3, state, '{}', created_at, next_attempt_at \
+             FROM outbox, numbers WHERE kind = 'payment.received'",
+            "x".repeat(512 * 1024)
+        ));
+        relay.step().await;
+        let postponed = world.count("outbox WHERE message_id LIKE 'large%' AND next_attempt_at > created_at");
+        assert!((8..40).contains(&postponed), "{postponed}");
+    }
+
     async fn the_end_of_a_message_calls_the_next_one(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
