@@ -22,6 +22,9 @@ const PLACED_FOR: Duration = Duration::from_mins(1);
 /// How long a question about all tenants may take. After a failover it may hang on the old server, and the next one finds the new.
 const ASKED_FOR: Duration = Duration::from_secs(8);
 
+/// One question may fail on all workers because it is slow. Within this time another one gets its answer.
+const SILENT_FOR: Duration = Duration::from_secs(3);
+
 impl Pool {
     /// As [`Pool::run`], for what the service does by itself on the rows of one tenant.
     pub async fn run_for<T: Send + 'static>(
@@ -67,9 +70,20 @@ impl Pool {
         }
         let found = join_all(tenants.into_iter().map(|(what, tenants)| async move {
             let found = workers.ask(&what, workers.timeout, move |db| question(db, Some(&tenants))).await;
-            found.inspect_err(|fault| log::warn!("nobody can see {what}: {fault}")).unwrap_or_default()
+            found.inspect_err(|fault| log::warn!("nobody can see {what}: {fault}")).ok()
         }));
-        Ok(found.await.into_iter().flatten().collect())
+        let found = found.await;
+        if !found.is_empty() && found.iter().all(Option::is_none) {
+            lock(&workers.silent_since).get_or_insert_with(Instant::now);
+        }
+        Ok(found.into_iter().flatten().flatten().collect())
+    }
+
+    /// Whether no worker that has tenants answers any question of [`Pool::across`]. The relay and the inbox ask all the time.
+    #[must_use]
+    pub fn has_no_worker(&self) -> bool {
+        let since = self.workers.as_ref().and_then(|workers| *lock(&workers.silent_since));
+        since.is_some_and(|since| since.elapsed() > SILENT_FOR)
     }
 }
 
@@ -80,6 +94,8 @@ pub(super) struct Workers {
     timeout: Duration,
     pools: Mutex<HashMap<String, Pool>>,
     placed: Mutex<HashMap<String, (String, Instant)>>,
+    /// Since when no worker has answered, after a question that failed on all.
+    silent_since: Mutex<Option<Instant>>,
 }
 
 /// Where the rows of a tenant are.
@@ -98,7 +114,14 @@ const PLACEMENTS: &str = "SELECT tenant_id, nodename || ':' || nodeport AS worke
 impl Workers {
     /// Each worker gets `size` connections.
     pub(super) fn new(url: &DatabaseUrl, size: u32, timeout: Duration) -> Workers {
-        Workers { url: url.clone(), size, timeout, pools: Mutex::default(), placed: Mutex::default() }
+        Workers {
+            url: url.clone(),
+            size,
+            timeout,
+            pools: Mutex::default(),
+            placed: Mutex::default(),
+            silent_since: Mutex::default(),
+        }
     }
 
     pub(super) fn usage(&self) -> Vec<Usage> {
@@ -156,6 +179,8 @@ impl Workers {
         if open > idle {
             return Err(Fault::Unanswered);
         }
-        tokio::time::timeout(timeout, pool.run(question)).await.unwrap_or(Err(Fault::Unanswered))
+        let found = tokio::time::timeout(timeout, pool.run(question)).await.unwrap_or(Err(Fault::Unanswered))?;
+        *lock(&self.silent_since) = None;
+        Ok(found)
     }
 }

@@ -144,6 +144,19 @@ on_postgres! {
         only_the_other_tenant_stops(&world, "PERFORM pg_sleep(0.1)").await;
     }
 
+    async fn without_any_server_of_tenants_the_service_is_not_ready(world: World) {
+        world.database().execute(STAND_IN);
+        world.shop();
+        world.restart(&[("ORDERS_RELAY", "on")]).await;
+        for (from, to, status) in [("", "_away", 503), ("_away", "", 200)] {
+            for table in ["connections", "outbox", "deliveries"] {
+                world.database().execute(&format!("ALTER TABLE {table}{from} RENAME TO {table}{to}"));
+            }
+            let says_so = async || (world.shop().get("/readyz").await.status == status).then_some(());
+            eventually(Duration::from_mins(1), "the answer of /readyz", says_so).await;
+        }
+    }
+
     async fn a_connection_is_set_up_for_citus_where_there_is_one_and_only_there(world: World) {
         let settings = || {
             let mut db = Db::open(&config(world.database().url(), &[]).database).expect("it takes connections");
