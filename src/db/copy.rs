@@ -27,6 +27,9 @@ pub enum CopyError {
     /// A file cannot be read or written.
     #[error("{0:?}: {1}")]
     File(PathBuf, io::Error),
+    /// The backup cannot be read, or the volume of the database has no room for it.
+    #[error("{0:?} cannot be copied to {1:?}: {2}")]
+    NotCopied(PathBuf, PathBuf, io::Error),
     /// The database cannot be opened, or is being served.
     #[error(transparent)]
     Open(#[from] OpenError),
@@ -82,13 +85,11 @@ impl Restoring {
         require_directory(url)?;
         let nobody_serves = lock_file(place)?;
         let copy = beside(place, ".restoring");
-        for leftover in [copy.clone(), beside(&copy, "-wal"), beside(&copy, "-shm")] {
-            let _ = fs::remove_file(leftover);
-        }
-        let mut file = private_file(&copy)?;
-        let copied = File::open(from).and_then(|mut backup| io::copy(&mut backup, &mut file));
-        copied.map_err(|error| CopyError::File(from.to_owned(), error))?;
         let restoring = Restoring { place: place.to_owned(), copy, _nobody_serves: nobody_serves };
+        restoring.remove_copy();
+        let mut backup = File::open(from).map_err(|error| CopyError::File(from.to_owned(), error))?;
+        let copied = io::copy(&mut backup, &mut private_file(&restoring.copy)?);
+        copied.map_err(|error| CopyError::NotCopied(from.to_owned(), restoring.copy.clone(), error))?;
         restoring.check().map_err(|fault| CopyError::NotACopy(from.to_owned(), fault))?;
         Ok(restoring)
     }
@@ -112,19 +113,29 @@ impl Restoring {
 
     /// Puts the copy into its place. Returns the new name of the database that was there, which ends in `now`.
     pub fn finish(self, now: super::Instant) -> Result<Option<PathBuf>, CopyError> {
-        let old = format!(".before-{}", now.format("%Y%m%dT%H%M%SZ"));
-        let old = self.place.exists().then(|| beside(&self.place, &old));
-        if let Some(old) = &old {
-            // Its journal belongs to it. Beside the copy it would destroy the copy.
-            for part in ["-wal", "-shm", ""] {
-                let from = beside(&self.place, part);
-                if from.exists() {
-                    rename(&from, &beside(old, part))?;
-                }
+        let old = beside(&self.place, &format!(".before-{}", now.format("%Y%m%dT%H%M%SZ")));
+        // Its journal belongs to it, also where the database itself is lost. Beside the copy it would destroy the copy.
+        for part in ["-wal", "-shm", ""] {
+            let from = beside(&self.place, part);
+            if from.exists() {
+                rename(&from, &beside(&old, part))?;
             }
         }
         rename(&self.copy, &self.place)?;
-        Ok(old)
+        Ok(old.exists().then_some(old))
+    }
+
+    fn remove_copy(&self) {
+        for part in ["", "-wal", "-shm"] {
+            let _ = fs::remove_file(beside(&self.copy, part));
+        }
+    }
+}
+
+impl Drop for Restoring {
+    /// A copy that did not get into its place may have taken the last room of the volume.
+    fn drop(&mut self) {
+        self.remove_copy();
     }
 }
 

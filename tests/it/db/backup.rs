@@ -171,6 +171,23 @@ fn a_restore_keeps_the_database_that_was_there_and_refuses_what_is_no_copy() {
     let refused = run(&["restore", broken.to_str().expect("the name is ASCII")]);
     assert!(String::from_utf8_lossy(&refused.stderr).contains("no whole copy"), "{refused:?}");
     assert_eq!(database.count("tenants"), 1, "a refused copy changes nothing");
+    assert!(!Path::new(&format!("{}.restoring", database.url().trim_start_matches("sqlite://"))).exists());
+}
+
+#[test]
+fn the_journal_of_a_lost_database_does_not_spoil_the_restored_one() {
+    let (database, home) = (Database::migrated(Dialect::Sqlite), TempDir::new().expect("a directory"));
+    let (file, place) = (home.path().join("copy"), home.path().join("orders.db"));
+    let file = file.to_str().expect("the name is ASCII");
+    text(&process::run(database.url(), &["backup", file], &[]));
+    let _keeps_the_journal = process::Process::serve(database.url(), &[]);
+    database.execute("INSERT INTO tenants (tenant_id) VALUES ('late')");
+    let journal = format!("{}-wal", database.url().trim_start_matches("sqlite://"));
+    std::fs::copy(journal, home.path().join("orders.db-wal")).expect("it is there");
+    let url = format!("sqlite://{}", place.display());
+    text(&process::run(&url, &["restore", file], &[]));
+    assert!(!home.path().join("orders.db-wal").exists());
+    assert_eq!(Database::guest(&url).count("tenants"), 0);
 }
 
 #[test]
