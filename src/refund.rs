@@ -105,7 +105,7 @@ pub fn of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<Refu
     let found = on_db!(db, conn => refunds::table
         .filter(refunds::tenant_id.eq(tenant_id))
         .filter(refunds::order_id.eq(order_id))
-        .order(refunds::refund_id)
+        .order((refunds::created_at, refunds::refund_id))
         .select(RefundRow::as_select())
         .load(conn));
     Ok(found?)

@@ -2,6 +2,7 @@
 //! message to the ERP are written together.
 
 use rust_decimal::Decimal;
+use sha2::{Digest, Sha256};
 
 use super::{Command, Method, Spec, Success, cause, lock_order};
 use crate::body::{Body, Violations, code};
@@ -69,7 +70,7 @@ impl Command for CreateRefund {
         self.refuse_other_currency(&order)?;
         self.refuse_unknown_lines(tx, &order)?;
         let refunded = self.refunded_with(&order)?;
-        let refund_id = format!("ref_{}", uuid::Uuid::now_v7().simple());
+        let refund_id = self.refund_id(&tx.call.tenant_id, &order);
         let row = RefundRow {
             tenant_id: tx.call.tenant_id.clone(),
             refund_id: refund_id.clone(),
@@ -106,6 +107,16 @@ pub fn refund_path(refund_id: &str) -> String {
 }
 
 impl CreateRefund {
+    /// An ERP knows a refund by this id. One that the shop has a name for gets the same id again after a restore from a backup, and so
+    /// no second credit note.
+    fn refund_id(&self, tenant_id: &str, order: &OrderRow) -> String {
+        let Some(external_id) = &self.0.external_refund_id else {
+            return format!("ref_{}", uuid::Uuid::now_v7().simple());
+        };
+        let name = Json::Array([tenant_id, &order.reference, external_id].map(Json::from).into());
+        format!("ref_{}", hex::encode(&Sha256::digest(name.to_string())[..16]))
+    }
+
     /// Looked at before the amount: a refund that is told twice would else be too high.
     fn refuse_duplicate(&self, order: &OrderRow, known: &[RefundRow]) -> Result<(), Stop> {
         let Some(external_id) = &self.0.external_refund_id else { return Ok(()) };

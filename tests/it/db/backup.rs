@@ -16,7 +16,7 @@ use crate::harness::http::Caller;
 use crate::harness::process;
 use crate::harness::relay::{HandRelay, create, shop_with};
 use crate::harness::wait::eventually;
-use crate::harness::world::{World, on_both_databases};
+use crate::harness::world::{TENANT, World, on_both_databases};
 
 /// Shops that send one order after the other.
 const SHOPS: usize = 4;
@@ -113,6 +113,27 @@ on_both_databases! {
         assert_eq!((erp.requests("POST").len(), erp.orders()), (2, vec!["web/1".to_owned()]));
         let order = restored.rows("SELECT status, erp_reference FROM orders");
         assert_eq!(order, [json!({"status": "confirmed", "erp_reference": "SO-1"})]);
+    }
+
+    /// Odoo and Tryton know a credit note by this id.
+    async fn a_refund_that_the_copy_lacks_comes_again_under_the_same_id(world: World) {
+        let home = TempDir::new().expect("a directory");
+        let shop = world.caller(TENANT, "till", &["orders:write", "payments:write"]);
+        let restored = copy_and_restore(world.database().url(), home.path());
+        let service = process::Process::serve(restored.url(), &[]);
+        for shop in [shop.at(service.address()), shop] {
+            for order in ["1", "2"] {
+                let (order_id, _) = create(&shop, order).await;
+                let money = json!({"orderId": order_id, "amount": 9, "currency": "EUR", "method": "card"});
+                shop.post("/v1/payments", order, &money).await.expect(201);
+                for name in ["87", "88"] {
+                    let refund = json!({"orderId": order_id, "amount": 1, "currency": "EUR", "externalRefundId": name});
+                    shop.post("/v1/refunds", &format!("{order}-{name}"), &refund).await.expect(201);
+                }
+            }
+        }
+        let ids = "SELECT refund_id FROM refunds ORDER BY refund_id";
+        assert_eq!((restored.rows(ids), restored.count("refunds")), (world.rows(ids), 4));
     }
 
     async fn after_a_restore_the_erp_is_asked_before_it_gets_an_order_that_is_new_here(world: World) {
