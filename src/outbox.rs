@@ -20,7 +20,7 @@
 use diesel::deserialize::FromSqlRow;
 use diesel::dsl::sql;
 use diesel::expression::{AsExpression, SqlLiteral};
-use diesel::sql_types::Text;
+use diesel::sql_types::{Integer, Text};
 
 use crate::erp::Notice;
 use crate::{text_column, text_enum};
@@ -49,7 +49,7 @@ pub use enqueue::{
     Backlog, Cause, backlog, cause, enqueue_mail, enqueue_notice, enqueue_order, enqueue_refund, forget,
     has_open_hand_over, payload, repeat, tell_shop, waiting, withdraw_hand_over, withdraw_rest,
 };
-pub use ordering::count_of_order;
+pub use ordering::{bytes_of_refunds, count_of_order};
 pub use relay::Relay;
 pub use retry::Plan;
 
@@ -158,6 +158,11 @@ impl Kind {
     pub fn is_for_shop(self) -> bool {
         matches!(self, Kind::Shipped | Kind::CancelledAtErp)
     }
+}
+
+/// SQL for the bytes of a message. Neither database reads the text for that.
+fn size() -> SqlLiteral<Integer> {
+    sql("octet_length(outbox.payload)")
 }
 
 /// SQL for the real [`Kind`] of a message, from the columns `kind` and `channel`.

@@ -22,6 +22,9 @@ use crate::refund::{self, Refund, RefundRow};
 const MAX_REFUNDS: usize = 100;
 const MAX_REFUNDED_LINES: usize = 2_000;
 
+/// The most mebibytes of the messages about an order's refunds. Each holds the whole order, and a cancel writes all of them anew.
+const MAX_MESSAGES_MIB: i64 = 8;
+
 /// The refund that was made.
 #[derive(Clone, Debug)]
 pub struct CreateRefund(Refund);
@@ -40,7 +43,8 @@ impl Command for CreateRefund {
             `externalRefundId` makes a refund for ever unique in its order, whatever key it comes with; a refund without one is \
             guarded by its idempotency key alone, for as long as that is remembered. All refunds together are at most the \
             order's `totals.gross`, or what was paid where the order has none (`RefundTooHigh`). A `lineId` that the order does \
-            not have is `InvalidRequest`. An order takes 100 refunds, which name 2,000 lines together (`RefundTooHigh`).",
+            not have is `InvalidRequest`. An order takes 100 refunds, which name 2,000 lines together (`RefundTooHigh`). \
+            A very large order takes fewer: each message to the ERP holds the order, and these have 8 MiB together.",
         examples: &[
             (
                 "a line",
@@ -67,6 +71,7 @@ impl Command for CreateRefund {
         let known = refund::of_order(tx.db, &tx.call.tenant_id, &order.order_id)?;
         self.refuse_duplicate(&order, &known)?;
         let earlier = self.earlier(&order, &known)?;
+        refuse_large_messages(tx, &order)?;
         self.refuse_other_currency(&order)?;
         self.refuse_unknown_lines(tx, &order)?;
         let refunded = self.refunded_with(&order)?;
@@ -104,6 +109,16 @@ impl Command for CreateRefund {
 #[must_use]
 pub fn refund_path(refund_id: &str) -> String {
     format!("/v1/refunds/{refund_id}")
+}
+
+fn refuse_large_messages(tx: &mut Tx<'_>, OrderRow { order_id, .. }: &OrderRow) -> Result<(), Stop> {
+    if outbox::bytes_of_refunds(tx.db, &tx.call.tenant_id, order_id)? < MAX_MESSAGES_MIB << 20 {
+        return Ok(());
+    }
+    let detail = format!(
+        "The order is so large that the messages of its refunds have {MAX_MESSAGES_MIB} MiB. Write this credit note in the ERP."
+    );
+    Err(Problem::about_order(Code::RefundTooHigh, detail, order_id).into())
 }
 
 impl CreateRefund {

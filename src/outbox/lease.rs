@@ -268,9 +268,7 @@ fn due(
     };
     let mut count = wanted;
     if width > wanted {
-        // Neither database reads a text for its length in bytes.
-        let size = sql::<Integer>("octet_length(outbox.payload)");
-        let sizes: Vec<i32> = on_db!(&mut *db, conn => first(width).select(size).load(conn))?;
+        let sizes: Vec<i32> = on_db!(&mut *db, conn => first(width).select(super::size()).load(conn))?;
         let sums = sizes.into_iter().scan(0, |sum, size| Some(mem::replace(sum, *sum + i64::from(size))));
         count = sums.take_while(|before| *before < SCANNED_BYTES).count().max(wanted);
     }

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use diesel::dsl::sum;
 use diesel::prelude::*;
 
 use super::State;
@@ -109,6 +110,16 @@ fn deliverable(order: &[OpenMessage]) -> impl Iterator<Item = &OpenMessage> {
     let doubtful = order.iter().take_while(|message| waits_for_a_person(message)).count();
     let cancel = order.get(doubtful).filter(|message| doubtful > 0 && message.kind == Notice::OrderCancelled.as_str());
     order.first().into_iter().chain(cancel)
+}
+
+/// The size of the messages about an order's refunds, in any state.
+pub fn bytes_of_refunds(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<i64, Fault> {
+    let sizes = outbox::table
+        .filter(outbox::tenant_id.eq(tenant_id))
+        .filter(outbox::order_id.eq(order_id))
+        .filter(outbox::destination.eq(Destination::Refunds))
+        .select(sum(super::size()));
+    Ok(on_db!(db, conn => PlannedAnew(sizes).get_result::<Option<i64>>(conn))?.unwrap_or_default())
 }
 
 /// How many messages an order has, in any state.

@@ -71,6 +71,17 @@ on_both_databases! {
         assert_eq!(world.count("refunds"), 100);
     }
 
+    async fn a_very_large_order_takes_fewer_refunds(world: World) {
+        let teller = teller(&world);
+        let order_id = order(&world, "o1", "39.90").await;
+        for (key, bytes) in [("1", (8 << 20) - 1), ("2", 4 << 20)] {
+            refund(&teller, key, &order_id, "0.01", None).await.expect(201);
+            world.database().execute(&format!("UPDATE outbox SET payload = '{}' WHERE channel = 'erp.refund'", "x".repeat(bytes)));
+        }
+        assert_eq!(refund(&teller, "more", &order_id, "0.01", None).await.expect(409).error(), "RefundTooHigh");
+        assert_eq!(world.count("refunds"), 2);
+    }
+
     async fn a_refused_refund_leaves_nothing_but_its_claim_and_its_answer(world: World) {
         let teller = teller(&world);
         let order_id = order(&world, "o1", "39.90").await;
