@@ -50,7 +50,11 @@ impl Session<'_> {
             sale = now.ok_or_else(gone)?;
             if state(&sale) == before {
                 let name = sale::name(&sale).unwrap_or_default();
-                let text = if let Said::Refused(text) = said { text } else { "it gave no reason".to_owned() };
+                let text = match said {
+                    Said::Refused(text) => text,
+                    Said::Done(_) => "it gave no reason".to_owned(),
+                    Said::Missing => return Err(super::not_shown()),
+                };
                 return Err(Failure::Conflict(format!(
                     "the ERP has the sale ({name}, {before}) and does not {button} it: {text}"
                 )));

@@ -51,6 +51,7 @@ async fn each_answer_means_one_thing_and_a_step_before_the_sale_leaves_no_doubt(
         ("POST sale.sale", Say::Page(301), "misconfigured"),
         ("POST sale.sale", Say::Page(413), "unavailable"),
         ("POST sale.sale", Say::Page(429), "unavailable"),
+        ("POST sale.sale", Say::Error(408, "a gateway"), "unavailable"),
         ("POST sale.sale", Say::Page(400), "unknown"),
         ("POST sale.sale", Say::Page(500), "unknown"),
         ("POST sale.sale", Say::Page(503), "unknown"),
@@ -154,6 +155,9 @@ async fn a_sale_is_driven_as_far_as_it_is_wanted_and_a_person_sees_what_stops_it
     let stopped = gateway.advance(&sent).await;
     let said = "the ERP has the sale (id 1, draft) and does not quote it: Nein.";
     assert_eq!(stopped, Err(Failure::Conflict(said.to_owned())));
+    // A proxy says this during a deploy.
+    tryton.script("POST quote", &[Say::Page(404)]);
+    assert!(matches!(gateway.advance(&sent).await, Err(Failure::NotDelivered(_))));
     // A lost answer to a button is a doubt; the next look sees how far it came.
     tryton.script("POST quote", &[Say::TruthThenCut]);
     assert!(matches!(gateway.advance(&sent).await, Err(Failure::Unknown(_))));
