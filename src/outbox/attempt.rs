@@ -69,6 +69,17 @@ pub(super) fn end(
     Ok(())
 }
 
+/// How many attempts of a message have ended so.
+pub(super) fn count(db: &mut Db, (tenant_id, message_id): (&str, &str), outcome: Outcome) -> Result<u32, Fault> {
+    let count: i64 = on_db!(db, conn => attempts::table
+        .filter(attempts::tenant_id.eq(tenant_id))
+        .filter(attempts::message_id.eq(message_id))
+        .filter(attempts::outcome.eq(outcome))
+        .count()
+        .get_result(conn))?;
+    Ok(u32::try_from(count).unwrap_or_default())
+}
+
 /// The newest attempts of each of these messages, oldest first: 100 of one, and 500 of all together. A misconfigured connection is tried
 /// without end.
 pub fn of_messages(db: &mut Db, tenant_id: &str, message_ids: &[String]) -> Result<Vec<Attempt>, Fault> {

@@ -90,7 +90,17 @@ fn record<'a>(
     let orders = rows::lock_all(db, tenant_id, &order_ids)?;
     let mut plans = Vec::new();
     for FinishedAttempt { leased, report } in &ended {
-        plans.push((leased, &report.answer, retry::plan(report, leased, &policy.retry, random()?, now)));
+        let misconfigured = match report.answer {
+            Err(Failure::Misconfigured(_)) => {
+                attempt::count(db, (tenant_id, &leased.message_id), Outcome::Misconfigured)?
+            }
+            _ => 0,
+        };
+        plans.push((
+            leased,
+            &report.answer,
+            retry::plan(report, (leased, misconfigured), &policy.retry, random()?, now),
+        ));
     }
     let written = write(db, tenant_id, &plans, now)?;
     let mut transitions = Vec::new();

@@ -28,8 +28,14 @@ pub struct Plan {
     pub counts: bool,
 }
 
-/// What follows an attempt.
-pub(super) fn plan(report: &Report, leased: &Leased, retry: &RetryPolicy, random: u64, now: db::Instant) -> Plan {
+/// What follows an attempt. `misconfigured`: how many earlier attempts of the message ended so, if this one did.
+pub(super) fn plan(
+    report: &Report,
+    (leased, misconfigured): (&Leased, u32),
+    retry: &RetryPolicy,
+    random: u64,
+    now: db::Instant,
+) -> Plan {
     let in_state = |state| Plan { state, next_attempt_at: now, unknown_since: report.unknown_since, counts: false };
     match &report.answer {
         Ok(_) => in_state(State::Delivered),
@@ -42,7 +48,7 @@ pub(super) fn plan(report: &Report, leased: &Leased, retry: &RetryPolicy, random
         Err(Failure::Misconfigured(_)) if leased.destination != Destination::Refunds => in_state(State::Waiting),
         // Perhaps only the permission for credit notes is missing, so only the refund waits.
         Err(Failure::Misconfigured(_)) => {
-            let pause = probe_after(retry, leased.number.unsigned_abs(), random);
+            let pause = probe_after(retry, misconfigured + 1, random);
             Plan { next_attempt_at: now + pause, ..in_state(State::Waiting) }
         }
         Err(failure @ (Failure::NotDelivered(_) | Failure::Unavailable { .. } | Failure::Unknown(_))) => {

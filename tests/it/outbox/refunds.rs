@@ -53,6 +53,8 @@ on_both_databases! {
         relay.step().await;
         erp.always("refund.created", Step::Status(401));
         let told = give_back(&world, &shop, "r1", &order_id).await;
+        // As after a long outage. Those attempts say nothing of the right for refunds.
+        world.database().execute("UPDATE outbox SET attempts = 30 WHERE state = 'waiting'");
         assert_eq!(relay.step().await, 1);
         create(&shop, "two").await;
         assert_eq!(relay.step().await, 1, "the refund rests, and the connection does not");
