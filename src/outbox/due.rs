@@ -53,13 +53,14 @@ fn of_some(db: &mut Db, tenants: &[String], max_delay: Duration) -> Result<Vec<D
 /// Those whose circuit breaker is not open.
 fn of_all(db: &mut Db, max_delay: Duration) -> Result<Vec<DueConnection>, Fault> {
     let (now, too_far) = (db.clock(Duration::ZERO), db.clock(max_delay));
-    // No planner turns a UNION into a join. So each connection costs a few looks at the index, however many messages are due.
+    // Each connection costs four looks at the index, however many messages are due. With EXISTS, PostgreSQL hopes to meet one soon, and
+    // reads the backlog of one tenant for each of the others.
     let due_at = |destination: &str, table: &str, is_its_row: &str| {
         let looks = [State::Waiting, State::Leased].into_iter().flat_map(|state| {
-            [format!("<= {now}"), format!("> {too_far}")].map(|is_due| {
+            [("min", format!("<= {now}")), ("max", format!("> {too_far}"))].map(|(end, is_due)| {
                 format!(
-                    "SELECT 1 FROM outbox WHERE outbox.tenant_id = connections.tenant_id AND outbox.channel = {destination} \
-                     AND {PENDING} AND outbox.state = '{}' AND outbox.next_attempt_at {is_due}",
+                    "(SELECT {end}(outbox.next_attempt_at) FROM outbox WHERE outbox.tenant_id = connections.tenant_id \
+                     AND outbox.channel = {destination} AND {PENDING} AND outbox.state = '{}') {is_due}",
                     state.as_str()
                 )
             })
@@ -68,8 +69,8 @@ fn of_all(db: &mut Db, max_delay: Duration) -> Result<Vec<DueConnection>, Fault>
             "SELECT connections.tenant_id, {destination} AS destination FROM {table} AS connections \
              WHERE {is_its_row} \
              AND (connections.paused_until IS NULL OR connections.paused_until <= {now} OR connections.paused_until > {too_far}) \
-             AND EXISTS ({})",
-            looks.collect::<Vec<_>>().join(" UNION ALL ")
+             AND ({})",
+            looks.collect::<Vec<_>>().join(" OR ")
         )
     };
     let fixed = Destination::FIXED.iter().map(|destination| {

@@ -55,6 +55,9 @@ on_both_databases! {
         });
         assert_eq!(asked.len(), 1, "{asked:#?}");
         assert_by_index(world.database(), &asked[0], "outbox_by_due");
+        // Now the planner knows that one tenant has all messages, and may hope to find one of any tenant at once.
+        world.database().execute("ANALYZE");
+        assert_by_index(world.database(), &asked[0], "outbox_by_due");
         let later = clock_plus(world.database(), 60);
         world.database().execute(&format!("UPDATE connections SET paused_until = {later}"));
         statements_of(world.database(), |db| assert_eq!(due::connections(db, None, TERMS.max_delay).expect("it works"), []));
