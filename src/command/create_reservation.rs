@@ -16,6 +16,12 @@ use crate::stock::reservation::{self, Line, Shortage, Wanted};
 /// With so many lines in its reservations an order takes no more: its cancel releases them all in one transaction.
 const MAX_RESERVED_LINES: i64 = 10_000;
 
+/// With so many reserved lines the SKUs of a reservation take no more: it adds them all up, and on SQLite every tenant waits meanwhile.
+const MAX_HELD_LINES: usize = 500_000;
+
+/// Long SKUs get there earlier: the index has the SKU in each entry.
+const MAX_HELD_BYTES: usize = 16_000_000;
+
 /// The reservation that the client wants.
 #[derive(Clone, Debug)]
 pub struct CreateReservation {
@@ -58,7 +64,8 @@ impl Command for CreateReservation {
             what is available. After `expiresAt` the stock is free again without anybody doing anything. Both are decided by \
             the database's clock at the moment the key was claimed. An order that is rejected, cancelled or being cancelled \
             takes no reservation (`OrderClosed`). A cancel gives back what its order had reserved; an order that the ERP \
-            rejects keeps it, because a corrected one may take its place, until it is released. An `expiresAt` that is not in the future is `InvalidRequest`.",
+            rejects keeps it, because a corrected one may take its place, until it is released. An `expiresAt` that is not in the future is `InvalidRequest`. \
+            SKUs that stand on 500,000 reserved lines together (fewer where one has more than 32 bytes) take no further reservation (`InsufficientStock`, without `details`).",
         examples: &[
             (
                 "cart",
@@ -88,6 +95,14 @@ impl Command for CreateReservation {
         // The order before the stock: every command that locks both does it in this order.
         if let Some(order_id) = &self.order_id {
             require_open(tx, order_id)?;
+        }
+        let longest = self.lines.iter().map(|line| line.sku.len()).fold(1, usize::max);
+        let most = MAX_HELD_LINES.min(MAX_HELD_BYTES / longest);
+        if reservation::holds_lines(tx.db, &tx.call.tenant_id, &self.lines, most, tx.now)? {
+            let detail = format!(
+                "These SKUs stand on {most} reserved lines. Release what has left the warehouse, or reserve fewer SKUs at once."
+            );
+            return Err(Problem { order_id: self.order_id, ..Problem::new(Code::InsufficientStock, detail) }.into());
         }
         tx.extend_lock_timeout()?;
         let reservation_id = format!("rsv_{}", uuid::Uuid::now_v7().simple());

@@ -213,6 +213,25 @@ pub fn release_of_order(db: &mut Db, tenant_id: &str, order_id: &str, now: db::I
     Ok(released.len())
 }
 
+/// Whether the SKUs of these lines stand on at least `count` lines that hold their quantity. It reads no more than those.
+pub fn holds_lines(
+    db: &mut Db,
+    tenant_id: &str,
+    lines: &[Line],
+    count: usize,
+    now: db::Instant,
+) -> Result<bool, Fault> {
+    let last: Option<String> = on_db!(db, conn => reservation_lines::table
+        .filter(reservation_lines::tenant_id.eq(tenant_id))
+        .filter(reservation_lines::sku.eq_any(sums(lines).into_keys()))
+        .filter(reservation_lines::held_until.gt(now))
+        .select(reservation_lines::sku)
+        .offset(i64::try_from(count).unwrap_or(i64::MAX) - 1)
+        .first(conn)
+        .optional())?;
+    Ok(last.is_some())
+}
+
 /// How many lines the reservations of an order have, in any state.
 pub fn lines_of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<i64, Fault> {
     let of_order = reservations::table

@@ -54,6 +54,25 @@ on_both_databases! {
         assert_eq!(world.count("reservation_lines"), 10_000);
     }
 
+    async fn no_reservation_adds_up_more_than_half_a_million_lines(world: World) {
+        let warehouse = warehouse(&world);
+        let reserve = async |key, skus: &[(&str, &str)]| warehouse.post("/v1/reservations", key, &json!({"items": items(skus)})).await;
+        for sku in ["ABC", "DEF"] {
+            put(&warehouse, sku, sku, "9").await.expect(201);
+        }
+        reserve("1", &[("ABC", "1")]).await.expect(201);
+        world.database().execute(
+            "WITH RECURSIVE numbers (n) AS (SELECT 2 UNION ALL SELECT n + 1 FROM numbers WHERE n < 499999) \
+             INSERT INTO reservation_lines SELECT tenant_id, reservation_id, n, sku, 1, held_until FROM reservation_lines, numbers",
+        );
+        reserve("2", &[("DEF", "1")]).await.expect(201);
+        assert_eq!(reserve("3", &[("ABC", "1"), ("DEF", "1")]).await.expect(409).error(), "InsufficientStock");
+        let long = reserve("long", &[("ABC", "1"), (&"x".repeat(160), "1")]).await.expect(409);
+        assert!(long.text().contains("stand on 100000 reserved lines"), "{}", long.text());
+        reserve("4", &[("ABC", "1")]).await.expect(201);
+        assert_eq!(world.count("reservations"), 3);
+    }
+
     async fn a_reservation_holds_its_lines_and_is_read_as_it_was_sent(world: World) {
         let warehouse = warehouse(&world);
         put(&warehouse, "ABC", "s1", "5").await.expect(201);
