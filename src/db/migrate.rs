@@ -6,6 +6,7 @@ use diesel::migration::{MigrationConnection, MigrationVersion};
 use diesel::pg::PgConnection;
 use diesel_migrations::{EmbeddedMigrations, MigrationHarness, embed_migrations};
 
+use super::pooled::{CONNECT_TIMEOUT, within};
 use super::{Db, OpenError, citus};
 use crate::config::DatabaseUrl;
 
@@ -43,6 +44,11 @@ impl From<diesel::result::Error> for MigrateError {
 /// When the database cannot be reached or a migration fails.
 pub fn migrate(url: &DatabaseUrl) -> Result<Vec<String>, MigrateError> {
     let mut db = Db::open_or_make(url)?;
+    // Only a change may take as long as it likes. A start that hangs on a frozen server has to end, so that the next finds another one.
+    let looked = within(CONNECT_TIMEOUT, move || is_up_to_date(&mut db).map(|is_up_to_date| (db, is_up_to_date)));
+    let (mut db, false) = looked.map_err(|error| OpenError::Connect(error.to_string()))?? else {
+        return Ok(Vec::new());
+    };
     match &mut db {
         Db::Postgres(postgres) => migrate_postgres(postgres.connection()),
         Db::Citus(postgres) => {
@@ -59,12 +65,16 @@ pub fn migrate(url: &DatabaseUrl) -> Result<Vec<String>, MigrateError> {
     }
 }
 
-/// Where nothing is pending, nothing is locked: a process can start while another one, or a server of Citus, is at a stand.
-fn migrate_postgres(conn: &mut PgConnection) -> Result<Vec<String>, MigrateError> {
+/// It locks nothing: a process can start while another one, or a server of Citus, is at a stand. SQLite is asked in the migration itself.
+fn is_up_to_date(db: &mut Db) -> Result<bool, MigrateError> {
+    let is_citus = matches!(db, Db::Citus(_));
+    let (Db::Postgres(postgres) | Db::Citus(postgres)) = db else { return Ok(false) };
+    let conn = postgres.connection();
     make_bookkeeping_table(conn)?;
-    if !is_pending(conn.has_pending_migration(POSTGRES))? {
-        return Ok(Vec::new());
-    }
+    Ok(!is_pending(conn.has_pending_migration(POSTGRES))? && (!is_citus || citus::is_spread(conn)?))
+}
+
+fn migrate_postgres(conn: &mut PgConnection) -> Result<Vec<String>, MigrateError> {
     let applied = in_turn(conn, |conn| {
         // All requests queue behind a change that waits for its table, and a backup can hold that for hours.
         conn.batch_execute("SET LOCAL lock_timeout = '500ms'")?;

@@ -75,9 +75,17 @@ pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Connects on a thread that can be left behind. r2d2 has three threads to connect with, and a proxy that hangs would keep them for ever.
 pub(super) fn connect_within(url: DatabaseUrl, timeout: Duration) -> Result<Db, ManageError> {
-    let (made, connection) = std::sync::mpsc::channel();
-    std::thread::Builder::new().spawn(move || drop(made.send(Db::connect(&url))))?;
-    Ok(connection.recv_timeout(timeout).map_err(|_| ManageError::Silent)??)
+    Ok(within(timeout, move || Db::connect(&url))??)
+}
+
+/// Does the first work on a connection, and leaves it behind when it hangs.
+pub(super) fn within<T: Send + 'static>(
+    timeout: Duration,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, ManageError> {
+    let (done, result) = std::sync::mpsc::channel();
+    std::thread::Builder::new().spawn(move || drop(done.send(work())))?;
+    result.recv_timeout(timeout).map_err(|_| ManageError::Silent)
 }
 
 #[derive(Debug, thiserror::Error)]

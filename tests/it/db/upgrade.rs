@@ -96,6 +96,15 @@ on_both_databases! {
 }
 
 on_postgres! {
+    /// The lock stands for a server that freezes. The next start may find another one.
+    async fn a_start_that_hangs_on_its_look_at_the_schema_ends(world: World) {
+        let _frozen = Rival::begin(world.database(), "LOCK TABLE __diesel_schema_migrations");
+        let url = world.database().url();
+        let patient = format!("{url}{}options=-clock_timeout%3D0", if url.contains('?') { '&' } else { '?' });
+        let error = migrate(&config(&patient, &[]).database).expect_err("no answer comes");
+        assert!(error.to_string().contains("does not answer"), "{error}");
+    }
+
     async fn a_migration_does_not_queue_for_a_table_ahead_of_the_requests(world: World) {
         let url = config(world.database().url(), &[]).database;
         world.database().execute("DROP INDEX orders_changed; DELETE FROM __diesel_schema_migrations WHERE version = '20261225000031'");
