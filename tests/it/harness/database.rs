@@ -31,13 +31,13 @@ pub enum Dialect {
 /// A database that belongs to one test, and is removed with this value.
 pub struct Database {
     url: String,
-    place: StuckCursor,
+    place: Place,
     /// The test's own connection to PostgreSQL, once it has looked.
     observer: Mutex<Option<PgConnection>>,
 }
 
 /// What is removed with the value; nothing where the database belongs to somebody else.
-enum StuckCursor {
+enum Place {
     Sqlite { _directory: Option<TempDir> },
     Postgres { name: Option<String> },
 }
@@ -73,7 +73,7 @@ impl Database {
             tempfile::Builder::new().prefix("orders-sqlite-").tempdir().expect("a directory for the database");
         Self {
             url: format!("sqlite://{}", directory.path().join("orders.db").display()),
-            place: StuckCursor::Sqlite { _directory: Some(directory) },
+            place: Place::Sqlite { _directory: Some(directory) },
             observer: Mutex::default(),
         }
     }
@@ -81,7 +81,7 @@ impl Database {
     fn postgres(name: String) -> Self {
         Self {
             url: Cluster::shared().url(&name),
-            place: StuckCursor::Postgres { name: Some(name) },
+            place: Place::Postgres { name: Some(name) },
             observer: Mutex::default(),
         }
     }
@@ -90,9 +90,9 @@ impl Database {
     #[allow(dead_code, reason = "the bench uses it")]
     pub fn guest(url: &str) -> Self {
         let place = if url.starts_with("sqlite://") {
-            StuckCursor::Sqlite { _directory: None }
+            Place::Sqlite { _directory: None }
         } else {
-            StuckCursor::Postgres { name: None }
+            Place::Postgres { name: None }
         };
         Self { url: url.to_owned(), place, observer: Mutex::default() }
     }
@@ -100,8 +100,8 @@ impl Database {
     /// Which of the two it is.
     pub fn dialect(&self) -> Dialect {
         match self.place {
-            StuckCursor::Sqlite { .. } => Dialect::Sqlite,
-            StuckCursor::Postgres { .. } => Dialect::Postgres,
+            Place::Sqlite { .. } => Dialect::Sqlite,
+            Place::Postgres { .. } => Dialect::Postgres,
         }
     }
 
@@ -119,8 +119,8 @@ impl Database {
     /// The rows of a query, each an object with the columns as its members.
     pub fn rows(&self, query: &str) -> Vec<Value> {
         let rows = match &self.place {
-            StuckCursor::Sqlite { .. } => sqlite_rows(&mut open_sqlite(&self.url), query),
-            StuckCursor::Postgres { .. } => self
+            Place::Sqlite { .. } => sqlite_rows(&mut open_sqlite(&self.url), query),
+            Place::Postgres { .. } => self
                 .on_postgres(|connection| {
                     sql_query(format!("SELECT to_jsonb(row)::text AS json FROM ({query}) AS row")).load(connection)
                 })
@@ -149,8 +149,8 @@ impl Database {
     /// Runs statements past the service, to set a scene or to break something.
     pub fn execute(&self, statements: &str) {
         let done = match &self.place {
-            StuckCursor::Sqlite { .. } => open_sqlite(&self.url).batch_execute(statements),
-            StuckCursor::Postgres { .. } => self.on_postgres(|connection| connection.batch_execute(statements)),
+            Place::Sqlite { .. } => open_sqlite(&self.url).batch_execute(statements),
+            Place::Postgres { .. } => self.on_postgres(|connection| connection.batch_execute(statements)),
         };
         done.unwrap_or_else(|error| panic!("{statements}: {error}"));
     }
@@ -166,7 +166,7 @@ impl Database {
 
 impl Drop for Database {
     fn drop(&mut self) {
-        if let StuckCursor::Postgres { name: Some(name) } = &self.place {
+        if let Place::Postgres { name: Some(name) } = &self.place {
             let dropped = Cluster::shared().drop_database(name);
             // A second panic would end the whole test run, and the first one is the one to read.
             assert!(dropped.is_ok() || std::thread::panicking(), "{name}: {dropped:?}");
