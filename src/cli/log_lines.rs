@@ -6,6 +6,7 @@
 use std::io::Write;
 
 use env_logger::Builder;
+use log::{Log, Metadata, Record};
 use order_service::config::{Config, LogFormat};
 use serde_json::{Map, Value};
 
@@ -25,7 +26,36 @@ pub(crate) fn begin(config: &Config) {
             writeln!(buffer, "{}", Value::Object(line))
         });
     }
-    builder.init();
+    let logger = builder.build();
+    log::set_max_level(logger.filter());
+    log::set_boxed_logger(Box::new(Bounded(logger))).expect("a process begins to log once");
+}
+
+/// The most bytes of what a line says. The words of an ERP or a shop stand in some, and must not fill the disk.
+const MAX_LINE: usize = 4096;
+
+/// Cuts long lines for another logger.
+struct Bounded<L>(L);
+
+impl<L: Log> Log for Bounded<L> {
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        self.0.enabled(metadata)
+    }
+
+    fn log(&self, record: &Record<'_>) {
+        if !self.enabled(record.metadata()) {
+            return;
+        }
+        let mut text = record.args().to_string();
+        if text.len() > MAX_LINE {
+            text.replace_range(text.floor_char_boundary(MAX_LINE).., "…");
+        }
+        self.0.log(&Record::builder().metadata(record.metadata().clone()).args(format_args!("{text}")).build());
+    }
+
+    fn flush(&self) {
+        self.0.flush();
+    }
 }
 
 /// The members that are numbers.
@@ -91,9 +121,24 @@ fn unescaped(text: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Read;
+
+    use log::{LevelFilter, Log, Record};
     use serde_json::{Value, json};
 
-    use super::members;
+    use super::{Bounded, members};
+
+    #[test]
+    fn a_line_of_the_log_has_a_size() {
+        let (mut written, pipe) = std::io::pipe().unwrap();
+        let target = env_logger::Target::Pipe(Box::new(pipe));
+        let logger = Bounded(env_logger::Builder::new().filter_level(LevelFilter::Info).target(target).build());
+        logger.log(&Record::builder().args(format_args!("a{}", "ľ".repeat(5_000))).build());
+        drop(logger);
+        let mut line = String::new();
+        written.read_to_string(&mut line).unwrap();
+        assert!(line.len() < 4_200 && line.ends_with("ľ…\n"), "{line}");
+    }
 
     #[test]
     fn pairs_become_members_and_any_other_text_is_a_message() {
