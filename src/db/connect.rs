@@ -73,6 +73,9 @@ impl Db {
     pub(super) fn open_or_make(url: &DatabaseUrl) -> Result<Db, OpenError> {
         require_directory(url)?;
         if let DatabaseUrl::Sqlite(path) = url {
+            if !path.exists() && copy::beside(path, copy::RESTORING).exists() {
+                return Err(OpenError::HalfRestored(path.clone()));
+            }
             // A new file would take that journal for its own, and spoil the old one when it is back.
             let journal = copy::beside(path, "-wal");
             if !path.exists() && journal.exists() {

@@ -67,6 +67,9 @@ fn copy_into(db: &mut Db, part: &Path) -> Result<(), CopyError> {
     file.sync_all().map_err(|error| CopyError::File(part.to_owned(), error))
 }
 
+/// The end of the name of a [`Restoring`].
+pub(super) const RESTORING: &str = ".restoring";
+
 /// A copy that is about to take the place of the database. Nobody serves the database meanwhile.
 #[derive(Debug)]
 pub struct Restoring {
@@ -84,7 +87,7 @@ impl Restoring {
         let place = sqlite_path(url, "bring it back with pg_restore or psql, then run 'order-service restored'")?;
         require_directory(url)?;
         let nobody_serves = lock_file(place)?;
-        let copy = beside(place, ".restoring");
+        let copy = beside(place, RESTORING);
         let restoring = Restoring { place: place.to_owned(), copy, _nobody_serves: nobody_serves };
         restoring.remove_copy();
         let mut backup = File::open(from).map_err(|error| CopyError::File(from.to_owned(), error))?;
@@ -113,9 +116,14 @@ impl Restoring {
 
     /// Puts the copy into its place. Returns the new name of the database that was there, which ends in `now`.
     pub fn finish(self, now: super::Instant) -> Result<Option<PathBuf>, CopyError> {
+        // SQLite does not tell when it cannot move the journal into the file at the close.
+        if beside(&self.copy, "-wal").exists() {
+            return Err(CopyError::File(self.copy.clone(), io::ErrorKind::StorageFull.into()));
+        }
         let old = beside(&self.place, &format!(".before-{}", now.format("%Y%m%dT%H%M%SZ")));
-        // Its journal belongs to it, also where the database itself is lost. Beside the copy it would destroy the copy.
-        for part in ["-wal", "-shm", ""] {
+        // Its journal belongs to it, also where the database itself is lost. Beside the copy it would destroy the copy. The file goes
+        // first: without it, a start knows that a restore was cut off.
+        for part in ["", "-wal", "-shm"] {
             let from = beside(&self.place, part);
             if from.exists() {
                 rename(&from, &beside(&old, part))?;

@@ -54,6 +54,9 @@ pub enum OpenError {
         "DATABASE_URL: the database of the journal {0:?} is gone; bring it back, or remove the journal to begin anew"
     )]
     OnlyJournal(PathBuf),
+    /// A restore has moved the SQLite file away, and has not put the copy into its place.
+    #[error("DATABASE_URL: a restore of {0:?} was cut off; run 'order-service restore' again")]
+    HalfRestored(PathBuf),
     /// Another process serves this SQLite file.
     #[error("DATABASE_URL: another process serves {0:?}; a SQLite file has one serving process, PostgreSQL any number")]
     AlreadyServed(PathBuf),

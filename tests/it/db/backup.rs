@@ -6,6 +6,8 @@ use std::process::{Command, Output};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
+use order_service::config::DatabaseUrl;
+use order_service::db::copy::Restoring;
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -209,6 +211,19 @@ fn the_journal_of_a_lost_database_does_not_spoil_the_restored_one() {
     text(&process::run(&url, &["restore", file], &[]));
     assert!(!home.path().join("orders.db-wal").exists());
     assert_eq!(Database::guest(&url).count("tenants"), 0);
+}
+
+#[test]
+fn a_restore_that_is_not_whole_never_becomes_the_database() {
+    let (database, home) = (Database::migrated(Dialect::Sqlite), TempDir::new().expect("a directory"));
+    let (file, place) = (home.path().join("copy"), home.path().join("orders.db"));
+    text(&process::run(database.url(), &["backup", file.to_str().expect("the name is ASCII")], &[]));
+    let restoring = Restoring::begin(&DatabaseUrl::Sqlite(place.clone()), &file).expect("it is a copy");
+    let start = process::run(&format!("sqlite://{}", place.display()), &["migrate"], &[]);
+    assert!(String::from_utf8_lossy(&start.stderr).contains("was cut off"), "{start:?}");
+    // As on a full volume.
+    std::fs::write(home.path().join("orders.db.restoring-wal"), "").expect("the directory is writable");
+    assert!(restoring.finish(chrono::NaiveDateTime::default()).is_err() && !place.exists());
 }
 
 #[test]
