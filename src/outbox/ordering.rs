@@ -94,8 +94,9 @@ pub fn make_next_due(
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::message_id.eq_any(next))
         .filter(outbox::state.eq(State::Waiting))
-        // A message that was tried waits for its next attempt, not for another message.
-        .filter(outbox::attempts.eq(0))
+        // A message that was tried waits for its next attempt, not for another message. Only a refund can be held up
+        // after a try: by a cancel of its order.
+        .filter(outbox::attempts.eq(0).or(outbox::destination.eq(Destination::Refunds)))
         .filter(outbox::next_attempt_at.gt(now)))
         .set(outbox::next_attempt_at.eq(now))
         .execute(conn))?;

@@ -84,6 +84,19 @@ on_both_databases! {
         assert_eq!((erp.refunds(), relay.step().await), (vec![], 0));
     }
 
+    async fn a_refund_that_was_tried_goes_on_when_the_cancel_of_its_order_ends(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "lookup");
+        let (order_id, _) = create(&shop, "one").await;
+        relay.step().await;
+        give_back(&world, &shop, "r1", &order_id).await;
+        let postponed = crate::retention::clock_plus(world.database(), 300);
+        world.database().execute(&format!("UPDATE outbox SET attempts = 1, next_attempt_at = {postponed} WHERE state = 'waiting'"));
+        shop.post(&format!("/v1/orders/{order_id}/cancel"), "c", &json!({})).await.expect(200);
+        assert_eq!((relay.step().await, relay.step().await), (1, 1));
+        assert_eq!(erp.refunds(), ["web/one 5"]);
+    }
+
     async fn a_cancel_lets_no_refund_overtake_its_order(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
