@@ -4,6 +4,8 @@
 //! Below it is what an ERP and a mail server have in common: the address that may be connected to, and the
 //! [`outcome`] of a message.
 
+use std::time::Duration;
+
 use diesel::prelude::*;
 
 use crate::connection::outcome::Outcome;
@@ -170,6 +172,12 @@ pub fn lock(
         )
     );
     Ok(found?.map(|(connection, now): (Connection, _)| (Connection { destination, ..connection }, now)))
+}
+
+/// When the database was restored from a backup, if that is less than `window` ago. The ERP may have orders that are new here.
+pub fn restored_within(db: &mut Db, tenant_id: &str, window: Duration) -> Result<Option<db::Instant>, Fault> {
+    let Some(at) = find(db, tenant_id, Destination::Erp)?.and_then(|erp| erp.restored_at) else { return Ok(None) };
+    Ok((db.now()? < at + window).then_some(at))
 }
 
 /// `false` if the kind of the tenant's ERP is `none`. Nobody can change that kind until the caller's transaction ends.

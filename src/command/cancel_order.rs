@@ -3,6 +3,7 @@
 
 use super::{Command, Method, Spec, Success, cause, lock_order};
 use crate::body::{Body, Text};
+use crate::connection;
 use crate::db::Fault;
 use crate::erp::Notice;
 use crate::idempotency::Tx;
@@ -99,6 +100,11 @@ impl Command for CancelOrder {
 /// Takes back all that the ERP was to be told of the order, provided that it surely does not have it.
 fn withdraw(tx: &mut Tx<'_>, order: &OrderRow) -> Result<bool, Fault> {
     let (tenant_id, retention) = (tx.call.tenant_id.as_str(), tx.call.retention);
+    // After a restore the ERP may have the order from before, under the shop's name of it.
+    let may_be_known = order.external_order_id.is_some() && order.status != Status::Rejected;
+    if may_be_known && connection::restored_within(tx.db, tenant_id, retention.replay_window)?.is_some() {
+        return Ok(false);
+    }
     let hand_over = outbox::withdraw_hand_over(tx.db, tenant_id, &order.order_id)?;
     if hand_over.is_none() && order.status != Status::Rejected {
         return Ok(false);

@@ -217,7 +217,7 @@ impl Snapshot {
     #[must_use]
     pub fn is_from_before(&self, delivery: &Delivery, before: Option<&Snapshot>, settings: &Settings) -> Option<bool> {
         let is_before = |moment: db::Instant| settings.is_before(moment);
-        let begun = instant(&self.body, "date_created_gmt").unwrap_or(delivery.modified_at);
+        let begun = self.begun_at(delivery);
         let was_open = before.is_some_and(|before| before.stage == Stage::Open);
         let paid_at = instant(&self.body, "date_paid_gmt");
         if !is_before(begun) {
@@ -229,6 +229,12 @@ impl Snapshot {
         } else {
             None
         }
+    }
+
+    /// When the checkout was opened.
+    #[must_use]
+    pub fn begun_at(&self, delivery: &Delivery) -> db::Instant {
+        instant(&self.body, "date_created_gmt").unwrap_or(delivery.modified_at)
     }
 
     /// Whether the money comes long after the purchase. A plugin's cash on delivery is known by this: it counts as paid when the order

@@ -3,6 +3,7 @@
 use super::{Reason, Task, asked};
 use crate::body::Body;
 use crate::command::create_order::CreateOrder;
+use crate::connection;
 use crate::db::Db;
 use crate::order::Order;
 use crate::order::rows::OrderRow;
@@ -13,6 +14,9 @@ use crate::shop::woocommerce::{self, Snapshot, Stage};
 
 /// What people are told of a purchase that the shop deleted before it was taken here.
 const DELETED_BEFORE: &str = "This was bought, and the shop deleted it before it was taken here. If it is to be delivered, restore it in the shop or make it anew there.";
+
+/// What people are told of an order that is over in the shop, and unknown here after a restore.
+const LOST_IN_A_RESTORE: &str = "The shop has cancelled or refunded this order, and the backup that was restored does not know it. If the ERP has it, cancel it or write the credit note there.";
 
 /// What is known of an order when a delivery about it comes.
 pub(super) struct Prior {
@@ -93,6 +97,9 @@ impl Task<'_> {
         if self.delivery.topic == delivery::TAKEN && matches!(snapshot.stage, Stage::Bought | Stage::Unknown) {
             return self.create(snapshot).await;
         }
+        if counts && matches!(snapshot.stage, Stage::Cancelled | Stage::Refunded) {
+            return self.lost_in_a_restore(snapshot, prior).await;
+        }
         let doubt = prior.doubt(snapshot);
         if !matches!(snapshot.stage, Stage::Bought | Stage::Unknown) || (doubt.is_none() && !counts) {
             return Ok(None);
@@ -111,6 +118,16 @@ impl Task<'_> {
             )));
         }
         self.create(snapshot).await
+    }
+
+    /// An order that is over was no purchase here, unless the backup lacks it. Then the ERP has it, and would deliver it.
+    async fn lost_in_a_restore(&self, snapshot: &Snapshot, prior: &Prior) -> Result<Reason, Problem> {
+        let (tenant_id, window) = (self.shop.tenant_id.clone(), self.inbox.keep_for);
+        let restored_at =
+            self.inbox.read(self.shop, move |db| connection::restored_within(db, &tenant_id, window)).await?;
+        let may_be_lost = restored_at.is_some_and(|at| snapshot.begun_at(self.delivery) < at)
+            && snapshot.is_from_before(self.delivery, prior.before.as_ref(), self.settings) != Some(true);
+        Ok(may_be_lost.then(|| LOST_IN_A_RESTORE.to_owned()))
     }
 
     async fn create(&self, snapshot: &Snapshot) -> Result<Reason, Problem> {

@@ -156,6 +156,21 @@ on_both_databases! {
         assert_eq!(confirmed, [json!({"status": "confirmed"})]);
     }
 
+    async fn after_a_restore_the_erp_hears_of_the_cancel_of_an_order_that_is_new_here(world: World) {
+        let (erp, home) = (FakeErp::start(), TempDir::new().expect("a directory"));
+        let shop = shop_with(&world, &erp, "lookup");
+        let restored = copy_and_restore(world.database().url(), home.path());
+        create(&shop, "1").await;
+        HandRelay::new(&world, &[]).drain(&world).await;
+        let service = process::Process::serve(restored.url(), &[]);
+        let (shop, relay) = (shop.at(service.address()), HandRelay::on(&restored, &[]));
+        let (order_id, _) = create(&shop, "1").await;
+        shop.post(&format!("/v1/orders/{order_id}/cancel"), "c", &json!({})).await.expect(200);
+        assert_eq!((relay.step().await, relay.step().await), (1, 1));
+        assert_eq!(restored.count("outbox WHERE kind = 'order.cancelled' AND state = 'delivered'"), 1);
+        assert_eq!((restored.count("orders WHERE status = 'cancelled'"), erp.requests("POST").len()), (1, 2));
+    }
+
     async fn what_nobody_can_look_for_waits_for_a_person_after_a_restore(world: World) {
         let (erp, home) = (FakeErp::start(), TempDir::new().expect("a directory"));
         let shop = shop_with(&world, &erp, "hold");

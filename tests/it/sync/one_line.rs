@@ -35,6 +35,20 @@ on_both_databases! {
         assert!(page.to_string().contains("more than 2000 entries") && page.to_string().len() < 4_000);
     }
 
+    async fn an_order_that_is_over_and_that_a_backup_may_lack_is_a_line(world: World) {
+        let (shop, erp) = (Woo::connect(&world, &[]).await, FakeErp::start());
+        connect(&world, TENANT, &erp, "lookup");
+        let over = |id: u8, status: &str, begun: &str| order("23a", json!({"id": id, "status": status, "date_created_gmt": begun}));
+        let begun = Capture::read("23a").json()["date_created_gmt"].as_str().expect("a date").to_owned();
+        send(&world, &shop, &over(1, "cancelled", &begun)).await;
+        world.database().execute(&format!("UPDATE connections SET restored_at = {}", crate::retention::clock_plus(world.database(), 0)));
+        for order in [over(2, "cancelled", &begun), over(3, "refunded", &begun), over(4, "cancelled", "2099-01-01T00:00:00")] {
+            send(&world, &shop, &order).await;
+        }
+        let lines = world.rows("SELECT external_order_id AS id FROM deliveries WHERE state = 'stuck' AND reason LIKE '%backup%' ORDER BY 1");
+        assert_eq!((lines, world.count("orders")), (vec![json!({"id": "2"}), json!({"id": "3"})], 0));
+    }
+
     async fn a_cancel_counts_though_our_clock_is_behind(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         send(&world, &shop, &order("23a", json!({"date_modified_gmt": "2099-01-01T00:00:00"}))).await;
