@@ -231,6 +231,12 @@ impl Snapshot {
         }
     }
 
+    /// Whether these are two orders under one id. The shop draws `order_key` once for each order.
+    #[must_use]
+    pub fn is_another_order_than(&self, other: &Snapshot) -> bool {
+        text(&self.body, "order_key").zip(text(&other.body, "order_key")).is_some_and(|(one, other)| one != other)
+    }
+
     /// When the checkout was opened.
     #[must_use]
     pub fn begun_at(&self, delivery: &Delivery) -> db::Instant {

@@ -18,12 +18,15 @@ const DELETED_BEFORE: &str = "This was bought, and the shop deleted it before it
 /// What people are told of an order that is over in the shop, and unknown here after a restore.
 const LOST_IN_A_RESTORE: &str = "The shop has cancelled or refunded this order, and the backup that was restored does not know it. If the ERP has it, cancel it or write the credit note there.";
 
+/// What people are told when a shop that was restored from its backup gives an id again.
+const ID_GIVEN_AGAIN: &str = "The shop has given the id of an order that is here to another order. Was the shop restored from a backup? Nothing about this id goes to the ERP any more: if the new order is to be delivered, make it anew in the shop.";
+
 /// What is known of an order when a delivery about it comes.
 pub(super) struct Prior {
     /// What the newest other delivery about it says.
     pub(super) before: Option<Snapshot>,
-    /// Whether that left to people that a purchase was deleted before it was taken.
-    is_deleted_before: bool,
+    /// What that left to people.
+    left: Reason,
     /// Whether that is newer than this one.
     pub(super) is_outdated: bool,
     /// Whether it is of the same second, so that nobody can tell which was first.
@@ -35,6 +38,13 @@ pub(super) struct Prior {
 }
 
 impl Prior {
+    /// That the delivery is not about the order that is here: its cancel or its refund would hit another customer.
+    pub(super) fn mix_up(&self, snapshot: &Snapshot) -> Reason {
+        let is_another = self.last_done.as_ref().is_some_and(|known| snapshot.is_another_order_than(known));
+        (self.order.is_some() && (is_another || self.left.as_deref() == Some(ID_GIVEN_AGAIN)))
+            .then(|| ID_GIVEN_AGAIN.to_owned())
+    }
+
     /// Why nobody can say whether a purchase that is not known here is still to be delivered.
     fn doubt(&self, snapshot: &Snapshot) -> Reason {
         match (snapshot.stage, self.before.as_ref()?.stage) {
@@ -57,18 +67,11 @@ impl Task<'_> {
         };
         let (before, last_done, order) = self.inbox.read(self.shop, read).await?;
         let is_outdated = before.as_ref().is_some_and(|before| woocommerce::outdates(before, self.delivery));
-        let is_deleted_before = before.as_ref().is_some_and(|before| before.reason.as_deref() == Some(DELETED_BEFORE));
+        let left = before.as_ref().and_then(|before| before.reason.clone());
         let is_as_old = before.as_ref().is_some_and(|before| before.modified_at == self.delivery.modified_at);
         // What was erased, or was no order, says nothing.
         let snapshot = |delivery: Option<Delivery>| Snapshot::read(&delivery?, self.settings).ok()?;
-        Ok(Prior {
-            before: snapshot(before),
-            is_deleted_before,
-            is_outdated,
-            is_as_old,
-            last_done: snapshot(last_done),
-            order,
-        })
+        Ok(Prior { before: snapshot(before), left, is_outdated, is_as_old, last_done: snapshot(last_done), order })
     }
 
     /// Whether it was bought before the day from which on orders are taken.
@@ -91,7 +94,7 @@ impl Task<'_> {
 
     /// Makes an order of a purchase that is not known here.
     pub(super) async fn begin(&self, snapshot: &Snapshot, prior: &Prior, counts: bool) -> Result<Reason, Problem> {
-        if snapshot.stage == Stage::Deleted && prior.is_deleted_before {
+        if snapshot.stage == Stage::Deleted && prior.left.as_deref() == Some(DELETED_BEFORE) {
             return Ok(Some(DELETED_BEFORE.to_owned()));
         }
         if self.delivery.topic == delivery::TAKEN && matches!(snapshot.stage, Stage::Bought | Stage::Unknown) {

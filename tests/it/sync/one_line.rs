@@ -49,6 +49,20 @@ on_both_databases! {
         assert_eq!((lines, world.count("orders")), (vec![json!({"id": "2"}), json!({"id": "3"})], 0));
     }
 
+    async fn a_restored_shop_that_gives_an_id_again_cancels_no_order_of_another_customer(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        send(&world, &shop, &order("23a", json!({}))).await;
+        let new = |status: &str, day: u8| {
+            order("23a", json!({"order_key": "wc_order_new", "status": status, "date_modified_gmt": format!("2099-01-0{day}T00:00:00")}))
+        };
+        send(&world, &shop, &new("pending", 1)).await;
+        assert!(reasons(&world).concat().contains("to another order"), "{:?}", reasons(&world));
+        // A person has seen it.
+        world.database().execute("UPDATE deliveries SET state = 'done'");
+        send(&world, &shop, &new("cancelled", 2)).await;
+        assert_eq!(world.rows("SELECT status FROM orders"), [json!({"status": "accepted"})]);
+    }
+
     async fn a_cancel_counts_though_our_clock_is_behind(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         send(&world, &shop, &order("23a", json!({"date_modified_gmt": "2099-01-01T00:00:00"}))).await;
