@@ -46,7 +46,8 @@ impl Command for CancelOrder {
             once; the operation that created it ends as `failed` with `OrderWithdrawn` if it was still on its way. An order \
             that the ERP refused, or of which no ERP hears, is `cancelled` at once, too. Later \
             the order becomes `cancelling` and the ERP is asked: it may agree, or say that it is too late. What the order \
-            had reserved is free again at once.",
+            had reserved is free again at once. \
+            For a replay window after the service was restored from a backup, the ERP is asked also about an order that it seems not to have yet.",
         examples: &[("reason", r#"{"reason":"The customer changed their mind."}"#), ("empty", "{}")],
         successes: &[Success {
             status: 200,

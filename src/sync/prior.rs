@@ -123,7 +123,7 @@ impl Task<'_> {
         self.create(snapshot).await
     }
 
-    /// An order that is over was no purchase here, unless the backup lacks it. Then the ERP has it, and would deliver it.
+    /// An order that is over was no purchase here, unless the backup lacks it. Then the ERP may have it, and would deliver it.
     async fn lost_in_a_restore(&self, snapshot: &Snapshot, prior: &Prior) -> Result<Reason, Problem> {
         let (tenant_id, window) = (self.shop.tenant_id.clone(), self.inbox.keep_for);
         let restored_at =
