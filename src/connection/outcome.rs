@@ -50,9 +50,12 @@ pub enum Failure {
     /// The ERP has something else under our name, or the stored message cannot be read. A person has to look.
     #[error("{0}")]
     Conflict(String),
-    /// The connection itself is wrong: key, host name, certificate, address. Surely nothing was done.
+    /// The connection itself is wrong: key, permission, address. Surely nothing was done.
     #[error("{0}")]
     Misconfigured(String),
+    /// The host name leads nowhere, or the certificate is not accepted. That is wrong, too, but nobody got a request: a try does no harm.
+    #[error("{0}")]
+    Unreachable(String),
     /// Surely not arrived.
     #[error("{0}")]
     NotDelivered(String),
@@ -87,7 +90,7 @@ text_enum! {
         NotDelivered = "not_delivered",
         /// [`Failure::Unavailable`].
         Unavailable = "unavailable",
-        /// [`Failure::Misconfigured`].
+        /// [`Failure::Misconfigured`] and [`Failure::Unreachable`].
         Misconfigured = "misconfigured",
         /// [`Failure::Unknown`].
         Unknown = "unknown",
@@ -103,7 +106,7 @@ impl Outcome {
             Ok(_) => Outcome::Delivered,
             Err(Failure::Refused(_)) => Outcome::Refused,
             Err(Failure::Conflict(_)) => Outcome::Conflict,
-            Err(Failure::Misconfigured(_)) => Outcome::Misconfigured,
+            Err(Failure::Misconfigured(_) | Failure::Unreachable(_)) => Outcome::Misconfigured,
             Err(Failure::NotDelivered(_) | Failure::NoDestination) => Outcome::NotDelivered,
             Err(Failure::Unavailable { .. }) => Outcome::Unavailable,
             Err(Failure::Unknown(_)) => Outcome::Unknown,

@@ -187,12 +187,12 @@ impl Client {
 /// What an error says about the request: surely not sent, or perhaps done.
 fn failure_of(error: &reqwest::Error) -> Failure {
     if let Some(address) = cause::<AddressError>(error) {
-        return Failure::Misconfigured(address.to_string());
+        return Failure::Unreachable(address.to_string());
     }
     if error.is_connect() {
         // A handshake that is only cut off has no such cause: that may pass by itself.
         if let Some(reason) = cause::<rustls::Error>(error) {
-            return Failure::Misconfigured(format!("the certificate or the TLS of the ERP is not accepted: {reason}"));
+            return Failure::Unreachable(format!("the certificate or the TLS of the ERP is not accepted: {reason}"));
         }
         return Failure::NotDelivered("no connection to the ERP could be made".to_owned());
     }
@@ -348,14 +348,10 @@ mod tests {
         }
         // The name passes the first check and is refused when it is resolved, before a connection is made.
         let url = client.check("https://localhost/x").expect("a name is checked later");
-        let Err(Failure::Misconfigured(text)) = client.send(client.get(url)).await else {
-            panic!("it was connected to")
-        };
+        let Err(Failure::Unreachable(text)) = client.send(client.get(url)).await else { panic!("it was connected to") };
         assert!(text.contains("'localhost' is in a private network"), "{text}");
         let url = client.check("https://no-such-host.invalid/").expect("a name is checked later");
-        let Err(Failure::Misconfigured(text)) = client.send(client.get(url)).await else {
-            panic!("it was connected to")
-        };
+        let Err(Failure::Unreachable(text)) = client.send(client.get(url)).await else { panic!("it was connected to") };
         assert!(text.contains("cannot be resolved"), "{text}");
     }
 }

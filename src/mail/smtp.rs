@@ -239,11 +239,11 @@ impl Smtp {
     async fn resolve(&self) -> Result<Vec<SocketAddr>, Failure> {
         let addresses = address::resolve(&self.host, self.port).await;
         if addresses.is_empty() {
-            return Err(Failure::Misconfigured(format!("the host name '{}' cannot be resolved", self.host)));
+            return Err(Failure::Unreachable(format!("the host name '{}' cannot be resolved", self.host)));
         }
         // One bad address condemns the name: which of several is connected to is not for us to say.
         if !self.allow_private && addresses.iter().any(|address| !is_public(address.ip())) {
-            return Err(Failure::Misconfigured(address::in_a_private_network(&self.host)));
+            return Err(Failure::Unreachable(address::in_a_private_network(&self.host)));
         }
         Ok(addresses)
     }
@@ -319,7 +319,7 @@ fn is_invalid(error: &io::Error) -> bool {
 }
 
 fn not_accepted() -> Failure {
-    Failure::Misconfigured("the certificate or the TLS of the mail server is not accepted".to_owned())
+    Failure::Unreachable("the certificate or the TLS of the mail server is not accepted".to_owned())
 }
 
 fn login(user: Option<&str>, secret_name: Option<&str>, secrets: &Secrets) -> Result<Option<Credentials>, Failure> {

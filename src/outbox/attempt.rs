@@ -69,15 +69,24 @@ pub(super) fn end(
     Ok(())
 }
 
-/// How many attempts of a message have ended so.
-pub(super) fn count(db: &mut Db, (tenant_id, message_id): (&str, &str), outcome: Outcome) -> Result<u32, Fault> {
-    let count: i64 = on_db!(db, conn => attempts::table
+/// How many of the last attempts of a message were `misconfigured` in the way of `detail`. Its first words tell a refused key from a
+/// wrong name or certificate, whose quick tries must not make a pause long.
+pub(super) fn misconfigured_like(
+    db: &mut Db,
+    (tenant_id, message_id): (&str, &str),
+    detail: &str,
+) -> Result<u32, Fault> {
+    let details: Vec<Option<String>> = on_db!(db, conn => attempts::table
         .filter(attempts::tenant_id.eq(tenant_id))
         .filter(attempts::message_id.eq(message_id))
-        .filter(attempts::outcome.eq(outcome))
-        .count()
-        .get_result(conn))?;
-    Ok(u32::try_from(count).unwrap_or_default())
+        .filter(attempts::outcome.eq(Outcome::Misconfigured))
+        .order(attempts::number.desc())
+        // More doublings reach any cap.
+        .limit(32)
+        .select(attempts::detail)
+        .load(conn))?;
+    let is_alike = |earlier: &&String| earlier.split(' ').take(2).eq(detail.split(' ').take(2));
+    Ok(u32::try_from(details.iter().flatten().take_while(is_alike).count()).unwrap_or_default())
 }
 
 /// The newest attempts of each of these messages, oldest first: 100 of one, and 500 of all together. A misconfigured connection is tried

@@ -20,6 +20,9 @@ const OPENS_AFTER: i32 = 5;
 /// After tries that do no harm, the pause is at most that of this count: eight times `ORDERS_RETRY_BASE`.
 const SHORT_PAUSE: i32 = OPENS_AFTER + 3;
 
+/// Tries that do harm count from here, above all others. So their pauses begin at `ORDERS_RETRY_BASE`, also after a long outage.
+const FIRST_HARMFUL: i32 = SHORT_PAUSE + 2;
+
 /// How a breaker stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Breaker {
@@ -88,8 +91,9 @@ struct Attempt<'a> {
 /// Counts an attempt.
 fn count(attempt: Attempt<'_>, before: Count, retry: &RetryPolicy, random: u64, now: db::Instant) -> Count {
     let Attempt { answer, again, is_probe, needs_a_person } = attempt;
-    let does_harm = needs_a_person || Outcome::of(answer) == Outcome::Misconfigured;
+    let does_harm = needs_a_person || matches!(answer, Err(Failure::Misconfigured(_)));
     let next = before.failures.saturating_add(1);
+    let next_harmless = if next < FIRST_HARMFUL { next } else { SHORT_PAUSE - 1 };
     let was_open = before.failures >= OPENS_AFTER;
     // A closed breaker pauses only because the ERP asked for it. What comes of earlier requests does not end that.
     let asked_for = before.paused_until.filter(|until| !was_open && *until > now);
@@ -102,16 +106,17 @@ fn count(attempt: Attempt<'_>, before: Count, retry: &RetryPolicy, random: u64, 
         _ if was_open && !is_probe => {
             return Count { paused_until: before.paused_until.max(wished.map(|pause| now + pause)), ..before };
         }
-        Outcome::Misconfigured => next.max(OPENS_AFTER),
+        Outcome::Misconfigured if does_harm => next.max(FIRST_HARMFUL),
+        Outcome::Misconfigured => next_harmless.max(OPENS_AFTER),
         // Repeated unknown outcomes point to the message, not to the connection.
         Outcome::Unknown if again && !is_probe => before.failures,
         // An ERP that says when to come back is not dead.
         _ if wished.is_some() => next.min(before.failures.max(OPENS_AFTER - 1)),
-        _ if does_harm || next <= SHORT_PAUSE + 1 => next,
-        Outcome::Unknown | Outcome::NotDelivered | Outcome::Unavailable => SHORT_PAUSE - 1,
+        _ if does_harm && next >= OPENS_AFTER => next.max(FIRST_HARMFUL),
+        Outcome::Unknown | Outcome::NotDelivered | Outcome::Unavailable => next_harmless,
     };
-    let counted = if does_harm { failures } else { failures.min(SHORT_PAUSE) };
-    let pauses = u32::try_from(counted - OPENS_AFTER + 1).unwrap_or_default();
+    let doublings = if does_harm { failures - FIRST_HARMFUL } else { failures.min(SHORT_PAUSE) - OPENS_AFTER };
+    let pauses = u32::try_from(doublings + 1).unwrap_or_default();
     let grown = (pauses > 0).then(|| probe_after(retry, pauses, random));
     let pause = wished.max(grown).map(|pause| now + pause);
     Count { failures, paused_until: pause.max(asked_for) }
@@ -258,18 +263,17 @@ mod tests {
 
     #[test]
     fn tries_that_do_no_harm_keep_the_pause_short_and_take_turns() {
-        let answers =
-            [unavailable(None), Err(Failure::Unknown(String::new())), Err(Failure::NotDelivered(String::new()))];
-        for answer in answers {
+        let failures = [Failure::Unknown, Failure::NotDelivered, Failure::Unreachable];
+        for answer in failures.map(|failure| Err(failure(String::new()))).into_iter().chain([unavailable(None)]) {
             let (mut breaker, mut turns) = (after(0), Vec::new());
             for _ in 0..100 {
                 breaker = first(&answer, breaker, 8_000);
                 assert!(breaker.paused_until <= Some(after_noon(8_000)), "{answer:?}");
                 turns.push(Probe::after(breaker.failures));
             }
-            assert_eq!(turns[97..], [Probe::Oldest, Probe::Newest, Probe::Repeat]);
-            let wrong = first(&Err(Failure::Misconfigured(String::new())), breaker, 0);
-            assert_eq!(wrong.paused_until, Some(after_noon(4_000)), "a long pause has to grow first");
+            assert!([Probe::Oldest, Probe::Newest, Probe::Repeat].iter().all(|turn| turns[97..].contains(turn)));
+            let wrong = first(&Err(Failure::Misconfigured(String::new())), breaker, 1_000);
+            assert_eq!(wrong.paused_until, Some(after_noon(1_000)), "a long pause has to grow first");
         }
     }
 
@@ -283,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_key_or_name_opens_it_at_once_and_the_pauses_grow_from_seconds() {
+    fn a_wrong_key_opens_it_at_once_and_the_pauses_grow_from_seconds() {
         let wrong: Answer = Err(Failure::Misconfigured(String::new()));
         let mut breaker = after(0);
         for most in [1_000, 2_000, 4_000, 8_000, 16_000, 32_000, 64_000, 128_000, 256_000, 512_000, 900_000, 900_000] {
@@ -292,6 +296,8 @@ mod tests {
             assert_eq!(first(&wrong, breaker, 0).paused_until, Some(after_noon(most / 2)), "the shortest");
             breaker = Count { paused_until: None, ..open };
         }
+        let wrong_name = Err(Failure::Unreachable(String::new()));
+        assert_eq!(first(&wrong_name, after(0), 1_000).paused_until, Some(after_noon(1_000)), "so does a wrong name");
         // Sixteen that were under way when it opened are one failure, and not sixteen.
         let open = first(&wrong, after(0), 800);
         for _ in 0..15 {

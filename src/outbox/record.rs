@@ -90,9 +90,9 @@ fn record<'a>(
     let orders = rows::lock_all(db, tenant_id, &order_ids)?;
     let mut plans = Vec::new();
     for FinishedAttempt { leased, report } in &ended {
-        let misconfigured = match report.answer {
-            Err(Failure::Misconfigured(_)) => {
-                attempt::count(db, (tenant_id, &leased.message_id), Outcome::Misconfigured)?
+        let misconfigured = match &report.answer {
+            Err(Failure::Misconfigured(detail)) => {
+                attempt::misconfigured_like(db, (tenant_id, &leased.message_id), detail)?
             }
             _ => 0,
         };
@@ -160,7 +160,11 @@ impl MessageChange {
 fn surely_did_not_arrive(answer: &Result<Receipt, Failure>) -> bool {
     match answer {
         Err(
-            Failure::NotDelivered(_) | Failure::Unavailable { .. } | Failure::Misconfigured(_) | Failure::NoDestination,
+            Failure::NotDelivered(_)
+            | Failure::Unavailable { .. }
+            | Failure::Misconfigured(_)
+            | Failure::Unreachable(_)
+            | Failure::NoDestination,
         ) => true,
         Ok(_) | Err(Failure::Refused(_) | Failure::Conflict(_) | Failure::Unknown(_)) => false,
     }

@@ -139,6 +139,7 @@ fn of_the_shop(mut failure: Failure) -> Failure {
         Failure::Refused(detail)
         | Failure::Conflict(detail)
         | Failure::Misconfigured(detail)
+        | Failure::Unreachable(detail)
         | Failure::NotDelivered(detail)
         | Failure::Unavailable { detail, .. }
         | Failure::Unknown(detail) => *detail = detail.replace("the ERP", "the shop"),

@@ -105,6 +105,7 @@ async fn each_answer_of_a_webhook_means_one_thing() {
             Err(Failure::Refused(_)) => "refused",
             Err(Failure::Conflict(_)) => "conflict",
             Err(Failure::Misconfigured(_)) => "misconfigured",
+            Err(Failure::Unreachable(_)) => "unreachable",
             Err(Failure::NotDelivered(_)) => "not delivered",
             Err(Failure::Unavailable { .. }) => "unavailable",
             Err(Failure::Unknown(_)) => "unknown",

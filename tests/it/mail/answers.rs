@@ -144,7 +144,7 @@ async fn a_connection_goes_only_where_it_may_and_encrypted_where_it_has_to_be() 
     // A server that speaks no TLS, where TLS is wanted from the first byte.
     let wrapped = mailer(&plain.replace("smtp:", "smtps:"), true).expect("it is well configured");
     let refused = send(&wrapped, LONG).await;
-    assert!(matches!(&refused, Err(Failure::Misconfigured(said)) if said.contains("TLS")), "{refused:?}");
+    assert!(matches!(&refused, Err(Failure::Unreachable(said)) if said.contains("TLS")), "{refused:?}");
     let before = server.conversations();
     for (url, words) in [
         (plain.as_str(), "in a private network"),
@@ -157,7 +157,10 @@ async fn a_connection_goes_only_where_it_may_and_encrypted_where_it_has_to_be() 
             Ok(mailer) => send(&mailer, LONG).await,
             Err(failure) => Err(failure),
         };
-        assert!(matches!(&refused, Err(Failure::Misconfigured(said)) if said.contains(words)), "{url}: {refused:?}");
+        assert!(
+            matches!(&refused, Err(Failure::Misconfigured(said) | Failure::Unreachable(said)) if said.contains(words)),
+            "{url}: {refused:?}"
+        );
     }
     assert_eq!(server.conversations(), before, "nothing was connected to");
     for url in [
