@@ -19,7 +19,7 @@ use super::{Db, OpenError, Postgres, citus, copy, hosts, timeline};
 use crate::config::DatabaseUrl;
 
 /// How libpq finds the server that writes, and finds out that one is gone which says nothing more: in ten seconds, instead of the
-/// system's hours. By the name of the application, `stall` finds our sessions.
+/// system's hours.
 const FAILOVER: [(&str, &str); 7] = [
     ("connect_timeout", "5"),
     ("keepalives_idle", "5"),
@@ -179,6 +179,17 @@ fn connect_to_postgres(url: &str) -> Result<Db, ConnectionError> {
 /// The URL with the parameters of [`FAILOVER`] that it does not set itself.
 fn with_failover(url: &str) -> String {
     FAILOVER.iter().filter(|(name, _)| !url.contains(&format!("{name}="))).fold(url.to_owned(), with_parameter)
+}
+
+/// The URL with a name for its sessions that no others have, unless it names them itself. By that name `stall` finds them.
+pub(super) fn with_own_name(url: &DatabaseUrl) -> DatabaseUrl {
+    match url {
+        DatabaseUrl::Postgres(url) if !url.contains("application_name=") => {
+            let name = format!("order-service-{:08x}", uuid::Uuid::new_v4().as_fields().0);
+            DatabaseUrl::Postgres(with_parameter(url.clone(), &("application_name", &name)))
+        }
+        _ => url.clone(),
+    }
 }
 
 /// The URL with the settings of [`SESSION`]. Those of the URL itself come later, and win.

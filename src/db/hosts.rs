@@ -15,7 +15,7 @@ const HEAD_START: Duration = Duration::from_secs(1);
 /// How long the hosts that have not answered are waited for, once all were tried.
 const LAST_WAIT: Duration = Duration::from_secs(5);
 
-/// The URL that worked last. It goes first, so that a host that hangs does not slow each new connection down.
+/// The URL that worked last, without its parameters. It goes first, so that a host that hangs does not slow each new connection down.
 static WORKED: Mutex<String> = Mutex::new(String::new());
 
 /// The first connection that `connect` makes to a host of `url`.
@@ -25,7 +25,7 @@ pub(super) fn connect<T: Send + 'static>(url: &str, connect: fn(&str) -> Connect
         return connect(url);
     }
     let worked = lock(&WORKED).clone();
-    hosts.sort_by_key(|host| *host != worked);
+    hosts.sort_by_key(|host| without_parameters(host) != worked);
     let (tell, told) = mpsc::channel();
     let (mut silent, mut refusals) = (hosts.len(), Vec::new());
     let mut hosts = hosts.into_iter();
@@ -36,7 +36,7 @@ pub(super) fn connect<T: Send + 'static>(url: &str, connect: fn(&str) -> Connect
         });
         match told.recv_timeout(if begun.is_some() { HEAD_START } else { LAST_WAIT }) {
             Ok((Ok(made), host)) => {
-                *lock(&WORKED) = host;
+                without_parameters(&host).clone_into(&mut lock(&WORKED));
                 return Ok(made);
             }
             Ok((Err(refusal), _)) => refusals.push(refusal.to_string()),
@@ -47,6 +47,10 @@ pub(super) fn connect<T: Send + 'static>(url: &str, connect: fn(&str) -> Connect
     }
     refusals.extend((silent > 0).then(|| format!("no answer from {silent} of the hosts")));
     Err(ConnectionError::BadConnection(refusals.join("; ")))
+}
+
+fn without_parameters(url: &str) -> &str {
+    url.rsplit_once('?').map_or(url, |(before, _)| before)
 }
 
 /// A URL for each host of `postgres://user@one,two/database`.

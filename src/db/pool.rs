@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use tokio::runtime::{self, Runtime};
 use tokio::sync::oneshot;
 
+use super::connect::with_own_name;
 use super::pooled::{Log, Manager};
 use super::queue::{Lane, Queue, Ticket};
 use super::stall::Stall;
@@ -60,7 +61,7 @@ type Job = Box<dyn FnOnce() + Send>;
 
 impl Generation {
     fn new(url: &DatabaseUrl, size: u32, before: Option<&Generation>) -> Arc<Generation> {
-        let is_left = Arc::default();
+        let (url, is_left) = (with_own_name(url), Arc::default());
         let connections = r2d2::Pool::builder()
             .max_size(size)
             .min_idle(Some(1))
@@ -77,7 +78,7 @@ impl Generation {
             queue,
             left_behind,
             renewed_at,
-            stall: Arc::default(),
+            stall: Stall::new(url),
             is_left,
         })
     }
@@ -133,7 +134,7 @@ impl Pool {
         let is_again = self.renews_once && current.left_behind.strong_count() > 0;
         let hung_after = if is_again { Duration::from_hours(1) } else { self.hung_after };
         let longest_run = lock(&current.queue).longest_run();
-        if longest_run > hung_after || current.stall.is_lost(longest_run, &self.url) {
+        if longest_run > hung_after || current.stall.is_lost(longest_run) {
             log::warn!("the database has not answered for {longest_run:.0?}; the pool makes new connections");
             current.is_left.store(true, Ordering::Relaxed);
             // Each idle connection now fails its test, and is closed.

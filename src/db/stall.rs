@@ -1,5 +1,5 @@
 //! Tells work that is slow from work that is lost. A server or a proxy that hangs keeps its connections open, so no time-out of TCP ends
-//! them. But a new connection can ask the server that works now whether it has any slow work of ours. If it has none, the wait is in vain.
+//! them. But a new connection can ask the server that works now whether it has any slow work of this pool. If it has none, the wait is in vain.
 
 use std::sync::{Arc, Mutex};
 use std::thread;
@@ -26,14 +26,17 @@ const ON_ITS_WAY: Duration = Duration::from_millis(500);
 /// The time between two questions. It doubles with each one that hangs: that may keep a place in a pooler for good.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Whether a transaction of this service is a second old and still moves. A server with `track_activities = off` may have one.
+/// Whether a transaction under our own name is a second old and still moves. A server with `track_activities = off` may have one.
 const HAS_SLOW_WORK: &str = "EXISTS (SELECT FROM pg_stat_activity WHERE pid <> pg_backend_pid() \
     AND (usename, datname, application_name) = (session_user, current_database(), current_setting('application_name')) \
     AND (state = 'disabled' OR xact_start < now() - interval '1 s' AND (state = 'active' OR state_change > now() - interval '2 s')))";
 
 /// Watches the oldest work on the connections of one pool.
-#[derive(Default)]
-pub(super) struct Stall(Mutex<Asked>);
+pub(super) struct Stall {
+    /// The URL of these connections. It names their sessions: slow work of another pool must not hide that ours is lost.
+    url: DatabaseUrl,
+    asked: Mutex<Asked>,
+}
 
 #[derive(Default)]
 struct Asked {
@@ -45,30 +48,34 @@ struct Asked {
 }
 
 impl Stall {
+    pub(super) fn new(url: DatabaseUrl) -> Arc<Stall> {
+        Arc::new(Stall { url, asked: Mutex::default() })
+    }
+
     /// Whether work that has run for `age` is lost. While that is not known, the server is asked from time to time.
-    pub(super) fn is_lost(self: &Arc<Stall>, age: Duration, url: &DatabaseUrl) -> bool {
-        if age < STALLED_AFTER || matches!(url, DatabaseUrl::Sqlite(_)) {
+    pub(super) fn is_lost(self: &Arc<Stall>, age: Duration) -> bool {
+        if age < STALLED_AFTER || matches!(self.url, DatabaseUrl::Sqlite(_)) {
             return false;
         }
-        let mut asked = lock(&self.0);
+        let mut asked = lock(&self.asked);
         if let Some(since) = asked.missed_at.map(|at| at.elapsed()).filter(|since| age > *since + LOST_AFTER) {
             return since > ON_ITS_WAY;
         }
         let pause = PAUSE * (1 << (Arc::strong_count(&asked.under_way) - 1).min(8));
         if asked.at.is_none_or(|at| at.elapsed() > pause) {
             asked.at = Some(Instant::now());
-            let (stall, url, question) = (Arc::clone(self), url.clone(), Arc::clone(&asked.under_way));
+            let (stall, question) = (Arc::clone(self), Arc::clone(&asked.under_way));
             // Where the system gives no thread, the next question tries again.
-            drop(thread::Builder::new().spawn(move || (stall.ask(&url), question)));
+            drop(thread::Builder::new().spawn(move || (stall.ask(), question)));
         }
         false
     }
 
-    fn ask(&self, url: &DatabaseUrl) -> Option<()> {
-        let mut db = Db::connect(url).ok()?;
+    fn ask(&self) -> Option<()> {
+        let mut db = Db::connect(&self.url).ok()?;
         let has_work: bool =
             on_db!(&mut db, conn => diesel::select(sql::<Bool>(HAS_SLOW_WORK)).get_result(conn)).ok()?;
-        lock(&self.0).missed_at = (!has_work).then(Instant::now);
+        lock(&self.asked).missed_at = (!has_work).then(Instant::now);
         Some(())
     }
 }

@@ -5,8 +5,10 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use diesel::connection::SimpleConnection;
 use futures_util::future::join_all;
-use order_service::db::{Db, migrate};
+use order_service::db::{Db, Pool, migrate};
+use order_service::on_db;
 
 use crate::harness::cluster::Cluster;
 use crate::harness::database::Database;
@@ -170,10 +172,19 @@ on_postgres! {
         })
         .await;
         world.database().execute("DROP TRIGGER slow ON orders");
+        // Slow work of another pool, as beside a frozen worker of Citus, must not hide that this one hangs.
+        let direct = config(world.database().url(), &[]).database;
+        let other = Pool::single(&direct, RECOVERY);
+        let sleep = |db: &mut Db| Ok(on_db!(db, conn => conn.batch_execute("SELECT pg_sleep(80)"))?);
+        let slow = actix_web::rt::spawn(async move { other.run(sleep).await });
+        let sleeper = "pg_stat_activity WHERE datname = current_database() AND wait_event = 'PgSleep'";
+        eventually(RECOVERY, "the other pool is at work", async || (world.count(sleeper) == 1).then_some(())).await;
         proxy.set(Mode::Hang);
         let taken = eventually(RECOVERY, "new connections work", async || is_taken("hung").await);
         tokio::time::timeout(RECOVERY, taken).await.expect("no request waits for the old connection");
         assert_eq!(Tally::of(world.database()), Tally::orders(2));
+        assert!(!slow.is_finished());
+        world.database().execute(&format!("SELECT pg_terminate_backend(pid) FROM {sleeper}"));
         drop(proxy);
         world.restart(&[]).await;
     }
