@@ -1,7 +1,7 @@
 //! To a shop of a tenant: what was shipped, and what people have cancelled in the ERP. A WooCommerce is told by its REST API. Any other
 //! shop gets the signed webhook that a home-made ERP gets, and is asked for a message by its `webhook-id`.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
@@ -25,6 +25,9 @@ const MAX_ANSWER: usize = 4 * 1024 * 1024;
 
 /// The most bytes of an order's fulfillments or trackings. A change copies one of them, which takes a hundred times its size.
 const MAX_PARCELS: usize = 256 * 1024;
+
+/// What WordPress asks for during every update, also one of three seconds. It says nothing about this one.
+const DURING_AN_UPDATE: Duration = Duration::from_mins(10);
 
 const TAKEN: Receipt = Receipt { erp_reference: None, before: false, detail: "the shop has taken it" };
 const TAKEN_BEFORE: Receipt = Receipt { erp_reference: None, before: true, detail: "the shop had it already" };
@@ -262,7 +265,9 @@ impl Woocommerce {
             }
             // A 4xx without a code of WordPress comes from a firewall or a gateway.
             (400..=499 | 503, _) => {
-                Err(Failure::Unavailable { detail: detail(), retry_after: retry_after(&answer.headers, now) })
+                let is_meant = |wish: &Duration| (answer.status, *wish) != (503, DURING_AN_UPDATE);
+                let retry_after = retry_after(&answer.headers, now).filter(is_meant);
+                Err(Failure::Unavailable { detail: detail(), retry_after })
             }
             _ => Err(Failure::Unknown(detail())),
         }

@@ -193,6 +193,16 @@ on_both_databases! {
         assert_eq!((&stuck[0]["kind"], sold.status().as_str()), (&json!("order.cancelled_at_erp"), "processing"));
     }
 
+    async fn an_update_of_wordpress_does_not_pause_the_shop_for_ten_minutes(world: World) {
+        let sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
+        sold.shop.script("GET notes", &[Say::Words("Maintenance")]);
+        sold.ship("OUT/1", json!({})).await;
+        sold.step().await;
+        assert_eq!((world.count("outbox WHERE last_outcome = 'unavailable'"), world.count("connections WHERE paused_until IS NOT NULL")), (1, 0));
+        sold.relay.drain(&world).await;
+        assert_eq!(sold.listed("notes", "note").len(), 1);
+    }
+
     async fn what_a_shop_refuses_waits_for_a_person_and_holds_up_what_follows(world: World) {
         let sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
         sold.shop.script("POST notes", &[Say::Error(404, "a gateway has no route"), Say::Refusal, Say::Refusal]);

@@ -66,7 +66,7 @@ impl Behaviour for Woocommerce {
     }
 
     fn refusal_in(_: &str, words: &str) -> String {
-        answer(503, "", &format!("<title>{words}</title>"))
+        answer(503, "retry-after: 600\r\n", &format!("<title>{words}</title>"))
     }
 
     fn nothing() -> String {
