@@ -123,10 +123,11 @@ impl ErpPoller {
 
     async fn follow_changes(&self, erp: &Connection, since: Instant, progress: &mut Progress) -> Result<(), String> {
         let gateway = self.gateways.open(erp).map_err(|failure| failure.to_string())?;
+        let mut has_warned = false;
         for _ in 0..MAX_PAGES {
             let page = gateway.changes(since, progress.after).await.map_err(|failure| failure.to_string())?;
             for sale in page.sales {
-                self.follow(erp, sale).await.map_err(|problem| problem.detail)?;
+                self.follow(erp, sale, &mut has_warned).await.map_err(|problem| problem.detail)?;
             }
             match page.next {
                 Some(next) if next > progress.after => (progress.after, progress.failures) = (next, 0),
@@ -137,8 +138,8 @@ impl ErpPoller {
         Err("its list of sales has no end".to_owned())
     }
 
-    /// Brings an order to where its sale is.
-    async fn follow(&self, erp: &Connection, sale: ChangedSale) -> Result<(), Problem> {
+    /// Brings an order to where its sale is. A poll warns of one empty parcel: an ERP must not fill the disk by the log.
+    async fn follow(&self, erp: &Connection, sale: ChangedSale, has_warned: &mut bool) -> Result<(), Problem> {
         let (tenant_id, reference, cancelled) = (erp.tenant_id.clone(), sale.reference.clone(), sale.cancelled);
         let read = move |db: &mut Db| {
             let Some(row) = rows::by_reference(db, &tenant_id, &reference)? else { return Ok(None) };
@@ -160,6 +161,14 @@ impl ErpPoller {
             }
             match known.iter().find(|known| known.external_shipment_id == number) {
                 Some(known) => self.track(erp, known, tracking).await?,
+                None if matches!(&contents, Contents::Lines(items) if items.is_empty()) => {
+                    if !std::mem::replace(has_warned, true) {
+                        let (tenant, order) = (&erp.tenant_id, &row.order_id);
+                        log::warn!(
+                            "tenant={tenant} order={order} shipment={number:?}: left out, like any other that holds no open line with a lineId"
+                        );
+                    }
+                }
                 None => self.ship(erp, &row.order_id, (number, tracking, contents)).await?,
             }
         }
@@ -182,13 +191,6 @@ impl ErpPoller {
     ) -> Result<(), Problem> {
         let items = match contents {
             Contents::Rest => Vec::new(),
-            Contents::Lines(items) if items.is_empty() => {
-                log::warn!(
-                    "tenant={} order={order_id} shipment={number:?}: left out, it holds no open line with a lineId",
-                    erp.tenant_id
-                );
-                return Ok(());
-            }
             Contents::Lines(items) => items,
         };
         let (name, order_id) = (format!("{order_id}:{number}"), order_id.to_owned());
