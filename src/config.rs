@@ -61,6 +61,8 @@ pub struct Config {
     pub body_timeout: Duration,
     /// `ORDERS_RATE_LIMIT`: requests a second that each client may make to this process; 0 is no limit.
     pub rate_limit: u32,
+    /// `ORDERS_DAILY_QUOTA`: mebibytes a day that each client, shop and ERP may write through this process; 0 is no limit.
+    pub daily_quota: u32,
     /// `ORDERS_CORS_ORIGINS`: the web pages that may call the API from a browser.
     pub cors_origins: CorsOrigins,
     /// `ORDERS_RELAY`: whether this process brings orders to the ERP while it serves.
@@ -119,6 +121,7 @@ impl Config {
             max_body: from.read("ORDERS_MAX_BODY", number(1024..=16 * 1024 * 1024))?,
             body_timeout: from.read("ORDERS_BODY_TIMEOUT", duration("100ms", "5m"))?,
             rate_limit: from.read("ORDERS_RATE_LIMIT", number(0..=100_000))?,
+            daily_quota: from.read("ORDERS_DAILY_QUOTA", number(0..=1_000_000))?,
             cors_origins: from.read("ORDERS_CORS_ORIGINS", allowing(ORIGINS, CorsOrigins::parse))?,
             relay: from.read("ORDERS_RELAY", switch())?,
             relay_interval: from.read("ORDERS_RELAY_INTERVAL", duration("10ms", "1m"))?,

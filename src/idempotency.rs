@@ -3,6 +3,7 @@
 //!
 //! Nothing here knows what a command does, or that its client speaks HTTP.
 
+use std::sync::atomic::AtomicUsize;
 use std::time::{Duration, Instant};
 
 use crate::db::{self, Db, Fault};
@@ -47,6 +48,8 @@ pub struct Call {
     pub permit: gate::Permit,
     /// How long answers and keys are remembered.
     pub retention: Retention,
+    /// The bytes of the messages that it has written, for the client's quota.
+    pub enqueued: AtomicUsize,
 }
 
 impl Call {

@@ -65,6 +65,8 @@ pub mod metrics;
 
 pub mod share;
 
+pub mod quota;
+
 pub mod bulkhead;
 
 pub mod problem;

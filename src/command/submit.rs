@@ -1,6 +1,7 @@
 //! The only entry for commands: an HTTP request and any other part of the program call [`Service::submit`].
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use tokio::sync::Semaphore;
@@ -16,6 +17,7 @@ use crate::idempotency::key::IdempotencyKey;
 use crate::idempotency::{Call, Retention, claim, difference};
 use crate::json::{self, Json};
 use crate::problem::{Code, Kept, Problem};
+use crate::quota::Quota;
 use crate::share::Shares;
 
 /// Carries commands out.
@@ -31,6 +33,8 @@ pub struct Service {
     parsed_bytes: Shares,
     /// The same for its large bodies.
     large_parsed_bytes: Shares,
+    /// What each client may still write.
+    pub(crate) quota: Arc<Quota>,
     pool_timeout: Duration,
     wait_limit: Duration,
     retention: Retention,
@@ -80,6 +84,7 @@ impl Service {
             parsers: Shares::new(config::cores() / 2),
             parsed_bytes: Shares::new(PARSED_BYTES),
             large_parsed_bytes: Shares::new(PARSED_BYTES),
+            quota: Arc::new(Quota::per_day(config.daily_quota)),
             pool_timeout: config.pool_timeout,
             wait_limit: config.wait_limit,
             retention: Retention { replay_window: config.replay_window, key_memory: config.key_memory },
@@ -90,7 +95,7 @@ impl Service {
     ///
     /// # Errors
     /// Problems that are never recorded: `Forbidden` if the database says that the API key of `who` lacks the command's
-    /// scope; a body that is not JSON; a missing precondition; a database that fails. A refusal by the rules is an
+    /// scope; a body that is not JSON; a missing precondition; a client over its quota; a database that fails. A refusal by the rules is an
     /// [`Answer`].
     pub async fn submit<C: Command + Clone>(
         &self,
@@ -141,9 +146,17 @@ impl Service {
             deadline: arrived + timeout.saturating_sub((timeout / 10).min(HEAD_START)),
             permit,
             retention: self.retention,
+            enqueued: 0.into(),
         };
+        let quota = Arc::clone(&self.quota);
         let work = move |db: &mut Db| {
+            // Only now: many commands of the client may have waited in the line.
+            let who = (call.tenant_id.as_str(), call.client_id.as_str());
+            quota.check(who).map_err(|problem| Fault::Denied(Box::new(problem)))?;
             let answer = run_until_answered(db, &call, &command)?;
+            if let Answer::First { recorded, .. } = &answer {
+                quota.charge(who, bytes + call.enqueued.load(Ordering::Relaxed) + recorded.body.len());
+            }
             if !matches!(answer, Answer::InProgress { .. }) {
                 call.permit.answered();
             }

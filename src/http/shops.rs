@@ -19,7 +19,7 @@ use crate::shop::{self, Shop, Way, woocommerce};
 /// Keeps what a shop sent.
 ///
 /// # Errors
-/// 404 for an unknown path, 401 `SignatureInvalid`, those of [`body::read_any`], and 503 where the secret or the database is
+/// 404 for an unknown path, 401 `SignatureInvalid`, those of [`body::read_any`], 429 over the quota, and 503 where the secret or the database is
 /// missing.
 pub async fn receive(
     request: HttpRequest,
@@ -67,10 +67,16 @@ pub async fn receive(
     }
     server::protect(&request, state.connections.try_take(&shop.tenant_id));
     // What is signed is kept, whatever it is. No text of a database holds U+0000.
-    let text = String::from_utf8_lossy(&body).replace('\0', "\u{fffd}");
+    let mut text = String::from_utf8_lossy(&body).replace('\0', "\u{fffd}");
+    if text.len() > state.config.max_body {
+        // That mark has three bytes, and would make orders of three times the largest size.
+        text = text.replace('\u{fffd}', "?");
+    }
+    state.service.quota.check((&shop.tenant_id, &shop.path))?;
+    state.service.quota.charge((&shop.tenant_id, &shop.path), text.len().max(1));
     let topic = shortened(header(&request, woocommerce::TOPIC).unwrap_or_default());
     let tenant_id = shop.tenant_id.clone();
-    let kept = state.service.write(&tenant_id, body.len(), move |db| {
+    let kept = state.service.write(&tenant_id, text.len(), move |db| {
         let mut delivery = Delivery::new(&shop, &topic, text, db.now()?);
         woocommerce::label(&mut delivery);
         delivery::keep(db, &delivery)?;

@@ -1,6 +1,7 @@
 //! A command enqueues its messages in the same transaction as its other rows: if the command rolls back, nothing is sent.
 
 use std::fmt::Write as _;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use diesel::dsl::{count_star, min, sql};
 use diesel::prelude::*;
@@ -33,13 +34,15 @@ pub struct Cause<'a> {
     pub now: db::Instant,
     /// `false` only after `erp set --kind none`: then no message is written for the ERP.
     pub has_erp: bool,
+    /// Counts the bytes of its messages.
+    pub enqueued: &'a AtomicUsize,
 }
 
 /// The cause of the messages that a command leaves.
 #[must_use]
 pub fn cause<'a>(tx: &Tx<'a>) -> Cause<'a> {
-    let Call { tenant_id, operation_id, trace_id, .. } = tx.call;
-    Cause { tenant_id, operation_id, trace_id, now: tx.now, has_erp: tx.has_erp }
+    let Call { tenant_id, operation_id, trace_id, enqueued, .. } = tx.call;
+    Cause { tenant_id, operation_id, trace_id, now: tx.now, has_erp: tx.has_erp, enqueued }
 }
 
 /// Enqueues a message for the ERP about an order, behind those that wait already. `content` are the members that it adds. `false`, and
@@ -214,6 +217,7 @@ fn append(
         unknown_since: None,
         trace_id: cause.trace_id.to_owned(),
     };
+    cause.enqueued.fetch_add(row.payload.len(), Ordering::Relaxed);
     db.insert(outbox::table, row)?;
     Ok(message_id)
 }
@@ -368,6 +372,7 @@ pub fn repeat(db: &mut Db, cause: Cause<'_>, message_id: &str) -> Result<(), Fau
         unknown_since: Some(cause.now),
         trace_id: cause.trace_id.to_owned(),
     };
+    cause.enqueued.fetch_add(row.payload.len(), Ordering::Relaxed);
     db.insert(outbox::table, row)
 }
 

@@ -9,6 +9,7 @@ use crate::db::{self, Fault};
 use crate::erp::Failure;
 use crate::erp::http::{Answer, Client};
 use crate::json::Json;
+use crate::quota::Quota;
 use crate::shop::woocommerce::api;
 use crate::shop::{self, Shop};
 
@@ -25,6 +26,8 @@ const MAX_PAGES: u32 = 100;
 pub(super) struct Asker {
     client: Client,
     secrets: Secrets,
+    /// The bytes that the API of a shop may answer in a day. What is new in them is kept.
+    quota: Quota,
 }
 
 /// Why a shop did not tell what it was asked for.
@@ -61,6 +64,9 @@ pub enum NoAnswer {
         quoted(_0)
     )]
     Unreadable(String),
+    /// Its answers have used up the quota.
+    #[error("the shop has answered more bytes in a day than ORDERS_DAILY_QUOTA allows; it is asked again by itself")]
+    OverQuota,
     /// The database failed.
     #[error("{0}")]
     Fault(#[from] Fault),
@@ -97,7 +103,7 @@ impl NoAnswer {
 impl Asker {
     pub(super) fn new(config: &Config) -> Asker {
         let client = Client::new(config.erp_timeout, config.erp_allow_private);
-        Asker { client, secrets: config.secrets.clone() }
+        Asker { client, secrets: config.secrets.clone(), quota: Quota::per_day(config.daily_quota) }
     }
 
     /// What the shop answers to a question.
@@ -107,7 +113,9 @@ impl Asker {
 
     async fn ask_up_to(&self, shop: &Shop, question: &str, bytes: usize) -> Result<String, NoAnswer> {
         let (url, user, password) = self.way(shop, question)?;
+        self.quota.check((&shop.tenant_id, &shop.path)).map_err(|_| NoAnswer::OverQuota)?;
         let answer = self.client.send_with_consumer_key(("GET", url.clone(), None), (user, password), bytes).await?;
+        self.quota.charge((&shop.tenant_id, &shop.path), answer.body.len());
         read(&url, answer)
     }
 

@@ -49,6 +49,28 @@ on_both_databases! {
         assert_eq!(Tally::of(world.database()), Tally::orders(2));
     }
 
+    async fn a_client_that_has_used_its_quota_leaves_nothing_more_and_stops_no_other(world: World) {
+        world.restart(&[("ORDERS_DAILY_QUOTA", "1")]).await;
+        let (greedy, other) = (world.caller(TENANT, "greedy", &["orders:write", "messages:write"]), world.shop());
+        let mut large = smallest();
+        large["customer"] = serde_json::json!({"email": "eva@example.com"});
+        large["items"] = vec![serde_json::json!({"sku": "A", "name": "x".repeat(250), "qty": 1}); 1000].into();
+        let first = greedy.post("/v1/orders", "one", &large).await.expect(201);
+        for _ in 0..5 {
+            assert_eq!(greedy.post("/v1/orders", "one", &large).await.body, first.body, "a replay costs nothing");
+        }
+        // A few bytes ask for a mail that names every line.
+        let mail = serde_json::json!({"orderId": first.json()["orderId"], "template": "order-confirmation"});
+        for key in ["1", "2"] {
+            greedy.post("/v1/messages", key, &mail).await.expect(201);
+        }
+        let before = world.database().everything();
+        let refused = greedy.post("/v1/messages", "3", &mail).await.expect(429);
+        assert_eq!((refused.error().as_str(), world.database().everything()), ("RateLimited", before));
+        assert!(refused.header("retry-after").is_some() && refused.text().contains("ORDERS_DAILY_QUOTA"));
+        other.post("/v1/orders", "one", &smallest()).await.expect(201);
+    }
+
     async fn a_revoked_key_uses_up_nothing_that_its_client_has(world: World) {
         world.restart(&[("ORDERS_RATE_LIMIT", "5")]).await;
         let (stolen, new) = (world.shop(), world.shop());

@@ -4,6 +4,7 @@ use order_service::shop;
 use serde_json::json;
 
 use crate::harness::database::Dialect;
+use crate::harness::http::send;
 use crate::harness::process;
 use crate::harness::woocommerce::{CHANNEL, Capture, SECRET, Woo};
 use crate::harness::world::{TENANT, World, on_both_databases};
@@ -23,6 +24,17 @@ on_both_databases! {
         })]);
         let newness = world.rows("SELECT 1 AS found FROM deliveries WHERE modified_at = '2026-12-17 06:06:45'");
         assert_eq!(newness.len(), 1, "it is as new as the shop says");
+    }
+
+    async fn only_what_a_shop_has_signed_uses_its_quota(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        world.restart(&[SECRET, ("ORDERS_DAILY_QUOTA", "1")]).await;
+        let (service, large) = (world.stranger(), Capture::signed("coupon.created", &json!("x".repeat(600_000))));
+        let forged = Capture { body: vec![b' '; 600_000], ..large.clone() };
+        for (capture, status) in [(&forged, 401), (&forged, 401), (&large, 200), (&large, 200), (&large, 429)] {
+            send(capture.request(&service, &shop.path)).await.expect(status);
+        }
+        assert_eq!(world.count("deliveries"), 2);
     }
 
     async fn the_test_call_of_a_webhook_hears_200_and_leaves_nothing(world: World) {

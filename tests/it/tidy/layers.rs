@@ -42,6 +42,7 @@ const HEIGHTS: &[(&str, u8)] = &[
     ("config", 2),
     ("metrics", 2),
     ("share", 2),
+    ("quota", 2),
     ("bulkhead", 2),
     // The values: parsed, compared and written, without any outside.
     ("body", VALUE),
@@ -104,6 +105,7 @@ const CLOCKS: &[&str] = &[
     "src/http/health.rs",
     "src/http/outgoing.rs",
     "src/http/socket.rs",
+    "src/quota.rs",
     "src/command/submit.rs",
     "src/idempotency.rs",
     "src/idempotency/gate.rs",
