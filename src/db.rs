@@ -17,6 +17,7 @@ pub mod copy;
 mod cursor;
 mod fault;
 mod hosts;
+mod journal;
 mod migrate;
 mod planned_anew;
 mod pool;

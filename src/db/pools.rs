@@ -10,7 +10,7 @@ use std::time::Duration;
 use diesel::connection::SimpleConnection;
 
 use super::workers::Workers;
-use super::{Db, LOCK_WAIT, Pool, Usage};
+use super::{Db, LOCK_WAIT, Pool, Usage, journal};
 use crate::config::DatabaseUrl;
 use crate::on_db;
 
@@ -105,13 +105,19 @@ impl Pools {
         Ok(Pools { reads, writes, serving: None, file })
     }
 
-    /// Ready when the SQLite file has lost its name: it was removed, or a volume was mounted over it. The open connections would go on
-    /// writing to a file that the next start does not find.
-    pub async fn lost_file(&self) -> io::Error {
+    /// Keeps the journal of the SQLite file small. Ready when the file has lost its name: it was removed, or a volume was mounted over it.
+    /// The open connections would go on writing to a file that the next start does not find.
+    pub async fn watch_file(&self) -> io::Error {
         let Some((path, Some(opened))) = &self.file else { return std::future::pending().await };
-        let mut seconds = tokio::time::interval(Duration::from_secs(1));
-        while file_id(path).map_or_else(|error| error.kind() != io::ErrorKind::NotFound, |id| id == *opened) {
-            seconds.tick().await;
+        let lost = async {
+            let mut seconds = tokio::time::interval(Duration::from_secs(1));
+            while file_id(path).map_or_else(|error| error.kind() != io::ErrorKind::NotFound, |id| id == *opened) {
+                seconds.tick().await;
+            }
+        };
+        tokio::select! {
+            () = lost => {}
+            never = journal::keep_small(path, &self.writes) => never,
         }
         io::Error::other(format!(
             "DATABASE_URL: {} is not the file that was opened any more; start again",

@@ -1,0 +1,93 @@
+//! Keeps SQLite's journal, the write-ahead log, from filling the disk. SQLite begins it anew only at a moment without a reader, and under
+//! load there is none ("checkpoint starvation", <https://sqlite.org/wal.html#avoiding_excessively_large_wal_files>).
+
+use std::path::Path;
+use std::time::Duration;
+
+use diesel::connection::SimpleConnection;
+use diesel::prelude::*;
+use diesel::sql_types::BigInt;
+
+use super::{Db, Fault, Pool, copy};
+
+/// The `journal_size_limit` of a connection. A journal is larger only as long as it cannot begin anew.
+const LARGE: u64 = 64 * 1024 * 1024;
+
+/// How often its size is looked at.
+const TICK: Duration = Duration::from_millis(500);
+
+/// What `PRAGMA wal_checkpoint` answers.
+#[derive(QueryableByName)]
+struct Checkpoint {
+    /// 1 where a reader has kept it from its end.
+    #[diesel(sql_type = BigInt)]
+    busy: i64,
+    /// The pages of the journal that are in the database by now.
+    #[diesel(sql_type = BigInt)]
+    checkpointed: i64,
+}
+
+/// Empties the journal of `file` whenever it is large, or the disk is full: SQLite itself tries that only after a commit.
+pub(super) async fn keep_small(file: &Path, writes: &Pool) -> ! {
+    let (journal, mut held_at) = (copy::beside(file, "-wal"), None);
+    loop {
+        tokio::time::sleep(TICK).await;
+        if journal.metadata().is_ok_and(|journal| journal.len() > LARGE) || writes.met_full_disk(2 * TICK) {
+            // Where the database fails, the requests say so.
+            held_at = writes.run(move |db| empty(db, held_at)).await.unwrap_or(held_at);
+        }
+    }
+}
+
+/// Holds up the writes until the present readers have ended, for two seconds at most. Returns the page at which a reader has held it longer.
+/// `held_at` is that of the last time: one reader is waited for once.
+fn empty(db: &mut Db, held_at: Option<i64>) -> Result<Option<i64>, Fault> {
+    let Db::Sqlite(conn) = db else { return Ok(None) };
+    let checkpoint = |conn: &mut SqliteConnection, mode: &str| {
+        diesel::sql_query(format!("PRAGMA wal_checkpoint({mode})")).get_result::<Checkpoint>(conn)
+    };
+    if held_at == Some(checkpoint(conn, "PASSIVE")?.checkpointed) {
+        return Ok(held_at);
+    }
+    conn.batch_execute("PRAGMA busy_timeout = 2000")?;
+    let done = checkpoint(conn, "TRUNCATE");
+    conn.batch_execute("PRAGMA busy_timeout = 5000")?;
+    let Checkpoint { busy, checkpointed } = done?;
+    if busy != 0 {
+        log::warn!("a long read, such as a backup or an open sqlite3, makes the journal (-wal) grow until it ends");
+    }
+    Ok((busy != 0).then_some(checkpointed))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::DatabaseUrl;
+
+    #[actix_web::test]
+    async fn a_journal_that_a_reader_has_made_large_is_emptied_without_a_commit() {
+        let home = tempfile::tempdir().unwrap();
+        let file = home.path().join("orders.db");
+        let (url, journal) = (DatabaseUrl::Sqlite(file.clone()), copy::beside(&file, "-wal"));
+        let execute = |db: &mut Db, sql: &str| crate::on_db!(db, conn => conn.batch_execute(sql)).unwrap();
+        let [mut writer, mut reader] = [(); 2].map(|()| Db::open_or_make(&url).unwrap());
+        execute(&mut writer, "CREATE TABLE large (bytes)");
+        execute(&mut reader, "BEGIN; SELECT count(*) FROM large");
+        execute(&mut writer, &format!("INSERT INTO large VALUES (zeroblob({LARGE}))"));
+        let held_at = empty(&mut writer, None).unwrap();
+        assert!(held_at.is_some() && journal.metadata().unwrap().len() > LARGE);
+        assert_eq!(empty(&mut writer, held_at).unwrap(), held_at);
+
+        execute(&mut reader, "COMMIT");
+        let emptied = async {
+            while journal.metadata().unwrap().len() > 0 {
+                tokio::time::sleep(TICK).await;
+            }
+        };
+        let writes = Pool::single(&url, Duration::from_mins(1));
+        tokio::select! {
+            never = keep_small(&file, &writes) => never,
+            emptied = tokio::time::timeout(Duration::from_mins(1), emptied) => emptied.expect("it is emptied"),
+        }
+    }
+}
