@@ -191,9 +191,11 @@ impl Pool {
     ) -> Result<T, Fault> {
         let deadline = Instant::now() + self.timeout;
         let generation = self.generation();
-        let connections = generation.connections.clone();
+        let current = Arc::downgrade(&self.current);
         let (answer, mut done) = oneshot::channel();
         let job = move || {
+            // The pool may have left this generation behind while the job waited, and those connections take no more work.
+            let Some(connections) = current.upgrade().map(|current| lock(&current).connections.clone()) else { return };
             let result = connect(&connections, deadline).and_then(|mut pooled| {
                 let result = work(&mut pooled.db);
                 pooled.sound_at = result.is_ok().then(Instant::now);

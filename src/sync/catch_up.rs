@@ -132,16 +132,15 @@ async fn keep_news(pools: &Pools, shop: &Shop, since: Instant, orders: Vec<Strin
     for body in orders {
         let settings = Settings::read(&shop.settings).unwrap_or_default();
         let mut delivery = Delivery::new(shop, api::CHANGED, body, now);
-        let compare = move |db: &mut Db| {
-            woocommerce::label(&mut delivery);
-            Ok((is_news(db, &delivery, &settings)?, delivery))
-        };
-        let (is_news, delivery) = pools.reads.run_in(Lane::Reads, &shop.tenant_id, compare).await?;
+        woocommerce::label(&mut delivery);
+        let read = move |db: &mut Db| Ok((delivery::as_new_as(db, &delivery)?, delivery));
+        let (known, delivery) = pools.reads.run_in(Lane::Reads, &shop.tenant_id, read).await?;
         // A date in the future does not mean that all before it was seen.
         if delivery.modified_at < now {
             newest = newest.max(delivery.modified_at);
         }
-        if is_news {
+        // Not on a connection: to compare may take seconds, and would look like a database that hangs.
+        if is_news(&delivery, &known, &settings) {
             pools.writes.run_for(&shop.tenant_id, move |db| delivery::keep(db, &delivery)).await?;
         }
     }
@@ -150,14 +149,13 @@ async fn keep_news(pools: &Pools, shop: &Shop, since: Instant, orders: Vec<Strin
     Ok(newest)
 }
 
-fn is_news(db: &mut Db, delivery: &Delivery, settings: &Settings) -> Result<bool, Fault> {
+fn is_news(delivery: &Delivery, known: &[Delivery], settings: &Settings) -> bool {
     let snapshot = Snapshot::read(delivery, settings).ok().flatten();
     let says_the_same = |known: &Delivery| match (&snapshot, Snapshot::read(known, settings)) {
         (Some(one), Ok(Some(other))) => one.says_the_same(&other, &delivery.channel, settings),
         _ => known.body == delivery.body,
     };
-    let known = delivery::as_new_as(db, delivery)?;
-    Ok(!known.iter().any(|known| woocommerce::outdates(known, delivery) || says_the_same(known)))
+    !known.iter().any(|known| woocommerce::outdates(known, delivery) || says_the_same(known))
 }
 
 /// Compares the orders that are on their way here with those in the shop, some in each look. An order that is deleted, or comes back

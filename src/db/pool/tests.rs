@@ -24,6 +24,20 @@ async fn a_pool_whose_connections_hang_makes_new_ones() {
     pool.run_in(Lane::Reads, "acme", Db::now).await.expect("the one old connection still hangs, and a new one answers");
 }
 
+#[actix_web::test]
+async fn work_that_waits_behind_work_that_was_only_slow_gets_a_new_connection() {
+    let home = tempfile::tempdir().unwrap();
+    let pool = Pool::single(&DatabaseUrl::Sqlite(home.path().join("orders.db")), Duration::from_secs(20));
+    let (old, (may_end, end)) = (pool.generation(), std::sync::mpsc::channel::<()>());
+    let _slow = old.enqueue("", Lane::Reads, Box::new(move || end.recv().unwrap_or_default()));
+    let renew = async {
+        let hurried = Pool { hung_after: Duration::ZERO, ..pool.clone() };
+        while Arc::ptr_eq(&old, &hurried.generation()) {}
+        drop(may_end);
+    };
+    futures_util::future::join(pool.run(Db::now), renew).await.0.expect("it has waited in the old queue");
+}
+
 #[test]
 fn a_generation_that_is_left_behind_closes_the_connections_that_do_not_hang() {
     let home = tempfile::tempdir().unwrap();
