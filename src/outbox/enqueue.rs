@@ -20,6 +20,7 @@ use crate::json::Json;
 use crate::on_db;
 use crate::order::rows::{self, FIRST_VERSION, OrderRow, reference};
 use crate::order::{Order, Status};
+use crate::shop::delivery;
 
 /// The command that causes a message.
 #[derive(Clone, Copy, Debug)]
@@ -131,8 +132,8 @@ pub fn enqueue_mail(db: &mut Db, cause: Cause<'_>, order: &OrderRow, mail: &Json
     )
 }
 
-/// Enqueues a message for the shop that sold the order. Returns `false` and writes nothing if that shop has no connection; such a shop
-/// can poll.
+/// Enqueues a message for the shop that sold the order. Returns `false` and writes nothing if that shop has no connection (it
+/// can poll), or has given the order's id to another customer.
 pub fn tell_shop(
     db: &mut Db,
     cause: Cause<'_>,
@@ -141,7 +142,9 @@ pub fn tell_shop(
     content: &[(&str, &Json)],
 ) -> Result<bool, Fault> {
     let Some(shop) = Destination::shop(&order.channel) else { return Ok(false) };
-    if connection::find(db, cause.tenant_id, shop)?.is_none_or(|connection| connection.kind == NO_ERP) {
+    if connection::find(db, cause.tenant_id, shop)?.is_none_or(|connection| connection.kind == NO_ERP)
+        || delivery::is_given_again(db, cause.tenant_id, (&order.channel, order.external_order_id.as_deref()))?
+    {
         return Ok(false);
     }
     let external_id = order.external_order_id.as_deref().map_or(Json::Null, Json::from);

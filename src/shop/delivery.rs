@@ -22,6 +22,7 @@ mod told;
 
 pub use again::{ASKED_AGAIN, forget_untaken, outdated, reopen, retry_stuck, revisit, unanswered};
 pub use stuck::{About, Stuck, TAKE_IT, decide, left_to_people, only_refunds, stuck, take, tally};
+pub use told::{ID_GIVEN_AGAIN, is_given_again};
 use told::{MOST_STUCK, Told};
 
 text_enum! {

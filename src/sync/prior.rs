@@ -9,7 +9,7 @@ use crate::order::Order;
 use crate::order::rows::OrderRow;
 use crate::problem::Problem;
 use crate::shop;
-use crate::shop::delivery::{self, ASKED_AGAIN, Delivery, TAKE_IT};
+use crate::shop::delivery::{self, ASKED_AGAIN, Delivery, ID_GIVEN_AGAIN, TAKE_IT};
 use crate::shop::woocommerce::{self, Snapshot, Stage};
 
 /// What people are told of a purchase that the shop deleted before it was taken here.
@@ -17,9 +17,6 @@ const DELETED_BEFORE: &str = "This was bought, and the shop deleted it before it
 
 /// What people are told of an order that is over in the shop, and unknown here after a restore.
 const LOST_IN_A_RESTORE: &str = "The shop has cancelled or refunded this order, and the backup that was restored does not know it. If the ERP has it, cancel it or write the credit note there.";
-
-/// What people are told when a shop that was restored from its backup gives an id again.
-const ID_GIVEN_AGAIN: &str = "The shop has given the id of an order that is here to another order. Was the shop restored from a backup? Nothing about this id goes to the ERP any more: if the new order is to be delivered, make it anew in the shop.";
 
 /// What is known of an order when a delivery about it comes.
 pub(super) struct Prior {

@@ -18,6 +18,14 @@ pub(super) const MOST_STUCK: usize = 20;
 /// The most rows that are read: all that are stuck, and the last decisions.
 const MOST_READ: i64 = 200;
 
+/// What people are told when a shop that was restored from its backup gives an id again.
+pub const ID_GIVEN_AGAIN: &str = "The shop has given the id of an order that is here to another order. Was the shop restored from a backup? Nothing about this id goes to the ERP any more: if the new order is to be delivered, make it anew in the shop.";
+
+/// Whether people were told [`ID_GIVEN_AGAIN`] of this order.
+pub fn is_given_again(db: &mut Db, tenant_id: &str, name: (&str, Option<&str>)) -> Result<bool, Fault> {
+    Ok(of_order(db, tenant_id, name)?.iter().any(|told| told.reason.as_deref() == Some(ID_GIVEN_AGAIN)))
+}
+
 /// A delivery, or the row of a refund, that has a reason.
 #[derive(Debug, Queryable, Selectable)]
 #[diesel(table_name = deliveries)]

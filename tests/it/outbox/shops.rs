@@ -193,6 +193,16 @@ on_both_databases! {
         assert_eq!((&stuck[0]["kind"], sold.status().as_str()), (&json!("order.cancelled_at_erp"), "processing"));
     }
 
+    async fn a_parcel_does_not_complete_the_order_that_a_restored_shop_has_given_its_id_to(world: World) {
+        let sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
+        sold.shop.with(|shop| (shop.order["order_key"], shop.order["date_modified_gmt"]) = (json!("wc_order_new"), json!("2099-01-01T00:00:00")));
+        sold.webhooks.send_order(&sold.shop.with(|shop| shop.order.clone())).await;
+        work(&world, &inbox(&world, &[])).await;
+        sold.ship("OUT/1", json!({})).await;
+        sold.relay.drain(&world).await;
+        assert_eq!((sold.status().as_str(), sold.listed("notes", "note")), ("processing", Vec::new()));
+    }
+
     async fn an_update_of_wordpress_does_not_pause_the_shop_for_ten_minutes(world: World) {
         let sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
         sold.shop.script("GET notes", &[Say::Words("Maintenance")]);
