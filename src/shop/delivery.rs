@@ -181,8 +181,9 @@ pub fn newest(db: &mut Db, delivery: &Delivery) -> Result<Option<Delivery>, Faul
     Ok(found?)
 }
 
-/// The newest other delivery about the order that is done: it became commands, or a person has dealt with it.
-pub fn last_done(db: &mut Db, delivery: &Delivery) -> Result<Option<Delivery>, Fault> {
+/// The newest other delivery about the order that is done: it became commands, or a person has dealt with it. With
+/// `member`, only one whose body has that name in it.
+pub fn last_done(db: &mut Db, delivery: &Delivery, member: Option<&str>) -> Result<Option<Delivery>, Fault> {
     let found = on_db!(db, conn => deliveries::table
         .filter(deliveries::tenant_id.eq(&delivery.tenant_id))
         .filter(deliveries::channel.eq(&delivery.channel))
@@ -191,6 +192,7 @@ pub fn last_done(db: &mut Db, delivery: &Delivery) -> Result<Option<Delivery>, F
         .filter(deliveries::topic.ne(REFUND))
         .filter(deliveries::state.eq(DeliveryState::Done))
         .filter(deliveries::reason.is_null().or(deliveries::reason.ne(ENDED)))
+        .filter(member.is_none().into_sql::<Bool>().or(deliveries::body.like(format!("%\"{}\"%", member.unwrap_or_default()))))
         .order((deliveries::modified_at.desc(), deliveries::delivery_id.desc()))
         .select(Delivery::as_select())
         .first(conn)

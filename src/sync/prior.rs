@@ -30,6 +30,8 @@ pub(super) struct Prior {
     is_as_old: bool,
     /// What the shop said when the order was last taken here, or dealt with by a person.
     pub(super) last_done: Option<Snapshot>,
+    /// Where `last_done` is a deletion, which says only the id: the last one before it that has an `order_key`.
+    last_named: Option<Snapshot>,
     /// The order as it stands here.
     pub(super) order: Option<(OrderRow, Order)>,
 }
@@ -37,7 +39,11 @@ pub(super) struct Prior {
 impl Prior {
     /// That the delivery is not about the order that is here: its cancel or its refund would hit another customer.
     pub(super) fn mix_up(&self, snapshot: &Snapshot) -> Reason {
-        let is_another = self.last_done.as_ref().is_some_and(|known| snapshot.is_another_order_than(known));
+        let is_another = self
+            .last_named
+            .as_ref()
+            .or(self.last_done.as_ref())
+            .is_some_and(|known| snapshot.is_another_order_than(known));
         (self.order.is_some() && (is_another || self.left.as_deref() == Some(ID_GIVEN_AGAIN)))
             .then(|| ID_GIVEN_AGAIN.to_owned())
     }
@@ -59,7 +65,7 @@ impl Task<'_> {
         let delivery = self.delivery.clone();
         let read = move |db: &mut Db| {
             let name = (delivery.channel.as_str(), delivery.external_order_id.as_deref().unwrap_or_default());
-            let (before, last_done) = (delivery::newest(db, &delivery)?, delivery::last_done(db, &delivery)?);
+            let (before, last_done) = (delivery::newest(db, &delivery)?, delivery::last_done(db, &delivery, None)?);
             Ok((before, last_done, shop::order(db, &delivery.tenant_id, name)?))
         };
         let (before, last_done, order) = self.inbox.read(self.shop, read).await?;
@@ -68,7 +74,14 @@ impl Task<'_> {
         let is_as_old = before.as_ref().is_some_and(|before| before.modified_at == self.delivery.modified_at);
         // What was erased, or was no order, says nothing.
         let snapshot = |delivery: Option<Delivery>| Snapshot::read(&delivery?, self.settings).ok()?;
-        Ok(Prior { before: snapshot(before), left, is_outdated, is_as_old, last_done: snapshot(last_done), order })
+        let (last_done, mut last_named) = (snapshot(last_done), None);
+        if last_done.as_ref().is_some_and(|last_done| last_done.stage == Stage::Deleted) {
+            let delivery = self.delivery.clone();
+            last_named = snapshot(
+                self.inbox.read(self.shop, move |db| delivery::last_done(db, &delivery, Some("order_key"))).await?,
+            );
+        }
+        Ok(Prior { before: snapshot(before), left, is_outdated, is_as_old, last_done, last_named, order })
     }
 
     /// Whether it was bought before the day from which on orders are taken.

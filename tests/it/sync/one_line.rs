@@ -63,6 +63,18 @@ on_both_databases! {
         assert_eq!(world.rows("SELECT status FROM orders"), [json!({"status": "accepted"})]);
     }
 
+    async fn an_id_that_is_given_again_is_noticed_after_a_deletion_too(world: World) {
+        let (shop, bought) = (Woo::connect(&world, &[]).await, order("23a", json!({})));
+        send(&world, &shop, &bought).await;
+        shop.try_send(&Capture::signed("order.deleted", &json!({"id": bought["id"]}))).await.expect(200);
+        work(&world, &inbox(&world, &[])).await;
+        // A person wants it delivered all the same.
+        world.database().execute("UPDATE deliveries SET state = 'done'");
+        send(&world, &shop, &order("23a", json!({"order_key": "wc_order_new", "status": "failed", "date_modified_gmt": "2099-01-01T00:00:00"}))).await;
+        assert_eq!(world.rows("SELECT status FROM orders"), [json!({"status": "accepted"})]);
+        assert!(reasons(&world).concat().contains("to another order"), "{:?}", reasons(&world));
+    }
+
     async fn a_cancel_counts_though_our_clock_is_behind(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         send(&world, &shop, &order("23a", json!({"date_modified_gmt": "2099-01-01T00:00:00"}))).await;
