@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use super::Db;
+use super::timeline::Timeline;
 use crate::config::DatabaseUrl;
 
 /// Makes and checks the connections of one database.
@@ -35,6 +36,8 @@ impl r2d2::HandleError<ManageError> for Log {
 /// A connection, and how it did its last work.
 pub(super) struct Pooled {
     pub(super) db: Db,
+    /// That of its server.
+    timeline: Option<Timeline>,
     /// When it last did its work without a fault.
     pub(super) sound_at: Option<Instant>,
     /// The database failed on it. What is wrong may last as long as the connection, and a new one costs little.
@@ -51,13 +54,21 @@ impl r2d2::ManageConnection for Manager {
 
     fn connect(&self) -> Result<Pooled, ManageError> {
         self.require_use()?;
-        let db = connect_within(self.url.clone(), CONNECT_TIMEOUT)?;
+        let mut db = connect_within(self.url.clone(), CONNECT_TIMEOUT)?;
+        let (timeline, db) = within(CONNECT_TIMEOUT, move || match &mut db {
+            Db::Postgres(postgres) | Db::Citus(postgres) => (Timeline::of(postgres.connection()), db),
+            Db::Sqlite(_) => (None, db),
+        })?;
         self.require_use()?;
-        Ok(Pooled { db, sound_at: None, has_failed: false })
+        Ok(Pooled { db, timeline, sound_at: None, has_failed: false })
     }
 
     fn is_valid(&self, pooled: &mut Pooled) -> Result<(), ManageError> {
         self.require_use()?;
+        // Without a question: an old primary may hang, or take orders that the new one never gets.
+        if pooled.timeline.as_ref().is_some_and(Timeline::is_old) {
+            return Err(ManageError::Superseded);
+        }
         if pooled.sound_at.is_some_and(|at| at.elapsed() < SOUND_FOR) {
             return Ok(());
         }
@@ -101,6 +112,8 @@ pub(super) enum ManageError {
     /// After a failover the old server may go on with the connections that it has.
     #[error("the server only reads on this connection, which is given up")]
     OnlyReads,
+    #[error("another server has taken over, so this connection is given up")]
+    Superseded,
     #[error("these connections were given up")]
     Left,
 }

@@ -12,7 +12,7 @@ use super::pool::lock;
 
 /// Where a server stands in the history of its cluster.
 #[derive(QueryableByName)]
-struct Timeline {
+pub(super) struct Timeline {
     /// The same on a primary and all its copies. A database that was moved by a dump or an upgrade has another, and begins at 1.
     #[diesel(sql_type = BigInt)]
     cluster: i64,
@@ -27,9 +27,21 @@ const TIMELINE: &str = "SELECT system_identifier AS cluster, \
 /// The highest timeline of each cluster that this process has met, whichever pool it was.
 static HIGHEST: Mutex<BTreeMap<i64, i32>> = Mutex::new(BTreeMap::new());
 
-/// Refuses a server whose successor this process has met. Some hosted servers do not tell their timeline, and pass.
+impl Timeline {
+    /// Some hosted servers do not tell it.
+    pub(super) fn of(conn: &mut PgConnection) -> Option<Timeline> {
+        diesel::sql_query(TIMELINE).get_result(conn).ok()
+    }
+
+    /// Whether this process has met a successor of the server.
+    pub(super) fn is_old(&self) -> bool {
+        lock(&HIGHEST).get(&self.cluster).is_some_and(|highest| *highest > self.number)
+    }
+}
+
+/// Refuses a server whose successor this process has met. One that does not tell its timeline passes.
 pub(super) fn require_newest(conn: &mut PgConnection) -> ConnectionResult<()> {
-    let Ok(Timeline { cluster, number }) = diesel::sql_query(TIMELINE).get_result(conn) else { return Ok(()) };
+    let Some(Timeline { cluster, number }) = Timeline::of(conn) else { return Ok(()) };
     let highest =
         *lock(&HIGHEST).entry(cluster).and_modify(|highest| *highest = number.max(*highest)).or_insert(number);
     if number == highest {

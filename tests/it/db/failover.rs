@@ -78,20 +78,25 @@ impl Scene {
     }
 }
 
-#[test]
-fn an_old_primary_that_has_started_again_is_refused() {
+#[actix_web::test]
+async fn an_old_primary_that_has_started_again_is_refused() {
     let server = Cluster::alone();
-    let url = config(&format!("postgres://shop:first@{}/orders", prepare(&server)), &[]).database;
+    let direct = format!("postgres://shop:first@{}/orders", prepare(&server));
+    let (url, (proxy, proxied)) = (config(&direct, &[]).database, Proxy::to(&direct));
+    let pool = Pool::single(&config(&proxied, &[]).database, RECOVERY);
     let stopped = |script: &str| {
         server.control("stop");
         let done = Command::new("sh").args(["-ec", script]).current_dir(server.home()).status();
         assert!(done.is_ok_and(|status| status.success()), "{script}");
         server.control("restart");
     };
-    Db::open(&url).map(drop).expect("it is the primary");
+    pool.run(Db::now).await.expect("it is the primary");
+    proxy.set(Mode::Hang);
     stopped("cp -a data old; touch data/standby.signal; chmod a+rw data/standby.signal");
     server.control("promote");
     Db::open(&url).map(drop).expect("it is the new primary");
+    pool.run(Db::now).await.expect("the connection to the old one is given up, and not waited for");
+    drop(pool);
     stopped("mv data new; mv old data");
     let refusal = Db::open(&url).map(drop).expect_err("orders there would be lost");
     assert!(refusal.to_string().contains("old primary"), "{refusal}");

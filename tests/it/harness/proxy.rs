@@ -123,7 +123,7 @@ fn carry_answers(mut server: TcpStream, mut client: TcpStream, breaks: &Mutex<bo
     carry(&mut server, &mut client, hangs, |_| !*breaks.lock().unwrap_or_else(PoisonError::into_inner));
 }
 
-/// Carries bytes until one side ends, or until `has_message` says no; then both are shut. While it `hangs`, bytes get lost.
+/// Carries bytes until one side ends, or until `has_message` says no; then both are shut. While it `hangs`, bytes get lost, and so does the end.
 fn carry(
     from: &mut TcpStream,
     to: &mut TcpStream,
@@ -136,8 +136,10 @@ fn carry(
             break;
         }
     }
-    shut(from);
-    shut(to);
+    if !hangs() {
+        shut(from);
+        shut(to);
+    }
 }
 
 fn shut(end: &TcpStream) {
