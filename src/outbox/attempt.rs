@@ -8,6 +8,9 @@ use crate::db::schema::{attempts, outbox};
 use crate::db::{self, Db, Fault, PlannedAnew};
 use crate::on_db;
 
+/// How many attempts of a message people see.
+const SHOWN: i32 = 100;
+
 /// One attempt as it stands.
 #[derive(Clone, Debug, Queryable, Selectable)]
 #[diesel(table_name = attempts)]
@@ -89,10 +92,22 @@ pub(super) fn misconfigured_like(
     Ok(u32::try_from(details.iter().flatten().take_while(is_alike).count()).unwrap_or_default())
 }
 
+/// Removes the attempts of a message that nobody sees any more after attempt `number`. Those that spend no budget would fill the disk.
+pub(super) fn forget_unseen(db: &mut Db, (tenant_id, message_id): (&str, &str), number: i32) -> Result<(), Fault> {
+    if number > SHOWN {
+        on_db!(db, conn => diesel::delete(attempts::table
+            .filter(attempts::tenant_id.eq(tenant_id))
+            .filter(attempts::message_id.eq(message_id))
+            .filter(attempts::number.le(number - SHOWN)))
+            .execute(conn))?;
+    }
+    Ok(())
+}
+
 /// The newest attempts of each of these messages, oldest first: 100 of one, and 500 of all together. A misconfigured connection is tried
 /// without end.
 pub fn of_messages(db: &mut Db, tenant_id: &str, message_ids: &[String]) -> Result<Vec<Attempt>, Fault> {
-    let each = (500 / i32::try_from(message_ids.len().max(1)).unwrap_or(i32::MAX)).clamp(1, 100);
+    let each = (500 / i32::try_from(message_ids.len().max(1)).unwrap_or(i32::MAX)).clamp(1, SHOWN);
     let its_message = outbox::tenant_id.eq(attempts::tenant_id).and(outbox::message_id.eq(attempts::message_id));
     let rows = on_db!(db, conn => attempts::table
         .inner_join(outbox::table.on(its_message))

@@ -90,6 +90,7 @@ fn record<'a>(
     let orders = rows::lock_all(db, tenant_id, &order_ids)?;
     let mut plans = Vec::new();
     for FinishedAttempt { leased, report } in &ended {
+        attempt::forget_unseen(db, (tenant_id, &leased.message_id), leased.number)?;
         let misconfigured = match &report.answer {
             Err(Failure::Misconfigured(detail)) => {
                 attempt::misconfigured_like(db, (tenant_id, &leased.message_id), detail)?

@@ -191,6 +191,18 @@ on_both_databases! {
         assert_eq!(world.rows("SELECT failures, pause_reason FROM connections"), [json!({"failures": 0, "pause_reason": null})]);
     }
 
+    async fn a_wrong_key_leaves_a_hundred_attempts_of_a_message(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        erp.always("order.created", Step::Status(401));
+        create(&shop_with(&world, &erp, "lookup"), "1").await;
+        for before in [0, 1, 100] {
+            world.database().execute(&format!("UPDATE outbox SET attempts = {before}"));
+            make_due(&world);
+            assert_eq!(relay.step().await, 1);
+        }
+        assert_eq!(world.rows("SELECT number FROM attempts ORDER BY 1"), [json!({"number": 2}), json!({"number": 101})]);
+    }
+
     /// Field case 151: a name server, a certificate or a key that is wrong for a moment. All that was under way fails, and it is one
     /// failure of the connection, whose pauses grow from seconds.
     async fn what_is_wrong_for_a_moment_is_tried_again_soon(world: World) {
