@@ -5,6 +5,7 @@ use super::create_order::{new_order, refuse_duplicate, write_order};
 use super::{Command, Method, Spec, Success, cause, require_room};
 use crate::body::precondition::Precondition;
 use crate::body::{Body, Violation};
+use crate::connection;
 use crate::db::Fault;
 use crate::erp::Notice;
 use crate::idempotency::Tx;
@@ -39,7 +40,8 @@ impl Command for PutOrder {
         description: "`If-None-Match: *` creates the order under the id in the path: `[A-Za-z0-9][A-Za-z0-9._-]{0,63}`, not \
             beginning with `ord_`. `If-Match: <etag>` replaces it, while the ERP was not asked for it or after the ERP \
             refused it: then the order is handed over again, also where it is the same as before. `channel` and `externalOrderId` never change. Without a precondition the answer is 428. A stale \
-            `If-Match` is 412, but 200 when the order already is what was sent (RFC 9110, section 13.1.1) and was not refused.",
+            `If-Match` is 412, but 200 when the order already is what was sent (RFC 9110, section 13.1.1) and was not refused. \
+            For a replay window after the service was restored from a backup, an order that waits for the ERP is not replaced: the ERP may have it.",
         examples: &[(
             "smallest",
             r#"{"channel":"web","externalOrderId":"48212","customerId":"cus_123","items":[{"sku":"ABC","qty":2}],"currency":"EUR"}"#,
@@ -132,9 +134,12 @@ impl PutOrder {
     /// Replaces an order of which the ERP surely has not heard. Says whether it will.
     fn hand_over_instead(&self, tx: &mut Tx<'_>, old: &OrderRow) -> Result<bool, Stop> {
         let tenant_id = tx.call.tenant_id.as_str();
-        let withdrawn = outbox::withdraw_hand_over(tx.db, tenant_id, &old.order_id)?;
+        // After a restore the ERP may have the order from before. The relay would find that, and take it for the new content.
+        let may_be_known = old.external_order_id.is_some()
+            && connection::restored_within(tx.db, tenant_id, tx.call.retention.replay_window)?.is_some();
+        let withdrawn = if may_be_known { None } else { outbox::withdraw_hand_over(tx.db, tenant_id, &old.order_id)? };
         if withdrawn.is_none() && outbox::has_open_hand_over(tx.db, tenant_id, &old.order_id)? {
-            let detail = "The ERP was asked for this order already; cancel it and send a new one.";
+            let detail = "The ERP may have this order already; cancel it and send a new one.";
             return Err(Problem::about_order(Code::OrderNotReplaceable, detail, &old.order_id).into());
         }
         rows::replace(tx.db, old, &new_order(tx, &old.order_id, &self.order))?;

@@ -8,13 +8,15 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use order_service::config::DatabaseUrl;
 use order_service::db::copy::Restoring;
+use reqwest::Method;
 use serde_json::json;
 use tempfile::TempDir;
 
 use crate::harness::cluster::find_programs;
 use crate::harness::database::{Database, Dialect};
 use crate::harness::erp::FakeErp;
-use crate::harness::http::Caller;
+use crate::harness::http::{Caller, send};
+use crate::harness::orders::with;
 use crate::harness::process;
 use crate::harness::relay::{HandRelay, create, shop_with};
 use crate::harness::wait::eventually;
@@ -165,6 +167,9 @@ on_both_databases! {
         let service = process::Process::serve(restored.url(), &[]);
         let (shop, relay) = (shop.at(service.address()), HandRelay::on(&restored, &[]));
         let (order_id, _) = create(&shop, "1").await;
+        let changed = with(&json!({"channel": "web", "externalOrderId": "1", "note": "Five, not one."}));
+        let put = shop.command(Method::PUT, &format!("/v1/orders/{order_id}"), "p", &changed).header("If-Match", "*");
+        assert_eq!(send(put).await.error(), "OrderNotReplaceable", "the ERP would keep the old content");
         shop.post(&format!("/v1/orders/{order_id}/cancel"), "c", &json!({})).await.expect(200);
         assert_eq!((relay.step().await, relay.step().await), (1, 1));
         assert_eq!(restored.count("outbox WHERE kind = 'order.cancelled' AND state = 'delivered'"), 1);
