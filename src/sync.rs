@@ -23,7 +23,6 @@ use crate::config::Config;
 use crate::db::{Db, Fault, Pools};
 use crate::idempotency::answer::Answer;
 use crate::idempotency::key::IdempotencyKey;
-use crate::order::id::ORDER_ID;
 use crate::order::rows::OrderRow;
 use crate::order::{Fulfilment, LineKind, Order, Status};
 use crate::problem::Problem;
@@ -37,12 +36,14 @@ mod changes;
 mod erp;
 mod prior;
 mod refunds;
+mod request;
 mod side_by_side;
 
 use ask::Asker;
 pub use ask::{NoAnswer, check, from_day, webhooks};
 pub use erp::ErpPoller;
 use refunds::Refunds;
+use request::{about, asked};
 
 /// The most deliveries of a shop that are read at a time: each may have a megabyte.
 const BATCH: u8 = 10;
@@ -163,11 +164,13 @@ impl Inbox {
         let (who, waiting) = self.read(shop, read).await?;
         let settings = Settings::read(&shop.settings).map_err(|error| Problem::unavailable(error, 1))?;
         let is_full = waiting.len() == usize::from(BATCH);
+        let (client, keep_for) = ((&*who.tenant_id, &*who.client_id), (self.keep_for, self.key_memory));
         for delivery in waiting {
             let trace_id = uuid::Uuid::new_v4().simple().to_string();
             let task = Task { inbox: self, shop, who: &who, settings: &settings, delivery: &delivery, trace_id };
+            self.service.quota.check(client)?;
             let processed = Box::pin(contained(task.process())).await?;
-            let keep_for = (self.keep_for, self.key_memory);
+            self.service.quota.charge(client, processed.bytes());
             let record = move |db: &mut Db| delivery::record(db, &delivery, &processed, keep_for);
             self.pools.writes.run_for(&shop.tenant_id, record).await.map_err(|fault| fault.problem(""))?;
         }
@@ -377,15 +380,6 @@ impl Task<'_> {
         }
         Ok(Some(format!("It was refused {TRIES} times.")))
     }
-}
-
-fn asked(body: &impl ToString) -> CommandRequest {
-    CommandRequest { body: body.to_string().into(), ..CommandRequest::default() }
-}
-
-/// As [`asked`], for a command whose path names the order.
-fn about(row: &OrderRow, body: &impl ToString) -> CommandRequest {
-    CommandRequest { parameters: vec![(ORDER_ID.to_owned(), row.order_id.clone())], ..asked(body) }
 }
 
 #[cfg(test)]

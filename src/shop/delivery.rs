@@ -238,6 +238,17 @@ pub struct Processed {
     pub about: Option<About>,
 }
 
+impl Processed {
+    /// About how many bytes [`record`] writes for refunds and for people. A reason stands in the row and in two indexes.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        let about = self.about.as_ref().map_or(0, |about| about.to_json().len());
+        let row = |reason: Option<&String>| 1024 + reason.map_or(0, |reason| 3 * reason.len() + about);
+        let refunds = self.refunds.iter().flatten().map(|(_, reason)| reason.as_ref());
+        refunds.chain(self.reason.as_ref().map(Some)).map(row).sum()
+    }
+}
+
 /// Records what came of a delivery that still waits. An order is one line for people: the newest delivery ends what older ones
 /// left, and what a person has decided does not come back while the shop says the same. What is done is kept for `keep_for`, the row of
 /// a refund for `key_memory`.

@@ -8,7 +8,7 @@ use super::{figure, orders, reasons};
 use crate::harness::erp::FakeErp;
 use crate::harness::relay::{HandRelay, connect};
 use crate::harness::scripted::{Say, Scripted};
-use crate::harness::woocommerce::{Capture, Woo};
+use crate::harness::woocommerce::{Capture, SECRET, Woo, inbox};
 use crate::harness::world::{TENANT, World, on_both_databases};
 
 /// What version 0.1.0 calls its line about the refund 31 of the order 30.
@@ -24,6 +24,21 @@ pub(super) fn leave_to_people(world: &World) {
 }
 
 on_both_databases! {
+    async fn the_rows_of_a_shops_refunds_count_against_its_quota(world: World) {
+        let api = Scripted::<Api>::start();
+        let shop = catch_up::connect(&world, &api).await;
+        let refunds: Value = (1..=20).map(|id| json!({"id": id, "total": "-0.01"})).collect();
+        for id in 1..=40 {
+            api.script(&format!("/wp-json/wc/v3/orders/{id}/refunds"), &[Say::Page(503)]);
+            shop.send_order(&order("23a", json!({"id": id, "refunds": refunds}))).await;
+        }
+        let inbox = inbox(&world, &[SECRET, catch_up::KEY, ("ORDERS_DAILY_QUOTA", "1")]);
+        inbox.run_once().await.expect("the database works");
+        let (orders, waiting) = (world.count("orders"), world.count("deliveries WHERE state = 'waiting'"));
+        assert!(orders > 10 && waiting > 0, "{orders} orders, and {waiting} deliveries wait");
+        assert_eq!(world.count("deliveries WHERE topic = 'refund'"), 20 * (40 - waiting));
+    }
+
     async fn a_refund_waits_for_its_lines_and_reaches_the_erp_once(world: World) {
         let api = Scripted::<Api>::start();
         let shop = catch_up::connect(&world, &api).await;
