@@ -2,13 +2,14 @@
 //! load there is none ("checkpoint starvation", <https://sqlite.org/wal.html#avoiding_excessively_large_wal_files>).
 
 use std::path::Path;
+use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
 use diesel::connection::SimpleConnection;
 use diesel::prelude::*;
 use diesel::sql_types::BigInt;
 
-use super::{Db, Fault, Pool, copy};
+use super::{Db, Fault, Lane, Pool, copy};
 
 /// The `journal_size_limit` of a connection. A journal is larger only as long as it cannot begin anew.
 const LARGE: u64 = 64 * 1024 * 1024;
@@ -28,20 +29,25 @@ struct Checkpoint {
 }
 
 /// Empties the journal of `file` whenever it is large, or the disk is full: SQLite itself tries that only after a commit.
-pub(super) async fn keep_small(file: &Path, writes: &Pool) -> ! {
-    let (journal, mut held_at) = (copy::beside(file, "-wal"), None);
+pub(super) async fn keep_small(file: &Path, reads: &Pool, writes: &Pool) -> ! {
+    // The journal is beside the file itself, whichever link it was named by.
+    let journal = copy::beside(&file.canonicalize().unwrap_or_else(|_| file.to_owned()), "-wal");
+    let mut held_at = None;
     loop {
         tokio::time::sleep(TICK).await;
         if journal.metadata().is_ok_and(|journal| journal.len() > LARGE) || writes.met_full_disk(2 * TICK) {
+            // A new lane each time: neither the relay nor the next checkpoint has to make up for this wait.
+            let (lane, pause) = (uuid::Uuid::new_v4().to_string(), Arc::clone(&reads.pause));
+            let emptied = writes.run_here(Lane::Background, &lane, move |db| empty(db, &pause, held_at)).await;
             // Where the database fails, the requests say so.
-            held_at = writes.run(move |db| empty(db, held_at)).await.unwrap_or(held_at);
+            held_at = emptied.unwrap_or(held_at);
         }
     }
 }
 
-/// Holds up the writes until the present readers have ended, for two seconds at most. Returns the page at which a reader has held it longer.
-/// `held_at` is that of the last time: one reader is waited for once.
-fn empty(db: &mut Db, held_at: Option<i64>) -> Result<Option<i64>, Fault> {
+/// Holds up writes and new reads until the present reads have ended, for two seconds at most. Returns the page at which a reader has held
+/// it longer. `held_at` is that of the last time: one reader is waited for once.
+fn empty(db: &mut Db, reads: &RwLock<()>, held_at: Option<i64>) -> Result<Option<i64>, Fault> {
     let Db::Sqlite(conn) = db else { return Ok(None) };
     let checkpoint = |conn: &mut SqliteConnection, mode: &str| {
         diesel::sql_query(format!("PRAGMA wal_checkpoint({mode})")).get_result::<Checkpoint>(conn)
@@ -49,6 +55,8 @@ fn empty(db: &mut Db, held_at: Option<i64>) -> Result<Option<i64>, Fault> {
     if held_at == Some(checkpoint(conn, "PASSIVE")?.checkpointed) {
         return Ok(held_at);
     }
+    // Readers share a few marks in the journal, and short ones that overlap never give theirs back.
+    let _paused = reads.write();
     conn.batch_execute("PRAGMA busy_timeout = 2000")?;
     let done = checkpoint(conn, "TRUNCATE");
     conn.batch_execute("PRAGMA busy_timeout = 5000")?;
@@ -74,9 +82,9 @@ mod tests {
         execute(&mut writer, "CREATE TABLE large (bytes)");
         execute(&mut reader, "BEGIN; SELECT count(*) FROM large");
         execute(&mut writer, &format!("INSERT INTO large VALUES (zeroblob({LARGE}))"));
-        let held_at = empty(&mut writer, None).unwrap();
+        let held_at = empty(&mut writer, &RwLock::default(), None).unwrap();
         assert!(held_at.is_some() && journal.metadata().unwrap().len() > LARGE);
-        assert_eq!(empty(&mut writer, held_at).unwrap(), held_at);
+        assert_eq!(empty(&mut writer, &RwLock::default(), held_at).unwrap(), held_at);
 
         execute(&mut reader, "COMMIT");
         let emptied = async {
@@ -84,9 +92,10 @@ mod tests {
                 tokio::time::sleep(TICK).await;
             }
         };
-        let writes = Pool::single(&url, Duration::from_mins(1));
+        let (pool, link) = (Pool::single(&url, Duration::from_mins(1)), home.path().join("link.db"));
+        std::os::unix::fs::symlink(&file, &link).unwrap();
         tokio::select! {
-            never = keep_small(&file, &writes) => never,
+            never = keep_small(&link, &pool, &pool) => never,
             emptied = tokio::time::timeout(Duration::from_mins(1), emptied) => emptied.expect("it is emptied"),
         }
     }

@@ -3,7 +3,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
 use std::time::{Duration, Instant};
 
 use tokio::runtime::{self, Runtime};
@@ -38,6 +38,8 @@ pub struct Pool {
     renews_once: bool,
     /// When work last failed on a full disk.
     disk_full_at: Arc<Mutex<Option<Instant>>>,
+    /// No work begins while somebody holds this for writing.
+    pub(super) pause: Arc<RwLock<()>>,
     /// Only on Citus.
     pub(super) workers: Option<Arc<Workers>>,
 }
@@ -119,6 +121,7 @@ impl Pool {
             hung_after,
             renews_once: false,
             disk_full_at: Arc::default(),
+            pause: Arc::default(),
             workers: None,
         }
     }
@@ -191,12 +194,13 @@ impl Pool {
     ) -> Result<T, Fault> {
         let deadline = Instant::now() + self.timeout;
         let generation = self.generation();
-        let current = Arc::downgrade(&self.current);
+        let (current, pause) = (Arc::downgrade(&self.current), Arc::clone(&self.pause));
         let (answer, mut done) = oneshot::channel();
         let job = move || {
             // The pool may have left this generation behind while the job waited, and those connections take no more work.
             let Some(connections) = current.upgrade().map(|current| lock(&current).connections.clone()) else { return };
             let result = connect(&connections, deadline).and_then(|mut pooled| {
+                drop(pause.read());
                 let result = work(&mut pooled.db);
                 pooled.sound_at = result.is_ok().then(Instant::now);
                 pooled.has_failed = matches!(result, Err(Fault::Database(_) | Fault::CommitUnknown(_)));

@@ -117,7 +117,7 @@ impl Pools {
         };
         tokio::select! {
             () = lost => {}
-            never = journal::keep_small(path, &self.writes) => never,
+            never = journal::keep_small(path, &self.reads, &self.writes) => never,
         }
         io::Error::other(format!(
             "DATABASE_URL: {} is not the file that was opened any more; start again",

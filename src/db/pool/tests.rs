@@ -38,6 +38,21 @@ async fn work_that_waits_behind_work_that_was_only_slow_gets_a_new_connection() 
     futures_util::future::join(pool.run(Db::now), renew).await.0.expect("it has waited in the old queue");
 }
 
+#[actix_web::test]
+async fn no_work_begins_during_a_pause() {
+    let home = tempfile::tempdir().unwrap();
+    let pool = Pool::single(&DatabaseUrl::Sqlite(home.path().join("orders.db")), Duration::from_mins(1));
+    pool.run(Db::now).await.expect("the connection is made");
+    let (pause, (has_begun, begun)) = (Arc::clone(&pool.pause), std::sync::mpsc::channel());
+    let mut work = Box::pin(pool.run(move |_| Ok(has_begun.send(()))));
+    {
+        let _paused = pause.write();
+        assert!(futures_util::FutureExt::now_or_never(&mut work).is_none());
+        assert!(begun.recv_timeout(Duration::from_millis(200)).is_err());
+    }
+    assert_eq!(work.await.ok(), Some(Ok(())));
+}
+
 #[test]
 fn a_generation_that_is_left_behind_closes_the_connections_that_do_not_hang() {
     let home = tempfile::tempdir().unwrap();
