@@ -44,8 +44,10 @@ impl Prior {
             .as_ref()
             .or(self.last_done.as_ref())
             .is_some_and(|known| snapshot.is_another_order_than(known));
-        (self.order.is_some() && (is_another || self.left.as_deref() == Some(ID_GIVEN_AGAIN)))
-            .then(|| ID_GIVEN_AGAIN.to_owned())
+        let is_told = self.left.as_ref().is_some_and(|left| left.starts_with(ID_GIVEN_AGAIN));
+        // Other words make a new line, also after a person has closed that of the checkout.
+        let news = if snapshot.stage == Stage::Bought { " The new order is bought." } else { "" };
+        (self.order.is_some() && (is_another || is_told)).then(|| format!("{ID_GIVEN_AGAIN}{news}"))
     }
 
     /// Why nobody can say whether a purchase that is not known here is still to be delivered.

@@ -23,7 +23,9 @@ pub const ID_GIVEN_AGAIN: &str = "The shop has given the id of an order that is 
 
 /// Whether people were told [`ID_GIVEN_AGAIN`] of this order.
 pub fn is_given_again(db: &mut Db, tenant_id: &str, name: (&str, Option<&str>)) -> Result<bool, Fault> {
-    Ok(of_order(db, tenant_id, name)?.iter().any(|told| told.reason.as_deref() == Some(ID_GIVEN_AGAIN)))
+    Ok(of_order(db, tenant_id, name)?
+        .iter()
+        .any(|told| told.reason.as_ref().is_some_and(|reason| reason.starts_with(ID_GIVEN_AGAIN))))
 }
 
 /// A delivery, or the row of a refund, that has a reason.

@@ -59,7 +59,9 @@ on_both_databases! {
         assert!(reasons(&world).concat().contains("to another order"), "{:?}", reasons(&world));
         // A person has seen it.
         world.database().execute("UPDATE deliveries SET state = 'done'");
-        send(&world, &shop, &new("cancelled", 2)).await;
+        send(&world, &shop, &new("processing", 2)).await;
+        assert!(reasons(&world).concat().ends_with("The new order is bought."), "{:?}", reasons(&world));
+        send(&world, &shop, &new("cancelled", 3)).await;
         assert_eq!(world.rows("SELECT status FROM orders"), [json!({"status": "accepted"})]);
     }
 
