@@ -73,10 +73,10 @@ pub fn label(delivery: &mut Delivery) {
 pub fn outdates(one: &Delivery, other: &Delivery) -> bool {
     let date = |of: &Delivery| instant(&parse(of).ok()?, "date_modified_gmt");
     let is_later_change = || other.received_at > one.received_at && date(one).is_some_and(|at| date(other) >= Some(at));
-    // Our clock was put back between the two. A deletion has no date that could tell.
+    // Our clock was put back between the two, and perhaps the shop's with it.
     let was_put_back = one.received_at > other.received_at + CLOCK_WAS_SET;
     let came_by_a_slow_clock =
-        || other.is_next_after(one) && date(one).map_or(was_put_back, |at| date(other) > Some(at));
+        || other.is_next_after(one) && (was_put_back || date(one).is_some_and(|at| date(other) > Some(at)));
     one.is_newer_than(other) && !is_later_change() && !came_by_a_slow_clock()
 }
 

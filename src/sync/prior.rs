@@ -54,6 +54,9 @@ impl Prior {
     fn doubt(&self, snapshot: &Snapshot) -> Reason {
         match (snapshot.stage, self.before.as_ref()?.stage) {
             (Stage::Bought, Stage::Deleted) if self.is_outdated => Some(DELETED_BEFORE.to_owned()),
+            (Stage::Bought, Stage::Open) if self.is_outdated => Some(format!(
+                "The shop had this as bought, and under a later date as not bought. Was its clock put back? {TAKE_IT}"
+            )),
             (Stage::Bought, Stage::Cancelled) if self.is_as_old => {
                 Some(format!("The shop had this as bought and as cancelled within one second. {TAKE_IT}"))
             }

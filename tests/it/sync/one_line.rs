@@ -77,6 +77,19 @@ on_both_databases! {
         assert!(reasons(&world).concat().contains("to another order"), "{:?}", reasons(&world));
     }
 
+    async fn a_purchase_is_not_dropped_when_the_clock_of_the_shop_was_put_back(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        let at = |id: u8, status: &str, time: &str| order("23a", json!({"id": id, "status": status, "date_modified_gmt": format!("2026-12-24T{time}:00")}));
+        send(&world, &shop, &at(1, "pending", "11:00")).await;
+        send(&world, &shop, &at(1, "processing", "10:05")).await;
+        assert!(reasons(&world).concat().contains("clock put back"), "{:?}", reasons(&world));
+        // Where our clock was put back with it, the order of arrival tells.
+        send(&world, &shop, &at(2, "pending", "11:00")).await;
+        world.database().execute("UPDATE deliveries SET received_at = '2099-01-01 00:00:01' WHERE external_order_id = '2'");
+        send(&world, &shop, &at(2, "processing", "10:05")).await;
+        assert_eq!(world.rows("SELECT external_order_id AS id FROM orders"), [json!({"id": "2"})]);
+    }
+
     async fn a_cancel_counts_though_our_clock_is_behind(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         send(&world, &shop, &order("23a", json!({"date_modified_gmt": "2099-01-01T00:00:00"}))).await;
