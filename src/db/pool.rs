@@ -31,6 +31,8 @@ const LOOK_AGAIN: Duration = Duration::from_millis(250);
 #[allow(missing_debug_implementations, reason = "it would print nothing that helps")]
 pub struct Pool {
     pub(super) current: Arc<Mutex<Arc<Generation>>>,
+    /// Who needs both locks takes `current` first.
+    queue: Arc<Mutex<Queue<Job>>>,
     url: DatabaseUrl,
     pub(super) timeout: Duration,
     hung_after: Duration,
@@ -44,14 +46,15 @@ pub struct Pool {
     pub(super) workers: Option<Arc<Workers>>,
 }
 
-/// The connections of a pool, their threads and their queue. Nothing can wake a thread that waits for a server that hangs. So the pool
-/// leaves such a generation behind, and makes a new one.
+/// The connections of a pool, and their threads. Nothing can wake a thread that waits for a server that hangs. So the pool leaves such a
+/// generation behind, and makes a new one.
 pub(super) struct Generation {
     connections: r2d2::Pool<Manager>,
     threads: Threads,
-    queue: Arc<Mutex<Queue<Job>>>,
-    /// The queue of the generation before, as long as work of it hangs.
-    left_behind: Weak<Mutex<Queue<Job>>>,
+    /// Each thread that is at work holds a copy.
+    at_work: Arc<()>,
+    /// That of the generation before, as long as work of it hangs.
+    left_behind: Weak<()>,
     /// When it took the place of the generation before.
     renewed_at: Option<Instant>,
     stall: Arc<Stall>,
@@ -71,13 +74,12 @@ impl Generation {
             .connection_timeout(2 * CONNECT_PAUSE)
             .error_handler(Box::new(Log))
             .build_unchecked(Manager { url: url.clone(), is_left: Arc::clone(&is_left) });
-        let queue = Arc::new(Mutex::new(Queue::new(size as usize)));
-        let left_behind = before.map_or_else(Weak::new, |before| Arc::downgrade(&before.queue));
+        let left_behind = before.map_or_else(Weak::new, |before| Arc::downgrade(&before.at_work));
         let renewed_at = before.map(|_| Instant::now());
         Arc::new(Generation {
             connections,
             threads: Threads::new(size),
-            queue,
+            at_work: Arc::default(),
             left_behind,
             renewed_at,
             stall: Stall::new(url),
@@ -85,26 +87,29 @@ impl Generation {
         })
     }
 
-    /// Queues a job, and wakes a thread if a connection is free for it.
-    fn enqueue(&self, tenant_id: &str, lane: Lane, job: Job) -> Waiting<'_> {
-        let mut queue = lock(&self.queue);
-        let (ticket, first) = (queue.push(tenant_id, lane, job), queue.start());
-        drop(queue);
-        if first.is_some() {
-            let queue = Arc::clone(&self.queue);
-            self.threads.spawn(move || work_off(&queue, first));
+    /// Wakes a thread for each job that may begin.
+    fn wake(&self, queue: &Arc<Mutex<Queue<Job>>>) {
+        while let Some(first) = { lock(queue).start() } {
+            let (queue, at_work) = (Arc::clone(queue), Arc::clone(&self.at_work));
+            self.threads.spawn(move || {
+                work_off(&queue, first);
+                drop(at_work);
+            });
         }
-        Waiting { queue: &self.queue, ticket }
     }
 }
 
-/// Runs jobs until none may begin. Under load a thread so takes its next job without a wake-up.
-fn work_off(queue: &Mutex<Queue<Job>>, mut next: Option<(Ticket, Job)>) {
+/// Runs jobs until none may begin, or this thread was left behind. Under load a thread so takes its next job without a wake-up.
+fn work_off(queue: &Mutex<Queue<Job>>, first: (Ticket, Job)) {
+    let mut next = Some(first);
     while let Some((ticket, job)) = next {
         let began = Instant::now();
         // A panic is printed, and the caller gets no result.
         let _ = catch_unwind(AssertUnwindSafe(job));
         let mut queue = lock(queue);
+        if !queue.is_running(&ticket) {
+            return;
+        }
         queue.finish(&ticket, began.elapsed());
         next = queue.start();
     }
@@ -116,6 +121,7 @@ impl Pool {
         let hung_after = if matches!(url, DatabaseUrl::Postgres(_)) { HUNG_AFTER } else { Duration::MAX };
         Pool {
             current,
+            queue: Arc::new(Mutex::new(Queue::new(size as usize))),
             url: url.clone(),
             timeout,
             hung_after,
@@ -136,15 +142,25 @@ impl Pool {
         let mut current = lock(&self.current);
         let is_again = self.renews_once && current.left_behind.strong_count() > 0;
         let hung_after = if is_again { Duration::from_hours(1) } else { self.hung_after };
-        let longest_run = lock(&current.queue).longest_run();
+        let longest_run = lock(&self.queue).longest_run();
         if longest_run > hung_after || current.stall.is_lost(longest_run) {
             log::warn!("the database has not answered for {longest_run:.0?}; the pool makes new connections");
             current.is_left.store(true, Ordering::Relaxed);
             // Each idle connection now fails its test, and is closed.
             drop(current.connections.try_get());
             *current = Generation::new(&self.url, current.connections.max_size(), Some(&current));
+            lock(&self.queue).forget_running();
+            current.wake(&self.queue);
         }
         Arc::clone(&current)
+    }
+
+    /// Queues a job. It begins at once if a connection is free for it.
+    fn enqueue(&self, tenant_id: &str, lane: Lane, job: Job) -> Waiting<'_> {
+        self.generation();
+        let ticket = lock(&self.queue).push(tenant_id, lane, job);
+        lock(&self.current).wake(&self.queue);
+        Waiting { queue: &self.queue, ticket }
     }
 
     /// When the pool last left connections behind. Work that began before may never end.
@@ -154,13 +170,11 @@ impl Pool {
         self.generation().renewed_at.max(of_workers)
     }
 
-    /// Ready when the pool has left this generation behind.
-    async fn has_left(&self, generation: &Arc<Generation>) {
-        loop {
+    /// Ready when the pool has left this job behind, or the job has ended.
+    async fn has_left(&self, ticket: &Ticket) {
+        while lock(&self.queue).is_running(ticket) {
             tokio::time::sleep(LOOK_AGAIN).await;
-            if !Arc::ptr_eq(generation, &self.generation()) {
-                return;
-            }
+            self.generation();
         }
     }
 
@@ -193,11 +207,9 @@ impl Pool {
         work: impl FnOnce(&mut Db) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, Fault> {
         let deadline = Instant::now() + self.timeout;
-        let generation = self.generation();
         let (current, pause) = (Arc::downgrade(&self.current), Arc::clone(&self.pause));
         let (answer, mut done) = oneshot::channel();
         let job = move || {
-            // The pool may have left this generation behind while the job waited, and those connections take no more work.
             let Some(connections) = current.upgrade().map(|current| lock(&current).connections.clone()) else { return };
             let result = connect(&connections, deadline).and_then(|mut pooled| {
                 drop(pause.read());
@@ -209,14 +221,14 @@ impl Pool {
             // The caller may have gone.
             drop(answer.send(result));
         };
-        let waiting = generation.enqueue(tenant_id, lane, Box::new(job));
+        let waiting = self.enqueue(tenant_id, lane, Box::new(job));
         let done = match tokio::time::timeout_at(deadline.into(), &mut done).await {
             Ok(done) => done,
             Err(_) if waiting.cancel().is_some() => return Err(Fault::Busy),
             // It has begun.
             Err(_) => tokio::select! {
-                done = tokio::time::timeout(self.hung_after, done) => done.map_err(|_| Fault::Unanswered)?,
-                () = self.has_left(&generation) => return Err(Fault::Unanswered),
+                done = tokio::time::timeout(self.hung_after, &mut done) => done.map_err(|_| Fault::Unanswered)?,
+                () = self.has_left(&waiting.ticket) => Ok(done.try_recv().map_err(|_| Fault::Unanswered)?),
             },
         };
         let result = done.unwrap_or_else(|_| Err(Fault::Bug("the work on the database panicked".to_owned())));

@@ -112,6 +112,18 @@ impl<J> Queue<J> {
         self.lanes.retain(|_, jobs| jobs.running > 0 || !jobs.waiting.is_empty() || jobs.used > now);
     }
 
+    /// Whether the job has begun, and is neither finished nor forgotten.
+    pub(super) fn is_running(&self, ticket: &Ticket) -> bool {
+        self.running.iter().any(|(running, _)| running.number == ticket.number)
+    }
+
+    /// Gives the places of all running jobs to those that wait.
+    pub(super) fn forget_running(&mut self) {
+        for (ticket, began) in self.running.clone() {
+            self.finish(&ticket, began.elapsed());
+        }
+    }
+
     /// For how long the oldest running job has run.
     pub(super) fn longest_run(&self) -> Duration {
         self.running.first().map_or(Duration::ZERO, |(_, began)| began.elapsed())

@@ -25,17 +25,20 @@ async fn a_pool_whose_connections_hang_makes_new_ones() {
 }
 
 #[actix_web::test]
-async fn work_that_waits_behind_work_that_was_only_slow_gets_a_new_connection() {
+async fn work_that_waits_goes_on_with_the_new_connections_and_is_watched_there() {
     let home = tempfile::tempdir().unwrap();
-    let pool = Pool::single(&DatabaseUrl::Sqlite(home.path().join("orders.db")), Duration::from_secs(20));
-    let (old, (may_end, end)) = (pool.generation(), std::sync::mpsc::channel::<()>());
-    let _slow = old.enqueue("", Lane::Reads, Box::new(move || end.recv().unwrap_or_default()));
-    let renew = async {
-        let hurried = Pool { hung_after: Duration::ZERO, ..pool.clone() };
-        while Arc::ptr_eq(&old, &hurried.generation()) {}
-        drop(may_end);
+    let pool = Pool::single(&DatabaseUrl::Sqlite(home.path().join("orders.db")), Duration::from_mins(1));
+    let hurried = Pool { hung_after: Duration::ZERO, ..pool.clone() };
+    let (_never, hangs): (Vec<_>, Vec<_>) = (0..2).map(|_| std::sync::mpsc::channel::<()>()).unzip();
+    let hang = |hangs: std::sync::mpsc::Receiver<()>| -> Job { Box::new(move || hangs.recv().unwrap_or_default()) };
+    let _hung: Vec<_> = hangs.into_iter().map(|hangs| pool.enqueue("", Lane::Background, hang(hangs))).collect();
+    let renew_twice = async {
+        for _ in 0..2 {
+            let old = pool.generation();
+            while Arc::ptr_eq(&old, &hurried.generation()) {}
+        }
     };
-    futures_util::future::join(pool.run(Db::now), renew).await.0.expect("it has waited in the old queue");
+    futures_util::future::join(pool.run(Db::now), renew_twice).await.0.expect("it has waited behind two hangs");
 }
 
 #[actix_web::test]
@@ -62,7 +65,7 @@ fn a_generation_that_is_left_behind_closes_the_connections_that_do_not_hang() {
     let [_hangs, late, idle] = [(); 3].map(|()| old.connections.get_timeout(Duration::from_mins(1)).unwrap());
     drop(idle);
     let (_never, answer) = std::sync::mpsc::channel::<()>();
-    let _waiting = old.enqueue("", Lane::Reads, Box::new(move || answer.recv().unwrap_or_default()));
+    let _waiting = pool.enqueue("", Lane::Reads, Box::new(move || answer.recv().unwrap_or_default()));
     while Arc::ptr_eq(&old, &pool.generation()) {}
     drop(late);
     assert_eq!(old.connections.state().connections, 1);
