@@ -13,7 +13,7 @@ use diesel::{ConnectionError, sql_query};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::pool::one_line;
-use super::pooled::{CONNECT_TIMEOUT, connect_within};
+use super::pooled::{connect_timeout, within};
 use super::pools::require_directory;
 use super::{Db, OpenError, Postgres, citus, copy, hosts, timeline};
 use crate::config::DatabaseUrl;
@@ -84,7 +84,9 @@ impl Db {
             // The files that SQLite puts beside it get the same rights. What goes wrong here goes wrong below, and is told there.
             let _ = File::options().write(true).create_new(true).mode(0o600).open(path);
         }
-        connect_within(url.clone(), CONNECT_TIMEOUT).map_err(|error| OpenError::Connect(one_line(&error.to_string())))
+        let (timeout, url) = (connect_timeout(url), url.clone());
+        let made = within(timeout, move || Db::connect(&url)).and_then(|made| Ok(made?));
+        made.map_err(|error| OpenError::Connect(one_line(&error.to_string())))
     }
 
     /// Opens a connection and sets it up.

@@ -54,11 +54,12 @@ impl r2d2::ManageConnection for Manager {
 
     fn connect(&self) -> Result<Pooled, ManageError> {
         self.require_use()?;
-        let mut db = connect_within(self.url.clone(), CONNECT_TIMEOUT)?;
-        let (timeline, db) = within(CONNECT_TIMEOUT, move || match &mut db {
+        let url = self.url.clone();
+        let with_timeline = |mut db| match &mut db {
             Db::Postgres(postgres) | Db::Citus(postgres) => (Timeline::of(postgres.connection()), db),
             Db::Sqlite(_) => (None, db),
-        })?;
+        };
+        let (timeline, db) = within(connect_timeout(&url), move || Db::connect(&url).map(with_timeline))??;
         self.require_use()?;
         Ok(Pooled { db, timeline, sound_at: None, has_failed: false })
     }
@@ -81,15 +82,15 @@ impl r2d2::ManageConnection for Manager {
     }
 }
 
-/// libpq's own limit ends with the sign-in. This one is also for the first statements.
-pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Connects on a thread that can be left behind. r2d2 has three threads to connect with, and a proxy that hangs would keep them for ever.
-pub(super) fn connect_within(url: DatabaseUrl, timeout: Duration) -> Result<Db, ManageError> {
-    Ok(within(timeout, move || Db::connect(&url))??)
+/// How long a new connection may take with its first statements; libpq's own limit ends with the sign-in. A URL that sets that limit is
+/// one of a slow server.
+pub(super) fn connect_timeout(url: &DatabaseUrl) -> Duration {
+    let is_quick = matches!(url, DatabaseUrl::Postgres(url) if !url.contains("connect_timeout="));
+    Duration::from_secs(if is_quick { 7 } else { 30 })
 }
 
-/// Does the first work on a connection, and leaves it behind when it hangs.
+/// Does the first work on a connection, on a thread that is left behind when it hangs. r2d2 has three threads to connect with, and a proxy
+/// that hangs would keep them for ever.
 pub(super) fn within<T: Send + 'static>(
     timeout: Duration,
     work: impl FnOnce() -> T + Send + 'static,

@@ -1,14 +1,14 @@
 //! The pool when connections hang, and when callers give up.
 
 use super::*;
-use crate::db::pooled::{ManageError, connect_within};
+use crate::db::pooled::{ManageError, within};
 
 #[test]
 fn a_new_connection_that_hangs_is_left_behind() {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url =
         DatabaseUrl::Postgres(format!("postgres://shop@{}/orders?connect_timeout=0", silent.local_addr().unwrap()));
-    assert!(matches!(connect_within(url, Duration::from_millis(100)), Err(ManageError::Silent)));
+    assert!(matches!(within(Duration::from_millis(100), move || Db::connect(&url)), Err(ManageError::Silent)));
 }
 
 #[actix_web::test]
