@@ -73,6 +73,7 @@ impl Db {
     pub(super) fn open_or_make(url: &DatabaseUrl) -> Result<Db, OpenError> {
         require_directory(url)?;
         if let DatabaseUrl::Sqlite(path) = url {
+            let path = &copy::behind_links(path);
             if !path.exists() && copy::beside(path, copy::RESTORING).exists() {
                 return Err(OpenError::HalfRestored(path.clone()));
             }

@@ -86,9 +86,10 @@ impl Restoring {
     pub fn begin(url: &DatabaseUrl, from: &Path) -> Result<Restoring, CopyError> {
         let place = sqlite_path(url, "bring it back with pg_restore or psql, then run 'order-service restored'")?;
         require_directory(url)?;
-        let nobody_serves = lock_file(place)?;
-        let copy = beside(place, RESTORING);
-        let restoring = Restoring { place: place.to_owned(), copy, _nobody_serves: nobody_serves };
+        let place = behind_links(place);
+        let nobody_serves = lock_file(&place)?;
+        let copy = beside(&place, RESTORING);
+        let restoring = Restoring { place, copy, _nobody_serves: nobody_serves };
         restoring.remove_copy();
         let mut backup = File::open(from).map_err(|error| CopyError::File(from.to_owned(), error))?;
         let copied = io::copy(&mut backup, &mut private_file(&restoring.copy)?);
@@ -152,6 +153,13 @@ fn sqlite_path<'a>(url: &'a DatabaseUrl, instead: &'static str) -> Result<&'a Pa
         DatabaseUrl::Sqlite(path) => Ok(path),
         DatabaseUrl::Postgres(_) => Err(CopyError::Postgres(instead)),
     }
+}
+
+/// The file itself, whichever link names it, also when the file is gone. SQLite keeps the journal there.
+pub(super) fn behind_links(path: &Path) -> PathBuf {
+    let target = |link: &PathBuf| Some(link.parent()?.join(link.read_link().ok()?));
+    // Linux follows no more links than these; they may form a circle.
+    std::iter::successors(Some(path.to_owned()), target).take(40).last().unwrap_or_default()
 }
 
 /// The path with something behind its name.

@@ -30,8 +30,8 @@ struct Checkpoint {
 
 /// Empties the journal of `file` whenever it is large, or the disk is full: SQLite itself tries that only after a commit.
 pub(super) async fn keep_small(file: &Path, reads: &Pool, writes: &Pool) -> ! {
-    // The journal is beside the file itself, whichever link it was named by.
-    let journal = copy::beside(&file.canonicalize().unwrap_or_else(|_| file.to_owned()), "-wal");
+    let file = copy::behind_links(file);
+    let journal = copy::beside(&file, "-wal");
     let mut held_at = None;
     loop {
         tokio::time::sleep(TICK).await;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use diesel::connection::SimpleConnection;
 
 use super::workers::Workers;
-use super::{Db, LOCK_WAIT, Pool, Usage, journal};
+use super::{Db, LOCK_WAIT, Pool, Usage, copy, journal};
 use crate::config::DatabaseUrl;
 use crate::on_db;
 
@@ -190,10 +190,7 @@ pub(super) fn require_directory(url: &DatabaseUrl) -> Result<(), OpenError> {
 
 /// The lock is beside the file itself, whichever link it was named by.
 pub(super) fn lock_file(path: &std::path::Path) -> Result<File, OpenError> {
-    let file = path.canonicalize().unwrap_or_else(|_| path.to_owned());
-    let mut name = file.into_os_string();
-    name.push(".serving");
-    let lock = PathBuf::from(name);
+    let lock = copy::beside(&copy::behind_links(path), ".serving");
     let file = File::create(&lock).map_err(|error| OpenError::Lock(lock.clone(), error))?;
     match file.try_lock() {
         Ok(()) => Ok(file),
@@ -216,5 +213,27 @@ mod tests {
         assert!(matches!(lock_file(&link), Err(OpenError::AlreadyServed(_))));
         drop(served);
         assert!(lock_file(&link).is_ok());
+    }
+
+    #[test]
+    fn a_link_hides_no_journal_whose_database_is_gone() {
+        let home = tempfile::tempdir().unwrap();
+        let link = home.path().join("link.db");
+        std::os::unix::fs::symlink("orders.db", &link).unwrap();
+        File::create(home.path().join("orders.db-wal")).unwrap();
+        assert!(matches!(Db::open_or_make(&DatabaseUrl::Sqlite(link)), Err(OpenError::OnlyJournal(_))));
+    }
+
+    #[test]
+    fn a_restore_replaces_the_file_behind_a_link() {
+        let home = tempfile::tempdir().unwrap();
+        let (link, backup) = (home.path().join("link.db"), home.path().join("backup.db"));
+        std::os::unix::fs::symlink("orders.db", &link).unwrap();
+        let url = DatabaseUrl::Sqlite(link.clone());
+        crate::db::migrate(&url).unwrap();
+        copy::backup(&url, &backup).unwrap();
+        let old = copy::Restoring::begin(&url, &backup).unwrap().finish(crate::db::Instant::default()).unwrap();
+        assert_eq!(old, Some(home.path().join("orders.db.before-19700101T000000Z")));
+        assert!(link.is_symlink() && link.exists());
     }
 }
