@@ -89,6 +89,21 @@ impl Task<'_> {
         Ok(Prior { before: snapshot(before), left, is_outdated, is_as_old, last_done, last_named, order })
     }
 
+    /// That a delivery looks old, and yet tells of money that the newer one does not know. Only the shop can say which is true.
+    pub(super) fn hidden_money(&self, snapshot: &Snapshot, prior: &Prior) -> Reason {
+        let newer = prior.before.as_ref().filter(|before| prior.is_outdated && before.stage != Stage::Deleted)?;
+        let known = newer.refund_ids();
+        let has_more =
+            (snapshot.is_paid() && !newer.is_paid()) || snapshot.refund_ids().iter().any(|id| !known.contains(id));
+        let advice =
+            if self.shop.url.is_some() { ASKED_AGAIN } else { "Save the order there when the clock is right." };
+        has_more.then(|| {
+            format!(
+                "The shop has a payment or a refund that it lacks under a later date. Was its clock put back? {advice}"
+            )
+        })
+    }
+
     /// Whether it was bought before the day from which on orders are taken.
     ///
     /// # Errors

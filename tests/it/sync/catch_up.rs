@@ -180,6 +180,20 @@ on_both_databases! {
         assert_eq!(world.count("orders"), 1);
     }
 
+    async fn a_payment_that_looks_older_than_its_order_is_asked_about(world: World) {
+        let api = Scripted::<Api>::start();
+        let shop = connect(&world, &api).await;
+        let (mut unpaid, mut paid) = (order(1, "2026-12-17T05:00:00"), order(1, "2026-12-17T04:00:00"));
+        (unpaid["date_paid_gmt"], paid["date_paid_gmt"]) = (Value::Null, json!("2026-12-17T04:00:00"));
+        for body in [&unpaid, &paid] {
+            crate::sync::one_line::send(&world, &shop, body).await;
+        }
+        assert!(reasons(&world).concat().contains("clock put back"), "{:?}", reasons(&world));
+        api.with(|api| api.orders = vec![paid]);
+        look(&world).await;
+        assert_eq!((world.count("payments"), reasons(&world)), (1, Vec::new()));
+    }
+
     async fn lost_webhooks_cost_nothing_and_those_that_came_change_nothing(world: World) {
         let api = Scripted::<Api>::start();
         let shop = connect(&world, &api).await;
