@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
 use std::time::{Duration, Instant};
 
+use diesel::connection::{Connection, InstrumentationEvent};
 use tokio::runtime::{self, Runtime};
 use tokio::sync::oneshot;
 
@@ -20,7 +21,7 @@ use crate::config::DatabaseUrl;
 /// A database that is back is found again within this time. It is no limit for a request, which has its own.
 const CONNECT_PAUSE: Duration = Duration::from_secs(1);
 
-/// PostgreSQL ends each statement after 90 s. Work that takes this long hangs, whatever [`Stall`] has heard.
+/// PostgreSQL ends each statement after 90 s. Work that gets no answer for this long hangs, whatever [`Stall`] has heard.
 const HUNG_AFTER: Duration = Duration::from_mins(2);
 
 /// How often a caller whose work is late looks whether the pool has left that work behind.
@@ -62,7 +63,7 @@ pub(super) struct Generation {
     is_left: Arc<AtomicBool>,
 }
 
-type Job = Box<dyn FnOnce() + Send>;
+type Job = Box<dyn FnOnce(&Ticket) + Send>;
 
 impl Generation {
     fn new(url: &DatabaseUrl, size: u32, before: Option<&Generation>) -> Arc<Generation> {
@@ -105,7 +106,7 @@ fn work_off(queue: &Mutex<Queue<Job>>, first: (Ticket, Job)) {
     while let Some((ticket, job)) = next {
         let began = Instant::now();
         // A panic is printed, and the caller gets no result.
-        let _ = catch_unwind(AssertUnwindSafe(job));
+        let _ = catch_unwind(AssertUnwindSafe(|| job(&ticket)));
         let mut queue = lock(queue);
         if !queue.is_running(&ticket) {
             return;
@@ -142,9 +143,9 @@ impl Pool {
         let mut current = lock(&self.current);
         let is_again = self.renews_once && current.left_behind.strong_count() > 0;
         let hung_after = if is_again { Duration::from_hours(1) } else { self.hung_after };
-        let longest_run = lock(&self.queue).longest_run();
-        if longest_run > hung_after || current.stall.is_lost(longest_run) {
-            log::warn!("the database has not answered for {longest_run:.0?}; the pool makes new connections");
+        let silence = lock(&self.queue).longest_silence();
+        if silence > hung_after || current.stall.is_lost(silence) {
+            log::warn!("the database has not answered for {silence:.0?}; the pool makes new connections");
             current.is_left.store(true, Ordering::Relaxed);
             // Each idle connection now fails its test, and is closed.
             drop(current.connections.try_get());
@@ -209,10 +210,11 @@ impl Pool {
         let deadline = Instant::now() + self.timeout;
         let (current, pause) = (Arc::downgrade(&self.current), Arc::clone(&self.pause));
         let (answer, mut done) = oneshot::channel();
-        let job = move || {
+        let job = move |ticket: &Ticket| {
             let Some(connections) = current.upgrade().map(|current| lock(&current).connections.clone()) else { return };
             let result = connect(&connections, deadline).and_then(|mut pooled| {
                 drop(pause.read());
+                note_answers(&mut pooled.db, Arc::clone(&ticket.heard_at));
                 let result = work(&mut pooled.db);
                 pooled.sound_at = result.is_ok().then(Instant::now);
                 pooled.has_failed = matches!(result, Err(Fault::Database(_) | Fault::CommitUnknown(_)));
@@ -302,6 +304,13 @@ impl Drop for Threads {
         if let Some(threads) = self.0.take() {
             threads.shutdown_background();
         }
+    }
+}
+
+/// Work of many short statements may take long, and does not hang.
+fn note_answers(db: &mut Db, heard_at: Arc<Mutex<Instant>>) {
+    if let Db::Postgres(postgres) | Db::Citus(postgres) = db {
+        postgres.connection().set_instrumentation(move |_: InstrumentationEvent<'_>| *lock(&heard_at) = Instant::now());
     }
 }
 

@@ -2,7 +2,10 @@
 //! (fair queuing). So a tenant with much work, or with slow work, waits for itself, and others wait for one piece of that work at most.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
+
+use super::pool::lock;
 
 /// The kinds of work that a tenant queues separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -38,14 +41,25 @@ const MAX_DEBT: Duration = Duration::from_secs(1);
 pub(super) struct Ticket {
     lane: (String, Lane),
     number: u64,
+    /// When the job began, or last got an answer from the database.
+    pub(super) heard_at: Arc<Mutex<Instant>>,
+}
+
+impl Ticket {
+    fn new(lane: (String, Lane), number: u64) -> Ticket {
+        Ticket { lane, number, heard_at: Arc::new(Mutex::new(Instant::now())) }
+    }
+
+    fn silence(&self) -> Duration {
+        lock(&self.heard_at).elapsed()
+    }
 }
 
 /// The jobs that wait, and those that run.
 pub(super) struct Queue<J> {
     connections: usize,
     lanes: HashMap<(String, Lane), Jobs<J>>,
-    /// The running jobs, the oldest first, and when each began.
-    running: Vec<(Ticket, Instant)>,
+    running: Vec<Ticket>,
     /// The time that the lane had used which went last. A new lane begins here, so that nobody saves time up.
     virtual_time: Duration,
     last_number: u64,
@@ -66,7 +80,7 @@ impl<J> Queue<J> {
 
     pub(super) fn push(&mut self, tenant_id: &str, lane: Lane, job: J) -> Ticket {
         self.last_number += 1;
-        let ticket = Ticket { lane: (tenant_id.to_owned(), lane), number: self.last_number };
+        let ticket = Ticket::new((tenant_id.to_owned(), lane), self.last_number);
         let empty = Jobs { waiting: BTreeMap::new(), running: 0, used: self.virtual_time };
         self.lanes.entry(ticket.lane.clone()).or_insert(empty).waiting.insert(ticket.number, job);
         ticket
@@ -85,7 +99,7 @@ impl<J> Queue<J> {
         }
         // The last connection is for the others, unless the pool is too small to spare one. What has no tenant may take it.
         let has_room = |tenant_id: &str| {
-            let running = self.running.iter().filter(|(ticket, _)| ticket.lane.0 == tenant_id).count();
+            let running = self.running.iter().filter(|ticket| ticket.lane.0 == tenant_id).count();
             tenant_id.is_empty() || running < (connections - 1).max(2)
         };
         let (lane, jobs) = self
@@ -97,15 +111,15 @@ impl<J> Queue<J> {
         let (number, job) = jobs.waiting.pop_first()?;
         self.virtual_time = self.virtual_time.max(jobs.used);
         (jobs.used, jobs.running) = (self.virtual_time, jobs.running + 1);
-        let ticket = Ticket { lane: lane.clone(), number };
-        self.running.push((ticket.clone(), Instant::now()));
+        let ticket = Ticket::new(lane.clone(), number);
+        self.running.push(ticket.clone());
         Some((ticket, job))
     }
 
     /// Charges a lane for the time that its job `took`.
     pub(super) fn finish(&mut self, ticket: &Ticket, took: Duration) {
         let now = self.virtual_time;
-        self.running.retain(|(running, _)| running.number != ticket.number);
+        self.running.retain(|running| running.number != ticket.number);
         if let Some(jobs) = self.lanes.get_mut(&ticket.lane) {
             (jobs.used, jobs.running) = ((jobs.used + took).min(now + MAX_DEBT), jobs.running - 1);
         }
@@ -114,19 +128,19 @@ impl<J> Queue<J> {
 
     /// Whether the job has begun, and is neither finished nor forgotten.
     pub(super) fn is_running(&self, ticket: &Ticket) -> bool {
-        self.running.iter().any(|(running, _)| running.number == ticket.number)
+        self.running.iter().any(|running| running.number == ticket.number)
     }
 
     /// Gives the places of all running jobs to those that wait.
     pub(super) fn forget_running(&mut self) {
-        for (ticket, began) in self.running.clone() {
-            self.finish(&ticket, began.elapsed());
+        for ticket in self.running.clone() {
+            self.finish(&ticket, ticket.silence());
         }
     }
 
-    /// For how long the oldest running job has run.
-    pub(super) fn longest_run(&self) -> Duration {
-        self.running.first().map_or(Duration::ZERO, |(_, began)| began.elapsed())
+    /// The longest time for which a running job has heard nothing from the database.
+    pub(super) fn longest_silence(&self) -> Duration {
+        self.running.iter().map(Ticket::silence).max().unwrap_or_default()
     }
 }
 

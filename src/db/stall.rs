@@ -14,7 +14,7 @@ use super::pool::lock;
 use crate::config::DatabaseUrl;
 use crate::on_db;
 
-/// When work takes this long, the server is asked.
+/// When work has had no answer for this long, the server is asked.
 const STALLED_AFTER: Duration = Duration::from_secs(2);
 
 /// Work is lost if the server did not have it at this age.
@@ -52,7 +52,7 @@ impl Stall {
         Arc::new(Stall { url, asked: Mutex::default() })
     }
 
-    /// Whether work that has run for `age` is lost. While that is not known, the server is asked from time to time.
+    /// Whether work whose last answer has this `age` is lost. While that is not known, the server is asked from time to time.
     pub(super) fn is_lost(self: &Arc<Stall>, age: Duration) -> bool {
         if age < STALLED_AFTER || matches!(self.url, DatabaseUrl::Sqlite(_)) {
             return false;

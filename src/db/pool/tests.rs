@@ -30,7 +30,7 @@ async fn work_that_waits_goes_on_with_the_new_connections_and_is_watched_there()
     let pool = Pool::single(&DatabaseUrl::Sqlite(home.path().join("orders.db")), Duration::from_mins(1));
     let hurried = Pool { hung_after: Duration::ZERO, ..pool.clone() };
     let (_never, hangs): (Vec<_>, Vec<_>) = (0..2).map(|_| std::sync::mpsc::channel::<()>()).unzip();
-    let hang = |hangs: std::sync::mpsc::Receiver<()>| -> Job { Box::new(move || hangs.recv().unwrap_or_default()) };
+    let hang = |hangs: std::sync::mpsc::Receiver<()>| -> Job { Box::new(move |_| hangs.recv().unwrap_or_default()) };
     let _hung: Vec<_> = hangs.into_iter().map(|hangs| pool.enqueue("", Lane::Background, hang(hangs))).collect();
     let renew_twice = async {
         for _ in 0..2 {
@@ -65,7 +65,7 @@ fn a_generation_that_is_left_behind_closes_the_connections_that_do_not_hang() {
     let [_hangs, late, idle] = [(); 3].map(|()| old.connections.get_timeout(Duration::from_mins(1)).unwrap());
     drop(idle);
     let (_never, answer) = std::sync::mpsc::channel::<()>();
-    let _waiting = pool.enqueue("", Lane::Reads, Box::new(move || answer.recv().unwrap_or_default()));
+    let _waiting = pool.enqueue("", Lane::Reads, Box::new(move |_| answer.recv().unwrap_or_default()));
     while Arc::ptr_eq(&old, &pool.generation()) {}
     drop(late);
     assert_eq!(old.connections.state().connections, 1);

@@ -161,6 +161,14 @@ on_postgres! {
         scene.comes_back("commits wait no more").await;
     }
 
+    async fn long_work_of_short_statements_is_not_given_up(world: World) {
+        let pool = Pool::single(&config(world.database().url(), &[]).database, Duration::from_secs(3));
+        eventually(RECOVERY, "the connection is made", async || pool.run(Db::now).await.ok()).await;
+        let short = |db: &mut Db| on_db!(db, conn => conn.batch_execute("SELECT pg_sleep(0.1)"));
+        pool.run(move |db| Ok((0..80).try_for_each(|_| short(db))?)).await.expect("the server answers all the time");
+        assert_eq!(pool.renewed_at(), None);
+    }
+
     async fn connections_that_hang_at_a_proxy_are_given_up_and_slow_ones_are_not(world: World) {
         let (proxy, url) = Proxy::to(world.database().url());
         world.restart(&[("DATABASE_URL", &url), ("ORDERS_POOL_SIZE", "1"), ("ORDERS_POOL_TIMEOUT", "500ms")]).await;
