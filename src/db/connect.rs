@@ -30,11 +30,11 @@ const FAILOVER: [(&str, &str); 7] = [
     ("application_name", "order-service"),
 ];
 
-/// The settings of a session. A client that hangs inside a transaction gives its key back; a statement that runs away ends. Both in far
-/// more time than any request needs, and a statement in more than the longest wait for a key (60 s). After a cut of the network the
+/// The settings of a session. A client that hangs inside a transaction gives its locks back as soon as one that is gone. A statement that
+/// runs away ends, after more than the longest wait for a key (60 s). After a cut of the network the
 /// server gives a session up as soon as we do, or it would count against `max_connections` for hours. The last setting is of no use to
 /// PostgreSQL: it shows whether the others have arrived.
-const SESSION: &str = "-c idle_in_transaction_session_timeout=30s -c statement_timeout=90s -c lock_timeout=1s \
+const SESSION: &str = "-c idle_in_transaction_session_timeout=8s -c statement_timeout=90s -c lock_timeout=1s \
                        -c tcp_keepalives_idle=5 -c tcp_keepalives_interval=2 -c tcp_keepalives_count=2 \
                        -c tcp_user_timeout=8000 -c client_min_messages=warning -c orders.session=on";
 
@@ -184,12 +184,16 @@ fn with_failover(url: &str) -> String {
     FAILOVER.iter().filter(|(name, _)| !url.contains(&format!("{name}="))).fold(url.to_owned(), with_parameter)
 }
 
-/// The URL with a name for its sessions that no others have, unless it names them itself. By that name `stall` finds them.
-pub(super) fn with_own_name(url: &DatabaseUrl) -> DatabaseUrl {
+/// A name for sessions that no others have.
+pub(super) fn new_name() -> String {
+    format!("order-service-{:08x}", uuid::Uuid::new_v4().as_fields().0)
+}
+
+/// The URL with this name for its sessions, unless it names them itself. By that name `stall` finds them.
+pub(super) fn with_name(url: &DatabaseUrl, name: &str) -> DatabaseUrl {
     match url {
         DatabaseUrl::Postgres(url) if !url.contains("application_name=") => {
-            let name = format!("order-service-{:08x}", uuid::Uuid::new_v4().as_fields().0);
-            DatabaseUrl::Postgres(with_parameter(url.clone(), &("application_name", &name)))
+            DatabaseUrl::Postgres(with_parameter(url.clone(), &("application_name", name)))
         }
         _ => url.clone(),
     }

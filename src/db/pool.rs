@@ -10,7 +10,7 @@ use diesel::connection::{Connection, InstrumentationEvent};
 use tokio::runtime::{self, Runtime};
 use tokio::sync::oneshot;
 
-use super::connect::with_own_name;
+use super::connect::{new_name, with_name};
 use super::pooled::{Log, Manager};
 use super::queue::{Lane, Queue, Ticket};
 use super::stall::Stall;
@@ -50,6 +50,8 @@ pub struct Pool {
 /// The connections of a pool, and their threads. Nothing can wake a thread that waits for a server that hangs. So the pool leaves such a
 /// generation behind, and makes a new one.
 pub(super) struct Generation {
+    /// That of its sessions at PostgreSQL.
+    name: String,
     connections: r2d2::Pool<Manager>,
     threads: Threads,
     /// Each thread that is at work holds a copy.
@@ -67,17 +69,19 @@ type Job = Box<dyn FnOnce(&Ticket) + Send>;
 
 impl Generation {
     fn new(url: &DatabaseUrl, size: u32, before: Option<&Generation>) -> Arc<Generation> {
-        let (url, is_left) = (with_own_name(url), Arc::default());
+        let (name, given_up) = (new_name(), before.map(|before| before.name.clone()));
+        let (url, is_left) = (with_name(url, &name), Arc::default());
         let connections = r2d2::Pool::builder()
             .max_size(size)
             .min_idle(Some(1))
             // r2d2 pauses between two tries to connect for at most half of this.
             .connection_timeout(2 * CONNECT_PAUSE)
             .error_handler(Box::new(Log))
-            .build_unchecked(Manager { url: url.clone(), is_left: Arc::clone(&is_left) });
+            .build_unchecked(Manager { url: url.clone(), given_up, is_left: Arc::clone(&is_left) });
         let left_behind = before.map_or_else(Weak::new, |before| Arc::downgrade(&before.at_work));
         let renewed_at = before.map(|_| Instant::now());
         Arc::new(Generation {
+            name,
             connections,
             threads: Threads::new(size),
             at_work: Arc::default(),

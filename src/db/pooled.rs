@@ -4,13 +4,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use super::Db;
 use super::timeline::Timeline;
+use super::{Db, stall};
 use crate::config::DatabaseUrl;
 
 /// Makes and checks the connections of one database.
 pub(super) struct Manager {
     pub(super) url: DatabaseUrl,
+    /// The name of the sessions that the pool had before these.
+    pub(super) given_up: Option<String>,
     /// Whether the pool has left these connections behind. Those that do not hang must not keep their places at a server or a pooler.
     pub(super) is_left: Arc<AtomicBool>,
 }
@@ -54,12 +56,15 @@ impl r2d2::ManageConnection for Manager {
 
     fn connect(&self) -> Result<Pooled, ManageError> {
         self.require_use()?;
-        let url = self.url.clone();
-        let with_timeline = |mut db| match &mut db {
-            Db::Postgres(postgres) | Db::Citus(postgres) => (Timeline::of(postgres.connection()), db),
-            Db::Sqlite(_) => (None, db),
+        let (url, given_up) = (self.url.clone(), self.given_up.clone());
+        let set_up = |mut db| {
+            let (Db::Postgres(postgres) | Db::Citus(postgres)) = &mut db else { return (None, db) };
+            if let Some(name) = given_up {
+                stall::end_sessions(postgres.connection(), &name);
+            }
+            (Timeline::of(postgres.connection()), db)
         };
-        let (timeline, db) = within(connect_timeout(&url), move || Db::connect(&url).map(with_timeline))??;
+        let (timeline, db) = within(connect_timeout(&url), move || Db::connect(&url).map(set_up))??;
         self.require_use()?;
         Ok(Pooled { db, timeline, sound_at: None, has_failed: false })
     }

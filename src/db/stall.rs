@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use diesel::dsl::sql;
 use diesel::prelude::*;
-use diesel::sql_types::Bool;
+use diesel::sql_types::{Bool, Text};
 
 use super::Db;
 use super::pool::lock;
@@ -30,6 +30,19 @@ const PAUSE: Duration = Duration::from_secs(1);
 const HAS_SLOW_WORK: &str = "EXISTS (SELECT FROM pg_stat_activity WHERE pid <> pg_backend_pid() \
     AND (usename, datname, application_name) = (session_user, current_database(), current_setting('application_name')) \
     AND (state = 'disabled' OR xact_start < now() - interval '1 s' AND (state = 'active' OR state_change > now() - interval '2 s')))";
+
+/// One that is at work stays: it may wait for a synchronous standby, and would commit without it.
+const END_SESSIONS: &str = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
+    WHERE (usename, datname, application_name) = (session_user, current_database(), $1) \
+    AND state LIKE 'idle%' AND state_change < now() - interval '2 s'";
+
+/// Ends the sessions of connections that were given up. A proxy that hangs keeps them open, with their locks and their places of
+/// `max_connections`.
+pub(super) fn end_sessions(conn: &mut PgConnection, name: &str) {
+    if let Err(error) = diesel::sql_query(END_SESSIONS).bind::<Text, _>(name).execute(conn) {
+        log::warn!("the sessions {name} were given up, and cannot be ended: {error}");
+    }
+}
 
 /// Watches the oldest work on the connections of one pool.
 pub(super) struct Stall {

@@ -169,6 +169,16 @@ on_postgres! {
         assert_eq!(pool.renewed_at(), None);
     }
 
+    async fn a_session_that_was_given_up_keeps_no_lock_and_no_place(world: World) {
+        let (proxy, url) = Proxy::to(world.database().url());
+        let pool = Pool::single(&config(&url, &[]).database, Duration::from_secs(3));
+        let lock = |db: &mut Db| Ok(on_db!(db, conn => conn.batch_execute("SELECT pg_advisory_lock(23)"))?);
+        eventually(RECOVERY, "the first session has the lock", async || pool.run(lock).await.ok()).await;
+        proxy.set(Mode::Hang);
+        eventually(RECOVERY, "a new session gets it", async || pool.run(lock).await.ok()).await;
+        assert!(pool.renewed_at().is_some());
+    }
+
     async fn connections_that_hang_at_a_proxy_are_given_up_and_slow_ones_are_not(world: World) {
         let (proxy, url) = Proxy::to(world.database().url());
         world.restart(&[("DATABASE_URL", &url), ("ORDERS_POOL_SIZE", "1"), ("ORDERS_POOL_TIMEOUT", "500ms")]).await;

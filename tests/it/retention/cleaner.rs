@@ -180,11 +180,15 @@ on_both_databases! {
     }
 }
 
+/// The service's own limit would end such a transaction on a slow machine.
+const PATIENT: &str = "SET LOCAL idle_in_transaction_session_timeout = 0";
+
 /// Runs `work` while a transaction holds the rows that `lock` locks.
 fn while_locked<T>(database: &Database, lock: &str, work: impl FnOnce() -> T) -> T {
     connect(database)
         .transaction(Duration::from_secs(5), |db| {
             let Db::Postgres(postgres) = db else { panic!("rows are locked on PostgreSQL alone") };
+            sql_query(PATIENT).execute(postgres.connection())?;
             sql_query(lock).execute(postgres.connection())?;
             Ok(work())
         })
@@ -226,6 +230,7 @@ fn postgres_answers_while_a_cleaner_is_slow() {
         let Db::Postgres(postgres) = &mut db else { panic!("this test is for PostgreSQL") };
         let conn = postgres.connection();
         sql_query("BEGIN").execute(conn).expect("a transaction begins");
+        sql_query(PATIENT).execute(conn).expect("it is a setting");
         sql_query("SELECT 1 FROM claims, operations FOR UPDATE").execute(conn).expect("nobody holds these rows");
 
         assert_eq!(
