@@ -19,6 +19,9 @@ pub enum Fault {
     /// No connection could be made within the pool's timeout. Nothing was sent to the database.
     #[error("the database cannot be reached: {0}")]
     Unreachable(String),
+    /// SQLite's volume has no more room than its journal needs to be emptied. Nothing was sent to the database.
+    #[error("the disk is full, but for the room that it takes to empty the journal (-wal)")]
+    NoRoom,
     /// A rival held the claim of the same key for longer than the caller may wait.
     #[error("the key is at work elsewhere")]
     ClaimHeld,
@@ -80,7 +83,7 @@ impl Fault {
     /// Whether the disk of the database is full. Diesel has no kind for that, so this reads the words: those of SQLite, and the English ones
     /// of PostgreSQL.
     pub(super) fn is_disk_full(&self) -> bool {
-        let (Fault::Database(error) | Fault::CommitUnknown(error)) = self else { return false };
+        let (Fault::Database(error) | Fault::CommitUnknown(error)) = self else { return matches!(self, Fault::NoRoom) };
         let words = error.to_string();
         ["could not extend file", "database or disk is full"].iter().any(|full| words.starts_with(full))
     }
@@ -96,7 +99,7 @@ impl Fault {
         match self {
             Fault::Denied(problem) => Problem::clone(problem),
             Fault::Busy => unavailable("Too many requests wait for the database. Nothing happened."),
-            Fault::ClaimHeld | Fault::Unreachable(_) | Fault::Database(_) => {
+            Fault::ClaimHeld | Fault::Unreachable(_) | Fault::NoRoom | Fault::Database(_) => {
                 unavailable("The database cannot be used right now. Nothing happened.")
             }
             Fault::Serialization(_) => unavailable("Too many rivals changed the same rows. Nothing happened."),

@@ -1,7 +1,7 @@
 //! Keeps SQLite's journal, the write-ahead log, from filling the disk. SQLite begins it anew only at a moment without a reader, and under
 //! load there is none ("checkpoint starvation", <https://sqlite.org/wal.html#avoiding_excessively_large_wal_files>).
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
@@ -28,10 +28,25 @@ struct Checkpoint {
     checkpointed: i64,
 }
 
+/// Where the journal of a SQLite file is.
+pub(super) fn of(file: &Path) -> PathBuf {
+    copy::beside(&copy::behind_links(file), "-wal")
+}
+
+/// Refuses a write when the volume has less room than the journal has bytes. The database may grow by that much when it takes the journal
+/// in, so a journal that had filled the disk could never be emptied.
+pub(super) fn require_room(journal: &Path) -> Result<(), Fault> {
+    let (Ok(file), Ok(volume)) = (journal.metadata(), rustix::fs::statvfs(journal)) else { return Ok(()) };
+    // Some file systems do not tell their size.
+    let is_full = volume.f_blocks > 0 && volume.f_bavail.saturating_mul(volume.f_frsize) < file.len();
+    if is_full { Err(Fault::NoRoom) } else { Ok(()) }
+}
+
 /// Empties the journal of `file` whenever it is large, or the disk is full: SQLite itself tries that only after a commit.
 pub(super) async fn keep_small(file: &Path, reads: &Pool, writes: &Pool) -> ! {
-    let file = copy::behind_links(file);
-    let journal = copy::beside(&file, "-wal");
+    let (journal, mut writes) = (of(file), writes.clone());
+    // The room is kept for this work.
+    writes.journal = None;
     let mut held_at = None;
     loop {
         tokio::time::sleep(TICK).await;
@@ -71,6 +86,22 @@ fn empty(db: &mut Db, reads: &RwLock<()>, held_at: Option<i64>) -> Result<Option
 mod tests {
     use super::*;
     use crate::config::DatabaseUrl;
+
+    #[actix_web::test]
+    async fn no_write_takes_the_room_that_the_journal_needs() {
+        let home = tempfile::tempdir().unwrap();
+        let url = DatabaseUrl::Sqlite(home.path().join("orders.db"));
+        let mut writes = crate::db::Pools::open(&url, 1, Duration::from_mins(1)).unwrap().writes;
+        assert_eq!(writes.journal.as_deref(), Some(&*home.path().join("orders.db-wal")));
+        // A sparse file stands for a journal that is as large as the volume.
+        let (large, volume) = (home.path().join("large"), rustix::fs::statvfs(home.path()).unwrap());
+        let file = std::fs::File::create(&large).unwrap();
+        file.set_len(volume.f_blocks * volume.f_frsize).unwrap();
+        writes.journal = Some(large.into());
+        assert!(matches!(writes.run(Db::now).await, Err(Fault::NoRoom)) && writes.met_full_disk(Duration::MAX));
+        file.set_len(0).unwrap();
+        writes.run(Db::now).await.expect("it was emptied");
+    }
 
     #[actix_web::test]
     async fn a_journal_that_a_reader_has_made_large_is_emptied_without_a_commit() {

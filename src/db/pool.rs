@@ -2,6 +2,7 @@
 //! memory.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
 use std::time::{Duration, Instant};
@@ -15,7 +16,7 @@ use super::pooled::{Log, Manager};
 use super::queue::{Lane, Queue, Ticket};
 use super::stall::Stall;
 use super::workers::Workers;
-use super::{Db, Fault};
+use super::{Db, Fault, journal};
 use crate::config::DatabaseUrl;
 
 /// A database that is back is found again within this time. It is no limit for a request, which has its own.
@@ -43,6 +44,8 @@ pub struct Pool {
     disk_full_at: Arc<Mutex<Option<Instant>>>,
     /// No work begins while somebody holds this for writing.
     pub(super) pause: Arc<RwLock<()>>,
+    /// The journal of SQLite, in the pool that writes. No work begins that would take the room to empty it.
+    pub(super) journal: Option<Arc<Path>>,
     /// Only on Citus.
     pub(super) workers: Option<Arc<Workers>>,
 }
@@ -133,6 +136,7 @@ impl Pool {
             renews_once: false,
             disk_full_at: Arc::default(),
             pause: Arc::default(),
+            journal: None,
             workers: None,
         }
     }
@@ -212,12 +216,13 @@ impl Pool {
         work: impl FnOnce(&mut Db) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, Fault> {
         let deadline = Instant::now() + self.timeout;
-        let (current, pause) = (Arc::downgrade(&self.current), Arc::clone(&self.pause));
+        let (current, pause, journal) = (Arc::downgrade(&self.current), Arc::clone(&self.pause), self.journal.clone());
         let (answer, mut done) = oneshot::channel();
         let job = move |ticket: &Ticket| {
             let Some(connections) = current.upgrade().map(|current| lock(&current).connections.clone()) else { return };
             let result = connect(&connections, deadline).and_then(|mut pooled| {
                 drop(pause.read());
+                journal.as_deref().map_or(Ok(()), journal::require_room)?;
                 note_answers(&mut pooled.db, Arc::clone(&ticket.heard_at));
                 let result = work(&mut pooled.db);
                 pooled.sound_at = result.is_ok().then(Instant::now);

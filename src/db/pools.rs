@@ -84,7 +84,9 @@ impl Pools {
             }
             DatabaseUrl::Postgres(_) => None,
         };
-        Ok(Pools { serving, ..Pools::on(Db::open_or_make(url)?, url, size, timeout)? })
+        let mut pools = Pools { serving, ..Pools::on(Db::open_or_make(url)?, url, size, timeout)? };
+        pools.writes.journal = pools.file.as_ref().map(|(path, _)| journal::of(path).into());
+        Ok(pools)
     }
 
     /// The pools of a program that serves nobody, such as a relay alone: another process may serve the same SQLite file.

@@ -221,6 +221,7 @@ pub(super) fn is_transient(fault: &Fault) -> bool {
     match fault {
         Fault::Busy
         | Fault::Unreachable(_)
+        | Fault::NoRoom
         | Fault::Unanswered
         | Fault::Database(_)
         | Fault::Serialization(_)
