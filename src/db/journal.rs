@@ -17,6 +17,9 @@ const LARGE: u64 = 64 * 1024 * 1024;
 /// How often its size is looked at.
 const TICK: Duration = Duration::from_millis(500);
 
+/// The longest that all wait for a read. For a slower one only its tenant waits.
+const SLOW: Duration = Duration::from_millis(500);
+
 /// What `PRAGMA wal_checkpoint` answers.
 #[derive(QueryableByName)]
 struct Checkpoint {
@@ -51,16 +54,20 @@ pub(super) async fn keep_small(file: &Path, reads: &Pool, writes: &Pool) -> ! {
     loop {
         tokio::time::sleep(TICK).await;
         if journal.metadata().is_ok_and(|journal| journal.len() > LARGE) || writes.met_full_disk(2 * TICK) {
+            if reads.hold_slow(SLOW) {
+                continue;
+            }
             // A new lane each time: neither the relay nor the next checkpoint has to make up for this wait.
             let (lane, pause) = (uuid::Uuid::new_v4().to_string(), Arc::clone(&reads.pause));
             let emptied = writes.run_here(Lane::Background, &lane, move |db| empty(db, &pause, held_at)).await;
             // Where the database fails, the requests say so.
             held_at = emptied.unwrap_or(held_at);
         }
+        reads.release();
     }
 }
 
-/// Holds up writes and new reads until the present reads have ended, for two seconds at most. Returns the page at which a reader has held
+/// Holds up writes and new reads until the present reads have ended, for [`SLOW`] at most. Returns the page at which a reader has held
 /// it longer. `held_at` is that of the last time: one reader is waited for once.
 fn empty(db: &mut Db, reads: &RwLock<()>, held_at: Option<i64>) -> Result<Option<i64>, Fault> {
     let Db::Sqlite(conn) = db else { return Ok(None) };
@@ -72,7 +79,7 @@ fn empty(db: &mut Db, reads: &RwLock<()>, held_at: Option<i64>) -> Result<Option
     }
     // Readers share a few marks in the journal, and short ones that overlap never give theirs back.
     let _paused = reads.write();
-    conn.batch_execute("PRAGMA busy_timeout = 2000")?;
+    conn.batch_execute(&format!("PRAGMA busy_timeout = {}", SLOW.as_millis()))?;
     let done = checkpoint(conn, "TRUNCATE");
     conn.batch_execute("PRAGMA busy_timeout = 5000")?;
     let Checkpoint { busy, checkpointed } = done?;

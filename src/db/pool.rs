@@ -172,6 +172,17 @@ impl Pool {
         Waiting { queue: &self.queue, ticket }
     }
 
+    /// See [`Queue::hold_slow`].
+    pub(super) fn hold_slow(&self, slow: Duration) -> bool {
+        lock(&self.queue).hold_slow(slow)
+    }
+
+    /// Lets the work go on that [`Pool::hold_slow`] has held.
+    pub(super) fn release(&self) {
+        lock(&self.queue).release();
+        lock(&self.current).wake(&self.queue);
+    }
+
     /// When the pool last left connections behind. Work that began before may never end.
     #[must_use]
     pub fn renewed_at(&self) -> Option<Instant> {
