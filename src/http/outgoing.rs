@@ -87,6 +87,9 @@ impl MessageBody for Pieces {
             if this.is_too_slow() {
                 return Poll::Ready(Some(Err(Box::new(io::Error::from(io::ErrorKind::TimedOut)))));
             }
+            // The other connections go first. A client that reads quickly would get a megabyte in each of its turns.
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
         }
         if this.rest.is_empty() {
             match ready!(Pin::new(&mut this.body).poll_next(cx)) {
@@ -200,6 +203,13 @@ mod tests {
         let body = Pieces::of(BoxBody::new(Bytes::from(text.clone())));
         assert_eq!(body.size(), BoxBody::new(Bytes::from(text.clone())).size());
         assert_eq!(to_bytes(body).await.expect("nothing fails"), text);
+    }
+
+    #[test]
+    fn each_piece_of_an_answer_takes_a_turn_of_its_own() {
+        let mut body = Pieces::of(BoxBody::new(Bytes::from(vec![0; 2 * PIECE])));
+        let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
+        assert_eq!([(); 3].map(|()| std::pin::Pin::new(&mut body).poll_next(&mut cx).is_ready()), [true, false, true]);
     }
 
     #[test]
