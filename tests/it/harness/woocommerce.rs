@@ -53,7 +53,11 @@ impl Capture {
 
     /// A delivery with this body, signed as the shop signs.
     pub fn signed(topic: &str, body: &Value) -> Self {
-        let body = body.to_string().into_bytes();
+        Self::signed_bytes(topic, body.to_string().into_bytes())
+    }
+
+    /// The same for a body that need not be JSON.
+    pub fn signed_bytes(topic: &str, body: Vec<u8>) -> Self {
         let mut mac = Hmac::<Sha256>::new_from_slice(SECRET.1.as_bytes()).expect("HMAC takes a key of any length");
         mac.update(&body);
         let signature = STANDARD.encode(mac.finalize().into_bytes());

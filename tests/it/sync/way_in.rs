@@ -37,6 +37,12 @@ on_both_databases! {
         assert_eq!(world.count("deliveries"), 2);
     }
 
+    async fn a_body_that_cannot_be_stored_as_it_is_does_not_grow(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        shop.try_send(&Capture::signed_bytes("coupon.created", [0, 0xff].repeat(400_000))).await.expect(200);
+        assert_eq!(world.rows("SELECT octet_length(body) AS bytes FROM deliveries"), [json!({"bytes": 800_000})]);
+    }
+
     async fn the_test_call_of_a_webhook_hears_200_and_leaves_nothing(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         let before = world.database().everything();
