@@ -11,7 +11,7 @@ const MAX_PATH: usize = 2 * 1024;
 /// The decoded parameters of the path.
 ///
 /// # Errors
-/// 400 `MalformedRequest` for percent-escapes that are not UTF-8, in which the router would see the same replacement
+/// 400 `MalformedRequest` for percent-escapes that are broken or not UTF-8, in which the router would see the same replacement
 /// character for different bytes, and for what the database cannot hold: U+0000, or more than 2 KiB.
 pub fn params(request: &HttpRequest) -> Result<Vec<(String, String)>, Problem> {
     let path = percent_decode_str(request.uri().path())
@@ -22,6 +22,11 @@ pub fn params(request: &HttpRequest) -> Result<Vec<(String, String)>, Problem> {
     }
     if path.len() > MAX_PATH {
         return Err(malformed("The path is longer than any that exists. Check the id in it."));
+    }
+    // In `%%30%30` the router would make an escape of its own, which the next step would decode.
+    let is_escape = |rest: &str| rest.get(..2).is_some_and(|code| code.bytes().all(|byte| byte.is_ascii_hexdigit()));
+    if !request.uri().path().split('%').skip(1).all(is_escape) {
+        return Err(malformed("The path holds a '%' that begins no escape. Write it as '%25'."));
     }
     // The router has decoded all but the escapes of '%', '/' and '+', which would have changed the path.
     let decoded = |value| percent_decode_str(value).decode_utf8_lossy().into_owned();
@@ -74,7 +79,9 @@ mod tests {
 
     #[actix_web::test]
     async fn what_is_not_text_is_malformed_and_never_replaced() {
-        for path in ["/stock/%FF", "/stock/%C4", "/stock/a%00b", &format!("/stock/{}", "a".repeat(3_000))] {
+        for path in
+            ["/stock/%FF", "/stock/%C4", "/stock/a%00b", "/stock/%%30%30", &format!("/stock/{}", "a".repeat(3_000))]
+        {
             assert_eq!(answer(path).await, (400, "MalformedRequest".to_owned()), "{path}");
         }
     }
