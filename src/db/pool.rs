@@ -237,7 +237,7 @@ impl Pool {
                 note_answers(&mut pooled.db, Arc::clone(&ticket.heard_at));
                 let result = work(&mut pooled.db);
                 pooled.sound_at = result.is_ok().then(Instant::now);
-                pooled.has_failed = matches!(result, Err(Fault::Database(_) | Fault::CommitUnknown(_)));
+                pooled.has_failed |= matches!(result, Err(Fault::Database(_) | Fault::CommitUnknown(_)));
                 result
             });
             // The caller may have gone.

@@ -44,11 +44,16 @@ pub(super) struct Pooled {
     pub(super) sound_at: Option<Instant>,
     /// The database failed on it. What is wrong may last as long as the connection, and a new one costs little.
     pub(super) has_failed: bool,
+    made_at: Instant,
 }
 
 /// A connection that worked within this time is used without a test. Under load that saves one round trip for every
 /// request.
 const SOUND_FOR: Duration = Duration::from_millis(100);
+
+/// A younger connection is kept though a statement has failed on it. A client that can make statements fail must not keep the pool
+/// busy with signing in.
+const KEPT_FOR: Duration = Duration::from_secs(2);
 
 impl r2d2::ManageConnection for Manager {
     type Connection = Pooled;
@@ -66,7 +71,7 @@ impl r2d2::ManageConnection for Manager {
         };
         let (timeline, db) = within(connect_timeout(&url), move || Db::connect(&url).map(set_up))??;
         self.require_use()?;
-        Ok(Pooled { db, timeline, sound_at: None, has_failed: false })
+        Ok(Pooled { db, timeline, sound_at: None, has_failed: false, made_at: Instant::now() })
     }
 
     fn is_valid(&self, pooled: &mut Pooled) -> Result<(), ManageError> {
@@ -83,7 +88,9 @@ impl r2d2::ManageConnection for Manager {
 
     /// A connection that is still inside a transaction (a panic, a failed rollback) is dropped: the database undoes it.
     fn has_broken(&self, pooled: &mut Pooled) -> bool {
-        pooled.has_failed || self.require_use().is_err() || !pooled.db.is_idle()
+        (pooled.has_failed && pooled.made_at.elapsed() > KEPT_FOR)
+            || self.require_use().is_err()
+            || !pooled.db.is_idle()
     }
 }
 

@@ -42,6 +42,20 @@ async fn work_that_waits_goes_on_with_the_new_connections_and_is_watched_there()
 }
 
 #[actix_web::test]
+async fn statements_that_fail_replace_a_connection_but_not_each_time() {
+    use diesel::connection::SimpleConnection;
+    let home = tempfile::tempdir().unwrap();
+    let pool = Pool::single(&DatabaseUrl::Sqlite(home.path().join("orders.db")), Duration::from_mins(1));
+    // This fails on each connection but a new one.
+    let mark = |db: &mut Db| Ok(crate::on_db!(db, conn => conn.batch_execute("CREATE TEMP TABLE mark (one)"))?);
+    let (mut failures, mut connections) = (0, 0);
+    while connections < 3 {
+        *(if pool.run(mark).await.is_ok() { &mut connections } else { &mut failures }) += 1;
+    }
+    assert!(failures > 2, "{failures}");
+}
+
+#[actix_web::test]
 async fn no_work_begins_during_a_pause() {
     let home = tempfile::tempdir().unwrap();
     let pool = Pool::single(&DatabaseUrl::Sqlite(home.path().join("orders.db")), Duration::from_mins(1));

@@ -98,6 +98,7 @@ const CRATES: &[(&str, &[&str])] = &[
 /// once more, how much of its request's timeout is left, and `outbox/deliver.rs`, how much of its lease.
 const CLOCKS: &[&str] = &[
     "src/db/pool.rs",
+    "src/db/pooled.rs",
     "src/db/queue.rs",
     "src/db/stall.rs",
     "src/db/workers.rs",
