@@ -33,7 +33,7 @@ impl Lane {
     }
 }
 
-/// The most time that a lane has to make up for. A tenant whose statement waited a minute for a lock must not wait another.
+/// The most time that all other lanes together may use while a lane makes up for its own. A tenant whose statement waited a minute for a lock must not wait another.
 const MAX_DEBT: Duration = Duration::from_secs(1);
 
 /// Names a job in the queue.
@@ -122,8 +122,10 @@ impl<J> Queue<J> {
     pub(super) fn finish(&mut self, ticket: &Ticket, took: Duration) {
         let now = self.virtual_time;
         self.running.retain(|running| running.number != ticket.number);
+        let busy = self.lanes.values().filter(|jobs| jobs.running > 0 || !jobs.waiting.is_empty()).count();
+        let most_debt = MAX_DEBT / u32::try_from(busy.max(2) - 1).unwrap_or(u32::MAX);
         if let Some(jobs) = self.lanes.get_mut(&ticket.lane) {
-            (jobs.used, jobs.running) = ((jobs.used + took).min(now + MAX_DEBT), jobs.running - 1);
+            (jobs.used, jobs.running) = ((jobs.used + took).min(now + most_debt), jobs.running - 1);
         }
         self.lanes.retain(|_, jobs| jobs.running > 0 || !jobs.waiting.is_empty() || jobs.used > now);
     }
@@ -192,6 +194,19 @@ mod tests {
             queue.push("late", Lane::Commands, 400);
         }
         assert_eq!(run(&mut queue, 4), [400, 400, 400, 5]);
+    }
+
+    #[test]
+    fn a_tenant_pays_no_longer_among_many_others() {
+        let mut queue = Queue::new(1);
+        queue.push("unlucky", Lane::Commands, 2_000);
+        let (stalled, _) = queue.start().expect("one waits");
+        queue.push("unlucky", Lane::Commands, 5);
+        for tenant in (0..30).cycle().take(3_000) {
+            queue.push(&tenant.to_string(), Lane::Commands, 10);
+        }
+        queue.finish(&stalled, Duration::from_secs(2));
+        assert!(run(&mut queue, 130).contains(&5));
     }
 
     #[test]
