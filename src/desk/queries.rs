@@ -159,11 +159,12 @@ pub struct Hour {
 
 /// How many orders came in since a moment, by channel and hour: the 10,000 busiest, because a client names channels freely.
 pub fn hours(db: &mut Db, tenant_id: &str, since: db::Instant) -> Result<Vec<Hour>, Fault> {
-    let hour = match db {
-        Db::Postgres(_) | Db::Citus(_) => "to_char(created_at, 'YYYY-MM-DD HH24')",
-        Db::Sqlite(_) => "strftime('%Y-%m-%d %H', created_at)",
+    // SQLite would read the index of the channels, for all time.
+    let (hour, index) = match db {
+        Db::Postgres(_) | Db::Citus(_) => ("to_char(created_at, 'YYYY-MM-DD HH24')", ""),
+        Db::Sqlite(_) => ("strftime('%Y-%m-%d %H', created_at)", "INDEXED BY orders_by_time"),
     };
-    let text = format!("SELECT channel, {hour} AS begins, count(*) AS orders FROM orders WHERE tenant_id = ");
+    let text = format!("SELECT channel, {hour} AS begins, count(*) AS orders FROM orders {index} WHERE tenant_id = ");
     let found = match db {
         Db::Postgres(postgres) | Db::Citus(postgres) => {
             diesel::sql_query(text + "$1 AND created_at >= $2 GROUP BY 1, 2 ORDER BY 3 DESC LIMIT 10000")

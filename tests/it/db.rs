@@ -4,4 +4,5 @@ mod backup;
 mod citus;
 mod failover;
 mod pooler;
+mod statistics;
 mod upgrade;

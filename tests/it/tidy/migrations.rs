@@ -112,7 +112,7 @@ fn names(dialect: Dialect) -> BTreeSet<String> {
     let query = match dialect {
         Dialect::Sqlite => {
             "SELECT t.name || '.' || c.name AS name FROM sqlite_master AS t, pragma_table_info(t.name) AS c WHERE t.type = 'table' \
-             UNION SELECT name FROM sqlite_master WHERE type = 'index' AND name NOT LIKE 'sqlite_%'"
+             AND t.name NOT LIKE 'sqlite_%' UNION SELECT name FROM sqlite_master WHERE type = 'index' AND name NOT LIKE 'sqlite_%'"
         }
         Dialect::Postgres => {
             "SELECT table_name || '.' || column_name AS name FROM information_schema.columns WHERE table_schema = 'public' \

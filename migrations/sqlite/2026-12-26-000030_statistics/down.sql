@@ -1,0 +1,3 @@
+-- SQLite plans without statistics again.
+DROP TABLE sqlite_stat1;
+DROP TABLE IF EXISTS sqlite_stat4;

@@ -1,0 +1,50 @@
+//! SQLite plans by fixed statistics, which a migration writes. No `ANALYZE` runs here: none runs in the service.
+
+use order_service::db::{Db, migrate};
+use order_service::search::{self, Filter};
+use order_service::shipment;
+use order_service::shop::delivery;
+
+use crate::harness::database::Database;
+use crate::harness::settings::config;
+use crate::retention::plans::{plan, statements_of};
+
+fn database(home: &tempfile::TempDir) -> Database {
+    let url = format!("sqlite://{}", home.path().join("orders.db").display());
+    migrate(&config(&url, &[]).database).expect("the migrations apply");
+    Database::guest(&url)
+}
+
+#[test]
+fn each_index_of_a_table_that_grows_has_statistics() {
+    let home = tempfile::tempdir().expect("a directory");
+    let without = database(&home).rows(
+        "SELECT DISTINCT tbl_name FROM sqlite_schema WHERE type = 'index' AND name NOT IN (SELECT idx FROM sqlite_stat1) \
+         AND tbl_name NOT LIKE '%diesel%' ORDER BY 1",
+    );
+    let without: Vec<&str> = without.iter().filter_map(|row| row["tbl_name"].as_str()).collect();
+    assert_eq!(
+        without,
+        ["api_keys", "clients", "connections", "desk_sessions", "shop_connections", "shops", "tenants"]
+    );
+}
+
+#[test]
+fn a_few_rows_are_found_without_reading_all_of_their_tenant() {
+    let home = tempfile::tempdir().expect("a directory");
+    let database = database(&home);
+    let by = |index: &str, work: &dyn Fn(&mut Db)| {
+        let plans: Vec<String> = statements_of(&database, work).iter().flat_map(|sql| plan(&database, sql)).collect();
+        assert!(plans.first().is_some_and(|step| step.contains(index)), "{index}: {plans:?}");
+    };
+    let (ids, name) = (["a", "b", "c", "d"], Some("nobody".to_owned()));
+    by("(tenant_id=? AND order_id=?)", &|db| drop(shipment::of_orders(db, "acme", &ids)));
+    by("deliveries_stuck", &|db| drop(delivery::tally(db, "acme")));
+    for (index, filter) in [
+        ("(tenant_id=? AND order_id=?)", Filter { ids: Some(ids.map(str::to_owned).into()), ..Filter::default() }),
+        ("orders_by_customer", Filter { customer_id: name.clone(), ..Filter::default() }),
+        ("orders_by_channel", Filter { channel: name, ..Filter::default() }),
+    ] {
+        by(index, &|db| drop(search::page(db, "acme", &filter, 100)));
+    }
+}
