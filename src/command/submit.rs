@@ -29,6 +29,8 @@ pub struct Service {
     large_bodies: Arc<Semaphore>,
     /// A tenant's part of `large_bodies`, so that tenants take turns at them.
     parsers: Shares,
+    /// A tenant's turns at the async threads, for its tiny bodies.
+    tiny_parsers: Shares,
     /// The bytes of the small bodies that a tenant has in memory, parsed.
     parsed_bytes: Shares,
     /// The same for its large bodies.
@@ -60,6 +62,9 @@ pub struct CommandRequest {
 /// Bodies up to this size are parsed on the async thread: a usual order takes tens of microseconds.
 const TINY_BODY: usize = 4 * 1024;
 
+/// After a body that took longer, the other requests on its thread go first.
+const USUAL_PARSE: Duration = Duration::from_micros(100);
+
 /// The most values of such a body. An order with ten lines has 150, and a hostile body of the same size 2,000.
 const TINY_VALUES: usize = 250;
 
@@ -82,6 +87,7 @@ impl Service {
             gate: Gate::default(),
             large_bodies: Arc::new(Semaphore::new(config::cores())),
             parsers: Shares::new(config::cores() / 2),
+            tiny_parsers: Shares::new(4 * config::cores()),
             parsed_bytes: Shares::new(PARSED_BYTES),
             large_parsed_bytes: Shares::new(PARSED_BYTES),
             quota: Arc::new(Quota::per_day(config.daily_quota)),
@@ -181,9 +187,11 @@ impl Service {
     /// a time, so that it holds up neither the other requests nor the memory.
     async fn parse<C: Command>(&self, tenant_id: &str, request: CommandRequest) -> Result<Parsed<C>, Problem> {
         if is_tiny(&request.body) {
+            let _turn = self.tiny_parsers.take(tenant_id).await;
+            let began = Instant::now();
             let parsed = parse(request);
-            if parsed.is_err() {
-                // Nothing else makes it wait with its tenant's share. Thousands would be parsed before another client's turn.
+            if parsed.is_err() || began.elapsed() > USUAL_PARSE {
+                // It keeps the turn meanwhile. Else thousands of these would be parsed before another tenant's request.
                 tokio::task::yield_now().await;
             }
             return parsed;
