@@ -18,8 +18,8 @@ use crate::connection::public_address::is_public;
 use crate::connection::{Connection, address};
 use crate::db;
 
-/// The most time until a connection stands, TLS included.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The most time until a connection stands, name and TLS included. A resolver asks its second server only after five seconds.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// The most bytes of an answer that are read. An ERP's answer is a name and perhaps a sentence.
 const MAX_ANSWER: usize = 64 * 1024;
