@@ -60,12 +60,12 @@ impl Visit {
         &self,
         query: impl FnOnce(&mut Db, &str) -> Result<T, Fault> + Send + 'static,
     ) -> Result<(Frame, T), Problem> {
-        let read =
-            move |db: &mut Db, tenant_id: &str| Ok((db.now()?, stuck::tally(db, tenant_id)?, query(db, tenant_id)?));
         let turn =
             tokio::time::timeout(self.state.config.pool_timeout, self.state.pages.take(&self.who.tenant_id)).await;
-        let _turn = turn.map_err(|_| Fault::Busy.problem(&self.trace_id()))?;
-        let (now, tally, found) = self.read(read).await?;
+        let turn = turn.map_err(|_| Fault::Busy.problem(&self.trace_id()))?;
+        // The query keeps the turn: it goes on when the browser has left.
+        let read = move |db: &mut Db, of: &str| Ok((turn, db.now()?, stuck::tally(db, of)?, query(db, of)?));
+        let (_turn, now, tally, found) = self.read(read).await?;
         // It stands in each form, and a page may have hundreds.
         let here = self.request.uri().path_and_query().map_or("/desk", |path| own_path(path.as_str()));
         Ok((Frame::new(&self.who, here, [self.field("q"), self.field("done")], now, tally.count), found))
