@@ -38,6 +38,7 @@ pub struct Pool {
     url: DatabaseUrl,
     pub(super) timeout: Duration,
     hung_after: Duration,
+    pub(super) lost_at: LostAt,
     /// Whether it waits an hour before it leaves a second generation behind.
     renews_once: bool,
     /// When work last failed on a full disk.
@@ -50,6 +51,9 @@ pub struct Pool {
     pub(super) workers: Option<Arc<Workers>>,
 }
 
+/// When one of the pools of a process last found work lost. What hangs for one hangs for all, and each would take seconds to find out.
+pub(super) type LostAt = Arc<Mutex<Option<Instant>>>;
+
 /// The connections of a pool, and their threads. Nothing can wake a thread that waits for a server that hangs. So the pool leaves such a
 /// generation behind, and makes a new one.
 pub(super) struct Generation {
@@ -61,8 +65,9 @@ pub(super) struct Generation {
     at_work: Arc<()>,
     /// That of the generation before, as long as work of it hangs.
     left_behind: Weak<()>,
-    /// When it took the place of the generation before.
-    renewed_at: Option<Instant>,
+    made_at: Instant,
+    /// Whether it took the place of another one.
+    is_renewed: bool,
     stall: Arc<Stall>,
     /// See [`Manager`].
     is_left: Arc<AtomicBool>,
@@ -82,14 +87,14 @@ impl Generation {
             .error_handler(Box::new(Log))
             .build_unchecked(Manager { url: url.clone(), given_up, is_left: Arc::clone(&is_left) });
         let left_behind = before.map_or_else(Weak::new, |before| Arc::downgrade(&before.at_work));
-        let renewed_at = before.map(|_| Instant::now());
         Arc::new(Generation {
             name,
             connections,
             threads: Threads::new(size),
             at_work: Arc::default(),
             left_behind,
-            renewed_at,
+            made_at: Instant::now(),
+            is_renewed: before.is_some(),
             stall: Stall::new(url),
             is_left,
         })
@@ -124,7 +129,7 @@ fn work_off(queue: &Mutex<Queue<Job>>, first: (Ticket, Job)) {
 }
 
 impl Pool {
-    pub(super) fn new(url: &DatabaseUrl, size: u32, timeout: Duration) -> Pool {
+    pub(super) fn new(url: &DatabaseUrl, size: u32, timeout: Duration, lost_at: &LostAt) -> Pool {
         let current = Arc::new(Mutex::new(Generation::new(url, size, None)));
         let hung_after = if matches!(url, DatabaseUrl::Postgres(_)) { HUNG_AFTER } else { Duration::MAX };
         Pool {
@@ -133,6 +138,7 @@ impl Pool {
             url: url.clone(),
             timeout,
             hung_after,
+            lost_at: Arc::clone(lost_at),
             renews_once: false,
             disk_full_at: Arc::default(),
             pause: Arc::default(),
@@ -146,14 +152,18 @@ impl Pool {
         Pool { renews_once: true, workers, ..self }
     }
 
-    /// The generation for new work: a new one, if work of the last one hangs.
+    /// The generation for new work: a new one, if work of the last one hangs. An idle pool also believes the others.
     fn generation(&self) -> Arc<Generation> {
         let mut current = lock(&self.current);
         let is_again = self.renews_once && current.left_behind.strong_count() > 0;
         let hung_after = if is_again { Duration::from_hours(1) } else { self.hung_after };
         let silence = lock(&self.queue).longest_silence();
-        if silence > hung_after || current.stall.is_lost(silence) {
+        let is_lost = silence.is_some_and(|silence| silence > hung_after || current.stall.is_lost(silence));
+        if let Some(silence) = silence.filter(|_| is_lost) {
             log::warn!("the database has not answered for {silence:.0?}; the pool makes new connections");
+            *lock(&self.lost_at) = Some(Instant::now());
+        }
+        if is_lost || (silence.is_none() && *lock(&self.lost_at) > Some(current.made_at)) {
             current.is_left.store(true, Ordering::Relaxed);
             // Each idle connection now fails its test, and is closed.
             drop(current.connections.try_get());
@@ -187,7 +197,8 @@ impl Pool {
     #[must_use]
     pub fn renewed_at(&self) -> Option<Instant> {
         let of_workers = self.workers.as_ref().and_then(|workers| workers.renewed_at());
-        self.generation().renewed_at.max(of_workers)
+        let generation = self.generation();
+        generation.is_renewed.then_some(generation.made_at).max(of_workers)
     }
 
     /// Ready when the pool has left this job behind, or the job has ended.
@@ -201,7 +212,7 @@ impl Pool {
     /// One connection, for work that needs no other.
     #[must_use]
     pub fn single(url: &DatabaseUrl, timeout: Duration) -> Pool {
-        Pool::new(url, 1, timeout)
+        Pool::new(url, 1, timeout, &LostAt::default())
     }
 
     /// Runs `work` with a connection of its own. For the work of a tenant there are [`Pool::run_for`] and [`Pool::run_in`].

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use diesel::connection::SimpleConnection;
 
+use super::pool::LostAt;
 use super::workers::Workers;
 use super::{Db, LOCK_WAIT, Pool, Usage, copy, journal};
 use crate::config::DatabaseUrl;
@@ -96,9 +97,10 @@ impl Pools {
 
     fn on(mut db: Db, url: &DatabaseUrl, size: u32, timeout: Duration) -> Result<Pools, OpenError> {
         require_writing(&mut db, url)?;
-        let workers = matches!(db, Db::Citus(_)).then(|| Arc::new(Workers::new(url, size, timeout)));
+        let lost_at = LostAt::default();
+        let workers = matches!(db, Db::Citus(_)).then(|| Arc::new(Workers::new(url, size, timeout, &lost_at)));
         let pool = |size| {
-            let pool = Pool::new(url, size, timeout);
+            let pool = Pool::new(url, size, timeout, &lost_at);
             if workers.is_some() { pool.on_citus(workers.clone()) } else { pool }
         };
         let reads = pool(size);
@@ -137,12 +139,11 @@ impl Pools {
     /// would have to poll for the lock of the file.
     #[must_use]
     pub fn background(&self, url: &DatabaseUrl) -> Pool {
+        let single = || Pool::new(url, 1, self.writes.timeout, &self.writes.lost_at);
         match url {
             DatabaseUrl::Sqlite(_) => self.writes.clone(),
-            DatabaseUrl::Postgres(_) if self.writes.workers.is_some() => {
-                Pool::single(url, self.writes.timeout).on_citus(None)
-            }
-            DatabaseUrl::Postgres(_) => Pool::single(url, self.writes.timeout),
+            DatabaseUrl::Postgres(_) if self.writes.workers.is_some() => single().on_citus(None),
+            DatabaseUrl::Postgres(_) => single(),
         }
     }
 

@@ -155,8 +155,8 @@ impl<J> Queue<J> {
     }
 
     /// The longest time for which a running job has heard nothing from the database.
-    pub(super) fn longest_silence(&self) -> Duration {
-        self.running.iter().map(Ticket::silence).max().unwrap_or_default()
+    pub(super) fn longest_silence(&self) -> Option<Duration> {
+        self.running.iter().map(Ticket::silence).max()
     }
 }
 

@@ -11,7 +11,7 @@ use diesel::prelude::*;
 use diesel::sql_types::{Array, Text};
 use futures_util::future::join_all;
 
-use super::pool::lock;
+use super::pool::{LostAt, lock};
 use super::schema::tenants;
 use super::{Db, Fault, Lane, Pool, Usage};
 use crate::config::DatabaseUrl;
@@ -92,6 +92,7 @@ pub(super) struct Workers {
     url: DatabaseUrl,
     size: u32,
     timeout: Duration,
+    lost_at: LostAt,
     pools: Mutex<HashMap<String, Pool>>,
     placed: Mutex<HashMap<String, (String, Instant)>>,
     /// Since when no worker has answered, after a question that failed on all.
@@ -113,11 +114,12 @@ const PLACEMENTS: &str = "SELECT tenant_id, nodename || ':' || nodeport AS worke
 
 impl Workers {
     /// Each worker gets `size` connections.
-    pub(super) fn new(url: &DatabaseUrl, size: u32, timeout: Duration) -> Workers {
+    pub(super) fn new(url: &DatabaseUrl, size: u32, timeout: Duration, lost_at: &LostAt) -> Workers {
         Workers {
             url: url.clone(),
             size,
             timeout,
+            lost_at: lost_at.clone(),
             pools: Mutex::default(),
             placed: Mutex::default(),
             silent_since: Mutex::default(),
@@ -135,7 +137,7 @@ impl Workers {
     fn pool(&self, name: &str, size: u32) -> Pool {
         lock(&self.pools)
             .entry(name.to_owned())
-            .or_insert_with(|| Pool::new(&self.url, size, self.timeout).on_citus(None))
+            .or_insert_with(|| Pool::new(&self.url, size, self.timeout, &self.lost_at).on_citus(None))
             .clone()
     }
 

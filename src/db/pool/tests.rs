@@ -74,7 +74,7 @@ async fn no_work_begins_during_a_pause() {
 fn a_generation_that_is_left_behind_closes_the_connections_that_do_not_hang() {
     let home = tempfile::tempdir().unwrap();
     let url = DatabaseUrl::Sqlite(home.path().join("orders.db"));
-    let pool = Pool { hung_after: Duration::ZERO, ..Pool::new(&url, 3, Duration::ZERO) };
+    let pool = Pool { hung_after: Duration::ZERO, ..Pool::new(&url, 3, Duration::ZERO, &LostAt::default()) };
     let old = pool.generation();
     let [_hangs, late, idle] = [(); 3].map(|()| old.connections.get_timeout(Duration::from_mins(1)).unwrap());
     drop(idle);

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use diesel::connection::SimpleConnection;
 use futures_util::future::join_all;
-use order_service::db::{Db, Pool, migrate};
+use order_service::db::{Db, Pool, Pools, migrate};
 use order_service::on_db;
 
 use crate::harness::cluster::Cluster;
@@ -177,6 +177,19 @@ on_postgres! {
         proxy.set(Mode::Hang);
         eventually(RECOVERY, "a new session gets it", async || pool.run(lock).await.ok()).await;
         assert!(pool.renewed_at().is_some());
+    }
+
+    async fn what_one_pool_has_found_out_the_others_need_not(world: World) {
+        let (proxy, url) = Proxy::to(world.database().url());
+        let url = config(&url, &[]).database;
+        let pools = Pools::single(&url, Duration::from_secs(3)).expect("the database opens");
+        let both = [pools.writes.clone(), pools.background(&url)];
+        for pool in &both {
+            eventually(RECOVERY, "it works", async || pool.run(Db::now).await.ok()).await;
+        }
+        proxy.set(Mode::Hang);
+        eventually(RECOVERY, "one works again", async || both[0].run(Db::now).await.ok()).await;
+        assert!(both[1].renewed_at().is_some());
     }
 
     async fn connections_that_hang_at_a_proxy_are_given_up_and_slow_ones_are_not(world: World) {
