@@ -74,16 +74,14 @@ fn empty(db: &mut Db, reads: &RwLock<()>, held_at: Option<i64>) -> Result<Option
     let checkpoint = |conn: &mut SqliteConnection, mode: &str| {
         diesel::sql_query(format!("PRAGMA wal_checkpoint({mode})")).get_result::<Checkpoint>(conn)
     };
-    if held_at == Some(checkpoint(conn, "PASSIVE")?.checkpointed) {
-        return Ok(held_at);
-    }
+    let waits = held_at != Some(checkpoint(conn, "PASSIVE")?.checkpointed);
     // Readers share a few marks in the journal, and short ones that overlap never give theirs back.
-    let _paused = reads.write();
-    conn.batch_execute(&format!("PRAGMA busy_timeout = {}", SLOW.as_millis()))?;
+    let _paused = waits.then(|| reads.write());
+    conn.batch_execute(&format!("PRAGMA busy_timeout = {}", if waits { SLOW.as_millis() } else { 0 }))?;
     let done = checkpoint(conn, "TRUNCATE");
     conn.batch_execute("PRAGMA busy_timeout = 5000")?;
     let Checkpoint { busy, checkpointed } = done?;
-    if busy != 0 {
+    if busy != 0 && waits {
         log::warn!("a long read, such as a backup or an open sqlite3, makes the journal (-wal) grow until it ends");
     }
     Ok((busy != 0).then_some(checkpointed))
@@ -93,6 +91,10 @@ fn empty(db: &mut Db, reads: &RwLock<()>, held_at: Option<i64>) -> Result<Option
 mod tests {
     use super::*;
     use crate::config::DatabaseUrl;
+
+    fn execute(db: &mut Db, sql: &str) {
+        crate::on_db!(db, conn => conn.batch_execute(sql)).unwrap();
+    }
 
     #[actix_web::test]
     async fn no_write_takes_the_room_that_the_journal_needs() {
@@ -110,12 +112,23 @@ mod tests {
         writes.run(Db::now).await.expect("it was emptied");
     }
 
+    #[test]
+    fn a_reader_of_the_whole_journal_holds_it_only_until_its_end() {
+        let home = tempfile::tempdir().unwrap();
+        let url = DatabaseUrl::Sqlite(home.path().join("orders.db"));
+        let [mut writer, mut reader] = [(); 2].map(|()| Db::open_or_make(&url).unwrap());
+        execute(&mut writer, "CREATE TABLE small (bytes)");
+        execute(&mut reader, "BEGIN; SELECT count(*) FROM small");
+        let held_at = empty(&mut writer, &RwLock::default(), None).unwrap();
+        execute(&mut reader, "COMMIT");
+        assert!(held_at.is_some() && empty(&mut writer, &RwLock::default(), held_at).unwrap().is_none());
+    }
+
     #[actix_web::test]
     async fn a_journal_that_a_reader_has_made_large_is_emptied_without_a_commit() {
         let home = tempfile::tempdir().unwrap();
         let file = home.path().join("orders.db");
         let (url, journal) = (DatabaseUrl::Sqlite(file.clone()), copy::beside(&file, "-wal"));
-        let execute = |db: &mut Db, sql: &str| crate::on_db!(db, conn => conn.batch_execute(sql)).unwrap();
         let [mut writer, mut reader] = [(); 2].map(|()| Db::open_or_make(&url).unwrap());
         execute(&mut writer, "CREATE TABLE large (bytes)");
         execute(&mut reader, "BEGIN; SELECT count(*) FROM large");
