@@ -85,9 +85,7 @@ impl Pools {
             }
             DatabaseUrl::Postgres(_) => None,
         };
-        let mut pools = Pools { serving, ..Pools::on(Db::open_or_make(url)?, url, size, timeout)? };
-        pools.writes.journal = pools.file.as_ref().map(|(path, _)| journal::of(path).into());
-        Ok(pools)
+        Ok(Pools { serving, ..Pools::on(Db::open_or_make(url)?, url, size, timeout)? })
     }
 
     /// The pools of a program that serves nobody, such as a relay alone: another process may serve the same SQLite file.
@@ -104,8 +102,9 @@ impl Pools {
             if workers.is_some() { pool.on_citus(workers.clone()) } else { pool }
         };
         let reads = pool(size);
-        let writes = if matches!(db, Db::Postgres(_)) { reads.clone() } else { pool(1) };
+        let mut writes = if matches!(db, Db::Postgres(_)) { reads.clone() } else { pool(1) };
         let file = if let DatabaseUrl::Sqlite(path) = url { Some((path.clone(), file_id(path).ok())) } else { None };
+        writes.journal = file.as_ref().map(|(path, _)| journal::of(path).into());
         Ok(Pools { reads, writes, serving: None, file })
     }
 
