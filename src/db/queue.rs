@@ -99,6 +99,9 @@ impl<J> Queue<J> {
         if self.running.len() >= connections {
             return None;
         }
+        let busy = self.lanes.values().filter(|jobs| jobs.running > 0 || !jobs.waiting.is_empty()).count();
+        let most = self.virtual_time + MAX_DEBT / u32::try_from(busy.max(2) - 1).unwrap_or(u32::MAX);
+        self.lanes.values_mut().for_each(|jobs| jobs.used = jobs.used.min(most));
         // The last connection is for the others, unless the pool is too small to spare one. What has no tenant may take it.
         let has_room = |tenant_id: &str| {
             let running = self.running.iter().filter(|ticket| ticket.lane.0 == tenant_id).count();
@@ -122,10 +125,8 @@ impl<J> Queue<J> {
     pub(super) fn finish(&mut self, ticket: &Ticket, took: Duration) {
         let now = self.virtual_time;
         self.running.retain(|running| running.number != ticket.number);
-        let busy = self.lanes.values().filter(|jobs| jobs.running > 0 || !jobs.waiting.is_empty()).count();
-        let most_debt = MAX_DEBT / u32::try_from(busy.max(2) - 1).unwrap_or(u32::MAX);
         if let Some(jobs) = self.lanes.get_mut(&ticket.lane) {
-            (jobs.used, jobs.running) = ((jobs.used + took).min(now + most_debt), jobs.running - 1);
+            (jobs.used, jobs.running) = ((jobs.used + took).min(now + MAX_DEBT), jobs.running - 1);
         }
         self.lanes.retain(|_, jobs| jobs.running > 0 || !jobs.waiting.is_empty() || jobs.used > now);
     }
@@ -200,12 +201,11 @@ mod tests {
     fn a_tenant_pays_no_longer_among_many_others() {
         let mut queue = Queue::new(1);
         queue.push("unlucky", Lane::Commands, 2_000);
-        let (stalled, _) = queue.start().expect("one waits");
+        run(&mut queue, 1);
         queue.push("unlucky", Lane::Commands, 5);
         for tenant in (0..30).cycle().take(3_000) {
             queue.push(&tenant.to_string(), Lane::Commands, 10);
         }
-        queue.finish(&stalled, Duration::from_secs(2));
         assert!(run(&mut queue, 130).contains(&5));
     }
 
