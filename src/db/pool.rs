@@ -184,7 +184,10 @@ impl Pool {
 
     /// See [`Queue::hold_slow`].
     pub(super) fn hold_slow(&self, slow: Duration) -> bool {
-        lock(&self.queue).hold_slow(slow)
+        let holds = lock(&self.queue).hold_slow(slow);
+        // It may have held another tenant before.
+        lock(&self.current).wake(&self.queue);
+        holds
     }
 
     /// Lets the work go on that [`Pool::hold_slow`] has held.

@@ -1,7 +1,7 @@
 //! The queue before a pool's connections. Each tenant waits in lanes of its own, and the lane that has used the least time goes next
 //! (fair queuing). So a tenant with much work, or with slow work, waits for itself, and others wait for one piece of that work at most.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -59,9 +59,10 @@ impl Ticket {
 pub(super) struct Queue<J> {
     connections: usize,
     lanes: HashMap<(String, Lane), Jobs<J>>,
+    /// The oldest first.
     running: Vec<Ticket>,
-    /// The tenants whose jobs may not begin.
-    held: HashSet<String>,
+    /// The tenant whose jobs may not begin, but for the question who asks.
+    held: Option<String>,
     /// The time that the lane had used which went last. A new lane begins here, so that nobody saves time up.
     virtual_time: Duration,
     last_number: u64,
@@ -76,8 +77,8 @@ struct Jobs<J> {
 
 impl<J> Queue<J> {
     pub(super) fn new(connections: usize) -> Queue<J> {
-        let (lanes, running, held) = (HashMap::new(), Vec::new(), HashSet::new());
-        Queue { connections, lanes, running, held, virtual_time: Duration::ZERO, last_number: 0 }
+        let (lanes, running) = (HashMap::new(), Vec::new());
+        Queue { connections, lanes, running, held: None, virtual_time: Duration::ZERO, last_number: 0 }
     }
 
     pub(super) fn push(&mut self, tenant_id: &str, lane: Lane, job: J) -> Ticket {
@@ -111,7 +112,8 @@ impl<J> Queue<J> {
             .lanes
             .iter_mut()
             .filter(|((_, lane), jobs)| !jobs.waiting.is_empty() && jobs.running < lane.width(connections))
-            .filter(|((tenant_id, _), _)| has_room(tenant_id) && !self.held.contains(tenant_id))
+            .filter(|((tenant_id, _), _)| has_room(tenant_id))
+            .filter(|((tenant_id, lane), _)| *lane == Lane::Authentication || self.held.as_ref() != Some(tenant_id))
             .min_by_key(|(_, jobs)| (jobs.used, jobs.running))?;
         let (number, job) = jobs.waiting.pop_first()?;
         self.virtual_time = self.virtual_time.max(jobs.used);
@@ -143,16 +145,16 @@ impl<J> Queue<J> {
         }
     }
 
-    /// Begins no more jobs of the tenants that have one running for longer than `slow`, until [`Queue::release`]. Says whether any of
-    /// their jobs still runs.
+    /// Holds the tenant of the oldest running job, if that is `slow`, until [`Queue::release`]. Only that one: others would wait for it.
     pub(super) fn hold_slow(&mut self, slow: Duration) -> bool {
-        let running = self.running.iter().filter(|ticket| !ticket.lane.0.is_empty());
-        self.held.extend(running.clone().filter(|ticket| ticket.silence() >= slow).map(|ticket| ticket.lane.0.clone()));
-        running.into_iter().any(|ticket| self.held.contains(&ticket.lane.0))
+        let oldest = self.running.iter().find(|ticket| !ticket.lane.0.is_empty());
+        let Some(ticket) = oldest.filter(|ticket| ticket.silence() >= slow) else { return false };
+        self.held = Some(ticket.lane.0.clone());
+        true
     }
 
     pub(super) fn release(&mut self) {
-        self.held.clear();
+        self.held = None;
     }
 
     /// The longest time for which a running job has heard nothing from the database.
@@ -216,9 +218,12 @@ mod tests {
             queue.push("greedy", Lane::Reads, job);
         }
         let (slow, _) = queue.start().expect("one waits");
-        assert!(!queue.hold_slow(Duration::MAX) && queue.hold_slow(Duration::ZERO));
-        queue.push("other", Lane::Reads, "other");
-        assert_eq!(std::iter::from_fn(|| queue.start()).map(|(_, job)| job).collect::<Vec<_>>(), ["other"]);
+        assert!(!queue.hold_slow(Duration::MAX));
+        for job in ["of another, and slow too", "its next"] {
+            assert!(queue.hold_slow(Duration::ZERO));
+            queue.push("other", Lane::Reads, job);
+            assert_eq!(std::iter::from_fn(|| queue.start()).map(|(_, job)| job).collect::<Vec<_>>(), [job]);
+        }
         queue.finish(&slow, Duration::ZERO);
         assert!(!queue.hold_slow(Duration::MAX) && queue.start().is_none());
         queue.release();
