@@ -8,7 +8,7 @@ use chrono::TimeDelta;
 use diesel::dsl::{exists, max, sql};
 use diesel::expression::SqlLiteral;
 use diesel::prelude::*;
-use diesel::sql_types::{Bool, Text};
+use diesel::sql_types::{Bool, Integer, Text};
 
 use super::Shop;
 use crate::db::schema::deliveries;
@@ -181,9 +181,9 @@ pub fn newest(db: &mut Db, delivery: &Delivery) -> Result<Option<Delivery>, Faul
     Ok(found?)
 }
 
-/// The newest other delivery about the order that is done: it became commands, or a person has dealt with it. With
-/// `member`, only one whose body has that name in it.
-pub fn last_done(db: &mut Db, delivery: &Delivery, member: Option<&str>) -> Result<Option<Delivery>, Fault> {
+/// The newest other delivery about the order that is done: it became commands, or a person has dealt with it. Only one
+/// whose body has `least` bytes: a database knows that without reading the body.
+pub fn last_done(db: &mut Db, delivery: &Delivery, least: i32) -> Result<Option<Delivery>, Fault> {
     let found = on_db!(db, conn => deliveries::table
         .filter(deliveries::tenant_id.eq(&delivery.tenant_id))
         .filter(deliveries::channel.eq(&delivery.channel))
@@ -192,7 +192,7 @@ pub fn last_done(db: &mut Db, delivery: &Delivery, member: Option<&str>) -> Resu
         .filter(deliveries::topic.ne(REFUND))
         .filter(deliveries::state.eq(DeliveryState::Done))
         .filter(deliveries::reason.is_null().or(deliveries::reason.ne(ENDED)))
-        .filter(member.is_none().into_sql::<Bool>().or(deliveries::body.like(format!("%\"{}\"%", member.unwrap_or_default()))))
+        .filter(sql::<Integer>("octet_length(deliveries.body)").ge(least))
         .order((deliveries::modified_at.desc(), deliveries::delivery_id.desc()))
         .select(Delivery::as_select())
         .first(conn)

@@ -18,6 +18,9 @@ const DELETED_BEFORE: &str = "This was bought, and the shop deleted it before it
 /// What people are told of an order that is over in the shop, and unknown here after a restore.
 const LOST_IN_A_RESTORE: &str = "The shop has cancelled or refunded this order, and the backup that was restored does not know it. If the ERP has it, cancel it or write the credit note there.";
 
+/// A body with so many bytes is no bare deletion.
+const MORE_THAN_AN_ID: i32 = 256;
+
 /// What is known of an order when a delivery about it comes.
 pub(super) struct Prior {
     /// What the newest other delivery about it says.
@@ -30,7 +33,7 @@ pub(super) struct Prior {
     is_as_old: bool,
     /// What the shop said when the order was last taken here, or dealt with by a person.
     pub(super) last_done: Option<Snapshot>,
-    /// Where `last_done` is a deletion, which says only the id: the last one before it that has an `order_key`.
+    /// Where `last_done` is a deletion, which says only the id: the last one before it that says more, such as the `order_key`.
     last_named: Option<Snapshot>,
     /// The order as it stands here.
     pub(super) order: Option<(OrderRow, Order)>,
@@ -70,7 +73,7 @@ impl Task<'_> {
         let delivery = self.delivery.clone();
         let read = move |db: &mut Db| {
             let name = (delivery.channel.as_str(), delivery.external_order_id.as_deref().unwrap_or_default());
-            let (before, last_done) = (delivery::newest(db, &delivery)?, delivery::last_done(db, &delivery, None)?);
+            let (before, last_done) = (delivery::newest(db, &delivery)?, delivery::last_done(db, &delivery, 0)?);
             Ok((before, last_done, shop::order(db, &delivery.tenant_id, name)?))
         };
         let (before, last_done, order) = self.inbox.read(self.shop, read).await?;
@@ -83,7 +86,7 @@ impl Task<'_> {
         if last_done.as_ref().is_some_and(|last_done| last_done.stage == Stage::Deleted) {
             let delivery = self.delivery.clone();
             last_named = snapshot(
-                self.inbox.read(self.shop, move |db| delivery::last_done(db, &delivery, Some("order_key"))).await?,
+                self.inbox.read(self.shop, move |db| delivery::last_done(db, &delivery, MORE_THAN_AN_ID)).await?,
             );
         }
         Ok(Prior { before: snapshot(before), left, is_outdated, is_as_old, last_done, last_named, order })
