@@ -43,11 +43,11 @@ pub(super) fn limit_connection(stream: &TcpStream, timeout: Duration) {
 }
 
 /// Cuts a large answer into pieces.
-pub(super) fn in_pieces(body: BoxBody) -> BoxBody {
+pub(super) fn in_pieces(body: BoxBody, is_for_stranger: bool) -> BoxBody {
     match body.size() {
         BodySize::None => body,
         BodySize::Sized(length) if length <= PIECE as u64 => body,
-        BodySize::Sized(_) | BodySize::Stream => BoxBody::new(Pieces::of(body)),
+        BodySize::Sized(_) | BodySize::Stream => BoxBody::new(Pieces { is_for_stranger, ..Pieces::of(body) }),
     }
 }
 
@@ -61,11 +61,12 @@ struct Pieces {
     /// How long the client has read. The time in which the answer was still being made is not part of it.
     read_for: Duration,
     sent: u64,
+    is_for_stranger: bool,
 }
 
 impl Pieces {
     fn of(body: BoxBody) -> Pieces {
-        Pieces { body, rest: Bytes::new(), given_at: None, read_for: Duration::ZERO, sent: 0 }
+        Pieces { body, rest: Bytes::new(), given_at: None, read_for: Duration::ZERO, sent: 0, is_for_stranger: false }
     }
 
     fn is_too_slow(&self) -> bool {
@@ -87,9 +88,11 @@ impl MessageBody for Pieces {
             if this.is_too_slow() {
                 return Poll::Ready(Some(Err(Box::new(io::Error::from(io::ErrorKind::TimedOut)))));
             }
-            // The other connections go first. A client that reads quickly would get a megabyte in each of its turns.
-            cx.waker().wake_by_ref();
-            return Poll::Pending;
+            // A client that reads quickly gets a megabyte in each of its turns. A tenant has few large answers; strangers have any number.
+            if this.is_for_stranger {
+                cx.waker().wake_by_ref();
+                return Poll::Pending;
+            }
         }
         if this.rest.is_empty() {
             match ready!(Pin::new(&mut this.body).poll_next(cx)) {
@@ -206,10 +209,13 @@ mod tests {
     }
 
     #[test]
-    fn each_piece_of_an_answer_takes_a_turn_of_its_own() {
-        let mut body = Pieces::of(BoxBody::new(Bytes::from(vec![0; 2 * PIECE])));
-        let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
-        assert_eq!([(); 3].map(|()| std::pin::Pin::new(&mut body).poll_next(&mut cx).is_ready()), [true, false, true]);
+    fn a_stranger_needs_a_turn_for_each_piece_and_a_tenant_does_not() {
+        for is_for_stranger in [true, false] {
+            let mut body = super::in_pieces(BoxBody::new(Bytes::from(vec![0; 2 * PIECE])), is_for_stranger);
+            let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
+            let are_ready = [(); 3].map(|()| std::pin::Pin::new(&mut body).poll_next(&mut cx).is_ready());
+            assert_eq!(are_ready, [true, !is_for_stranger, true]);
+        }
     }
 
     #[test]

@@ -116,7 +116,8 @@ async fn answer(request: ServiceRequest, next: Next<impl MessageBody + 'static>)
         response = next.call(request) => response?,
         error = answering.0.closed() => return Err(error.into()),
     };
-    Ok(response.map_body(|_, body| outgoing::held(outgoing::in_pieces(body.boxed()), answering)))
+    let is_for_stranger = answering.0.share.borrow().is_none();
+    Ok(response.map_body(|_, body| outgoing::held(outgoing::in_pieces(body.boxed(), is_for_stranger), answering)))
 }
 
 #[cfg(test)]
