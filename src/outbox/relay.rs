@@ -278,8 +278,13 @@ impl Relay {
         // Leases count from here, so they end slightly earlier for this relay than in the database.
         let asked_at = Instant::now();
         let (hand_over, mut handed_over) = oneshot::channel();
+        let pool = self.pool.clone();
         let work = move |db: &mut Db| match hand_over.send(transaction(db, asked_at)?) {
-            Err(Committed { next: Some((connection, unsent)), .. }) => record::give_back(db, &connection, &unsent),
+            Err(Committed { next: Some((connection, unsent)), .. }) => {
+                // The pool may have ended this session meanwhile.
+                let give_back = |db: &mut Db| record::give_back(db, &connection, &unsent);
+                give_back(db).or_else(|_| give_back(&mut pool.connect_aside()?))
+            }
             _ => Ok(()),
         };
         let worked = self.pool.run_for(&queue.0, work).await;

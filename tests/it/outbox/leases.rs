@@ -219,6 +219,27 @@ on_postgres! {
         assert_eq!((outcomes(&done), erp.orders().len()), (vec!["not_delivered".into(), "delivered".into()], 1));
     }
 
+    async fn such_a_lease_is_given_back_though_its_session_has_ended(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        create(&shop_with(&world, &erp, "hold"), "1").await;
+        // The first try to give it back ends its own session.
+        world.database().execute(
+            "CREATE SEQUENCE tries; CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql SET lock_timeout = 0 AS $$ BEGIN \
+             PERFORM pg_advisory_xact_lock(1); \
+             IF NEW.state = 'waiting' AND nextval('tries') = 1 THEN PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(9); END IF; \
+             RETURN NEW; END $$; CREATE TRIGGER slow BEFORE UPDATE ON outbox FOR EACH ROW EXECUTE FUNCTION slow()",
+        );
+        let slowness = Rival::begin(world.database(), "SELECT pg_advisory_xact_lock(1)");
+        let waits = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'advisory' AND datname = current_database()";
+        tokio::select! {
+            _ = relay.step() => panic!("the lease waits for the lock"),
+            _ = eventually(SOON, "the lease has begun", async || world.rows(waits).pop()) => {}
+        }
+        slowness.commit();
+        let given_back = "SELECT 1 AS found FROM attempts, tries WHERE outcome = 'not_delivered' AND last_value = 2";
+        eventually(SOON, "it is given back", async || world.rows(given_back).pop()).await;
+    }
+
     /// Field case 69: the command fails behind its message, and runs again inside; what was rolled back was never written.
     async fn a_command_that_runs_again_leaves_one_message(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
