@@ -72,11 +72,16 @@ impl Cluster {
         let file = std::fs::read_to_string(self.home.join("data/postmaster.pid")).expect("the server runs");
         let first = file.lines().next().and_then(|line| line.parse().ok()).expect("the file begins with its number");
         let mut admin = self.admin.lock().unwrap_or_else(PoisonError::into_inner);
-        let others = diesel::select(diesel::dsl::sql::<Array<Integer>>(
-            "(SELECT array_agg(pid) FROM pg_stat_activity WHERE pid <> pg_backend_pid())",
+        // The first one goes first: it starts the others, and lets them end.
+        assert!(signal("-STOP", first), "the process is ours");
+        let listed = diesel::select(diesel::dsl::sql::<(Integer, Array<Integer>)>(
+            "pg_backend_pid(), (SELECT array_agg(pid) FROM pg_stat_activity)",
         ));
-        let others: Vec<i32> = others.get_result(&mut *admin).expect("the server answers");
-        let all: Vec<u32> = [first].into_iter().chain(others.into_iter().map(i32::cast_unsigned)).collect();
+        let (own, listed): (i32, Vec<i32>) = listed.get_result(&mut *admin).expect("the server answers");
+        // The server lists a new connection some time after it has let it in. Linux knows it at once.
+        let children = std::fs::read_to_string(format!("/proc/{first}/task/{first}/children")).unwrap_or_default();
+        let others = children.split_whitespace().filter_map(|child| child.parse().ok()).chain(listed);
+        let all: Vec<u32> = others.filter(|pid| *pid != own).map(i32::cast_unsigned).chain([first]).collect();
         assert!(all.iter().all(|process| signal("-STOP", *process)), "the processes are ours");
         Frozen(all)
     }
