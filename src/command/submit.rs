@@ -29,8 +29,8 @@ pub struct Service {
     large_bodies: Arc<Semaphore>,
     /// A tenant's part of `large_bodies`, so that tenants take turns at them.
     parsers: Shares,
-    /// A tenant's turns at the async threads, for its tiny bodies.
-    tiny_parsers: Shares,
+    /// A tenant's turns at the async threads.
+    turns: Shares,
     /// The bytes of the small bodies that a tenant has in memory, parsed.
     parsed_bytes: Shares,
     /// The same for its large bodies.
@@ -87,7 +87,7 @@ impl Service {
             gate: Gate::default(),
             large_bodies: Arc::new(Semaphore::new(config::cores())),
             parsers: Shares::new(config::cores() / 2),
-            tiny_parsers: Shares::new(4 * config::cores()),
+            turns: Shares::new(4 * config::cores()),
             parsed_bytes: Shares::new(PARSED_BYTES),
             large_parsed_bytes: Shares::new(PARSED_BYTES),
             quota: Arc::new(Quota::per_day(config.daily_quota)),
@@ -183,18 +183,27 @@ impl Service {
         self.pools.writes.run_in(lane, tenant_id, work).await
     }
 
+    /// Does a tenant's short work on the async thread.
+    pub(crate) async fn in_turn<T>(
+        &self,
+        tenant_id: &str,
+        work: impl FnOnce() -> Result<T, Problem>,
+    ) -> Result<T, Problem> {
+        let _turn = self.turns.take(tenant_id).await;
+        let began = Instant::now();
+        let done = work();
+        if done.is_err() || began.elapsed() > USUAL_PARSE {
+            // It keeps the turn meanwhile. Else thousands of these would go before another tenant's request.
+            tokio::task::yield_now().await;
+        }
+        done
+    }
+
     /// Parses and normalises a request. This needs only the processor; a large body is parsed on a blocking thread, a few at
     /// a time, so that it holds up neither the other requests nor the memory.
     async fn parse<C: Command>(&self, tenant_id: &str, request: CommandRequest) -> Result<Parsed<C>, Problem> {
         if is_tiny(&request.body) {
-            let _turn = self.tiny_parsers.take(tenant_id).await;
-            let began = Instant::now();
-            let parsed = parse(request);
-            if parsed.is_err() || began.elapsed() > USUAL_PARSE {
-                // It keeps the turn meanwhile. Else thousands of these would be parsed before another tenant's request.
-                tokio::task::yield_now().await;
-            }
-            return parsed;
+            return self.in_turn(tenant_id, || parse(request)).await;
         }
         let turn = self.parsers.take(tenant_id).await;
         let permit = Arc::clone(&self.large_bodies).acquire_owned().await.expect("the semaphore is never closed");

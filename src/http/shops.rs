@@ -66,13 +66,9 @@ pub async fn receive(
         return Err(problem.into());
     }
     server::protect(&request, state.connections.try_take(&shop.tenant_id));
-    // What is signed is kept, whatever it is. No text of a database holds U+0000.
-    let mut text = String::from_utf8_lossy(&body).replace('\0', "\u{fffd}");
-    if text.len() > state.config.max_body {
-        // That mark has three bytes, and would make orders of three times the largest size.
-        text = text.replace('\u{fffd}', "?");
-    }
-    state.service.quota.check((&shop.tenant_id, &shop.path))?;
+    let within_quota =
+        || state.service.quota.check((&shop.tenant_id, &shop.path)).map(|()| storable(&body, state.config.max_body));
+    let text = state.service.in_turn(&shop.tenant_id, within_quota).await?;
     state.service.quota.charge((&shop.tenant_id, &shop.path), text.len().max(1));
     let topic = shortened(header(&request, woocommerce::TOPIC).unwrap_or_default());
     let tenant_id = shop.tenant_id.clone();
@@ -87,6 +83,13 @@ pub async fn receive(
     });
     kept.await.map_err(|fault| problem_of(&request, &fault))?;
     Ok(HttpResponse::Ok().finish())
+}
+
+/// What is signed is kept, whatever it is. No text of a database holds U+0000.
+fn storable(body: &[u8], max_body: usize) -> String {
+    let text = String::from_utf8_lossy(body).replace('\0', "\u{fffd}");
+    // That mark has three bytes, and would make orders of three times the largest size.
+    if text.len() > max_body { text.replace('\u{fffd}', "?") } else { text }
 }
 
 fn header<'a>(request: &'a HttpRequest, name: &str) -> Option<&'a str> {
