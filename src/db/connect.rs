@@ -13,7 +13,7 @@ use diesel::{ConnectionError, sql_query};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::pool::one_line;
-use super::pooled::{connect_timeout, within};
+use super::pooled::{CONNECT_TIMEOUT, within};
 use super::pools::require_directory;
 use super::{Db, OpenError, Postgres, citus, copy, hosts, timeline};
 use crate::config::DatabaseUrl;
@@ -85,8 +85,8 @@ impl Db {
             // The files that SQLite puts beside it get the same rights. What goes wrong here goes wrong below, and is told there.
             let _ = File::options().write(true).create_new(true).mode(0o600).open(path);
         }
-        let (timeout, url) = (connect_timeout(url), url.clone());
-        let made = within(timeout, move || Db::connect(&url)).and_then(|made| Ok(made?));
+        let url = url.clone();
+        let made = within(CONNECT_TIMEOUT, move || Db::connect(&url)).and_then(|made| Ok(made?));
         made.map_err(|error| OpenError::Connect(one_line(&error.to_string())))
     }
 

@@ -6,7 +6,7 @@ use diesel::migration::{MigrationConnection, MigrationVersion};
 use diesel::pg::PgConnection;
 use diesel_migrations::{EmbeddedMigrations, MigrationHarness, embed_migrations};
 
-use super::pooled::{connect_timeout, within};
+use super::pooled::{CONNECT_TIMEOUT, within};
 use super::{Db, OpenError, citus};
 use crate::config::DatabaseUrl;
 
@@ -45,7 +45,7 @@ impl From<diesel::result::Error> for MigrateError {
 pub fn migrate(url: &DatabaseUrl) -> Result<Vec<String>, MigrateError> {
     let mut db = Db::open_or_make(url)?;
     // Only a change may take as long as it likes. A start that hangs on a frozen server has to end, so that the next finds another one.
-    let looked = within(connect_timeout(url), move || is_up_to_date(&mut db).map(|is_up_to_date| (db, is_up_to_date)));
+    let looked = within(CONNECT_TIMEOUT, move || is_up_to_date(&mut db).map(|is_up_to_date| (db, is_up_to_date)));
     let (mut db, false) = looked.map_err(|error| OpenError::Connect(error.to_string()))?? else {
         return Ok(Vec::new());
     };

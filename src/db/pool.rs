@@ -85,7 +85,12 @@ impl Generation {
             // r2d2 pauses between two tries to connect for at most half of this.
             .connection_timeout(2 * CONNECT_PAUSE)
             .error_handler(Box::new(Log))
-            .build_unchecked(Manager { url: url.clone(), given_up, is_left: Arc::clone(&is_left) });
+            .build_unchecked(Manager {
+                url: url.clone(),
+                given_up,
+                is_left: Arc::clone(&is_left),
+                was_slow: false.into(),
+            });
         let left_behind = before.map_or_else(Weak::new, |before| Arc::downgrade(&before.at_work));
         Arc::new(Generation {
             name,

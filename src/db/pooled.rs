@@ -15,6 +15,8 @@ pub(super) struct Manager {
     pub(super) given_up: Option<String>,
     /// Whether the pool has left these connections behind. Those that do not hang must not keep their places at a server or a pooler.
     pub(super) is_left: Arc<AtomicBool>,
+    /// Whether the last try to connect took [`QUICK`] or longer.
+    pub(super) was_slow: AtomicBool,
 }
 
 impl Manager {
@@ -69,7 +71,11 @@ impl r2d2::ManageConnection for Manager {
             }
             (Timeline::of(postgres.connection()), db)
         };
-        let (timeline, db) = within(connect_timeout(&url), move || Db::connect(&url).map(set_up))??;
+        let is_quick = matches!(url, DatabaseUrl::Postgres(_)) && !self.was_slow.load(Ordering::Relaxed);
+        let began = Instant::now();
+        let made = within(if is_quick { QUICK } else { CONNECT_TIMEOUT }, move || Db::connect(&url).map(set_up));
+        self.was_slow.store(began.elapsed() >= QUICK, Ordering::Relaxed);
+        let (timeline, db) = made??;
         self.require_use()?;
         Ok(Pooled { db, timeline, sound_at: None, has_failed: false, made_at: Instant::now() })
     }
@@ -94,12 +100,11 @@ impl r2d2::ManageConnection for Manager {
     }
 }
 
-/// How long a new connection may take with its first statements; libpq's own limit ends with the sign-in. A URL that sets that limit is
-/// one of a slow server.
-pub(super) fn connect_timeout(url: &DatabaseUrl) -> Duration {
-    let is_quick = matches!(url, DatabaseUrl::Postgres(url) if !url.contains("connect_timeout="));
-    Duration::from_secs(if is_quick { 7 } else { 30 })
-}
+/// How long a new connection may take with its first statements; libpq's own limit ends with the sign-in.
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The same for PostgreSQL, as long as it has been quick. It need not be: libpq waits five seconds at each dead address of a name.
+const QUICK: Duration = Duration::from_secs(7);
 
 /// Does the first work on a connection, on a thread that is left behind when it hangs. r2d2 has three threads to connect with, and a proxy
 /// that hangs would keep them for ever.

@@ -11,6 +11,17 @@ fn a_new_connection_that_hangs_is_left_behind() {
     assert!(matches!(within(Duration::from_millis(100), move || Db::connect(&url)), Err(ManageError::Silent)));
 }
 
+#[test]
+fn after_a_connection_that_took_too_long_the_next_one_gets_more_time() {
+    use r2d2::ManageConnection;
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url =
+        DatabaseUrl::Postgres(format!("postgres://shop@{}/orders?connect_timeout=15", silent.local_addr().unwrap()));
+    let manager = Manager { url, given_up: None, is_left: Arc::default(), was_slow: false.into() };
+    assert!(matches!(manager.connect(), Err(ManageError::Silent)));
+    assert!(matches!(manager.connect(), Err(ManageError::Connect(_))), "libpq has come to its own end");
+}
+
 #[actix_web::test]
 async fn a_pool_whose_connections_hang_makes_new_ones() {
     let home = tempfile::tempdir().unwrap();
