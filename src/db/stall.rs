@@ -27,16 +27,19 @@ const ON_ITS_WAY: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Whether a transaction under our own name is a second old and still moves. A server with `track_activities = off` may have one. One
-/// that still writes its answer after five seconds has no reader.
-const HAS_SLOW_WORK: &str = "EXISTS (SELECT FROM pg_stat_activity WHERE pid <> pg_backend_pid() \
-    AND (usename, datname, application_name) = (session_user, current_database(), current_setting('application_name')) \
-    AND (wait_event IS DISTINCT FROM 'ClientWrite' OR query_start > now() - interval '5 s') \
-    AND (state = 'disabled' OR xact_start < now() - interval '1 s' AND (state = 'active' OR state_change > now() - interval '2 s')))";
+/// that still writes its answer after five seconds has no reader. And one that has heard nothing from us for three seconds is lost,
+/// whatever the others do: they may wait for its locks.
+const HAS_SLOW_WORK: &str = "(SELECT coalesce( \
+    bool_or((wait_event IS DISTINCT FROM 'ClientWrite' OR query_start > now() - interval '5 s') \
+        AND (state = 'disabled' OR xact_start < now() - interval '1 s' AND (state = 'active' OR state_change > now() - interval '2 s'))) \
+    AND NOT bool_or(state = 'idle in transaction' AND state_change < now() - interval '3 s'), false) \
+    FROM pg_stat_activity WHERE pid <> pg_backend_pid() \
+    AND (usename, datname, application_name) = (session_user, current_database(), current_setting('application_name')))";
 
 /// One that is at work stays: it may wait for a synchronous standby, and would commit without it.
 const END_SESSIONS: &str = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
     WHERE (usename, datname, application_name) = (session_user, current_database(), $1) \
-    AND (state LIKE 'idle%' OR wait_event = 'ClientWrite') AND state_change < now() - interval '2 s'";
+    AND (state LIKE 'idle%' OR wait_event = 'ClientWrite' OR wait_event_type = 'Lock') AND state_change < now() - interval '2 s'";
 
 /// Ends the sessions of connections that were given up. A proxy that hangs keeps them open, with their locks and their places of
 /// `max_connections`.
