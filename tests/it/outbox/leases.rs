@@ -162,6 +162,17 @@ on_both_databases! {
     }
 }
 
+/// Lets a lease commit after its relay has stopped waiting. A trigger has to take the advisory lock 1.
+async fn lease_too_late(world: &World, relay: &HandRelay) {
+    let slowness = Rival::begin(world.database(), "SELECT pg_advisory_xact_lock(1)");
+    let waits = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'advisory' AND datname = current_database()";
+    tokio::select! {
+        _ = relay.step() => panic!("the lease waits for the lock"),
+        _ = eventually(SOON, "the lease has begun", async || world.rows(waits).pop()) => {}
+    }
+    slowness.commit();
+}
+
 on_postgres! {
     /// Field case 80: the database refuses the record of an attempt with 40001. The relay repeats the transaction, but not the request to the ERP.
     async fn a_record_that_meets_a_rival_is_written_again_without_a_request(world: World) {
@@ -207,13 +218,7 @@ on_postgres! {
              $$ BEGIN PERFORM pg_advisory_xact_lock(1); RETURN NEW; END $$; \
              CREATE TRIGGER slow BEFORE UPDATE ON outbox FOR EACH ROW EXECUTE FUNCTION slow()",
         );
-        let slowness = Rival::begin(world.database(), "SELECT pg_advisory_xact_lock(1)");
-        let waits = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'advisory' AND datname = current_database()";
-        tokio::select! {
-            _ = relay.step() => panic!("the lease waits for the lock"),
-            _ = eventually(SOON, "the lease has begun", async || world.rows(waits).pop()) => {}
-        }
-        slowness.commit();
+        lease_too_late(&world, &relay).await;
         assert_eq!(relay.step().await, 1);
         let done = operation(&shop, &operation_id).await;
         assert_eq!((outcomes(&done), erp.orders().len()), (vec!["not_delivered".into(), "delivered".into()], 1));
@@ -229,13 +234,7 @@ on_postgres! {
              IF NEW.state = 'waiting' AND nextval('tries') = 1 THEN PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(9); END IF; \
              RETURN NEW; END $$; CREATE TRIGGER slow BEFORE UPDATE ON outbox FOR EACH ROW EXECUTE FUNCTION slow()",
         );
-        let slowness = Rival::begin(world.database(), "SELECT pg_advisory_xact_lock(1)");
-        let waits = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'advisory' AND datname = current_database()";
-        tokio::select! {
-            _ = relay.step() => panic!("the lease waits for the lock"),
-            _ = eventually(SOON, "the lease has begun", async || world.rows(waits).pop()) => {}
-        }
-        slowness.commit();
+        lease_too_late(&world, &relay).await;
         let given_back = "SELECT 1 AS found FROM attempts, tries WHERE outcome = 'not_delivered' AND last_value = 2";
         eventually(SOON, "it is given back", async || world.rows(given_back).pop()).await;
     }
