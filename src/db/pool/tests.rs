@@ -1,18 +1,10 @@
 //! The pool when connections hang, and when callers give up.
 
 use super::*;
-use crate::db::pooled::{ManageError, within};
+use crate::db::pooled::ManageError;
 
 #[test]
-fn a_new_connection_that_hangs_is_left_behind() {
-    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let url =
-        DatabaseUrl::Postgres(format!("postgres://shop@{}/orders?connect_timeout=0", silent.local_addr().unwrap()));
-    assert!(matches!(within(Duration::from_millis(100), move || Db::connect(&url)), Err(ManageError::Silent)));
-}
-
-#[test]
-fn after_a_connection_that_took_too_long_the_next_one_gets_more_time() {
+fn a_new_connection_that_hangs_is_left_behind_and_the_next_one_gets_more_time() {
     use r2d2::ManageConnection;
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url =
