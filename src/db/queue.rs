@@ -33,7 +33,8 @@ impl Lane {
     }
 }
 
-/// The most time that all other lanes together may use while a lane makes up for its own. A tenant whose statement waited a minute for a lock must not wait another.
+/// The most time that all other lanes together may use while a lane makes up for its own. A tenant whose statement waited a minute for
+/// a lock must not wait another.
 const MAX_DEBT: Duration = Duration::from_secs(1);
 
 /// Names a job in the queue.

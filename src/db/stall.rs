@@ -36,7 +36,7 @@ const HAS_SLOW_WORK: &str = "(SELECT coalesce( \
     FROM pg_stat_activity WHERE pid <> pg_backend_pid() \
     AND (usename, datname, application_name) = (session_user, current_database(), current_setting('application_name')))";
 
-/// One that is at work stays: it may wait for a synchronous standby, and would commit without it.
+/// Ends those that are idle, or wait for a reader or a lock. Any other may wait for a synchronous standby, and would commit without it.
 const END_SESSIONS: &str = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
     WHERE (usename, datname, application_name) = (session_user, current_database(), $1) \
     AND (state LIKE 'idle%' OR wait_event = 'ClientWrite' OR wait_event_type = 'Lock') AND state_change < now() - interval '2 s'";
