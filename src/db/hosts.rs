@@ -1,6 +1,9 @@
-//! Finds the host that works among those of a URL. libpq tries no further host after a refusal, and waits for ever at a pooler that lets it
-//! in and then hangs. Here each host has a head start on the next one, as addresses have in RFC 8305.
+//! Finds the server that works among the hosts of a URL, and among the addresses of each. libpq tries no further one after a refusal, waits
+//! five seconds at each dead one, and for ever at a pooler that lets it in and then hangs. Here each has a head start on the next one, as in
+//! RFC 8305.
 
+use std::net::{IpAddr, ToSocketAddrs};
+use std::ops::Range;
 use std::sync::{Mutex, mpsc};
 use std::thread;
 use std::time::Duration;
@@ -9,34 +12,51 @@ use diesel::{ConnectionError, ConnectionResult};
 
 use super::pool::lock;
 
-/// How long a host is tried alone.
+/// How long one is tried alone.
 const HEAD_START: Duration = Duration::from_secs(1);
 
-/// How long the hosts that have not answered are waited for, once all were tried.
+/// How long those that have not answered are waited for, once all were tried.
 const LAST_WAIT: Duration = Duration::from_secs(5);
 
-/// The URL that worked last, without its parameters. It goes first, so that a host that hangs does not slow each new connection down.
-static WORKED: Mutex<String> = Mutex::new(String::new());
+/// The host that worked last, and the address. They go first, so that one that hangs does not slow each new connection down.
+static HOST: Mutex<String> = Mutex::new(String::new());
+static ADDRESS: Mutex<String> = Mutex::new(String::new());
 
-/// The first connection that `connect` makes to a host of `url`.
+/// The first connection that `connect` makes to a server of `url`, which has parameters.
 pub(super) fn connect<T: Send + 'static>(url: &str, connect: fn(&str) -> ConnectionResult<T>) -> ConnectionResult<T> {
-    let mut hosts: Vec<String> = each(url).collect();
-    if hosts.len() == 1 {
-        return connect(url);
+    let (url, place) = (url.to_owned(), place_of_hosts(url));
+    race(url[place.clone()].split(',').map(str::to_owned).collect(), &HOST, move |host| {
+        let url = [&url[..place.start], host, &url[place.end..]].concat();
+        let Some(name) = name_of(host).filter(|_| !url.contains("host=") && !url.contains("hostaddr=")) else {
+            return connect(&url);
+        };
+        // TLS and the file of passwords still go by the name.
+        race(addresses(name)?, &ADDRESS, move |address| connect(&format!("{url}&hostaddr={address}")))
+    })
+}
+
+/// The first connection that `connect` makes to one of `servers`.
+fn race<T: Send + 'static>(
+    mut servers: Vec<String>,
+    worked: &Mutex<String>,
+    connect: impl Fn(&str) -> ConnectionResult<T> + Clone + Send + 'static,
+) -> ConnectionResult<T> {
+    if let [only] = &servers[..] {
+        return connect(only);
     }
-    let worked = lock(&WORKED).clone();
-    hosts.sort_by_key(|host| without_parameters(host) != worked);
+    let first = lock(worked).clone();
+    servers.sort_by_key(|server| *server != first);
     let (tell, told) = mpsc::channel();
-    let (mut silent, mut refusals) = (hosts.len(), Vec::new());
-    let mut hosts = hosts.into_iter();
+    let (mut silent, mut refusals) = (servers.len(), Vec::new());
+    let mut servers = servers.into_iter();
     while silent > 0 {
-        let begun = hosts.next().map(|host| {
-            let tell = tell.clone();
-            thread::Builder::new().spawn(move || drop(tell.send((connect(&host), host))))
+        let begun = servers.next().map(|server| {
+            let (tell, connect) = (tell.clone(), connect.clone());
+            thread::Builder::new().spawn(move || drop(tell.send((connect(&server), server))))
         });
         match told.recv_timeout(if begun.is_some() { HEAD_START } else { LAST_WAIT }) {
-            Ok((Ok(made), host)) => {
-                without_parameters(&host).clone_into(&mut lock(&WORKED));
+            Ok((Ok(made), server)) => {
+                *lock(worked) = server;
                 return Ok(made);
             }
             Ok((Err(refusal), _)) => refusals.push(refusal.to_string()),
@@ -45,22 +65,29 @@ pub(super) fn connect<T: Send + 'static>(url: &str, connect: fn(&str) -> Connect
         }
         silent -= 1;
     }
-    refusals.extend((silent > 0).then(|| format!("no answer from {silent} of the hosts")));
+    refusals.extend((silent > 0).then(|| format!("no answer from {silent} of the servers")));
     Err(ConnectionError::BadConnection(refusals.join("; ")))
 }
 
-fn without_parameters(url: &str) -> &str {
-    url.rsplit_once('?').map_or(url, |(before, _)| before)
-}
-
-/// A URL for each host of `postgres://user@one,two/database`.
-fn each(url: &str) -> impl Iterator<Item = String> {
+/// Where `one,two` stands in `postgres://user@one,two/database`.
+fn place_of_hosts(url: &str) -> Range<usize> {
     let find = |from: usize, marks: [char; 2]| url[from..].find(marks).map_or(url.len(), |at| from + at);
     let authority = url.find("://").map_or(0, |at| at + 3);
     let user_end = find(authority, ['@', '/']);
     let start = if url[user_end..].starts_with('@') { user_end + 1 } else { authority };
-    let end = find(start, ['/', '?']);
-    url[start..end].split(',').map(move |host| [&url[..start], host, &url[end..]].concat())
+    start..find(start, ['/', '?'])
+}
+
+/// The name in `name:port`. An address has none, nor has the path of a socket.
+fn name_of(host: &str) -> Option<&str> {
+    let name = host.split_once(':').map_or(host, |(name, _)| name);
+    (!name.is_empty() && !name.contains(['[', '%']) && name.parse::<IpAddr>().is_err()).then_some(name)
+}
+
+fn addresses(name: &str) -> ConnectionResult<Vec<String>> {
+    let found = (name, 0).to_socket_addrs();
+    let found = found.map_err(|error| ConnectionError::BadConnection(format!("host {name:?}: {error}")))?;
+    Ok(found.map(|address| address.ip().to_string()).collect())
 }
 
 #[cfg(test)]
@@ -68,28 +95,33 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_host_gets_a_url_of_its_own() {
-        let each = |url| each(url).collect::<Vec<_>>();
-        assert_eq!(
-            each("postgres://u:p,?@a:1,[::1]:2/d?x=,"),
-            ["postgres://u:p,?@a:1/d?x=,", "postgres://u:p,?@[::1]:2/d?x=,"]
-        );
-        assert_eq!(each("postgres://a,b?x=1"), ["postgres://a?x=1", "postgres://b?x=1"]);
-        assert_eq!(each("postgres:///d?host=/a,/b&user=u@v"), ["postgres:///d?host=/a,/b&user=u@v"]);
+    fn each_server_gets_a_url_of_its_own() {
+        let tried = |url| {
+            connect::<()>(url, |url| Err(ConnectionError::BadConnection(url.to_owned()))).unwrap_err().to_string()
+        };
+        let both = tried("postgres://u:p,?@10.0.0.1:1,[::1]:2/d?x=,");
+        assert!(both.contains("postgres://u:p,?@10.0.0.1:1/d?x=,") && both.contains("postgres://u:p,?@[::1]:2/d?x=,"));
+        assert!(tried("postgres://localhost:1?x=1").contains("postgres://localhost:1?x=1&hostaddr=127.0.0.1"));
+        for whole in
+            ["postgres:///d?host=/a,/b&user=u@v", "postgres://%2Frun/d?x=1", "postgres://db/d?hostaddr=10.0.0.1"]
+        {
+            assert_eq!(tried(whole), whole);
+        }
     }
 
     #[test]
-    fn a_host_that_hangs_or_refuses_hides_no_other() {
-        let by_name = |host: &str| match host {
+    fn a_server_that_hangs_or_refuses_hides_no_other() {
+        let by_name = |server: &str| match server {
             "hangs" => loop {
                 thread::park();
             },
             "refuses" => Err(ConnectionError::BadConnection("full".to_owned())),
-            _ => Ok(host.to_owned()),
+            _ => Ok(server.to_owned()),
         };
-        assert_eq!(connect("hangs,refuses,second", by_name), Ok("second".to_owned()));
-        assert_eq!(connect("first,second", by_name), Ok("second".to_owned()), "it worked last");
-        let refusal = connect("hangs,refuses", by_name).unwrap_err();
-        assert_eq!(refusal.to_string(), "full; no answer from 1 of the hosts");
+        let worked = Mutex::default();
+        let race = |servers: &[&str]| race(servers.iter().map(ToString::to_string).collect(), &worked, by_name);
+        assert_eq!(race(&["hangs", "refuses", "second"]), Ok("second".to_owned()));
+        assert_eq!(race(&["first", "second"]), Ok("second".to_owned()), "it worked last");
+        assert_eq!(race(&["hangs", "refuses"]).unwrap_err().to_string(), "full; no answer from 1 of the servers");
     }
 }

@@ -103,7 +103,7 @@ impl r2d2::ManageConnection for Manager {
 /// How long a new connection may take with its first statements; libpq's own limit ends with the sign-in.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The same for PostgreSQL, as long as it has been quick. It need not be: libpq waits five seconds at each dead address of a name.
+/// The same for PostgreSQL, as long as it has been quick. It need not be: a name server that is away costs five seconds.
 const QUICK: Duration = Duration::from_secs(7);
 
 /// Does the first work on a connection, on a thread that is left behind when it hangs. r2d2 has three threads to connect with, and a proxy
