@@ -5,9 +5,8 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use diesel::dsl::sql;
 use diesel::prelude::*;
-use diesel::sql_types::{Bool, Text};
+use diesel::sql_types::{BigInt, Text};
 
 use super::Db;
 use super::pool::lock;
@@ -26,15 +25,49 @@ const ON_ITS_WAY: Duration = Duration::from_millis(500);
 /// The time between two questions. It doubles with each one that hangs: that may keep a place in a pooler for good.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Whether a transaction under our own name is a second old and still moves. A server with `track_activities = off` may have one. One
-/// that still writes its answer after five seconds has no reader. And one that has heard nothing from us for three seconds is lost,
-/// whatever the others do: they may wait for its locks.
-const HAS_SLOW_WORK: &str = "(SELECT coalesce( \
-    bool_or((wait_event IS DISTINCT FROM 'ClientWrite' OR query_start > now() - interval '5 s') \
-        AND (state = 'disabled' OR xact_start < now() - interval '1 s' AND (state = 'active' OR state_change > now() - interval '2 s'))) \
-    AND NOT bool_or(state = 'idle in transaction' AND state_change < now() - interval '3 s'), false) \
+/// The other sessions under our own name.
+const SESSIONS: &str = "SELECT coalesce(state, '') AS state, coalesce(wait_event, '') AS waits_for, \
+    coalesce(extract(epoch FROM now() - xact_start) * 1000, 0)::int8 AS in_transaction_for, \
+    coalesce(extract(epoch FROM now() - state_change) * 1000, 0)::int8 AS in_state_for \
     FROM pg_stat_activity WHERE pid <> pg_backend_pid() \
-    AND (usename, datname, application_name) = (session_user, current_database(), current_setting('application_name')))";
+    AND (usename, datname, application_name) = (session_user, current_database(), current_setting('application_name'))";
+
+/// What the server says of a session. Times are in milliseconds.
+#[derive(QueryableByName)]
+struct Session {
+    #[diesel(sql_type = Text)]
+    state: String,
+    #[diesel(sql_type = Text)]
+    waits_for: String,
+    #[diesel(sql_type = BigInt)]
+    in_transaction_for: i64,
+    #[diesel(sql_type = BigInt)]
+    in_state_for: i64,
+}
+
+impl Session {
+    /// Whether it has a transaction that is a second old, and still moves.
+    fn is_slow(&self) -> bool {
+        let moves = match self.state.as_str() {
+            // With `track_activities = off` the server does not tell.
+            "disabled" => return true,
+            // An answer that is still being written after five seconds has no reader.
+            "active" => self.waits_for != "ClientWrite" || self.in_state_for < 5_000,
+            _ => self.in_state_for < 2_000,
+        };
+        moves && self.in_transaction_for > 1_000
+    }
+
+    /// Whether its transaction hears nothing from us any more.
+    fn is_cut_off(&self) -> bool {
+        self.state == "idle in transaction" && self.in_state_for > 3_000
+    }
+}
+
+/// One session that is cut off proves the loss, whatever the others do: they may wait for its locks.
+fn has_slow_work(sessions: &[Session]) -> bool {
+    sessions.iter().any(Session::is_slow) && !sessions.iter().any(Session::is_cut_off)
+}
 
 /// Ends those that are idle, or wait for a reader or a lock. Any other may wait for a synchronous standby, and would commit without it.
 const END_SESSIONS: &str = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
@@ -91,9 +124,31 @@ impl Stall {
 
     fn ask(&self) -> Option<()> {
         let mut db = Db::connect(&self.url).ok()?;
-        let has_work: bool =
-            on_db!(&mut db, conn => diesel::select(sql::<Bool>(HAS_SLOW_WORK)).get_result(conn)).ok()?;
-        lock(&self.asked).missed_at = (!has_work).then(Instant::now);
+        let sessions: Vec<Session> = on_db!(&mut db, conn => diesel::sql_query(SESSIONS).load(conn)).ok()?;
+        lock(&self.asked).missed_at = (!has_slow_work(&sessions)).then(Instant::now);
         Some(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn session(state: &str, waits_for: &str, in_state_for: i64) -> Session {
+        Session { state: state.to_owned(), waits_for: waits_for.to_owned(), in_transaction_for: 9_000, in_state_for }
+    }
+
+    #[test]
+    fn an_answer_that_nobody_reads_is_no_slow_work() {
+        assert!(has_slow_work(&[session("active", "ClientWrite", 1_000)]));
+        assert!(!has_slow_work(&[session("active", "ClientWrite", 6_000)]));
+        assert!(has_slow_work(&[session("active", "DataFileRead", 6_000)]));
+    }
+
+    #[test]
+    fn a_wait_for_the_locks_of_a_lost_session_is_no_slow_work() {
+        let beside =
+            |silence| [session("active", "tuple", 4_000), session("idle in transaction", "ClientRead", silence)];
+        assert!(has_slow_work(&beside(100)) && !has_slow_work(&beside(4_000)));
     }
 }
