@@ -157,6 +157,13 @@ fn establish_writing(url: &str) -> Result<PgConnection, ConnectionError> {
     })
 }
 
+/// Connects to each server of the URL once, so that `timeline` hears of one that has taken over.
+pub(super) fn meet_all_servers(url: &DatabaseUrl) {
+    let DatabaseUrl::Postgres(url) = url else { return };
+    let go_on = |url: &str| establish_writing(url).and(Err::<(), _>(ConnectionError::BadConnection(String::new())));
+    drop(hosts::connect(&with_failover(url), go_on));
+}
+
 fn connect_to_postgres(url: &str) -> Result<Db, ConnectionError> {
     let mut conn = hosts::connect(&with_failover(url), establish_writing)?;
     let found: Found = sql_query(FIND).get_result(&mut conn).map_err(ConnectionError::CouldntSetupConfiguration)?;

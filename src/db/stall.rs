@@ -9,6 +9,7 @@ use diesel::prelude::*;
 use diesel::sql_types::{BigInt, Text};
 
 use super::Db;
+use super::connect::meet_all_servers;
 use super::pool::lock;
 use crate::config::DatabaseUrl;
 use crate::on_db;
@@ -126,6 +127,10 @@ impl Stall {
         let mut db = Db::connect(&self.url).ok()?;
         let sessions: Vec<Session> = on_db!(&mut db, conn => diesel::sql_query(SESSIONS).load(conn)).ok()?;
         lock(&self.asked).missed_at = (!has_slow_work(&sessions)).then(Instant::now);
+        if sessions.iter().any(|session| session.waits_for == "SyncRep") {
+            // The standby that it waits for may have been promoted.
+            meet_all_servers(&self.url);
+        }
         Some(())
     }
 }

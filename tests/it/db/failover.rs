@@ -34,6 +34,10 @@ fn prepare(server: &Cluster) -> String {
     for statement in ["CREATE ROLE shop LOGIN PASSWORD 'first'", "CREATE DATABASE orders OWNER shop"] {
         server.execute(statement);
     }
+    address_of(server)
+}
+
+fn address_of(server: &Cluster) -> String {
     server.url("").split_once('@').expect("a URL of the harness").1.trim_end_matches('/').to_owned()
 }
 
@@ -100,6 +104,38 @@ async fn an_old_primary_that_has_started_again_is_refused() {
     stopped("mv data new; mv old data");
     let refusal = Db::open(&url).map(drop).expect_err("orders there would be lost");
     assert!(refusal.to_string().contains("old primary"), "{refusal}");
+}
+
+#[actix_web::test]
+async fn a_primary_that_waits_for_its_promoted_standby_is_left() {
+    let (old, new) = (Cluster::alone(), Cluster::alone());
+    let addresses = [&old, &new].map(prepare).join(",");
+    for server in [&old, &new] {
+        server.control("stop");
+    }
+    // The copy keeps its own address.
+    let script = "mv data own; cp -a \"$0/data\" .; cp own/post*.conf own/postmaster.opts data; \
+                  touch data/standby.signal; chmod a+rw data/standby.signal";
+    let copied = Command::new("sh").args(["-ec", script]).arg(old.home()).current_dir(new.home()).status();
+    assert!(copied.is_ok_and(|status| status.success()));
+    for server in [&old, &new] {
+        server.control("restart");
+    }
+    let url = format!("postgres://shop:first@{addresses}/orders?options=-csynchronous_commit%3Don");
+    let pool = Pool::single(&config(&url, &[]).database, Duration::from_secs(3));
+    let mut admin = Db::open(&config(&old.url("postgres"), &[]).database).expect("it has started");
+    eventually(RECOVERY, "the old one is the primary", async || pool.run(Db::now).await.ok()).await;
+    for statement in ["ALTER SYSTEM SET synchronous_standby_names = 'new'", "SELECT pg_reload_conf()"] {
+        on_db!(&mut admin, conn => conn.batch_execute(statement)).expect("it is the superuser");
+    }
+    new.control("promote");
+    let write = |db: &mut Db| Ok(on_db!(db, conn => conn.batch_execute("DROP TABLE IF EXISTS t; CREATE TABLE t ()"))?);
+    let at_new = Database::guest(&old.url("orders").replace(&address_of(&old), &address_of(&new)));
+    eventually(RECOVERY, "the new one gets a commit", async || {
+        drop(tokio::time::timeout(RECOVERY, pool.run(write)).await);
+        (at_new.count("pg_tables WHERE tablename = 't'") == 1).then_some(())
+    })
+    .await;
 }
 
 on_postgres! {
