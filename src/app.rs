@@ -127,7 +127,7 @@ impl App {
         let drain = self.state.config.drain.min(RELAY_DRAIN);
         let result = tokio::select! {
             result = background::run(self.server, self.metrics_server, work, drain) => result,
-            error = self.state.pools.watch_file() => Err(error),
+            error = self.state.pools.watch() => Err(error),
         };
         watching.abort();
         listening.abort();

@@ -50,7 +50,7 @@ impl RelayAlone {
         let work = Some((self.relay, self.inbox));
         tokio::select! {
             result = background::run(stop_signal(), self.metrics_server, work, self.config.drain) => result,
-            error = self.pools.watch_file() => Err(error),
+            error = self.pools.watch() => Err(error),
         }
     }
 }

@@ -25,8 +25,8 @@ const CONNECT_PAUSE: Duration = Duration::from_secs(1);
 /// PostgreSQL ends each statement after 90 s. Work that gets no answer for this long hangs, whatever [`Stall`] has heard.
 const HUNG_AFTER: Duration = Duration::from_mins(2);
 
-/// How often a caller whose work is late looks whether the pool has left that work behind.
-const LOOK_AGAIN: Duration = Duration::from_millis(250);
+/// How often the pool is asked whether it has left late work behind.
+pub(super) const LOOK_AGAIN: Duration = Duration::from_millis(250);
 
 /// A bounded number of connections to one database, each used by one piece of work at a time.
 #[derive(Clone)]

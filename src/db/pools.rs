@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use diesel::connection::SimpleConnection;
 
-use super::pool::LostAt;
+use super::pool::{LOOK_AGAIN, LostAt};
 use super::workers::Workers;
 use super::{Db, LOCK_WAIT, Pool, Usage, copy, journal};
 use crate::config::DatabaseUrl;
@@ -108,10 +108,16 @@ impl Pools {
         Ok(Pools { reads, writes, serving: None, file })
     }
 
-    /// Keeps the journal of the SQLite file small. Ready when the file has lost its name: it was removed, or a volume was mounted over it.
-    /// The open connections would go on writing to a file that the next start does not find.
-    pub async fn watch_file(&self) -> io::Error {
-        let Some((path, Some(opened))) = &self.file else { return std::future::pending().await };
+    /// Keeps the journal of a SQLite file small, and looks for lost work on PostgreSQL. Ready when the file has lost its name: it was
+    /// removed, or a volume was mounted over it. The open connections would go on writing to a file that the next start does not find.
+    pub async fn watch(&self) -> io::Error {
+        let Some((path, Some(opened))) = &self.file else {
+            loop {
+                tokio::time::sleep(LOOK_AGAIN).await;
+                // A pool looks whenever it is asked, and the caller of work that hangs may have gone.
+                let _ = self.usage();
+            }
+        };
         let lost = async {
             let mut seconds = tokio::time::interval(Duration::from_secs(1));
             while file_id(path).map_or_else(|error| error.kind() != io::ErrorKind::NotFound, |id| id == *opened) {
