@@ -279,11 +279,6 @@ impl Pool {
         result
     }
 
-    /// A connection that does not belong to the pool, for work whose own one was given up. It blocks.
-    pub fn connect_aside(&self) -> Result<Db, Fault> {
-        Db::open(&self.url).map_err(|error| Fault::Unreachable(error.to_string()))
-    }
-
     /// Whether work has failed on a full disk `within` this time.
     #[must_use]
     pub fn met_full_disk(&self, within: Duration) -> bool {

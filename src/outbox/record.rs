@@ -31,13 +31,15 @@ pub(super) struct Committed {
     pub(super) next: Option<(Connection, Vec<Leased>)>,
 }
 
-/// Records attempts of one connection, and leases by `leasing` the messages that may be sent now.
+/// Records attempts of one connection, and leases by `leasing` the messages that may be sent now. `before_commit` is that of
+/// [`lease::lease`].
 pub(super) fn commit_attempts(
     db: &mut Db,
     (tenant_id, destination): &(String, Destination),
     ended: &[FinishedAttempt],
     policy: &DeliveryPolicy,
     leasing: impl FnOnce() -> Option<LeasePolicy>,
+    before_commit: impl FnOnce(&[Leased]) -> Result<(), Fault>,
 ) -> Result<Committed, Fault> {
     let mut change = None;
     let committed = db.transaction(LOCK_WAIT, |db| {
@@ -68,6 +70,7 @@ pub(super) fn commit_attempts(
         let connection = circuit_breaker::report(db, connection, &in_time, policy, now)?;
         change = Some((before, connection.clone()));
         let leased = leasing().map(|leasing| lease::take(db, &connection, leasing, now)).transpose()?;
+        before_commit(leased.as_deref().unwrap_or_default())?;
         Ok(Committed { lost, next: leased.map(|leased| (connection, leased)) })
     })?;
     // Log only after the commit.
@@ -204,15 +207,21 @@ pub fn write(
     Ok(written)
 }
 
-/// Ends leases whose messages nobody has sent. They are due again, with all their attempts.
-pub(super) fn give_back(db: &mut Db, connection: &Connection, unsent: &[Leased]) -> Result<(), Fault> {
-    let answer = Err(Failure::NotDelivered("the database answered too late, and nothing was sent".to_owned()));
+/// Ends leases whose messages nobody has sent. They are due again, with all their attempts. Leases that never committed change nothing.
+pub(super) fn give_back(
+    db: &mut Db,
+    (tenant_id, destination): &(String, Destination),
+    unsent: &[Leased],
+) -> Result<(), Fault> {
+    let answer = Err(Failure::NotDelivered("the database did not answer in time, and nothing was sent".to_owned()));
     db.transaction(LOCK_WAIT, |db| {
+        // Their transaction holds this lock until it has ended.
+        connection::lock(db, tenant_id, *destination)?;
         let now = db.now()?;
         let waiting =
             |unknown_since| Plan { state: State::Waiting, next_attempt_at: now, unknown_since, counts: false };
         let plans: Vec<_> = unsent.iter().map(|leased| (leased, &answer, waiting(leased.unknown_since))).collect();
-        write(db, &connection.tenant_id, &plans, now).map(drop)
+        write(db, tenant_id, &plans, now).map(drop)
     })
 }
 

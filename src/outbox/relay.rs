@@ -70,6 +70,9 @@ impl Outage {
 /// The messages of one tenant to one destination.
 type Queue = (String, Destination);
 
+/// Tells the relay what a transaction has leased, before its COMMIT.
+type Tell = Box<dyn FnOnce(&[Leased]) -> Result<(), Fault>>;
+
 /// Attempts that end within this time of each other are written down together. The time is about that of one commit.
 const BATCH_WINDOW: Duration = Duration::from_millis(2);
 
@@ -222,8 +225,8 @@ impl Relay {
     async fn lease(&self, queue: &Queue) -> Vec<Job> {
         let Some(leasing) = self.leasing() else { return Vec::new() };
         let (key, outage) = (queue.clone(), self.outage.clone());
-        let lease = move |db: &mut Db, asked_at| {
-            let next = lease::lease(db, &key.0, key.1, || outage.limit(&key, asked_at, leasing))?;
+        let lease = move |db: &mut Db, asked_at, tell: Tell| {
+            let next = lease::lease(db, &key.0, key.1, || outage.limit(&key, asked_at, leasing), tell)?;
             Ok(Committed { lost: Vec::new(), next })
         };
         let jobs = self.jobs(queue, lease).await;
@@ -238,61 +241,50 @@ impl Relay {
         leasing: Option<LeasePolicy>,
     ) -> Result<Vec<Job>, Fault> {
         let (policy, key, attempts, outage) = (self.policy, queue.clone(), ended.to_vec(), self.outage.clone());
-        let commit = move |db: &mut Db, asked_at| {
+        let commit = move |db: &mut Db, asked_at, tell: Tell| {
             let leasing = || leasing.map(|leasing| outage.limit(&key, asked_at, leasing));
-            record::commit_attempts(db, &key, &attempts, &policy, leasing)
+            record::commit_attempts(db, &key, &attempts, &policy, leasing, tell)
         };
         self.jobs(queue, commit).await
     }
 
-    /// Records one attempt after its batch has failed: another one may be to blame. Tries again while the database is away, for the
-    /// longest pause of the settings, and so beyond the end of the lease.
+    /// Records one attempt after its batch has failed: another one may be to blame. Tries for the longest pause of the settings, and so
+    /// beyond the end of the lease.
     async fn record_alone(&self, queue: &Queue, ended: &FinishedAttempt) -> Result<(), Fault> {
-        let mut tries: u32 = 0;
-        loop {
-            tries += 1;
-            match self.record(queue, slice::from_ref(ended), None).await {
-                // Retry after an unknown COMMIT, too: the lease token prevents a second write. A successful COMMIT then looks like a lost
-                // lease, which is harmless.
-                Err(fault) if record::is_transient(&fault) && RECORD_AGAIN * tries < self.policy.max_delay => {
-                    let Leased { number, message_id, .. } = &ended.leased;
-                    if tries.is_power_of_two() {
-                        log::warn!("attempt {number} of {message_id} is not written down yet: {fault}");
-                    }
-                    tokio::time::sleep(RECORD_AGAIN).await;
-                }
-                recorded => return recorded.map(drop),
-            }
-        }
+        let record = || self.record(queue, slice::from_ref(ended), None);
+        insist(&ended.leased, self.policy.max_delay, record).await.map(drop)
     }
 
     /// Runs a transaction that leases, and pairs its messages with their transport.
     ///
-    /// A slow database may commit after the pool has stopped waiting. Nobody would send these messages, and nobody would know that: so
-    /// they are given back.
+    /// It may commit though it fails here: the answer is lost, or comes too late. Nobody would send its messages, and they would keep the
+    /// places of others until their leases end. So they are given back.
     async fn jobs(
         &self,
         queue: &Queue,
-        transaction: impl FnOnce(&mut Db, Instant) -> Result<Committed, Fault> + Send + 'static,
+        transaction: impl FnOnce(&mut Db, Instant, Tell) -> Result<Committed, Fault> + Send + 'static,
     ) -> Result<Vec<Job>, Fault> {
         // Leases count from here, so they end slightly earlier for this relay than in the database.
         let asked_at = Instant::now();
-        let (hand_over, mut handed_over) = oneshot::channel();
-        let pool = self.pool.clone();
-        let work = move |db: &mut Db| match hand_over.send(transaction(db, asked_at)?) {
-            Err(Committed { next: Some((connection, unsent)), .. }) => {
-                // The pool may have ended this session meanwhile.
-                let give_back = |db: &mut Db| record::give_back(db, &connection, &unsent);
-                give_back(db).or_else(|_| give_back(&mut pool.connect_aside()?))
-            }
-            _ => Ok(()),
+        let (tell, mut told) = oneshot::channel();
+        let tell = |leased: &[Leased]| match leased {
+            [] => Ok(()),
+            // Where nobody waits any more, the transaction is rolled back.
+            _ => tell.send(leased.to_vec()).map_err(|_| Fault::Unanswered),
         };
-        let worked = self.pool.run_for(&queue.0, work).await;
+        let worked = self.pool.run_for(&queue.0, move |db| transaction(db, asked_at, Box::new(tell))).await;
         if worked.is_err() || asked_at.elapsed() > Outage::SLOW {
             self.outage.goes_on(Some(queue));
         }
-        handed_over.close();
-        let Ok(Committed { lost, next }) = handed_over.try_recv() else { return worked.map(|()| Vec::new()) };
+        told.close();
+        if let (Err(_), Ok(unsent)) = (&worked, told.try_recv()) {
+            let give_back = || {
+                let (key, unsent) = (queue.clone(), unsent.clone());
+                self.pool.run_for(&queue.0, move |db| record::give_back(db, &key, &unsent))
+            };
+            insist(&unsent[0], self.leasing.length, give_back).await?;
+        }
+        let Committed { lost, next } = worked?;
         for message_id in lost {
             self.metrics.count_lost_lease();
             log::warn!(
@@ -331,6 +323,27 @@ impl Relay {
             leased.number, name, outcome::detail(&report.answer),
         );
         FinishedAttempt { leased, report }
+    }
+}
+
+/// Writes the end of an attempt down, and tries again while the database is away, for about so long. Also after an unknown COMMIT: the
+/// token of the lease prevents a second write. A COMMIT that had passed then looks like a lost lease, which is harmless.
+async fn insist<T, F>(leased: &Leased, patience: Duration, write: impl Fn() -> F) -> Result<T, Fault>
+where
+    F: Future<Output = Result<T, Fault>>,
+{
+    let mut tries: u32 = 0;
+    loop {
+        tries += 1;
+        match write().await {
+            Err(fault) if record::is_transient(&fault) && RECORD_AGAIN * tries < patience => {
+                if tries.is_power_of_two() {
+                    log::warn!("attempt {} of {} is not written down yet: {fault}", leased.number, leased.message_id);
+                }
+                tokio::time::sleep(RECORD_AGAIN).await;
+            }
+            written => return written,
+        }
     }
 }
 

@@ -9,7 +9,9 @@ use order_service::outbox::lease::{self, LeasePolicy};
 use order_service::outbox::{Plan, State, record};
 use serde_json::json;
 
+use crate::harness::database::Database;
 use crate::harness::erp::{FakeErp, Step};
+use crate::harness::proxy::{Mode, Proxy};
 use crate::harness::relay::{
     HandRelay, create, end_leases, end_settle_window, make_due, operation, outcomes, relay_config, shop_with,
 };
@@ -29,7 +31,7 @@ on_both_databases! {
         let shop = shop_with(&world, &erp, "lookup");
         let (_, operation_id) = create(&shop, "1").await;
         let mut db = Db::open(&relay_config(world.database(), &[]).database).expect("the database takes connections");
-        let (_, mut stale) = lease::lease(&mut db, TENANT, Destination::Erp, || TERMS).expect("it works").expect("it is due");
+        let (_, mut stale) = lease::lease(&mut db, TENANT, Destination::Erp, || TERMS, |_| Ok(())).expect("it works").expect("it is due");
         let stale = stale.remove(0);
         assert_eq!(relay.step().await, 0, "while the lease lasts nobody else has it");
 
@@ -61,7 +63,7 @@ on_both_databases! {
         assert!(before[0]["state"] == "waiting" && is(&before[0], "free"), "{before:?}");
         let mut db = Db::open(&relay_config(world.database(), &[]).database).expect("the database takes connections");
         let terms = LeasePolicy { length: Duration::ZERO, ..TERMS };
-        assert_eq!(lease::lease(&mut db, TENANT, Destination::Erp, || terms).expect("it works").expect("it is due").1.len(), 1);
+        assert_eq!(lease::lease(&mut db, TENANT, Destination::Erp, || terms, |_| Ok(())).expect("it works").expect("it is due").1.len(), 1);
         let leased = world.rows(columns);
         assert!(leased[0]["state"] == "leased" && !is(&leased[0], "free") && !is(&leased[0], "endless"), "{leased:?}");
         assert_eq!(relay.step().await, 1, "it is taken over at once");
@@ -99,7 +101,7 @@ on_both_databases! {
         let mut db = Db::open(&relay_config(world.database(), &[]).database).expect("the database takes connections");
         // A lease without a length is over at once; it is a lease all the same (field case 10).
         let none = LeasePolicy { length: Duration::ZERO, ..TERMS };
-        lease::lease(&mut db, TENANT, Destination::Erp, || none).expect("it works").expect("it is due");
+        lease::lease(&mut db, TENANT, Destination::Erp, || none, |_| Ok(())).expect("it works").expect("it is due");
         assert_eq!(relay.step().await, 1);
         let asked = (erp.requests("GET").len(), erp.requests("POST").len());
         assert_eq!(asked, (1, 1), "absent proves nothing so soon after the lost relay may have sent it");
@@ -110,7 +112,7 @@ on_both_databases! {
         let shop = shop_with(&world, &FakeErp::start(), "lookup");
         let mut db = Db::open(&relay_config(world.database(), &[]).database).expect("the database takes connections");
         let terms = LeasePolicy { length: Duration::from_mins(10), ..TERMS };
-        let mut lease = || lease::lease(&mut db, TENANT, Destination::Erp, || terms).expect("it works").map(|(_, leased)| leased.len());
+        let mut lease = || lease::lease(&mut db, TENANT, Destination::Erp, || terms, |_| Ok(())).expect("it works").map(|(_, leased)| leased.len());
         create(&shop, "lost").await;
         assert_eq!(lease(), Some(1));
         let [end, pause_end] = [500, -5].map(|seconds| crate::retention::clock_plus(world.database(), seconds));
@@ -132,7 +134,7 @@ on_both_databases! {
         shop.post(&format!("/v1/operations/{operation_id}/retry"), "again", &json!({})).await.expect(200);
         let mut db = Db::open(&relay_config(world.database(), &[]).database).expect("the database takes connections");
         let none = LeasePolicy { length: Duration::ZERO, ..TERMS };
-        let leased = lease::lease(&mut db, TENANT, Destination::Erp, || none).expect("it works").expect("it is due").1;
+        let leased = lease::lease(&mut db, TENANT, Destination::Erp, || none, |_| Ok(())).expect("it works").expect("it is due").1;
         assert!(leased[0].resend_asked, "this attempt may send");
         assert_eq!(relay.step().await, 1);
         assert_eq!(erp.requests("POST").len(), 1, "the next one may not");
@@ -160,17 +162,6 @@ on_both_databases! {
         assert!(kinds[2].contains(r#""amount":"1""#) && kinds[3].contains(r#""amount":"2""#), "{kinds:?}");
         assert_eq!(world.rows("SELECT DISTINCT status FROM operations"), [json!({"status": "succeeded"})]);
     }
-}
-
-/// Lets a lease commit after its relay has stopped waiting. A trigger has to take the advisory lock 1.
-async fn lease_too_late(world: &World, relay: &HandRelay) {
-    let slowness = Rival::begin(world.database(), "SELECT pg_advisory_xact_lock(1)");
-    let waits = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'advisory' AND datname = current_database()";
-    tokio::select! {
-        _ = relay.step() => panic!("the lease waits for the lock"),
-        _ = eventually(SOON, "the lease has begun", async || world.rows(waits).pop()) => {}
-    }
-    slowness.commit();
 }
 
 on_postgres! {
@@ -209,7 +200,7 @@ on_postgres! {
     }
 
     /// A doubt about this order would be work for a person.
-    async fn a_lease_that_commits_after_the_relay_has_stopped_waiting_is_given_back(world: World) {
+    async fn a_lease_for_which_the_relay_has_stopped_waiting_is_rolled_back(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
         let (_, operation_id) = create(&shop, "1").await;
@@ -218,25 +209,29 @@ on_postgres! {
              $$ BEGIN PERFORM pg_advisory_xact_lock(1); RETURN NEW; END $$; \
              CREATE TRIGGER slow BEFORE UPDATE ON outbox FOR EACH ROW EXECUTE FUNCTION slow()",
         );
-        lease_too_late(&world, &relay).await;
+        let slowness = Rival::begin(world.database(), "SELECT pg_advisory_xact_lock(1)");
+        let waits = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'advisory' AND datname = current_database()";
+        tokio::select! {
+            _ = relay.step() => panic!("the lease waits for the lock"),
+            _ = eventually(SOON, "the lease has begun", async || world.rows(waits).pop()) => {}
+        }
+        slowness.commit();
         assert_eq!(relay.step().await, 1);
         let done = operation(&shop, &operation_id).await;
-        assert_eq!((outcomes(&done), erp.orders().len()), (vec!["not_delivered".into(), "delivered".into()], 1));
+        assert_eq!((outcomes(&done), erp.orders().len()), (vec!["delivered".into()], 1));
     }
 
-    async fn such_a_lease_is_given_back_though_its_session_has_ended(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
-        create(&shop_with(&world, &erp, "hold"), "1").await;
-        // The first try to give it back ends its own session.
-        world.database().execute(
-            "CREATE SEQUENCE tries; CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql SET lock_timeout = 0 AS $$ BEGIN \
-             PERFORM pg_advisory_xact_lock(1); \
-             IF NEW.state = 'waiting' AND nextval('tries') = 1 THEN PERFORM pg_terminate_backend(pg_backend_pid()), pg_sleep(9); END IF; \
-             RETURN NEW; END $$; CREATE TRIGGER slow BEFORE UPDATE ON outbox FOR EACH ROW EXECUTE FUNCTION slow()",
-        );
-        lease_too_late(&world, &relay).await;
-        let given_back = "SELECT 1 AS found FROM attempts, tries WHERE outcome = 'not_delivered' AND last_value = 2";
-        eventually(SOON, "it is given back", async || world.rows(given_back).pop()).await;
+    async fn a_lease_whose_commit_gets_no_answer_is_given_back(world: World) {
+        let (erp, (proxy, url)) = (FakeErp::start(), Proxy::to(world.database().url()));
+        let (shop, relay) = (shop_with(&world, &erp, "hold"), HandRelay::on(&Database::guest(&url), &[]));
+        let cases = [(Mode::BreakAfterCommit, &["not_delivered", "delivered"][..]), (Mode::BreakBeforeCommit, &["delivered"])];
+        for (number, (mode, expected)) in cases.into_iter().enumerate() {
+            let (_, operation_id) = create(&shop, &number.to_string()).await;
+            proxy.set(mode);
+            assert_eq!((relay.step().await, relay.step().await), (0, 1));
+            assert_eq!(outcomes(&operation(&shop, &operation_id).await), expected);
+            assert_eq!(erp.orders().len(), number + 1);
+        }
     }
 
     /// Field case 69: the command fails behind its message, and runs again inside; what was rolled back was never written.
@@ -273,7 +268,7 @@ on_postgres! {
         })
         .await;
         let mut db = Db::open(&relay_config(world.database(), &[]).database).expect("the database takes connections");
-        assert_eq!(lease::lease(&mut db, TENANT, Destination::Erp, || TERMS).expect("it works").expect("it is due").1.len(), 1);
+        assert_eq!(lease::lease(&mut db, TENANT, Destination::Erp, || TERMS, |_| Ok(())).expect("it works").expect("it is due").1.len(), 1);
         end_leases(&world);
         assert_eq!(relay.step().await, 1);
         end_settle_window(&world);

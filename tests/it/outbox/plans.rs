@@ -43,7 +43,8 @@ fn fill(database: &Database) {
 }
 
 fn lease(db: &mut Db) {
-    let (_, leased) = lease::lease(db, "busy", Destination::Erp, || TERMS).expect("it works").expect("much is due");
+    let (_, leased) =
+        lease::lease(db, "busy", Destination::Erp, || TERMS, |_| Ok(())).expect("it works").expect("much is due");
     assert_eq!(leased.len(), 4);
 }
 
