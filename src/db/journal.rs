@@ -37,11 +37,12 @@ pub(super) fn of(file: &Path) -> PathBuf {
 }
 
 /// Refuses a write when the volume has less room than the journal has bytes. The database may grow by that much when it takes the journal
-/// in, so a journal that had filled the disk could never be emptied.
+/// in, so a journal that had filled the disk could never be emptied. The write itself needs room, too.
 pub(super) fn require_room(journal: &Path) -> Result<(), Fault> {
     let (Ok(file), Ok(volume)) = (journal.metadata(), rustix::fs::statvfs(journal)) else { return Ok(()) };
+    let needed = file.len() + file.len().min(LARGE / 8);
     // Some file systems do not tell their size.
-    let is_full = volume.f_blocks > 0 && volume.f_bavail.saturating_mul(volume.f_frsize) < file.len();
+    let is_full = volume.f_blocks > 0 && volume.f_bavail.saturating_mul(volume.f_frsize) < needed;
     if is_full { Err(Fault::NoRoom) } else { Ok(()) }
 }
 
