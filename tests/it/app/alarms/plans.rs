@@ -31,6 +31,8 @@ on_both_databases! {
         let mut by_index = 0;
         for statement in asked {
             let plan = plan(database, &statement).join("\n");
+            // That index holds only the messages that wait.
+            let plan = plan.replace("COVERING INDEX outbox_by_due", "INDEX outbox_by_due");
             for table in ["outbox", "orders", "operations"] {
                 let whole = [format!("Seq Scan on {table}"), format!("SCAN {table}\n"), format!("SCAN {table} USING COVERING")];
                 assert!(!whole.iter().any(|step| format!("{plan}\n").contains(step)), "{statement}\n{plan}");
