@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use chrono::TimeDelta;
 use diesel::dsl::sql;
 use diesel::prelude::*;
-use diesel::sql_types::{BigInt, Bool, Text, Timestamp};
+use diesel::sql_types::{BigInt, Bool, Integer, Text, Timestamp};
 
 use super::words::Moment;
 use crate::db::schema::{interventions, operations, orders, outbox};
@@ -106,6 +106,16 @@ pub fn entries(db: &mut Db, tenant_id: &str, ids: &[&str]) -> Result<HashMap<Str
         )))
         .load(conn))?;
     rows.into_iter().map(|row| Ok((row.order_id.clone(), row.entry()?))).collect()
+}
+
+/// The bytes of these orders, by their ids. Neither database reads the text for that.
+pub fn sizes(db: &mut Db, tenant_id: &str, ids: &[&str]) -> Result<HashMap<String, i32>, Fault> {
+    let sizes: Vec<(String, i32)> = on_db!(db, conn => PlannedAnew(orders::table
+        .filter(orders::tenant_id.eq(tenant_id))
+        .filter(orders::order_id.eq_any(ids))
+        .select((orders::order_id, sql::<Integer>("octet_length(orders.document)"))))
+        .load(conn))?;
+    Ok(sizes.into_iter().collect())
 }
 
 /// The orders of a page of a list, in its order.

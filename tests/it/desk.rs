@@ -223,6 +223,18 @@ on_both_databases! {
         assert!(rows[order].contains(&paid) && rows[order].contains("refused the order"), "{page}");
     }
 
+    async fn the_list_for_people_ends_where_its_orders_are_large(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "hold");
+        erp.script(&[Step::Refuse("no product"), Step::Refuse("no product"), Step::Refuse("no product")]);
+        for name in ["1", "2", "3"] {
+            create(&shop, name).await;
+        }
+        relay.drain(&world).await;
+        world.database().execute(&format!("UPDATE orders SET document = document || '{}'", " ".repeat(11 << 20)));
+        assert!(page_at(&world, "/desk/stuck").await.contains("These are the newest 2."));
+    }
+
     async fn a_later_page_leads_back_to_the_newest(world: World) {
         let shop = world.shop();
         shop.post("/v1/orders", "k", &smallest()).await.expect(201);
