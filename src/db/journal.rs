@@ -103,6 +103,8 @@ mod tests {
         let url = DatabaseUrl::Sqlite(home.path().join("orders.db"));
         let mut writes = crate::db::Pools::open(&url, 1, Duration::from_mins(1)).unwrap().writes;
         assert_eq!(writes.journal.as_deref(), Some(&*home.path().join("orders.db-wal")));
+        let of_a_relay = crate::db::Pools::single(&url, Duration::ZERO).unwrap().writes;
+        assert_eq!(of_a_relay.journal, writes.journal);
         // A sparse file stands for a journal that is as large as the volume.
         let (large, volume) = (home.path().join("large"), rustix::fs::statvfs(home.path()).unwrap());
         let file = std::fs::File::create(&large).unwrap();
