@@ -49,19 +49,18 @@ struct Session {
 impl Session {
     /// Whether it has a transaction that is a second old, and still moves.
     fn is_slow(&self) -> bool {
-        let moves = match self.state.as_str() {
-            // With `track_activities = off` the server does not tell.
-            "disabled" => return true,
-            // An answer that is still being written after five seconds has no reader.
-            "active" => self.waits_for != "ClientWrite" || self.in_state_for < 5_000,
-            _ => self.in_state_for < 2_000,
-        };
-        moves && self.in_transaction_for > 1_000
+        // With `track_activities = off` the server does not tell.
+        self.state == "disabled"
+            || (self.in_transaction_for > 1_000 && (self.state == "active" || self.in_state_for < 2_000))
     }
 
-    /// Whether its transaction hears nothing from us any more.
+    /// Whether it waits for us in vain: for the next statement of its transaction, for the rest of one, or for a reader of its answer.
     fn is_cut_off(&self) -> bool {
-        self.state == "idle in transaction" && self.in_state_for > 3_000
+        match self.state.as_str() {
+            "idle in transaction" => self.in_state_for > 3_000,
+            "active" => self.waits_for.starts_with("Client") && self.in_state_for > 4_000,
+            _ => false,
+        }
     }
 }
 
@@ -70,10 +69,10 @@ fn has_slow_work(sessions: &[Session]) -> bool {
     sessions.iter().any(Session::is_slow) && !sessions.iter().any(Session::is_cut_off)
 }
 
-/// Ends those that are idle, or wait for a reader or a lock. Any other may wait for a synchronous standby, and would commit without it.
+/// Ends those that are idle, or wait for us or a lock. Any other may wait for a synchronous standby, and would commit without it.
 const END_SESSIONS: &str = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
     WHERE (usename, datname, application_name) = (session_user, current_database(), $1) \
-    AND (state LIKE 'idle%' OR wait_event = 'ClientWrite' OR wait_event_type = 'Lock') AND state_change < now() - interval '2 s'";
+    AND (state LIKE 'idle%' OR wait_event_type IN ('Client', 'Lock')) AND state_change < now() - interval '2 s'";
 
 /// Ends the sessions of connections that were given up. A proxy that hangs keeps them open, with their locks and their places of
 /// `max_connections`.
@@ -144,9 +143,12 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_nobody_reads_is_no_slow_work() {
-        assert!(has_slow_work(&[session("active", "ClientWrite", 1_000)]));
-        assert!(!has_slow_work(&[session("active", "ClientWrite", 6_000)]));
+    fn half_a_statement_or_an_answer_that_nobody_reads_is_no_slow_work() {
+        for wait in ["ClientRead", "ClientWrite"] {
+            assert!(
+                has_slow_work(&[session("active", wait, 1_500)]) && !has_slow_work(&[session("active", wait, 6_000)])
+            );
+        }
         assert!(has_slow_work(&[session("active", "DataFileRead", 6_000)]));
     }
 
