@@ -11,7 +11,7 @@ use diesel::connection::SimpleConnection;
 
 use super::pool::{LOOK_AGAIN, LostAt};
 use super::workers::Workers;
-use super::{Db, LOCK_WAIT, Pool, Usage, copy, journal};
+use super::{Db, LOCK_WAIT, Pool, Usage, copy, journal, stall};
 use crate::config::DatabaseUrl;
 use crate::on_db;
 
@@ -111,13 +111,7 @@ impl Pools {
     /// Keeps the journal of a SQLite file small, and looks for lost work on PostgreSQL. Ready when the file has lost its name: it was
     /// removed, or a volume was mounted over it. The open connections would go on writing to a file that the next start does not find.
     pub async fn watch(&self) -> io::Error {
-        let Some((path, Some(opened))) = &self.file else {
-            loop {
-                tokio::time::sleep(LOOK_AGAIN).await;
-                // A pool looks whenever it is asked, and the caller of work that hangs may have gone.
-                let _ = self.usage();
-            }
-        };
+        let Some((path, Some(opened))) = &self.file else { return self.watch_postgres().await };
         let lost = async {
             let mut seconds = tokio::time::interval(Duration::from_secs(1));
             while file_id(path).map_or_else(|error| error.kind() != io::ErrorKind::NotFound, |id| id == *opened) {
@@ -132,6 +126,20 @@ impl Pools {
             "DATABASE_URL: {} is not the file that was opened any more; start again",
             path.display()
         ))
+    }
+
+    async fn watch_postgres(&self) -> io::Error {
+        let look = async {
+            loop {
+                tokio::time::sleep(LOOK_AGAIN).await;
+                // A pool looks whenever it is asked, and the caller of work that hangs may have gone.
+                let _ = self.usage();
+            }
+        };
+        tokio::select! {
+            never = look => never,
+            never = stall::end_half_statements(&self.reads) => never,
+        }
     }
 
     /// The pool by which to tell whether the process can work. On Citus a worker that is away does not speak for all.

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use diesel::prelude::*;
 use diesel::sql_types::{BigInt, Text};
 
-use super::Db;
 use super::connect::meet_all_servers;
 use super::pool::lock;
+use super::{Db, Pool};
 use crate::config::DatabaseUrl;
 use crate::on_db;
 
@@ -79,6 +79,20 @@ const END_SESSIONS: &str = "SELECT pg_terminate_backend(pid) FROM pg_stat_activi
 pub(super) fn end_sessions(conn: &mut PgConnection, name: &str) {
     if let Err(error) = diesel::sql_query(END_SESSIONS).bind::<Text, _>(name).execute(conn) {
         log::warn!("the sessions {name} were given up, and cannot be ended: {error}");
+    }
+}
+
+/// PostgreSQL ends a transaction that hears nothing between two statements, but not one that hears nothing in the middle of one.
+const END_HALF_STATEMENTS: &str = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
+    WHERE (usename, datname) = (session_user, current_database()) AND application_name LIKE 'order-service-%' \
+    AND state = 'active' AND wait_event_type = 'Client' AND state_change < now() - interval '6 s'";
+
+/// Ends such sessions of all our processes, for ever. One of a process that is gone would keep its keys and its locks for good.
+pub(super) async fn end_half_statements(pool: &Pool) -> ! {
+    loop {
+        tokio::time::sleep(STALLED_AFTER).await;
+        // Where the database fails, the requests say so.
+        drop(pool.run(|db| Ok(on_db!(db, conn => diesel::sql_query(END_HALF_STATEMENTS).execute(conn))?)).await);
     }
 }
 

@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use diesel::RunQueryDsl;
 use diesel::connection::SimpleConnection;
 use futures_util::future::join_all;
 use order_service::db::{Db, Pool, Pools, migrate};
@@ -213,6 +214,17 @@ on_postgres! {
         proxy.set(Mode::Hang);
         eventually(RECOVERY, "a new session gets it", async || pool.run(lock).await.ok()).await;
         assert!(pool.renewed_at().is_some());
+    }
+
+    /// Its process is gone, and a proxy keeps its connection.
+    async fn a_session_with_half_a_statement_is_ended(world: World) {
+        let (proxy, url) = Proxy::to(world.database().url());
+        let mut gone = Db::open(&config(&format!("{url}?application_name=order-service-gone"), &[]).database).expect("it opens");
+        proxy.set(Mode::HangInStatement);
+        std::thread::spawn(move || on_db!(&mut gone, conn => diesel::sql_query("SELECT 'half'").execute(conn)));
+        let sessions = "pg_stat_activity WHERE application_name = 'order-service-gone'";
+        until(RECOVERY, "it has begun", || world.count(&format!("{sessions} AND state = 'active'")) == 1);
+        eventually(RECOVERY, "the service ends it", async || (world.count(sessions) == 0).then_some(())).await;
     }
 
     async fn what_one_pool_has_found_out_the_others_need_not(world: World) {

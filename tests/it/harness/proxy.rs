@@ -14,6 +14,8 @@ pub enum Mode {
     Cut,
     /// What was connected stays so, and no answer comes any more. New connections work.
     Hang,
+    /// The next statement arrives without its last bytes, and then nothing more of that client.
+    HangInStatement,
     /// It breaks when the next COMMIT comes, before the server hears of it.
     BreakBeforeCommit,
     /// It breaks when the next COMMIT is answered, before the client hears of it.
@@ -96,15 +98,24 @@ impl Shared {
 
     /// Carries what the client says, and looks for its COMMIT.
     fn carry_requests(&self, mut client: TcpStream, mut server: TcpStream, breaks: &Mutex<bool>) {
+        let mut beside = copy_of(&server);
         carry(
             &mut client,
             &mut server,
             || false,
             |bytes| {
+                let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+                if state.mode == Mode::HangInStatement {
+                    state.mode = Mode::Whole;
+                    drop(state);
+                    beside.write_all(&bytes[..bytes.len() - 2]).expect("the server reads");
+                    loop {
+                        thread::park();
+                    }
+                }
                 if !commits(bytes) {
                     return true;
                 }
-                let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
                 let mode = std::mem::replace(&mut state.mode, Mode::Whole);
                 *breaks.lock().unwrap_or_else(PoisonError::into_inner) = mode == Mode::BreakAfterCommit;
                 mode != Mode::BreakBeforeCommit
