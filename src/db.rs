@@ -28,6 +28,7 @@ mod queue;
 pub mod schema;
 mod stall;
 mod text_enum;
+mod threads;
 mod timeline;
 mod workers;
 

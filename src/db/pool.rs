@@ -8,13 +8,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
 use std::time::{Duration, Instant};
 
 use diesel::connection::{Connection, InstrumentationEvent};
-use tokio::runtime::{self, Runtime};
 use tokio::sync::oneshot;
 
 use super::connect::{new_name, with_name};
 use super::pooled::{Log, Manager};
 use super::queue::{Lane, Queue, Ticket};
 use super::stall::Stall;
+use super::threads::Threads;
 use super::workers::Workers;
 use super::{Db, Fault, journal};
 use crate::config::DatabaseUrl;
@@ -314,36 +314,6 @@ impl Drop for Waiting<'_> {
 
 pub(super) fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// One thread per connection. Only the runtime's blocking threads are used: nothing drives its futures and timers.
-struct Threads(Option<Runtime>);
-
-impl Threads {
-    fn new(count: u32) -> Threads {
-        // One thread begins now, and all stay: at a bad moment the system may give no new one, and its job would never end.
-        let threads = runtime::Builder::new_current_thread()
-            .max_blocking_threads(count as usize)
-            .thread_keep_alive(Duration::from_hours(365 * 24))
-            .thread_name("database")
-            .build();
-        let threads = Threads(Some(threads.expect("a runtime without timers and sockets asks nothing of the system")));
-        threads.spawn(|| {});
-        threads
-    }
-
-    fn spawn(&self, work: impl FnOnce() + Send + 'static) {
-        self.0.as_ref().expect("the threads go with the pool").spawn_blocking(work);
-    }
-}
-
-impl Drop for Threads {
-    /// Does not block: the pool may be dropped in async code.
-    fn drop(&mut self) {
-        if let Some(threads) = self.0.take() {
-            threads.shutdown_background();
-        }
-    }
 }
 
 /// Work of many short statements may take long, and does not hang.
