@@ -137,9 +137,11 @@ impl Pool {
     pub(super) fn new(url: &DatabaseUrl, size: u32, timeout: Duration, lost_at: &LostAt) -> Pool {
         let current = Arc::new(Mutex::new(Generation::new(url, size, None)));
         let hung_after = if matches!(url, DatabaseUrl::Postgres(_)) { HUNG_AFTER } else { Duration::MAX };
+        let mut queue = Queue::new(size as usize);
+        queue.has_rests = size == 1 && matches!(url, DatabaseUrl::Sqlite(_));
         Pool {
             current,
-            queue: Arc::new(Mutex::new(Queue::new(size as usize))),
+            queue: Arc::new(Mutex::new(queue)),
             url: url.clone(),
             timeout,
             hung_after,
@@ -209,6 +211,14 @@ impl Pool {
         generation.is_renewed.then_some(generation.made_at).max(of_workers)
     }
 
+    /// Nothing else may begin a job whose tenant has rested.
+    async fn keep_waking(&self) -> ! {
+        loop {
+            tokio::time::sleep(LOOK_AGAIN).await;
+            lock(&self.current).wake(&self.queue);
+        }
+    }
+
     /// Ready when the pool has left this job behind, or the job has ended.
     async fn has_left(&self, ticket: &Ticket) {
         while lock(&self.queue).is_running(ticket) {
@@ -263,7 +273,11 @@ impl Pool {
             drop(answer.send(result));
         };
         let waiting = self.enqueue(tenant_id, lane, Box::new(job));
-        let done = match tokio::time::timeout_at(deadline.into(), &mut done).await {
+        let in_time = tokio::select! {
+            in_time = tokio::time::timeout_at(deadline.into(), &mut done) => in_time,
+            never = self.keep_waking() => never,
+        };
+        let done = match in_time {
             Ok(done) => done,
             Err(_) if waiting.cancel().is_some() => return Err(Fault::Busy),
             // It has begun.

@@ -37,6 +37,9 @@ impl Lane {
 /// a lock must not wait another.
 const MAX_DEBT: Duration = Duration::from_secs(1);
 
+/// A usual job takes a few milliseconds.
+const SLOW_JOB: Duration = Duration::from_millis(50);
+
 /// Names a job in the queue.
 #[derive(Clone, Debug)]
 pub(super) struct Ticket {
@@ -67,6 +70,14 @@ pub(super) struct Queue<J> {
     /// The time that the lane had used which went last. A new lane begins here, so that nobody saves time up.
     virtual_time: Duration,
     last_number: u64,
+    /// The tenant whose job began last, and when another one had begun before it.
+    last_tenant: String,
+    shared_at: Option<Instant>,
+    /// Whether a tenant rests after a slow job, for as long as that took, while others have work. Fair queuing helps only who waits, and a
+    /// relay is away for a moment after each job. On SQLite's one writer each of its jobs would wait for a slow one.
+    pub(super) has_rests: bool,
+    /// The tenant that rests, and until when.
+    resting: Option<(String, Instant)>,
 }
 
 /// The jobs of one lane.
@@ -78,8 +89,18 @@ struct Jobs<J> {
 
 impl<J> Queue<J> {
     pub(super) fn new(connections: usize) -> Queue<J> {
-        let (lanes, running) = (HashMap::new(), Vec::new());
-        Queue { connections, lanes, running, held: None, virtual_time: Duration::ZERO, last_number: 0 }
+        Queue {
+            connections,
+            lanes: HashMap::new(),
+            running: Vec::new(),
+            held: None,
+            virtual_time: Duration::ZERO,
+            last_number: 0,
+            last_tenant: String::new(),
+            shared_at: None,
+            has_rests: false,
+            resting: None,
+        }
     }
 
     pub(super) fn push(&mut self, tenant_id: &str, lane: Lane, job: J) -> Ticket {
@@ -104,6 +125,8 @@ impl<J> Queue<J> {
         let busy = self.lanes.values().filter(|jobs| jobs.running > 0 || !jobs.waiting.is_empty()).count();
         let most = self.virtual_time + MAX_DEBT / u32::try_from(busy.max(2) - 1).unwrap_or(u32::MAX);
         self.lanes.values_mut().for_each(|jobs| jobs.used = jobs.used.min(most));
+        let resting =
+            self.resting.as_ref().filter(|(_, until)| Instant::now() < *until).map(|(tenant_id, _)| tenant_id);
         // The last connection is for the others, unless the pool is too small to spare one. What has no tenant may take it.
         let has_room = |tenant_id: &str| {
             let running = self.running.iter().filter(|ticket| ticket.lane.0 == tenant_id).count();
@@ -113,13 +136,17 @@ impl<J> Queue<J> {
             .lanes
             .iter_mut()
             .filter(|((_, lane), jobs)| !jobs.waiting.is_empty() && jobs.running < lane.width(connections))
-            .filter(|((tenant_id, _), _)| has_room(tenant_id))
+            .filter(|((tenant_id, _), _)| has_room(tenant_id) && Some(tenant_id) != resting)
             .filter(|((tenant_id, lane), _)| *lane == Lane::Authentication || self.held.as_ref() != Some(tenant_id))
             .min_by_key(|(_, jobs)| (jobs.used, jobs.running))?;
         let (number, job) = jobs.waiting.pop_first()?;
         self.virtual_time = self.virtual_time.max(jobs.used);
         (jobs.used, jobs.running) = (self.virtual_time, jobs.running + 1);
         let ticket = Ticket::new(lane.clone(), number);
+        if !lane.0.is_empty() && lane.0 != self.last_tenant {
+            let before = std::mem::replace(&mut self.last_tenant, lane.0.clone());
+            self.shared_at = (!before.is_empty()).then(Instant::now);
+        }
         self.running.push(ticket.clone());
         Some((ticket, job))
     }
@@ -132,6 +159,10 @@ impl<J> Queue<J> {
             (jobs.used, jobs.running) = ((jobs.used + took).min(now + MAX_DEBT), jobs.running - 1);
         }
         self.lanes.retain(|_, jobs| jobs.running > 0 || !jobs.waiting.is_empty() || jobs.used > now);
+        let is_shared = self.shared_at.is_some_and(|at| at.elapsed() < took + 2 * MAX_DEBT);
+        if self.has_rests && took >= SLOW_JOB && is_shared && !ticket.lane.0.is_empty() {
+            self.resting = Some((ticket.lane.0.clone(), Instant::now() + took.min(MAX_DEBT)));
+        }
     }
 
     /// Whether the job has begun, and is neither finished nor forgotten.
@@ -198,6 +229,28 @@ mod tests {
             queue.push("late", Lane::Commands, 400);
         }
         assert_eq!(run(&mut queue, 4), [400, 400, 400, 5]);
+    }
+
+    #[test]
+    fn a_tenant_rests_after_a_slow_job_only_while_others_have_work() {
+        let mut queue = Queue::new(1);
+        queue.has_rests = true;
+        let mut who_rests = |tenant_id, job| {
+            queue.push(tenant_id, Lane::Commands, job);
+            run(&mut queue, 1);
+            queue.resting.clone().map(|(tenant_id, _)| tenant_id)
+        };
+        assert_eq!([who_rests("slow", 900), who_rests("quick", 5)], [None, None]);
+        assert_eq!(who_rests("slow", 60_000).as_deref(), Some("slow"));
+        let (_, until) = queue.resting.as_mut().expect("it was just seen");
+        assert!(*until <= Instant::now() + MAX_DEBT);
+        *until += 3_600 * MAX_DEBT;
+        for (tenant_id, job) in [("slow", 900), ("quick", 5)] {
+            queue.push(tenant_id, Lane::Commands, job);
+        }
+        assert!(run(&mut queue, 1) == [5] && queue.start().is_none());
+        queue.resting = Some(("slow".to_owned(), Instant::now()));
+        assert_eq!(run(&mut queue, 1), [900]);
     }
 
     #[test]
