@@ -28,30 +28,27 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// The other sessions under our own name.
 const SESSIONS: &str = "SELECT coalesce(state, '') AS state, coalesce(wait_event, '') AS waits_for, \
-    coalesce(extract(epoch FROM now() - xact_start) * 1000, 0)::int8 AS in_transaction_for, \
     coalesce(extract(epoch FROM now() - state_change) * 1000, 0)::int8 AS in_state_for \
     FROM pg_stat_activity WHERE pid <> pg_backend_pid() \
     AND (usename, datname, application_name) = (session_user, current_database(), current_setting('application_name'))";
 
-/// What the server says of a session. Times are in milliseconds.
+/// What the server says of a session.
 #[derive(QueryableByName)]
 struct Session {
     #[diesel(sql_type = Text)]
     state: String,
     #[diesel(sql_type = Text)]
     waits_for: String,
-    #[diesel(sql_type = BigInt)]
-    in_transaction_for: i64,
+    /// Milliseconds.
     #[diesel(sql_type = BigInt)]
     in_state_for: i64,
 }
 
 impl Session {
-    /// Whether it has a transaction that is a second old, and still moves.
+    /// Whether it has a statement that is a second old.
     fn is_slow(&self) -> bool {
         // With `track_activities = off` the server does not tell.
-        self.state == "disabled"
-            || (self.in_transaction_for > 1_000 && (self.state == "active" || self.in_state_for < 2_000))
+        self.state == "disabled" || (self.state == "active" && self.in_state_for > 1_000)
     }
 
     /// Whether it waits for us in vain: for the next statement of its transaction, for the rest of one, or for a reader of its answer.
@@ -153,7 +150,7 @@ mod tests {
     use super::*;
 
     fn session(state: &str, waits_for: &str, in_state_for: i64) -> Session {
-        Session { state: state.to_owned(), waits_for: waits_for.to_owned(), in_transaction_for: 9_000, in_state_for }
+        Session { state: state.to_owned(), waits_for: waits_for.to_owned(), in_state_for }
     }
 
     #[test]
