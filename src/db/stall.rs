@@ -137,8 +137,8 @@ impl Stall {
         let mut db = Db::connect(&self.url).ok()?;
         let sessions: Vec<Session> = on_db!(&mut db, conn => diesel::sql_query(SESSIONS).load(conn)).ok()?;
         lock(&self.asked).missed_at = (!has_slow_work(&sessions)).then(Instant::now);
-        if sessions.iter().any(|session| session.waits_for == "SyncRep") {
-            // The standby that it waits for may have been promoted.
+        if sessions.iter().any(|session| session.waits_for == "SyncRep" || session.waits_for.starts_with("WAL")) {
+            // A commit waits for a standby or for the disk, so a standby may have been promoted.
             meet_all_servers(&self.url);
         }
         Some(())
