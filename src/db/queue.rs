@@ -45,13 +45,14 @@ const SLOW_JOB: Duration = Duration::from_millis(50);
 pub(super) struct Ticket {
     lane: (String, Lane),
     number: u64,
+    began_at: Instant,
     /// When the job began, or last got an answer from the database.
     pub(super) heard_at: Arc<Mutex<Instant>>,
 }
 
 impl Ticket {
     fn new(lane: (String, Lane), number: u64) -> Ticket {
-        Ticket { lane, number, heard_at: Arc::new(Mutex::new(Instant::now())) }
+        Ticket { lane, number, began_at: Instant::now(), heard_at: Arc::new(Mutex::new(Instant::now())) }
     }
 
     fn silence(&self) -> Duration {
@@ -127,10 +128,13 @@ impl<J> Queue<J> {
         self.lanes.values_mut().for_each(|jobs| jobs.used = jobs.used.min(most));
         let resting =
             self.resting.as_ref().filter(|(_, until)| Instant::now() < *until).map(|(tenant_id, _)| tenant_id);
-        // The last connection is for the others, unless the pool is too small to spare one. What has no tenant may take it.
+        let is_shared = self.is_shared(Duration::ZERO);
         let has_room = |tenant_id: &str| {
-            let running = self.running.iter().filter(|ticket| ticket.lane.0 == tenant_id).count();
-            tenant_id.is_empty() || running < (connections - 1).max(2)
+            let mut running = self.running.iter().filter(|ticket| ticket.lane.0 == tenant_id).peekable();
+            let is_slow = is_shared && running.peek().is_some_and(|oldest| oldest.began_at.elapsed() >= SLOW_JOB);
+            // The last connection is for the others, unless the pool is too small to spare one. What has no tenant may take it. But slow
+            // work fills the cores of the database, and then one connection is too little.
+            tenant_id.is_empty() || running.count() < (if is_slow { connections / 2 } else { connections - 1 }).max(2)
         };
         let (lane, jobs) = self
             .lanes
@@ -159,10 +163,14 @@ impl<J> Queue<J> {
             (jobs.used, jobs.running) = ((jobs.used + took).min(now + MAX_DEBT), jobs.running - 1);
         }
         self.lanes.retain(|_, jobs| jobs.running > 0 || !jobs.waiting.is_empty() || jobs.used > now);
-        let is_shared = self.shared_at.is_some_and(|at| at.elapsed() < took + 2 * MAX_DEBT);
-        if self.has_rests && took >= SLOW_JOB && is_shared && !ticket.lane.0.is_empty() {
+        if self.has_rests && took >= SLOW_JOB && self.is_shared(took) && !ticket.lane.0.is_empty() {
             self.resting = Some((ticket.lane.0.clone(), Instant::now() + took.min(MAX_DEBT)));
         }
+    }
+
+    /// Whether several tenants have had work since a moment so long `ago`, or shortly before it.
+    fn is_shared(&self, ago: Duration) -> bool {
+        self.shared_at.is_some_and(|at| at.elapsed() < ago + 2 * MAX_DEBT)
     }
 
     /// Whether the job has begun, and is neither finished nor forgotten.
@@ -293,6 +301,20 @@ mod tests {
         assert_eq!(std::iter::from_fn(|| queue.start()).count(), 4);
         queue.push("other", Lane::Commands, "other");
         assert_eq!(queue.start().map(|(_, job)| job), Some("other"));
+    }
+
+    #[test]
+    fn slow_work_of_a_tenant_takes_half_of_the_connections_while_others_have_work() {
+        let mut queue = Queue::new(10);
+        for _ in 0..20 {
+            queue.push("greedy", Lane::Commands, 1);
+        }
+        queue.start();
+        queue.running[0].began_at -= SLOW_JOB;
+        queue.shared_at = Some(Instant::now() + 3_600 * MAX_DEBT);
+        assert_eq!(std::iter::from_fn(|| queue.start()).count(), 4);
+        queue.shared_at = None;
+        assert_eq!(std::iter::from_fn(|| queue.start()).count(), 4, "alone, it takes all but one");
     }
 
     #[test]
