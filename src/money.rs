@@ -71,6 +71,12 @@ pub fn exact(text: &str) -> Option<Decimal> {
     Decimal::from_str_exact(text).ok()
 }
 
+/// As [`exact`], for a number that an ERP tells. `None` also from 10^24 on: sums and percents of such numbers would overflow.
+#[must_use]
+pub fn told(text: &str) -> Option<Decimal> {
+    exact(text).filter(|number| number.abs() < Decimal::from(10_u128.pow(24)))
+}
+
 /// The exact sum; `None` when one of the amounts is not known, or the sum cannot be held.
 #[must_use]
 pub fn sum(amounts: impl IntoIterator<Item = Option<Decimal>>) -> Option<Decimal> {
@@ -120,6 +126,7 @@ mod tests {
         assert_eq!(sum(vec![exact("0.1"); 10]), Some(amount("1")));
         assert_eq!(sum([exact("1"), None]), None);
         assert_eq!(sum([Some(Decimal::MAX), exact("1")]), None);
+        assert_eq!([told("-9.5"), told("-79228162514264337593543950335")], [exact("-9.5"), None]);
         assert_eq!(exact("0.12345678901234567890123456789"), None, "29 digits cannot be held exactly");
     }
 }

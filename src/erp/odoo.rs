@@ -16,7 +16,7 @@ use super::{
 use crate::connection::Connection;
 use crate::db;
 use crate::json::Json;
-use crate::money::exact;
+use crate::money;
 use crate::order::Order;
 
 mod api;
@@ -289,7 +289,7 @@ fn linked_name<'a>(record: &'a Json, field: &str) -> Option<&'a str> {
 }
 
 fn decimal(record: &Json, field: &str) -> Option<Decimal> {
-    exact(record.get(field)?.as_number()?.as_str())
+    money::told(record.get(field)?.as_number()?.as_str())
 }
 
 /// Text for a field of Odoo's that holds markup.

@@ -4,7 +4,7 @@
 use rust_decimal::Decimal;
 
 use crate::json::{Json, Number};
-use crate::money::exact;
+use crate::money;
 
 /// The text, or `null` where there is none.
 pub(super) fn optional(value: Option<&str>) -> Json {
@@ -51,5 +51,5 @@ pub(super) fn text<'a>(record: &'a Json, path: &[&str]) -> Option<&'a str> {
 
 /// A quantity. An ERP keeps it as a binary float, which shows digits that nobody meant.
 pub(super) fn quantity(record: &Json, field: &str) -> Option<Decimal> {
-    Some(exact(record.get(field)?.as_number()?.as_str())?.round_dp(6))
+    Some(money::told(record.get(field)?.as_number()?.as_str())?.round_dp(6))
 }

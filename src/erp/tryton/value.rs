@@ -6,7 +6,7 @@ use rust_decimal::Decimal;
 use crate::db;
 pub(super) use crate::erp::value::*;
 use crate::json::Json;
-use crate::money::exact;
+use crate::money;
 
 pub(super) fn amount(value: Decimal) -> Json {
     Json::object([("__class__", Json::from("Decimal")), ("decimal", Json::from(value.to_string()))])
@@ -52,5 +52,5 @@ pub(super) fn ids(record: &Json, path: &[&str]) -> Option<Vec<i64>> {
 
 /// The exact amount at the end of a path.
 pub(super) fn decimal(record: &Json, path: &[&str]) -> Option<Decimal> {
-    exact(at(record, path)?.text("decimal")?)
+    money::told(at(record, path)?.text("decimal")?)
 }
