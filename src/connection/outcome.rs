@@ -53,7 +53,8 @@ pub enum Failure {
     /// The connection itself is wrong: key, permission, address. Surely nothing was done.
     #[error("{0}")]
     Misconfigured(String),
-    /// The host name leads nowhere, or the certificate is not accepted. That is wrong, too, but nobody got a request: a try does no harm.
+    /// The host name leads nowhere, the certificate is not accepted, or something else answers at the address, as a proxy does during a
+    /// deploy. That is wrong, too, but nobody looked at a key: a try does no harm.
     #[error("{0}")]
     Unreachable(String),
     /// Surely not arrived.

@@ -139,7 +139,7 @@ impl Tryton {
             let shops = shops.collect::<Vec<_>>().join(", ");
             let shops =
                 if shops.is_empty() { "none; check the name of the database in the URL".to_owned() } else { shops };
-            return Err(Failure::Misconfigured(format!("there is no web shop {id}; the user of the key sees {shops}")));
+            return Err(Failure::Unreachable(format!("there is no web shop {id}; the user of the key sees {shops}")));
         };
         self.shelf.put(SHOP, &id.to_string(), &row, now);
         Ok(row)
@@ -240,7 +240,7 @@ impl Session<'_> {
                 Some(taken) => Ok(taken),
                 None => Err(Failure::Refused(text)),
             },
-            Said::Missing => Err(Failure::Misconfigured("the ERP has no sales at this address".to_owned())),
+            Said::Missing => Err(Failure::Unreachable("the ERP has no sales at this address".to_owned())),
         }
     }
 

@@ -101,7 +101,7 @@ async fn made(rest: &Rest, order: &Order, code: &str, addresses: &[Json]) -> Res
             Some(party) => with_addresses(rest, party, addresses).await,
             None => Err(Failure::Refused(format!("the ERP does not take the customer: {text}"))),
         },
-        Said::Missing => Err(Failure::Misconfigured("the ERP has no parties at this address".to_owned())),
+        Said::Missing => Err(Failure::Unreachable("the ERP has no parties at this address".to_owned())),
     }
 }
 

@@ -98,7 +98,7 @@ impl Session<'_> {
         match self.rest.create(NOTE, &note, &[]).await? {
             Said::Done(_) => Ok(Receipt::created(None)),
             Said::Refused(text) => Err(Failure::Refused(text)),
-            Said::Missing => Err(Failure::Misconfigured("the ERP has no notes at this address".to_owned())),
+            Said::Missing => Err(Failure::Unreachable("the ERP has no notes at this address".to_owned())),
         }
     }
 

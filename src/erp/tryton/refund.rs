@@ -57,7 +57,7 @@ impl Session<'_> {
                 Some(_) => Ok(()),
                 None => Err(Failure::Refused(text)),
             },
-            Said::Missing => Err(Failure::Misconfigured("the ERP has no sales at this address".to_owned())),
+            Said::Missing => Err(Failure::Unreachable("the ERP has no sales at this address".to_owned())),
         }
     }
 }

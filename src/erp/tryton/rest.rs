@@ -93,7 +93,7 @@ impl Rest {
             Said::Done(Json::Array(records)) if limit.is_none_or(|limit| records.len() <= limit) => Ok(records),
             Said::Done(_) => Err(Failure::NotDelivered(format!("the ERP did not answer with a list of {model}"))),
             Said::Refused(text) => Err(Failure::Misconfigured(format!("the ERP does not show its {model}: {text}"))),
-            Said::Missing => Err(Failure::Misconfigured(
+            Said::Missing => Err(Failure::Unreachable(
                 "the ERP does not know this address; check the name of the database in the URL".to_owned(),
             )),
         }
@@ -145,7 +145,7 @@ impl Rest {
         let question = Json::object([("fields_names", value::list([Json::from(field)]))]);
         match self.call(model, "fields_get", &question).await? {
             Said::Done(fields) => Ok(fields.get(field).is_some()),
-            _ => Err(Failure::Misconfigured(format!("the ERP does not show the fields of {model}"))),
+            _ => Err(Failure::Unreachable(format!("the ERP does not show the fields of {model}"))),
         }
     }
 
@@ -197,7 +197,7 @@ impl Rest {
             403 => Err(Failure::Misconfigured(
                 "the ERP answered 403: the user of the key may not do this in the ERP".to_owned(),
             )),
-            300..=399 | 405 => Err(Failure::Misconfigured(status_of(answer))),
+            300..=399 | 405 => Err(Failure::Unreachable(status_of(answer))),
             408 | 425 | 429 => {
                 Err(Failure::Unavailable { detail: status_of(answer), retry_after: self.retry_after(answer) })
             }

@@ -281,7 +281,7 @@ fn order_id(message: &Outgoing) -> Result<&str, Failure> {
 }
 
 fn no_woocommerce() -> Failure {
-    Failure::Misconfigured(
+    Failure::Unreachable(
         "no WooCommerce answers at this address: give 'shop tell' the --url that the shop has now".to_owned(),
     )
 }
