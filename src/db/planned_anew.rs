@@ -5,7 +5,8 @@ use diesel::backend::Backend;
 use diesel::prelude::*;
 use diesel::query_builder::{AstPass, Query, QueryFragment, QueryId};
 
-/// A statement that no connection keeps prepared. For those that find rows by a list, where Diesel would keep them.
+/// A statement that no connection keeps prepared. For those that find rows by a list, where Diesel would keep them. And
+/// for those whose plan one tenant could spoil for all, by a million rows of one name.
 #[derive(Clone, Copy, Debug)]
 pub struct PlannedAnew<Q>(pub Q);
 

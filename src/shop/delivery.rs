@@ -12,7 +12,7 @@ use diesel::sql_types::{Bool, Integer, Text};
 
 use super::Shop;
 use crate::db::schema::deliveries;
-use crate::db::{self, Db, Fault};
+use crate::db::{self, Db, Fault, PlannedAnew};
 use crate::{email, on_db, text_enum};
 
 mod again;
@@ -167,7 +167,7 @@ pub fn waiting(db: &mut Db, shop: &Shop, limit: i64) -> Result<Vec<Delivery>, Fa
 
 /// The newest delivery about the same order, of those that were dealt with before and of those that say something newer.
 pub fn newest(db: &mut Db, delivery: &Delivery) -> Result<Option<Delivery>, Fault> {
-    let found = on_db!(db, conn => deliveries::table
+    let found = on_db!(db, conn => PlannedAnew(deliveries::table
         .filter(deliveries::tenant_id.eq(&delivery.tenant_id))
         .filter(deliveries::channel.eq(&delivery.channel))
         .filter(deliveries::external_order_id.eq(&delivery.external_order_id))
@@ -176,7 +176,8 @@ pub fn newest(db: &mut Db, delivery: &Delivery) -> Result<Option<Delivery>, Faul
         .filter(deliveries::state.ne(DeliveryState::Waiting).or(deliveries::modified_at.gt(delivery.modified_at)))
         .order((deliveries::modified_at.desc(), deliveries::delivery_id.desc()))
         .select(Delivery::as_select())
-        .first(conn)
+        .limit(1))
+        .get_result(conn)
         .optional());
     Ok(found?)
 }
@@ -184,7 +185,7 @@ pub fn newest(db: &mut Db, delivery: &Delivery) -> Result<Option<Delivery>, Faul
 /// The newest other delivery about the order that is done: it became commands, or a person has dealt with it. Only one
 /// whose body has `least` bytes: a database knows that without reading the body.
 pub fn last_done(db: &mut Db, delivery: &Delivery, least: i32) -> Result<Option<Delivery>, Fault> {
-    let found = on_db!(db, conn => deliveries::table
+    let found = on_db!(db, conn => PlannedAnew(deliveries::table
         .filter(deliveries::tenant_id.eq(&delivery.tenant_id))
         .filter(deliveries::channel.eq(&delivery.channel))
         .filter(deliveries::external_order_id.eq(&delivery.external_order_id))
@@ -195,7 +196,8 @@ pub fn last_done(db: &mut Db, delivery: &Delivery, least: i32) -> Result<Option<
         .filter(sql::<Integer>("octet_length(deliveries.body)").ge(least))
         .order((deliveries::modified_at.desc(), deliveries::delivery_id.desc()))
         .select(Delivery::as_select())
-        .first(conn)
+        .limit(1))
+        .get_result(conn)
         .optional());
     Ok(found?)
 }
