@@ -43,6 +43,7 @@ mod stock;
 mod stuck;
 pub mod trace;
 pub mod trace_id;
+mod turns;
 mod unread;
 mod watch;
 

@@ -11,6 +11,8 @@ use actix_web::rt::net::TcpStream;
 use actix_web::web::Bytes;
 use socket2::SockRef;
 
+use super::turns::{Turn, Turns};
+
 /// The most connections at a time; further ones wait until one ends. The systemd unit allows as many open files.
 pub const MOST_CONNECTIONS: usize = 10_000;
 
@@ -42,12 +44,12 @@ pub(super) fn limit_connection(stream: &TcpStream, timeout: Duration) {
     }
 }
 
-/// Cuts a large answer into pieces.
-pub(super) fn in_pieces(body: BoxBody, is_for_stranger: bool) -> BoxBody {
+/// Cuts a large answer into pieces. A stranger needs one of the `turns` for each.
+pub(super) fn in_pieces(body: BoxBody, turns: Option<Turns>) -> BoxBody {
     match body.size() {
         BodySize::None => body,
         BodySize::Sized(length) if length <= PIECE as u64 => body,
-        BodySize::Sized(_) | BodySize::Stream => BoxBody::new(Pieces { is_for_stranger, ..Pieces::of(body) }),
+        BodySize::Sized(_) | BodySize::Stream => BoxBody::new(Pieces { turns, ..Pieces::of(body) }),
     }
 }
 
@@ -61,12 +63,13 @@ struct Pieces {
     /// How long the client has read. The time in which the answer was still being made is not part of it.
     read_for: Duration,
     sent: u64,
-    is_for_stranger: bool,
+    turns: Option<Turns>,
+    turn: Option<Turn>,
 }
 
 impl Pieces {
     fn of(body: BoxBody) -> Pieces {
-        Pieces { body, rest: Bytes::new(), given_at: None, read_for: Duration::ZERO, sent: 0, is_for_stranger: false }
+        Pieces { body, rest: Bytes::new(), given_at: None, read_for: Duration::ZERO, sent: 0, turns: None, turn: None }
     }
 
     fn is_too_slow(&self) -> bool {
@@ -89,10 +92,11 @@ impl MessageBody for Pieces {
                 return Poll::Ready(Some(Err(Box::new(io::Error::from(io::ErrorKind::TimedOut)))));
             }
             // A client that reads quickly gets a megabyte in each of its turns. A tenant has few large answers; strangers have any number.
-            if this.is_for_stranger {
-                cx.waker().wake_by_ref();
-                return Poll::Pending;
-            }
+            this.turn = this.turns.as_ref().map(Turns::take);
+        }
+        if let Some(turn) = &mut this.turn {
+            let _ = ready!(Pin::new(turn).poll(cx));
+            this.turn = None;
         }
         if this.rest.is_empty() {
             match ready!(Pin::new(&mut this.body).poll_next(cx)) {
@@ -208,13 +212,16 @@ mod tests {
         assert_eq!(to_bytes(body).await.expect("nothing fails"), text);
     }
 
-    #[test]
-    fn a_stranger_needs_a_turn_for_each_piece_and_a_tenant_does_not() {
-        for is_for_stranger in [true, false] {
-            let mut body = super::in_pieces(BoxBody::new(Bytes::from(vec![0; 2 * PIECE])), is_for_stranger);
-            let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
-            let are_ready = [(); 3].map(|()| std::pin::Pin::new(&mut body).poll_next(&mut cx).is_ready());
-            assert_eq!(are_ready, [true, !is_for_stranger, true]);
+    #[actix_web::test]
+    async fn a_stranger_needs_a_turn_for_each_piece_and_a_tenant_does_not() {
+        use super::{Context, Pin, Turns, in_pieces};
+        for turns in [Some(Turns::start()), None] {
+            let is_tenant = turns.is_none();
+            let mut body = in_pieces(BoxBody::new(Bytes::from(vec![0; 3 * PIECE])), turns);
+            let mut cx = Context::from_waker(std::task::Waker::noop());
+            assert_eq!([(); 2].map(|()| Pin::new(&mut body).poll_next(&mut cx).is_ready()), [true, is_tenant]);
+            let next = std::future::poll_fn(|cx| Pin::new(&mut body).poll_next(cx)).await;
+            assert_eq!(next.expect("the turn comes").expect("nothing fails").len(), PIECE);
         }
     }
 

@@ -112,12 +112,19 @@ async fn answer(request: ServiceRequest, next: Next<impl MessageBody + 'static>)
         let advice = "This service has no WebSocket. Leave the header 'Upgrade' out.";
         return Ok(request.into_response(HttpResponse::BadRequest().force_close().body(advice)));
     }
-    let response = tokio::select! {
-        response = next.call(request) => response?,
+    let in_turn = async {
+        let response = next.call(request).await?;
+        let turns = answering.0.share.borrow().is_none().then(|| answering.0.turns.clone());
+        if let Some(turns) = &turns {
+            let _ = turns.take().await;
+        }
+        Ok::<_, Error>((response, turns))
+    };
+    let (response, turns) = tokio::select! {
+        answered = in_turn => answered?,
         error = answering.0.closed() => return Err(error.into()),
     };
-    let is_for_stranger = answering.0.share.borrow().is_none();
-    Ok(response.map_body(|_, body| outgoing::held(outgoing::in_pieces(body.boxed(), is_for_stranger), answering)))
+    Ok(response.map_body(|_, body| outgoing::held(outgoing::in_pieces(body.boxed(), turns), answering)))
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use super::outgoing;
+use super::turns::Turns;
 use crate::share::Share;
 
 /// The most bytes of one read. A usual order fits, with its head.
@@ -57,6 +58,7 @@ pub(super) struct Control {
     pub(super) share: RefCell<Option<Share>>,
     is_closed: Cell<bool>,
     task: AtomicWaker,
+    pub(super) turns: Turns,
 }
 
 impl Control {
@@ -118,11 +120,12 @@ pub struct Patience {
 pub(super) struct Sockets {
     patience: Patience,
     open: RefCell<Vec<Weak<Control>>>,
+    turns: Turns,
 }
 
 impl Sockets {
     pub(super) fn new(patience: Patience) -> Sockets {
-        Sockets { patience, open: RefCell::default() }
+        Sockets { patience, open: RefCell::default(), turns: Turns::start() }
     }
 
     pub(super) fn accept(&self, stream: TcpStream) -> Socket {
@@ -137,6 +140,7 @@ impl Sockets {
             share: RefCell::default(),
             is_closed: Cell::new(false),
             task: AtomicWaker::new(),
+            turns: self.turns.clone(),
         });
         self.open.borrow_mut().push(Rc::downgrade(&control));
         if self.open.borrow().len() > self.patience.connections {
