@@ -63,7 +63,9 @@ pub(crate) const LOOKS: i64 = 50_000;
 
 /// The next page of at most `limit` orders.
 pub fn page(db: &mut Db, tenant_id: &str, filter: &Filter, limit: i64) -> Result<Page, Fault> {
-    let of_shop = filter.external_order_id.as_ref().map(|id| names::by_shop_id(db, tenant_id, id)).transpose()?;
+    let channel = filter.channel.as_deref().unwrap_or_default();
+    let of_shop =
+        filter.external_order_id.as_ref().map(|id| names::by_shop_id(db, tenant_id, channel, id)).transpose()?;
     let end =
         filter.status.map(|status| last_look(db, tenant_id, status, filter.after.as_ref())).transpose()?.flatten();
     // An entry shows its shipments, so they count, too.

@@ -77,7 +77,7 @@ pub static LIST: Read = Read {
         },
         Parameter {
             name: "externalOrderId",
-            doc: "Only the orders with this technical id of the shop: one a channel.",
+            doc: "Only the orders with this technical id of the shop: one a channel. Without `channel`, the first 2,000 channels are looked at.",
             values: Values::Text("The shop's id."),
         },
         Parameter {

@@ -76,14 +76,14 @@ pub fn replace(db: &mut Db, (tenant_id, order_id): (&str, &str), old: &Order, ne
 }
 
 /// The shop's id of an order is unique in its channel, and the channel comes first in the index. So this goes from one channel to the
-/// next by the index, and looks into each: few looks, and no index more.
-const BY_SHOP_ID: &str = "WITH RECURSIVE known (channel) AS ( \
-        SELECT MIN(channel) FROM orders WHERE tenant_id = $1 \
+/// next by the index, and looks into each: few looks, and no index more. It ends after 2,000, because a client names channels freely.
+const BY_SHOP_ID: &str = "WITH RECURSIVE known (channel, number) AS ( \
+        SELECT MIN(channel), 1 FROM orders WHERE tenant_id = $1 AND channel >= $2 \
         UNION ALL \
-        SELECT (SELECT MIN(channel) FROM orders WHERE tenant_id = $1 AND channel > known.channel) FROM known \
-        WHERE known.channel IS NOT NULL \
+        SELECT (SELECT MIN(channel) FROM orders WHERE tenant_id = $1 AND channel > known.channel), number + 1 FROM known \
+        WHERE known.channel IS NOT NULL AND number < 2000 \
     ) \
-    SELECT order_id FROM known JOIN orders USING (channel) WHERE tenant_id = $1 AND external_order_id = $2 LIMIT 1000";
+    SELECT order_id FROM known JOIN orders USING (channel) WHERE tenant_id = $1 AND external_order_id = $3 LIMIT 1000";
 
 /// What [`BY_SHOP_ID`] finds.
 #[derive(QueryableByName)]
@@ -92,10 +92,12 @@ struct Found {
     order_id: String,
 }
 
-/// The ids of the orders with this id of the shop, one a channel, and 1,000 at most.
-pub fn by_shop_id(db: &mut Db, tenant_id: &str, external_order_id: &str) -> Result<Vec<String>, Fault> {
+/// The ids of the orders with this id of the shop, one a channel, and 1,000 at most. It looks in 2,000 channels, from the
+/// name `first` on.
+pub fn by_shop_id(db: &mut Db, tenant_id: &str, first: &str, external_order_id: &str) -> Result<Vec<String>, Fault> {
     let found: Vec<Found> = on_db!(db, conn => sql_query(BY_SHOP_ID)
         .bind::<Text, _>(tenant_id)
+        .bind::<Text, _>(first)
         .bind::<Text, _>(external_order_id)
         .load(conn))?;
     Ok(found.into_iter().map(|found| found.order_id).collect())
@@ -105,7 +107,7 @@ pub fn by_shop_id(db: &mut Db, tenant_id: &str, external_order_id: &str) -> Resu
 pub fn find(db: &mut Db, tenant_id: &str, name: &str) -> Result<Vec<String>, Fault> {
     let of_tenant = || orders::table.filter(orders::tenant_id.eq(tenant_id)).select(orders::order_id);
     let mut found: Vec<String> = on_db!(&mut *db, conn => of_tenant().filter(orders::order_id.eq(name)).load(conn))?;
-    found.extend(by_shop_id(db, tenant_id, name)?);
+    found.extend(by_shop_id(db, tenant_id, "", name)?);
     found.extend(on_db!(&mut *db, conn => of_tenant()
         .filter(orders::customer_id.eq(name))
         .order(orders::created_at.desc())

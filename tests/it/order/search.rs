@@ -167,6 +167,15 @@ on_both_databases! {
         assert_eq!(found, made);
     }
 
+    async fn a_search_by_the_id_of_a_shop_looks_in_two_thousand_channels(world: World) {
+        let id = text(&world.shop().post("/v1/orders", "last", &order(0)).await.expect(201).json()["orderId"]);
+        orders_by_hand(world.database(), 2_000);
+        world.database().execute(&format!("UPDATE orders SET channel = CASE order_id WHEN '{id}' THEN 'z' ELSE order_id END"));
+        let shop = world.shop();
+        assert_eq!(found_in(&shop, &[("externalOrderId", "id-0")]).await, [""; 0]);
+        assert_eq!(found_in(&shop, &[("externalOrderId", "id-0"), ("channel", "z")]).await, [id.as_str()]);
+    }
+
     async fn a_search_for_a_state_that_no_order_has_ends(world: World) {
         let shop = world.shop();
         let old = shop.post("/v1/orders", "old", &order(0)).await.expect(201).json();
