@@ -4,8 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
+
 use super::timeline::Timeline;
-use super::{Db, stall};
+use super::{Db, copy, stall};
 use crate::config::DatabaseUrl;
 
 /// Makes and checks the connections of one database.
@@ -23,6 +26,16 @@ impl Manager {
     fn require_use(&self) -> Result<(), ManageError> {
         if self.is_left.load(Ordering::Relaxed) { Err(ManageError::Left) } else { Ok(()) }
     }
+}
+
+/// SQLite opens a file for reading where it may not write. All later connections would share that, also when the rights are back.
+fn require_rights(url: &DatabaseUrl) -> Result<(), ManageError> {
+    let DatabaseUrl::Sqlite(path) = url else { return Ok(()) };
+    let only_reads = |end: &&str| {
+        let file = copy::beside(&copy::behind_links(path), end);
+        matches!(access(file, Access::WRITE_OK), Err(Errno::ACCESS | Errno::ROFS))
+    };
+    if ["", "-wal", "-shm"].iter().any(only_reads) { Err(ManageError::NoRights) } else { Ok(()) }
 }
 
 /// Logs why a connection failed.
@@ -63,6 +76,7 @@ impl r2d2::ManageConnection for Manager {
 
     fn connect(&self) -> Result<Pooled, ManageError> {
         self.require_use()?;
+        require_rights(&self.url)?;
         let (url, given_up) = (self.url.clone(), self.given_up.clone());
         let set_up = |mut db| {
             let (Db::Postgres(postgres) | Db::Citus(postgres)) = &mut db else { return (None, db) };
@@ -130,6 +144,8 @@ pub(super) enum ManageError {
     /// After a failover the old server may go on with the connections that it has.
     #[error("the server only reads on this connection, which is given up")]
     OnlyReads,
+    #[error("this user may not write the SQLite file, or its files -wal and -shm")]
+    NoRights,
     #[error("another server has taken over, so this connection is given up")]
     Superseded,
     #[error("these connections were given up")]
