@@ -102,7 +102,7 @@ impl Api {
                 id.map(Some).ok_or_else(|| Failure::NotDelivered(hidden.to_owned()))
             }
             Said::Refused(text) if text.starts_with(NO_SUCH_ID) => Ok(None),
-            Said::Refused(text) => Err(Failure::Misconfigured(format!("the ERP cannot be asked for an order: {text}"))),
+            Said::Refused(text) => Err(Failure::Unreachable(format!("the ERP cannot be asked for an order: {text}"))),
         }
     }
 
@@ -155,6 +155,10 @@ impl Api {
                 self.key_name
             )),
             (403, _) => wrong(format!("the user of the key may not do this in the ERP: {words}")),
+            // Every Odoo has this model, but for the time in which it upgrades its modules.
+            (404, "werkzeug.exceptions.NotFound") if model == "ir.model.data" => {
+                Err(Failure::Unreachable(format!("the ERP has no {model}; does it upgrade its modules?")))
+            }
             (404, "werkzeug.exceptions.NotFound") => {
                 wrong(format!("the ERP has no {model}; is the app that brings it installed?"))
             }
