@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use super::outgoing;
-use super::turns::Turns;
+use super::turns::{Turn, Turns};
 use crate::share::Share;
 
 /// The most bytes of one read. A usual order fits, with its head.
@@ -146,7 +146,7 @@ impl Sockets {
         if self.open.borrow().len() > self.patience.connections {
             self.make_room();
         }
-        Socket { stream: BufReader::with_capacity(SLICE, stream), control, has_given: false }
+        Socket { stream: BufReader::with_capacity(SLICE, stream), control, has_given: false, turn: None }
     }
 
     /// Keeps the limits, for ever. Soon after `stop` no client is waited for any more.
@@ -202,6 +202,7 @@ pub(super) struct Socket {
     pub(super) control: Rc<Control>,
     /// Whether the last read gave bytes of a head. actix parses them only when a read gives none.
     has_given: bool,
+    turn: Option<Turn>,
 }
 
 /// The beginning of `bytes` that has at most one request line, which names the version of HTTP. A text that is full of
@@ -219,7 +220,7 @@ fn may_end_chunks(bytes: &[u8]) -> bool {
 
 impl AsyncRead for Socket {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let Socket { stream, control, has_given } = self.get_mut();
+        let Socket { stream, control, has_given, turn } = self.get_mut();
         control.require_open(cx)?;
         let is_unparsed = std::mem::take(has_given);
         let bytes = ready!(Pin::new(&mut *stream).poll_fill_buf(cx))?;
@@ -230,6 +231,11 @@ impl AsyncRead for Socket {
             control.holds_back.set(true);
             control.resume();
             return Poll::Pending;
+        }
+        if control.head_bytes.get() >= MAX_HEAD {
+            // After an early answer actix reads the rest of a body without a pause.
+            let _ = ready!(Pin::new(turn.get_or_insert_with(|| control.turns.take())).poll(cx));
+            *turn = None;
         }
         let count = match control.demand.get() {
             Demand::Body(owed @ 1..) => bytes.len().min(owed),
