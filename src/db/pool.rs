@@ -14,7 +14,7 @@ use super::connect::{new_name, with_name};
 use super::pooled::{Log, Manager};
 use super::queue::{Lane, Queue, Ticket};
 use super::stall::Stall;
-use super::threads::Threads;
+use super::threads::{Threads, computed};
 use super::workers::Workers;
 use super::{Db, Fault, journal};
 use crate::config::DatabaseUrl;
@@ -137,11 +137,9 @@ impl Pool {
     pub(super) fn new(url: &DatabaseUrl, size: u32, timeout: Duration, lost_at: &LostAt) -> Pool {
         let current = Arc::new(Mutex::new(Generation::new(url, size, None)));
         let hung_after = if matches!(url, DatabaseUrl::Postgres(_)) { HUNG_AFTER } else { Duration::MAX };
-        let mut queue = Queue::new(size as usize);
-        queue.has_rests = size == 1 && matches!(url, DatabaseUrl::Sqlite(_));
         Pool {
             current,
-            queue: Arc::new(Mutex::new(queue)),
+            queue: Arc::new(Mutex::new(Queue::new(size as usize))),
             url: url.clone(),
             timeout,
             hung_after,
@@ -257,6 +255,7 @@ impl Pool {
     ) -> Result<T, Fault> {
         let deadline = Instant::now() + self.timeout;
         let (current, pause, journal) = (Arc::downgrade(&self.current), Arc::clone(&self.pause), self.journal.clone());
+        let of_writer = journal.is_some().then(|| Arc::downgrade(&self.queue));
         let (answer, mut done) = oneshot::channel();
         let job = move |ticket: &Ticket| {
             let Some(connections) = current.upgrade().map(|current| lock(&current).connections.clone()) else { return };
@@ -264,7 +263,11 @@ impl Pool {
                 drop(pause.read());
                 journal.as_deref().map_or(Ok(()), journal::require_room)?;
                 note_answers(&mut pooled.db, Arc::clone(&ticket.heard_at));
+                let began = of_writer.and_then(|queue| Some((queue.upgrade()?, Instant::now(), computed())));
                 let result = work(&mut pooled.db);
+                if let Some((queue, began, before)) = began {
+                    lock(&queue).rest(ticket, began.elapsed(), computed().saturating_sub(before));
+                }
                 pooled.sound_at = result.is_ok().then(Instant::now);
                 pooled.has_failed |= matches!(result, Err(Fault::Database(_) | Fault::CommitUnknown(_)));
                 result

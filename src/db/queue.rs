@@ -74,9 +74,6 @@ pub(super) struct Queue<J> {
     /// The tenant whose job began last, and when another one had begun before it.
     last_tenant: String,
     shared_at: Option<Instant>,
-    /// Whether a tenant rests after a slow job, for as long as that took, while others have work. Fair queuing helps only who waits, and a
-    /// relay is away for a moment after each job. On SQLite's one writer each of its jobs would wait for a slow one.
-    pub(super) has_rests: bool,
     /// The tenant that rests, and until when.
     resting: Option<(String, Instant)>,
 }
@@ -99,7 +96,6 @@ impl<J> Queue<J> {
             last_number: 0,
             last_tenant: String::new(),
             shared_at: None,
-            has_rests: false,
             resting: None,
         }
     }
@@ -163,7 +159,14 @@ impl<J> Queue<J> {
             (jobs.used, jobs.running) = ((jobs.used + took).min(now + MAX_DEBT), jobs.running - 1);
         }
         self.lanes.retain(|_, jobs| jobs.running > 0 || !jobs.waiting.is_empty() || jobs.used > now);
-        if self.has_rests && took >= SLOW_JOB && self.is_shared(took) && !ticket.lane.0.is_empty() {
+    }
+
+    /// Lets a tenant rest for as long as its job `took`, if that `computed` much and others have work. A slow disk is nobody's fault.
+    ///
+    /// Fair queuing helps only who waits, and a relay is away for a moment after each job. On SQLite's one writer each of its jobs would
+    /// wait for a slow one.
+    pub(super) fn rest(&mut self, ticket: &Ticket, took: Duration, computed: Duration) {
+        if computed >= SLOW_JOB / 2 && self.is_shared(took) && !ticket.lane.0.is_empty() {
             self.resting = Some((ticket.lane.0.clone(), Instant::now() + took.min(MAX_DEBT)));
         }
     }
@@ -242,14 +245,14 @@ mod tests {
     #[test]
     fn a_tenant_rests_after_a_slow_job_only_while_others_have_work() {
         let mut queue = Queue::new(1);
-        queue.has_rests = true;
-        let mut who_rests = |tenant_id, job| {
-            queue.push(tenant_id, Lane::Commands, job);
+        let mut who_rests = |tenant_id, computed| {
+            let ticket = queue.push(tenant_id, Lane::Commands, 0);
             run(&mut queue, 1);
+            queue.rest(&ticket, 60 * MAX_DEBT, computed);
             queue.resting.clone().map(|(tenant_id, _)| tenant_id)
         };
-        assert_eq!([who_rests("slow", 900), who_rests("quick", 5)], [None, None]);
-        assert_eq!(who_rests("slow", 60_000).as_deref(), Some("slow"));
+        assert_eq!([who_rests("slow", SLOW_JOB), who_rests("waits for the disk", Duration::ZERO)], [None, None]);
+        assert_eq!(who_rests("slow", SLOW_JOB).as_deref(), Some("slow"));
         let (_, until) = queue.resting.as_mut().expect("it was just seen");
         assert!(*until <= Instant::now() + MAX_DEBT);
         *until += 3_600 * MAX_DEBT;

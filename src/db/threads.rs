@@ -2,7 +2,13 @@
 
 use std::time::Duration;
 
+use rustix::time::{ClockId, clock_gettime};
 use tokio::runtime::{self, Runtime};
+
+/// The time that this thread has had a core so far.
+pub(super) fn computed() -> Duration {
+    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
+}
 
 /// One thread per connection. Only the runtime's blocking threads are used: nothing drives its futures and timers.
 pub(super) struct Threads(Option<Runtime>);
