@@ -89,7 +89,7 @@ impl Generation {
                 url: url.clone(),
                 given_up,
                 is_left: Arc::clone(&is_left),
-                was_slow: false.into(),
+                was_slow: Arc::default(),
             });
         let left_behind = before.map_or_else(Weak::new, |before| Arc::downgrade(&before.at_work));
         Arc::new(Generation {

@@ -18,8 +18,8 @@ pub(super) struct Manager {
     pub(super) given_up: Option<String>,
     /// Whether the pool has left these connections behind. Those that do not hang must not keep their places at a server or a pooler.
     pub(super) is_left: Arc<AtomicBool>,
-    /// Whether the last try to connect took [`QUICK`] or longer.
-    pub(super) was_slow: AtomicBool,
+    /// Whether the last connection that was made took [`QUICK`] or longer, also if it came too late.
+    pub(super) was_slow: Arc<AtomicBool>,
 }
 
 impl Manager {
@@ -86,10 +86,12 @@ impl r2d2::ManageConnection for Manager {
             (Timeline::of(postgres.connection()), db)
         };
         let is_quick = matches!(url, DatabaseUrl::Postgres(_)) && !self.was_slow.load(Ordering::Relaxed);
-        let began = Instant::now();
-        let made = within(if is_quick { QUICK } else { CONNECT_TIMEOUT }, move || Db::connect(&url).map(set_up));
-        self.was_slow.store(began.elapsed() >= QUICK, Ordering::Relaxed);
-        let (timeline, db) = made??;
+        let (began, was_slow) = (Instant::now(), Arc::clone(&self.was_slow));
+        let connect = move || {
+            let made = Db::connect(&url).map(set_up);
+            made.inspect(|_| was_slow.store(began.elapsed() >= QUICK, Ordering::Relaxed))
+        };
+        let (timeline, db) = within(if is_quick { QUICK } else { CONNECT_TIMEOUT }, connect)??;
         self.require_use()?;
         Ok(Pooled { db, timeline, sound_at: None, has_failed: false, made_at: Instant::now() })
     }

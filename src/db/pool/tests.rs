@@ -4,13 +4,14 @@ use super::*;
 use crate::db::pooled::ManageError;
 
 #[test]
-fn a_new_connection_that_hangs_is_left_behind_and_the_next_one_gets_more_time() {
+fn a_new_connection_that_hangs_is_left_behind_soon_unless_the_last_one_was_slow() {
     use r2d2::ManageConnection;
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url =
         DatabaseUrl::Postgres(format!("postgres://shop@{}/orders?connect_timeout=15", silent.local_addr().unwrap()));
-    let manager = Manager { url, given_up: None, is_left: Arc::default(), was_slow: false.into() };
+    let manager = Manager { url, given_up: None, is_left: Arc::default(), was_slow: Arc::default() };
     assert!(matches!(manager.connect(), Err(ManageError::Silent)));
+    assert!(!manager.was_slow.swap(true, Ordering::Relaxed), "one that hangs is not slow");
     assert!(matches!(manager.connect(), Err(ManageError::Connect(_))), "libpq has come to its own end");
 }
 
