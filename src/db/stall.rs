@@ -67,9 +67,11 @@ fn has_slow_work(sessions: &[Session]) -> bool {
 }
 
 /// Ends those that are idle, or wait for us or a lock. Any other may wait for a synchronous standby, and would commit without it.
+/// A pooler may be about to give one that has just become idle to somebody else.
 const END_SESSIONS: &str = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
     WHERE (usename, datname, application_name) = (session_user, current_database(), $1) \
-    AND (state LIKE 'idle%' OR wait_event_type IN ('Client', 'Lock')) AND state_change < now() - interval '2 s'";
+    AND (state LIKE 'idle%' OR wait_event_type IN ('Client', 'Lock')) \
+    AND (state <> 'idle' OR state_change < now() - interval '2 s')";
 
 /// Ends the sessions of connections that were given up. A proxy that hangs keeps them open, with their locks and their places of
 /// `max_connections`.
