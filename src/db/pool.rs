@@ -209,7 +209,7 @@ impl Pool {
         generation.is_renewed.then_some(generation.made_at).max(of_workers)
     }
 
-    /// Nothing else may begin a job whose tenant has rested.
+    /// Begins the jobs of a tenant whose rest is over: no other work may come that would.
     async fn keep_waking(&self) -> ! {
         loop {
             tokio::time::sleep(LOOK_AGAIN).await;
