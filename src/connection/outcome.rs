@@ -50,11 +50,14 @@ pub enum Failure {
     /// The ERP has something else under our name, or the stored message cannot be read. A person has to look.
     #[error("{0}")]
     Conflict(String),
-    /// The connection itself is wrong: key, permission, address. Surely nothing was done.
+    /// A setting or a permission is wrong, here or there. Surely nothing was done.
     #[error("{0}")]
     Misconfigured(String),
+    /// The other side does not accept the key or the password. Surely nothing was done, but further tries may lock the account.
+    #[error("{0}")]
+    Unauthorized(String),
     /// The host name leads nowhere, the certificate is not accepted, or something else answers at the address, as a proxy does during a
-    /// deploy. That is wrong, too, but nobody looked at a key: a try does no harm.
+    /// deploy. Surely nothing was done.
     #[error("{0}")]
     Unreachable(String),
     /// Surely not arrived.
@@ -91,7 +94,7 @@ text_enum! {
         NotDelivered = "not_delivered",
         /// [`Failure::Unavailable`].
         Unavailable = "unavailable",
-        /// [`Failure::Misconfigured`] and [`Failure::Unreachable`].
+        /// [`Failure::Misconfigured`], [`Failure::Unauthorized`] and [`Failure::Unreachable`].
         Misconfigured = "misconfigured",
         /// [`Failure::Unknown`].
         Unknown = "unknown",
@@ -107,7 +110,9 @@ impl Outcome {
             Ok(_) => Outcome::Delivered,
             Err(Failure::Refused(_)) => Outcome::Refused,
             Err(Failure::Conflict(_)) => Outcome::Conflict,
-            Err(Failure::Misconfigured(_) | Failure::Unreachable(_)) => Outcome::Misconfigured,
+            Err(Failure::Misconfigured(_) | Failure::Unauthorized(_) | Failure::Unreachable(_)) => {
+                Outcome::Misconfigured
+            }
             Err(Failure::NotDelivered(_) | Failure::NoDestination) => Outcome::NotDelivered,
             Err(Failure::Unavailable { .. }) => Outcome::Unavailable,
             Err(Failure::Unknown(_)) => Outcome::Unknown,

@@ -179,7 +179,7 @@ fn failure_of(answer: &Answer, now: db::Instant) -> Failure {
     let unavailable = |detail| Failure::Unavailable { detail, retry_after: retry_after(&answer.headers, now) };
     match answer.status {
         // The secret is wrong, for every message. No order is to blame, and none must be lost to it.
-        401 => Failure::Misconfigured(format!("{detail}; check {WHAT_401_MAY_MEAN}")),
+        401 => Failure::Unauthorized(format!("{detail}; check {WHAT_401_MAY_MEAN}")),
         // "See other" shows elsewhere what came of the request: it may have been carried out.
         303 => Failure::Unknown(detail),
         300..=399 | 408 | 425 | 429 | 503 => unavailable(detail),

@@ -262,8 +262,8 @@ impl Smtp {
             _ if error.is_transient() => Failure::Unavailable { detail, retry_after: None },
             // "No service here", in place of a greeting (RFC 5321, section 3.1).
             Stage::Entrance if code.to_string() == "554" => Failure::Unreachable(detail),
-            Stage::Entrance => Failure::Misconfigured(detail),
-            Stage::Recipient | Stage::Content if wants_login => Failure::Misconfigured(detail),
+            Stage::Entrance => Failure::Unauthorized(detail),
+            Stage::Recipient | Stage::Content if wants_login => Failure::Unauthorized(detail),
             _ if is_about_us(&words) => Failure::Unavailable { detail, retry_after: None },
             Stage::Recipient | Stage::Content => Failure::Refused(detail),
         }

@@ -91,7 +91,7 @@ struct Attempt<'a> {
 /// Counts an attempt.
 fn count(attempt: Attempt<'_>, before: Count, retry: &RetryPolicy, random: u64, now: db::Instant) -> Count {
     let Attempt { answer, again, is_probe, needs_a_person } = attempt;
-    let does_harm = needs_a_person || matches!(answer, Err(Failure::Misconfigured(_)));
+    let does_harm = needs_a_person || matches!(answer, Err(Failure::Unauthorized(_)));
     let next = before.failures.saturating_add(1);
     let next_harmless = if next < FIRST_HARMFUL { next } else { SHORT_PAUSE - 1 };
     let was_open = before.failures >= OPENS_AFTER;
@@ -138,7 +138,8 @@ pub(super) fn report(
     // Attempts by an earlier connection do not count, nor do those of a tenant without an ERP.
     // Where only refunds are not let in, the orders go on.
     let is_about_refunds = |ended: &FinishedAttempt| {
-        connection.destination == Destination::Refunds && matches!(ended.report.answer, Err(Failure::Misconfigured(_)))
+        connection.destination == Destination::Refunds
+            && matches!(ended.report.answer, Err(Failure::Misconfigured(_) | Failure::Unauthorized(_)))
     };
     let says_something = |ended: &&&FinishedAttempt| {
         let is_same = ended.leased.connection_made_at == connection.created_at;
@@ -263,7 +264,7 @@ mod tests {
 
     #[test]
     fn tries_that_do_no_harm_keep_the_pause_short_and_take_turns() {
-        let failures = [Failure::Unknown, Failure::NotDelivered, Failure::Unreachable];
+        let failures = [Failure::Unknown, Failure::NotDelivered, Failure::Unreachable, Failure::Misconfigured];
         for answer in failures.map(|failure| Err(failure(String::new()))).into_iter().chain([unavailable(None)]) {
             let (mut breaker, mut turns) = (after(0), Vec::new());
             for _ in 0..100 {
@@ -272,7 +273,7 @@ mod tests {
                 turns.push(Probe::after(breaker.failures));
             }
             assert!([Probe::Oldest, Probe::Newest, Probe::Repeat].iter().all(|turn| turns[97..].contains(turn)));
-            let wrong = first(&Err(Failure::Misconfigured(String::new())), breaker, 1_000);
+            let wrong = first(&Err(Failure::Unauthorized(String::new())), breaker, 1_000);
             assert_eq!(wrong.paused_until, Some(after_noon(1_000)), "a long pause has to grow first");
         }
     }
@@ -288,7 +289,7 @@ mod tests {
 
     #[test]
     fn a_wrong_key_opens_it_at_once_and_the_pauses_grow_from_seconds() {
-        let wrong: Answer = Err(Failure::Misconfigured(String::new()));
+        let wrong: Answer = Err(Failure::Unauthorized(String::new()));
         let mut breaker = after(0);
         for most in [1_000, 2_000, 4_000, 8_000, 16_000, 32_000, 64_000, 128_000, 256_000, 512_000, 900_000, 900_000] {
             let open = first(&wrong, breaker, most);

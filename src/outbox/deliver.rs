@@ -94,6 +94,7 @@ impl Report {
             Err(Failure::Conflict(_) | Failure::Unknown(_)) => Some(now),
             Err(
                 Failure::Misconfigured(_)
+                | Failure::Unauthorized(_)
                 | Failure::Unreachable(_)
                 | Failure::NotDelivered(_)
                 | Failure::Unavailable { .. }

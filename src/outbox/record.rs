@@ -95,7 +95,7 @@ fn record<'a>(
     for FinishedAttempt { leased, report } in &ended {
         attempt::forget_unseen(db, (tenant_id, &leased.message_id), leased.number)?;
         let misconfigured = match &report.answer {
-            Err(Failure::Misconfigured(detail)) => {
+            Err(Failure::Misconfigured(detail) | Failure::Unauthorized(detail)) => {
                 attempt::misconfigured_like(db, (tenant_id, &leased.message_id), detail)?
             }
             _ => 0,
@@ -167,6 +167,7 @@ fn surely_did_not_arrive(answer: &Result<Receipt, Failure>) -> bool {
             Failure::NotDelivered(_)
             | Failure::Unavailable { .. }
             | Failure::Misconfigured(_)
+            | Failure::Unauthorized(_)
             | Failure::Unreachable(_)
             | Failure::NoDestination,
         ) => true,

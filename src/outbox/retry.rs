@@ -46,9 +46,11 @@ pub(super) fn plan(
         Err(Failure::NoDestination) => in_state(State::Withdrawn),
         // The message is not to blame, so it keeps its whole budget. It is tried again when the circuit breaker lets it.
         Err(Failure::Unreachable(_)) => in_state(State::Waiting),
-        Err(Failure::Misconfigured(_)) if leased.destination != Destination::Refunds => in_state(State::Waiting),
+        Err(Failure::Misconfigured(_) | Failure::Unauthorized(_)) if leased.destination != Destination::Refunds => {
+            in_state(State::Waiting)
+        }
         // Perhaps only the permission for credit notes is missing, so only the refund waits.
-        Err(Failure::Misconfigured(_)) => {
+        Err(Failure::Misconfigured(_) | Failure::Unauthorized(_)) => {
             let pause = probe_after(retry, misconfigured + 1, random);
             Plan { next_attempt_at: now + pause, ..in_state(State::Waiting) }
         }

@@ -149,11 +149,11 @@ impl Api {
         let wrong = |text: String| Err(Failure::Misconfigured(text));
         match (status, name) {
             (200, _) => Ok(Said::Done(said)),
-            (401, _) => wrong(format!(
+            (401, _) => Err(Failure::Unauthorized(format!(
                 "the ERP does not accept the key in {}; it may have expired, as a key of Odoo's lives for 90 days at most: \
                  make a new one",
                 self.key_name
-            )),
+            ))),
             (403, _) => wrong(format!("the user of the key may not do this in the ERP: {words}")),
             // Every Odoo has this model, but for the time in which it upgrades its modules.
             (404, "werkzeug.exceptions.NotFound") if model == "ir.model.data" => {

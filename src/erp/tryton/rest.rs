@@ -190,7 +190,7 @@ impl Rest {
             200 => said.map(Said::Done).ok_or_else(|| Failure::Unknown("the ERP's answer is no JSON".to_owned())),
             204 => Ok(Said::Done(Json::Null)),
             404 => Ok(Said::Missing),
-            401 => Err(Failure::Misconfigured(format!(
+            401 => Err(Failure::Unauthorized(format!(
                 "the ERP does not accept the key in {}; make one in Tryton and allow it (application 'rest')",
                 self.key_name
             ))),

@@ -142,6 +142,7 @@ fn of_the_shop(mut failure: Failure) -> Failure {
         Failure::Refused(detail)
         | Failure::Conflict(detail)
         | Failure::Misconfigured(detail)
+        | Failure::Unauthorized(detail)
         | Failure::Unreachable(detail)
         | Failure::NotDelivered(detail)
         | Failure::Unavailable { detail, .. }
@@ -258,7 +259,7 @@ impl Woocommerce {
             (404, Some(said)) if said.text("code") == Some("rest_no_route") => Ok(None),
             (300..=399, _) | (404, None) => Err(no_woocommerce()),
             (401, _) | (403, Some(_)) => {
-                Err(Failure::Misconfigured(format!("{}; the key needs the permission Read/Write", detail())))
+                Err(Failure::Unauthorized(format!("{}; the key needs the permission Read/Write", detail())))
             }
             (400..=407 | 409..=428 | 430..=499, Some(said)) if said.text("code").is_some() => {
                 Err(Failure::Refused(detail()))

@@ -36,7 +36,7 @@ fn orders(odoo: &FakeOdoo) -> Vec<Value> {
 async fn each_answer_means_one_thing_and_a_step_before_the_order_leaves_no_doubt() {
     let questions = ["ir.model.data/check_object_reference", "product.product/search_read", "account.tax/search_read"];
     let answers = [
-        (Say::Error(401, "werkzeug.exceptions.Unauthorized"), "misconfigured", "misconfigured"),
+        (Say::Error(401, "werkzeug.exceptions.Unauthorized"), "unauthorized", "unauthorized"),
         (Say::Error(403, "odoo.exceptions.AccessError"), "misconfigured", "misconfigured"),
         (Say::Error(404, "werkzeug.exceptions.NotFound"), "misconfigured", "misconfigured"),
         (Say::Error(422, "odoo.exceptions.ValidationError"), "misconfigured", "not delivered"),

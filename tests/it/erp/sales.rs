@@ -53,6 +53,7 @@ pub fn name_of(failure: &Failure) -> &'static str {
         Failure::Refused(_) => "refused",
         Failure::Conflict(_) => "conflict",
         Failure::Misconfigured(_) => "misconfigured",
+        Failure::Unauthorized(_) => "unauthorized",
         Failure::Unreachable(_) => "unreachable",
         Failure::NotDelivered(_) => "not delivered",
         Failure::Unavailable { .. } => "unavailable",

@@ -27,7 +27,7 @@ async fn each_answer_means_one_thing_and_a_step_before_the_sale_leaves_no_doubt(
     let asked = ["GET sale.sale", "GET 1", "GET product.product", "GET party.party", "GET currency.currency"];
     let questions = asked.into_iter().flat_map(|question| {
         [
-            (question, Say::Page(401), "misconfigured"),
+            (question, Say::Page(401), "unauthorized"),
             (question, Say::Page(403), "misconfigured"),
             (question, Say::Page(404), "unreachable"),
             (question, Say::Page(302), "unreachable"),
@@ -47,7 +47,7 @@ async fn each_answer_means_one_thing_and_a_step_before_the_sale_leaves_no_doubt(
         ("POST party.party", Say::Cut, "not delivered"),
         ("POST party.party", Say::TruthThenCut, "not delivered"),
         ("POST sale.sale", Say::Refusal, "refused"),
-        ("POST sale.sale", Say::Page(401), "misconfigured"),
+        ("POST sale.sale", Say::Page(401), "unauthorized"),
         ("POST sale.sale", Say::Page(403), "misconfigured"),
         ("POST sale.sale", Say::Page(404), "unreachable"),
         ("POST sale.sale", Say::Page(301), "unreachable"),
