@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use diesel::connection::SimpleConnection;
 use diesel::prelude::*;
 use diesel::sql_types::{BigInt, Text};
 
@@ -66,6 +67,13 @@ fn has_slow_work(sessions: &[Session]) -> bool {
     sessions.iter().any(Session::is_slow) && !sessions.iter().any(Session::is_cut_off)
 }
 
+/// A role that the login acts as (`ALTER ROLE … SET role`) may neither see nor end our sessions.
+const AS_LOGIN: &str = "SET LOCAL ROLE NONE";
+
+fn as_login<T>(conn: &mut PgConnection, statement: impl FnOnce(&mut PgConnection) -> QueryResult<T>) -> QueryResult<T> {
+    conn.transaction(|conn| conn.batch_execute(AS_LOGIN).and_then(|()| statement(conn)))
+}
+
 /// Ends those that are idle, or wait for us or a lock. Any other may wait for a synchronous standby, and would commit without it.
 /// A pooler may be about to give one that has just become idle to somebody else.
 const END_SESSIONS: &str = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
@@ -76,7 +84,7 @@ const END_SESSIONS: &str = "SELECT pg_terminate_backend(pid) FROM pg_stat_activi
 /// Ends the sessions of connections that were given up. A proxy that hangs keeps them open, with their locks and their places of
 /// `max_connections`.
 pub(super) fn end_sessions(conn: &mut PgConnection, name: &str) {
-    if let Err(error) = diesel::sql_query(END_SESSIONS).bind::<Text, _>(name).execute(conn) {
+    if let Err(error) = as_login(conn, |conn| diesel::sql_query(END_SESSIONS).bind::<Text, _>(name).execute(conn)) {
         log::warn!("the sessions {name} were given up, and cannot be ended: {error}");
     }
 }
@@ -90,8 +98,11 @@ const END_HALF_STATEMENTS: &str = "SELECT pg_terminate_backend(pid) FROM pg_stat
 pub(super) async fn end_half_statements(pool: &Pool) -> ! {
     loop {
         tokio::time::sleep(STALLED_AFTER).await;
+        // One round trip is one transaction, too.
+        let end =
+            |db: &mut Db| Ok(on_db!(db, conn => conn.batch_execute(&format!("{AS_LOGIN}; {END_HALF_STATEMENTS}")))?);
         // Where the database fails, the requests say so.
-        drop(pool.run(|db| Ok(on_db!(db, conn => diesel::sql_query(END_HALF_STATEMENTS).execute(conn))?)).await);
+        drop(pool.run(end).await);
     }
 }
 
@@ -136,8 +147,9 @@ impl Stall {
     }
 
     fn ask(&self) -> Option<()> {
-        let mut db = Db::connect(&self.url).ok()?;
-        let sessions: Vec<Session> = on_db!(&mut db, conn => diesel::sql_query(SESSIONS).load(conn)).ok()?;
+        let (Db::Postgres(mut postgres) | Db::Citus(mut postgres)) = Db::connect(&self.url).ok()? else { return None };
+        let sessions: Vec<Session> =
+            as_login(postgres.connection(), |conn| diesel::sql_query(SESSIONS).load(conn)).ok()?;
         lock(&self.asked).missed_at = (!has_slow_work(&sessions)).then(Instant::now);
         if sessions.iter().any(|session| session.waits_for == "SyncRep" || session.waits_for.starts_with("WAL")) {
             // A commit waits for a standby or for the disk, so a standby may have been promoted.

@@ -216,15 +216,20 @@ on_postgres! {
         assert!(pool.renewed_at().is_some());
     }
 
-    /// Its process is gone, and a proxy keeps its connection.
+    /// Its process is gone, and a proxy keeps its connection. The login acts as the owner of the tables, who may not end sessions.
     async fn a_session_with_half_a_statement_is_ended(world: World) {
-        let (proxy, url) = Proxy::to(world.database().url());
+        let scene = Scene::set(&world, Cluster::alone(), "/orders?password=first").await;
+        let rows = Database::guest(&scene.server.url("orders"));
+        rows.execute("CREATE ROLE owner ROLE shop; REASSIGN OWNED BY shop TO owner; ALTER ROLE shop SET role = owner");
+        let own = format!("postgres://shop:first@{}/orders", address_of(&scene.server));
+        world.restart(&[("DATABASE_URL", &own)]).await;
+        let (proxy, url) = Proxy::to(&own);
         let mut gone = Db::open(&config(&format!("{url}?application_name=order-service-gone"), &[]).database).expect("it opens");
         proxy.set(Mode::HangInStatement);
         std::thread::spawn(move || on_db!(&mut gone, conn => diesel::sql_query("SELECT 'half'").execute(conn)));
         let sessions = "pg_stat_activity WHERE application_name = 'order-service-gone'";
-        until(RECOVERY, "it has begun", || world.count(&format!("{sessions} AND state = 'active'")) == 1);
-        eventually(RECOVERY, "the service ends it", async || (world.count(sessions) == 0).then_some(())).await;
+        until(RECOVERY, "it has begun", || rows.count(&format!("{sessions} AND state = 'active'")) == 1);
+        eventually(RECOVERY, "the service ends it", async || (rows.count(sessions) == 0).then_some(())).await;
     }
 
     async fn what_one_pool_has_found_out_the_others_need_not(world: World) {
