@@ -122,8 +122,7 @@ fn work_off(queue: &Mutex<Queue<Job>>, first: (Ticket, Job)) {
     let mut next = Some(first);
     while let Some((ticket, job)) = next {
         let began = Instant::now();
-        // A panic is printed, and the caller gets no result.
-        let _ = catch_unwind(AssertUnwindSafe(|| job(&ticket)));
+        job(&ticket);
         let mut queue = lock(queue);
         if !queue.is_running(&ticket) {
             return;
@@ -164,15 +163,18 @@ impl Pool {
         let hung_after = if is_again { Duration::from_hours(1) } else { self.hung_after };
         let silence = lock(&self.queue).longest_silence();
         let is_lost = silence.is_some_and(|silence| silence > hung_after || current.stall.is_lost(silence));
-        if let Some(silence) = silence.filter(|_| is_lost) {
-            log::warn!("the database has not answered for {silence:.0?}; the pool makes new connections");
-            *lock(&self.lost_at) = Some(Instant::now());
-        }
-        if is_lost || (silence.is_none() && *lock(&self.lost_at) > Some(current.made_at)) {
+        let renew = || Generation::new(&self.url, current.connections.max_size(), Some(&current));
+        let is_given_up = is_lost || (silence.is_none() && *lock(&self.lost_at) > Some(current.made_at));
+        // r2d2 and tokio panic where the system gives no thread. The next look tries again.
+        if is_given_up && let Ok(new) = catch_unwind(AssertUnwindSafe(renew)) {
+            if let Some(silence) = silence.filter(|_| is_lost) {
+                log::warn!("the database has not answered for {silence:.0?}; the pool makes new connections");
+                *lock(&self.lost_at) = Some(new.made_at);
+            }
             current.is_left.store(true, Ordering::Relaxed);
             // Each idle connection now fails its test, and is closed.
             drop(current.connections.try_get());
-            *current = Generation::new(&self.url, current.connections.max_size(), Some(&current));
+            *current = new;
             lock(&self.queue).forget_running();
             current.wake(&self.queue);
         }
@@ -259,7 +261,8 @@ impl Pool {
         let (answer, mut done) = oneshot::channel();
         let job = move |ticket: &Ticket| {
             let Some(connections) = current.upgrade().map(|current| lock(&current).connections.clone()) else { return };
-            let result = connect(&connections, deadline).and_then(|mut pooled| {
+            let run = || {
+                let mut pooled = connect(&connections, deadline)?;
                 drop(pause.read());
                 journal.as_deref().map_or(Ok(()), journal::require_room)?;
                 note_answers(&mut pooled.db, Arc::clone(&ticket.heard_at));
@@ -271,9 +274,10 @@ impl Pool {
                 pooled.sound_at = result.is_ok().then(Instant::now);
                 pooled.has_failed |= matches!(result, Err(Fault::Database(_) | Fault::CommitUnknown(_)));
                 result
-            });
+            };
+            let panicked = |_| Err(Fault::Bug("the work on the database panicked".to_owned()));
             // The caller may have gone.
-            drop(answer.send(result));
+            drop(answer.send(catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(panicked)));
         };
         let waiting = self.enqueue(tenant_id, lane, Box::new(job));
         let in_time = tokio::select! {
@@ -289,7 +293,8 @@ impl Pool {
                 () = self.has_left(&waiting.ticket) => Ok(done.try_recv().map_err(|_| Fault::Unanswered)?),
             },
         };
-        let result = done.unwrap_or_else(|_| Err(Fault::Bug("the work on the database panicked".to_owned())));
+        // A generation that is left behind drops the jobs that have no thread yet.
+        let result = done.unwrap_or(Err(Fault::Busy));
         if result.as_ref().is_err_and(Fault::is_disk_full) {
             *lock(&self.disk_full_at) = Some(Instant::now());
         }

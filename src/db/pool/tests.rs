@@ -137,3 +137,18 @@ async fn what_is_given_up_in_the_line_is_never_done_and_takes_no_memory() {
     first.await.expect("it does not panic").expect("what has begun is not given up");
     pool.run(|_| Ok(())).await.expect("the line goes on");
 }
+
+#[actix_web::test]
+async fn work_that_is_dropped_before_it_begins_is_no_bug_and_a_panic_is_one() {
+    let home = tempfile::tempdir().unwrap();
+    let pool = Pool::single(&DatabaseUrl::Sqlite(home.path().join("orders.db")), Duration::from_mins(1));
+    assert!(matches!(pool.run::<()>(|_| panic!("in the work")).await, Err(Fault::Bug(_))));
+    let (_never, answer) = std::sync::mpsc::channel::<()>();
+    let _hangs = pool.enqueue("", Lane::Reads, Box::new(move |_| answer.recv().unwrap_or_default()));
+    let drop_it = async {
+        let mut queue = lock(&pool.queue);
+        queue.forget_running();
+        drop(queue.start());
+    };
+    assert!(matches!(futures_util::future::join(pool.run(Db::now), drop_it).await.0, Err(Fault::Busy)));
+}
