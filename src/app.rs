@@ -29,6 +29,7 @@ use crate::sync::Inbox;
 mod background;
 mod relay_alone;
 
+use background::Chore;
 pub use relay_alone::RelayAlone;
 
 /// How long a stop waits for attempts after the port is closed. One ERP that hangs must not keep all clients out.
@@ -115,29 +116,37 @@ impl App {
 
     /// Serves until SIGTERM, SIGINT or the handle says stop; requests in flight finish first.
     pub async fn run(self) -> io::Result<()> {
-        let watching = rt::spawn(self.state.watch.clone().run(self.state.pools.reads.clone()));
         let watch = self.state.watch.clone();
         let listening = rt::spawn(async move { stop_signal().await.map(|()| watch.stop()) });
-        let housekeeping = rt::spawn(keep_house(self.state.clone()));
-        let metrics = self.metrics.into_inner();
-        let cleaning = start_cleaner(&self.state, Arc::clone(&metrics));
-        let pool = self.metrics_server.as_ref().map(|_| self.state.pools.background_reads(&self.state.config.database));
-        let collecting = pool.map(|pool| rt::spawn(collector::run(pool, metrics)));
-        let work = self.relay.map(|relay| (relay, Inbox::new(&self.state.config, &self.state.pools)));
-        let drain = self.state.config.drain.min(RELAY_DRAIN);
+        let (chores, relay) = (self.chores(), (self.relay, self.state.config.drain.min(RELAY_DRAIN)));
         let result = tokio::select! {
-            result = background::run(self.server, self.metrics_server, work, drain) => result,
+            result = background::run(self.server, self.metrics_server, relay, chores) => result,
             error = self.state.pools.watch() => Err(error),
         };
-        watching.abort();
         listening.abort();
-        housekeeping.abort();
         // A database that stands still must not hold up the end.
         let _ = tokio::time::timeout(self.state.config.pool_timeout, write_used_keys(&self.state)).await;
-        collecting.inspect(rt::task::JoinHandle::abort);
-        // It can be stopped anywhere: a batch that has begun still commits, or is undone with the process.
-        cleaning.inspect(rt::task::JoinHandle::abort);
         result
+    }
+
+    fn chores(&self) -> Vec<Chore> {
+        let (config, pools, metrics) = (&self.state.config, &self.state.pools, || self.metrics.clone().into_inner());
+        let mut chores: Vec<Chore> = vec![
+            ("the watch of operations", Box::pin(self.state.watch.clone().run(pools.reads.clone()))),
+            ("the housekeeping", Box::pin(keep_house(self.state.clone()))),
+        ];
+        if let Some(interval) = config.cleaner_interval {
+            let cleaner = Cleaner::new(pools.background(&config.database));
+            chores.push(("the cleaner", Box::pin(cleaner.run(interval, metrics()))));
+        }
+        if self.metrics_server.is_some() {
+            chores
+                .push(("the collector", Box::pin(collector::run(pools.background_reads(&config.database), metrics()))));
+        }
+        if self.relay.is_some() {
+            chores.push(("the inbox", Box::pin(Inbox::new(config, pools).run())));
+        }
+        chores
     }
 }
 
@@ -224,13 +233,6 @@ async fn write_used_keys(state: &AppState) {
     if let Err(fault) = state.pools.writes.run(move |db| last_use::write(db, &used)).await {
         log::warn!("the day on which API keys were used is not written down: {fault}");
     }
-}
-
-/// Starts the cleaner, where it is on.
-fn start_cleaner(state: &AppState, metrics: Arc<Metrics>) -> Option<rt::task::JoinHandle<()>> {
-    let interval = state.config.cleaner_interval?;
-    let cleaner = Cleaner::new(state.pools.background(&state.config.database));
-    Some(rt::spawn(cleaner.run(interval, metrics)))
 }
 
 fn serve(

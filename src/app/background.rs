@@ -1,4 +1,4 @@
-//! What a process does beside its requests: the relay, the inbox, and the server of its metrics.
+//! What a process does beside its requests: the relay, the inbox, its chores, and the server of its metrics.
 
 use std::io;
 use std::sync::Arc;
@@ -6,11 +6,14 @@ use std::time::Duration;
 
 use actix_web::dev::Server;
 use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
 use tokio::sync::oneshot;
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 
 use crate::outbox::Relay;
-use crate::sync::Inbox;
+
+/// A task without an end that may be stopped anywhere, such as the cleaner, and its name.
+pub(super) type Chore = (&'static str, LocalBoxFuture<'static, ()>);
 
 /// Runs these tasks `until` that is ready. Attempts that are under way then have `drain` to end. One that takes longer is cut off: its
 /// outcome is unknown, and the next relay looks.
@@ -20,8 +23,8 @@ use crate::sync::Inbox;
 pub(super) async fn run(
     until: impl Future<Output = io::Result<()>>,
     metrics: Option<Server>,
-    work: Option<(Arc<Relay>, Inbox)>,
-    drain: Duration,
+    (relay, drain): (Option<Arc<Relay>>, Duration),
+    chores: Vec<Chore>,
 ) -> io::Result<()> {
     let mut tasks = JoinSet::new();
     let ((stop, stopped), (drains, drained)) = (oneshot::channel::<()>(), oneshot::channel::<()>());
@@ -29,20 +32,19 @@ pub(super) async fn run(
     if let Some(server) = metrics {
         tasks.spawn_local(server.map(|ended| format!("the server of the metrics has ended: {ended:?}")));
     }
-    let inbox = work.map(|(relay, inbox)| {
-        let relaying = relay.run(stopped.map(drop)).map(|()| drop(drains));
+    let relaying = relay.map(move |relay| relay.run(stopped.map(drop)).map(|()| drop(drains)));
+    if let Some(relaying) = relaying {
         tasks.spawn_local(relaying.map(|()| "the relay has ended".to_owned()));
-        tasks.spawn_local(inbox.run().map(|()| "the inbox has ended".to_owned()))
-    });
+    }
+    let begin = |(name, chore): Chore| tasks.spawn_local(chore.map(move |()| format!("{name} has ended")));
+    let chores: Vec<AbortHandle> = chores.into_iter().map(begin).collect();
     let result = tokio::select! {
         result = until => result,
         Some(ended) = tasks.join_next() => return Err(io::Error::other(ended?)),
     };
     drop(stop);
-    if let Some(inbox) = inbox {
-        inbox.abort();
-        let _ = tokio::time::timeout(drain, drained).await;
-    }
+    chores.iter().for_each(AbortHandle::abort);
+    let _ = tokio::time::timeout(drain, drained).await;
     // What the last attempts came to can be read until here.
     if let Some(scrapes) = scrapes {
         scrapes.stop(false).await;
@@ -61,8 +63,12 @@ mod tests {
         let metrics = actix_web::web::Data::new(Metrics::new(PoolConnections::default));
         let (server, _) = serve_metrics(([127, 0, 0, 1], 0).into(), metrics).unwrap();
         let _stopping = server.handle().stop(false);
-        let running = run(std::future::pending(), Some(server), None, Duration::ZERO);
-        let ended = tokio::time::timeout(Duration::from_mins(1), running).await.expect("it does not go on");
-        assert!(ended.unwrap_err().to_string().contains("metrics"));
+        let cleaner: Chore = ("the cleaner", async { panic!("a fault of the cleaner") }.boxed_local());
+        for (server, chores, words) in [(Some(server), Vec::new(), "metrics"), (None, vec![cleaner], "panicked")] {
+            let running = run(std::future::pending(), server, (None, Duration::ZERO), chores);
+            let ended = tokio::time::timeout(Duration::from_mins(1), running).await.expect("it does not go on");
+            let said = ended.unwrap_err().to_string();
+            assert!(said.contains(words), "{said}");
+        }
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use actix_web::dev::Server;
 use actix_web::web;
 
-use super::{StartError, background, metrics_of, serve_metrics, stop_signal};
+use super::{Chore, StartError, background, metrics_of, serve_metrics, stop_signal};
 use crate::config::Config;
 use crate::db::Pools;
 use crate::outbox::Relay;
@@ -47,9 +47,10 @@ impl RelayAlone {
 
     /// Brings orders to the ERP until SIGTERM or SIGINT; attempts under way end first.
     pub async fn run(self) -> io::Result<()> {
-        let work = Some((self.relay, self.inbox));
+        let relay = (Some(self.relay), self.config.drain);
+        let chores: Vec<Chore> = vec![("the inbox", Box::pin(self.inbox.run()))];
         tokio::select! {
-            result = background::run(stop_signal(), self.metrics_server, work, self.config.drain) => result,
+            result = background::run(stop_signal(), self.metrics_server, relay, chores) => result,
             error = self.pools.watch() => Err(error),
         }
     }
