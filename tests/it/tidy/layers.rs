@@ -111,6 +111,7 @@ const CLOCKS: &[&str] = &[
     "src/idempotency.rs",
     "src/idempotency/gate.rs",
     "src/outbox/relay.rs",
+    "src/outbox/relay/outage.rs",
     "src/outbox/deliver.rs",
     "src/retention.rs",
 ];
