@@ -12,6 +12,9 @@ use tokio::task::{AbortHandle, JoinSet};
 
 use crate::outbox::Relay;
 
+/// How long a stop waits for the record of attempts that it has cut off. Without that record their leases have to end.
+const LAST_RECORD: Duration = Duration::from_secs(1);
+
 /// A task without an end that may be stopped anywhere, such as the cleaner, and its name.
 pub(super) type Chore = (&'static str, LocalBoxFuture<'static, ()>);
 
@@ -27,12 +30,12 @@ pub(super) async fn run(
     chores: Vec<Chore>,
 ) -> io::Result<()> {
     let mut tasks = JoinSet::new();
-    let ((stop, stopped), (drains, drained)) = (oneshot::channel::<()>(), oneshot::channel::<()>());
+    let ((stop, stopped), (drains, mut drained)) = (oneshot::channel::<()>(), oneshot::channel::<()>());
     let scrapes = metrics.as_ref().map(Server::handle);
     if let Some(server) = metrics {
         tasks.spawn_local(server.map(|ended| format!("the server of the metrics has ended: {ended:?}")));
     }
-    let relaying = relay.map(move |relay| relay.run(stopped.map(drop)).map(|()| drop(drains)));
+    let relaying = relay.clone().map(move |relay| relay.run(stopped.map(drop)).map(|()| drop(drains)));
     if let Some(relaying) = relaying {
         tasks.spawn_local(relaying.map(|()| "the relay has ended".to_owned()));
     }
@@ -44,7 +47,10 @@ pub(super) async fn run(
     };
     drop(stop);
     chores.iter().for_each(AbortHandle::abort);
-    let _ = tokio::time::timeout(drain, drained).await;
+    if tokio::time::timeout(drain, &mut drained).await.is_err() {
+        relay.inspect(|relay| relay.cut_off());
+        let _ = tokio::time::timeout(LAST_RECORD, drained).await;
+    }
     // What the last attempts came to can be read until here.
     if let Some(scrapes) = scrapes {
         scrapes.stop(false).await;

@@ -109,6 +109,12 @@ impl Report {
         Report::new(Err(failure), leased.unknown_since)
     }
 
+    /// The process stops in the middle of an attempt whose lease was asked for at `leased_at`.
+    pub(super) fn cut_off(leased: &Leased, leased_at: Instant) -> Report {
+        let failure = Failure::Unknown("the service stopped before the answer came".to_owned());
+        Report::new(Err(failure), Some(leased.leased_at + leased_at.elapsed()))
+    }
+
     /// Nobody knows more than before.
     fn still_unknown(leased: &Leased, detail: impl Into<String>) -> Report {
         Report::new(Err(Failure::Unknown(detail.into())), leased.unknown_since)

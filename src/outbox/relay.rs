@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::{AbortHandle, JoinError, JoinSet};
 
 use super::deliver::{DeliveryPolicy, FinishedAttempt, Report};
@@ -41,6 +41,8 @@ pub struct Relay {
     interval: Duration,
     /// Whether nothing more is to be leased.
     stopping: AtomicBool,
+    /// Whether the attempts under way are to end at once.
+    is_cut_off: watch::Sender<bool>,
     outage: Outage,
 }
 
@@ -80,6 +82,7 @@ impl Relay {
             },
             interval: config.relay_interval,
             stopping: AtomicBool::new(false),
+            is_cut_off: watch::Sender::new(false),
             outage: Outage::default(),
         }
     }
@@ -122,6 +125,11 @@ impl Relay {
         }
         self.stopping.store(true, Ordering::Relaxed);
         while serving.join_next().await.is_some() {}
+    }
+
+    /// Ends the attempts under way as if their connections had broken. Their leases would keep the tenant's other messages waiting.
+    pub fn cut_off(&self) {
+        self.is_cut_off.send_replace(true);
     }
 
     async fn due(&self) -> Result<Vec<Queue>, Fault> {
@@ -279,6 +287,7 @@ impl Relay {
         if leased.reclaimed {
             self.metrics.count_reclaimed();
         }
+        let mut is_cut_off = self.is_cut_off.subscribe();
         let report = match transport {
             // A message whose relays keep dying has a retry budget like any other.
             _ if leased.reclaimed && retry::is_spent(&leased, &self.policy.retry) => {
@@ -288,7 +297,11 @@ impl Relay {
                 let detail = "it may have arrived at the address that was connected before; look there first";
                 Report::for_a_person(&leased, detail)
             }
-            Ok(transport) => transport.deliver(&leased, &self.policy, asked_at).await,
+            Ok(transport) => tokio::select! {
+                biased;
+                report = transport.deliver(&leased, &self.policy, asked_at) => report,
+                _ = is_cut_off.wait_for(|is_cut_off| *is_cut_off) => Report::cut_off(&leased, asked_at),
+            },
             Err(failure) => Report::not_connected(&leased, failure),
         };
         let name = Outcome::of(&report.answer).as_str();

@@ -121,6 +121,20 @@ on_both_databases! {
         assert_eq!((erp.requests("GET").len(), erp.requests("POST").len()), (1, 1));
     }
 
+    async fn a_stop_that_cuts_an_attempt_off_leaves_a_doubt_and_no_lease(world: World) {
+        let erp = FakeErp::start();
+        let shop = shop_with(&world, &erp, "lookup");
+        erp.script(&[Step::AcceptThenHang]);
+        let (_, operation_id) = create(&shop, "1").await;
+        let relay = Process::relay(world.database().url(), &[&FAST[..], &[SECRET, ("ORDERS_DRAIN", "0s")]].concat());
+        until(SOON, "the ERP has the order", || !erp.orders().is_empty());
+        let (status, log) = relay.terminate();
+        assert!(status.success() && log.contains("the service stopped before the answer came"), "{status}: {log}");
+        assert_eq!(world.count("outbox WHERE state = 'waiting' AND unknown_since IS NOT NULL"), 1);
+        the_next_relay_ends_it_well(&world, &erp, &shop, &operation_id).await;
+        assert_eq!(erp.requests("POST").len(), 1);
+    }
+
     async fn a_relay_that_is_asked_to_stop_ends_what_it_has_begun(world: World) {
         let erp = FakeErp::start();
         let shop = shop_with(&world, &erp, "lookup");
