@@ -11,11 +11,12 @@ use std::time::Duration;
 use diesel::{ConnectionError, ConnectionResult};
 
 use super::pool::lock;
+use super::pooled::CONNECT_TIMEOUT;
 
 /// How long one is tried alone.
 const HEAD_START: Duration = Duration::from_secs(1);
 
-/// How long those that have not answered are waited for, once all were tried.
+/// How long the others are waited for, once all were tried and one has refused. Before that, slow name servers may hold up all of them.
 const LAST_WAIT: Duration = Duration::from_secs(5);
 
 /// The host that worked last, and the address. They go first, so that one that hangs does not slow each new connection down.
@@ -54,7 +55,8 @@ fn race<T: Send + 'static>(
             let (tell, connect) = (tell.clone(), connect.clone());
             thread::Builder::new().spawn(move || drop(tell.send((connect(&server), server))))
         });
-        match told.recv_timeout(if begun.is_some() { HEAD_START } else { LAST_WAIT }) {
+        let last_wait = if refusals.is_empty() { CONNECT_TIMEOUT } else { LAST_WAIT };
+        match told.recv_timeout(if begun.is_some() { HEAD_START } else { last_wait }) {
             Ok((Ok(made), server)) => {
                 *lock(worked) = server;
                 return Ok(made);
@@ -107,6 +109,15 @@ mod tests {
         {
             assert_eq!(tried(whole), whole);
         }
+    }
+
+    #[test]
+    fn servers_that_are_all_slow_are_waited_for() {
+        let slow = |server: &str| {
+            let (_never, told) = mpsc::channel::<()>();
+            Ok(told.recv_timeout(LAST_WAIT + 3 * HEAD_START).map_or_else(|_| server.to_owned(), |()| String::new()))
+        };
+        assert!(race(vec!["one".to_owned(), "two".to_owned()], &Mutex::default(), slow).is_ok());
     }
 
     #[test]
