@@ -40,6 +40,9 @@ const MAX_DEBT: Duration = Duration::from_secs(1);
 /// A usual job takes a few milliseconds.
 const SLOW_JOB: Duration = Duration::from_millis(50);
 
+/// How long a tenant counts as slow after such a job. Else it could begin many at once, each time the last ones have ended.
+const SLOW_FOR: Duration = Duration::from_secs(30);
+
 /// Names a job in the queue.
 #[derive(Clone, Debug)]
 pub(super) struct Ticket {
@@ -74,6 +77,8 @@ pub(super) struct Queue<J> {
     /// The tenant whose job began last, and when another one had begun before it.
     last_tenant: String,
     shared_at: Option<Instant>,
+    /// When each tenant last ended a slow job.
+    slow_at: HashMap<String, Instant>,
     /// The tenant that rests, and until when.
     resting: Option<(String, Instant)>,
 }
@@ -96,6 +101,7 @@ impl<J> Queue<J> {
             last_number: 0,
             last_tenant: String::new(),
             shared_at: None,
+            slow_at: HashMap::new(),
             resting: None,
         }
     }
@@ -127,7 +133,9 @@ impl<J> Queue<J> {
         let is_shared = self.is_shared(Duration::ZERO);
         let has_room = |tenant_id: &str| {
             let mut running = self.running.iter().filter(|ticket| ticket.lane.0 == tenant_id).peekable();
-            let is_slow = is_shared && running.peek().is_some_and(|oldest| oldest.began_at.elapsed() >= SLOW_JOB);
+            let was_slow = self.slow_at.get(tenant_id).is_some_and(|at| at.elapsed() < SLOW_FOR);
+            let is_slow =
+                is_shared && (was_slow || running.peek().is_some_and(|oldest| oldest.began_at.elapsed() >= SLOW_JOB));
             // The last connection is for the others, unless the pool is too small to spare one. What has no tenant may take it. But slow
             // work fills the cores of the database, and then one connection is too little.
             tenant_id.is_empty() || running.count() < (if is_slow { connections / 2 } else { connections - 1 }).max(2)
@@ -159,6 +167,10 @@ impl<J> Queue<J> {
             (jobs.used, jobs.running) = ((jobs.used + took).min(now + MAX_DEBT), jobs.running - 1);
         }
         self.lanes.retain(|_, jobs| jobs.running > 0 || !jobs.waiting.is_empty() || jobs.used > now);
+        if took >= SLOW_JOB {
+            self.slow_at.retain(|_, at| at.elapsed() < SLOW_FOR);
+            self.slow_at.insert(ticket.lane.0.clone(), Instant::now());
+        }
     }
 
     /// Lets a tenant rest for as long as its job `took`, if that `computed` much and others have work. A slow disk is nobody's fault.
@@ -318,6 +330,11 @@ mod tests {
         assert_eq!(std::iter::from_fn(|| queue.start()).count(), 4);
         queue.shared_at = None;
         assert_eq!(std::iter::from_fn(|| queue.start()).count(), 4, "alone, it takes all but one");
+        for ticket in queue.running.clone() {
+            queue.finish(&ticket, SLOW_JOB);
+        }
+        queue.shared_at = Some(Instant::now() + 3_600 * MAX_DEBT);
+        assert_eq!(std::iter::from_fn(|| queue.start()).count(), 5, "the next ones begin together");
     }
 
     #[test]
