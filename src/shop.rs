@@ -248,6 +248,15 @@ pub fn take_looks(db: &mut Db, interval: Duration) -> Result<Vec<Shop>, Fault> {
     Ok(found?)
 }
 
+/// Has a shop asked after `pause`, unless it is due earlier.
+pub fn look_after(db: &mut Db, shop: &Shop, pause: Duration) -> Result<(), Fault> {
+    let at = db.now()? + pause;
+    on_db!(db, conn => diesel::update(shops::table.find((&shop.tenant_id, &shop.channel)).filter(shops::next_look_at.gt(at)))
+        .set(shops::next_look_at.eq(at))
+        .execute(conn))?;
+    Ok(())
+}
+
 /// Writes down until when the changes of a shop are known.
 pub fn seen(db: &mut Db, shop: &Shop, until: db::Instant) -> Result<(), Fault> {
     on_db!(db, conn => diesel::update(shops::table.find((&shop.tenant_id, &shop.channel)))

@@ -171,7 +171,11 @@ impl Inbox {
             self.service.quota.check(client)?;
             let processed = Box::pin(contained(task.process())).await?;
             self.service.quota.charge(client, processed.bytes());
-            let record = move |db: &mut Db| delivery::record(db, &delivery, &processed, keep_for);
+            let of_shop = shop.clone();
+            let record = move |db: &mut Db| {
+                delivery::record(db, &delivery, &processed, keep_for)?;
+                catch_up::ask_again_soon(db, &of_shop, &delivery, &processed)
+            };
             self.pools.writes.run_for(&shop.tenant_id, record).await.map_err(|fault| fault.problem(""))?;
         }
         Ok(is_full)

@@ -88,6 +88,11 @@ fn advice(status: u16) -> &'static str {
 }
 
 impl NoAnswer {
+    /// Whether it is worth asking again within seconds. A refused key is not: the tries may lock us out.
+    pub(super) fn may_pass_soon(&self) -> bool {
+        !matches!(self, NoAnswer::NoKey(_) | NoAnswer::OverQuota | NoAnswer::Status { status: 401 | 403 | 429, .. })
+    }
+
     /// Whether fewer orders at once may help.
     pub(super) fn is_of_a_slow_shop(&self) -> bool {
         match self {

@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 
 use super::ask::{Asker, NoAnswer, hooks, unreadable};
 use crate::db::{Db, Fault, Instant, Lane, Pools};
-use crate::shop::delivery::{self, Delivery};
+use crate::shop::delivery::{self, Delivery, Processed};
 use crate::shop::woocommerce::{self, Settings, Snapshot, Stage, api};
 use crate::shop::{self, Shop, Way};
 
@@ -47,8 +47,29 @@ pub(super) async fn look(pools: &Pools, asker: &Asker, mut shop: Shop) -> Result
     if let Err(error) = &found {
         log::warn!("tenant={} shop={}: it cannot be asked what has changed: {error}", shop.tenant_id, shop.channel);
     }
+    // An eighth of the outage: so a short one costs seconds, and a shop that is gone is asked as seldom as a good one.
+    let failing_for = shop.catch_up_fault_since.and_then(|since| (now - since).to_std().ok()).unwrap_or_default();
+    let pause = found.as_ref().is_err_and(NoAnswer::may_pass_soon).then_some(failing_for / 8);
     let fault = found.err().map(|error| format!("Nobody knows what has changed in the shop: {error}."));
-    pools.writes.run(move |db| shop::set_fault(db, &shop, Way::CatchUp, fault.as_deref())).await
+    let write = move |db: &mut Db| {
+        shop::set_fault(db, &shop, Way::CatchUp, fault.as_deref())?;
+        pause.map_or(Ok(()), |pause| shop::look_after(db, &shop, pause))
+    };
+    pools.writes.run(write).await
+}
+
+/// Has the shop asked at once where a delivery has left a question open. Not for what a look has fetched: that would never end.
+pub(super) fn ask_again_soon(
+    db: &mut Db,
+    shop: &Shop,
+    delivery: &Delivery,
+    processed: &Processed,
+) -> Result<(), Fault> {
+    let mut reasons = processed.refunds.iter().flatten().map(|(_, reason)| reason).chain([&processed.reason]).flatten();
+    if delivery.topic == api::PRESENT || !reasons.any(|reason| reason.ends_with(delivery::ASKED_AGAIN)) {
+        return Ok(());
+    }
+    shop::look_after(db, shop, Duration::ZERO)
 }
 
 async fn look_at(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnswer> {

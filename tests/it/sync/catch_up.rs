@@ -146,6 +146,10 @@ pub(super) async fn look(world: &World) {
     work(world, &inbox).await;
 }
 
+fn is_asked_soon(world: &World) -> bool {
+    world.count(&format!("shops WHERE next_look_at < {}", crate::retention::clock_plus(world.database(), 120))) == 1
+}
+
 on_both_databases! {
     async fn only_woocommerce_itself_says_that_an_order_is_deleted(world: World) {
         let api = Scripted::<Api>::start();
@@ -185,10 +189,13 @@ on_both_databases! {
         let shop = connect(&world, &api).await;
         let (mut unpaid, mut paid) = (order(1, "2026-12-17T05:00:00"), order(1, "2026-12-17T04:00:00"));
         (unpaid["date_paid_gmt"], paid["date_paid_gmt"]) = (Value::Null, json!("2026-12-17T04:00:00"));
+        look(&world).await;
+        assert!(!is_asked_soon(&world));
         for body in [&unpaid, &paid] {
             crate::sync::one_line::send(&world, &shop, body).await;
         }
         assert!(reasons(&world).concat().contains("clock put back"), "{:?}", reasons(&world));
+        assert!(is_asked_soon(&world));
         api.with(|api| api.orders = vec![paid]);
         look(&world).await;
         assert_eq!((world.count("payments"), reasons(&world)), (1, Vec::new()));
@@ -285,7 +292,7 @@ on_both_databases! {
         api.script("/wp-json/wc/v3/orders", &[Say::Refusal, Say::Refusal, Say::Page(200), Say::Page(503), Say::Cut]);
         for words in ["the status 401", "is it in maintenance", "the status 503", "the shop's answer was complete"] {
             look(&world).await;
-            assert_eq!(world.count("deliveries"), 0);
+            assert_eq!((world.count("deliveries"), is_asked_soon(&world)), (0, words != "the status 401"), "{words}");
             let shops = desk.get("/v1/connections").await.expect(200).json()["shops"].clone();
             assert_eq!((&shops[0]["channel"], &shops[0]["faults"][0]["way"]), (&json!(CHANNEL), &json!("catch_up")));
             assert!(shops[0]["faults"][0]["reason"].as_str().is_some_and(|reason| reason.contains(words)), "{shops}");
