@@ -32,16 +32,16 @@ struct Row {
 /// `GET /desk/journal`.
 pub async fn show(visit: Visit) -> Result<HttpResponse, Problem> {
     let after = Cursor::decode(visit.field("after"));
-    let (frame, (mut decided, orders)) = visit
+    let (frame, (decided, orders, next)) = visit
         .look(move |db, tenant_id| {
-            let decided = queries::decisions(db, tenant_id, after.as_ref(), LIMIT + 1)?;
-            let ids: Vec<&str> = decided.iter().map(|(_, about)| about.as_str()).collect();
-            let orders = queries::entries(db, tenant_id, &ids)?;
-            Ok((decided, orders))
+            let mut decided = queries::decisions(db, tenant_id, after.as_ref(), LIMIT + 1)?;
+            let fitting = i64::try_from(queries::fitting(db, tenant_id, &ids(&decided))?).unwrap_or(LIMIT);
+            let cursor = |(made, _): &Decided| Cursor { created_at: made.at, id: made.decision_id.clone() };
+            let next = Cursor::cut(&mut decided, fitting.min(LIMIT), cursor);
+            let orders = queries::entries(db, tenant_id, &ids(&decided))?;
+            Ok((decided, orders, next))
         })
         .await?;
-    let next =
-        Cursor::cut(&mut decided, LIMIT, |(made, _)| Cursor { created_at: made.at, id: made.decision_id.clone() });
     let row = |(made, about): Decided| Row {
         at: Moment(made.at),
         who: made.client_id,
@@ -54,4 +54,8 @@ pub async fn show(visit: Visit) -> Result<HttpResponse, Problem> {
     };
     let decisions = decided.into_iter().map(row).collect();
     Ok(html(&Page { frame, decisions, next: next.as_ref().map(Cursor::encode) }))
+}
+
+fn ids(decided: &[Decided]) -> Vec<&str> {
+    decided.iter().map(|(_, about)| about.as_str()).collect()
 }

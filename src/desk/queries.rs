@@ -108,14 +108,22 @@ pub fn entries(db: &mut Db, tenant_id: &str, ids: &[&str]) -> Result<HashMap<Str
     rows.into_iter().map(|row| Ok((row.order_id.clone(), row.entry()?))).collect()
 }
 
-/// The bytes of these orders, by their ids. Neither database reads the text for that.
-pub fn sizes(db: &mut Db, tenant_id: &str, ids: &[&str]) -> Result<HashMap<String, i32>, Fault> {
+/// The most bytes of the orders of a page, which the database has to parse.
+const MOST_BYTES: i32 = 32 * 1024 * 1024;
+
+/// How many of these orders, from the first one, fit into [`MOST_BYTES`]. Neither database reads the text for that.
+pub fn fitting(db: &mut Db, tenant_id: &str, ids: &[&str]) -> Result<usize, Fault> {
     let sizes: Vec<(String, i32)> = on_db!(db, conn => PlannedAnew(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(orders::order_id.eq_any(ids))
         .select((orders::order_id, sql::<Integer>("octet_length(orders.document)"))))
         .load(conn))?;
-    Ok(sizes.into_iter().collect())
+    let (mut sizes, mut bytes) = (sizes.into_iter().collect::<HashMap<_, _>>(), 0);
+    let fits = |id: &&&str| {
+        bytes += sizes.remove(**id).unwrap_or_default();
+        bytes <= MOST_BYTES
+    };
+    Ok(ids.iter().take_while(fits).count())
 }
 
 /// The orders of a page of a list, in its order.

@@ -19,9 +19,6 @@ use crate::shop::delivery;
 /// The most cases of a page, and of one decision about many.
 const LIMIT: i64 = 500;
 
-/// The most bytes of their orders, which the database has to parse.
-const MOST_BYTES: i32 = 32 * 1024 * 1024;
-
 /// The cases that are shown of each cause, unless only one cause is looked at.
 const SHOWN: usize = 10;
 
@@ -179,12 +176,8 @@ pub async fn retry(visit: Visit) -> Result<HttpResponse, Problem> {
 fn find(db: &mut Db, tenant_id: &str) -> Result<Found, Fault> {
     let stuck = stuck::list(db, tenant_id, None, LIMIT)?;
     let ids: Vec<&str> = stuck.iter().map(|stuck| stuck.order_id.as_str()).collect();
-    let (mut sizes, mut bytes) = (queries::sizes(db, tenant_id, &ids)?, 0);
-    let fits = |stuck: &stuck::Stuck| {
-        bytes += sizes.remove(&stuck.order_id).unwrap_or_default();
-        bytes <= MOST_BYTES
-    };
-    Found::read(db, tenant_id, stuck.into_iter().take_while(fits).collect())
+    let fitting = queries::fitting(db, tenant_id, &ids)?;
+    Found::read(db, tenant_id, stuck.into_iter().take(fitting).collect())
 }
 
 /// What waits, of one cause where the address names one.

@@ -227,12 +227,20 @@ on_both_databases! {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
         erp.script(&[Step::Refuse("no product"), Step::Refuse("no product"), Step::Refuse("no product")]);
+        let mut operations = Vec::new();
         for name in ["1", "2", "3"] {
-            create(&shop, name).await;
+            operations.push(create(&shop, name).await.1);
         }
         relay.drain(&world).await;
-        world.database().execute(&format!("UPDATE orders SET document = document || '{}'", " ".repeat(11 << 20)));
+        let pad = || world.database().execute(&format!("UPDATE orders SET document = rtrim(document) || '{}'", " ".repeat(11 << 20)));
+        pad();
         assert!(page_at(&world, "/desk/stuck").await.contains("These are the newest 2."));
+        let person = world.caller(TENANT, "anna", &["operations:manage"]);
+        for id in operations {
+            assert!(person.post(&format!("/v1/operations/{id}/retry"), &id, &json!({})).await.status.is_success());
+        }
+        pad();
+        assert!(page_at(&world, "/desk/journal").await.contains("after="), "the journal goes on with another page");
     }
 
     async fn a_later_page_leads_back_to_the_newest(world: World) {
