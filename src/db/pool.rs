@@ -18,6 +18,7 @@ use super::threads::{Threads, computed};
 use super::workers::Workers;
 use super::{Db, Fault, journal};
 use crate::config::DatabaseUrl;
+use crate::share::Shares;
 
 /// A database that is back is found again within this time. It is no limit for a request, which has its own.
 const CONNECT_PAUSE: Duration = Duration::from_secs(1);
@@ -35,6 +36,9 @@ pub struct Pool {
     pub(super) current: Arc<Mutex<Arc<Generation>>>,
     /// Who needs both locks takes `current` first.
     queue: Arc<Mutex<Queue<Job>>>,
+    /// The jobs of each lane whose results no caller has taken yet. An HTTP worker takes all results in one line, and only a few in each
+    /// round: those of one tenant must not fill that line.
+    untaken: Arc<Shares>,
     url: DatabaseUrl,
     pub(super) timeout: Duration,
     hung_after: Duration,
@@ -139,6 +143,7 @@ impl Pool {
         Pool {
             current,
             queue: Arc::new(Mutex::new(Queue::new(size as usize))),
+            untaken: Arc::new(Shares::new(2 * size.max(8) as usize)),
             url: url.clone(),
             timeout,
             hung_after,
@@ -255,7 +260,9 @@ impl Pool {
         tenant_id: &str,
         work: impl FnOnce(&mut Db) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, Fault> {
-        let deadline = Instant::now() + self.timeout;
+        let (deadline, name) = (Instant::now() + self.timeout, format!("{lane:?} {tenant_id}"));
+        let share = tokio::time::timeout_at(deadline.into(), self.untaken.take(&name)).await;
+        let _share = share.map_err(|_| Fault::Busy)?;
         let (current, pause, journal) = (Arc::downgrade(&self.current), Arc::clone(&self.pause), self.journal.clone());
         let of_writer = journal.is_some().then(|| Arc::downgrade(&self.queue));
         let (answer, mut done) = oneshot::channel();

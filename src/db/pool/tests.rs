@@ -152,3 +152,22 @@ async fn work_that_is_dropped_before_it_begins_is_no_bug_and_a_panic_is_one() {
     };
     assert!(matches!(futures_util::future::join(pool.run(Db::now), drop_it).await.0, Err(Fault::Busy)));
 }
+
+#[actix_web::test]
+async fn results_that_nobody_has_taken_hold_up_only_their_own_lane() {
+    let home = tempfile::tempdir().unwrap();
+    let pool = Pool::single(&DatabaseUrl::Sqlite(home.path().join("orders.db")), Duration::from_mins(1));
+    let (has_run, runs) = std::sync::mpsc::channel();
+    let job = |has_run: std::sync::mpsc::Sender<()>| {
+        Box::pin(pool.run_in(Lane::Reads, "greedy", move |_| Ok(has_run.send(()))))
+    };
+    let mut crowd: Vec<_> = std::iter::repeat_n(has_run, 100).map(job).collect();
+    for job in &mut crowd {
+        drop(futures_util::FutureExt::now_or_never(job));
+    }
+    let (is_last, last) = oneshot::channel();
+    let _behind_them = pool.enqueue("greedy", Lane::Reads, Box::new(move |_| is_last.send(()).unwrap()));
+    last.await.unwrap();
+    assert_eq!(runs.try_iter().count(), 16);
+    pool.run_in(Lane::Reads, "other", Db::now).await.expect("it has a share of its own");
+}
