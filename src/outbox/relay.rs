@@ -58,8 +58,8 @@ const BATCH_WINDOW: Duration = Duration::from_millis(2);
 /// The pause between two tries to record an attempt.
 const RECORD_AGAIN: Duration = Duration::from_millis(200);
 
-/// How long the first statement is waited for: on Citus it needs every worker.
-const START: Duration = Duration::from_secs(5);
+/// How long the first and the last statement are waited for: on Citus they need every worker.
+const ALL_TENANTS: Duration = Duration::from_secs(3);
 
 impl Relay {
     /// A relay that works with connections of `pool`.
@@ -90,10 +90,7 @@ impl Relay {
     /// Works until `stop` is ready, and then until the attempts under way have ended: they end within the lease. A fault of
     /// the database is logged and waited out; no message is lost to it, because its lease ends.
     pub async fn run(self: Arc<Relay>, stop: impl Future<Output = ()>) {
-        let tried = tokio::time::timeout(START, self.pool.run(connection::try_misconfigured)).await;
-        if let Err(fault) = tried.unwrap_or(Err(Fault::Unanswered)) {
-            log::warn!("misconfigured connections stay paused until their pause is over: {fault}");
-        }
+        self.try_misconfigured().await;
         let mut serving = JoinSet::new();
         let mut served: HashMap<Queue, (AbortHandle, Arc<Notify>)> = HashMap::new();
         let mut ticks = tokio::time::interval(self.interval);
@@ -125,6 +122,15 @@ impl Relay {
         }
         self.stopping.store(true, Ordering::Relaxed);
         while serving.join_next().await.is_some() {}
+        // In a rolling deploy of a new secret, this process may have tried last, with the old one.
+        self.try_misconfigured().await;
+    }
+
+    async fn try_misconfigured(&self) {
+        let tried = tokio::time::timeout(ALL_TENANTS, self.pool.run(connection::try_misconfigured)).await;
+        if let Err(fault) = tried.unwrap_or(Err(Fault::Unanswered)) {
+            log::warn!("misconfigured connections stay paused until their pause is over: {fault}");
+        }
     }
 
     /// Ends the attempts under way as if their connections had broken. Their leases would keep the tenant's other messages waiting.

@@ -191,6 +191,15 @@ on_both_databases! {
         assert_eq!(world.rows("SELECT failures, pause_reason FROM connections"), [json!({"failures": 0, "pause_reason": null})]);
     }
 
+    async fn the_last_process_with_an_old_secret_leaves_no_pause_behind(world: World) {
+        let (erp, settings) = (FakeErp::start(), [("ORDERS_RETRY_BASE", "1h"), ("ORDERS_RETRY_CAP", "1h")]);
+        erp.script(&[Step::Status(401)]);
+        create(&shop_with(&world, &erp, "lookup"), "1").await;
+        let is_paused = async || (world.count("connections WHERE paused_until IS NOT NULL") == 1).then_some(());
+        HandRelay::new(&world, &settings).run_beside(eventually(SOON, "the pause", is_paused)).await;
+        assert_eq!((HandRelay::new(&world, &settings).step().await, erp.orders().len()), (1, 1));
+    }
+
     async fn a_wrong_key_leaves_a_hundred_attempts_of_a_message(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
         erp.always("order.created", Step::Status(401));
