@@ -15,6 +15,9 @@ use crate::db::{self, Fault};
 /// failed.
 const PROBES_PER_DOUBLING: u32 = 8;
 
+/// A probe that has reached nobody pauses as after so many failures at most, and so no longer than the circuit breaker.
+const SHORT_PAUSE: u32 = 4;
+
 /// Where a message is after an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Plan {
@@ -64,12 +67,15 @@ pub(super) fn plan(
                 return Plan { counts, ..in_state(State::DeadLetter) };
             }
             // The pause of the breaker stays short. A message that has reached the other side may be the cause, so its own pause grows.
-            let pause = if !counts && !matches!(failure, Failure::NotDelivered(_)) {
-                let failing_for = leased.spent_since.and_then(|since| (now - since).to_std().ok()).unwrap_or_default();
-                backoff(retry, leased.number.unsigned_abs(), random)
-                    .min((failing_for / PROBES_PER_DOUBLING).max(retry.base))
-            } else {
-                backoff(retry, spent, random)
+            let pause = match failure {
+                _ if counts => backoff(retry, spent, random),
+                Failure::NotDelivered(_) => backoff(retry, spent.min(SHORT_PAUSE), random),
+                _ => {
+                    let failing_for =
+                        leased.spent_since.and_then(|since| (now - since).to_std().ok()).unwrap_or_default();
+                    backoff(retry, leased.number.unsigned_abs(), random)
+                        .min((failing_for / PROBES_PER_DOUBLING).max(retry.base))
+                }
             };
             let next_attempt_at = next_attempt(report, retry, pause, now);
             Plan { next_attempt_at, counts, ..in_state(State::Waiting) }

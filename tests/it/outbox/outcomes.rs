@@ -15,6 +15,17 @@ fn same_headers(request: &Request) -> Vec<String> {
 }
 
 on_both_databases! {
+    async fn a_lone_order_pauses_no_longer_than_the_breaker(world: World) {
+        let relay = HandRelay::new(&world, &[("ORDERS_RETRY_BASE", "1s"), ("ORDERS_RETRY_CAP", "1d")]);
+        let shop = world.shop();
+        crate::harness::relay::connect_to(&world, "acme", "http://127.0.0.1:1/erp", "lookup");
+        create(&shop, "1").await;
+        world.database().execute("UPDATE outbox SET spent = 18; UPDATE connections SET failures = 5");
+        assert_eq!(relay.step().await, 1);
+        let soon = crate::retention::clock_plus(world.database(), 9);
+        assert_eq!(world.count(&format!("outbox WHERE last_outcome = 'not_delivered' AND next_attempt_at < {soon}")), 1);
+    }
+
     async fn the_settle_window_does_not_run_while_the_erp_stands_still(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[GIVES_UP_SOON]));
         erp.script(&[Step::HangThenAccept]);
