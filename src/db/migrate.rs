@@ -86,6 +86,10 @@ fn migrate_postgres(conn: &mut PgConnection) -> Result<Vec<String>, MigrateError
     }
 }
 
+/// Else a change that a person has interrupted runs on, and keeps the orders waiting. PostgreSQL 13, and one on Windows, cannot do this.
+const END_WITH_THE_CLIENT: &str = "DO $$ BEGIN SET LOCAL client_connection_check_interval = '1s'; \
+    EXCEPTION WHEN undefined_object OR invalid_parameter_value THEN END $$";
+
 /// Changes the schema in one transaction, while every other process that wants to waits. A new index on a large table takes longer than
 /// any request may.
 fn in_turn<T>(
@@ -95,6 +99,7 @@ fn in_turn<T>(
     conn.transaction(|conn| {
         conn.batch_execute("SET LOCAL statement_timeout = 0")?;
         conn.batch_execute("SET LOCAL lock_timeout = 0")?;
+        conn.batch_execute(END_WITH_THE_CLIENT)?;
         conn.batch_execute("LOCK TABLE __diesel_schema_migrations IN SHARE ROW EXCLUSIVE MODE")?;
         conn.batch_execute(citus::ONE_AFTER_THE_OTHER)?;
         change(conn)

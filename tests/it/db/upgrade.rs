@@ -14,6 +14,7 @@ use crate::harness::process::Process;
 use crate::harness::relay::{HandRelay, create, shop_with};
 use crate::harness::rival::Rival;
 use crate::harness::settings::config;
+use crate::harness::wait::until;
 use crate::harness::world::{World, on_both_databases, on_postgres};
 
 const WRITTEN_BEFORE: &str = include_str!("upgrade/version_before.sql");
@@ -103,6 +104,22 @@ on_postgres! {
         let patient = format!("{url}{}options=-clock_timeout%3D0", if url.contains('?') { '&' } else { '?' });
         let error = migrate(&config(&patient, &[]).database).expect_err("no answer comes");
         assert!(error.to_string().contains("does not answer"), "{error}");
+    }
+
+    async fn a_migration_ends_with_its_process(world: World) {
+        if world.count("pg_settings WHERE name = 'client_connection_check_interval'") == 0 {
+            return;
+        }
+        world.database().execute(
+            "DROP INDEX orders_changed; DELETE FROM __diesel_schema_migrations WHERE version = '20261225000031'; \
+             CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(600); RETURN NEW; END $$; \
+             CREATE TRIGGER slow BEFORE INSERT ON __diesel_schema_migrations FOR EACH ROW EXECUTE FUNCTION slow()",
+        );
+        let at_work = || world.count("pg_stat_activity WHERE datname = current_database() AND wait_event = 'PgSleep'");
+        let (process, soon) = (Process::spawn(world.database().url(), &[]), std::time::Duration::from_mins(3));
+        until(soon, "the migration has begun", || at_work() == 1);
+        process.kill();
+        until(soon, "the server has ended it", || at_work() == 0);
     }
 
     async fn a_migration_does_not_queue_for_a_table_ahead_of_the_requests(world: World) {
