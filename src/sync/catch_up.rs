@@ -23,8 +23,11 @@ const OVERLAP: TimeDelta = TimeDelta::minutes(5);
 /// The shop counts in whole seconds and leaves out those of the bound: a page begins with what changed just before it.
 const BOUND: TimeDelta = TimeDelta::seconds(2);
 
-/// The most pages of one look. The next look goes on.
-const MAX_PAGES: usize = 50;
+/// How often one look moves on to a later moment. The next look goes on there.
+const MAX_MOMENTS: usize = 50;
+
+/// The most pages of one moment. A bulk edit can give all orders of a shop one date, and the next look would begin at its first page again.
+const MAX_PAGES: u32 = 10_000;
 
 /// The fewest orders that a slow shop is asked for at once.
 const MIN_PAGE: i32 = 5;
@@ -104,7 +107,8 @@ async fn check_webhooks(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(),
 /// Keeps what has changed in the shop since the last look.
 async fn catch_up(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnswer> {
     let (mut since, mut page, mut before) = (shop.seen_until - OVERLAP, 1, None);
-    for _ in 0..MAX_PAGES {
+    let mut moments = 0;
+    while moments < MAX_MOMENTS && page <= MAX_PAGES {
         let answer = asker.ask(shop, &api::changes(since, shop.page_size, page)).await;
         let read = |answer: String| {
             Ok((api::orders(&answer).ok_or_else(|| unreadable(&answer))?, Some(Sha256::digest(&answer))))
@@ -130,6 +134,7 @@ async fn catch_up(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAns
         // A page that is full of one moment has another behind it.
         let next = newest - BOUND;
         (since, page) = if next > since { (next, 1) } else { (since, page + 1) };
+        moments += usize::from(page == 1);
         before = digest;
     }
     // A shop that was slow once has answered every page, and has more.

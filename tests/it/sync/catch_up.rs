@@ -246,6 +246,12 @@ on_both_databases! {
         api.with(|api| api.orders.push(order(230, "2026-12-17T07:00:10")));
         look(&world).await;
         assert_eq!(world.count("deliveries"), 231);
+
+        // A slow shop has sixty pages of one moment.
+        world.database().execute("UPDATE shops SET page_size = 5");
+        api.with(|api| api.orders.extend((231..531).map(|number| order(number, "2026-12-17T07:00:20"))));
+        look(&world).await;
+        assert_eq!(world.count("deliveries"), 531);
     }
 
     async fn an_order_from_the_future_or_one_that_shows_late_hides_no_other(world: World) {
