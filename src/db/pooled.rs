@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use rustix::fs::{Access, access};
+use rustix::fs::{Access, AtFlags, CWD, accessat};
 use rustix::io::Errno;
 
 use super::timeline::Timeline;
@@ -33,7 +33,8 @@ fn require_rights(url: &DatabaseUrl) -> Result<(), ManageError> {
     let DatabaseUrl::Sqlite(path) = url else { return Ok(()) };
     let only_reads = |end: &&str| {
         let file = copy::beside(&copy::behind_links(path), end);
-        matches!(access(file, Access::WRITE_OK), Err(Errno::ACCESS | Errno::ROFS))
+        // By the rights that an open has, capabilities included.
+        matches!(accessat(CWD, file, Access::WRITE_OK, AtFlags::EACCESS), Err(Errno::ACCESS | Errno::ROFS))
     };
     if ["", "-wal", "-shm"].iter().any(only_reads) { Err(ManageError::NoRights) } else { Ok(()) }
 }
