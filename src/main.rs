@@ -89,7 +89,9 @@ enum Retention {
 }
 
 fn main() -> ExitCode {
-    match run(Cli::parse().task) {
+    let result = run(Cli::parse().task);
+    log::logger().flush();
+    match result {
         Ok(code) => code,
         // The reader of the output has closed it.
         Err(error) if is_broken_pipe(error.as_ref()) => ExitCode::SUCCESS,
@@ -161,6 +163,7 @@ fn serve(config: Config) -> Result<(), Failure> {
             log::info!("metrics at http://{address}/metrics");
         }
         if let Some(keys) = app.demo() {
+            log::logger().flush();
             print_first_steps(address, keys);
         }
         app.run().await?;

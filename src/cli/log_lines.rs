@@ -3,17 +3,18 @@
 //! The parts of the program log one way. What a line says as `name=value` is told apart here, so that a machine finds it by its
 //! name: `{"time":…,"level":"INFO","target":"order_service::access","trace_id":"…","tenant":"acme",…}`.
 
-use std::io::Write;
+use std::io::{self, Write};
+use std::sync::mpsc;
 
-use env_logger::Builder;
+use env_logger::{Builder, Target};
 use log::{Log, Metadata, Record};
 use order_service::config::{Config, LogFormat};
 use serde_json::{Map, Value};
 
-/// Begins to log as the settings say.
+/// Begins to log as the settings say. Flush the logger before the process ends.
 pub(crate) fn begin(config: &Config) {
-    let mut builder = Builder::new();
-    builder.parse_filters(&config.log_filter);
+    let (mut builder, backlog) = (Builder::new(), Backlog::before(io::stderr()));
+    builder.parse_filters(&config.log_filter).target(Target::Pipe(Box::new(backlog.clone())));
     if config.log_format == LogFormat::Json {
         builder.format(|buffer, record| {
             let time = buffer.timestamp_millis().to_string();
@@ -28,14 +29,60 @@ pub(crate) fn begin(config: &Config) {
     }
     let logger = builder.build();
     log::set_max_level(logger.filter());
-    log::set_boxed_logger(Box::new(Bounded(logger))).expect("a process begins to log once");
+    log::set_boxed_logger(Box::new(Bounded(logger, backlog))).expect("a process begins to log once");
+}
+
+/// The most lines that wait for the reader of the log. Then the work waits, too: no line is dropped.
+const BACKLOG: usize = 16_000;
+
+/// The lines that a thread of its own has not written yet. A reader that stands still must not keep a relay from recording an answer.
+#[derive(Clone)]
+struct Backlog(mpsc::SyncSender<Entry>);
+
+enum Entry {
+    Line(Vec<u8>),
+    /// Dropped when all before it is written.
+    Mark(mpsc::Sender<()>),
+}
+
+impl Backlog {
+    fn before(mut reader: impl Write + Send + 'static) -> Backlog {
+        let (backlog, entries) = mpsc::sync_channel(BACKLOG);
+        std::thread::spawn(move || {
+            for entry in entries {
+                match entry {
+                    // Nobody is left to hear that the reader has gone.
+                    Entry::Line(line) => drop(reader.write_all(&line)),
+                    Entry::Mark(mark) => drop(mark),
+                }
+            }
+        });
+        Backlog(backlog)
+    }
+
+    fn wait_until_written(&self) {
+        let (mark, passed) = mpsc::channel();
+        drop(self.0.send(Entry::Mark(mark)));
+        let _ = passed.recv();
+    }
+}
+
+impl Write for Backlog {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        self.0.send(Entry::Line(line.to_vec())).map(|()| line.len()).map_err(|_| io::ErrorKind::BrokenPipe.into())
+    }
+
+    /// `env_logger` calls this after each line.
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// The most bytes of what a line says. The words of an ERP or a shop stand in some, and must not fill the disk.
 const MAX_LINE: usize = 4096;
 
 /// Cuts long lines for another logger.
-struct Bounded<L>(L);
+struct Bounded<L>(L, Backlog);
 
 impl<L: Log> Log for Bounded<L> {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
@@ -54,7 +101,7 @@ impl<L: Log> Log for Bounded<L> {
     }
 
     fn flush(&self) {
-        self.0.flush();
+        self.1.wait_until_written();
     }
 }
 
@@ -126,18 +173,33 @@ mod tests {
     use log::{LevelFilter, Log, Record};
     use serde_json::{Value, json};
 
-    use super::{Bounded, members};
+    use super::{Backlog, Bounded, members};
+
+    /// Logs these lines while nobody reads, and then reads them.
+    fn logged(lines: &[String]) -> String {
+        let (mut written, pipe) = std::io::pipe().unwrap();
+        let backlog = Backlog::before(pipe);
+        let target = env_logger::Target::Pipe(Box::new(backlog.clone()));
+        let logger =
+            Bounded(env_logger::Builder::new().filter_level(LevelFilter::Info).target(target).build(), backlog);
+        for line in lines {
+            logger.log(&Record::builder().args(format_args!("{line}")).build());
+        }
+        drop(logger);
+        let mut text = String::new();
+        written.read_to_string(&mut text).unwrap();
+        text
+    }
 
     #[test]
     fn a_line_of_the_log_has_a_size() {
-        let (mut written, pipe) = std::io::pipe().unwrap();
-        let target = env_logger::Target::Pipe(Box::new(pipe));
-        let logger = Bounded(env_logger::Builder::new().filter_level(LevelFilter::Info).target(target).build());
-        logger.log(&Record::builder().args(format_args!("a{}", "ľ".repeat(5_000))).build());
-        drop(logger);
-        let mut line = String::new();
-        written.read_to_string(&mut line).unwrap();
+        let line = logged(&[format!("a{}", "ľ".repeat(5_000))]);
         assert!(line.len() < 4_200 && line.ends_with("ľ…\n"), "{line}");
+    }
+
+    #[test]
+    fn a_reader_that_stands_still_holds_up_no_work_and_misses_no_line() {
+        assert_eq!(logged(&vec!["a".repeat(200); 10_000]).lines().count(), 10_000);
     }
 
     #[test]
