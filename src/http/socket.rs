@@ -89,7 +89,7 @@ impl Control {
         self.demand.get() != Demand::Nothing || self.is_blocked.get()
     }
 
-    fn close(&self) {
+    pub(super) fn close(&self) {
         self.is_closed.set(true);
         self.task.wake();
     }
