@@ -175,6 +175,18 @@ pub fn take(
     begin(db, (connection, breaker), chosen, leasing.length, now)
 }
 
+/// Lets a lease last for `length` from now on, unless it was taken over.
+pub(super) fn renew(db: &mut Db, leased: &Leased, length: Duration) -> Result<(), Fault> {
+    db.transaction(LOCK_WAIT, |db| {
+        let end = db.now()? + length;
+        on_db!(db, conn => diesel::update(outbox::table.find((&leased.tenant_id, &leased.message_id)))
+            .filter(outbox::lease_token.eq(&leased.token))
+            .set(outbox::next_attempt_at.eq(end))
+            .execute(conn))?;
+        Ok(())
+    })
+}
+
 /// Corrects times that a wrong clock has set too far in the future: a waiting message is due now, and a lease lasts as long as one that
 /// begins now.
 fn correct_times(db: &mut Db, connection: &Connection, leasing: LeasePolicy, now: db::Instant) -> Result<(), Fault> {

@@ -165,6 +165,21 @@ on_both_databases! {
 }
 
 on_postgres! {
+    async fn a_relay_that_cannot_record_an_answer_keeps_its_lease(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        create(&shop_with(&world, &erp, "hold"), "1").await;
+        let index = Rival::begin(world.database(), "LOCK TABLE orders IN SHARE MODE");
+        let locked = async {
+            eventually(SOON, "the ERP has answered", async || (!erp.orders().is_empty()).then_some(())).await;
+            end_leases(&world);
+            let lasts = || format!("outbox WHERE next_attempt_at > {}", crate::retention::clock_plus(world.database(), 5));
+            eventually(SOON, "the lease is renewed", async || (world.count(&lasts()) == 1).then_some(())).await;
+            index.roll_back();
+        };
+        futures_util::future::join(relay.step(), locked).await;
+        assert_eq!((world.count("orders WHERE status = 'confirmed'"), world.count("attempts")), (1, 1));
+    }
+
     /// Field case 80: the database refuses the record of an attempt with 40001. The relay repeats the transaction, but not the request to the ERP.
     async fn a_record_that_meets_a_rival_is_written_again_without_a_request(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
