@@ -9,13 +9,28 @@ use diesel::sql_types::Bool;
 use super::State;
 use super::lease::PENDING;
 use crate::connection::outcome::Outcome;
-use crate::connection::{self, Connection, NO_ERP};
+use crate::connection::{self, Connection, Destination, NO_ERP};
 use crate::db::schema::outbox;
 use crate::db::{Db, Fault};
 use crate::on_db;
 
 /// How long this waits for a relay that works with the connection.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
+
+/// As [`connection::try_misconfigured`], and the same for refunds, whose pauses are their own.
+pub(super) fn try_misconfigured(db: &mut Db) -> Result<(), Fault> {
+    connection::try_misconfigured(db)?;
+    let now = db.now()?;
+    on_db!(db, conn => diesel::update(outbox::table
+        .filter(outbox::destination.eq(Destination::Refunds))
+        .filter(sql::<Bool>(PENDING))
+        .filter(outbox::state.eq(State::Waiting))
+        .filter(outbox::next_attempt_at.gt(now))
+        .filter(outbox::last_outcome.eq(Outcome::Misconfigured)))
+        .set(outbox::next_attempt_at.eq(now))
+        .execute(conn))?;
+    Ok(())
+}
 
 /// Writes a connection down, in the place of the one that there was. Returns how many messages may have arrived elsewhere: the
 /// relay gives each to a person.
@@ -31,7 +46,7 @@ pub fn connect(db: &mut Db, wanted: &Connection) -> Result<usize, Fault> {
             .filter(sql::<Bool>(PENDING))
             .filter(outbox::state.eq(State::Waiting))
             .filter(outbox::next_attempt_at.gt(now))
-            .filter(outbox::last_outcome.eq(Outcome::Unavailable)))
+            .filter(outbox::last_outcome.eq_any([Outcome::Unavailable, Outcome::Misconfigured])))
             .set(outbox::next_attempt_at.eq(now))
             .execute(conn))?;
         if !is_elsewhere {

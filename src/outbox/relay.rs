@@ -17,11 +17,11 @@ use super::deliver::{DeliveryPolicy, FinishedAttempt, Report};
 use super::destination::{AnyTransport, Destinations};
 use super::lease::{self, LeasePolicy, Leased};
 use super::record::{self, Committed};
-use super::{due, ordering, retry};
+use super::{connect, due, ordering, retry};
 use crate::bulkhead;
 use crate::config::Config;
+use crate::connection::Destination;
 use crate::connection::outcome::{self, Failure, Outcome};
-use crate::connection::{self, Destination};
 use crate::db::{Db, Fault, Pool};
 use crate::idempotency::Retention;
 use crate::metrics::Metrics;
@@ -127,7 +127,7 @@ impl Relay {
     }
 
     async fn try_misconfigured(&self) {
-        let tried = tokio::time::timeout(ALL_TENANTS, self.pool.run(connection::try_misconfigured)).await;
+        let tried = tokio::time::timeout(ALL_TENANTS, self.pool.run(connect::try_misconfigured)).await;
         if let Err(fault) = tried.unwrap_or(Err(Fault::Unanswered)) {
             log::warn!("misconfigured connections stay paused until their pause is over: {fault}");
         }

@@ -53,8 +53,9 @@ pub(super) fn plan(
             in_state(State::Waiting)
         }
         // Perhaps only the permission for credit notes is missing, so only the refund waits.
-        Err(Failure::Misconfigured(_) | Failure::Unauthorized(_)) => {
-            let pause = probe_after(retry, misconfigured + 1, random);
+        Err(failure @ (Failure::Misconfigured(_) | Failure::Unauthorized(_))) => {
+            let per_doubling = if matches!(failure, Failure::Unauthorized(_)) { 1 } else { PROBES_PER_DOUBLING };
+            let pause = probe_after(retry, misconfigured / per_doubling + 1, random);
             Plan { next_attempt_at: now + pause, ..in_state(State::Waiting) }
         }
         Err(failure @ (Failure::NotDelivered(_) | Failure::Unavailable { .. } | Failure::Unknown(_))) => {

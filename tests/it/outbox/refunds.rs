@@ -69,9 +69,13 @@ on_both_databases! {
         assert_eq!(world.rows("SELECT failures, paused_until FROM connections"), [json!({"failures": 0, "paused_until": null})]);
         let late = format!("SELECT kind FROM outbox WHERE next_attempt_at > {}", crate::retention::clock_plus(world.database(), 61));
         assert!(world.rows(&late).is_empty(), "its first pause is the shortest");
+        assert_eq!(relay.step().await, 0);
+        shop_with(&world, &erp, "lookup");
+        assert_eq!([relay.step().await, relay.step().await], [1, 0], "`erp set` ends the pause");
         erp.always("refund.created", Step::Accept);
-        relay.drain(&world).await;
-        assert_eq!(erp.refunds(), ["web/one 5"]);
+        HandRelay::new(&world, &[]).run_beside(async {}).await;
+        relay.step().await;
+        assert_eq!(erp.refunds(), ["web/one 5"], "so does a restart");
     }
 
     async fn a_refund_of_an_order_that_the_erp_never_gets_asks_nobody(world: World) {
