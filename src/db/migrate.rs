@@ -76,8 +76,9 @@ fn is_up_to_date(db: &mut Db) -> Result<bool, MigrateError> {
 
 fn migrate_postgres(conn: &mut PgConnection) -> Result<Vec<String>, MigrateError> {
     let applied = in_turn(conn, |conn| {
-        // All requests queue behind a change that waits for its table, and a backup can hold that for hours.
-        conn.batch_execute("SET LOCAL lock_timeout = '500ms'")?;
+        // All requests queue behind a change that waits for its table, and a backup can hold that for hours. But an autovacuum
+        // gives way only after `deadlock_timeout`, a second.
+        conn.batch_execute("SET LOCAL lock_timeout = '1500ms'")?;
         names(conn.run_pending_migrations(POSTGRES))
     });
     match applied {
