@@ -13,9 +13,15 @@ use crate::json::Json;
 use crate::on_db;
 use crate::order::{Fulfilment, LineKind, MAX_LINES, Order, OrderLine, rows};
 
-type Carrier = Text<1, 255>;
-type TrackingNumber = Text<1, 255>;
-type TrackingUrl = Text<1, 2_000>;
+/// The most characters of a carrier's name, and of its number of a parcel.
+pub const MAX_TRACKING_TEXT: usize = 255;
+
+/// The most characters of the address at which a parcel is followed.
+pub const MAX_TRACKING_URL: usize = 2_000;
+
+type Carrier = Text<1, MAX_TRACKING_TEXT>;
+type TrackingNumber = Text<1, MAX_TRACKING_TEXT>;
+type TrackingUrl = Text<1, MAX_TRACKING_URL>;
 
 crate::body! {
     /// A shipment of an order, or of a part of it.

@@ -9,16 +9,13 @@ use super::value;
 use crate::db;
 use crate::json::Json;
 use crate::order::{LineKind, Order, OrderLine};
-use crate::shipment::{ShippedLine, Tracking};
+use crate::shipment::{MAX_TRACKING_TEXT, MAX_TRACKING_URL, ShippedLine, Tracking};
 
 /// The sales of one page.
 pub(super) const PAGE: usize = 10;
 
 /// The most parcels of a sale that are read: an order takes no more shipments.
 const MAX_PARCELS: usize = 100;
-
-/// The most characters of a tracking number.
-const MAX_NUMBER: usize = 255;
 
 /// One page of the sales that have changed.
 #[derive(Clone, Debug, Default)]
@@ -127,7 +124,7 @@ impl SoldLine {
     }
 }
 
-/// How a parcel can be followed. Of many packages it names as many as fit, and an address only where it is one: the shop must hear of
+/// How a parcel can be followed. Of many packages it names as many as fit, and an address only where it is one that fits: the shop must hear of
 /// the parcel all the same.
 pub(super) fn tracking(
     carrier: Option<&str>,
@@ -138,9 +135,21 @@ pub(super) fn tracking(
     let first = (1..=numbers.len()).map(|count| numbers[..count].join(", "));
     let is_address = |text: &&str| Url::parse(text).is_ok_and(|url| ["https", "http"].contains(&url.scheme()));
     Tracking {
-        carrier: carrier.map(str::to_owned),
-        tracking_number: first.take_while(|text| text.len() <= MAX_NUMBER).last(),
-        tracking_url: url.filter(is_address).map(str::to_owned),
+        carrier: carrier.map(|name| name.chars().take(MAX_TRACKING_TEXT).collect()),
+        tracking_number: first.take_while(|text| text.len() <= MAX_TRACKING_TEXT).last(),
+        tracking_url: url.filter(is_address).filter(|url| url.len() <= MAX_TRACKING_URL).map(str::to_owned),
         shipped_at,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_parcel_is_told_though_its_words_are_too_long() {
+        let long = format!("https://carrier.example/{}", "1".repeat(MAX_TRACKING_URL));
+        let told = tracking(Some(&long), &["1"], Some(&long), None);
+        assert_eq!((told.carrier.map(|name| name.len()), told.tracking_url), (Some(MAX_TRACKING_TEXT), None));
     }
 }
