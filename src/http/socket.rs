@@ -232,8 +232,10 @@ impl AsyncRead for Socket {
             control.resume();
             return Poll::Pending;
         }
-        if control.head_bytes.get() >= MAX_HEAD {
-            // After an early answer actix reads the rest of a body without a pause.
+        // After an early answer actix reads the rest of a body without a pause. And a head that goes in many slices would have one in
+        // each round.
+        let is_sliced = control.head_bytes.get() > 0 && one_request(bytes).len() < bytes.len();
+        if control.head_bytes.get() >= MAX_HEAD || is_sliced {
             let _ = ready!(Pin::new(turn.get_or_insert_with(|| control.turns.take())).poll(cx));
             *turn = None;
         }

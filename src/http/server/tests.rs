@@ -170,6 +170,17 @@ async fn a_socket_gives_one_request_and_then_only_what_is_asked_for() {
 }
 
 #[actix_web::test]
+async fn a_head_in_many_slices_needs_turns() {
+    let (_client, mut socket) = socket_with(&"HTTP/1.".repeat(500)).await;
+    let mut buffer = vec![0; MAX_HEAD];
+    assert_eq!(socket.read(&mut buffer).await.unwrap(), 256);
+    for _ in 0..3 {
+        assert!(poll_immediate(socket.read(&mut buffer)).await.is_none(), "no turn is given meanwhile");
+    }
+    assert_eq!(socket.read(&mut buffer).await.unwrap(), 256);
+}
+
+#[actix_web::test]
 async fn the_oldest_silent_client_makes_room_for_a_new_one() {
     let (address, _) = serve(Patience { connections: 2, ..PATIENT });
     let request = post("body");
