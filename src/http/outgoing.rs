@@ -34,6 +34,8 @@ const SEND_BUFFER: usize = 128 * 1024;
 /// Limits a new connection: the system ends it when the client has read nothing for `timeout` (`TCP_USER_TIMEOUT`, RFC 5482). Other
 /// systems than Linux do not know that; there [`in_pieces`] ends the connection with the next piece that the client reads.
 pub(super) fn limit_connection(stream: &TcpStream, timeout: Duration) {
+    // Else the second piece of an answer waits for the client's delayed acknowledgement of the first: 40 ms (RFC 9293, section 3.7.4).
+    let _ = stream.set_nodelay(true);
     let socket = SockRef::from(stream);
     #[cfg(target_os = "linux")]
     let limited = socket.set_tcp_user_timeout(Some(timeout));
