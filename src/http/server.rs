@@ -17,7 +17,9 @@ use actix_web::dev::{AppConfig, Server, ServiceRequest, ServiceResponse};
 use actix_web::http::header::UPGRADE;
 use actix_web::middleware::{Next, from_fn};
 use actix_web::{App, Error, HttpRequest, HttpResponse};
+use futures_util::future::poll_immediate;
 use socket2::SockRef;
+use tokio::task::JoinSet;
 
 pub use super::socket::Patience;
 use super::socket::{Control, Demand, Socket, Sockets};
@@ -152,7 +154,7 @@ async fn answer(
         large_heads.admit(&answering);
     }
     let in_turn = async {
-        let response = next.call(request).await?;
+        let response = on_its_own(async move { next.call(request).await }).await??;
         let turns = answering.0.share.borrow().is_none().then(|| answering.0.turns.clone());
         if let Some(turns) = &turns {
             let _ = turns.take().await;
@@ -164,6 +166,18 @@ async fn answer(
         error = answering.0.closed() => return Err(error.into()),
     };
     Ok(response.map_body(|_, body| outgoing::held(outgoing::in_pieces(body.boxed(), turns), answering)))
+}
+
+/// Runs a handler that has to wait as a task of its own, until this is dropped. A client can bring actix to where it never polls the
+/// handler again. That one would keep what it holds, such as a lock or a share that all strangers need.
+async fn on_its_own<T: 'static>(handler: impl Future<Output = T> + 'static) -> io::Result<T> {
+    let mut handler = Box::pin(handler);
+    if let Some(answer) = poll_immediate(&mut handler).await {
+        return Ok(answer);
+    }
+    let mut task = JoinSet::new();
+    task.spawn_local(handler);
+    Ok(task.join_next().await.expect("it has one task")?)
 }
 
 #[cfg(test)]

@@ -4,7 +4,6 @@ use std::io::ErrorKind;
 
 use actix_web::dev::ServerHandle;
 use actix_web::web::{self, Bytes};
-use futures_util::future::poll_immediate;
 use futures_util::stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -245,4 +244,29 @@ async fn large_heads_make_room_at_the_cost_of_the_tenant_that_has_most() {
         [large("honest").await, large("greedy").await, large("greedy").await, large("greedy").await];
     assert!(!rest(oldest, "").await.contains("200 OK"));
     assert!(rest(honest, &format!("!{LAST}")).await.contains("body!"));
+}
+
+#[actix_web::test]
+async fn a_handler_comes_to_its_end_though_actix_polls_it_no_more() {
+    let (ends, mut ended) = tokio::sync::mpsc::unbounded_channel();
+    let app = move || {
+        let ends = ends.clone();
+        let waits = move || {
+            let ends = ends.clone();
+            async move {
+                tokio::task::yield_now().await;
+                ends.send(()).unwrap();
+                HttpResponse::NoContent().finish()
+            }
+        };
+        App::new().default_service(web::to(waits))
+    };
+    let (server, address) = listen(Server::build().workers(1), ([127, 0, 0, 1], 0).into(), PATIENT, app).unwrap();
+    actix_web::rt::spawn(server);
+    // After an answer without a body, actix takes the open body of the next request for that of the first, and only lingers.
+    let mut client = TcpStream::connect(address).await.unwrap();
+    client.write_all((get("/") + "GET / HTTP/1.1\r\nhost: x\r\ncontent-length: 9\r\n\r\n").as_bytes()).await.unwrap();
+    for _ in 0..2 {
+        timeout(LIMIT, ended.recv()).await.expect("both handlers end");
+    }
 }
