@@ -77,7 +77,9 @@ async fn open(request: &HttpRequest, state: &AppState, key: &str) -> Result<Stri
     state.known_keys.remember(who.clone());
     may_look(&who)?;
     state.sign_ins.count(&who)?;
-    let begun = state.pools.writes.run(move |db| session::begin(db, &who.key_hash)).await;
+    let tenant_id = who.tenant_id.clone();
+    let begun =
+        state.pools.writes.run_here(Lane::Commands, &tenant_id, move |db| session::begin(db, &who.key_hash)).await;
     begun.map_err(|fault| fault.problem(trace_id.as_str()))
 }
 
