@@ -273,15 +273,15 @@ pub fn save_breaker(db: &mut Db, connection: &Connection, now: db::Instant) -> R
 }
 
 /// Ends the pause of every misconfigured connection. What was wrong may have been a setting, and a process that has just started
-/// has read the settings anew.
-pub fn try_misconfigured(db: &mut Db) -> Result<(), Fault> {
+/// has read the settings anew. The count of `failures` begins anew, or each such try would double the next pause.
+pub fn try_misconfigured(db: &mut Db, failures: i32) -> Result<(), Fault> {
     for of_shops in [false, true] {
         in_table!(
             of_shops,
             on_db!(&mut *db, conn => diesel::update(connections::table
         .filter(connections::pause_outcome.eq(Outcome::Misconfigured))
         .filter(connections::paused_until.gt(Clock.nullable())))
-        .set(connections::paused_until.eq(Clock.nullable()))
+        .set((connections::paused_until.eq(Clock.nullable()), connections::failures.eq(failures)))
         .execute(conn))
         )?;
     }

@@ -15,7 +15,7 @@ use crate::connection::{self, Connection, Destination, NO_ERP};
 use crate::db::{self, Db, Fault};
 
 /// After this many failures in a row the breaker opens.
-const OPENS_AFTER: i32 = 5;
+pub(super) const OPENS_AFTER: i32 = 5;
 
 /// After tries that do no harm, the pause is at most that of this count: eight times `ORDERS_RETRY_BASE`.
 const SHORT_PAUSE: i32 = OPENS_AFTER + 3;

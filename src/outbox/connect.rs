@@ -7,6 +7,7 @@ use diesel::prelude::*;
 use diesel::sql_types::Bool;
 
 use super::State;
+use super::circuit_breaker::OPENS_AFTER;
 use super::lease::PENDING;
 use crate::connection::outcome::Outcome;
 use crate::connection::{self, Connection, Destination, NO_ERP};
@@ -19,7 +20,7 @@ const LOCK_WAIT: Duration = Duration::from_secs(5);
 
 /// As [`connection::try_misconfigured`], and the same for refunds, whose pauses are their own.
 pub(super) fn try_misconfigured(db: &mut Db) -> Result<(), Fault> {
-    connection::try_misconfigured(db)?;
+    connection::try_misconfigured(db, OPENS_AFTER)?;
     let now = db.now()?;
     on_db!(db, conn => diesel::update(outbox::table
         .filter(outbox::destination.eq(Destination::Refunds))
