@@ -23,7 +23,7 @@ const OVERLAP: TimeDelta = TimeDelta::minutes(5);
 /// The shop counts in whole seconds and leaves out those of the bound: a page begins with what changed just before it.
 const BOUND: TimeDelta = TimeDelta::seconds(2);
 
-/// How often one look moves on to a later moment. The next look goes on there.
+/// How often one look moves on to a later moment. The next look goes on there, at once.
 const MAX_MOMENTS: usize = 50;
 
 /// The most pages of one moment. A bulk edit can give all orders of a shop one date, and the next look would begin at its first page again.
@@ -138,7 +138,9 @@ async fn catch_up(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAns
         before = digest;
     }
     // A shop that was slow once has answered every page, and has more.
-    go_on_from(pools, shop, since, (shop.page_size * 4).min(shop::MAX_PAGE)).await
+    go_on_from(pools, shop, since, (shop.page_size * 4).min(shop::MAX_PAGE)).await?;
+    let shop = shop.clone();
+    Ok(pools.writes.run(move |db| shop::look_after(db, &shop, Duration::ZERO)).await?)
 }
 
 /// Has the next look begin just here, and not the overlap before: that may hold more than one look can read.
