@@ -32,8 +32,9 @@ mod relay_alone;
 use background::Chore;
 pub use relay_alone::RelayAlone;
 
-/// How long a stop waits for attempts after the port is closed. One ERP that hangs must not keep all clients out.
-const RELAY_DRAIN: Duration = Duration::from_secs(5);
+/// How long a stop waits for attempts after the port is closed. One ERP that hangs must not keep all clients out. But an
+/// attempt that cannot connect says so after seven seconds, and then leaves no doubt.
+const RELAY_DRAIN: Duration = Duration::from_millis(7_500);
 
 /// Why the service did not start. Each displays as one line that names what to change.
 #[derive(Debug, thiserror::Error)]
