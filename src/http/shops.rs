@@ -27,7 +27,7 @@ pub async fn receive(
     state: web::Data<AppState>,
 ) -> Result<HttpResponse, ProblemError> {
     let path = path::param(&request)?;
-    if state.knows_token(&path) {
+    if state.knows_token::<Shop>(&path) {
         server::protect(&request, state.unverified.try_take(&path));
     }
     let found = state.identify_token(path, shop::at, |shop| &shop.tenant_id).await;

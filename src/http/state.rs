@@ -1,5 +1,6 @@
 //! What every handler works with, and what one tenant may take of it.
 
+use std::any::TypeId;
 use std::collections::HashMap;
 use std::sync::{Mutex, OnceLock, PoisonError};
 
@@ -40,7 +41,8 @@ pub struct AppState {
     /// The clients that wait for an operation to change.
     pub watch: Watch,
     /// The tenants of the shop addresses and the desk sessions that this process has met. It chooses a lane, and lets nobody in.
-    known_tokens: Mutex<HashMap<String, String>>,
+    /// The type tells the two apart: a tenant makes sessions at will, and each address has connections of its own.
+    known_tokens: Mutex<HashMap<(TypeId, String), String>>,
     /// The reads of a tenant that are begun, and whose results no handler has taken yet. Results must not pile up in memory.
     reads: Shares,
     /// The last answer of `/readyz`.
@@ -159,7 +161,8 @@ impl AppState {
         tenant_of: fn(&T) -> &str,
     ) -> Result<Option<T>, Fault> {
         let known = || self.known_tokens.lock().unwrap_or_else(PoisonError::into_inner);
-        let (tenant_id, asked) = (known().get(&token).cloned(), token.clone());
+        let (asked, token) = (token.clone(), (TypeId::of::<T>(), token));
+        let tenant_id = known().get(&token).cloned();
         let found = self.identify(tenant_id.as_deref(), move |db| query(db, &asked)).await?;
         let mut known = known();
         if known.len() >= KNOWN_TOKENS {
@@ -172,9 +175,12 @@ impl AppState {
         Ok(found)
     }
 
-    /// Whether [`AppState::identify_token`] has found this one before.
-    pub(super) fn knows_token(&self, token: &str) -> bool {
-        self.known_tokens.lock().unwrap_or_else(PoisonError::into_inner).contains_key(token)
+    /// Whether [`AppState::identify_token`] has found a `T` by this one before.
+    pub(super) fn knows_token<T: 'static>(&self, token: &str) -> bool {
+        self.known_tokens
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .contains_key(&(TypeId::of::<T>(), token.to_owned()))
     }
 
     /// Waits until a tenant may send the body of this request. A small one is never waited for.
