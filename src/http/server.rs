@@ -1,11 +1,9 @@
 //! The HTTP server: actix, on the sockets with limits of `socket`. actix's own `HttpServer` takes no sockets of another type.
 
-use std::cell::{LazyCell, RefCell};
-use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::cell::LazyCell;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 use std::time::Duration;
 
 use actix_http::HttpService;
@@ -32,9 +30,6 @@ const MAX_QUERY: usize = 8 * 1024;
 /// The most entries of all lists in a head together: cookies, entity tags, media types, parameters. Each costs the worker time.
 const MAX_ENTRIES: usize = 500;
 
-/// A head with more bytes is large. A handler and its answer may hold many copies of it. A browser's head has about one KiB.
-const LARGE_HEAD: usize = 4 * 1024;
-
 /// The connections that the system keeps until the server accepts them.
 const BACKLOG: i32 = 1024;
 
@@ -57,8 +52,6 @@ where
             let stop = stop.clone();
             async move { stop.notified().await }
         };
-        let large_heads = Rc::new(LargeHeads { most: patience.connections.div_ceil(5), at_work: RefCell::default() });
-        let answer = move |request, next| answer(request, next, Rc::clone(&large_heads));
         let http = HttpService::build()
             .graceful_shutdown_signal(stopped.clone())
             // `Sockets` has the limit for heads. actix counts its own from a cached clock, which is late on a busy worker.
@@ -90,30 +83,6 @@ impl Drop for Answering {
     }
 }
 
-/// The requests of one worker that have a large head, the oldest first.
-struct LargeHeads {
-    most: usize,
-    at_work: RefCell<Vec<Weak<Answering>>>,
-}
-
-impl LargeHeads {
-    /// Where there are too many, the tenant that has most of them loses its oldest. All strangers count as one tenant.
-    fn admit(&self, new: &Rc<Answering>) {
-        let mut at_work: Vec<Rc<Answering>> = self.at_work.borrow().iter().filter_map(Weak::upgrade).collect();
-        if at_work.len() >= self.most {
-            let owners: Vec<_> = at_work.iter().map(|one| one.0.share.borrow().as_ref().map(Share::owner)).collect();
-            let mut counts: HashMap<Option<usize>, usize> = HashMap::new();
-            for owner in &owners {
-                *counts.entry(*owner).or_default() += 1;
-            }
-            if let Some(oldest) = (0..owners.len()).min_by_key(|at| Reverse(counts[&owners[*at]])) {
-                at_work.remove(oldest).0.close();
-            }
-        }
-        self.at_work.replace(at_work.iter().chain([new]).map(Rc::downgrade).collect());
-    }
-}
-
 /// The socket of a request.
 pub(super) fn control(request: &ServiceRequest) -> Rc<Control> {
     request.conn_data::<Rc<Control>>().cloned().expect("each socket shares its control")
@@ -127,12 +96,8 @@ pub(super) fn protect(request: &HttpRequest, share: Option<Share>) {
 }
 
 /// The outermost middleware.
-async fn answer(
-    request: ServiceRequest,
-    next: Next<impl MessageBody + 'static>,
-    large_heads: Rc<LargeHeads>,
-) -> Result<ServiceResponse, Error> {
-    let answering = Rc::new(Answering(control(&request)));
+async fn answer(request: ServiceRequest, next: Next<impl MessageBody + 'static>) -> Result<ServiceResponse, Error> {
+    let answering = Answering(control(&request));
     answering.0.demand(Demand::Nothing);
     if request.query_string().len().max(request.path().len()) > MAX_QUERY {
         let advice = format!("Send a path and a query of at most {MAX_QUERY} bytes each.");
@@ -148,10 +113,6 @@ async fn answer(
     if request.headers().get_all(UPGRADE).any(|to| to.as_bytes().trim_ascii().eq_ignore_ascii_case(b"websocket")) {
         let advice = "This service has no WebSocket. Leave the header 'Upgrade' out.";
         return Ok(request.into_response(HttpResponse::BadRequest().force_close().body(advice)));
-    }
-    let headers: usize = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
-    if headers + request.path().len() + request.query_string().len() > LARGE_HEAD {
-        large_heads.admit(&answering);
     }
     let in_turn = async {
         let response = on_its_own(async move { next.call(request).await }).await??;

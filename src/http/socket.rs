@@ -89,7 +89,7 @@ impl Control {
         self.demand.get() != Demand::Nothing || self.is_blocked.get()
     }
 
-    pub(super) fn close(&self) {
+    fn close(&self) {
         self.is_closed.set(true);
         self.task.wake();
     }

@@ -228,25 +228,6 @@ async fn a_stop_waits_for_a_handler_and_not_for_a_silent_client() {
 }
 
 #[actix_web::test]
-async fn large_heads_make_room_at_the_cost_of_the_tenant_that_has_most() {
-    // Three places.
-    let (address, _) = serve(Patience { connections: 15, ..PATIENT });
-    let large = async |tenant: &str| {
-        let head = format!("/tenant?{tenant} HTTP/1.1\r\nx: {}", "x".repeat(LARGE_HEAD));
-        // The server says "100 Continue" when the handler has begun.
-        let request = post("body!").replace("/ HTTP/1.1", &format!("{head}\r\nexpect: 100-continue"));
-        let mut stream = TcpStream::connect(address).await.unwrap();
-        stream.write_all(request.trim_end_matches('!').as_bytes()).await.unwrap();
-        stream.read_u8().await.unwrap();
-        stream
-    };
-    let [honest, oldest, _second, _third] =
-        [large("honest").await, large("greedy").await, large("greedy").await, large("greedy").await];
-    assert!(!rest(oldest, "").await.contains("200 OK"));
-    assert!(rest(honest, &format!("!{LAST}")).await.contains("body!"));
-}
-
-#[actix_web::test]
 async fn a_handler_comes_to_its_end_though_actix_polls_it_no_more() {
     let (ends, mut ended) = tokio::sync::mpsc::unbounded_channel();
     let app = move || {
