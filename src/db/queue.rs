@@ -40,8 +40,10 @@ const MAX_DEBT: Duration = Duration::from_secs(1);
 /// A usual job takes a few milliseconds.
 const SLOW_JOB: Duration = Duration::from_millis(50);
 
-/// How long a tenant counts as slow after such a job. Else it could begin many at once, each time the last ones have ended.
-const SLOW_FOR: Duration = Duration::from_secs(30);
+/// After a job of this length its tenant counts as slow for as long again. Else it could begin many at once, each time the last ones
+/// have ended. These times add up to `MAX_SLOW_FOR`.
+const VERY_SLOW_JOB: Duration = Duration::from_millis(200);
+const MAX_SLOW_FOR: Duration = Duration::from_secs(10);
 
 /// Names a job in the queue.
 #[derive(Clone, Debug)]
@@ -77,8 +79,8 @@ pub(super) struct Queue<J> {
     /// The tenant whose job began last, and when another one had begun before it.
     last_tenant: String,
     shared_at: Option<Instant>,
-    /// When each tenant last ended a slow job.
-    slow_at: HashMap<String, Instant>,
+    /// Until when each tenant counts as slow.
+    slow_until: HashMap<String, Instant>,
     /// The tenant that rests, and until when.
     resting: Option<(String, Instant)>,
 }
@@ -101,7 +103,7 @@ impl<J> Queue<J> {
             last_number: 0,
             last_tenant: String::new(),
             shared_at: None,
-            slow_at: HashMap::new(),
+            slow_until: HashMap::new(),
             resting: None,
         }
     }
@@ -133,7 +135,7 @@ impl<J> Queue<J> {
         let is_shared = self.is_shared(Duration::ZERO);
         let has_room = |tenant_id: &str| {
             let mut running = self.running.iter().filter(|ticket| ticket.lane.0 == tenant_id).peekable();
-            let was_slow = self.slow_at.get(tenant_id).is_some_and(|at| at.elapsed() < SLOW_FOR);
+            let was_slow = self.slow_until.get(tenant_id).is_some_and(|until| Instant::now() < *until);
             let is_slow =
                 is_shared && (was_slow || running.peek().is_some_and(|oldest| oldest.began_at.elapsed() >= SLOW_JOB));
             // The last connection is for the others, unless the pool is too small to spare one. What has no tenant may take it. But slow
@@ -167,9 +169,11 @@ impl<J> Queue<J> {
             (jobs.used, jobs.running) = ((jobs.used + took).min(now + MAX_DEBT), jobs.running - 1);
         }
         self.lanes.retain(|_, jobs| jobs.running > 0 || !jobs.waiting.is_empty() || jobs.used > now);
-        if took >= SLOW_JOB {
-            self.slow_at.retain(|_, at| at.elapsed() < SLOW_FOR);
-            self.slow_at.insert(ticket.lane.0.clone(), Instant::now());
+        if took >= VERY_SLOW_JOB {
+            let ended = Instant::now();
+            self.slow_until.retain(|_, until| ended < *until);
+            let until = self.slow_until.entry(ticket.lane.0.clone()).or_insert(ended);
+            *until = (*until + took).min(ended + MAX_SLOW_FOR);
         }
     }
 
@@ -331,7 +335,7 @@ mod tests {
         queue.shared_at = None;
         assert_eq!(std::iter::from_fn(|| queue.start()).count(), 4, "alone, it takes all but one");
         for ticket in queue.running.clone() {
-            queue.finish(&ticket, SLOW_JOB);
+            queue.finish(&ticket, MAX_SLOW_FOR);
         }
         queue.shared_at = Some(Instant::now() + 3_600 * MAX_DEBT);
         assert_eq!(std::iter::from_fn(|| queue.start()).count(), 5, "the next ones begin together");
