@@ -27,8 +27,9 @@ const ON_ITS_WAY: Duration = Duration::from_millis(500);
 /// The time between two questions. It doubles with each one that hangs: that may keep a place in a pooler for good.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The other sessions under our own name.
-const SESSIONS: &str = "SELECT coalesce(state, '') AS state, coalesce(wait_event, '') AS waits_for, \
+/// The other sessions under our own name. A coordinator of Citus says `ClientRead` also while it waits for a worker.
+const SESSIONS: &str = "SELECT coalesce(state, '') AS state, \
+    CASE WHEN wait_event = 'ClientRead' AND to_regclass('pg_dist_partition') IS NOT NULL THEN '' ELSE coalesce(wait_event, '') END AS waits_for, \
     coalesce(extract(epoch FROM now() - state_change) * 1000, 0)::int8 AS in_state_for \
     FROM pg_stat_activity WHERE pid <> pg_backend_pid() \
     AND (usename, datname, application_name) = (session_user, current_database(), current_setting('application_name'))";
@@ -90,9 +91,11 @@ pub(super) fn end_sessions(conn: &mut PgConnection, name: &str) {
 }
 
 /// PostgreSQL ends a transaction that hears nothing between two statements, but not one that hears nothing in the middle of one.
+/// On Citus only `statement_timeout` tells it from one that waits for a worker.
 const END_HALF_STATEMENTS: &str = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
     WHERE (usename, datname) = (session_user, current_database()) AND application_name LIKE 'order-service-%' \
-    AND state = 'active' AND wait_event_type = 'Client' AND state_change < now() - interval '6 s'";
+    AND state = 'active' AND wait_event_type = 'Client' AND \
+    state_change < now() - CASE WHEN to_regclass('pg_dist_partition') IS NULL THEN interval '6 s' ELSE interval '100 s' END";
 
 /// Ends such sessions of all our processes, for ever. One of a process that is gone would keep its keys and its locks for good.
 pub(super) async fn end_half_statements(pool: &Pool) -> ! {
