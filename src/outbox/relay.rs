@@ -240,21 +240,15 @@ impl Relay {
     }
 
     /// Records one attempt after its batch has failed: another one may be to blame. Tries for the longest pause of the settings, and
-    /// renews the lease meanwhile: another relay may not notice that a table is locked, and would take the outcome for unknown.
+    /// renews the lease before each try: another relay may not notice that a table is locked, and would take the outcome for unknown.
     async fn record_alone(&self, queue: &Queue, ended: &FinishedAttempt) -> Result<(), Fault> {
-        let record = || self.record(queue, slice::from_ref(ended), None);
-        let renewing = async {
-            loop {
-                let (leased, length) = (ended.leased.clone(), self.leasing.length);
-                let renewed = self.pool.run_for(&queue.0, move |db| lease::renew(db, &leased, length)).await;
-                tokio::time::sleep(if renewed.is_ok() { length / 4 } else { RECORD_AGAIN }).await;
-            }
+        let record = || async {
+            let (leased, length) = (ended.leased.clone(), self.leasing.length);
+            // Where this fails, the record fails, too, and says why.
+            drop(self.pool.run_for(&queue.0, move |db| lease::renew(db, &leased, length)).await);
+            self.record(queue, slice::from_ref(ended), None).await
         };
-        tokio::select! {
-            biased;
-            recorded = insist(&ended.leased, self.policy.max_delay, record) => recorded.map(drop),
-            never = renewing => never,
-        }
+        insist(&ended.leased, self.policy.max_delay, record).await.map(drop)
     }
 
     /// Runs a transaction that leases, and pairs its messages with their transport.
