@@ -129,6 +129,11 @@ async fn catch_up(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAns
         let found = i32::try_from(orders.len()).unwrap_or(i32::MAX);
         let newest = keep_news(pools, shop, since, orders).await?;
         if found < shop.page_size {
+            // Small pages have done their work. An outage looks like a slow shop, and must not slow down all later looks.
+            if shop.page_size < shop::MAX_PAGE {
+                let shop = shop.clone();
+                pools.writes.run(move |db| shop::ask_for(db, &shop, shop::MAX_PAGE)).await?;
+            }
             return Ok(());
         }
         // A page that is full of one moment has another behind it.

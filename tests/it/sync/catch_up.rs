@@ -306,6 +306,7 @@ on_both_databases! {
         assert_eq!(world.rows("SELECT page_size FROM shops"), [json!({"page_size": 6})], "a slow shop is asked for less");
         look(&world).await;
         assert_eq!(world.count("orders"), 1);
+        assert_eq!(world.rows("SELECT page_size FROM shops"), [json!({"page_size": 100})], "until all is read");
         let shops = desk.get("/v1/connections").await.expect(200).json()["shops"].clone();
         let faults = shops[0]["faults"].as_array().expect("a list").iter().map(|fault| fault["way"].clone());
         assert_eq!(faults.collect::<Vec<_>>(), [json!("webhook")], "the shop has switched it off");
