@@ -13,6 +13,9 @@ use crate::json::Json;
 use crate::on_db;
 use crate::order::{Fulfilment, LineKind, MAX_LINES, Order, OrderLine, rows};
 
+/// The most characters of the ERP's name of a shipment.
+pub const MAX_SHIPMENT_NAME: usize = 64;
+
 /// The most characters of a carrier's name, and of its number of a parcel.
 pub const MAX_TRACKING_TEXT: usize = 255;
 
@@ -30,7 +33,7 @@ crate::body! {
         /// The order that was shipped.
         order_id: Text<1, 64>,
         /// The ERP's own name of the shipment, such as the number of the delivery note; unique in the order for ever.
-        external_shipment_id: Text<1, 64>,
+        external_shipment_id: Text<1, MAX_SHIPMENT_NAME>,
         /// Who carries it, such as `DHL`.
         carrier: Option<Carrier>,
         /// The carrier's number of the parcel.

@@ -9,7 +9,7 @@ use super::value;
 use crate::db;
 use crate::json::Json;
 use crate::order::{LineKind, Order, OrderLine};
-use crate::shipment::{MAX_TRACKING_TEXT, MAX_TRACKING_URL, ShippedLine, Tracking};
+use crate::shipment::{MAX_SHIPMENT_NAME, MAX_TRACKING_TEXT, MAX_TRACKING_URL, ShippedLine, Tracking};
 
 /// The sales of one page.
 pub(super) const PAGE: usize = 10;
@@ -70,6 +70,14 @@ pub(super) struct Parcel {
     pub(super) tracking: Tracking,
 }
 
+impl Parcel {
+    /// Its `externalShipmentId`: its number, or its id at the ERP where the staff have made that number empty or too long.
+    fn name(&self) -> String {
+        let fits = (1..=MAX_SHIPMENT_NAME).contains(&self.number.chars().count());
+        if fits { self.number.clone() } else { self.id.to_string() }
+    }
+}
+
 /// What a parcel holds of an order.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Contents {
@@ -108,7 +116,7 @@ impl ChangedSale {
             // A last parcel without any of the ordered goods holds their substitutes.
             let is_last =
                 (items.is_empty() && last == Some(parcel.id)) || goods.iter().all(|(.., open)| open.is_zero());
-            (parcel.number, parcel.tracking, if is_last { Contents::Rest } else { Contents::Lines(items) })
+            (parcel.name(), parcel.tracking, if is_last { Contents::Rest } else { Contents::Lines(items) })
         };
         self.parcels.into_iter().map(shipment).collect()
     }
@@ -151,5 +159,13 @@ mod tests {
         let long = format!("https://carrier.example/{}", "1".repeat(MAX_TRACKING_URL));
         let told = tracking(Some(&long), &["1"], Some(&long), None);
         assert_eq!((told.carrier.map(|name| name.len()), told.tracking_url), (Some(MAX_TRACKING_TEXT), None));
+    }
+
+    #[test]
+    fn a_parcel_whose_number_does_not_fit_is_named_by_its_id() {
+        let name =
+            |length| Parcel { id: 17, number: "ü".repeat(length), tracking: tracking(None, &[], None, None) }.name();
+        assert_eq!([0, 1, MAX_SHIPMENT_NAME + 1].map(name), ["17", "ü", "17"]);
+        assert_eq!(name(MAX_SHIPMENT_NAME), "ü".repeat(MAX_SHIPMENT_NAME));
     }
 }

@@ -88,5 +88,5 @@ fn parcel(picking: &Json) -> Option<Parcel> {
     let left = picking.text("date_done").and_then(|time| db::Instant::parse_from_str(time, TIME).ok());
     let (carrier, url) = (text(picking, &["carrier_id", "name"]), picking.text("carrier_tracking_url"));
     let tracking = changes::tracking(carrier, &numbers, url, left);
-    Some(Parcel { id: id(picking, &["id"])?, number: picking.text("name")?.to_owned(), tracking })
+    Some(Parcel { id: id(picking, &["id"])?, number: picking.text("name").unwrap_or_default().to_owned(), tracking })
 }
