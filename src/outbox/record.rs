@@ -32,18 +32,20 @@ pub(super) struct Committed {
 }
 
 /// Records attempts of one connection, and leases by `leasing` the messages that may be sent now. `before_commit` is that of
-/// [`lease::lease`].
+/// [`lease::lease`]. `shorter_wait` is for all locks but that of the connection, which other relays hold all the time.
 pub(super) fn commit_attempts(
     db: &mut Db,
     (tenant_id, destination): &(String, Destination),
     ended: &[FinishedAttempt],
     policy: &DeliveryPolicy,
+    shorter_wait: Option<Duration>,
     leasing: impl FnOnce() -> Option<LeasePolicy>,
     before_commit: impl FnOnce(&[Leased]) -> Result<(), Fault>,
 ) -> Result<Committed, Fault> {
     let mut change = None;
     let committed = db.transaction(LOCK_WAIT, |db| {
         let connection = connection::lock(db, tenant_id, *destination)?;
+        shorter_wait.map_or(Ok(()), |wait| db.wait_for_locks(wait))?;
         let now = connection.as_ref().map_or_else(|| db.now(), |(_, now)| Ok(*now))?;
         let (mut in_time, mut lost) = (Vec::new(), Vec::new());
         let mut rest: Vec<&FinishedAttempt> = ended.iter().collect();

@@ -58,6 +58,9 @@ const BATCH_WINDOW: Duration = Duration::from_millis(2);
 /// The pause between two tries to record an attempt.
 const RECORD_AGAIN: Duration = Duration::from_millis(200);
 
+/// How long such a try waits for a lock. Meanwhile no other lease can be renewed on its connection to the database.
+const RECORD_AGAIN_WAIT: Duration = Duration::from_millis(20);
+
 /// How long the first and the last statement are waited for: on Citus they need every worker.
 const ALL_TENANTS: Duration = Duration::from_secs(3);
 
@@ -153,7 +156,7 @@ impl Relay {
         let rounds = join_all(due.iter().map(async |queue| {
             let jobs = self.lease(queue).await;
             let ended = join_all(jobs.into_iter().map(|job| self.attempt(job))).await;
-            if !ended.is_empty() && self.record(queue, &ended, None).await.is_err() {
+            if !ended.is_empty() && self.record(queue, &ended, None, None).await.is_err() {
                 let alone = ended.iter().map(|ended| self.record_alone(queue, ended));
                 join_all(alone).await.into_iter().collect::<Result<Vec<()>, Fault>>()?;
             }
@@ -188,7 +191,7 @@ impl Relay {
             let ended = gather(next, &mut under_way).await;
             jobs = if ended.is_empty() {
                 self.lease(&queue).await
-            } else if let Ok(jobs) = self.record(&queue, &ended, self.leasing()).await {
+            } else if let Ok(jobs) = self.record(&queue, &ended, None, self.leasing()).await {
                 jobs
             } else {
                 for ended in ended {
@@ -229,12 +232,13 @@ impl Relay {
         &self,
         queue: &Queue,
         ended: &[FinishedAttempt],
+        shorter_wait: Option<Duration>,
         leasing: Option<LeasePolicy>,
     ) -> Result<Vec<Job>, Fault> {
         let (policy, key, attempts, outage) = (self.policy, queue.clone(), ended.to_vec(), self.outage.clone());
         let commit = move |db: &mut Db, asked_at, tell: Tell| {
             let leasing = || leasing.map(|leasing| outage.limit(&key, asked_at, leasing));
-            record::commit_attempts(db, &key, &attempts, &policy, leasing, tell)
+            record::commit_attempts(db, &key, &attempts, &policy, shorter_wait, leasing, tell)
         };
         self.jobs(queue, commit).await
     }
@@ -246,7 +250,7 @@ impl Relay {
             let (leased, length) = (ended.leased.clone(), self.leasing.length);
             // Where this fails, the record fails, too, and says why.
             drop(self.pool.run_for(&queue.0, move |db| lease::renew(db, &leased, length)).await);
-            self.record(queue, slice::from_ref(ended), None).await
+            self.record(queue, slice::from_ref(ended), Some(RECORD_AGAIN_WAIT), None).await
         };
         insist(&ended.leased, self.policy.max_delay, record).await.map(drop)
     }
