@@ -197,6 +197,15 @@ mod tests {
         handle.stop(false).await;
     }
 
+    #[actix_web::test]
+    async fn the_second_piece_of_an_answer_waits_for_no_acknowledgement() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
+        let _client = TcpStream::connect(listener.local_addr().expect("it is bound")).expect("it listens");
+        let (stream, _) = listener.accept().await.expect("a client has come");
+        super::limit_connection(&stream, WRITE_TIMEOUT);
+        assert!(stream.nodelay().expect("the system tells"));
+    }
+
     #[test]
     fn the_unit_allows_a_file_for_each_connection() {
         let unit = include_str!("../../docs/server/order-service.service");

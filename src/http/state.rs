@@ -227,3 +227,20 @@ impl AppState {
 fn too_much(detail: &str) -> Problem {
     Problem { after_seconds: Some(1), ..Problem::new(Code::RateLimited, detail) }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::DatabaseUrl;
+    use crate::shop::Shop;
+
+    #[actix_web::test]
+    async fn a_cookie_of_the_desk_does_not_count_as_the_address_of_a_shop() {
+        struct Session;
+        let home = tempfile::tempdir().unwrap();
+        let database = DatabaseUrl::Sqlite(home.path().join("orders.db"));
+        let state = AppState::open(Config { database, ..Config::defaults() }).unwrap();
+        state.identify_token("cookie".to_owned(), |_, _| Ok(Some(Session)), |_| "acme").await.unwrap();
+        assert!(state.knows_token::<Session>("cookie") && !state.knows_token::<Shop>("cookie"));
+    }
+}
