@@ -234,14 +234,15 @@ fn by_pages<T: Clone + Default + PartialEq>(
     }
 }
 
-/// Takes the shops that are to be asked now for changes. Each of them is due again after `interval`.
-pub fn take_looks(db: &mut Db, interval: Duration) -> Result<Vec<Shop>, Fault> {
+/// Takes the shops that are to be asked now for changes, or `all`. Each of them is due again after `interval`.
+pub fn take_looks(db: &mut Db, interval: Duration, all: bool) -> Result<Vec<Shop>, Fault> {
     let now = db.now()?;
+    let due_until = if all { now + 2 * interval } else { now };
     let found = on_db!(db, conn => diesel::update(shops::table
         .filter(shops::url.is_not_null())
         .filter(shops::paused_at.is_null())
         // A later time than any look sets was set by a wrong clock.
-        .filter(shops::next_look_at.le(now).or(shops::next_look_at.gt(now + 2 * interval))))
+        .filter(shops::next_look_at.le(due_until).or(shops::next_look_at.gt(now + 2 * interval))))
         .set(shops::next_look_at.eq(now + interval))
         .returning(Shop::as_select())
         .get_results(conn));

@@ -41,6 +41,7 @@ mod side_by_side;
 
 use ask::Asker;
 pub use ask::{NoAnswer, check, from_day, webhooks};
+use catch_up::Looks;
 pub use erp::ErpPoller;
 use refunds::Refunds;
 use request::{about, asked};
@@ -54,8 +55,8 @@ const BATCHES: u8 = 10;
 /// The most tries of one command for one order. Each try before was refused, and a person has changed something since.
 const TRIES: u32 = 100;
 
-/// How often the database is asked which shops are to be asked.
-const LOOK_OUT: Duration = Duration::from_secs(10);
+/// How often the database is asked whether lines for people have lost their cause.
+const REVISIT: Duration = Duration::from_secs(10);
 
 /// How the line begins of a payment that could not be told before the cancel.
 const PAID_BEFORE: &str = "The order was paid and then";
@@ -66,6 +67,7 @@ pub struct Inbox {
     pools: Pools,
     service: Service,
     asker: Asker,
+    looks: Looks,
     erps: Arc<ErpPoller>,
     /// How long a delivery is kept after it was dealt with.
     keep_for: Duration,
@@ -82,6 +84,7 @@ impl Inbox {
             pools: pools.clone(),
             service: Service::new(config, pools),
             asker: Asker::new(config),
+            looks: Looks::default(),
             erps: Arc::new(ErpPoller::new(config, pools)),
             keep_for: config.replay_window,
             key_memory: config.key_memory,
@@ -92,6 +95,7 @@ impl Inbox {
     /// Works until the future is dropped, which may be at any moment: what is not recorded as done is done again, and has one effect.
     pub async fn run(self) {
         let name = |shop: &Shop| format!("tenant={} shop={}", shop.tenant_id, shop.channel);
+        self.looks.after_outage();
         let inbox = Arc::new(self);
         let (serving, looking, revisiting) = (Arc::clone(&inbox), Arc::clone(&inbox), Arc::clone(&inbox));
         let serve = async move |shop: Shop| serving.serve(shop).await;
@@ -99,8 +103,8 @@ impl Inbox {
         let revisit = async move |shop: Shop| revisiting.revisit(shop).await;
         tokio::join!(
             side_by_side::run(inbox.interval, async || inbox.with_work().await, name, serve),
-            side_by_side::run(LOOK_OUT, async || inbox.due_for_a_look().await, name, look),
-            side_by_side::run(LOOK_OUT, async || inbox.with_stuck().await, name, revisit),
+            side_by_side::run(Looks::TICK, async || inbox.looks.take(&inbox.pools).await, name, look),
+            side_by_side::run(REVISIT, async || inbox.with_stuck().await, name, revisit),
             inbox.erps.run()
         );
     }
@@ -110,7 +114,7 @@ impl Inbox {
         for shop in self.with_stuck().await? {
             self.revisit(shop).await?;
         }
-        let shops = self.due_for_a_look().await?.into_iter();
+        let shops = self.looks.take(&self.pools).await?.into_iter();
         join_all(shops.map(|shop| catch_up::look(&self.pools, &self.asker, shop))).await.into_iter().collect()
     }
 
@@ -128,18 +132,14 @@ impl Inbox {
         Ok(())
     }
 
-    /// Takes the shops whose time has come. Of several processes one does.
-    async fn due_for_a_look(&self) -> Result<Vec<Shop>, Fault> {
-        self.pools.writes.run(|db| shop::take_looks(db, catch_up::INTERVAL)).await
-    }
-
     /// Does once what is to be done of every shop. One that cannot go on holds up no other.
     pub async fn run_once(&self) -> Result<(), Fault> {
         join_all(self.with_work().await?.into_iter().map(|shop| self.serve(shop))).await.into_iter().collect()
     }
 
     async fn with_work(&self) -> Result<Vec<Shop>, Fault> {
-        self.pools.reads.across("what shops have sent", shop::with_work).await
+        let found = self.pools.reads.across("what shops have sent", shop::with_work).await;
+        found.inspect_err(|_| self.looks.after_outage())
     }
 
     async fn serve(&self, shop: Shop) -> Result<(), Fault> {

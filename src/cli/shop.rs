@@ -182,7 +182,8 @@ fn set(config: &Config, db: &mut Db, asked: Set) -> Result<(), Failure> {
     };
     let seen_until = asked.from.map_or(known.seen_until, |from| from.and_time(NaiveTime::MIN));
     let Set { secret_env: secret_name, url, api_key_env: api_key_name, .. } = asked;
-    let shop = Shop { secret_name, url, api_key_name, settings, seen_until, page_size: shop::MAX_PAGE, ..known };
+    let (page_size, next_look_at) = (shop::MAX_PAGE, db.now()?);
+    let shop = Shop { secret_name, url, api_key_name, settings, seen_until, page_size, next_look_at, ..known };
     if shop.url.is_some() {
         sync::check(config, &shop)?;
         if let Some(from) = asked.from {
@@ -194,10 +195,11 @@ fn set(config: &Config, db: &mut Db, asked: Set) -> Result<(), Failure> {
     }
     eprintln!("{}", woocommerce::INSTRUCTIONS.replace("{secret}", &shop.secret_name));
     let address = format!("http://{}{}{}", config.bind, shop::ADDRESS, shop.path);
-    shop::save(db, shop.clone())?;
+    // First, because the shop is asked as soon as it is saved.
     if asked.from.is_some() && shop.url.is_some() {
         delivery::forget_untaken(db, &shop)?;
     }
+    shop::save(db, shop)?;
     writeln!(stdout(), "{address}")?;
     Ok(())
 }

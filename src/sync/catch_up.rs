@@ -2,6 +2,7 @@
 //! found goes the way of a delivery, and what is known already is left out.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use chrono::TimeDelta;
@@ -15,7 +16,7 @@ use crate::shop::woocommerce::{self, Settings, Snapshot, Stage, api};
 use crate::shop::{self, Shop, Way};
 
 /// How often a shop is asked.
-pub(super) const INTERVAL: Duration = Duration::from_mins(5);
+const INTERVAL: Duration = Duration::from_mins(5);
 
 /// How far back a look begins: an order can show in the shop some time after others that have a later date.
 const OVERLAP: TimeDelta = TimeDelta::minutes(5);
@@ -38,6 +39,28 @@ const COMPARED_FOR: TimeDelta = TimeDelta::days(14);
 /// The most orders on their way, and the most that wait for people, that are compared in one look: together a page of the shop's.
 const COMPARED: i64 = 80;
 const LEFT_TO_PEOPLE: i64 = 20;
+
+/// Says which shops are to be asked now.
+#[derive(Default)]
+pub(super) struct Looks {
+    are_all_due: AtomicBool,
+}
+
+impl Looks {
+    /// How often to [`Looks::take`].
+    pub(super) const TICK: Duration = Duration::from_secs(5);
+
+    /// Makes all shops due. A shop does not repeat the webhooks that came while this process or its database was away.
+    pub(super) fn after_outage(&self) {
+        self.are_all_due.store(true, Ordering::Relaxed);
+    }
+
+    /// Takes the shops whose time has come. Of several processes one does.
+    pub(super) async fn take(&self, pools: &Pools) -> Result<Vec<Shop>, Fault> {
+        let all = self.are_all_due.swap(false, Ordering::Relaxed) || pools.writes.met_full_disk(Looks::TICK);
+        pools.writes.run(move |db| shop::take_looks(db, INTERVAL, all)).await.inspect_err(|_| self.after_outage())
+    }
+}
 
 /// Asks a shop, and writes down whether it answered.
 pub(super) async fn look(pools: &Pools, asker: &Asker, mut shop: Shop) -> Result<(), Fault> {

@@ -10,6 +10,7 @@ mod life;
 mod mapping;
 mod money;
 mod one_line;
+mod outage;
 mod people;
 mod refunds;
 mod way_in;

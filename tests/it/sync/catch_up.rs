@@ -131,7 +131,7 @@ pub(super) async fn connect(world: &World, api: &Scripted<Api>) -> Woo {
 }
 
 /// An order that was changed at this moment.
-fn order(number: usize, modified: &str) -> Value {
+pub(super) fn order(number: usize, modified: &str) -> Value {
     let mut order = Capture::read("12c").json();
     order["id"] = json!(1000 + number);
     order["date_modified_gmt"] = json!(modified);

@@ -1,0 +1,41 @@
+//! A shop sends no webhook twice. So it is asked at once for what it has sent while the service could take nothing.
+
+use std::time::Duration;
+
+use super::catch_up::{Api, KEY, connect, look, order};
+use crate::harness::scripted::Scripted;
+use crate::harness::wait::eventually;
+use crate::harness::woocommerce::{SECRET, inbox};
+use crate::harness::world::{World, on_both_databases};
+
+/// A shop that was just asked, and has sold something since. Its webhook is lost.
+async fn shop_with_a_lost_order(world: &World) -> Scripted<Api> {
+    let api = Scripted::<Api>::start();
+    connect(world, &api).await;
+    look(world).await;
+    api.with(|api| api.orders = vec![order(1, "2026-12-17T07:00:00")]);
+    api
+}
+
+on_both_databases! {
+    async fn a_start_asks_a_shop_whose_time_has_not_come(world: World) {
+        let _api = shop_with_a_lost_order(&world).await;
+        let found = eventually(Duration::from_mins(1), "the order is here", async || (world.count("orders") == 1).then_some(()));
+        tokio::select! {
+            () = inbox(&world, &[SECRET, KEY]).run() => panic!("it has no end"),
+            () = found => {}
+        }
+    }
+
+    async fn so_does_the_end_of_an_outage_of_the_database(world: World) {
+        let _api = shop_with_a_lost_order(&world).await;
+        let inbox = inbox(&world, &[SECRET, KEY]);
+        inbox.look().await.expect("the database works");
+        assert_eq!(world.count("deliveries"), 0);
+        world.database().execute("ALTER TABLE deliveries RENAME TO away");
+        inbox.run_once().await.expect_err("the database fails");
+        world.database().execute("ALTER TABLE away RENAME TO deliveries");
+        inbox.look().await.expect("the database works");
+        assert_eq!(world.count("deliveries"), 1);
+    }
+}
