@@ -75,7 +75,11 @@ pub(super) async fn look(pools: &Pools, asker: &Asker, mut shop: Shop) -> Result
     }
     // An eighth of the outage: so a short one costs seconds, and a shop that is gone is asked as seldom as a good one.
     let failing_for = shop.catch_up_fault_since.and_then(|since| (now - since).to_std().ok()).unwrap_or_default();
-    let pause = found.as_ref().is_err_and(NoAnswer::may_pass_soon).then_some(failing_for / 8);
+    // Only now: a look that is due while this one is under way would be left out.
+    let pause = match &found {
+        Ok(has_more) => has_more.then_some(Duration::ZERO),
+        Err(error) => error.may_pass_soon().then_some(failing_for / 8),
+    };
     let fault = found.err().map(|error| format!("Nobody knows what has changed in the shop: {error}."));
     let write = move |db: &mut Db| {
         shop::set_fault(db, &shop, Way::CatchUp, fault.as_deref())?;
@@ -98,14 +102,15 @@ pub(super) fn ask_again_soon(
     shop::look_after(db, shop, Duration::ZERO)
 }
 
-async fn look_at(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnswer> {
-    catch_up(pools, asker, shop).await?;
+/// Says whether the shop has more changes than one look reads.
+async fn look_at(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<bool, NoAnswer> {
+    let has_more = catch_up(pools, asker, shop).await?;
     let compared = compare(pools, asker, shop).await;
     let of_shop = shop.clone();
     let unanswered =
         pools.reads.run_for(&shop.tenant_id, move |db| delivery::unanswered(db, &of_shop, LEFT_TO_PEOPLE)).await?;
     let fetched = fetch(pools, asker, shop, unanswered).await;
-    compared.and(fetched).and(check_webhooks(pools, asker, shop).await)
+    compared.and(fetched).and(check_webhooks(pools, asker, shop).await).and(Ok(has_more))
 }
 
 /// Writes down whether the shop has switched a webhook off.
@@ -127,8 +132,8 @@ async fn check_webhooks(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(),
     Ok(())
 }
 
-/// Keeps what has changed in the shop since the last look.
-async fn catch_up(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnswer> {
+/// Keeps what has changed in the shop since the last look. Says whether there is more.
+async fn catch_up(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<bool, NoAnswer> {
     let (mut since, mut page, mut before) = (shop.seen_until - OVERLAP, 1, None);
     let mut moments = 0;
     while moments < MAX_MOMENTS && page <= MAX_PAGES {
@@ -147,7 +152,7 @@ async fn catch_up(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAns
         };
         // A shop that says the same whatever page it is asked for would do so for ever.
         if page > 1 && digest == before {
-            return Ok(());
+            return Ok(false);
         }
         let found = i32::try_from(orders.len()).unwrap_or(i32::MAX);
         let newest = keep_news(pools, shop, since, orders).await?;
@@ -157,7 +162,7 @@ async fn catch_up(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAns
                 let shop = shop.clone();
                 pools.writes.run(move |db| shop::ask_for(db, &shop, shop::MAX_PAGE)).await?;
             }
-            return Ok(());
+            return Ok(false);
         }
         // A page that is full of one moment has another behind it.
         let next = newest - BOUND;
@@ -167,8 +172,7 @@ async fn catch_up(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAns
     }
     // A shop that was slow once has answered every page, and has more.
     go_on_from(pools, shop, since, (shop.page_size * 4).min(shop::MAX_PAGE)).await?;
-    let shop = shop.clone();
-    Ok(pools.writes.run(move |db| shop::look_after(db, &shop, Duration::ZERO)).await?)
+    Ok(true)
 }
 
 /// Has the next look begin just here, and not the overlap before: that may hold more than one look can read.
