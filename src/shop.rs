@@ -124,17 +124,20 @@ pub fn new(db: &mut Db, (tenant_id, channel): (&str, &str), kind: Kind, secret_n
     })
 }
 
-/// Writes a shop down, in the place of the one that its channel had. Rights that were revoked are given anew.
+/// Writes a shop down, in the place of the one that its channel had. Rights that were revoked are given anew. With these, or with
+/// other settings, what waits for people is tried again.
 pub fn save(db: &mut Db, mut shop: Shop) -> Result<(), Fault> {
     let had_no_rights = api_key::confirm(db, &shop.key_hash, None).is_err();
     if had_no_rights {
         shop.key_hash = inner::issue(db, &shop.tenant_id, &shop.channel, SCOPES)?;
     }
+    let has_other_settings =
+        find(db, &shop.tenant_id, &shop.channel)?.is_some_and(|known| known.settings != shop.settings);
     db.transaction(db::LOCK_WAIT, |db| {
         let place = shops::table.find((&shop.tenant_id, &shop.channel));
         on_db!(&mut *db, conn => diesel::delete(place).execute(conn))?;
         on_db!(&mut *db, conn => diesel::insert_into(shops::table).values(&shop).execute(conn))?;
-        if had_no_rights { delivery::retry_stuck(db, &shop) } else { Ok(()) }
+        if had_no_rights || has_other_settings { delivery::retry_stuck(db, &shop) } else { Ok(()) }
     })
 }
 

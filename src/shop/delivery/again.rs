@@ -56,7 +56,7 @@ pub fn revisit(db: &mut Db, tenant_id: &str, delivery_id: &str) -> Result<(), Fa
     Ok(())
 }
 
-/// Has all stuck deliveries of a shop dealt with again, because it has its rights back.
+/// Has all stuck deliveries of a shop dealt with again, because it has its rights back, or other settings.
 pub fn retry_stuck(db: &mut Db, shop: &Shop) -> Result<(), Fault> {
     let of_shop = deliveries::tenant_id.eq(&shop.tenant_id).and(deliveries::channel.eq(&shop.channel));
     let stuck = deliveries::table.filter(of_shop).filter(is_stuck()).filter(deliveries::topic.ne(REFUND));

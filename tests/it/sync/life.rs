@@ -48,6 +48,17 @@ on_both_databases! {
         assert_eq!((orders(&world).len(), reasons(&world).len()), (1, 0));
     }
 
+    async fn what_waits_for_a_setting_is_taken_when_it_is_there(world: World) {
+        let mut order = Capture::read("12c").json();
+        order["status"] = json!("paid-b2b");
+        Woo::connect(&world, &[]).await.send_order(&order).await;
+        work(&world, &inbox(&world, &[])).await;
+        assert_eq!((orders(&world).len(), reasons(&world).len()), (0, 1));
+        Woo::connect(&world, &["--settings", r#"{"bought":["paid-b2b"]}"#]).await;
+        work(&world, &inbox(&world, &[])).await;
+        assert_eq!((orders(&world).len(), reasons(&world).len()), (1, 0));
+    }
+
     async fn two_deliveries_with_one_id_are_two_orders(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         live(&world, &shop, &["04a", "04b"]).await;
