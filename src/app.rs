@@ -10,6 +10,9 @@ use actix_cors::Cors;
 use actix_web::dev::{Server, ServerHandle};
 use actix_web::middleware::from_fn;
 use actix_web::{HttpResponse, rt, web};
+use futures_util::FutureExt;
+use futures_util::future::try_join;
+use tokio::sync::oneshot;
 
 use crate::api_key::{self, KeyError, SCOPES, last_use};
 use crate::collector;
@@ -117,14 +120,20 @@ impl App {
 
     /// Serves until SIGTERM, SIGINT or the handle says stop; requests in flight finish first.
     pub async fn run(self) -> io::Result<()> {
-        let watch = self.state.watch.clone();
-        let listening = rt::spawn(async move { stop_signal().await.map(|()| watch.stop()) });
         let (chores, relay) = (self.chores(), (self.relay, self.state.config.drain.min(RELAY_DRAIN)));
+        let (requests_end, requests_ended) = oneshot::channel::<()>();
+        let requests = self.server.inspect(|_| drop(requests_end));
+        // The port is closed from the signal on. So requests and attempts finish side by side.
+        let stop = async {
+            tokio::select! {
+                signal = stop_signal() => signal.map(|()| self.state.watch.stop()),
+                _ = requests_ended => Ok(()),
+            }
+        };
         let result = tokio::select! {
-            result = background::run(self.server, self.metrics_server, relay, chores) => result,
+            result = try_join(background::run(stop, self.metrics_server, relay, chores), requests) => result.map(drop),
             error = self.state.pools.watch() => Err(error),
         };
-        listening.abort();
         // A database that stands still must not hold up the end.
         let _ = tokio::time::timeout(self.state.config.pool_timeout, write_used_keys(&self.state)).await;
         result
