@@ -31,6 +31,10 @@ const SLOWEST: u64 = 8 * 1024;
 /// The most bytes that the system holds for a client that has not read them; Linux takes twice the number.
 const SEND_BUFFER: usize = 128 * 1024;
 
+/// The most of them that it has not sent yet, about. The memory for TCP is that of the whole machine, and a closed connection keeps it.
+#[cfg(target_os = "linux")]
+const UNSENT: u32 = 16 * 1024;
+
 /// Limits a new connection: the system ends it when the client has read nothing for `timeout` (`TCP_USER_TIMEOUT`, RFC 5482). Other
 /// systems than Linux do not know that; there [`in_pieces`] ends the connection with the next piece that the client reads.
 pub(super) fn limit_connection(stream: &TcpStream, timeout: Duration) {
@@ -38,7 +42,7 @@ pub(super) fn limit_connection(stream: &TcpStream, timeout: Duration) {
     let _ = stream.set_nodelay(true);
     let socket = SockRef::from(stream);
     #[cfg(target_os = "linux")]
-    let limited = socket.set_tcp_user_timeout(Some(timeout));
+    let limited = socket.set_tcp_user_timeout(Some(timeout)).and_then(|()| socket.set_tcp_notsent_lowat(UNSENT));
     #[cfg(not(target_os = "linux"))]
     let limited = Ok::<(), io::Error>(());
     if let Err(error) = limited.and_then(|()| socket.set_send_buffer_size(SEND_BUFFER)) {

@@ -11,6 +11,7 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use futures_util::task::AtomicWaker;
+use socket2::SockRef;
 use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, BufReader, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
@@ -203,6 +204,15 @@ pub(super) struct Socket {
     /// Whether the last read gave bytes of a head. actix parses them only when a read gives none.
     has_given: bool,
     turn: Option<Turn>,
+}
+
+impl Drop for Socket {
+    fn drop(&mut self) {
+        // With a reset. Else the system would keep the rest of the answer for as long as the client sips from it, and no limit counts that.
+        if self.control.is_blocked.get() {
+            let _ = SockRef::from(self.stream.get_ref()).set_linger(Some(Duration::ZERO));
+        }
+    }
 }
 
 /// The beginning of `bytes` that has at most one request line, which names the version of HTTP. A text that is full of

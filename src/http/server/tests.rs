@@ -168,6 +168,21 @@ async fn a_socket_gives_one_request_and_then_only_what_is_asked_for() {
     }
 }
 
+#[cfg(target_os = "linux")]
+#[actix_web::test]
+async fn the_system_keeps_little_for_a_client_that_does_not_read_and_nothing_after_it() {
+    let (mut client, mut socket) = socket_with("").await;
+    socket.write_all(b"!").await.unwrap();
+    let mut written = 1;
+    while let Some(count) = poll_immediate(tokio::task::unconstrained(socket.write(&[b'!'; outgoing::PIECE]))).await {
+        written += count.unwrap();
+    }
+    let arrived = client.peek(&mut vec![0; written]).await.unwrap();
+    assert!(written - arrived < 100_000, "{written} - {arrived}");
+    drop(socket);
+    assert_eq!(client.read_to_end(&mut Vec::new()).await.unwrap_err().kind(), ErrorKind::ConnectionReset);
+}
+
 #[actix_web::test]
 async fn a_head_in_many_slices_needs_turns() {
     let (_client, mut socket) = socket_with(&"HTTP/1.".repeat(500)).await;
