@@ -349,12 +349,6 @@ pub fn order(
     tenant_id: &str,
     (channel, external_order_id): (&str, &str),
 ) -> Result<Option<(OrderRow, Order)>, Fault> {
-    let row: Option<OrderRow> = on_db!(&mut *db, conn => orders::table
-        .filter(orders::tenant_id.eq(tenant_id))
-        .filter(orders::channel.eq(channel))
-        .filter(orders::external_order_id.eq(external_order_id))
-        .select(OrderRow::as_select())
-        .first(conn)
-        .optional())?;
+    let row = rows::by_shop_id(db, tenant_id, (channel, external_order_id))?;
     row.map(|row| rows::whole(db, tenant_id, &row).map(|order| (row, order))).transpose()
 }

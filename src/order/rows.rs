@@ -180,15 +180,10 @@ fn insert_lines(db: &mut Db, (tenant_id, order_id): (&str, &str), lines: Vec<Sto
 
 /// The refusal of an order whose shop order exists, with the way to the one that does; `None` when there is none.
 pub fn duplicate(db: &mut Db, tenant_id: &str, order: &Order) -> Result<Option<Problem>, Fault> {
-    let existing: Option<String> = on_db!(db, conn => orders::table
-        .filter(orders::tenant_id.eq(tenant_id))
-        .filter(orders::channel.eq(order.channel_or_empty()))
-        .filter(orders::external_order_id.eq(&order.external_order_id))
-        .select(orders::order_id)
-        .first(conn)
-        .optional())?;
+    let Some(external) = &order.external_order_id else { return Ok(None) };
+    let existing = by_shop_id(db, tenant_id, (order.channel_or_empty(), external))?;
     let detail = "An order with this channel and externalOrderId exists; it came with another idempotency key.";
-    Ok(existing.map(|existing| Problem::about_order(Code::DuplicateOrder, detail, &existing)))
+    Ok(existing.map(|existing| Problem::about_order(Code::DuplicateOrder, detail, &existing.order_id)))
 }
 
 /// What commands need to know of an order that exists.
@@ -239,16 +234,25 @@ impl OrderRow {
 
 /// The order that an ERP has under this reference.
 pub fn by_reference(db: &mut Db, tenant_id: &str, reference: &str) -> Result<Option<OrderRow>, Fault> {
-    let named = orders::table.filter(orders::tenant_id.eq(tenant_id)).filter(orders::reference.eq(reference));
     // The reference has no index; its parts have.
-    let found = on_db!(db, conn => match identity(reference) {
-        Identity::Id(order_id) => named.filter(orders::order_id.eq(order_id)).select(OrderRow::as_select()).first(conn),
-        Identity::ShopOrder { channel, external } => named
-            .filter(orders::channel.eq(channel))
-            .filter(orders::external_order_id.eq(external))
-            .select(OrderRow::as_select())
-            .first(conn),
-    });
+    let found = match identity(reference) {
+        Identity::Id(order_id) => {
+            let row = orders::table.find((tenant_id, order_id));
+            on_db!(db, conn => row.select(OrderRow::as_select()).first(conn)).optional()?
+        }
+        Identity::ShopOrder { channel, external } => by_shop_id(db, tenant_id, (channel, &external))?,
+    };
+    Ok(found.filter(|row| row.reference == reference))
+}
+
+/// The order that a channel knows by this id. A tenant may name a new channel in each order, and a plan for all channels would then read a whole one.
+pub fn by_shop_id(db: &mut Db, tenant_id: &str, (channel, external): (&str, &str)) -> Result<Option<OrderRow>, Fault> {
+    let found = on_db!(db, conn => PlannedAnew(orders::table
+        .filter(orders::tenant_id.eq(tenant_id))
+        .filter(orders::channel.eq(channel))
+        .filter(orders::external_order_id.eq(external))
+        .select(OrderRow::as_select()))
+        .get_result(conn));
     Ok(found.optional()?)
 }
 

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use diesel::RunQueryDsl;
+use diesel::dsl::sql;
+use diesel::sql_types::BigInt;
 use order_service::db::Db;
 use order_service::shop::delivery::{self, DeliveryState, Processed};
 use order_service::shop::{self, Shop};
@@ -9,7 +12,7 @@ use order_service::shop::{self, Shop};
 use crate::harness::database::Dialect;
 use crate::harness::relay::create;
 use crate::harness::woocommerce::{CHANNEL, Capture, Woo};
-use crate::harness::world::{TENANT, World, on_both_databases};
+use crate::harness::world::{TENANT, World, on_both_databases, on_postgres};
 use crate::outbox::plans::assert_by_index;
 use crate::retention::plans::{PLAN_OF, plan, statements_of};
 
@@ -109,5 +112,24 @@ on_both_databases! {
         let (order_id, _) = create(&world.shop(), "1").await;
         let asked = statements_of(world.database(), |db| delivery::reopen(db, TENANT, &order_id).expect("it works"));
         assert_by_index(world.database(), &asked[1], "deliveries_of_order");
+    }
+}
+
+on_postgres! {
+    async fn a_channel_for_each_order_makes_nobody_read_a_whole_channel(world: World) {
+        create(&world.shop(), "1").await;
+        world.database().execute(
+            "INSERT INTO orders SELECT copy.* FROM orders, generate_series(1, 20000) AS n, jsonb_populate_record(orders, jsonb_build_object( \
+             'order_id', md5(n::text), 'external_order_id', md5(n::text), 'channel', CASE WHEN n <= 3000 THEN 'shop' ELSE n::text END)) AS copy; ANALYZE orders",
+        );
+        let read = crate::retention::connect(world.database()).snapshot(|db| {
+            // After five runs PostgreSQL may keep one plan for all values.
+            for _ in 0..10 {
+                assert!(shop::order(db, TENANT, ("shop", "new"))?.is_none());
+            }
+            let read = diesel::select(sql::<BigInt>("pg_stat_get_xact_tuples_returned('orders_by_channel'::regclass)"));
+            Ok(order_service::on_db!(db, conn => read.get_result::<i64>(conn))?)
+        });
+        assert_eq!(read.expect("it works"), 0);
     }
 }
