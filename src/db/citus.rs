@@ -14,9 +14,13 @@ pub(super) const ONE_AFTER_THE_OTHER: &str = "SET LOCAL citus.multi_shard_modify
 /// Sets a connection up for it.
 ///
 /// Time-outs for locks (`SET LOCAL lock_timeout`) reach the other servers only by the first setting. Without the second, a
-/// statement is after a while planned for any tenant, and then goes to every server.
+/// statement is after a while planned for any tenant, and then goes to every server. Without the third, a connection that only reads stays
+/// for ten minutes at a worker whose standby has taken over its name, and sees no new order.
 pub(super) fn set_up(conn: &mut PgConnection) -> QueryResult<()> {
-    conn.batch_execute("SET citus.propagate_set_commands = 'local'; SET plan_cache_mode = 'force_custom_plan'")
+    conn.batch_execute(
+        "SET citus.propagate_set_commands = 'local'; SET plan_cache_mode = 'force_custom_plan'; \
+         SET citus.max_cached_connection_lifetime = '5s'",
+    )
 }
 
 /// Whether nothing is left on the coordinator alone. Asks no other server.
