@@ -91,7 +91,7 @@ pub(super) fn control(request: &ServiceRequest) -> Rc<Control> {
 /// Keeps the socket of a request from being closed for a new one, if its tenant has a `share` of the connections left.
 pub(super) fn protect(request: &HttpRequest, share: Option<Share>) {
     if let Some(control) = request.conn_data::<Rc<Control>>() {
-        control.share.replace(share);
+        control.protect(share);
     }
 }
 

@@ -49,7 +49,8 @@ pub(super) struct Control {
     since: Cell<Instant>,
     /// The bytes that were read for [`Demand::Head`] since then.
     head_bytes: Cell<usize>,
-    /// When the connection was made, or last worked for a tenant. The requests of a stranger make it no younger.
+    /// When the connection was made, or a tenant's request on it began or ended. The requests of a stranger make it no younger, nor
+    /// do the bytes of a body: a tenant could drip them on thousands of connections.
     used_at: Cell<Instant>,
     /// Whether an answer waits for the client to read.
     is_blocked: Cell<bool>,
@@ -66,7 +67,7 @@ impl Control {
     /// Says what is to be read from now on.
     pub(super) fn demand(&self, demand: Demand) {
         self.demand.set(demand);
-        if self.share.borrow().is_some() {
+        if demand == Demand::Head && self.share.borrow().is_some() {
             self.used_at.set(Instant::now());
         }
         if matches!(demand, Demand::Head | Demand::Nothing) {
@@ -74,6 +75,14 @@ impl Control {
             self.head_bytes.set(0);
         }
         self.resume();
+    }
+
+    /// Counts the request as a tenant's, if that has a `share` of the connections left.
+    pub(super) fn protect(&self, share: Option<Share>) {
+        if share.is_some() {
+            self.used_at.set(Instant::now());
+        }
+        self.share.replace(share);
     }
 
     fn may_read(&self) -> bool {

@@ -206,6 +206,24 @@ async fn the_oldest_silent_client_makes_room_for_a_new_one() {
 }
 
 #[actix_web::test]
+async fn a_body_that_drips_pushes_no_newer_client_out() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let sockets = Sockets::new(Patience { connections: 2, ..PATIENT });
+    let connect = async || {
+        let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        (client, sockets.accept(listener.accept().await.unwrap().0))
+    };
+    let (_client, drips) = connect().await;
+    drips.control.protect(Shares::new(1).try_take("greedy"));
+    let (_client, honest) = connect().await;
+    drips.control.demand(Demand::Body(1));
+    let _newest = connect().await;
+    assert!(poll_immediate(honest.control.closed()).await.is_none());
+    let _one_more = connect().await;
+    assert!(poll_immediate(honest.control.closed()).await.is_some(), "now it is among the oldest");
+}
+
+#[actix_web::test]
 async fn the_request_of_a_stranger_makes_room_and_that_of_a_tenant_does_not() {
     let (address, _) = serve(Patience { connections: 1, ..PATIENT });
     let mut tenant = begin(address, &(get("/") + &get("/slow"))).await;
