@@ -18,7 +18,7 @@ use super::destination::{AnyTransport, Destinations};
 use super::lease::{self, LeasePolicy, Leased};
 use super::record::{self, Committed};
 use super::{connect, due, ordering, retry};
-use crate::bulkhead;
+use crate::bulkhead::Bulkheads;
 use crate::config::Config;
 use crate::connection::Destination;
 use crate::connection::outcome::{self, Failure, Outcome};
@@ -94,7 +94,7 @@ impl Relay {
     /// the database is logged and waited out; no message is lost to it, because its lease ends.
     pub async fn run(self: Arc<Relay>, stop: impl Future<Output = ()>) {
         self.try_misconfigured().await;
-        let mut serving = JoinSet::new();
+        let (mut serving, bulkheads) = (JoinSet::new(), Bulkheads::default());
         let mut served: HashMap<Queue, (AbortHandle, Arc<Notify>)> = HashMap::new();
         let mut ticks = tokio::time::interval(self.interval);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -118,7 +118,8 @@ impl Relay {
                     let more = Arc::new(Notify::new());
                     let serve = Arc::clone(&self).serve(queue.clone(), Arc::clone(&more));
                     let name = format!("tenant={} destination={}", queue.0, queue.1);
-                    let task = serving.spawn(async move { bulkhead::run(&name, || serve).await });
+                    let bulkheads = bulkheads.clone();
+                    let task = serving.spawn(async move { bulkheads.run_at_once(&name, || serve).await });
                     served.insert(queue, (task, more));
                 }
             }

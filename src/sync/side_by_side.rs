@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
-use crate::bulkhead;
+use crate::bulkhead::Bulkheads;
 use crate::db::Fault;
 
 /// Asks at each `interval` what is `due`, and begins the `work` for each whose `name` is not at work. Runs until it is dropped.
@@ -16,6 +16,7 @@ pub(super) async fn run<T: Send + 'static>(
     name: fn(&T) -> String,
     work: impl AsyncFn(T) -> Result<(), Fault> + Clone + Send + 'static,
 ) {
+    let bulkheads = Bulkheads::default();
     let (mut at_work, mut names) = (FuturesUnordered::new(), HashSet::<String>::new());
     let next_due = async |pause: Duration| {
         tokio::time::sleep(pause).await;
@@ -29,7 +30,7 @@ pub(super) async fn run<T: Send + 'static>(
         let logged = move || async move {
             work(one).await.unwrap_or_else(|fault| log::warn!("{of}: it goes on later: {fault}"));
         };
-        bulkhead::run(&name, logged).await;
+        bulkheads.run(&name, logged).await;
         name
     };
     let mut asking = Box::pin(next_due(Duration::ZERO));
