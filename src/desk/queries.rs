@@ -235,13 +235,13 @@ pub fn ways(db: &mut Db, tenant_id: &str, since: db::Instant) -> Result<Vec<Time
     Ok(found.into_iter().filter_map(|(begun, ended)| Some(ended? - begun)).collect())
 }
 
-/// When the messages were written that wait or are under way, the ones that are due next.
+/// When the messages were written that wait or are under way: a sample, where they are many.
 pub fn waiting(db: &mut Db, tenant_id: &str) -> Result<Vec<db::Instant>, Fault> {
     let found = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
-        // In the words of the index `outbox_by_due`.
+        // In the words and the order of the index `outbox_by_due`. Else the backlog of another tenant makes PostgreSQL read the whole table.
         .filter(sql::<Bool>("outbox.state IN ('waiting', 'leased')"))
-        .order(outbox::next_attempt_at)
+        .order((outbox::destination, outbox::state, outbox::next_attempt_at))
         .select(outbox::created_at)
         .limit(SAMPLE)
         .load(conn));
