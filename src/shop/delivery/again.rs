@@ -1,7 +1,8 @@
 //! When a delivery is dealt with once more though the shop has sent nothing new: so a line for people ends with its cause.
 
-use diesel::dsl::{exists, not};
+use diesel::dsl::{exists, not, sql};
 use diesel::prelude::*;
+use diesel::sql_types::Integer;
 
 use super::{DeliveryState, REFUND, is_stuck};
 use crate::db::schema::{deliveries, orders};
@@ -56,11 +57,24 @@ pub fn revisit(db: &mut Db, tenant_id: &str, delivery_id: &str) -> Result<(), Fa
     Ok(())
 }
 
-/// Has all stuck deliveries of a shop dealt with again, because it has its rights back, or other settings.
+/// The most bytes of deliveries that SQLite tries again at once, each counted as 8 KiB at least. It writes each row anew, and all tenants
+/// wait for that.
+const RETRIED_BYTES: i64 = 32 * 1024 * 1024;
+
+/// Has the stuck deliveries of a shop dealt with again, because it has its rights back, or other settings.
 pub fn retry_stuck(db: &mut Db, shop: &Shop) -> Result<(), Fault> {
     let of_shop = deliveries::tenant_id.eq(&shop.tenant_id).and(deliveries::channel.eq(&shop.channel));
     let stuck = deliveries::table.filter(of_shop).filter(is_stuck()).filter(deliveries::topic.ne(REFUND));
-    on_db!(db, conn => diesel::update(stuck).set(deliveries::state.eq(DeliveryState::Waiting)).execute(conn))?;
+    let sizes = stuck.select((deliveries::delivery_id, sql::<Integer>("octet_length(deliveries.body)")));
+    let sizes: Vec<(String, i32)> = on_db!(&mut *db, conn => sizes.order(deliveries::updated_at).load(conn))?;
+    let mut room = if matches!(db, Db::Sqlite(_)) { RETRIED_BYTES } else { i64::MAX };
+    for (delivery_id, size) in sizes {
+        room -= i64::from(size.max(8 * 1024));
+        if room < 0 {
+            break;
+        }
+        revisit(db, &shop.tenant_id, &delivery_id)?;
+    }
     Ok(())
 }
 

@@ -56,6 +56,15 @@ fn all_are_about(world: &World, order: &str) {
 }
 
 on_both_databases! {
+    async fn other_settings_keep_the_one_writer_for_a_part_of_the_lines(world: World) {
+        fill(&world).await;
+        let mut db = crate::retention::connect(world.database());
+        let known = shop::find(&mut db, TENANT, CHANNEL).expect("it works").expect("it is connected");
+        shop::save(&mut db, Shop { settings: "{}".to_owned(), ..known }).expect("it works");
+        let left = if world.dialect() == Dialect::Sqlite { 5_000 - 4_096 } else { 0 };
+        assert_eq!(world.count("deliveries WHERE state = 'stuck'"), left);
+    }
+
     async fn the_writer_reads_no_backlog_to_record_a_delivery_or_a_decision(world: World) {
         fill(&world).await;
         all_are_about(&world, "'o7'");
