@@ -1,12 +1,11 @@
 //! A bulkhead: the work for one ERP, mail server or shop has a thread of its own. Their answers can cost seconds of the processor
 //! between two `await`s, and no time-out ends that. So it holds up only the one who sent them.
 
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
-use futures_util::FutureExt;
-use tokio::runtime;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::runtime::{self, Handle};
+use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::task::JoinSet;
 
 /// The most threads of one kind of work: each takes memory and three open files.
 const THREADS: usize = 64;
@@ -25,41 +24,61 @@ impl Bulkheads {
     /// Waits for a thread, and runs `work` to its end, or until this future is dropped. A panic, or a system that gives no thread, is
     /// logged under `name`: the caller finds the same work due again.
     pub async fn run<F: Future<Output = ()>>(&self, name: &str, work: impl FnOnce() -> F + Send + 'static) {
-        run(Arc::clone(&self.0).acquire_owned().await.ok(), name, work).await;
+        let permit = Arc::clone(&self.0).acquire_owned().await.expect("the semaphore is never closed");
+        report(name, on_its_own_thread(permit, work).await);
     }
 
-    /// The same for work that may have no end, so that nobody can wait for its thread. Where none is free, it shares the caller's.
-    pub async fn run_at_once<F: Future<Output = ()>>(&self, name: &str, work: impl FnOnce() -> F + Send + 'static) {
-        run(Arc::clone(&self.0).try_acquire_owned().ok(), name, work).await;
+    /// The same for work that may have no end, so that nobody can wait for its thread. All that finds none free shares a spare one. It
+    /// never gets the caller's, where the signals and the look for new work are.
+    pub async fn run_at_once(&self, name: &str, work: impl Future<Output = ()> + Send + 'static) {
+        let ended = match Arc::clone(&self.0).try_acquire_owned() {
+            Ok(permit) => on_its_own_thread(permit, || work).await,
+            Err(_) => on_the_spare_thread(work).await,
+        };
+        report(name, ended);
     }
 }
 
-async fn run<F: Future<Output = ()>>(
-    permit: Option<OwnedSemaphorePermit>,
-    name: &str,
-    work: impl FnOnce() -> F + Send + 'static,
-) {
-    let contained = move || AssertUnwindSafe(Box::pin(work())).catch_unwind().map(|ended| ended.is_ok());
-    let has_ended = match permit {
-        None => contained().await,
-        Some(permit) => {
-            let (mut ends, ended) = oneshot::channel();
-            let thread = move || {
-                let _permit = permit;
-                let Ok(runtime) = runtime::Builder::new_current_thread().enable_all().build() else { return };
-                runtime.block_on(async {
-                    tokio::select! {
-                        has_ended = contained() => { let _ = ends.send(has_ended); }
-                        () = ends.closed() => {}
-                    }
-                });
-            };
-            std::thread::Builder::new().name("bulkhead".to_owned()).spawn(thread).is_ok() && ended.await == Ok(true)
-        }
-    };
-    if !has_ended {
+fn report(name: &str, ended: Option<()>) {
+    if ended.is_none() {
         log::error!("{name}: the work panicked, or the system gave it no thread; it begins again");
     }
+}
+
+async fn on_its_own_thread<F: Future<Output = ()>>(
+    permit: OwnedSemaphorePermit,
+    work: impl FnOnce() -> F + Send + 'static,
+) -> Option<()> {
+    let (mut ends, ended) = oneshot::channel();
+    start_thread(move || async move {
+        let _permit = permit;
+        tokio::select! {
+            () = Box::pin(work()) => { let _ = ends.send(()); }
+            () = ends.closed() => {}
+        }
+    });
+    ended.await.ok()
+}
+
+async fn on_the_spare_thread(work: impl Future<Output = ()> + Send + 'static) -> Option<()> {
+    static SPARE: OnceCell<Handle> = OnceCell::const_new();
+    let start = || {
+        let (starts, started) = oneshot::channel();
+        start_thread(|| async {
+            let _ = starts.send(Handle::current());
+            std::future::pending::<()>().await;
+        });
+        started
+    };
+    let mut task = JoinSet::new();
+    task.spawn_on(work, SPARE.get_or_try_init(start).await.ok()?);
+    task.join_next().await?.ok()
+}
+
+/// Where the system gives no thread, `work` is dropped, and with it the channel at which the caller waits.
+fn start_thread<F: Future<Output = ()>>(work: impl FnOnce() -> F + Send + 'static) {
+    let thread = || runtime::Builder::new_current_thread().enable_all().build().map(|runtime| runtime.block_on(work()));
+    drop(std::thread::Builder::new().name("bulkhead".to_owned()).spawn(thread));
 }
 
 #[cfg(test)]
@@ -73,7 +92,7 @@ mod tests {
         let bulkheads = Bulkheads::default();
         let (frees, waits) = std::sync::mpsc::channel();
         let (tells, told) = std::sync::mpsc::channel();
-        let busy = bulkheads.run_at_once("busy", move || async move {
+        let busy = bulkheads.run_at_once("busy", async move {
             tells.send(waits.recv_timeout(Duration::from_mins(1))).unwrap();
         });
         let other = async {
@@ -90,5 +109,13 @@ mod tests {
         let work = move || async move { tells.send(std::thread::current().id()).unwrap() };
         tokio::join!(biased; bulkheads.run("shop", work), async { bulkheads.0.add_permits(1) });
         assert_ne!(told.recv(), Ok(std::thread::current().id()));
+    }
+
+    #[tokio::test]
+    async fn work_that_cannot_wait_never_gets_the_thread_of_its_caller() {
+        let (bulkheads, (tells, told)) = (Bulkheads(Arc::new(Semaphore::new(0))), std::sync::mpsc::channel());
+        bulkheads.run_at_once("faulty", async { panic!("the spare thread outlives it") }).await;
+        bulkheads.run_at_once("relay", async move { tells.send(std::thread::current().id()).unwrap() }).await;
+        assert_ne!(told.recv().unwrap(), std::thread::current().id());
     }
 }

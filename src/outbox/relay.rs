@@ -119,7 +119,7 @@ impl Relay {
                     let serve = Arc::clone(&self).serve(queue.clone(), Arc::clone(&more));
                     let name = format!("tenant={} destination={}", queue.0, queue.1);
                     let bulkheads = bulkheads.clone();
-                    let task = serving.spawn(async move { bulkheads.run_at_once(&name, || serve).await });
+                    let task = serving.spawn(async move { bulkheads.run_at_once(&name, serve).await });
                     served.insert(queue, (task, more));
                 }
             }
