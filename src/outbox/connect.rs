@@ -63,7 +63,8 @@ pub fn connect(db: &mut Db, wanted: &Connection) -> Result<usize, Fault> {
             // No retry will follow, so skip the backoff.
             on_db!(&mut *db, conn => diesel::update(outbox::table
                 .filter(its_messages())
-                .filter(outbox::state.eq(State::Waiting)))
+                .filter(outbox::state.eq(State::Waiting))
+                .filter(outbox::next_attempt_at.gt(now)))
                 .set(outbox::next_attempt_at.eq(now))
                 .execute(conn))?;
         }
