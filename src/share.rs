@@ -10,7 +10,6 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 #[derive(Debug)]
 pub struct Shares {
     each: usize,
-    /// A tenant stays here: there are as many as an operator has made.
     of: Mutex<HashMap<String, Arc<Semaphore>>>,
 }
 
@@ -63,6 +62,10 @@ impl Shares {
         if let Some(known) = of.get(tenant_id) {
             return Arc::clone(known);
         }
+        // Before the map grows, it forgets who has nothing and waits for nothing.
+        if of.len() == of.capacity() {
+            of.retain(|_, shares| Arc::strong_count(shares) > 1);
+        }
         Arc::clone(of.entry(tenant_id.to_owned()).or_insert_with(|| Arc::new(Semaphore::new(self.each))))
     }
 }
@@ -81,5 +84,16 @@ mod tests {
         drop(first);
         assert!(shares.try_take_many("greedy", 9).is_none() && shares.try_take_many("third", 9).is_some());
         assert!(shares.try_take("greedy").is_some());
+    }
+
+    #[test]
+    fn only_names_that_have_nothing_are_forgotten() {
+        let shares = Shares::new(1);
+        let _kept = shares.try_take("busy");
+        for name in 0..1_000 {
+            assert!(shares.try_take(&name.to_string()).is_some());
+        }
+        assert!(shares.try_take("busy").is_none());
+        assert!(shares.of.lock().unwrap().len() < 100);
     }
 }
