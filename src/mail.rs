@@ -69,14 +69,19 @@ pub enum Mailer {
 }
 
 impl Mailer {
-    /// Hands a mail over, once; by `until` it has ended, one way or the other.
+    /// Hands a mail over, once; by `until` it has ended, one way or the other. It calls `before_content` before the first byte of the mail.
     ///
     /// # Errors
     /// A [`Failure`]; only [`Failure::Unknown`] leaves it open whether the mail was taken.
-    pub async fn send(&self, letter: &Letter, until: Instant) -> Result<Receipt, Failure> {
+    pub async fn send(
+        &self,
+        letter: &Letter,
+        until: Instant,
+        before_content: impl FnOnce(),
+    ) -> Result<Receipt, Failure> {
         match self {
             Mailer::Sandbox => {}
-            Mailer::Smtp(smtp) => smtp.send(letter, until).await?,
+            Mailer::Smtp(smtp) => smtp.send(letter, until, before_content).await?,
         }
         Ok(Receipt { erp_reference: None, before: false, detail: "the mail server has taken it" })
     }

@@ -117,9 +117,15 @@ impl Smtp {
         })
     }
 
-    pub(super) async fn send(&self, letter: &Letter, until: Instant) -> Result<(), Failure> {
+    pub(super) async fn send(
+        &self,
+        letter: &Letter,
+        until: Instant,
+        before_content: impl FnOnce(),
+    ) -> Result<(), Failure> {
         let mail = letter.compose(&self.from)?;
         let mut connection = in_time(until, self.ask(letter, &mail)).await?;
+        before_content();
         let taken = tokio::time::timeout_at(until.into(), connection.message(&mail.formatted())).await;
         let taken = match taken {
             Ok(Ok(_)) => Ok(()),

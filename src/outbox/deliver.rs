@@ -37,6 +37,12 @@ pub(super) trait Transport: Sync {
     /// Sends the message, once.
     fn send(&self, message: &Self::Message, until: Instant) -> impl Future<Output = Result<Receipt, Failure>> + Send;
 
+    /// Whether this attempt can have changed something at the other side so far. It is asked when the process stops in its middle.
+    fn may_have_sent(&self, message: &Self::Message) -> bool {
+        let _ = message;
+        true
+    }
+
     /// Moves the document at the destination to its target state, where that takes another request. Returns the number of the document,
     /// if it gets one only now.
     fn advance(
@@ -109,12 +115,6 @@ impl Report {
         Report::new(Err(failure), leased.unknown_since)
     }
 
-    /// The process stops in the middle of an attempt whose lease was asked for at `leased_at`.
-    pub(super) fn cut_off(leased: &Leased, leased_at: Instant) -> Report {
-        let failure = Failure::Unknown("the service stopped before the answer came".to_owned());
-        Report::new(Err(failure), Some(leased.leased_at + leased_at.elapsed()))
-    }
-
     /// Nobody knows more than before.
     fn still_unknown(leased: &Leased, detail: impl Into<String>) -> Report {
         Report::new(Err(Failure::Unknown(detail.into())), leased.unknown_since)
@@ -160,25 +160,43 @@ impl Time<'_> {
 }
 
 /// Makes one delivery attempt. `leased_at` is the start of the lease by this machine's clock; `leased.leased_at` is the database's time.
+/// When `cut_off` is ready, the attempt ends as if its connection had broken.
 pub(super) async fn deliver<T: Transport>(
     transport: &T,
     leased: &Leased,
     policy: &DeliveryPolicy,
     leased_at: Instant,
+    cut_off: impl Future<Output = ()>,
 ) -> Report {
     let time = Time { leased, leased_at, policy };
     let message = match T::read(leased) {
         Ok(message) => message,
         Err(failure) => return Report::of(Err(failure), leased.unknown_since, time.now()),
     };
-    let verification = transport.verification(&message);
+    tokio::select! {
+        biased;
+        report = look_and_send(transport, &message, time) => report,
+        () = cut_off => {
+            let failure = if transport.may_have_sent(&message) {
+                Failure::Unknown("the service stopped before the answer came".to_owned())
+            } else {
+                Failure::NotDelivered("the service stopped before it was sent".to_owned())
+            };
+            Report::of(Err(failure), leased.unknown_since, time.now())
+        }
+    }
+}
+
+async fn look_and_send<T: Transport>(transport: &T, message: &T::Message, time: Time<'_>) -> Report {
+    let Time { leased, policy, .. } = time;
+    let verification = transport.verification(message);
     let window_ends = match leased.unknown_since {
         Some(since) => Some(since + policy.settle_window),
         None if needs_look_after_restore(leased, verification, policy) => Some(leased.leased_at),
         None => None,
     };
     if let Some(window_ends) = window_ends
-        && let Err(report) = look_first(transport, &message, verification, window_ends, time).await
+        && let Err(report) = look_first(transport, message, verification, window_ends, time).await
     {
         return *report;
     }
@@ -189,8 +207,8 @@ pub(super) async fn deliver<T: Transport>(
         return Report::new(Err(Failure::NotDelivered(detail.to_owned())), doubt);
     }
     let until = time.request_deadline();
-    let report = match transport.send(&message, until).await {
-        Ok(taken) => advance(transport, &message, taken, (until, time)).await,
+    let report = match transport.send(message, until).await {
+        Ok(taken) => advance(transport, message, taken, (until, time)).await,
         Err(failure) => Report::of(Err(failure), doubt, time.now()),
     };
     check_refusal(report, verification, window_ends, leased)

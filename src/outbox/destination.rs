@@ -56,11 +56,17 @@ impl Destinations {
 
 impl AnyTransport {
     /// One attempt: see [`deliver::deliver`].
-    pub(super) async fn deliver(&self, leased: &Leased, policy: &DeliveryPolicy, leased_at: Instant) -> Report {
+    pub(super) async fn deliver(
+        &self,
+        leased: &Leased,
+        policy: &DeliveryPolicy,
+        leased_at: Instant,
+        cut_off: impl Future<Output = ()>,
+    ) -> Report {
         match self {
-            AnyTransport::Erp(transport) => deliver::deliver(&**transport, leased, policy, leased_at).await,
-            AnyTransport::Shop(transport) => deliver::deliver(&**transport, leased, policy, leased_at).await,
-            AnyTransport::Mail(transport) => deliver::deliver(&**transport, leased, policy, leased_at).await,
+            AnyTransport::Erp(transport) => deliver::deliver(&**transport, leased, policy, leased_at, cut_off).await,
+            AnyTransport::Shop(transport) => deliver::deliver(&**transport, leased, policy, leased_at, cut_off).await,
+            AnyTransport::Mail(transport) => deliver::deliver(&**transport, leased, policy, leased_at, cut_off).await,
         }
     }
 }

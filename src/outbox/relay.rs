@@ -304,6 +304,7 @@ impl Relay {
             self.metrics.count_reclaimed();
         }
         let mut is_cut_off = self.is_cut_off.subscribe();
+        let cut_off = async move { drop(is_cut_off.wait_for(|is_cut_off| *is_cut_off).await) };
         let report = match transport {
             // A message whose relays keep dying has a retry budget like any other.
             _ if leased.reclaimed && retry::is_spent(&leased, &self.policy.retry) => {
@@ -313,11 +314,7 @@ impl Relay {
                 let detail = "it may have arrived at the address that was connected before; look there first";
                 Report::for_a_person(&leased, detail)
             }
-            Ok(transport) => tokio::select! {
-                biased;
-                report = transport.deliver(&leased, &self.policy, asked_at) => report,
-                _ = is_cut_off.wait_for(|is_cut_off| *is_cut_off) => Report::cut_off(&leased, asked_at),
-            },
+            Ok(transport) => transport.deliver(&leased, &self.policy, asked_at, cut_off).await,
             Err(failure) => Report::not_connected(&leased, failure),
         };
         let name = Outcome::of(&report.answer).as_str();

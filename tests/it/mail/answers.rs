@@ -29,7 +29,7 @@ fn letter(address: &str) -> Letter {
 }
 
 async fn send(mailer: &Mailer, timeout: Duration) -> Result<Receipt, Failure> {
-    mailer.send(&letter("jana@customer.example"), Instant::now() + timeout).await
+    mailer.send(&letter("jana@customer.example"), Instant::now() + timeout, || ()).await
 }
 
 fn meaning(sent: &Result<Receipt, Failure>) -> &'static str {
@@ -123,7 +123,7 @@ async fn a_servers_words_are_kept_without_the_address() {
     server.script(&[Step::Say(Moment::Recipient, "550 5.1.1 <JANA@Customer.Example> is nobody")]);
     let Err(Failure::Refused(words)) = send(&mailer, LONG).await else { panic!("it was not refused") };
     assert_eq!(words, "the mail server answered 550: 5.1.1 <the recipient> is nobody");
-    let abroad = mailer.send(&letter("jürgen@customer.example"), Instant::now() + LONG).await;
+    let abroad = mailer.send(&letter("jürgen@customer.example"), Instant::now() + LONG, || ()).await;
     assert_eq!(meaning(&abroad), "refused", "the server takes ASCII only: {abroad:?}");
     assert_eq!(server.mails().len(), 0);
 }
@@ -132,7 +132,7 @@ async fn a_servers_words_are_kept_without_the_address() {
 async fn a_domain_with_other_letters_is_told_in_ascii() {
     let server = FakeSmtp::start();
     let mailer = mailer(&server.url(), true).expect("it is well configured");
-    let sent = mailer.send(&letter("jana@müller.example"), Instant::now() + LONG).await;
+    let sent = mailer.send(&letter("jana@müller.example"), Instant::now() + LONG, || ()).await;
     assert_eq!(meaning(&sent), "delivered", "{sent:?}");
     assert_eq!(server.mails()[0].recipients, ["jana@xn--mller-kva.example"]);
 }

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::{ask, order, outcomes, shop_with_mail, stands};
 use crate::harness::http::Caller;
 use crate::harness::process::Process;
-use crate::harness::relay::{FAST, HandRelay, SECRET, end_leases, operation};
+use crate::harness::relay::{FAST, HandRelay, SECRET, end_leases, make_due, operation};
 use crate::harness::smtp::{FakeSmtp, Moment, Step};
 use crate::harness::wait::until;
 use crate::harness::world::{World, on_both_databases};
@@ -57,6 +57,23 @@ on_both_databases! {
         shop.post(&retry, "r", &json!({})).await.expect(200);
         HandRelay::new(&world, &[]).drain(&world).await;
         assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("sent".into(), "succeeded".into()));
+        assert_eq!(server.mails().len(), 1);
+    }
+
+    async fn a_stop_leaves_a_doubt_only_after_the_mail_was_sent(world: World) {
+        let server = FakeSmtp::start();
+        let shop = shop_with_mail(&world, &server);
+        server.script(&[Step::Hang(Moment::Recipient), Step::AcceptThenHang]);
+        let order_id = order(&shop, "1").await;
+        let (message_id, operation_id) = ask(&shop, "m", &order_id, "order-confirmation").await;
+        for mails in [0, 1] {
+            let relay = Process::relay(world.database().url(), &[&FAST[..], &[SECRET, ("ORDERS_DRAIN", "0s")]].concat());
+            until(SOON, "the mail server hangs", || (server.conversations(), server.mails().len()) == (mails + 1, mails));
+            assert!(relay.terminate().0.success());
+            make_due(&world);
+        }
+        the_next_relay_asks_a_person(&world, &shop, (&message_id, &operation_id)).await;
+        assert_eq!(outcomes(&operation(&shop, &operation_id).await)[..2], ["not_delivered", "unknown"]);
         assert_eq!(server.mails().len(), 1);
     }
 
