@@ -173,6 +173,11 @@ fn set(config: &Config, db: &mut Db, asked: Set) -> Result<(), Failure> {
     }
     let known = shop::find(db, tenant, channel)?;
     let (settings, since) = settings(db, &asked, known.as_ref())?;
+    if asked.from.is_none() && known.as_ref().is_some_and(|known| known.settings != settings) {
+        eprintln!(
+            "The settings are new. Orders that the old ones left alone come only if you add --from with their day."
+        );
+    }
     let Program::Woocommerce = asked.kind;
     let known = if let Some(known) = known {
         known

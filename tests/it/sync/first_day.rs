@@ -39,7 +39,8 @@ on_both_databases! {
         assert_eq!((world.count("deliveries"), world.count("orders")), (3, 0), "old orders that change are left alone");
 
         assert!(set(&["--from", "2020-03-11"]).contains("the shop has 2 orders"));
-        set(&["--settings", r#"{"skus":{"A":"B"}}"#]);
+        let other_settings = || set(&["--settings", r#"{"skus":{"A":"B"}}"#]).contains("only if you add --from");
+        assert_eq!([other_settings(), other_settings()], [true, false]);
         look(&world).await;
         assert_eq!(orders(&world), ["11", "12"].map(|id| json!([id, "accepted", "12.5"])));
     }
