@@ -23,6 +23,16 @@ pub(super) struct Tax {
     pub(super) rate: Decimal,
     /// Whether prices include it.
     pub(super) included: bool,
+    /// The country that its name tells, such as `21.0% ES VAT`: so Odoo calls those of the one-stop shop. It may make an order wait for a
+    /// person, but it chooses no tax.
+    country: Option<String>,
+}
+
+impl Tax {
+    pub(super) fn new(id: i64, name: String, rate: Decimal, included: bool) -> Tax {
+        let country = name.split_whitespace().find(|word| is_country(word)).map(str::to_owned);
+        Tax { id, name, rate: rate.normalize(), included, country }
+    }
 }
 
 /// What a choice is for: `21`, or `ES:21`.
@@ -58,12 +68,6 @@ pub(super) fn country(order: &Order) -> Option<&str> {
     addresses.into_iter().flatten().find_map(|address| address.country.as_deref())
 }
 
-/// The country that the name of a tax tells, such as `21.0% ES VAT`: so Odoo calls those of the one-stop shop. It may make an order
-/// wait for a person, but it chooses no tax.
-fn country_in(name: &str) -> Option<&str> {
-    name.split_whitespace().find(|word| is_country(word))
-}
-
 /// The tax for a rate. `included`: the shop's prices include it. `None`: the ERP has none.
 pub(super) fn of_rate<'a>(
     taxes: &'a [Tax],
@@ -84,11 +88,11 @@ pub(super) fn of_rate<'a>(
         return of_rate.into_iter().find(|tax| tax.id == id).map(Some).ok_or_else(none);
     }
     let alike: Vec<&Tax> = of_rate.iter().copied().filter(|tax| tax.included == included).collect();
-    let of_country = |taxes: &[&Tax]| country.is_some() && taxes.iter().any(|tax| country_in(&tax.name) == country);
+    let of_country = |taxes: &[&Tax]| country.is_some() && taxes.iter().any(|tax| tax.country.as_deref() == country);
     let is_alike = !alike.is_empty() && !rate.is_zero() && (of_country(&alike) || !of_country(&of_rate));
     let fitting = if is_alike { alike } else { of_rate };
     let general = chosen(choices, None, rate);
-    let is_foreign = |tax: &Tax| country_in(&tax.name).zip(country).is_some_and(|(named, ours)| named != ours);
+    let is_foreign = |tax: &Tax| tax.country.as_deref().zip(country).is_some_and(|(named, ours)| named != ours);
     match (fitting.iter().find(|tax| Some(tax.id) == general), fitting.as_slice()) {
         // Odoo's one-stop shop may have 13 % for Greece alone, though Austria has this rate, too.
         (None, [tax]) if is_foreign(tax) && !rate.is_zero() => Err(Failure::Conflict(format!(
@@ -123,8 +127,8 @@ pub(super) fn choices(taxes: &[Tax], choices: &[Named]) -> Vec<String> {
         let fitting: Vec<&Tax> = taxes.iter().filter(|tax| (tax.rate, tax.included) == (rate, included)).collect();
         let is_named = |tax: &&&Tax| choices.iter().any(|Named(_, id)| i64::from(*id) == tax.id);
         let general = chosen(choices, None, rate).is_some_and(|id| fitting.iter().any(|tax| tax.id == id));
-        let open = fitting.iter().filter(|tax| !is_named(tax) && (!general || country_in(&tax.name).is_some()));
-        let open = open.map(|tax| written(tax, country_in(&tax.name))).collect::<Vec<_>>().join(" ");
+        let open = fitting.iter().filter(|tax| !is_named(tax) && (!general || tax.country.is_some()));
+        let open = open.map(|tax| written(tax, tax.country.as_deref())).collect::<Vec<_>>().join(" ");
         let question = if general {
             format!("a country may have a tax of {rate} % of its own")
         } else {
@@ -143,7 +147,7 @@ mod tests {
     use crate::erp::options::Named;
 
     fn taxes() -> Vec<Tax> {
-        let tax = |id, name: &str, rate: i64, included| Tax { id, name: name.to_owned(), rate: rate.into(), included };
+        let tax = |id, name: &str, rate: i64, included| Tax::new(id, name.to_owned(), rate.into(), included);
         vec![
             tax(14, "21%", 21, false),
             tax(57, "21.0% ES VAT", 21, false),
@@ -187,7 +191,7 @@ mod tests {
     #[test]
     fn the_only_tax_of_a_rate_needs_a_choice_when_it_is_that_of_another_country() {
         let rate = Decimal::from(13);
-        let taxes = [Tax { id: 73, name: "13.0% GR VAT".to_owned(), rate, included: false }];
+        let taxes = [Tax::new(73, "13.0% GR VAT".to_owned(), rate, false)];
         let found = |country: Option<&str>, choices: &[&str]| {
             of_rate(&taxes, (rate, true), country, &named(choices)).map(|tax| tax.map(|tax| tax.id)).map_err(drop)
         };

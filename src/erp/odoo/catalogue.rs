@@ -47,7 +47,7 @@ impl Catalogue {
         let tax = |row: &Json| {
             let (id, name) = (value::id(row, &["id"])?, shortened(row.text("name")?));
             let included = row.get("price_include").and_then(Json::as_bool).unwrap_or_default();
-            Some(Tax { id, name, rate: decimal(row, "amount")?.normalize(), included })
+            Some(Tax::new(id, name, decimal(row, "amount")?, included))
         };
         let pricelist = |row: &Json| {
             let (id, name) = (value::id(row, &["id"])?, row.text("name")?.to_owned());

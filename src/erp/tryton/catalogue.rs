@@ -196,15 +196,14 @@ impl Asking<'_> {
         let rows = self.remembered("account.tax", "", domain, &["name", "rate"]).await?;
         let tax = |row: &Json| {
             let (id, name) = (value::id(row, &["id"])?, shortened(row.text("name").unwrap_or_default()));
-            let rate = (value::decimal(row, &["rate"])? * Decimal::ONE_HUNDRED).normalize();
-            Some(Tax { id, name, rate, included: false })
+            Some(Tax::new(id, name, value::decimal(row, &["rate"])?.checked_mul(Decimal::ONE_HUNDRED)?, false))
         };
         let mut taxes: Vec<Tax> = rows.iter().filter_map(tax).collect();
         // Somebody may have named a tax that is made of several.
         for Named(name, id) in &self.options.sales.taxes {
             let (id, (_, rate)) = (i64::from(*id), tax::key(name));
             if let Some(rate) = exact(rate).filter(|_| taxes.iter().all(|tax| tax.id != id)) {
-                taxes.push(Tax { id, name: String::new(), rate: rate.normalize(), included: false });
+                taxes.push(Tax::new(id, String::new(), rate, false));
             }
         }
         Ok(taxes)

@@ -33,7 +33,7 @@ fn catalogue() -> Catalogue {
         ("HIDDEN".to_owned(), vec![Product { taxes: None, ..product(16, "1") }]),
     ]);
     let units = [("C62", vec![]), ("KGM", vec![Unit { id: 2, digits: 3 }]), ("XBX", vec![])];
-    let tax = |id, rate: &str| Tax { id, name: format!("Tax {id}"), rate: amount(rate), included: false };
+    let tax = |id, rate: &str| Tax::new(id, format!("Tax {id}"), amount(rate), false);
     Catalogue {
         products,
         units: units.into_iter().map(|(code, units)| (code.to_owned(), units)).collect(),
