@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt;
 use futures_util::future::join_all;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::{AbortHandle, JoinError, JoinSet};
@@ -100,13 +101,13 @@ impl Relay {
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut stop = pin!(stop);
         loop {
-            tokio::select! {
+            let due = tokio::select! {
                 () = &mut stop => break,
-                _ = ticks.tick() => {}
-            }
+                due = ticks.tick().then(|_| self.due()) => due,
+            };
             while serving.try_join_next().is_some() {}
             served.retain(|_, (task, _)| !task.is_finished());
-            let due = self.due().await.unwrap_or_else(|fault| {
+            let due = due.unwrap_or_else(|fault| {
                 self.outage.goes_on(None);
                 log::warn!("the relay cannot see what is due: {fault}");
                 Vec::new()
@@ -139,6 +140,7 @@ impl Relay {
 
     /// Ends the attempts under way as if their connections had broken. Their leases would keep the tenant's other messages waiting.
     pub fn cut_off(&self) {
+        self.stopping.store(true, Ordering::Relaxed);
         self.is_cut_off.send_replace(true);
     }
 
