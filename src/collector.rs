@@ -59,7 +59,7 @@ pub fn read(db: &mut Db) -> Result<Vec<Reading>, Fault> {
         let found = search::channels(db, tenant_id, CHANNELS)?;
         channels.extend(found.into_iter().enumerate().map(|(rank, channel)| (rank, tenant_id, channel)));
         due.extend(oldest_due(db, tenant_id)?);
-        let (stuck, labels) = (stuck::tally(db, tenant_id)?, [names.of(tenant_id)]);
+        let (stuck, labels) = (stuck::tally(db, tenant_id, i64::MAX)?, [names.of(tenant_id)]);
         readings.push(reading(&figure::STUCK, labels.clone(), stuck.count));
         readings.push(reading(&figure::STUCK_REFUNDS, labels.clone(), stuck::refunds(db, tenant_id)?));
         readings.extend(stuck.oldest.map(|oldest| reading(&figure::STUCK_SINCE, labels, seconds(oldest))));

@@ -9,6 +9,7 @@ use askama::Template;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::frame::Frame;
+use super::words::MOST_COUNTED;
 use crate::api_key::{Principal, session};
 use crate::db::{Db, Fault};
 use crate::http::trace_id::TraceId;
@@ -64,7 +65,8 @@ impl Visit {
             tokio::time::timeout(self.state.config.pool_timeout, self.state.pages.take(&self.who.tenant_id)).await;
         let turn = turn.map_err(|_| Fault::Busy.problem(&self.trace_id()))?;
         // The query keeps the turn: it goes on when the browser has left.
-        let read = move |db: &mut Db, of: &str| Ok((turn, db.now()?, stuck::tally(db, of)?, query(db, of)?));
+        let read =
+            move |db: &mut Db, of: &str| Ok((turn, db.now()?, stuck::tally(db, of, MOST_COUNTED)?, query(db, of)?));
         let (_turn, now, tally, found) = self.read(read).await?;
         // It stands in each form, and a page may have hundreds.
         let here = self.request.uri().path_and_query().map_or("/desk", |path| own_path(path.as_str()));

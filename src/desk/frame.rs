@@ -52,6 +52,11 @@ impl Frame {
         }
     }
 
+    /// How much waits for people, as a page says it.
+    pub fn stuck_text(&self) -> String {
+        super::words::counted(self.stuck)
+    }
+
     /// Whether the page belongs to this part of the desk.
     pub fn is_in(&self, part: &str) -> bool {
         let path = self.here.split('?').next().unwrap_or_default();

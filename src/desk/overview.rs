@@ -10,7 +10,7 @@ use super::chart::{Column, Spans, columns};
 use super::door::{Visit, html};
 use super::frame::Frame;
 use super::queries;
-use super::words::{Moment, span};
+use super::words::{MOST_COUNTED, Moment, counted, span};
 use crate::connection::{self, Connection, Destination};
 use crate::db::{self, Db, Fault};
 use crate::outbox::stuck::{self, Tally};
@@ -133,7 +133,7 @@ fn sentence(count: i64) -> String {
     match count {
         0 => "Nothing needs you".to_owned(),
         1 => "1 waits for you".to_owned(),
-        count => format!("{count} wait for you"),
+        count => format!("{} wait for you", counted(count)),
     }
 }
 
@@ -141,7 +141,7 @@ fn read(db: &mut Db, tenant_id: &str) -> Result<Found, Fault> {
     let now = db.now()?;
     let since = now - TimeDelta::hours(HOURS);
     Ok(Found {
-        tally: stuck::tally(db, tenant_id)?,
+        tally: stuck::tally(db, tenant_id, MOST_COUNTED)?,
         connections: connection::all(db, tenant_id)?,
         shops: shop::of_tenant(db, tenant_id)?,
         channels: channels(db, tenant_id, now)?,

@@ -23,6 +23,15 @@ impl fmt::Display for Moment {
 
 impl HtmlSafe for Moment {}
 
+/// The desk counts what waits for people up to here: it does so for each page.
+pub const MOST_COUNTED: i64 = 1_000;
+
+/// Such a count: `17`, `1000+`.
+#[must_use]
+pub fn counted(count: i64) -> String {
+    format!("{count}{}", if count < MOST_COUNTED { "" } else { "+" })
+}
+
 /// How long something took or has lasted, in its largest unit or two: `40 s`, `5 min`, `3 h 20 min`, `12 days`.
 #[must_use]
 pub fn span(span: TimeDelta) -> String {
@@ -123,5 +132,10 @@ mod tests {
         ] {
             assert_eq!(span(TimeDelta::seconds(seconds)), words);
         }
+    }
+
+    #[test]
+    fn a_count_that_has_reached_its_end_says_so() {
+        assert_eq!([999, 1_000].map(super::counted), ["999", "1000+"]);
     }
 }

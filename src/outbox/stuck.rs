@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 
-use diesel::dsl::{count_star, min, sql};
+use diesel::dsl::sql;
 use diesel::prelude::*;
 use diesel::sql_types::Bool;
 
@@ -74,21 +74,25 @@ pub(crate) const UNRESOLVED: &str = "operations.status = 'unresolved'";
 /// What the index `orders_refused` holds.
 const REFUSED: &str = "orders.status = 'rejected' AND orders.given_up_at IS NULL";
 
-/// Counts a tenant's stuck entries, including those of the inbox.
-pub fn tally(db: &mut Db, tenant_id: &str) -> Result<Tally, Fault> {
-    let (unresolved, since): (i64, Option<db::Instant>) = on_db!(&mut *db, conn => operations::table
+/// Counts a tenant's stuck entries, including those of the inbox, up to `most`. Without that end, the backlog of another tenant can make
+/// PostgreSQL expect so many that it reads the whole table.
+pub fn tally(db: &mut Db, tenant_id: &str, most: i64) -> Result<Tally, Fault> {
+    let unresolved: Vec<db::Instant> = on_db!(&mut *db, conn => operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(sql::<Bool>(UNRESOLVED))
-        .select((count_star(), min(operations::updated_at)))
-        .first(conn))?;
-    let (refused, refused_since): (i64, Option<db::Instant>) = on_db!(&mut *db, conn => orders::table
+        .select(operations::updated_at)
+        .order(operations::updated_at)
+        .limit(most)
+        .load(conn))?;
+    let refused: Vec<db::Instant> = on_db!(&mut *db, conn => orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(sql::<Bool>(REFUSED))
-        .select((count_star(), min(orders::updated_at)))
-        .first(conn))?;
-    let (sent, sent_since) = shop::delivery::tally(db, tenant_id)?;
-    let oldest = [since, refused_since, sent_since].into_iter().flatten().min();
-    Ok(Tally { count: unresolved + refused + sent, oldest })
+        .select(orders::updated_at)
+        .order(orders::updated_at)
+        .limit(most)
+        .load(conn))?;
+    let since = [unresolved, refused, shop::delivery::stuck_since(db, tenant_id, most)?].concat();
+    Ok(Tally { count: i64::try_from(since.len()).unwrap_or(most).min(most), oldest: since.into_iter().min() })
 }
 
 /// How much of the [`tally`] is refunds. The customer has the money, and only the books wait.

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use diesel::dsl::{count_star, min, sql};
+use diesel::dsl::sql;
 use diesel::expression::SqlLiteral;
 use diesel::prelude::*;
 use diesel::sql_types::{BigInt, Bool};
@@ -112,14 +112,16 @@ pub fn left_to_people(db: &mut Db, shop: &Shop, limit: i64) -> Result<Vec<String
     Ok(found.into_iter().flatten().collect())
 }
 
-/// How many orders of a tenant's shops wait for a person, and since when the first of them does.
-pub fn tally(db: &mut Db, tenant_id: &str) -> Result<(i64, Option<db::Instant>), Fault> {
+/// Since when each order of a tenant's shops waits for a person: the oldest `limit`.
+pub fn stuck_since(db: &mut Db, tenant_id: &str, limit: i64) -> Result<Vec<db::Instant>, Fault> {
     let found = on_db!(db, conn => deliveries::table
         .filter(deliveries::tenant_id.eq(tenant_id))
         .filter(is_stuck())
         .filter(is_last_of_order())
-        .select((count_star(), min(deliveries::updated_at)))
-        .first(conn));
+        .select(deliveries::updated_at)
+        .order(deliveries::updated_at)
+        .limit(limit)
+        .load(conn));
     Ok(found?)
 }
 

@@ -40,7 +40,7 @@ fn a_few_rows_are_found_without_reading_all_of_their_tenant() {
     let (ids, name) = (["a", "b", "c", "d"], Some("nobody".to_owned()));
     by("(tenant_id=? AND order_id=?)", &|db| drop(shipment::of_orders(db, "acme", &ids)));
     by("COVERING INDEX outbox_by_due", &|db| drop(order_service::outbox::backlog(db)));
-    by("deliveries_stuck", &|db| drop(delivery::tally(db, "acme")));
+    by("deliveries_stuck", &|db| drop(delivery::stuck_since(db, "acme", 1_000)));
     for (index, filter) in [
         ("(tenant_id=? AND order_id=?)", Filter { ids: Some(ids.map(str::to_owned).into()), ..Filter::default() }),
         ("orders_by_customer", Filter { customer_id: name.clone(), ..Filter::default() }),
