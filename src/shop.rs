@@ -70,6 +70,12 @@ pub struct Shop {
 }
 
 impl Shop {
+    /// What the log calls it.
+    #[must_use]
+    pub fn name(&self) -> String {
+        format!("tenant={} shop={}", self.tenant_id, self.channel)
+    }
+
     /// What is wrong with the ways on which its orders come, and since when.
     pub fn faults(&self) -> impl Iterator<Item = (Way, &str, db::Instant)> {
         let all = [
@@ -261,9 +267,13 @@ pub fn look_after(db: &mut Db, shop: &Shop, pause: Duration) -> Result<(), Fault
     Ok(())
 }
 
-/// Writes down until when the changes of a shop are known.
+/// Writes down until when the changes of a shop are known. Not where `shop set` has asked for earlier ones, or for other settings, since
+/// `shop` was read.
 pub fn seen(db: &mut Db, shop: &Shop, until: db::Instant) -> Result<(), Fault> {
-    on_db!(db, conn => diesel::update(shops::table.find((&shop.tenant_id, &shop.channel)))
+    on_db!(db, conn => diesel::update(shops::table
+        .find((&shop.tenant_id, &shop.channel))
+        .filter(shops::seen_until.ge(shop.seen_until))
+        .filter(shops::settings.eq(&shop.settings)))
         .set(shops::seen_until.eq(until))
         .execute(conn))?;
     Ok(())

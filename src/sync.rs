@@ -41,7 +41,7 @@ mod side_by_side;
 
 use ask::Asker;
 pub use ask::{NoAnswer, check, from_day, webhooks};
-use catch_up::Looks;
+use catch_up::{Look, Looks};
 pub use erp::ErpPoller;
 use refunds::Refunds;
 use request::{about, asked};
@@ -84,7 +84,7 @@ impl Inbox {
             pools: pools.clone(),
             service: Service::new(config, pools),
             asker: Asker::new(config),
-            looks: Looks::default(),
+            looks: Looks::new(),
             erps: Arc::new(ErpPoller::new(config, pools)),
             keep_for: config.replay_window,
             key_memory: config.key_memory,
@@ -94,17 +94,16 @@ impl Inbox {
 
     /// Works until the future is dropped, which may be at any moment: what is not recorded as done is done again, and has one effect.
     pub async fn run(self) {
-        let name = |shop: &Shop| format!("tenant={} shop={}", shop.tenant_id, shop.channel);
         self.looks.after_outage();
         let inbox = Arc::new(self);
         let (serving, looking, revisiting) = (Arc::clone(&inbox), Arc::clone(&inbox), Arc::clone(&inbox));
         let serve = async move |shop: Shop| serving.serve(shop).await;
-        let look = async move |shop: Shop| catch_up::look(&looking.pools, &looking.asker, shop).await;
+        let look = async move |look: Look| catch_up::look(&looking.pools, &looking.asker, look).await;
         let revisit = async move |shop: Shop| revisiting.revisit(shop).await;
         tokio::join!(
-            side_by_side::run(inbox.interval, async || inbox.with_work().await, name, serve),
-            side_by_side::run(Looks::TICK, async || inbox.looks.take(&inbox.pools).await, name, look),
-            side_by_side::run(REVISIT, async || inbox.with_stuck().await, name, revisit),
+            side_by_side::run(inbox.interval, async || inbox.with_work().await, Shop::name, serve),
+            side_by_side::run(Looks::TICK, async || inbox.looks.take(&inbox.pools).await, Look::name, look),
+            side_by_side::run(REVISIT, async || inbox.with_stuck().await, Shop::name, revisit),
             inbox.erps.run()
         );
     }
@@ -114,8 +113,8 @@ impl Inbox {
         for shop in self.with_stuck().await? {
             self.revisit(shop).await?;
         }
-        let shops = self.looks.take(&self.pools).await?.into_iter();
-        join_all(shops.map(|shop| catch_up::look(&self.pools, &self.asker, shop))).await.into_iter().collect()
+        let looks = self.looks.take(&self.pools).await?.into_iter();
+        join_all(looks.map(|look| catch_up::look(&self.pools, &self.asker, look))).await.into_iter().collect()
     }
 
     async fn with_stuck(&self) -> Result<Vec<Shop>, Fault> {
@@ -145,7 +144,7 @@ impl Inbox {
     async fn serve(&self, shop: Shop) -> Result<(), Fault> {
         for _ in 0..BATCHES {
             let has_more = self.work_for(&shop).await.unwrap_or_else(|problem| {
-                log::warn!("tenant={} shop={}: it goes on later: {}", shop.tenant_id, shop.channel, problem.detail);
+                log::warn!("{}: it goes on later: {}", shop.name(), problem.detail);
                 false
             });
             if !has_more {

@@ -2,6 +2,7 @@
 //! found goes the way of a delivery, and what is known already is left out.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use sha2::{Digest, Sha256};
 
 use super::ask::{Asker, NoAnswer, hooks, unreadable};
 use crate::db::{Db, Fault, Instant, Lane, Pools};
+use crate::share::{Share, Shares};
 use crate::shop::delivery::{self, Delivery, Processed};
 use crate::shop::woocommerce::{self, Settings, Snapshot, Stage, api};
 use crate::shop::{self, Shop, Way};
@@ -41,29 +43,57 @@ const COMPARED: i64 = 80;
 const LEFT_TO_PEOPLE: i64 = 20;
 
 /// Says which shops are to be asked now.
-#[derive(Default)]
 pub(super) struct Looks {
     are_all_due: AtomicBool,
+    under_way: Arc<Shares>,
+}
+
+/// A shop that this process is to ask.
+pub(super) struct Look {
+    shop: Shop,
+    _turn: Share,
+}
+
+impl Look {
+    pub(super) fn name(&self) -> String {
+        self.shop.name()
+    }
 }
 
 impl Looks {
     /// How often to [`Looks::take`].
     pub(super) const TICK: Duration = Duration::from_secs(5);
 
+    pub(super) fn new() -> Looks {
+        Looks { are_all_due: AtomicBool::new(false), under_way: Arc::new(Shares::new(1)) }
+    }
+
     /// Makes all shops due. A shop does not repeat the webhooks that came while this process or its database was away.
     pub(super) fn after_outage(&self) {
         self.are_all_due.store(true, Ordering::Relaxed);
     }
 
-    /// Takes the shops whose time has come. Of several processes one does.
-    pub(super) async fn take(&self, pools: &Pools) -> Result<Vec<Shop>, Fault> {
+    /// Takes the shops whose time has come. Of several processes one does. A shop that is being asked stays due: that look may be
+    /// past what is new.
+    pub(super) async fn take(&self, pools: &Pools) -> Result<Vec<Look>, Fault> {
         let all = self.are_all_due.swap(false, Ordering::Relaxed) || pools.writes.met_full_disk(Looks::TICK);
-        pools.writes.run(move |db| shop::take_looks(db, INTERVAL, all)).await.inspect_err(|_| self.after_outage())
+        let under_way = Arc::clone(&self.under_way);
+        let take = move |db: &mut Db| {
+            let mut looks = Vec::new();
+            for shop in shop::take_looks(db, INTERVAL, all)? {
+                match under_way.try_take(&shop.name()) {
+                    Some(turn) => looks.push(Look { shop, _turn: turn }),
+                    None => shop::look_after(db, &shop, Duration::ZERO)?,
+                }
+            }
+            Ok(looks)
+        };
+        pools.writes.run(take).await.inspect_err(|_| self.after_outage())
     }
 }
 
 /// Asks a shop, and writes down whether it answered.
-pub(super) async fn look(pools: &Pools, asker: &Asker, mut shop: Shop) -> Result<(), Fault> {
+pub(super) async fn look(pools: &Pools, asker: &Asker, Look { mut shop, _turn }: Look) -> Result<(), Fault> {
     // A clock that was ahead has written this time. The shop would never have anything newer.
     let now = pools.reads.run(Db::now).await?;
     if shop.seen_until > now + OVERLAP {
@@ -71,11 +101,10 @@ pub(super) async fn look(pools: &Pools, asker: &Asker, mut shop: Shop) -> Result
     }
     let found = look_at(pools, asker, &shop).await;
     if let Err(error) = &found {
-        log::warn!("tenant={} shop={}: it cannot be asked what has changed: {error}", shop.tenant_id, shop.channel);
+        log::warn!("{}: it cannot be asked what has changed: {error}", shop.name());
     }
     // An eighth of the outage: so a short one costs seconds, and a shop that is gone is asked as seldom as a good one.
     let failing_for = shop.catch_up_fault_since.and_then(|since| (now - since).to_std().ok()).unwrap_or_default();
-    // Only now: a look that is due while this one is under way would be left out.
     let pause = match &found {
         Ok(has_more) => has_more.then_some(Duration::ZERO),
         Err(error) => error.may_pass_soon().then_some(failing_for / 8),

@@ -33,7 +33,7 @@ pub(super) struct Api {
     /// It gives its first page, whatever it is asked for.
     repeats: bool,
     /// It answers its first question when everybody who waits here was asked.
-    gate: Option<Arc<Barrier>>,
+    pub(super) gate: Option<Arc<Barrier>>,
 }
 
 impl Behaviour for Api {
@@ -146,7 +146,7 @@ pub(super) async fn look(world: &World) {
     work(world, &inbox).await;
 }
 
-fn is_asked_soon(world: &World) -> bool {
+pub(super) fn is_asked_soon(world: &World) -> bool {
     world.count(&format!("shops WHERE next_look_at < {}", crate::retention::clock_plus(world.database(), 120))) == 1
 }
 

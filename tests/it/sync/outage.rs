@@ -1,12 +1,15 @@
 //! A shop sends no webhook twice. So it is asked at once for what it has sent while the service could take nothing.
 
+use std::sync::{Arc, Barrier};
 use std::time::Duration;
 
-use super::catch_up::{Api, KEY, connect, look, order};
+use super::catch_up::{Api, KEY, connect, is_asked_soon, look, order};
 use crate::harness::scripted::Scripted;
 use crate::harness::wait::eventually;
 use crate::harness::woocommerce::{SECRET, inbox};
 use crate::harness::world::{World, on_both_databases};
+
+const SOON: Duration = Duration::from_mins(1);
 
 /// A shop that was just asked, and has sold something since. Its webhook is lost.
 async fn shop_with_a_lost_order(world: &World) -> Scripted<Api> {
@@ -20,7 +23,7 @@ async fn shop_with_a_lost_order(world: &World) -> Scripted<Api> {
 on_both_databases! {
     async fn a_start_asks_a_shop_whose_time_has_not_come(world: World) {
         let _api = shop_with_a_lost_order(&world).await;
-        let found = eventually(Duration::from_mins(1), "the order is here", async || (world.count("orders") == 1).then_some(()));
+        let found = eventually(SOON, "the order is here", async || (world.count("orders") == 1).then_some(()));
         tokio::select! {
             () = inbox(&world, &[SECRET, KEY]).run() => panic!("it has no end"),
             () = found => {}
@@ -37,5 +40,26 @@ on_both_databases! {
         world.database().execute("ALTER TABLE away RENAME TO deliveries");
         inbox.look().await.expect("the database works");
         assert_eq!(world.count("deliveries"), 1);
+    }
+
+    async fn a_look_that_is_under_way_does_not_undo_the_wish_for_an_earlier_day(world: World) {
+        let (api, gate) = (Scripted::<Api>::start(), Arc::new(Barrier::new(2)));
+        connect(&world, &api).await;
+        api.with(|api| {
+            api.orders = vec![order(1, "2026-12-17T05:00:00"), order(2, "2026-12-17T07:00:00")];
+            api.gate = Some(Arc::clone(&gate));
+        });
+        let inbox = inbox(&world, &[SECRET, KEY]);
+        let meanwhile = async {
+            eventually(SOON, "the look has begun", async || (!is_asked_soon(&world)).then_some(())).await;
+            // What `shop set --from` writes. The command itself would wait at the gate.
+            world.database().execute("UPDATE shops SET seen_until = '2026-12-17 00:00:00', next_look_at = '2000-01-01 00:00:00'");
+            inbox.look().await.expect("the database works");
+            tokio::task::spawn_blocking(move || gate.wait()).await.expect("the shop was asked");
+        };
+        tokio::join!(inbox.look(), meanwhile).0.expect("the database works");
+        assert_eq!(world.count("deliveries"), 1);
+        inbox.look().await.expect("the database works");
+        assert_eq!(world.count("deliveries"), 2);
     }
 }
