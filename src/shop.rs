@@ -267,6 +267,19 @@ pub fn look_after(db: &mut Db, shop: &Shop, pause: Duration) -> Result<(), Fault
     Ok(())
 }
 
+/// Has the shops of a tenant, or of all, asked now.
+pub fn look_now(db: &mut Db, tenant_id: Option<&str>) -> Result<(), Fault> {
+    let now = db.now()?;
+    on_db!(db, conn => {
+        let mut update = diesel::update(shops::table).set(shops::next_look_at.eq(now)).into_boxed();
+        if let Some(tenant_id) = tenant_id {
+            update = update.filter(shops::tenant_id.eq(tenant_id));
+        }
+        update.execute(conn)
+    })?;
+    Ok(())
+}
+
 /// Writes down until when the changes of a shop are known. Not where `shop set` has asked for earlier ones, or for other settings, since
 /// `shop` was read.
 pub fn seen(db: &mut Db, shop: &Shop, until: db::Instant) -> Result<(), Fault> {

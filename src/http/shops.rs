@@ -4,17 +4,23 @@
 //! The path cannot be guessed, and the signature is the proof. A shop speaks its own language here, and no client calls this:
 //! so it is in `docs/shops.md` and not in the contract document.
 
-use actix_web::{HttpRequest, HttpResponse, web};
+use std::time::Duration;
+
+use actix_web::{HttpRequest, HttpResponse, rt, web};
+use futures_util::FutureExt;
 
 use super::answer::{ProblemError, problem_of};
 use super::caller::caller_is_shop;
 use super::state::AppState;
 use super::{body, path, server};
 use crate::connection::outcome::shortened;
-use crate::db::{Db, Lane};
+use crate::db::{Db, Lane, Pool};
 use crate::problem::{Code, Problem};
 use crate::shop::delivery::{self, Delivery};
 use crate::shop::{self, Shop, Way, woocommerce};
+
+/// The pause between two tries of [`ask_for_missed_webhooks`].
+const TRY_AGAIN: Duration = Duration::from_secs(1);
 
 /// Keeps what a shop sent.
 ///
@@ -27,18 +33,51 @@ pub async fn receive(
     state: web::Data<AppState>,
 ) -> Result<HttpResponse, ProblemError> {
     let path = path::param(&request)?;
-    if state.knows_token::<Shop>(&path) {
-        server::protect(&request, state.unverified.try_take(&path));
+    let kept = keep(&request, payload, &state, &path).await;
+    if kept.as_ref().is_err_and(|error| error.problem.status() >= 500)
+        && let Some(tenant_id) = state.tenant_of_token::<Shop>(&path)
+        && let Some(turn) = state.missed_webhooks.try_take(&tenant_id)
+    {
+        rt::spawn(ask_for_missed_webhooks(state.pools.writes.clone(), Some(tenant_id)).map(|()| drop(turn)));
     }
-    let found = state.identify_token(path, shop::at, |shop| &shop.tenant_id).await;
-    let found = found.map_err(|fault| problem_of(&request, &fault))?;
+    kept
+}
+
+/// Has the shops of a tenant, or of all, asked what has changed, as soon as the database takes this wish. The inbox may be in another
+/// process, and cannot know what this one has missed.
+pub async fn ask_for_missed_webhooks(pool: Pool, tenant_id: Option<String>) {
+    let of = tenant_id.clone();
+    let write = move |db: &mut Db| shop::look_now(db, of.as_deref());
+    loop {
+        let written = match &tenant_id {
+            Some(tenant_id) => pool.run_for(tenant_id, write.clone()).await,
+            None => pool.run(write.clone()).await,
+        };
+        if written.is_ok() {
+            return;
+        }
+        tokio::time::sleep(TRY_AGAIN).await;
+    }
+}
+
+async fn keep(
+    request: &HttpRequest,
+    payload: web::Payload,
+    state: &AppState,
+    path: &str,
+) -> Result<HttpResponse, ProblemError> {
+    if state.tenant_of_token::<Shop>(path).is_some() {
+        server::protect(request, state.unverified.try_take(path));
+    }
+    let found = state.identify_token(path.to_owned(), shop::at, |shop| &shop.tenant_id).await;
+    let found = found.map_err(|fault| problem_of(request, &fault))?;
     let shop = found.ok_or_else(|| Problem::new(Code::RouteNotFound, "No shop has this address."))?;
-    caller_is_shop(&request, &shop);
+    caller_is_shop(request, &shop);
     // Not the share of the tenant: before the signature is checked, this may be anybody who knows the address.
-    server::protect(&request, state.unverified.try_take(&shop.path));
-    let _share = state.admit_body(&shop.path, &request).await?;
-    let body = body::read_any(&request, payload, state.config.max_body, state.config.body_timeout).await?;
-    let Some(signature) = header(&request, woocommerce::SIGNATURE) else {
+    server::protect(request, state.unverified.try_take(&shop.path));
+    let _share = state.admit_body(&shop.path, request).await?;
+    let body = body::read_any(request, payload, state.config.max_body, state.config.body_timeout).await?;
+    let Some(signature) = header(request, woocommerce::SIGNATURE) else {
         return if woocommerce::is_test_call(&body) { Ok(HttpResponse::Ok().finish()) } else { Err(unsigned().into()) };
     };
     let (fault, problem) = match state.config.secrets.get(&shop.secret_name) {
@@ -62,15 +101,15 @@ pub async fn receive(
         let tenant_id = shop.tenant_id.clone();
         let tell = move |db: &mut Db| shop::set_fault(db, &shop, Way::Webhook, fault.as_deref());
         let told = state.pools.writes.run_here(Lane::Authentication, &tenant_id, tell).await;
-        told.map_err(|fault| problem_of(&request, &fault))?;
+        told.map_err(|fault| problem_of(request, &fault))?;
         return Err(problem.into());
     }
-    server::protect(&request, state.connections.try_take(&shop.tenant_id));
+    server::protect(request, state.connections.try_take(&shop.tenant_id));
     let within_quota =
         || state.service.quota.check((&shop.tenant_id, &shop.path)).map(|()| storable(&body, state.config.max_body));
     let text = state.service.in_turn(&shop.tenant_id, within_quota).await?;
     state.service.quota.charge((&shop.tenant_id, &shop.path), text.len().max(1));
-    let topic = shortened(header(&request, woocommerce::TOPIC).unwrap_or_default());
+    let topic = shortened(header(request, woocommerce::TOPIC).unwrap_or_default());
     let tenant_id = shop.tenant_id.clone();
     let kept = state.service.write(&tenant_id, text.len(), move |db| {
         let mut delivery = Delivery::new(&shop, &topic, text, db.now()?);
@@ -78,10 +117,12 @@ pub async fn receive(
         delivery::keep(db, &delivery)?;
         if shop.webhook_fault.as_deref().is_some_and(|fault| !fault.starts_with(shop::WEBHOOK_OFF)) {
             shop::set_fault(db, &shop, Way::Webhook, None)?;
+            // The webhooks before this one were refused.
+            shop::look_after(db, &shop, Duration::ZERO)?;
         }
         Ok(())
     });
-    kept.await.map_err(|fault| problem_of(&request, &fault))?;
+    kept.await.map_err(|fault| problem_of(request, &fault))?;
     Ok(HttpResponse::Ok().finish())
 }
 

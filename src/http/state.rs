@@ -51,6 +51,8 @@ pub struct AppState {
     pub(super) connections: Shares,
     /// The same for the address of a shop, until the signature is checked.
     pub(super) unverified: Shares,
+    /// A tenant's one task that has its shops asked for webhooks that were not kept.
+    pub(super) missed_webhooks: Shares,
     /// Its bodies between [`USUAL`] and [`LARGE`] that are in memory.
     medium_bodies: Shares,
     /// The large bodies that a tenant may send at a time.
@@ -89,6 +91,7 @@ impl AppState {
             readiness: tokio::sync::Mutex::default(),
             connections: Shares::new(outgoing::MOST_CONNECTIONS / 4),
             unverified: Shares::new(UNVERIFIED),
+            missed_webhooks: Shares::new(1),
             medium_bodies: Shares::new(WAITING_BODIES),
             bodies: Shares::new(LARGE_BODIES),
             waiting_bodies: Shares::new(WAITING_BODIES),
@@ -175,12 +178,10 @@ impl AppState {
         Ok(found)
     }
 
-    /// Whether [`AppState::identify_token`] has found a `T` by this one before.
-    pub(super) fn knows_token<T: 'static>(&self, token: &str) -> bool {
-        self.known_tokens
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .contains_key(&(TypeId::of::<T>(), token.to_owned()))
+    /// The tenant for which [`AppState::identify_token`] has found a `T` by this one before.
+    pub(super) fn tenant_of_token<T: 'static>(&self, token: &str) -> Option<String> {
+        let known = self.known_tokens.lock().unwrap_or_else(PoisonError::into_inner);
+        known.get(&(TypeId::of::<T>(), token.to_owned())).cloned()
     }
 
     /// Waits until a tenant may send the body of this request. A small one is never waited for.
@@ -241,6 +242,8 @@ mod tests {
         let database = DatabaseUrl::Sqlite(home.path().join("orders.db"));
         let state = AppState::open(Config { database, ..Config::defaults() }).unwrap();
         state.identify_token("cookie".to_owned(), |_, _| Ok(Some(Session)), |_| "acme").await.unwrap();
-        assert!(state.knows_token::<Session>("cookie") && !state.knows_token::<Shop>("cookie"));
+        assert!(
+            state.tenant_of_token::<Session>("cookie").is_some() && state.tenant_of_token::<Shop>("cookie").is_none()
+        );
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::catch_up::{Api, KEY, connect, is_asked_soon, look, order};
 use crate::harness::scripted::Scripted;
 use crate::harness::wait::eventually;
-use crate::harness::woocommerce::{SECRET, inbox};
+use crate::harness::woocommerce::{Capture, SECRET, inbox};
 use crate::harness::world::{World, on_both_databases};
 
 const SOON: Duration = Duration::from_mins(1);
@@ -61,5 +61,21 @@ on_both_databases! {
         assert_eq!(world.count("deliveries"), 1);
         inbox.look().await.expect("the database works");
         assert_eq!(world.count("deliveries"), 2);
+    }
+
+    async fn a_webhook_that_was_not_kept_has_its_shop_asked(world: World) {
+        let api = Scripted::<Api>::start();
+        let shop = connect(&world, &api).await;
+        let is_due = async || is_asked_soon(&world).then_some(());
+        look(&world).await;
+        assert!(!is_asked_soon(&world));
+        world.database().execute("ALTER TABLE deliveries RENAME TO away");
+        assert!(shop.try_send(&Capture::read("01b")).await.status.is_server_error());
+        eventually(SOON, "the shop is due after the failure", is_due).await;
+        world.database().execute("ALTER TABLE away RENAME TO deliveries");
+
+        look(&world).await;
+        world.restart(&[SECRET]).await;
+        eventually(SOON, "the shop is due after the start of a process without an inbox", is_due).await;
     }
 }
