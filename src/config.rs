@@ -69,6 +69,8 @@ pub struct Config {
     pub relay: bool,
     /// `ORDERS_RELAY_INTERVAL`: how often the relay polls for due messages.
     pub relay_interval: Duration,
+    /// `ORDERS_SHOP_INTERVAL`: how often a shop is asked for the orders of lost webhooks.
+    pub shop_interval: Duration,
     /// `ORDERS_RELAY_PARALLEL`: messages on their way to one ERP at a time.
     pub relay_parallel: u32,
     /// `ORDERS_LEASE`: how long a relay holds a message; longer than the time-out.
@@ -125,6 +127,7 @@ impl Config {
             cors_origins: from.read("ORDERS_CORS_ORIGINS", allowing(ORIGINS, CorsOrigins::parse))?,
             relay: from.read("ORDERS_RELAY", switch())?,
             relay_interval: from.read("ORDERS_RELAY_INTERVAL", duration("10ms", "1m"))?,
+            shop_interval: from.read("ORDERS_SHOP_INTERVAL", duration("5s", "5m"))?,
             relay_parallel: from.read("ORDERS_RELAY_PARALLEL", number(1..=64))?,
             lease: from.read("ORDERS_LEASE", duration_from(shortest_lease, "1h"))?,
             erp_timeout,

@@ -84,7 +84,7 @@ impl Inbox {
             pools: pools.clone(),
             service: Service::new(config, pools),
             asker: Asker::new(config),
-            looks: Looks::new(),
+            looks: Looks::new(config.shop_interval),
             erps: Arc::new(ErpPoller::new(config, pools)),
             keep_for: config.replay_window,
             key_memory: config.key_memory,

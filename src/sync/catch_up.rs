@@ -17,9 +17,6 @@ use crate::shop::delivery::{self, Delivery, Processed};
 use crate::shop::woocommerce::{self, Settings, Snapshot, Stage, api};
 use crate::shop::{self, Shop, Way};
 
-/// How often a shop is asked.
-const INTERVAL: Duration = Duration::from_mins(5);
-
 /// How far back a look begins: an order can show in the shop some time after others that have a later date.
 const OVERLAP: TimeDelta = TimeDelta::minutes(5);
 
@@ -44,6 +41,8 @@ const LEFT_TO_PEOPLE: i64 = 20;
 
 /// Says which shops are to be asked now.
 pub(super) struct Looks {
+    /// How often a shop is asked.
+    interval: Duration,
     are_all_due: AtomicBool,
     under_way: Arc<Shares>,
 }
@@ -64,8 +63,8 @@ impl Looks {
     /// How often to [`Looks::take`].
     pub(super) const TICK: Duration = Duration::from_secs(5);
 
-    pub(super) fn new() -> Looks {
-        Looks { are_all_due: AtomicBool::new(false), under_way: Arc::new(Shares::new(1)) }
+    pub(super) fn new(interval: Duration) -> Looks {
+        Looks { interval, are_all_due: AtomicBool::new(false), under_way: Arc::new(Shares::new(1)) }
     }
 
     /// Makes all shops due. A shop does not repeat the webhooks that came while this process or its database was away.
@@ -77,10 +76,10 @@ impl Looks {
     /// past what is new.
     pub(super) async fn take(&self, pools: &Pools) -> Result<Vec<Look>, Fault> {
         let all = self.are_all_due.swap(false, Ordering::Relaxed) || pools.writes.met_full_disk(Looks::TICK);
-        let under_way = Arc::clone(&self.under_way);
+        let (interval, under_way) = (self.interval, Arc::clone(&self.under_way));
         let take = move |db: &mut Db| {
             let mut looks = Vec::new();
-            for shop in shop::take_looks(db, INTERVAL, all)? {
+            for shop in shop::take_looks(db, interval, all)? {
                 match under_way.try_take(&shop.name()) {
                     Some(turn) => looks.push(Look { shop, _turn: turn }),
                     None => shop::look_after(db, &shop, Duration::ZERO)?,

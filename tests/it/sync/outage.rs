@@ -78,4 +78,11 @@ on_both_databases! {
         world.restart(&[SECRET]).await;
         eventually(SOON, "the shop is due after the start of a process without an inbox", is_due).await;
     }
+
+    async fn a_setting_says_when_a_shop_is_asked_next(world: World) {
+        let api = Scripted::<Api>::start();
+        connect(&world, &api).await;
+        inbox(&world, &[SECRET, KEY, ("ORDERS_SHOP_INTERVAL", "1m")]).look().await.expect("the database works");
+        assert!(is_asked_soon(&world) && api.requests("/wp-json/wc/v3/webhooks") > 0);
+    }
 }
