@@ -49,7 +49,7 @@ use request::{about, asked};
 /// The most deliveries of a shop that are read at a time: each may have a megabyte.
 const BATCH: u8 = 10;
 
-/// After so many batches the shop is read anew: its settings may have changed.
+/// After so many batches other shops have their turn at the thread.
 const BATCHES: u8 = 10;
 
 /// The most tries of one command for one order. Each try before was refused, and a person has changed something since.
@@ -154,13 +154,15 @@ impl Inbox {
         Ok(())
     }
 
-    /// Deals with a batch of one shop's deliveries in the order in which they came. Says whether the batch was full.
+    /// Deals with a batch of one shop's deliveries in the order in which they came, by its newest settings. Says whether the batch was full.
     async fn work_for(&self, shop: &Shop) -> Result<bool, Problem> {
         let of_shop = shop.clone();
         let read = move |db: &mut Db| {
-            Ok((inner::owner(db, &of_shop.key_hash)?, delivery::waiting(db, &of_shop, BATCH.into())?))
+            let waiting = delivery::waiting(db, &of_shop, BATCH.into())?;
+            let shop = shop::find(db, &of_shop.tenant_id, &of_shop.channel)?.unwrap_or(of_shop);
+            Ok((inner::owner(db, &shop.key_hash)?, waiting, shop))
         };
-        let (who, waiting) = self.read(shop, read).await?;
+        let (who, waiting, ref shop) = self.read(shop, read).await?;
         let settings = Settings::read(&shop.settings).map_err(|error| Problem::unavailable(error, 1))?;
         let is_full = waiting.len() == usize::from(BATCH);
         let (client, keep_for) = ((&*who.tenant_id, &*who.client_id), (self.keep_for, self.key_memory));
