@@ -34,6 +34,7 @@ mod ask;
 mod catch_up;
 mod changes;
 mod erp;
+mod looks;
 mod prior;
 mod refunds;
 mod request;
@@ -41,8 +42,8 @@ mod side_by_side;
 
 use ask::Asker;
 pub use ask::{NoAnswer, check, from_day, webhooks};
-use catch_up::{Look, Looks};
 pub use erp::ErpPoller;
+use looks::{Look, Looks};
 use refunds::Refunds;
 use request::{about, asked};
 

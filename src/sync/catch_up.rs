@@ -2,8 +2,6 @@
 //! found goes the way of a delivery, and what is known already is left out.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use chrono::TimeDelta;
@@ -11,8 +9,8 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 
 use super::ask::{Asker, NoAnswer, hooks, unreadable};
+use super::looks::Look;
 use crate::db::{Db, Fault, Instant, Lane, Pools};
-use crate::share::{Share, Shares};
 use crate::shop::delivery::{self, Delivery, Processed};
 use crate::shop::woocommerce::{self, Settings, Snapshot, Stage, api};
 use crate::shop::{self, Shop, Way};
@@ -39,60 +37,9 @@ const COMPARED_FOR: TimeDelta = TimeDelta::days(14);
 const COMPARED: i64 = 80;
 const LEFT_TO_PEOPLE: i64 = 20;
 
-/// Says which shops are to be asked now.
-pub(super) struct Looks {
-    /// How often a shop is asked.
-    interval: Duration,
-    are_all_due: AtomicBool,
-    under_way: Arc<Shares>,
-}
-
-/// A shop that this process is to ask.
-pub(super) struct Look {
-    shop: Shop,
-    _turn: Share,
-}
-
-impl Look {
-    pub(super) fn name(&self) -> String {
-        self.shop.name()
-    }
-}
-
-impl Looks {
-    /// How often to [`Looks::take`].
-    pub(super) const TICK: Duration = Duration::from_secs(5);
-
-    pub(super) fn new(interval: Duration) -> Looks {
-        Looks { interval, are_all_due: AtomicBool::new(false), under_way: Arc::new(Shares::new(1)) }
-    }
-
-    /// Makes all shops due. A shop does not repeat the webhooks that came while this process or its database was away.
-    pub(super) fn after_outage(&self) {
-        self.are_all_due.store(true, Ordering::Relaxed);
-    }
-
-    /// Takes the shops whose time has come. Of several processes one does. A shop that is being asked stays due: that look may be
-    /// past what is new.
-    pub(super) async fn take(&self, pools: &Pools) -> Result<Vec<Look>, Fault> {
-        let all = self.are_all_due.swap(false, Ordering::Relaxed) || pools.writes.met_full_disk(Looks::TICK);
-        let (interval, under_way) = (self.interval, Arc::clone(&self.under_way));
-        let take = move |db: &mut Db| {
-            let mut looks = Vec::new();
-            for shop in shop::take_looks(db, interval, all)? {
-                match under_way.try_take(&shop.name()) {
-                    Some(turn) => looks.push(Look { shop, _turn: turn }),
-                    None => shop::look_after(db, &shop, Duration::ZERO)?,
-                }
-            }
-            Ok(looks)
-        };
-        pools.writes.run(take).await.inspect_err(|_| self.after_outage())
-    }
-}
-
 /// Asks a shop, and writes down whether it answered.
-pub(super) async fn look(pools: &Pools, asker: &Asker, Look { mut shop, _turn }: Look) -> Result<(), Fault> {
+pub(super) async fn look(pools: &Pools, asker: &Asker, look: Look) -> Result<(), Fault> {
+    let mut shop = look.shop.clone();
     // A clock that was ahead has written this time. The shop would never have anything newer.
     let now = pools.reads.run(Db::now).await?;
     if shop.seen_until > now + OVERLAP {

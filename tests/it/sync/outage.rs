@@ -31,15 +31,18 @@ on_both_databases! {
     }
 
     async fn so_does_the_end_of_an_outage_of_the_database(world: World) {
-        let _api = shop_with_a_lost_order(&world).await;
+        let api = shop_with_a_lost_order(&world).await;
         let inbox = inbox(&world, &[SECRET, KEY]);
         inbox.look().await.expect("the database works");
         assert_eq!(world.count("deliveries"), 0);
-        world.database().execute("ALTER TABLE deliveries RENAME TO away");
-        inbox.run_once().await.expect_err("the database fails");
-        world.database().execute("ALTER TABLE away RENAME TO deliveries");
-        inbox.look().await.expect("the database works");
-        assert_eq!(world.count("deliveries"), 1);
+        for outages in [1, 2] {
+            world.database().execute("ALTER TABLE deliveries RENAME TO away");
+            inbox.run_once().await.expect_err("the database fails");
+            world.database().execute("ALTER TABLE away RENAME TO deliveries");
+            inbox.look().await.expect("the database works");
+            assert_eq!(world.count("deliveries"), outages);
+            api.with(|api| api.orders.push(order(2, "2026-12-17T07:00:01")));
+        }
     }
 
     async fn a_look_that_is_under_way_does_not_undo_the_wish_for_an_earlier_day(world: World) {
