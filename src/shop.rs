@@ -286,6 +286,7 @@ pub fn seen(db: &mut Db, shop: &Shop, until: db::Instant) -> Result<(), Fault> {
     on_db!(db, conn => diesel::update(shops::table
         .find((&shop.tenant_id, &shop.channel))
         .filter(shops::seen_until.ge(shop.seen_until))
+        .filter(shops::seen_until.ne(until))
         .filter(shops::settings.eq(&shop.settings)))
         .set(shops::seen_until.eq(until))
         .execute(conn))?;
@@ -360,6 +361,9 @@ pub fn open_orders(
 
 /// Writes down up to which order the open ones were compared.
 pub fn compared(db: &mut Db, shop: &Shop, until: Option<db::Instant>) -> Result<(), Fault> {
+    if until == shop.compared_until {
+        return Ok(());
+    }
     on_db!(db, conn => diesel::update(shops::table.find((&shop.tenant_id, &shop.channel)))
         .set(shops::compared_until.eq(until))
         .execute(conn))?;
