@@ -10,7 +10,7 @@ use diesel::prelude::*;
 
 use super::{Quantity, lock, reserved};
 use crate::db::schema::{reservation_lines, reservations};
-use crate::db::{self, Db, Fault};
+use crate::db::{self, Db, Fault, PlannedAnew};
 use crate::{locked_on_db, on_db};
 
 /// How long a line holds that does not expire: the end of the last year that the API can name.
@@ -234,14 +234,19 @@ pub fn holds_lines(
 
 /// How many lines the reservations of an order have, in any state.
 pub fn lines_of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<i64, Fault> {
-    let of_order = reservations::table
+    // No join: for a tenant that its statistics have not seen, PostgreSQL compares each reservation with each line.
+    let of_order: Vec<String> = on_db!(&mut *db, conn => PlannedAnew(reservations::table
         .filter(reservations::tenant_id.eq(tenant_id))
         .filter(reservations::order_id.eq(order_id))
-        .select(reservations::reservation_id);
-    Ok(on_db!(db, conn => reservation_lines::table
+        .select(reservations::reservation_id))
+        .load(conn))?;
+    if of_order.is_empty() {
+        return Ok(0);
+    }
+    Ok(on_db!(db, conn => PlannedAnew(reservation_lines::table
         .filter(reservation_lines::tenant_id.eq(tenant_id))
         .filter(reservation_lines::reservation_id.eq_any(of_order))
-        .count()
+        .count())
         .get_result(conn))?)
 }
 
