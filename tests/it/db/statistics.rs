@@ -1,4 +1,5 @@
-//! SQLite plans by fixed statistics, which a migration writes. No `ANALYZE` runs here: none runs in the service.
+//! SQLite plans by fixed statistics, which a migration writes; PostgreSQL is told to keep its own fresh. No `ANALYZE` runs here: none runs
+//! in the service.
 
 use order_service::db::{Db, migrate};
 use order_service::search::{self, Filter};
@@ -7,6 +8,7 @@ use order_service::shop::delivery;
 
 use crate::harness::database::Database;
 use crate::harness::settings::config;
+use crate::harness::world::{World, on_postgres};
 use crate::retention::plans::{plan, statements_of};
 
 fn database(home: &tempfile::TempDir) -> Database {
@@ -47,5 +49,19 @@ fn a_few_rows_are_found_without_reading_all_of_their_tenant() {
         ("orders_by_channel", Filter { channel: name, ..Filter::default() }),
     ] {
         by(index, &|db| drop(search::page(db, "acme", &filter, 100)));
+    }
+}
+
+on_postgres! {
+    async fn each_table_that_grows_asks_for_fresh_statistics(world: World) {
+        let without = world.rows(
+            "SELECT relname::text FROM pg_class WHERE relkind = 'r' AND relnamespace = current_schema()::regnamespace \
+             AND coalesce(reloptions::text, '') NOT LIKE '%autovacuum_analyze_threshold%' AND relname NOT LIKE '%diesel%' ORDER BY 1",
+        );
+        let without: Vec<&str> = without.iter().filter_map(|row| row["relname"].as_str()).collect();
+        assert_eq!(
+            without,
+            ["api_keys", "clients", "connections", "desk_sessions", "orders_to_name", "shop_connections", "shops", "tenants"]
+        );
     }
 }
