@@ -1,6 +1,8 @@
 //! Which tax of the ERP's stands for a rate of an order. Where several fit, a person chooses, for every country or for one: a rate of
 //! 21 % is that of six countries, and each wants its own tax. Nothing is guessed.
 
+use std::cell::RefCell;
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use rust_decimal::Decimal;
@@ -11,7 +13,7 @@ use crate::body::is_country;
 use crate::money::exact;
 use crate::order::Order;
 
-/// The most taxes of an ERP: each tax of each line is compared with all of them.
+/// The most taxes of an ERP: each rate of an order is compared with all of them.
 const MAX_TAXES: usize = 5_000;
 
 /// A tax on sales.
@@ -63,13 +65,36 @@ fn chosen(choices: &[Named], country: Option<&str>, rate: Decimal) -> Option<i64
 }
 
 /// Where the goods of an order go, which decides about its taxes; else where the invoice goes.
-pub(super) fn country(order: &Order) -> Option<&str> {
+fn country(order: &Order) -> Option<&str> {
     let addresses = [&order.shipping_address, &order.billing_address];
     addresses.into_iter().flatten().find_map(|address| address.country.as_deref())
 }
 
-/// The tax for a rate. `included`: the shop's prices include it. `None`: the ERP has none.
-pub(super) fn of_rate<'a>(
+/// The taxes for the rates of one order. Each rate is looked for once: an order may name it 50,000 times.
+pub(super) struct OfOrder<'a> {
+    taxes: &'a [Tax],
+    included: bool,
+    country: Option<&'a str>,
+    choices: &'a [Named],
+    found: RefCell<BTreeMap<Decimal, Option<&'a Tax>>>,
+}
+
+impl<'a> OfOrder<'a> {
+    /// `included`: the prices that the ERP gets may include tax.
+    pub(super) fn new(order: &'a Order, included: bool, taxes: &'a [Tax], choices: &'a [Named]) -> OfOrder<'a> {
+        OfOrder { taxes, included, country: country(order), choices, found: RefCell::default() }
+    }
+
+    /// The tax for a rate. `None`: the ERP has none.
+    pub(super) fn of_rate(&self, rate: Decimal) -> Result<Option<&'a Tax>, Failure> {
+        Ok(match self.found.borrow_mut().entry(rate) {
+            Entry::Occupied(known) => *known.get(),
+            Entry::Vacant(new) => *new.insert(of_rate(self.taxes, (rate, self.included), self.country, self.choices)?),
+        })
+    }
+}
+
+fn of_rate<'a>(
     taxes: &'a [Tax],
     (rate, included): (Decimal, bool),
     country: Option<&str>,

@@ -88,11 +88,17 @@ impl Mapping<'_> {
         // An empty cell is a price of 0, so that either every line tells its price or Odoo knows all of them.
         let tells = |line: &OrderLine| [line.unit_price, line.total].iter().any(Option::is_some);
         let priced = self.order.items.iter().any(|line| tells(line) || line.parent_line_id.is_some());
-        each_line(self.order, |line| self.line(line, own_taxes, priced))
+        let taxes = tax::OfOrder::new(
+            self.order,
+            self.order.prices_include_tax,
+            &self.catalogue.taxes,
+            &self.options.sales.taxes,
+        );
+        each_line(self.order, |line| self.line(line, (!own_taxes).then_some(&taxes), priced))
     }
 
-    /// One line. Each member of a line stands here, for the same reason as those of an order.
-    fn line(&self, line: &OrderLine, own_taxes: bool, priced: bool) -> Result<Row, Failure> {
+    /// One line. Each member of a line stands here, for the same reason as those of an order. Without `of_order` it gets Odoo's own taxes.
+    fn line(&self, line: &OrderLine, of_order: Option<&tax::OfOrder<'_>>, priced: bool) -> Result<Row, Failure> {
         let OrderLine {
             kind,
             sku,
@@ -114,7 +120,7 @@ impl Mapping<'_> {
         let named = name.as_deref().or(sku.as_deref()).unwrap_or(kind.as_str());
         let text = [Some(named.to_owned()), attributes(line)].into_iter().flatten().collect::<Vec<_>>().join("\n");
         let qty = self.units.quantity((*qty, unit), product).map_err(Failure::Refused)?;
-        let taxes = if own_taxes { Vec::new() } else { self.taxes(line)? };
+        let taxes = of_order.map_or(Ok(Vec::new()), |of_order| taxes(line, of_order))?;
         let mut row = vec![
             ("order_line/product_id/.id", product.id.to_string()),
             ("order_line/name", text),
@@ -125,7 +131,7 @@ impl Mapping<'_> {
             // Else a price list takes its discount off the shop's price once more.
             row.push(("order_line/discount", "0".to_owned()));
         }
-        if !own_taxes {
+        if of_order.is_some() {
             let ids: Vec<String> = taxes.iter().map(|tax| tax.id.to_string()).collect();
             row.push(("order_line/tax_ids/.id", ids.join(",")));
         }
@@ -167,20 +173,19 @@ impl Mapping<'_> {
             None => Ok(None),
         }
     }
+}
 
-    /// The taxes of a line.
-    fn taxes(&self, line: &OrderLine) -> Result<Vec<&Tax>, Failure> {
-        let (included, country) = (self.order.prices_include_tax, tax::country(self.order));
-        let mut taxes = Vec::new();
-        for rate in tax_rates(line)? {
-            match tax::of_rate(&self.catalogue.taxes, (rate, included), country, &self.options.sales.taxes)? {
-                Some(tax) => taxes.push(tax),
-                None if rate.is_zero() => {}
-                None => return Err(refused(format!("the ERP has no tax of {rate} % on sales that fits"))),
-            }
+/// The taxes of a line.
+fn taxes<'a>(line: &OrderLine, of_order: &tax::OfOrder<'a>) -> Result<Vec<&'a Tax>, Failure> {
+    let mut taxes = Vec::new();
+    for rate in tax_rates(line)? {
+        match of_order.of_rate(rate)? {
+            Some(tax) => taxes.push(tax),
+            None if rate.is_zero() => {}
+            None => return Err(refused(format!("the ERP has no tax of {rate} % on sales that fits"))),
         }
-        Ok(taxes)
     }
+    Ok(taxes)
 }
 
 fn refused(text: String) -> Failure {

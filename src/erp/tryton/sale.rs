@@ -95,19 +95,21 @@ impl Mapping<'_> {
     /// The lines of the sale, one for each of the order's and in their order.
     pub(super) fn lines(&self) -> Result<Vec<Json>, Failure> {
         let (includes_tax, own_taxes) = (self.order.prices_include_tax, leaves_taxes_to_the_erp(self.order)?);
-        each_line(self.order, |line| One { mapping: self, line, includes_tax, own_taxes }.record())
+        let taxes = &tax::OfOrder::new(self.order, false, &self.catalogue.taxes, &self.options.sales.taxes);
+        each_line(self.order, |line| One { mapping: self, line, includes_tax, own_taxes, taxes }.record())
     }
 }
 
 /// One line on its way.
-struct One<'a> {
+struct One<'a, 'b> {
     mapping: &'a Mapping<'a>,
     line: &'a OrderLine,
     includes_tax: bool,
     own_taxes: bool,
+    taxes: &'a tax::OfOrder<'b>,
 }
 
-impl One<'_> {
+impl One<'_, '_> {
     /// The line. Each member of a line stands here, for the same reason as those of an order.
     fn record(&self) -> Result<Json, Failure> {
         let OrderLine {
@@ -206,11 +208,9 @@ impl One<'_> {
             let hidden = "the user of the key may not read the taxes of products; add the group Account to it";
             return product.taxes.clone().ok_or_else(|| Failure::Misconfigured(hidden.to_owned()));
         }
-        let country = tax::country(self.mapping.order);
-        let (taxes, choices) = (&self.mapping.catalogue.taxes, &self.mapping.options.sales.taxes);
         let mut ids = Vec::new();
         for rate in tax_rates(self.line)? {
-            match tax::of_rate(taxes, (rate, false), country, choices)? {
+            match self.taxes.of_rate(rate)? {
                 Some(tax) => ids.push(tax.id),
                 None if rate.is_zero() => {}
                 None => return Err(refused(format!("the ERP has no tax of {rate} % on sales"))),
