@@ -28,12 +28,30 @@ impl Bulkheads {
         report(name, on_its_own_thread(permit, work).await);
     }
 
-    /// The same for work that may have no end, so that nobody can wait for its thread. All that finds none free shares a spare one. It
-    /// never gets the caller's, where the signals and the look for new work are.
-    pub async fn run_at_once(&self, name: &str, work: impl Future<Output = ()> + Send + 'static) {
-        let ended = match Arc::clone(&self.0).try_acquire_owned() {
-            Ok(permit) => on_its_own_thread(permit, || work).await,
-            Err(_) => on_the_spare_thread(work).await,
+    /// A thread for work that may have no end, so that nobody can wait for it. All that finds none free shares a spare one. It never
+    /// gets the caller's, where the signals and the look for new work are.
+    #[must_use]
+    pub fn at_once(&self) -> Bulkhead {
+        Bulkhead(Arc::clone(&self.0).try_acquire_owned().ok())
+    }
+}
+
+/// The right to a thread: see [`Bulkheads::at_once`].
+#[derive(Debug)]
+pub struct Bulkhead(Option<OwnedSemaphorePermit>);
+
+impl Bulkhead {
+    /// Whether the work shares its thread.
+    #[must_use]
+    pub fn is_spare(&self) -> bool {
+        self.0.is_none()
+    }
+
+    /// As [`Bulkheads::run`], without the wait.
+    pub async fn run(self, name: &str, work: impl Future<Output = ()> + Send + 'static) {
+        let ended = match self.0 {
+            Some(permit) => on_its_own_thread(permit, || work).await,
+            None => on_the_spare_thread(work).await,
         };
         report(name, ended);
     }
@@ -92,7 +110,7 @@ mod tests {
         let bulkheads = Bulkheads::default();
         let (frees, waits) = std::sync::mpsc::channel();
         let (tells, told) = std::sync::mpsc::channel();
-        let busy = bulkheads.run_at_once("busy", async move {
+        let busy = bulkheads.at_once().run("busy", async move {
             tells.send(waits.recv_timeout(Duration::from_mins(1))).unwrap();
         });
         let other = async {
@@ -114,8 +132,8 @@ mod tests {
     #[tokio::test]
     async fn work_that_cannot_wait_never_gets_the_thread_of_its_caller() {
         let (bulkheads, (tells, told)) = (Bulkheads(Arc::new(Semaphore::new(0))), std::sync::mpsc::channel());
-        bulkheads.run_at_once("faulty", async { panic!("the spare thread outlives it") }).await;
-        bulkheads.run_at_once("relay", async move { tells.send(std::thread::current().id()).unwrap() }).await;
+        bulkheads.at_once().run("faulty", async { panic!("the spare thread outlives it") }).await;
+        bulkheads.at_once().run("relay", async move { tells.send(std::thread::current().id()).unwrap() }).await;
         assert_ne!(told.recv().unwrap(), std::thread::current().id());
     }
 }

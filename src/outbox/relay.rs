@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
-use tokio::sync::{Notify, oneshot, watch};
-use tokio::task::{AbortHandle, JoinError, JoinSet};
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::{JoinError, JoinSet};
 
 use super::deliver::{DeliveryPolicy, FinishedAttempt, Report};
 use super::destination::{AnyTransport, Destinations};
@@ -96,7 +96,8 @@ impl Relay {
     pub async fn run(self: Arc<Relay>, stop: impl Future<Output = ()>) {
         self.try_misconfigured().await;
         let (mut serving, bulkheads) = (JoinSet::new(), Bulkheads::default());
-        let mut served: HashMap<Queue, (AbortHandle, Arc<Notify>)> = HashMap::new();
+        // How each `serve` hears of more work, and whether it is on the spare thread.
+        let mut served: HashMap<Queue, (mpsc::Sender<()>, bool)> = HashMap::new();
         let mut ticks = tokio::time::interval(self.interval);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut stop = pin!(stop);
@@ -106,22 +107,23 @@ impl Relay {
                 due = ticks.tick().then(|_| self.due()) => due,
             };
             while serving.try_join_next().is_some() {}
-            served.retain(|_, (task, _)| !task.is_finished());
+            served.retain(|_, (more, _)| !more.is_closed());
             let due = due.unwrap_or_else(|fault| {
                 self.outage.goes_on(None);
                 log::warn!("the relay cannot see what is due: {fault}");
                 Vec::new()
             });
             for queue in due {
-                if let Some((_, more)) = served.get(&queue) {
-                    more.notify_one();
+                let bulkhead = bulkheads.at_once();
+                // A queue that lags on the spare thread gets a new `serve` as soon as another thread is free.
+                if let Some((more, _)) = served.get(&queue).filter(|(_, is_spare)| !is_spare || bulkhead.is_spare()) {
+                    let _ = more.try_send(());
                 } else {
-                    let more = Arc::new(Notify::new());
-                    let serve = Arc::clone(&self).serve(queue.clone(), Arc::clone(&more));
+                    let (more, hears) = mpsc::channel(1);
+                    let serve = Arc::clone(&self).serve(queue.clone(), hears);
                     let name = format!("tenant={} destination={}", queue.0, queue.1);
-                    let bulkheads = bulkheads.clone();
-                    let task = serving.spawn(async move { bulkheads.run_at_once(&name, serve).await });
-                    served.insert(queue, (task, more));
+                    served.insert(queue, (more, bulkhead.is_spare()));
+                    serving.spawn(async move { bulkhead.run(&name, serve).await });
                 }
             }
         }
@@ -157,7 +159,7 @@ impl Relay {
     pub async fn run_once(&self) -> Result<usize, Fault> {
         let due = self.due().await?;
         let rounds = join_all(due.iter().map(async |queue| {
-            let jobs = self.lease(queue).await;
+            let jobs = self.lease(queue, self.leasing()).await;
             let ended = join_all(jobs.into_iter().map(|job| self.attempt(job))).await;
             if !ended.is_empty() && self.record(queue, &ended, None, None).await.is_err() {
                 let alone = ended.iter().map(|ended| self.record_alone(queue, ended));
@@ -170,14 +172,15 @@ impl Relay {
 
     /// Attempts what is due of one connection, until nothing is.
     pub async fn run_for(self: Arc<Relay>, tenant_id: &str, destination: Destination) {
-        self.serve((tenant_id.to_owned(), destination), Arc::default()).await;
+        let (_more, hears) = mpsc::channel(1);
+        self.serve((tenant_id.to_owned(), destination), hears).await;
     }
 
     /// Serves one connection until nothing of it is due. Attempts that have ended make room for others at once; a slow one holds up
-    /// only itself. `more` says that something is due while others are under way.
-    async fn serve(self: Arc<Relay>, queue: Queue, more: Arc<Notify>) {
+    /// only itself. `more` says that something is due while others are under way. Once it is closed, another `serve` leases for the queue.
+    async fn serve(self: Arc<Relay>, queue: Queue, mut more: mpsc::Receiver<()>) {
         let mut under_way = JoinSet::new();
-        let mut jobs = self.lease(&queue).await;
+        let mut jobs = self.lease(&queue, self.leasing()).await;
         loop {
             for job in jobs {
                 let relay = Arc::clone(&self);
@@ -189,12 +192,13 @@ impl Relay {
             let next = tokio::select! {
                 next = under_way.join_next() => next,
                 // Also without room for another attempt: the lease corrects what a wrong clock has written.
-                () = more.notified() => None,
+                Some(()) = more.recv() => None,
             };
             let ended = gather(next, &mut under_way).await;
+            let leasing = self.leasing().filter(|_| !more.is_closed());
             jobs = if ended.is_empty() {
-                self.lease(&queue).await
-            } else if let Ok(jobs) = self.record(&queue, &ended, None, self.leasing()).await {
+                self.lease(&queue, leasing).await
+            } else if let Ok(jobs) = self.record(&queue, &ended, None, leasing).await {
                 jobs
             } else {
                 for ended in ended {
@@ -219,8 +223,8 @@ impl Relay {
     }
 
     /// Leases what is due of a connection. A fault is logged, and changes nothing for the others.
-    async fn lease(&self, queue: &Queue) -> Vec<Job> {
-        let Some(leasing) = self.leasing() else { return Vec::new() };
+    async fn lease(&self, queue: &Queue, leasing: Option<LeasePolicy>) -> Vec<Job> {
+        let Some(leasing) = leasing else { return Vec::new() };
         let (key, outage) = (queue.clone(), self.outage.clone());
         let lease = move |db: &mut Db, asked_at, tell: Tell| {
             let next = lease::lease(db, &key.0, key.1, || outage.limit(&key, asked_at, leasing), tell)?;
