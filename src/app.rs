@@ -122,7 +122,7 @@ impl App {
     pub async fn run(self) -> io::Result<()> {
         // An inbox in this process does so by itself. A worker of Citus that is away must not hold up the start.
         if self.relay.is_none() {
-            let asked = rt::spawn(http::ask_for_missed_webhooks(self.state.pools.writes.clone(), None));
+            let asked = rt::spawn(crate::shop::ask_for_missed(self.state.pools.writes.clone(), None));
             let _ = tokio::time::timeout(Duration::from_secs(1), asked).await;
         }
         let (chores, relay) = (self.chores(), (self.relay, self.state.config.drain.min(RELAY_DRAIN)));

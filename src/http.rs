@@ -48,7 +48,6 @@ mod unread;
 mod watch;
 
 pub use caller::caller_is;
-pub use shops::ask_for_missed_webhooks;
 pub use state::AppState;
 
 /// Every read of the service. A new read is its file and its line here; the contract document is made of this list too.

@@ -15,7 +15,10 @@ use crate::order::{Fulfilment, Order, Status};
 use crate::{on_db, text_enum};
 
 pub mod delivery;
+mod missed;
 pub mod woocommerce;
+
+pub use missed::ask_for_missed;
 
 text_enum! {
     /// Which program the shop runs on.
@@ -264,19 +267,6 @@ pub fn look_after(db: &mut Db, shop: &Shop, pause: Duration) -> Result<(), Fault
     on_db!(db, conn => diesel::update(shops::table.find((&shop.tenant_id, &shop.channel)).filter(shops::next_look_at.gt(at)))
         .set(shops::next_look_at.eq(at))
         .execute(conn))?;
-    Ok(())
-}
-
-/// Has the shops of a tenant, or of all, asked now.
-pub fn look_now(db: &mut Db, tenant_id: Option<&str>) -> Result<(), Fault> {
-    let now = db.now()?;
-    on_db!(db, conn => {
-        let mut update = diesel::update(shops::table).set(shops::next_look_at.eq(now)).into_boxed();
-        if let Some(tenant_id) = tenant_id {
-            update = update.filter(shops::tenant_id.eq(tenant_id));
-        }
-        update.execute(conn)
-    })?;
     Ok(())
 }
 

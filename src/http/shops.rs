@@ -14,13 +14,10 @@ use super::caller::caller_is_shop;
 use super::state::AppState;
 use super::{body, path, server};
 use crate::connection::outcome::shortened;
-use crate::db::{Db, Lane, Pool};
+use crate::db::{Db, Lane};
 use crate::problem::{Code, Problem};
 use crate::shop::delivery::{self, Delivery};
 use crate::shop::{self, Shop, Way, woocommerce};
-
-/// The pause between two tries of [`ask_for_missed_webhooks`].
-const TRY_AGAIN: Duration = Duration::from_secs(1);
 
 /// Keeps what a shop sent.
 ///
@@ -38,26 +35,9 @@ pub async fn receive(
         && let Some(tenant_id) = state.tenant_of_token::<Shop>(&path)
         && let Some(turn) = state.missed_webhooks.try_take(&tenant_id)
     {
-        rt::spawn(ask_for_missed_webhooks(state.pools.writes.clone(), Some(tenant_id)).map(|()| drop(turn)));
+        rt::spawn(shop::ask_for_missed(state.pools.writes.clone(), Some(tenant_id)).map(|()| drop(turn)));
     }
     kept
-}
-
-/// Has the shops of a tenant, or of all, asked what has changed, as soon as the database takes this wish. The inbox may be in another
-/// process, and cannot know what this one has missed.
-pub async fn ask_for_missed_webhooks(pool: Pool, tenant_id: Option<String>) {
-    let of = tenant_id.clone();
-    let write = move |db: &mut Db| shop::look_now(db, of.as_deref());
-    loop {
-        let written = match &tenant_id {
-            Some(tenant_id) => pool.run_for(tenant_id, write.clone()).await,
-            None => pool.run(write.clone()).await,
-        };
-        if written.is_ok() {
-            return;
-        }
-        tokio::time::sleep(TRY_AGAIN).await;
-    }
 }
 
 async fn keep(

@@ -37,9 +37,16 @@ const COMPARED_FOR: TimeDelta = TimeDelta::days(14);
 const COMPARED: i64 = 80;
 const LEFT_TO_PEOPLE: i64 = 20;
 
-/// Asks a shop, and writes down whether it answered.
+/// Asks a shop, and writes down whether it answered. Where the database fails over that, the shop is due again once it is back.
 pub(super) async fn look(pools: &Pools, asker: &Asker, look: Look) -> Result<(), Fault> {
-    let mut shop = look.shop.clone();
+    let looked = look_once(pools, asker, look.shop.clone()).await;
+    if looked.is_err() {
+        shop::ask_for_missed(pools.writes.clone(), Some(look.shop.tenant_id.clone())).await;
+    }
+    looked
+}
+
+async fn look_once(pools: &Pools, asker: &Asker, mut shop: Shop) -> Result<(), Fault> {
     // A clock that was ahead has written this time. The shop would never have anything newer.
     let now = pools.reads.run(Db::now).await?;
     if shop.seen_until > now + OVERLAP {
