@@ -57,19 +57,23 @@ pub fn revisit(db: &mut Db, tenant_id: &str, delivery_id: &str) -> Result<(), Fa
     Ok(())
 }
 
-/// The most bytes of deliveries that SQLite tries again at once, each counted as 8 KiB at least. It writes each row anew, and all tenants
-/// wait for that.
-const RETRIED_BYTES: i64 = 32 * 1024 * 1024;
+/// The most deliveries that SQLite tries again at once, and their most bytes. It writes each row anew, and all tenants wait for that.
+const MOST_RETRIED: (i64, i64) = (4_096, 32 * 1024 * 1024);
 
 /// Has the stuck deliveries of a shop dealt with again, because it has its rights back, or other settings.
 pub fn retry_stuck(db: &mut Db, shop: &Shop) -> Result<(), Fault> {
     let of_shop = deliveries::tenant_id.eq(&shop.tenant_id).and(deliveries::channel.eq(&shop.channel));
     let stuck = deliveries::table.filter(of_shop).filter(is_stuck()).filter(deliveries::topic.ne(REFUND));
+    if !matches!(db, Db::Sqlite(_)) {
+        on_db!(db, conn => diesel::update(stuck).set(deliveries::state.eq(DeliveryState::Waiting)).execute(conn))?;
+        return Ok(());
+    }
+    let (most, mut room) = MOST_RETRIED;
     let sizes = stuck.select((deliveries::delivery_id, sql::<Integer>("octet_length(deliveries.body)")));
-    let sizes: Vec<(String, i32)> = on_db!(&mut *db, conn => sizes.order(deliveries::updated_at).load(conn))?;
-    let mut room = if matches!(db, Db::Sqlite(_)) { RETRIED_BYTES } else { i64::MAX };
+    let sizes: Vec<(String, i32)> =
+        on_db!(&mut *db, conn => sizes.order(deliveries::updated_at).limit(most).load(conn))?;
     for (delivery_id, size) in sizes {
-        room -= i64::from(size.max(8 * 1024));
+        room -= i64::from(size);
         if room < 0 {
             break;
         }
