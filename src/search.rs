@@ -86,7 +86,9 @@ pub fn page(db: &mut Db, tenant_id: &str, filter: &Filter, limit: i64) -> Result
             rows = rows.filter(orders::order_id.eq_any(ids));
         }
         if let Some(status) = filter.status {
-            rows = rows.filter(orders::status.eq(status)).filter(sql::<Bool>(index_of(status)));
+            // Hidden from PostgreSQL's statistics, which the refused orders of another tenant can spoil: it would read the whole table.
+            let column = if status == Status::Confirmed { "orders.status = " } else { "orders.status || '' = " };
+            rows = rows.filter(sql::<Bool>(column).bind::<Text, _>(status.as_str())).filter(sql::<Bool>(index_of(status)));
         }
         if let Some(channel) = &filter.channel {
             rows = rows.filter(orders::channel.eq(channel));
