@@ -173,6 +173,7 @@ fn serve(config: Config) -> Result<(), Failure> {
 }
 
 fn relay(config: Config) -> Result<(), Failure> {
+    raise_file_limit();
     db::migrate(&config.database)?;
     until_stopped(async {
         let relay = RelayAlone::build(config)?;
