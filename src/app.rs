@@ -122,8 +122,8 @@ impl App {
     pub async fn run(self) -> io::Result<()> {
         // An inbox in this process does so by itself. A worker of Citus that is away must not hold up the start.
         if self.relay.is_none() {
-            let asked = rt::spawn(crate::shop::ask_for_missed(self.state.pools.writes.clone(), None));
-            let _ = tokio::time::timeout(Duration::from_secs(1), asked).await;
+            self.state.missed.add_all();
+            let _ = tokio::time::timeout(MISSED_TICK, self.state.missed.write(&self.state.pools.writes)).await;
         }
         let (chores, relay) = (self.chores(), (self.relay, self.state.config.drain.min(RELAY_DRAIN)));
         let (requests_end, requests_ended) = oneshot::channel::<()>();
@@ -149,6 +149,7 @@ impl App {
         let mut chores: Vec<Chore> = vec![
             ("the watch of operations", Box::pin(self.state.watch.clone().run(pools.reads.clone()))),
             ("the housekeeping", Box::pin(keep_house(self.state.clone()))),
+            ("the wish for missed webhooks", Box::pin(ask_for_missed(self.state.clone()))),
         ];
         if let Some(interval) = config.cleaner_interval {
             let cleaner = Cleaner::new(pools.background(&config.database));
@@ -237,6 +238,17 @@ async fn keep_house(state: web::Data<AppState>) {
         state.limit.forget_idle();
         state.sign_ins.forget_idle();
         write_used_keys(&state).await;
+    }
+}
+
+/// How often shops are made due whose webhooks were missed.
+const MISSED_TICK: Duration = Duration::from_secs(1);
+
+async fn ask_for_missed(state: web::Data<AppState>) {
+    loop {
+        tokio::time::sleep(MISSED_TICK).await;
+        // Where the database fails, the requests say so.
+        let _ = state.missed.write(&state.pools.writes).await;
     }
 }
 

@@ -18,7 +18,7 @@ pub mod delivery;
 mod missed;
 pub mod woocommerce;
 
-pub use missed::ask_for_missed;
+pub use missed::Missed;
 
 text_enum! {
     /// Which program the shop runs on.

@@ -6,8 +6,7 @@
 
 use std::time::Duration;
 
-use actix_web::{HttpRequest, HttpResponse, rt, web};
-use futures_util::FutureExt;
+use actix_web::{HttpRequest, HttpResponse, web};
 
 use super::answer::{ProblemError, problem_of};
 use super::caller::caller_is_shop;
@@ -31,11 +30,8 @@ pub async fn receive(
 ) -> Result<HttpResponse, ProblemError> {
     let path = path::param(&request)?;
     let kept = keep(&request, payload, &state, &path).await;
-    if kept.as_ref().is_err_and(|error| error.problem.status() >= 500)
-        && let Some(tenant_id) = state.tenant_of_token::<Shop>(&path)
-        && let Some(turn) = state.missed_webhooks.try_take(&tenant_id)
-    {
-        rt::spawn(shop::ask_for_missed(state.pools.writes.clone(), Some(tenant_id)).map(|()| drop(turn)));
+    if kept.as_ref().is_err_and(|error| error.problem.status() >= 500) {
+        state.missed.add(&path, state.knows_token::<Shop>(&path));
     }
     kept
 }
@@ -46,7 +42,7 @@ async fn keep(
     state: &AppState,
     path: &str,
 ) -> Result<HttpResponse, ProblemError> {
-    if state.tenant_of_token::<Shop>(path).is_some() {
+    if state.knows_token::<Shop>(path) {
         server::protect(request, state.unverified.try_take(path));
     }
     let found = state.identify_token(path.to_owned(), shop::at, |shop| &shop.tenant_id).await;

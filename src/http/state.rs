@@ -20,6 +20,7 @@ use crate::config::Config;
 use crate::db::{Db, Fault, Lane, OpenError, Pools};
 use crate::problem::{Code, Problem};
 use crate::share::{Share, Shares};
+use crate::shop::Missed;
 
 /// What every handler works with.
 #[allow(missing_debug_implementations, reason = "the pools have no Debug")]
@@ -40,6 +41,8 @@ pub struct AppState {
     pub sign_ins: Limit,
     /// The clients that wait for an operation to change.
     pub watch: Watch,
+    /// The shops whose webhooks were not kept.
+    pub missed: Missed,
     /// The tenants of the shop addresses and the desk sessions that this process has met. It chooses a lane, and lets nobody in.
     /// The type tells the two apart: a tenant makes sessions at will, and each address has connections of its own.
     known_tokens: Mutex<HashMap<(TypeId, String), String>>,
@@ -51,8 +54,6 @@ pub struct AppState {
     pub(super) connections: Shares,
     /// The same for the address of a shop, until the signature is checked.
     pub(super) unverified: Shares,
-    /// A tenant's one task that has its shops asked for webhooks that were not kept.
-    pub(super) missed_webhooks: Shares,
     /// Its bodies between [`USUAL`] and [`LARGE`] that are in memory.
     medium_bodies: Shares,
     /// The large bodies that a tenant may send at a time.
@@ -86,12 +87,12 @@ impl AppState {
             limit: Limit::per_second(config.rate_limit),
             sign_ins: Limit::of_sign_ins(),
             watch: Watch::default(),
+            missed: Missed::default(),
             known_tokens: Mutex::default(),
             reads: Shares::new(config.pool_size as usize),
             readiness: tokio::sync::Mutex::default(),
             connections: Shares::new(outgoing::MOST_CONNECTIONS / 4),
             unverified: Shares::new(UNVERIFIED),
-            missed_webhooks: Shares::new(1),
             medium_bodies: Shares::new(WAITING_BODIES),
             bodies: Shares::new(LARGE_BODIES),
             waiting_bodies: Shares::new(WAITING_BODIES),
@@ -178,10 +179,12 @@ impl AppState {
         Ok(found)
     }
 
-    /// The tenant for which [`AppState::identify_token`] has found a `T` by this one before.
-    pub(super) fn tenant_of_token<T: 'static>(&self, token: &str) -> Option<String> {
-        let known = self.known_tokens.lock().unwrap_or_else(PoisonError::into_inner);
-        known.get(&(TypeId::of::<T>(), token.to_owned())).cloned()
+    /// Whether [`AppState::identify_token`] has found a `T` by this one before.
+    pub(super) fn knows_token<T: 'static>(&self, token: &str) -> bool {
+        self.known_tokens
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .contains_key(&(TypeId::of::<T>(), token.to_owned()))
     }
 
     /// Waits until a tenant may send the body of this request. A small one is never waited for.
@@ -242,8 +245,6 @@ mod tests {
         let database = DatabaseUrl::Sqlite(home.path().join("orders.db"));
         let state = AppState::open(Config { database, ..Config::defaults() }).unwrap();
         state.identify_token("cookie".to_owned(), |_, _| Ok(Some(Session)), |_| "acme").await.unwrap();
-        assert!(
-            state.tenant_of_token::<Session>("cookie").is_some() && state.tenant_of_token::<Shop>("cookie").is_none()
-        );
+        assert!(state.knows_token::<Session>("cookie") && !state.knows_token::<Shop>("cookie"));
     }
 }

@@ -1,7 +1,9 @@
 //! A shop sends no webhook twice. The process that has missed one has the shop asked for it: the inbox may be in another process, and
 //! cannot know.
 
-use std::time::Duration;
+use std::collections::HashSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use diesel::prelude::*;
 
@@ -9,33 +11,73 @@ use crate::db::schema::shops;
 use crate::db::{Db, Fault, Pool};
 use crate::on_db;
 
-/// The pause between two tries.
-const TRY_AGAIN: Duration = Duration::from_secs(1);
+/// From so many addresses on, only those of known shops are added: anybody can make one up.
+const MOST_UNKNOWN: usize = 100;
 
-/// Makes the shops of a tenant, or of all, due for a look, as soon as the database takes this wish.
-pub async fn ask_for_missed(pool: Pool, tenant_id: Option<String>) {
-    let of = tenant_id.clone();
-    let write = move |db: &mut Db| make_due(db, of.as_deref());
-    loop {
-        let written = match &tenant_id {
-            Some(tenant_id) => pool.run_for(tenant_id, write.clone()).await,
-            None => pool.run(write.clone()).await,
-        };
-        if written.is_ok() {
-            return;
+/// The shops that are to be asked, by their addresses, until the database takes that wish.
+#[derive(Debug, Default)]
+pub struct Missed {
+    all: AtomicBool,
+    paths: Mutex<HashSet<String>>,
+}
+
+impl Missed {
+    /// Adds all shops.
+    pub fn add_all(&self) {
+        self.all.store(true, Ordering::Relaxed);
+    }
+
+    /// Adds the shop at this address. `is_known`: there is one.
+    pub fn add(&self, path: &str, is_known: bool) {
+        let mut paths = self.paths();
+        if is_known || (paths.len() < MOST_UNKNOWN && uuid::Uuid::try_parse(path).is_ok()) {
+            paths.insert(path.to_owned());
         }
-        tokio::time::sleep(TRY_AGAIN).await;
+    }
+
+    /// Makes them due for a look, and forgets them then. It is one statement for all tenants: on Citus it waits for every worker, and must
+    /// not take their connections.
+    pub async fn write(&self, pool: &Pool) -> Result<(), Fault> {
+        let (all, paths) = (self.all.load(Ordering::Relaxed), self.paths().clone());
+        if all || !paths.is_empty() {
+            let only = (!all).then(|| paths.clone());
+            pool.run(move |db| make_due(db, only.as_ref())).await?;
+            self.all.store(false, Ordering::Relaxed);
+            self.paths().retain(|path| !paths.contains(path));
+        }
+        Ok(())
+    }
+
+    fn paths(&self) -> MutexGuard<'_, HashSet<String>> {
+        self.paths.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn make_due(db: &mut Db, tenant_id: Option<&str>) -> Result<(), Fault> {
+fn make_due(db: &mut Db, only: Option<&HashSet<String>>) -> Result<(), Fault> {
     let now = db.now()?;
     on_db!(db, conn => {
         let mut update = diesel::update(shops::table).set(shops::next_look_at.eq(now)).into_boxed();
-        if let Some(tenant_id) = tenant_id {
-            update = update.filter(shops::tenant_id.eq(tenant_id));
+        if let Some(paths) = only {
+            update = update.filter(shops::path.eq_any(paths));
         }
         update.execute(conn)
     })?;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn strangers_neither_fill_the_memory_nor_keep_a_known_shop_out() {
+        let missed = Missed::default();
+        missed.add("no address", false);
+        assert!(missed.paths().is_empty());
+        for _ in 0..2 * MOST_UNKNOWN {
+            missed.add(&uuid::Uuid::new_v4().simple().to_string(), false);
+        }
+        missed.add("known", true);
+        assert_eq!(missed.paths().len(), MOST_UNKNOWN + 1);
+    }
 }

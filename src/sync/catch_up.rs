@@ -39,11 +39,7 @@ const LEFT_TO_PEOPLE: i64 = 20;
 
 /// Asks a shop, and writes down whether it answered. Where the database fails over that, the shop is due again once it is back.
 pub(super) async fn look(pools: &Pools, asker: &Asker, look: Look) -> Result<(), Fault> {
-    let looked = look_once(pools, asker, look.shop.clone()).await;
-    if looked.is_err() {
-        shop::ask_for_missed(pools.writes.clone(), Some(look.shop.tenant_id.clone())).await;
-    }
-    looked
+    look_once(pools, asker, look.shop.clone()).await.inspect_err(|_| look.repeat())
 }
 
 async fn look_once(pools: &Pools, asker: &Asker, mut shop: Shop) -> Result<(), Fault> {

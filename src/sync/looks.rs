@@ -5,8 +5,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures_util::TryFutureExt;
+
 use crate::db::{Db, Fault, Pools};
-use crate::shop::{self, Shop};
+use crate::shop::{self, Missed, Shop};
 
 /// So many looks at a time can make a slow database seem away.
 const WAVE: usize = 32;
@@ -16,34 +18,43 @@ pub(super) struct Looks {
     /// How often a shop is asked.
     interval: Duration,
     are_all_due: AtomicBool,
-    under_way: UnderWay,
+    own: Arc<Own>,
 }
 
-/// The names of the shops that this process is asking.
-#[derive(Clone, Default)]
-struct UnderWay(Arc<Mutex<HashSet<String>>>);
+/// The looks of this process.
+#[derive(Default)]
+struct Own {
+    /// The names of the shops that it is asking.
+    under_way: Mutex<HashSet<String>>,
+    failed: Missed,
+}
 
-impl UnderWay {
-    fn names(&self) -> MutexGuard<'_, HashSet<String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+impl Own {
+    fn under_way(&self) -> MutexGuard<'_, HashSet<String>> {
+        self.under_way.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// A shop that this process is to ask. It is under way until this is dropped.
 pub(super) struct Look {
     pub(super) shop: Shop,
-    under_way: UnderWay,
-}
-
-impl Drop for Look {
-    fn drop(&mut self) {
-        self.under_way.names().remove(&self.name());
-    }
+    own: Arc<Own>,
 }
 
 impl Look {
     pub(super) fn name(&self) -> String {
         self.shop.name()
+    }
+
+    /// Makes the shop due again.
+    pub(super) fn repeat(&self) {
+        self.own.failed.add(&self.shop.path, true);
+    }
+}
+
+impl Drop for Look {
+    fn drop(&mut self) {
+        self.own.under_way().remove(&self.name());
     }
 }
 
@@ -52,13 +63,13 @@ impl Looks {
     pub(super) const TICK: Duration = Duration::from_secs(5);
 
     pub(super) fn new(interval: Duration) -> Looks {
-        Looks { interval, are_all_due: AtomicBool::new(false), under_way: UnderWay::default() }
+        Looks { interval, are_all_due: AtomicBool::new(false), own: Arc::default() }
     }
 
     /// Makes all shops due. A shop does not repeat the webhooks that came while this process or its database was away. Not during a
     /// wave of looks, which would start itself again.
     pub(super) fn after_outage(&self) {
-        if self.under_way.names().len() < WAVE {
+        if self.own.under_way().len() < WAVE {
             self.are_all_due.store(true, Ordering::Relaxed);
         }
     }
@@ -67,19 +78,18 @@ impl Looks {
     /// past what is new.
     pub(super) async fn take(&self, pools: &Pools) -> Result<Vec<Look>, Fault> {
         let all = self.are_all_due.swap(false, Ordering::Relaxed) || pools.writes.met_full_disk(Looks::TICK);
-        let (interval, under_way) = (self.interval, self.under_way.clone());
+        // A copy: the thread of a statement that hangs is left behind, with all that it holds.
+        let (interval, under_way) = (self.interval, self.own.under_way().clone());
         let take = move |db: &mut Db| {
-            let mut looks = Vec::new();
-            for shop in shop::take_looks(db, interval, all)? {
-                if under_way.names().insert(shop.name()) {
-                    looks.push(Look { shop, under_way: under_way.clone() });
-                } else {
-                    shop::look_after(db, &shop, Duration::ZERO)?;
-                }
-            }
-            Ok(looks)
+            let (busy, free): (Vec<Shop>, _) =
+                shop::take_looks(db, interval, all)?.into_iter().partition(|shop| under_way.contains(&shop.name()));
+            busy.iter().try_for_each(|shop| shop::look_after(db, shop, Duration::ZERO))?;
+            Ok(free)
         };
-        pools.writes.run(take).await.inspect_err(|_| self.after_outage())
+        let shops = self.own.failed.write(&pools.writes).and_then(|()| pools.writes.run(take));
+        let shops = shops.await.inspect_err(|_| self.after_outage())?;
+        self.own.under_way().extend(shops.iter().map(Shop::name));
+        Ok(shops.into_iter().map(|shop| Look { shop, own: Arc::clone(&self.own) }).collect())
     }
 }
 
@@ -91,7 +101,7 @@ mod tests {
     fn a_wave_of_looks_does_not_start_itself_again() {
         for (under_way, are_all_due) in [(WAVE - 1, true), (WAVE, false)] {
             let looks = Looks::new(Duration::ZERO);
-            looks.under_way.names().extend((0..under_way).map(|number| number.to_string()));
+            looks.own.under_way().extend((0..under_way).map(|number| number.to_string()));
             looks.after_outage();
             assert_eq!(looks.are_all_due.into_inner(), are_all_due);
         }

@@ -82,6 +82,27 @@ on_both_databases! {
         eventually(SOON, "the shop is due after the start of a process without an inbox", is_due).await;
     }
 
+    async fn a_look_that_could_not_be_written_down_is_repeated(world: World) {
+        let (api, gate) = (Scripted::<Api>::start(), Arc::new(Barrier::new(2)));
+        connect(&world, &api).await;
+        api.with(|api| (api.orders, api.gate) = (vec![order(1, "2026-12-17T07:00:00")], Some(Arc::clone(&gate))));
+        let inbox = inbox(&world, &[SECRET, KEY]);
+        let rename = |from: &str, to: &str| {
+            for table in ["shops", "deliveries"] {
+                world.database().execute(&format!("ALTER TABLE {from}{table} RENAME TO {to}{table}"));
+            }
+        };
+        let meanwhile = async {
+            eventually(SOON, "the look has begun", async || (!is_asked_soon(&world)).then_some(())).await;
+            rename("", "away_");
+            tokio::task::spawn_blocking(move || gate.wait()).await.expect("the shop was asked");
+        };
+        tokio::join!(inbox.look(), meanwhile).0.expect_err("the database fails");
+        rename("away_", "");
+        inbox.look().await.expect("the database works");
+        assert_eq!(world.count("deliveries"), 1);
+    }
+
     async fn a_setting_says_when_a_shop_is_asked_next(world: World) {
         let api = Scripted::<Api>::start();
         connect(&world, &api).await;
