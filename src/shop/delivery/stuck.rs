@@ -1,6 +1,6 @@
 //! What waits for a person of all that shops sent: one line for each order, however many deliveries and refunds are behind it.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use diesel::dsl::sql;
@@ -157,7 +157,7 @@ pub struct Stuck {
     pub about: About,
 }
 
-type Row = (db::Instant, String, String, Option<String>, Option<String>, Option<String>, Option<String>);
+type Row = (db::Instant, String, String, Option<String>, Option<String>, Option<String>);
 
 /// At most `limit` of the orders that wait for a person, the newest first, behind the place `after`: since when its entry waits,
 /// and the name of that.
@@ -167,13 +167,8 @@ pub fn stuck(
     after: Option<(db::Instant, &str)>,
     limit: i64,
 ) -> Result<Vec<Stuck>, Fault> {
-    let its_order = orders::tenant_id
-        .eq(deliveries::tenant_id)
-        .and(orders::channel.eq(deliveries::channel))
-        .and(orders::external_order_id.eq(deliveries::external_order_id));
     let found: Vec<Row> = on_db!(&mut *db, conn => {
         let mut rows = deliveries::table
-            .left_join(orders::table.on(its_order))
             .filter(deliveries::tenant_id.eq(tenant_id))
             .filter(is_stuck())
             .filter(is_last_of_order())
@@ -183,7 +178,6 @@ pub fn stuck(
                 deliveries::channel,
                 deliveries::external_order_id,
                 deliveries::reason,
-                orders::order_id.nullable(),
                 deliveries::about,
             ))
             .into_boxed();
@@ -193,9 +187,10 @@ pub fn stuck(
         }
         rows.order((deliveries::updated_at.desc(), deliveries::delivery_id.desc())).limit(limit).load(conn)
     })?;
-    let mut reasons = reasons(db, tenant_id, &found)?;
-    let view = |(since, delivery_id, channel, external_order_id, reason, order_id, about): Row| {
-        let of_order = external_order_id.clone().and_then(|id| reasons.remove(&(channel.clone(), id)));
+    let (mut reasons, mut orders) = (reasons(db, tenant_id, &found)?, orders(db, tenant_id, &found)?);
+    let view = |(since, delivery_id, channel, external_order_id, reason, about): Row| {
+        let name = external_order_id.clone().map(|id| (channel.clone(), id));
+        let (of_order, order_id) = name.map(|name| (reasons.remove(&name), orders.remove(&name))).unwrap_or_default();
         Stuck {
             since,
             delivery_id,
@@ -207,6 +202,19 @@ pub fn stuck(
         }
     };
     Ok(found.into_iter().map(view).collect())
+}
+
+/// Our ids of these orders, by the shop's names of them. No join: where anybody has named many channels, PostgreSQL would read a whole
+/// channel for each row.
+fn orders(db: &mut Db, tenant_id: &str, of: &[Row]) -> Result<HashMap<(String, String), String>, Fault> {
+    let channels: BTreeSet<&str> = of.iter().map(|(_, _, channel, ..)| channel.as_str()).collect();
+    let found: Vec<((String, String), String)> = on_db!(db, conn => PlannedAnew(orders::table
+        .filter(orders::tenant_id.eq(tenant_id))
+        .filter(orders::channel.eq_any(channels))
+        .filter(orders::external_order_id.eq_any(of.iter().filter_map(|(_, _, _, id, ..)| id.as_deref())))
+        .select(((orders::channel, orders::external_order_id.assume_not_null()), orders::order_id)))
+        .load(conn))?;
+    Ok(found.into_iter().collect())
 }
 
 /// All that waits for a person about these orders, by the shop's names of them.
