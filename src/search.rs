@@ -61,6 +61,18 @@ const PAGE_BYTES: usize = 1024 * 1024;
 /// The most rows that one page looks at where no index helps.
 pub(crate) const LOOKS: i64 = 50_000;
 
+/// Fewer rows than this are found by their own index first, and sorted then. PostgreSQL has one statistic for all tenants. Where the rows of
+/// another make a condition seem common, it would walk through the whole list in the hope to fill a page soon.
+pub(crate) const FEW: i64 = 2_000;
+
+/// The ids that a query with the limit [`FEW`] has found, if it has not reached that.
+pub(crate) fn if_few(ids: Vec<String>) -> Option<Vec<String>> {
+    i64::try_from(ids.len()).is_ok_and(|count| count < FEW).then_some(ids)
+}
+
+/// The condition of the index `orders_changed`, in its own words. SQLite prefers it to the one that sorts only for a range with two ends.
+const CHANGED: &str = "orders.version > 1 AND orders.updated_at < '9999-12-31'";
+
 /// The next page of at most `limit` orders.
 pub fn page(db: &mut Db, tenant_id: &str, filter: &Filter, limit: i64) -> Result<Page, Fault> {
     let channel = filter.channel.as_deref().unwrap_or_default();
@@ -68,6 +80,7 @@ pub fn page(db: &mut Db, tenant_id: &str, filter: &Filter, limit: i64) -> Result
         filter.external_order_id.as_ref().map(|id| names::by_shop_id(db, tenant_id, channel, id)).transpose()?;
     let end =
         filter.status.map(|status| last_look(db, tenant_id, status, filter.after.as_ref())).transpose()?.flatten();
+    let changed = filter.changed_since.map(|since| few_changed(db, tenant_id, since)).transpose()?.flatten();
     // An entry shows its shipments, so they count, too.
     let bytes = sql::<BigInt>(
         "octet_length(orders.document) + CASE orders.fulfilment WHEN 'open' THEN 0 ELSE (SELECT \
@@ -82,7 +95,7 @@ pub fn page(db: &mut Db, tenant_id: &str, filter: &Filter, limit: i64) -> Result
             .into_boxed();
         behind!(rows, &filter.after, (orders::created_at, orders::order_id));
         up_to!(rows, &end, (orders::created_at, orders::order_id));
-        for ids in [&filter.ids, &of_shop].into_iter().flatten() {
+        for ids in [&filter.ids, &of_shop, &changed].into_iter().flatten() {
             rows = rows.filter(orders::order_id.eq_any(ids));
         }
         if let Some(status) = filter.status {
@@ -103,8 +116,7 @@ pub fn page(db: &mut Db, tenant_id: &str, filter: &Filter, limit: i64) -> Result
             rows = rows.filter(orders::created_at.lt(to));
         }
         if let Some(since) = filter.changed_since {
-            // In the words of the index `orders_changed`. SQLite prefers it to the one that sorts only for a range with two ends.
-            rows = rows.filter(sql::<Bool>("orders.version > 1 AND orders.updated_at < '9999-12-31'")).filter(orders::updated_at.ge(since));
+            rows = rows.filter(sql::<Bool>(CHANGED)).filter(orders::updated_at.ge(since));
         }
         PlannedAnew(rows.order((orders::created_at.desc(), orders::order_id.desc())).limit(limit + 1)).load(conn)
     })?;
@@ -120,6 +132,19 @@ pub fn page(db: &mut Db, tenant_id: &str, filter: &Filter, limit: i64) -> Result
         id: id.clone(),
     });
     Ok(Page { ids: found.into_iter().map(|(id, ..)| id).collect(), next: next.or(end) })
+}
+
+/// The orders that have changed since, if they are [`FEW`].
+fn few_changed(db: &mut Db, tenant_id: &str, since: db::Instant) -> Result<Option<Vec<String>>, Fault> {
+    let found = on_db!(db, conn => orders::table
+        .filter(orders::tenant_id.eq(tenant_id))
+        .filter(sql::<Bool>(CHANGED))
+        .filter(orders::updated_at.ge(since))
+        .select(orders::order_id)
+        .order(orders::updated_at)
+        .limit(FEW)
+        .load(conn))?;
+    Ok(if_few(found))
 }
 
 /// Where a page stops to look for a state: at the last of the next 50,000 orders that may have it. `None`: there are fewer.

@@ -18,14 +18,14 @@ use super::prefer;
 use super::read::{Access, Read, Reader};
 use crate::command::send_message::message_path;
 use crate::db::schema::operations;
-use crate::db::{self, Cursor, Db, Fault};
+use crate::db::{self, Cursor, Db, Fault, PlannedAnew};
 use crate::idempotency::answer::operation_path;
 use crate::idempotency::claim;
 use crate::idempotency::operation::{Status, remembered};
 use crate::order::rows::order_path;
 use crate::outbox::stuck::UNRESOLVED;
 use crate::problem::{Code, Links, Problem};
-use crate::search::LOOKS;
+use crate::search::{FEW, LOOKS, if_few};
 use crate::{behind, on_db, up_to};
 
 mod delivery;
@@ -299,6 +299,7 @@ fn read_page(
     let has_index = is_unresolved || operation_id.or(query.text("orderId")).is_some();
     let is_search = client_id.or(query.text("command")).or(query.text("status")).is_some();
     let end = if is_search && !has_index { last_look(db, tenant_id, query.cursor().as_ref())? } else { None };
+    let few = if is_unresolved { few_unresolved(db, tenant_id)? } else { None };
     let mut operations = on_db!(&mut *db, conn => {
         let mut rows = operations::table
             .filter(operations::tenant_id.eq(tenant_id))
@@ -310,14 +311,16 @@ fn read_page(
         if is_unresolved {
             rows = rows.filter(sql::<Bool>(UNRESOLVED));
         }
+        if let Some(ids) = &few {
+            rows = rows.filter(operations::operation_id.eq_any(ids));
+        }
         narrow!(rows, operations::client_id, client_id);
         narrow!(rows, operations::operation_id, operation_id);
         narrow!(rows, operations::command, query.text("command"));
         narrow!(rows, operations::status, query.text("status"));
         narrow!(rows, operations::order_id, query.text("orderId"));
-        rows.order((operations::created_at.desc(), operations::operation_id.desc()))
-            .limit(query.limit() + 1)
-            .load::<Row>(conn)
+        let newest_first = (operations::created_at.desc(), operations::operation_id.desc());
+        PlannedAnew(rows.order(newest_first).limit(query.limit() + 1)).load::<Row>(conn)
     })?;
     let next_cursor = query
         .cut(&mut operations, |row| Cursor { created_at: row.created_at, id: row.operation_id.clone() })
@@ -329,6 +332,18 @@ fn read_page(
         row.view(delivery)
     };
     Ok(Page { operations: operations.into_iter().map(view).collect(), next_cursor })
+}
+
+/// The unresolved operations, if they are [`FEW`].
+fn few_unresolved(db: &mut Db, tenant_id: &str) -> Result<Option<Vec<String>>, Fault> {
+    let found = on_db!(db, conn => operations::table
+        .filter(operations::tenant_id.eq(tenant_id))
+        .filter(sql::<Bool>(UNRESOLVED))
+        .select(operations::operation_id)
+        .order(operations::updated_at)
+        .limit(FEW)
+        .load(conn))?;
+    Ok(if_few(found))
 }
 
 /// Where a page stops to look for what no index finds. `None`: the list ends before.

@@ -1,6 +1,9 @@
 //! `GET /v1/orders?q=`: the order of the customer who calls is found by any whole name of it, by nobody who may not see the name,
 //! and without reading a table from end to end.
 
+use diesel::RunQueryDsl;
+use diesel::dsl::sql;
+use diesel::sql_types::BigInt;
 use serde_json::{Value, json};
 
 use crate::harness::database::{Database, Dialect};
@@ -8,7 +11,7 @@ use crate::harness::erp::FakeErp;
 use crate::harness::http::Caller;
 use crate::harness::orders::with;
 use crate::harness::relay::{HandRelay, connect as connect_erp};
-use crate::harness::world::{TENANT, World, on_both_databases};
+use crate::harness::world::{TENANT, World, on_both_databases, on_postgres};
 use crate::retention::clock_plus;
 use crate::retention::plans::{PLAN_OF, plan, statements_of};
 
@@ -200,6 +203,7 @@ on_both_databases! {
         shop.post("/v1/orders", "new", &order(1)).await.expect(201);
         shop.post("/v1/shipments", "s", &json!({"orderId": shipped, "externalShipmentId": "OUT/1"})).await.expect(201);
         assert_eq!(found_in(&shop, &[("changedSince", "2021-01-01T00:00:00Z")]).await, [shipped.as_str()]);
+        assert_eq!(found_in(&shop, &[("changedSince", "2019-01-01T00:00:00Z")]).await.len(), 20, "many fill a page");
         // PostgreSQL chooses by the moment that is asked for. SQLite has to choose without it.
         if world.dialect() == Dialect::Sqlite {
             let filter = search::Filter { changed_since: "2021-01-01T00:00:00".parse().ok(), ..search::Filter::default() };
@@ -245,5 +249,24 @@ on_both_databases! {
             let is_whole = |table: &&str| plan.contains(&format!("SCAN {table}")) || plan.contains("Seq Scan");
             assert!(!searches.iter().any(is_whole), "{statement}\n{plan}");
         }
+    }
+}
+
+on_postgres! {
+    async fn the_changes_of_another_tenant_make_no_poll_read_all_orders(world: World) {
+        world.shop();
+        world.caller("other", "shop", &["orders:read"]);
+        orders_by_hand(world.database(), 20_000);
+        world.database().execute(
+            "INSERT INTO orders SELECT copy.* FROM orders, jsonb_populate_record(orders, '{\"tenant_id\": \"other\", \"version\": 2}') AS copy; \
+             UPDATE orders SET version = 2 WHERE order_id = 'ord_1'; ANALYZE orders",
+        );
+        let filter = search::Filter { changed_since: "2021-01-01T00:00:00".parse().ok(), ..search::Filter::default() };
+        let read = crate::retention::connect(world.database()).snapshot(|db| {
+            assert_eq!(search::page(db, TENANT, &filter, 20)?.ids, ["ord_1"]);
+            let read = diesel::select(sql::<BigInt>("pg_stat_get_xact_tuples_returned('orders_by_time'::regclass)"));
+            Ok(order_service::on_db!(db, conn => read.get_result::<i64>(conn))?)
+        });
+        assert!(read.expect("it works") < 100);
     }
 }
