@@ -124,14 +124,14 @@ impl Db {
 }
 
 fn may_write(conn: &mut PgConnection) -> QueryResult<bool> {
-    // Diesel does not prepare such a text, and behind a pooler it must not.
-    let only_reads: String =
-        diesel::select(sql::<Text>("current_setting('transaction_read_only')")).get_result(conn)?;
-    if only_reads != "off" {
+    // Diesel does not prepare such a text, and behind a pooler it must not. There `pg_dump` leaves an empty search path behind.
+    let may_write = "current_setting('transaction_read_only') = 'off' AND current_schema() IS NOT NULL";
+    let may_write: bool = diesel::select(sql::<Bool>(may_write)).get_result(conn)?;
+    if !may_write {
         // A pooler keeps its own connection to the server, unless its client leaves inside a transaction.
         conn.batch_execute("BEGIN")?;
     }
-    Ok(only_reads == "off")
+    Ok(may_write)
 }
 
 fn establish(url: &str) -> Result<PgConnection, ConnectionError> {
@@ -147,7 +147,9 @@ fn establish_writing(url: &str) -> Result<PgConnection, ConnectionError> {
     let writing = |url: &str| {
         let mut conn = establish(url)?;
         if !may_write(&mut conn).map_err(ConnectionError::CouldntSetupConfiguration)? {
-            return Err(ConnectionError::BadConnection("the server is read-only".to_owned()));
+            return Err(ConnectionError::BadConnection(
+                "the server is read-only, or `search_path` names no schema that this user has".to_owned(),
+            ));
         }
         timeline::require_newest(&mut conn).map(|()| conn)
     };

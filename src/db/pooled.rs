@@ -145,7 +145,7 @@ pub(super) enum ManageError {
     #[error("{0}")]
     Ping(#[from] diesel::result::Error),
     /// After a failover the old server may go on with the connections that it has.
-    #[error("the server only reads on this connection, which is given up")]
+    #[error("the server only reads on this connection, or finds no schema, so it is given up")]
     OnlyReads,
     #[error("this user may not write the SQLite file, or its files -wal and -shm")]
     NoRights,

@@ -71,15 +71,18 @@ impl Drop for Pooler {
 }
 
 on_postgres! {
-    async fn a_poolers_connection_that_only_reads_is_given_up_too(world: World) {
+    async fn a_poolers_connection_that_cannot_write_is_given_up_too(world: World) {
         let pooler = Pooler::start(world.database().url());
         world.restart(&[("DATABASE_URL", &pooler.url)]).await;
         let (shop, through) = (world.shop(), Database::guest(&pooler.url));
-        // The setting stays with each of the pooler's three connections.
-        [(); 3].map(|()| Rival::begin(&through, "SET default_transaction_read_only = on")).into_iter().for_each(Rival::commit);
-        let is_taken = async || (shop.post("/v1/orders", "one", &smallest()).await.status == 201).then_some(());
-        eventually(Duration::from_mins(1), "an order is taken", is_taken).await;
-        assert_eq!(Tally::of(world.database()), Tally::orders(1));
+        // The second is what `pg_dump` sets.
+        for (key, setting) in [("one", "SET default_transaction_read_only = on"), ("two", "SET search_path = ''")] {
+            // The setting stays with each of the pooler's three connections.
+            [(); 3].map(|()| Rival::begin(&through, setting)).into_iter().for_each(Rival::commit);
+            let is_taken = async || (shop.post("/v1/orders", key, &smallest()).await.status == 201).then_some(());
+            eventually(Duration::from_mins(1), "an order is taken", is_taken).await;
+        }
+        assert_eq!(Tally::of(&Database::guest(world.database().url())), Tally::orders(2));
         world.restart(&[]).await;
     }
 
