@@ -255,8 +255,10 @@ impl Relay {
     async fn record_alone(&self, queue: &Queue, ended: &FinishedAttempt) -> Result<(), Fault> {
         let record = || async {
             let (leased, length) = (ended.leased.clone(), self.leasing.length);
-            // Where this fails, the record fails, too, and says why.
-            drop(self.pool.run_for(&queue.0, move |db| lease::renew(db, &leased, length)).await);
+            // Where this fails, the record fails, too, and says why. But the grace may be over by then.
+            if self.pool.run_for(&queue.0, move |db| lease::renew(db, &leased, length)).await.is_err() {
+                self.outage.goes_on(Some(queue));
+            }
             self.record(queue, slice::from_ref(ended), Some(RECORD_AGAIN_WAIT), None).await
         };
         insist(&ended.leased, self.policy.max_delay, record).await.map(drop)
