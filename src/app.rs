@@ -120,10 +120,9 @@ impl App {
 
     /// Serves until SIGTERM, SIGINT or the handle says stop; requests in flight finish first.
     pub async fn run(self) -> io::Result<()> {
-        // An inbox in this process does so by itself. A worker of Citus that is away must not hold up the start.
+        // An inbox in this process does so by itself.
         if self.relay.is_none() {
-            self.state.missed.add_all();
-            let _ = tokio::time::timeout(MISSED_TICK, self.state.missed.write(&self.state.pools.writes)).await;
+            self.state.missed.write_all(&self.state.pools.writes).await;
         }
         let (chores, relay) = (self.chores(), (self.relay, self.state.config.drain.min(RELAY_DRAIN)));
         let (requests_end, requests_ended) = oneshot::channel::<()>();
@@ -140,7 +139,9 @@ impl App {
             error = self.state.pools.watch() => Err(error),
         };
         // A database that stands still must not hold up the end.
-        let _ = tokio::time::timeout(self.state.config.pool_timeout, write_used_keys(&self.state)).await;
+        let used_keys = tokio::time::timeout(self.state.config.pool_timeout, write_used_keys(&self.state));
+        // In a rolling deploy of a new secret, this process may have refused webhooks after the new one had asked.
+        let _ = tokio::join!(used_keys, self.state.missed.write_all(&self.state.pools.writes));
         result
     }
 

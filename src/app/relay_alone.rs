@@ -11,6 +11,7 @@ use super::{Chore, StartError, background, metrics_of, serve_metrics, stop_signa
 use crate::config::Config;
 use crate::db::Pools;
 use crate::outbox::Relay;
+use crate::shop::Missed;
 use crate::sync::Inbox;
 
 /// The relay alone, ready to run. On SQLite it works beside the serving process, and waits for its writes.
@@ -49,9 +50,12 @@ impl RelayAlone {
     pub async fn run(self) -> io::Result<()> {
         let relay = (Some(self.relay), self.config.drain);
         let chores: Vec<Chore> = vec![("the inbox", Box::pin(self.inbox.run()))];
-        tokio::select! {
+        let result = tokio::select! {
             result = background::run(stop_signal(), self.metrics_server, relay, chores) => result,
             error = self.pools.watch() => Err(error),
-        }
+        };
+        // Another relay is to repeat the looks that were cut off.
+        Missed::default().write_all(&self.pools.writes).await;
+        result
     }
 }

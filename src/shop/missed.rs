@@ -4,6 +4,7 @@
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use diesel::prelude::*;
 
@@ -22,9 +23,10 @@ pub struct Missed {
 }
 
 impl Missed {
-    /// Adds all shops.
-    pub fn add_all(&self) {
+    /// Makes all shops due, at the start or the end of a process. A worker of Citus that is away holds that up for a second at most.
+    pub async fn write_all(&self, pool: &Pool) {
         self.all.store(true, Ordering::Relaxed);
+        let _ = tokio::time::timeout(Duration::from_secs(1), self.write(pool)).await;
     }
 
     /// Adds the shop at this address. `is_known`: there is one.

@@ -7,7 +7,7 @@ use super::catch_up::{Api, KEY, connect, is_asked_soon, look, order};
 use crate::harness::scripted::Scripted;
 use crate::harness::wait::eventually;
 use crate::harness::woocommerce::{Capture, SECRET, inbox};
-use crate::harness::world::{World, on_both_databases};
+use crate::harness::world::{World, on_both_databases, on_postgres};
 
 const SOON: Duration = Duration::from_mins(1);
 
@@ -108,5 +108,17 @@ on_both_databases! {
         connect(&world, &api).await;
         inbox(&world, &[SECRET, KEY, ("ORDERS_SHOP_INTERVAL", "1m")]).look().await.expect("the database works");
         assert!(is_asked_soon(&world) && api.requests("/wp-json/wc/v3/webhooks") > 0);
+    }
+}
+
+on_postgres! {
+    async fn a_process_that_stops_has_the_shops_asked(world: World) {
+        let api = Scripted::<Api>::start();
+        connect(&world, &api).await;
+        let old = world.process(&[]);
+        look(&world).await;
+        assert!(!is_asked_soon(&world));
+        assert!(old.terminate().0.success());
+        assert!(is_asked_soon(&world));
     }
 }
