@@ -15,6 +15,7 @@ use crate::{locked_on_db, on_db};
 
 pub(crate) mod address;
 mod destination;
+pub(crate) mod dial;
 pub mod outcome;
 pub mod poll;
 pub(crate) mod public_address;

@@ -62,13 +62,6 @@ fn is_name(name: &str) -> bool {
     name.len() <= MAX_NAME && name.split('.').all(is_label)
 }
 
-/// The addresses of a host; none where it cannot be resolved now.
-pub async fn resolve(host: &str, port: u16) -> Vec<std::net::SocketAddr> {
-    // As a task, because tokio panics where the system gives no thread. That would end the attempt without an outcome.
-    let found = tokio::spawn(tokio::net::lookup_host((host.to_owned(), port))).await;
-    found.into_iter().flatten().flatten().collect()
-}
-
 #[cfg(test)]
 mod tests {
     use url::Url;

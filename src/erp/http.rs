@@ -1,31 +1,29 @@
 //! The HTTP client of the gateways, and of the questions to shops: one request is one request. It follows no redirect, uses no
-//! proxy, keeps no connection, and tries nothing twice; it connects only to addresses that were checked, so that a name cannot
-//! lead elsewhere later.
+//! proxy, keeps no connection, and tries nothing twice.
 
-use std::error::Error;
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use reqwest::dns::{Addrs, Name, Resolve, Resolving};
-use reqwest::header::{CONTENT_TYPE, HeaderMap, RETRY_AFTER};
-use reqwest::{Method, Request, RequestBuilder, redirect, retry};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use hyper::header::{CONTENT_TYPE, HeaderMap, RETRY_AFTER};
+use tokio_rustls::TlsConnector;
 use url::Url;
 
 use super::Failure;
 use crate::config::Secrets;
-use crate::connection::public_address::is_public;
-use crate::connection::{Connection, address};
+use crate::connection::{Connection, address, dial};
 use crate::db;
+
+mod exchange;
+
+pub(super) use exchange::Request;
 
 /// The most time until a connection stands, name and TLS included. A resolver asks its second server only after five seconds.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// The most bytes of an answer that are read. An ERP's answer is a name and perhaps a sentence.
 const MAX_ANSWER: usize = 64 * 1024;
-
-/// The most bytes of an error. Odoo sends its traceback along.
-const MAX_ERROR: usize = 1024 * 1024;
 
 /// What it takes to reach an ERP by HTTP: the client, shared by all gateways that speak it, and the secrets.
 #[allow(missing_debug_implementations, reason = "it holds secrets")]
@@ -48,7 +46,8 @@ impl Access {
 /// The client.
 #[derive(Clone)]
 pub(crate) struct Client {
-    http: reqwest::Client,
+    tls: TlsConnector,
+    timeout: Duration,
     allow_private: bool,
 }
 
@@ -74,28 +73,16 @@ impl Answer {
 
 /// Checks at the start that TLS can work. The error says what to do.
 pub fn require_root_certificates() -> Result<(), &'static str> {
-    let verifier = rustls_platform_verifier::Verifier::new(Arc::new(rustls::crypto::ring::default_provider()));
-    verifier.map(drop).map_err(|_| "the system has no root certificates; install ca-certificates, or set SSL_CERT_FILE")
+    dial::encryption()
+        .map(drop)
+        .map_err(|_| "the system has no root certificates; install ca-certificates, or set SSL_CERT_FILE")
 }
 
 impl Client {
     pub(crate) fn new(timeout: Duration, allow_private: bool) -> Client {
-        // Another part of the process may have chosen a provider already; that one serves as well.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let http = reqwest::Client::builder()
-            .dns_resolver(Arc::new(CheckedResolver { allow_private }))
-            .redirect(redirect::Policy::none())
-            .retry(retry::never())
-            .no_proxy()
-            .http1_only()
-            .pool_max_idle_per_host(0)
-            // A connection that does not come about must be known for that, before the whole time is over.
-            .connect_timeout(CONNECT_TIMEOUT.min(timeout / 2))
-            .timeout(timeout)
-            .user_agent(concat!("order-service/", env!("CARGO_PKG_VERSION")))
-            .build()
-            .expect("the system has root certificates; if not, install ca-certificates");
-        Client { http, allow_private }
+        let mut tls = dial::encryption().expect("the system has root certificates; if not, install ca-certificates");
+        tls.alpn_protocols = vec![b"http/1.1".to_vec()];
+        Client { tls: Arc::new(tls).into(), timeout, allow_private }
     }
 
     /// Checks the address of a connection.
@@ -112,20 +99,8 @@ impl Client {
         Ok(url)
     }
 
-    pub(crate) fn get(&self, url: Url) -> RequestBuilder {
-        self.http.get(url)
-    }
-
-    pub(super) fn post(&self, url: Url) -> RequestBuilder {
-        self.http.post(url)
-    }
-
-    pub(super) fn put(&self, url: Url) -> RequestBuilder {
-        self.http.put(url)
-    }
-
     /// Sends a request and reads the answer. A failure says whether the ERP may have got it.
-    pub(super) async fn send(&self, request: RequestBuilder) -> Result<Answer, Failure> {
+    pub(super) async fn send(&self, request: Request) -> Result<Answer, Failure> {
         self.send_up_to(request, MAX_ANSWER).await
     }
 
@@ -138,13 +113,14 @@ impl Client {
         most: usize,
     ) -> Result<Answer, Failure> {
         let request = |url: Url| {
-            let request = self.http.request(method.parse::<Method>().expect("the method is a constant"), url);
+            let request = Request::new(method, url);
             match &json {
-                Some(json) => request.header(CONTENT_TYPE, "application/json").body(json.clone()),
+                Some(json) => request.header("content-type", "application/json").body(json.clone()),
                 None => request,
             }
         };
-        let answer = self.send_up_to(request(url.clone()).basic_auth(key, Some(secret)), most).await?;
+        let basic = format!("Basic {}", STANDARD.encode(format!("{key}:{secret}")));
+        let answer = self.send_up_to(request(url.clone()).header("authorization", basic), most).await?;
         if answer.status != 401 {
             return Ok(answer);
         }
@@ -158,66 +134,19 @@ impl Client {
     }
 
     /// As [`Client::send`], for answers of up to `most` bytes.
-    pub(crate) async fn send_up_to(&self, request: RequestBuilder, most: usize) -> Result<Answer, Failure> {
-        let request: Request = request.build().map_err(|error| Failure::Misconfigured(plain(&error)))?;
-        let mut response = self.http.execute(request).await.map_err(|error| failure_of(&error))?;
-        let (status, headers) = (response.status().as_u16(), response.headers().clone());
-        let most = if response.status().is_success() { most } else { most.min(MAX_ERROR) };
-        let mut body = Vec::new();
-        loop {
-            match response.chunk().await {
-                Ok(Some(chunk)) => {
-                    let room = most - body.len();
-                    body.extend_from_slice(&chunk[..chunk.len().min(room)]);
-                    if body.len() == most {
-                        break;
-                    }
-                }
-                Ok(None) => break,
-                Err(error) => return Err(failure_of(&error)),
-            }
-        }
-        // Each byte that is no UTF-8 becomes three.
-        let lossy =
-            |bytes: &[u8]| String::from_utf8_lossy(&bytes[..bytes.len().min(MAX_ERROR.max(most / 3))]).into_owned();
-        Ok(Answer { status, headers, body: String::from_utf8(body).unwrap_or_else(|error| lossy(error.as_bytes())) })
+    pub(super) async fn send_up_to(&self, request: Request, most: usize) -> Result<Answer, Failure> {
+        let (timeout, url) = (request.timeout.unwrap_or(self.timeout), request.url.clone());
+        let request = request.build()?;
+        let work = Box::pin(async {
+            // A connection that does not come about must be known for that, before the whole time is over.
+            let connect = exchange::connect(&url, self.allow_private, &self.tls);
+            let stream = tokio::time::timeout(CONNECT_TIMEOUT.min(self.timeout / 2), connect).await;
+            let stream = stream.unwrap_or_else(|_| Err(exchange::no_connection()))?;
+            exchange::exchange(stream, request, most).await
+        });
+        let answer = tokio::time::timeout(timeout, work).await;
+        answer.unwrap_or_else(|_| Err(Failure::Unknown("the ERP did not answer in time".to_owned())))
     }
-}
-
-/// What an error says about the request: surely not sent, or perhaps done.
-fn failure_of(error: &reqwest::Error) -> Failure {
-    if let Some(address) = cause::<AddressError>(error) {
-        return Failure::Unreachable(address.to_string());
-    }
-    if error.is_connect() {
-        // A handshake that is only cut off has no such cause: that may pass by itself.
-        if let Some(reason) = cause::<rustls::Error>(error) {
-            return Failure::Unreachable(format!("the certificate or the TLS of the ERP is not accepted: {reason}"));
-        }
-        return Failure::NotDelivered("no connection to the ERP could be made".to_owned());
-    }
-    if error.is_timeout() {
-        return Failure::Unknown("the ERP did not answer in time".to_owned());
-    }
-    Failure::Unknown("the connection ended before the ERP's answer was complete".to_owned())
-}
-
-/// The first error of this type among the causes.
-fn cause<'a, E: Error + 'static>(error: &'a (dyn Error + 'static)) -> Option<&'a E> {
-    let mut next = Some(error);
-    while let Some(error) = next {
-        if let Some(found) = error.downcast_ref::<E>() {
-            return Some(found);
-        }
-        // An I/O error that wraps another hides it from `source`.
-        let inner = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
-        next = inner.map(|inner| inner as &(dyn Error + 'static)).or_else(|| error.source());
-    }
-    None
-}
-
-fn plain(error: &reqwest::Error) -> String {
-    if error.is_builder() { "the request cannot be made of these settings".to_owned() } else { "no request".to_owned() }
 }
 
 /// A step before the sale is sent, or a question, has made no sale, whatever became of it.
@@ -251,44 +180,13 @@ pub fn retry_after(headers: &HeaderMap, now: db::Instant) -> Option<Duration> {
     Some((date.naive_utc() - now).to_std().unwrap_or_default())
 }
 
-/// Resolves names, and gives only addresses that may be connected to.
-struct CheckedResolver {
-    allow_private: bool,
-}
-
-#[derive(Debug, thiserror::Error)]
-enum AddressError {
-    #[error("the host name '{0}' cannot be resolved")]
-    Unknown(String),
-    #[error("{}", address::in_a_private_network(_0))]
-    Private(String),
-}
-
-impl Resolve for CheckedResolver {
-    fn resolve(&self, name: Name) -> Resolving {
-        let allow_private = self.allow_private;
-        Box::pin(async move {
-            let host = name.as_str().to_owned();
-            let addresses = address::resolve(&host, 0).await;
-            if addresses.is_empty() {
-                return Err(AddressError::Unknown(host).into());
-            }
-            // One bad address condemns the name: which of several is connected to is not for us to say.
-            if !allow_private && addresses.iter().any(|address| !is_public(address.ip())) {
-                return Err(AddressError::Private(host).into());
-            }
-            Ok(Box::new(addresses.into_iter()) as Addrs)
-        })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
-    use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderValue, RETRY_AFTER};
+    use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue, RETRY_AFTER};
 
-    use super::{Answer, Client, retry_after};
+    use super::{Answer, Client, Request, retry_after};
     use crate::erp::Failure;
 
     fn read(value: &'static str) -> Option<u64> {
@@ -348,10 +246,14 @@ mod tests {
         }
         // The name passes the first check and is refused when it is resolved, before a connection is made.
         let url = client.check("https://localhost/x").expect("a name is checked later");
-        let Err(Failure::Unreachable(text)) = client.send(client.get(url)).await else { panic!("it was connected to") };
+        let Err(Failure::Unreachable(text)) = client.send(Request::new("GET", url)).await else {
+            panic!("it was connected to")
+        };
         assert!(text.contains("'localhost' is in a private network"), "{text}");
         let url = client.check("https://no-such-host.invalid/").expect("a name is checked later");
-        let Err(Failure::Unreachable(text)) = client.send(client.get(url)).await else { panic!("it was connected to") };
+        let Err(Failure::Unreachable(text)) = client.send(Request::new("GET", url)).await else {
+            panic!("it was connected to")
+        };
         assert!(text.contains("cannot be resolved"), "{text}");
     }
 }

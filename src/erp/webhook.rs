@@ -4,11 +4,10 @@
 use std::time::Duration;
 
 use clap::{ArgMatches, Args, Command, ValueEnum};
-use reqwest::RequestBuilder;
 use serde::{Deserialize, Serialize};
 use url::Url;
 
-use super::http::{Access, Answer, Client, retry_after};
+use super::http::{Access, Answer, Client, Request, retry_after};
 use super::options::GatewayOptions;
 use super::signature::SigningKey;
 use super::{Driver, Failure, Gateway, Notice, Outgoing, Pending, Receipt, Verification};
@@ -101,9 +100,7 @@ impl Webhook {
 
     async fn post(&self, delivery: &Outgoing) -> Result<Answer, Failure> {
         let (id, timestamp) = (delivery.message_id.as_str(), delivery.now.and_utc().timestamp());
-        let request = self
-            .client
-            .post(self.url.clone())
+        let request = Request::new("POST", self.url.clone())
             .header("content-type", "application/json")
             .header("webhook-id", id)
             .header("webhook-timestamp", timestamp)
@@ -115,9 +112,9 @@ impl Webhook {
     }
 
     /// Builds the look-up of `reference`, with `id` as `webhook-id`. The signature covers an empty body.
-    fn look_up_request(&self, reference: &str, id: &str, now: db::Instant) -> Result<RequestBuilder, Failure> {
+    fn look_up_request(&self, reference: &str, id: &str, now: db::Instant) -> Result<Request, Failure> {
         let timestamp = now.and_utc().timestamp();
-        let request = self.client.get(self.look_up_url(reference)?);
+        let request = Request::new("GET", self.look_up_url(reference)?);
         Ok(request
             .header("webhook-id", id)
             .header("webhook-timestamp", timestamp)

@@ -11,6 +11,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 
+use crate::connection::dial;
+
 /// The most bytes that a mail server may say in one conversation, its certificates included. A usual one says a few thousand.
 const MOST: usize = 32 * 1024;
 
@@ -26,15 +28,9 @@ pub struct Bounded {
 
 impl Bounded {
     /// Connects to the first of these addresses that answers.
-    /// Each address gets a part of the `timeout`: one that is silent, such as IPv6 without a route, must not hide the others.
     pub async fn connect(addresses: &[SocketAddr], timeout: Duration) -> Option<Bounded> {
-        for address in addresses {
-            let part = if addresses.len() > 1 { timeout / 2 } else { timeout };
-            if let Ok(Ok(stream)) = tokio::time::timeout(part, TcpStream::connect(address)).await {
-                return Some(Bounded { stream, left: MOST });
-            }
-        }
-        None
+        let stream = tokio::time::timeout(timeout, dial::connect(addresses)).await.ok()??;
+        Some(Bounded { stream, left: MOST })
     }
 
     /// Counts so many bytes, and the lines in `text`.

@@ -17,7 +17,6 @@ use lettre::transport::smtp::extension::{ClientId, Extension, MailParameter};
 use lettre::transport::smtp::{Error, response::Response};
 use lettre::{Address, Message};
 use rustls::pki_types::ServerName;
-use rustls_platform_verifier::BuilderVerifierExt;
 use tokio_rustls::TlsConnector;
 use url::Url;
 
@@ -25,8 +24,7 @@ use super::bounded::{Bounded, Encrypted};
 use super::{Letter, words};
 use crate::config::Secrets;
 use crate::connection::outcome::{Failure, shortened};
-use crate::connection::public_address::is_public;
-use crate::connection::{Connection, address};
+use crate::connection::{Connection, address, dial};
 use crate::email;
 use crate::json::{self, Json};
 
@@ -194,7 +192,7 @@ impl Smtp {
 
     /// A connection that is encrypted where it has to be, and logged in.
     async fn enter(&self) -> Result<AsyncSmtpConnection, Failure> {
-        let addresses = self.resolve().await?;
+        let addresses = dial::resolve(&self.host, self.port, self.allow_private).await?;
         let fail = |error: Error| self.failure(&error, Stage::Entrance, None);
         let hello = ClientId::Domain(self.from.email.domain().to_owned());
         let stream = self.connect(&addresses).await?;
@@ -229,7 +227,7 @@ impl Smtp {
         if self.encryption == Encryption::Upgraded {
             return Ok(Box::new(stream));
         }
-        let tls = encryption().map_err(|_| not_accepted())?;
+        let tls = dial::encryption().map_err(|_| not_accepted())?;
         let name = ServerName::try_from(self.host.clone()).map_err(|_| not_accepted())?;
         match TlsConnector::from(Arc::new(tls)).connect(name, stream).await {
             Ok(stream) => Ok(Box::new(Encrypted(stream))),
@@ -240,18 +238,6 @@ impl Smtp {
 
     fn broken_off(&self) -> Failure {
         Failure::NotDelivered(format!("the connection to '{}' failed before the mail was sent", self.host))
-    }
-
-    async fn resolve(&self) -> Result<Vec<SocketAddr>, Failure> {
-        let addresses = address::resolve(&self.host, self.port).await;
-        if addresses.is_empty() {
-            return Err(Failure::Unreachable(format!("the host name '{}' cannot be resolved", self.host)));
-        }
-        // One bad address condemns the name: which of several is connected to is not for us to say.
-        if !self.allow_private && addresses.iter().any(|address| !is_public(address.ip())) {
-            return Err(Failure::Unreachable(address::in_a_private_network(&self.host)));
-        }
-        Ok(addresses)
     }
 
     /// What an error says about the mail: surely not taken, or perhaps taken.
@@ -312,13 +298,6 @@ fn is_about_us(words: &str) -> bool {
         "authentication required",
     ];
     words.starts_with("5.4.5") || known.iter().any(|known| words.contains(known))
-}
-
-/// TLS with the certificates that the system trusts.
-fn encryption() -> Result<rustls::ClientConfig, rustls::Error> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let versions = rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
-    Ok(versions.with_platform_verifier()?.with_no_client_auth())
 }
 
 /// Whether the certificate or the TLS is at fault: rustls reports what it does not accept as invalid data.

@@ -6,7 +6,7 @@ use url::Url;
 
 use crate::connection::outcome::shortened;
 use crate::db;
-use crate::erp::http::{Answer, Client, bearer_key, nothing_changed, retry_after};
+use crate::erp::http::{Answer, Client, Request, bearer_key, nothing_changed, retry_after};
 use crate::erp::{Failure, value};
 use crate::json::{self, Json};
 
@@ -63,9 +63,7 @@ impl Api {
         let mut url = self.base.clone();
         let no_path = |()| Failure::Misconfigured("the URL of the connection has no path".to_owned());
         url.path_segments_mut().map_err(no_path)?.pop_if_empty().extend(["json", "2", model, method]);
-        let request = self
-            .client
-            .post(url)
+        let request = Request::new("POST", url)
             .header("authorization", format!("bearer {}", self.key))
             .header("content-type", "application/json")
             .header("x-odoo-database", &self.database)

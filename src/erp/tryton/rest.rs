@@ -5,14 +5,13 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE;
-use reqwest::RequestBuilder;
 use url::Url;
 
 use super::value;
 use crate::connection::outcome::shortened;
 use crate::db;
 use crate::erp::Failure;
-use crate::erp::http::{Answer, Client, bearer_key, nothing_changed, retry_after};
+use crate::erp::http::{Answer, Client, Request, bearer_key, nothing_changed, retry_after};
 use crate::json::{self, Json};
 
 /// The most bytes of an answer. A page of changed sales fits, with a thousand lines each.
@@ -89,7 +88,7 @@ impl Rest {
             let by_id = value::list([value::list([Json::from("id"), Json::from("ASC")])]);
             url.query_pairs_mut().append_pair("s", &limit.to_string()).append_pair("o", &encoded(&by_id));
         }
-        match self.ask(self.client.get(url)).await? {
+        match self.ask(Request::new("GET", url)).await? {
             Said::Done(Json::Array(records)) if limit.is_none_or(|limit| records.len() <= limit) => Ok(records),
             Said::Done(_) => Err(Failure::NotDelivered(format!("the ERP did not answer with a list of {model}"))),
             Said::Refused(text) => Err(Failure::Misconfigured(format!("the ERP does not show its {model}: {text}"))),
@@ -101,7 +100,7 @@ impl Rest {
 
     /// The record of this id; `None` when there is none, or it is not shown to us.
     pub(super) async fn record(&self, model: &str, id: i64, fields: Fields<'_>) -> Result<Option<Json>, Failure> {
-        match self.ask(self.client.get(self.url(&[model, &id.to_string()], fields)?)).await? {
+        match self.ask(Request::new("GET", self.url(&[model, &id.to_string()], fields)?)).await? {
             Said::Done(record) => Ok(Some(record)),
             Said::Refused(text) => Err(Failure::Misconfigured(format!("the ERP does not show its {model}: {text}"))),
             Said::Missing => Ok(None),
@@ -110,7 +109,7 @@ impl Rest {
 
     /// Makes a record, in one transaction of the ERP's. [`Failure::Unknown`] when nobody knows whether it did.
     pub(super) async fn create(&self, model: &str, values: &Json, fields: Fields<'_>) -> Result<Said, Failure> {
-        self.send(self.client.post(self.url(&[model], fields)?), values).await
+        self.send(Request::new("POST", self.url(&[model], fields)?), values).await
     }
 
     /// Changes a record, likewise.
@@ -120,7 +119,7 @@ impl Rest {
         values: &Json,
         fields: Fields<'_>,
     ) -> Result<Said, Failure> {
-        self.send(self.client.put(self.url(&[model, &id.to_string()], fields)?), values).await
+        self.send(Request::new("PUT", self.url(&[model, &id.to_string()], fields)?), values).await
     }
 
     /// Presses a button of a record, likewise.
@@ -131,12 +130,12 @@ impl Rest {
         fields: Fields<'_>,
     ) -> Result<Said, Failure> {
         let url = self.url(&[model, &id.to_string(), button], fields)?;
-        self.send(self.client.post(url), &Json::Object(Vec::new())).await
+        self.send(Request::new("POST", url), &Json::Object(Vec::new())).await
     }
 
     /// Asks a model something that belongs to no record.
     pub(super) async fn call(&self, model: &str, question: &str, arguments: &Json) -> Result<Said, Failure> {
-        let request = self.client.post(self.url(&[model, question], &[])?);
+        let request = Request::new("POST", self.url(&[model, question], &[])?);
         self.send(request, arguments).await.map_err(nothing_changed)
     }
 
@@ -149,7 +148,7 @@ impl Rest {
         }
     }
 
-    async fn ask(&self, request: RequestBuilder) -> Result<Said, Failure> {
+    async fn ask(&self, request: Request) -> Result<Said, Failure> {
         let answer = self.client.send_up_to(self.signed(request), MAX_ANSWER).await.map_err(nothing_changed)?;
         match answer.status {
             // After a question it is plain that nothing was done.
@@ -158,13 +157,13 @@ impl Rest {
         }
     }
 
-    async fn send(&self, request: RequestBuilder, values: &Json) -> Result<Said, Failure> {
+    async fn send(&self, request: Request, values: &Json) -> Result<Said, Failure> {
         let request = self.signed(request).header("content-type", "application/json").body(values.to_string());
         let answer = self.client.send_up_to(request, MAX_ANSWER).await?;
         self.meaning(&answer)
     }
 
-    fn signed(&self, request: RequestBuilder) -> RequestBuilder {
+    fn signed(&self, request: Request) -> Request {
         request
             .header("authorization", format!("Bearer {}", self.key))
             .header("accept", "application/json")

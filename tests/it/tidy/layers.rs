@@ -85,7 +85,7 @@ const STORAGE: &[&str] = &[
 const CRATES: &[(&str, &[&str])] = &[
     ("actix", EDGE),
     ("utoipa", EDGE),
-    ("reqwest", &["erp"]),
+    ("hyper", &["erp"]),
     ("lettre", &["mail"]),
     ("minijinja", &["message"]),
     ("askama", &["desk"]),
@@ -144,9 +144,9 @@ pub const RULES: &[Rule] = &[
             ("src/command/order.rs", "use actix_web::web;"),
             ("src/money.rs", "#[derive(utoipa::ToSchema)] struct A;"),
             ("src/money.rs", "use diesel::prelude::*;"),
-            ("src/outbox/relay.rs", "fn f() { reqwest::Client::new(); }"),
+            ("src/outbox/relay.rs", "fn f() { hyper::Request::new(()); }"),
             ("src/outbox/destination/mail.rs", "use lettre::Message;"),
-            ("src/mail.rs", "fn f() { reqwest::Client::new(); }"),
+            ("src/mail.rs", "fn f() { hyper::Request::new(()); }"),
         ],
         good: &[
             ("src/http/orders.rs", "use actix_web::web;"),
