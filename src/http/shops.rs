@@ -30,7 +30,8 @@ pub async fn receive(
 ) -> Result<HttpResponse, ProblemError> {
     let path = path::param(&request)?;
     let kept = keep(&request, payload, &state, &path).await;
-    if kept.as_ref().is_err_and(|error| error.problem.status() >= 500) {
+    // 400 and 408: the body broke off, or came too slowly.
+    if kept.as_ref().is_err_and(|error| matches!(error.problem.status(), 400 | 408 | 500..)) {
         state.missed.add(&path, state.knows_token::<Shop>(&path));
     }
     kept
