@@ -13,10 +13,13 @@ use super::caller::caller_is_shop;
 use super::state::AppState;
 use super::{body, path, server};
 use crate::connection::outcome::shortened;
-use crate::db::{Db, Lane};
+use crate::db::{Db, Fault, Lane};
 use crate::problem::{Code, Problem};
 use crate::shop::delivery::{self, Delivery};
 use crate::shop::{self, Shop, Way, woocommerce};
+
+/// How long the answer to a webhook that is kept waits until the shop's fault is cleared.
+const CLEARING: Duration = Duration::from_secs(2);
 
 /// Keeps what a shop sent.
 ///
@@ -72,13 +75,9 @@ async fn keep(
         }
     };
     if let Some(problem) = problem {
-        if shop.webhook_fault == fault {
-            return Err(problem.into());
+        if shop.webhook_fault != fault {
+            set_fault(state, shop, fault).await.map_err(|fault| problem_of(request, &fault))?;
         }
-        let tenant_id = shop.tenant_id.clone();
-        let tell = move |db: &mut Db| shop::set_fault(db, &shop, Way::Webhook, fault.as_deref());
-        let told = state.pools.writes.run_here(Lane::Authentication, &tenant_id, tell).await;
-        told.map_err(|fault| problem_of(request, &fault))?;
         return Err(problem.into());
     }
     server::protect(request, state.connections.try_take(&shop.tenant_id));
@@ -87,20 +86,27 @@ async fn keep(
     let text = state.service.in_turn(&shop.tenant_id, within_quota).await?;
     state.service.quota.charge((&shop.tenant_id, &shop.path), text.len().max(1));
     let topic = shortened(header(request, woocommerce::TOPIC).unwrap_or_default());
-    let tenant_id = shop.tenant_id.clone();
-    let kept = state.service.write(&tenant_id, text.len(), move |db| {
-        let mut delivery = Delivery::new(&shop, &topic, text, db.now()?);
+    let of_shop = shop.clone();
+    let kept = state.service.write(&shop.tenant_id, text.len(), move |db| {
+        let mut delivery = Delivery::new(&of_shop, &topic, text, db.now()?);
         woocommerce::label(&mut delivery);
-        delivery::keep(db, &delivery)?;
-        if shop.webhook_fault.as_deref().is_some_and(|fault| !fault.starts_with(shop::WEBHOOK_OFF)) {
-            shop::set_fault(db, &shop, Way::Webhook, None)?;
-            // The webhooks before this one were refused.
-            shop::look_after(db, &shop, Duration::ZERO)?;
-        }
-        Ok(())
+        delivery::keep(db, &delivery)
     });
     kept.await.map_err(|fault| problem_of(request, &fault))?;
+    if shop.webhook_fault.as_deref().is_some_and(|fault| !fault.starts_with(shop::WEBHOOK_OFF)) {
+        // The webhooks before this one were refused.
+        state.missed.add(path, true);
+        // Where this fails, the next webhook does it.
+        let _ = tokio::time::timeout(CLEARING, set_fault(state, shop, None)).await;
+    }
     Ok(HttpResponse::Ok().finish())
+}
+
+/// On Citus this waits for every worker, so it takes no connection that orders need.
+async fn set_fault(state: &AppState, shop: Shop, fault: Option<String>) -> Result<(), Fault> {
+    let tenant_id = shop.tenant_id.clone();
+    let write = move |db: &mut Db| shop::set_fault(db, &shop, Way::Webhook, fault.as_deref());
+    state.pools.writes.run_here(Lane::Authentication, &tenant_id, write).await
 }
 
 /// What is signed is kept, whatever it is. No text of a database holds U+0000.
