@@ -56,6 +56,8 @@ async fn look_once(pools: &Pools, asker: &Asker, mut shop: Shop) -> Result<(), F
     let failing_for = shop.catch_up_fault_since.and_then(|since| (now - since).to_std().ok()).unwrap_or_default();
     let pause = match &found {
         Ok(has_more) => has_more.then_some(Duration::ZERO),
+        // The outage is ours, and the webhooks of its time are lost.
+        Err(NoAnswer::Fault(_)) => Some(Duration::ZERO),
         Err(error) => error.may_pass_soon().then_some(failing_for / 8),
     };
     let fault = found.err().map(|error| format!("Nobody knows what has changed in the shop: {error}."));

@@ -109,6 +109,17 @@ on_both_databases! {
         assert_eq!(world.count("deliveries"), 1);
     }
 
+    async fn a_long_fault_of_the_database_does_not_count_as_an_outage_of_the_shop(world: World) {
+        let api = Scripted::<Api>::start();
+        connect(&world, &api).await;
+        api.with(|api| api.orders.push(order(1, "2026-12-17T07:00:00")));
+        world.database().execute("UPDATE shops SET catch_up_fault = 'x', catch_up_fault_since = '2020-01-01 00:00:00'");
+        world.database().execute("ALTER TABLE deliveries RENAME COLUMN topic TO away");
+        inbox(&world, &[SECRET, KEY]).look().await.expect("the fault is written down");
+        assert_ne!(world.rows("SELECT catch_up_fault FROM shops")[0]["catch_up_fault"].as_str().unwrap_or("x"), "x");
+        assert!(is_asked_soon(&world));
+    }
+
     async fn a_setting_says_when_a_shop_is_asked_next(world: World) {
         let api = Scripted::<Api>::start();
         connect(&world, &api).await;
