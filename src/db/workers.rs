@@ -93,7 +93,8 @@ pub(super) struct Workers {
     size: u32,
     timeout: Duration,
     lost_at: LostAt,
-    pools: Mutex<HashMap<String, Pool>>,
+    /// Each with the time of its last use.
+    pools: Mutex<HashMap<String, (Pool, Instant)>>,
     placed: Mutex<HashMap<String, (String, Instant)>>,
     /// Since when no worker has answered, after a question that failed on all.
     silent_since: Mutex<Option<Instant>>,
@@ -127,18 +128,22 @@ impl Workers {
     }
 
     pub(super) fn usage(&self) -> Vec<Usage> {
-        lock(&self.pools).values().map(Pool::usage).collect()
+        lock(&self.pools).values().map(|(pool, _)| pool.usage()).collect()
     }
 
     pub(super) fn renewed_at(&self) -> Option<Instant> {
-        lock(&self.pools).values().filter_map(Pool::renewed_at).max()
+        lock(&self.pools).values().filter_map(|(pool, _)| pool.renewed_at()).max()
     }
 
     fn pool(&self, name: &str, size: u32) -> Pool {
-        lock(&self.pools)
-            .entry(name.to_owned())
-            .or_insert_with(|| Pool::new(&self.url, size, self.timeout, &self.lost_at).on_citus(None))
-            .clone()
+        let mut pools = lock(&self.pools);
+        // A worker has a new name after each failover. The pools of its old names would keep their sessions for ever.
+        let is_at_work = |Usage { open, idle, .. }| open > idle;
+        pools.retain(|of, (pool, used_at)| of == name || used_at.elapsed() < PLACED_FOR || is_at_work(pool.usage()));
+        let new = || (Pool::new(&self.url, size, self.timeout, &self.lost_at).on_citus(None), Instant::now());
+        let (pool, used_at) = pools.entry(name.to_owned()).or_insert_with(new);
+        *used_at = Instant::now();
+        pool.clone()
     }
 
     /// The worker of a tenant.
@@ -184,5 +189,22 @@ impl Workers {
         let found = tokio::time::timeout(timeout, pool.run(question)).await.unwrap_or(Err(Fault::Unanswered))?;
         *lock(&self.silent_since) = None;
         Ok(found)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pool_of_a_name_that_no_worker_has_any_more_is_closed() {
+        let url = DatabaseUrl::Postgres("postgres://127.0.0.1:1/none".to_owned());
+        let workers = Workers::new(&url, 1, Duration::ZERO, &LostAt::default());
+        let old = std::sync::Arc::downgrade(&workers.pool("old", 1).current);
+        workers.pool("in use", 1);
+        lock(&workers.pools).values_mut().for_each(|(_, used_at)| *used_at -= PLACED_FOR);
+        workers.pool("in use", 1);
+        assert!(old.upgrade().is_none());
+        assert_eq!(workers.usage().len(), 1);
     }
 }
