@@ -173,12 +173,12 @@ impl Inbox {
             self.service.quota.check(client)?;
             let processed = Box::pin(contained(task.process())).await?;
             self.service.quota.charge(client, processed.bytes());
-            let of_shop = shop.clone();
-            let record = move |db: &mut Db| {
-                delivery::record(db, &delivery, &processed, keep_for)?;
-                catch_up::ask_again_soon(db, &of_shop, &delivery, &processed)
-            };
+            let is_to_be_asked = catch_up::is_to_be_asked(&delivery, &processed);
+            let record = move |db: &mut Db| delivery::record(db, &delivery, &processed, keep_for);
             self.pools.writes.run_for(&shop.tenant_id, record).await.map_err(|fault| fault.problem(""))?;
+            if is_to_be_asked {
+                self.looks.ask_soon(shop);
+            }
         }
         Ok(is_full)
     }

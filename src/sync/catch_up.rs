@@ -68,18 +68,10 @@ async fn look_once(pools: &Pools, asker: &Asker, mut shop: Shop) -> Result<(), F
     pools.writes.run(write).await
 }
 
-/// Has the shop asked at once where a delivery has left a question open. Not for what a look has fetched: that would never end.
-pub(super) fn ask_again_soon(
-    db: &mut Db,
-    shop: &Shop,
-    delivery: &Delivery,
-    processed: &Processed,
-) -> Result<(), Fault> {
+/// Whether a delivery has left a question to its shop open. Not for what a look has fetched: that would never end.
+pub(super) fn is_to_be_asked(delivery: &Delivery, processed: &Processed) -> bool {
     let mut reasons = processed.refunds.iter().flatten().map(|(_, reason)| reason).chain([&processed.reason]).flatten();
-    if delivery.topic == api::PRESENT || !reasons.any(|reason| reason.ends_with(delivery::ASKED_AGAIN)) {
-        return Ok(());
-    }
-    shop::look_after(db, shop, Duration::ZERO)
+    delivery.topic != api::PRESENT && reasons.any(|reason| reason.ends_with(delivery::ASKED_AGAIN))
 }
 
 /// Says whether the shop has more changes than one look reads.

@@ -26,7 +26,7 @@ pub(super) struct Looks {
 struct Own {
     /// The names of the shops that it is asking.
     under_way: Mutex<HashSet<String>>,
-    failed: Missed,
+    wanted: Missed,
 }
 
 impl Own {
@@ -48,7 +48,7 @@ impl Look {
 
     /// Makes the shop due again.
     pub(super) fn repeat(&self) {
-        self.own.failed.add(&self.shop.path, true);
+        self.own.wanted.add(&self.shop.path, true);
     }
 }
 
@@ -74,6 +74,11 @@ impl Looks {
         }
     }
 
+    /// Makes one shop due.
+    pub(super) fn ask_soon(&self, shop: &Shop) {
+        self.own.wanted.add(&shop.path, true);
+    }
+
     /// Takes the shops whose time has come. Of several processes one does. A shop that is being asked stays due: that look may be
     /// past what is new.
     pub(super) async fn take(&self, pools: &Pools) -> Result<Vec<Look>, Fault> {
@@ -86,7 +91,7 @@ impl Looks {
             busy.iter().try_for_each(|shop| shop::look_after(db, shop, Duration::ZERO))?;
             Ok(free)
         };
-        let shops = self.own.failed.write(&pools.writes).and_then(|()| pools.writes.run(take));
+        let shops = self.own.wanted.write(&pools.writes).and_then(|()| pools.writes.run(take));
         let shops = shops.await.inspect_err(|_| self.after_outage())?;
         self.own.under_way().extend(shops.iter().map(Shop::name));
         Ok(shops.into_iter().map(|shop| Look { shop, own: Arc::clone(&self.own) }).collect())

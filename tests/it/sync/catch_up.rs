@@ -191,13 +191,15 @@ on_both_databases! {
         (unpaid["date_paid_gmt"], paid["date_paid_gmt"]) = (Value::Null, json!("2026-12-17T04:00:00"));
         look(&world).await;
         assert!(!is_asked_soon(&world));
+        let inbox = inbox(&world, &[SECRET, KEY]);
         for body in [&unpaid, &paid] {
-            crate::sync::one_line::send(&world, &shop, body).await;
+            shop.send_order(body).await;
+            work(&world, &inbox).await;
         }
         assert!(reasons(&world).concat().contains("clock put back"), "{:?}", reasons(&world));
-        assert!(is_asked_soon(&world));
         api.with(|api| api.orders = vec![paid]);
-        look(&world).await;
+        inbox.look().await.expect("the database works");
+        work(&world, &inbox).await;
         assert_eq!((world.count("payments"), reasons(&world)), (1, Vec::new()));
     }
 
