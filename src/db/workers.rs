@@ -66,17 +66,30 @@ impl Pool {
         }
         let mut tenants: HashMap<String, Vec<String>> = HashMap::new();
         for Placement { tenant_id, worker } in workers.placements(None).await? {
-            tenants.entry(format!("{what} at {worker}")).or_default().push(tenant_id);
+            tenants.entry(worker).or_default().push(tenant_id);
         }
-        let found = join_all(tenants.into_iter().map(|(what, tenants)| async move {
-            let found = workers.ask(&what, workers.timeout, move |db| question(db, Some(&tenants))).await;
-            found.inspect_err(|fault| log::warn!("nobody can see {what}: {fault}")).ok()
+        let found = join_all(tenants.into_iter().map(|(worker, tenants)| async move {
+            let (name, names) = (format!("{what} at {worker}"), tenants.clone());
+            let found = workers.ask(&name, workers.timeout, move |db| question(db, Some(&names))).await;
+            if found.is_err() {
+                lock(&workers.unseen_at)
+                    .extend(tenants.into_iter().map(|tenant_id| ((what.to_owned(), tenant_id), Instant::now())));
+            }
+            found.inspect_err(|fault| log::warn!("nobody can see {name}: {fault}")).ok()
         }));
         let found = found.await;
         if !found.is_empty() && found.iter().all(Option::is_none) {
             lock(&workers.silent_since).get_or_insert_with(Instant::now);
         }
         Ok(found.into_iter().flatten().flatten().collect())
+    }
+
+    /// Whether [`Pool::across`] has left a tenant out of `what` within this time, because its worker did not answer.
+    #[must_use]
+    pub fn was_unseen(&self, what: &str, tenant_id: &str, within: Duration) -> bool {
+        let key = (what.to_owned(), tenant_id.to_owned());
+        let at = self.workers.as_ref().and_then(|workers| lock(&workers.unseen_at).get(&key).copied());
+        at.is_some_and(|at| at.elapsed() < within)
     }
 
     /// Whether no worker that has tenants answers any question of [`Pool::across`]. The relay and the inbox ask all the time.
@@ -96,6 +109,8 @@ pub(super) struct Workers {
     /// Each with the time of its last use.
     pools: Mutex<HashMap<String, (Pool, Instant)>>,
     placed: Mutex<HashMap<String, (String, Instant)>>,
+    /// By question and tenant: when its worker last failed to answer.
+    unseen_at: Mutex<HashMap<(String, String), Instant>>,
     /// Since when no worker has answered, after a question that failed on all.
     silent_since: Mutex<Option<Instant>>,
 }
@@ -123,6 +138,7 @@ impl Workers {
             lost_at: lost_at.clone(),
             pools: Mutex::default(),
             placed: Mutex::default(),
+            unseen_at: Mutex::default(),
             silent_since: Mutex::default(),
         }
     }

@@ -65,6 +65,9 @@ const RECORD_AGAIN_WAIT: Duration = Duration::from_millis(20);
 /// How long the first and the last statement are waited for: on Citus they need every worker.
 const ALL_TENANTS: Duration = Duration::from_secs(3);
 
+/// The name of the relay's question about all tenants.
+const DUE: &str = "what is due";
+
 impl Relay {
     /// A relay that works with connections of `pool`.
     #[must_use]
@@ -148,7 +151,7 @@ impl Relay {
 
     async fn due(&self) -> Result<Vec<Queue>, Fault> {
         let max_delay = self.leasing.max_delay;
-        self.pool.across("what is due", move |db, tenants| due::connections(db, tenants, max_delay)).await
+        self.pool.across(DUE, move |db, tenants| due::connections(db, tenants, max_delay)).await
     }
 
     /// One round of `serve` for every queue: lease, attempt, record. Tests use it to go step by step. Returns the number of attempts.
@@ -159,7 +162,7 @@ impl Relay {
     pub async fn run_once(&self) -> Result<usize, Fault> {
         let due = self.due().await?;
         let rounds = join_all(due.iter().map(async |queue| {
-            let jobs = self.lease(queue, self.leasing()).await;
+            let jobs = self.lease(queue, self.leasing(queue)).await;
             let ended = join_all(jobs.into_iter().map(|job| self.attempt(job))).await;
             if !ended.is_empty() && self.record(queue, &ended, None, None).await.is_err() {
                 let alone = ended.iter().map(|ended| self.record_alone(queue, ended));
@@ -180,7 +183,7 @@ impl Relay {
     /// only itself. `more` says that something is due while others are under way. Once it is closed, another `serve` leases for the queue.
     async fn serve(self: Arc<Relay>, queue: Queue, mut more: mpsc::Receiver<()>) {
         let mut under_way = JoinSet::new();
-        let mut jobs = self.lease(&queue, self.leasing()).await;
+        let mut jobs = self.lease(&queue, self.leasing(&queue)).await;
         loop {
             for job in jobs {
                 let relay = Arc::clone(&self);
@@ -195,7 +198,7 @@ impl Relay {
                 Some(()) = more.recv() => None,
             };
             let ended = gather(next, &mut under_way).await;
-            let leasing = self.leasing().filter(|_| !more.is_closed());
+            let leasing = self.leasing(&queue).filter(|_| !more.is_closed());
             jobs = if ended.is_empty() {
                 self.lease(&queue, leasing).await
             } else if let Ok(jobs) = self.record(&queue, &ended, None, leasing).await {
@@ -218,8 +221,10 @@ impl Relay {
     }
 
     /// The limits of the next lease; `None` when the relay is stopping.
-    fn leasing(&self) -> Option<LeasePolicy> {
-        (!self.stopping.load(Ordering::Relaxed)).then_some(self.leasing)
+    fn leasing(&self, queue: &Queue) -> Option<LeasePolicy> {
+        // The outage of one worker of Citus fails nothing of a relay that has no attempt there.
+        let takes_over = !self.pool.was_unseen(DUE, &queue.0, Outage::GRACE);
+        (!self.stopping.load(Ordering::Relaxed)).then_some(LeasePolicy { takes_over, ..self.leasing })
     }
 
     /// Leases what is due of a connection. A fault is logged, and changes nothing for the others.

@@ -14,7 +14,7 @@ pub(super) struct Outage(Arc<Mutex<HashMap<Option<Queue>, Instant>>>);
 impl Outage {
     /// No lease is taken over for this time after an outage. The relay that holds it, also this one, may have an outcome to record.
     /// On Citus a try to record it fails only after 15 s.
-    const GRACE: Duration = Duration::from_secs(16);
+    pub(super) const GRACE: Duration = Duration::from_secs(16);
 
     /// A transaction that takes this long was an outage, too.
     pub(super) const SLOW: Duration = Duration::from_secs(5);
@@ -30,7 +30,8 @@ impl Outage {
         }
         let mut recent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         recent.retain(|_, at| at.elapsed() < Self::GRACE);
-        LeasePolicy { takes_over: recent.keys().all(|of| of.as_ref().is_some_and(|of| of != queue)), ..leasing }
+        let is_over = recent.keys().all(|of| of.as_ref().is_some_and(|of| of != queue));
+        LeasePolicy { takes_over: leasing.takes_over && is_over, ..leasing }
     }
 }
 
