@@ -8,6 +8,7 @@ use super::frame::Frame;
 use super::queries::{self, Decided, Entry};
 use super::words::{Moment, decision};
 use crate::db::Cursor;
+use crate::order::excerpt;
 use crate::problem::Problem;
 
 /// The entries of a page.
@@ -35,7 +36,7 @@ pub async fn show(visit: Visit) -> Result<HttpResponse, Problem> {
     let (frame, (decided, orders, next)) = visit
         .look(move |db, tenant_id| {
             let mut decided = queries::decisions(db, tenant_id, after.as_ref(), LIMIT + 1)?;
-            let fitting = i64::try_from(queries::fitting(db, tenant_id, &ids(&decided))?).unwrap_or(LIMIT);
+            let fitting = i64::try_from(excerpt::fitting(db, tenant_id, &ids(&decided))?).unwrap_or(LIMIT);
             let cursor = |(made, _): &Decided| Cursor { created_at: made.at, id: made.decision_id.clone() };
             let next = Cursor::cut(&mut decided, fitting.min(LIMIT), cursor);
             let orders = queries::entries(db, tenant_id, &ids(&decided))?;

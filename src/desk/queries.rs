@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use chrono::TimeDelta;
 use diesel::dsl::sql;
 use diesel::prelude::*;
-use diesel::sql_types::{BigInt, Bool, Integer, Text, Timestamp};
+use diesel::sql_types::{BigInt, Bool, Text, Timestamp};
 
 use super::words::Moment;
 use crate::db::schema::{interventions, operations, orders, outbox};
@@ -106,24 +106,6 @@ pub fn entries(db: &mut Db, tenant_id: &str, ids: &[&str]) -> Result<HashMap<Str
         )))
         .load(conn))?;
     rows.into_iter().map(|row| Ok((row.order_id.clone(), row.entry()?))).collect()
-}
-
-/// The most bytes of the orders of a page, which the database has to parse.
-const MOST_BYTES: i32 = 32 * 1024 * 1024;
-
-/// How many of these orders, from the first one, fit into [`MOST_BYTES`]. Neither database reads the text for that.
-pub fn fitting(db: &mut Db, tenant_id: &str, ids: &[&str]) -> Result<usize, Fault> {
-    let sizes: Vec<(String, i32)> = on_db!(db, conn => PlannedAnew(orders::table
-        .filter(orders::tenant_id.eq(tenant_id))
-        .filter(orders::order_id.eq_any(ids))
-        .select((orders::order_id, sql::<Integer>("octet_length(orders.document)"))))
-        .load(conn))?;
-    let (mut sizes, mut bytes) = (sizes.into_iter().collect::<HashMap<_, _>>(), 0);
-    let fits = |id: &&&str| {
-        bytes += sizes.remove(**id).unwrap_or_default();
-        bytes <= MOST_BYTES
-    };
-    Ok(ids.iter().take_while(fits).count())
 }
 
 /// The orders of a page of a list, in its order.

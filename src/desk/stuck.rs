@@ -8,10 +8,10 @@ use super::act;
 use super::cases::{Case, Found};
 use super::door::{Visit, go_to, html, own_path};
 use super::frame::{Frame, with_done};
-use super::queries;
 use super::words::{Moment, span};
 use crate::db::{Db, Fault};
 use crate::erp::Gateways;
+use crate::order::excerpt;
 use crate::outbox::stuck;
 use crate::problem::Problem;
 use crate::shop::delivery;
@@ -176,7 +176,7 @@ pub async fn retry(visit: Visit) -> Result<HttpResponse, Problem> {
 fn find(db: &mut Db, tenant_id: &str) -> Result<Found, Fault> {
     let stuck = stuck::list(db, tenant_id, None, LIMIT)?;
     let ids: Vec<&str> = stuck.iter().map(|stuck| stuck.order_id.as_str()).collect();
-    let fitting = queries::fitting(db, tenant_id, &ids)?;
+    let fitting = excerpt::fitting(db, tenant_id, &ids)?;
     Found::read(db, tenant_id, stuck.into_iter().take(fitting).collect())
 }
 

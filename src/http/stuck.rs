@@ -17,7 +17,7 @@ use crate::db::{self, Cursor, Db, Fault, PlannedAnew};
 use crate::idempotency::answer::operation_path;
 use crate::on_db;
 use crate::order::Order;
-use crate::order::excerpt::excerpt;
+use crate::order::excerpt::{excerpt, fitting};
 use crate::order::rows::{self, order_path};
 use crate::outbox::stuck::{self, Reason, Stuck, StuckCursor};
 use crate::problem::{Code, Links, Problem};
@@ -138,7 +138,7 @@ const LINKS: Shown = || schemas::links(&["operation", "order"]);
 #[serde(rename_all = "camelCase")]
 #[schema(as = StuckPage)]
 struct Page {
-    /// The entries of the page.
+    /// The entries of the page. They are fewer than `limit` where their orders are very large.
     stuck: Vec<View>,
     /// The cursor of the next page; `null` on the last.
     #[schema(required)]
@@ -155,14 +155,19 @@ async fn list(reader: Reader) -> Result<HttpResponse, Problem> {
         let place = after.as_ref().map(|place| (place.since, place.operation_id.as_str()));
         let sent = delivery::stuck(db, tenant_id, place, limit)?;
         let found = stuck::list(db, tenant_id, after.as_ref(), limit)?;
-        let names = names(db, tenant_id, &found)?;
-        Ok((found, names, sent))
+        let ids: Vec<&str> = found.iter().map(|stuck| stuck.order_id.as_str()).collect();
+        let fit = fitting(db, tenant_id, &ids)?.max(1).min(ids.len());
+        let names = names(db, tenant_id, &ids[..fit])?;
+        let shorter = i64::try_from(fit).ok().filter(|_| fit < ids.len());
+        Ok((found, names, sent, shorter))
     };
-    let (mut found, names, mut sent) = reader.run(move |db, tenant_id| db.snapshot(|db| read(db, tenant_id))).await?;
+    let (mut found, names, mut sent, shorter) =
+        reader.run(move |db, tenant_id| db.snapshot(|db| read(db, tenant_id))).await?;
     let of_found = found.iter().map(|stuck| (stuck.since, stuck.operation_id.clone()));
     let mut places: Vec<_> = of_found.chain(sent.iter().map(|sent| (sent.since, sent.delivery_id.clone()))).collect();
     places.sort_unstable_by(|one, other| other.cmp(one));
-    let next_cursor = query.cut(&mut places, |(since, id)| Cursor { created_at: *since, id: id.clone() });
+    let cursor = |(since, id): &(db::Instant, String)| Cursor { created_at: *since, id: id.clone() };
+    let next_cursor = Cursor::cut(&mut places, shorter.unwrap_or(query.limit()), cursor).as_ref().map(Cursor::encode);
     let is_here = |since, id: &str| places.last().is_some_and(|(last, name)| (since, id) >= (*last, name.as_str()));
     found.retain(|stuck| is_here(stuck.since, &stuck.operation_id));
     sent.retain(|sent| is_here(sent.since, &sent.delivery_id));
@@ -188,9 +193,8 @@ fn view_sent(delivery: delivery::Stuck) -> Sent {
 /// What the ERP and people call an order.
 type Names = (String, Option<String>);
 
-/// The names of the orders of these entries, by their ids.
-fn names(db: &mut Db, tenant_id: &str, stuck: &[Stuck]) -> Result<HashMap<String, Names>, Fault> {
-    let ids: Vec<&str> = stuck.iter().map(|stuck| stuck.order_id.as_str()).collect();
+/// The names of these orders, by their ids.
+fn names(db: &mut Db, tenant_id: &str, ids: &[&str]) -> Result<HashMap<String, Names>, Fault> {
     let excerpt = excerpt(db);
     let found: Vec<(String, String, String)> = on_db!(db, conn => PlannedAnew(orders::table
         .filter(orders::tenant_id.eq(tenant_id))

@@ -235,6 +235,10 @@ on_both_databases! {
         let pad = || world.database().execute(&format!("UPDATE orders SET document = rtrim(document) || '{}'", " ".repeat(11 << 20)));
         pad();
         assert!(page_at(&world, "/desk/stuck").await.contains("These are the newest 2."));
+        let reader = world.caller(TENANT, "reader", &["operations:read"]);
+        let first = reader.get("/v1/stuck").await.expect(200).json();
+        let rest = reader.get(&format!("/v1/stuck?cursor={}", first["nextCursor"].as_str().expect("there is more"))).await;
+        assert_eq!([first, rest.expect(200).json()].map(|page| page["stuck"].as_array().map(Vec::len)), [Some(2), Some(1)]);
         let person = world.caller(TENANT, "anna", &["operations:manage"]);
         for id in operations {
             assert!(person.post(&format!("/v1/operations/{id}/retry"), &id, &json!({})).await.status.is_success());
