@@ -19,6 +19,7 @@ pub(crate) mod dial;
 pub mod outcome;
 pub mod poll;
 pub(crate) mod public_address;
+pub(crate) mod socket;
 
 pub use destination::Destination;
 

@@ -1,25 +1,21 @@
 //! From the name of a tenant's ERP, mail server or shop to a TCP connection. Only addresses that were checked are connected to, so that a
 //! name cannot lead elsewhere later.
 
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use rustls_platform_verifier::BuilderVerifierExt;
-use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 
 use super::address;
 use super::outcome::Failure;
 use super::public_address::is_public;
+use super::socket::Socket;
 
 /// How long an address is tried alone, before the next one is tried beside it (RFC 8305, section 5).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
-
-/// After this silence the system asks whether the other side is still there. That also keeps a firewall from forgetting a slow answer.
-const KEEPALIVE: Duration = Duration::from_secs(15);
 
 /// The addresses of a host.
 ///
@@ -41,12 +37,12 @@ pub async fn resolve(host: &str, port: u16, allow_private: bool) -> Result<Vec<S
 
 /// Connects to the first of these addresses that answers. One that is silent, such as IPv6 without a route, hides no other. The caller
 /// sets the time limit.
-pub async fn connect(addresses: &[SocketAddr]) -> Option<TcpStream> {
+pub async fn connect(addresses: &[SocketAddr]) -> Option<Socket> {
     let (mut addresses, mut under_way) = (by_turns(addresses), FuturesUnordered::new());
     loop {
         under_way.extend(addresses.next().map(TcpStream::connect));
         match tokio::time::timeout(ATTEMPT_DELAY, under_way.next()).await {
-            Ok(Some(Ok(stream))) => return set_options(&stream).ok().map(|()| stream),
+            Ok(Some(Ok(stream))) => return Socket::new(stream).ok(),
             Ok(None) => return None,
             Ok(Some(Err(_))) | Err(_) => {}
         }
@@ -65,18 +61,6 @@ fn by_turns(addresses: &[SocketAddr]) -> impl Iterator<Item = SocketAddr> + use<
     ranked.into_iter().map(|(_, address)| address)
 }
 
-fn set_options(stream: &TcpStream) -> io::Result<()> {
-    let socket = SockRef::from(stream);
-    #[cfg(target_os = "linux")]
-    {
-        socket.set_tcp_user_timeout(Some(2 * KEEPALIVE))?;
-        // The system keeps what is not sent yet after we have closed the connection, for as long as the other side goes on reading.
-        socket.set_tcp_notsent_lowat(16 * 1024)?;
-    }
-    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))?;
-    stream.set_nodelay(true)
-}
-
 /// TLS with the certificates that the system trusts.
 pub fn encryption() -> Result<rustls::ClientConfig, rustls::Error> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -92,13 +76,5 @@ mod tests {
     fn many_addresses_of_one_family_do_not_hide_the_other() {
         let addresses = ["[::1]:1", "[::1]:2", "[::1]:3", "127.0.0.1:4"].map(|address| address.parse().unwrap());
         assert_eq!(by_turns(&addresses).map(|address| address.port()).collect::<Vec<_>>(), [1, 4, 2, 3]);
-    }
-
-    #[cfg(target_os = "linux")]
-    #[tokio::test]
-    async fn the_system_keeps_little_of_what_an_erp_or_a_mail_server_does_not_read() {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let stream = connect(&[listener.local_addr().unwrap()]).await.unwrap();
-        assert_eq!(SockRef::from(&stream).tcp_notsent_lowat().unwrap(), 16 * 1024);
     }
 }

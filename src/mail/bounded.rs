@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use lettre::transport::smtp::client::AsyncTokioStream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 
 use crate::connection::dial;
+use crate::connection::socket::Socket;
 
 /// The most bytes that a mail server may say in one conversation, its certificates included. A usual one says a few thousand.
 const MOST: usize = 32 * 1024;
@@ -22,7 +22,7 @@ const LINE: usize = 64;
 /// A connection that ends with an error when the other side has said too much.
 #[derive(Debug)]
 pub struct Bounded {
-    stream: TcpStream,
+    stream: Socket,
     left: usize,
 }
 
