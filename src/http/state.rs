@@ -124,7 +124,7 @@ const UNVERIFIED: usize = 50;
 /// See [`AppState::answers`].
 const LARGE_ANSWERS: usize = 32;
 
-/// See [`AppState::known_tokens`]; then it begins anew.
+/// See [`AppState::known_tokens`]; then the tenant that has most is forgotten.
 const KNOWN_TOKENS: usize = 10_000;
 
 /// See [`AppState::downloads`].
@@ -170,7 +170,7 @@ impl AppState {
         let found = self.identify(tenant_id.as_deref(), move |db| query(db, &asked)).await?;
         let mut known = known();
         if known.len() >= KNOWN_TOKENS {
-            known.clear();
+            forget_the_tenant_with_most(&mut known);
         }
         match &found {
             Some(found) => known.insert(token, tenant_of(found).to_owned()),
@@ -228,6 +228,15 @@ impl AppState {
     }
 }
 
+fn forget_the_tenant_with_most(known: &mut HashMap<(TypeId, String), String>) {
+    let mut counts: HashMap<&String, usize> = HashMap::new();
+    for tenant_id in known.values() {
+        *counts.entry(tenant_id).or_default() += 1;
+    }
+    let most = counts.into_iter().max_by_key(|(_, count)| *count).map(|(tenant_id, _)| tenant_id.clone());
+    known.retain(|_, tenant_id| Some(&*tenant_id) != most.as_ref());
+}
+
 fn too_much(detail: &str) -> Problem {
     Problem { after_seconds: Some(1), ..Problem::new(Code::RateLimited, detail) }
 }
@@ -238,12 +247,28 @@ mod tests {
     use crate::config::DatabaseUrl;
     use crate::shop::Shop;
 
+    struct Session;
+
+    fn state_in(home: &tempfile::TempDir) -> AppState {
+        let database = DatabaseUrl::Sqlite(home.path().join("orders.db"));
+        AppState::open(Config { database, ..Config::defaults() }).unwrap()
+    }
+
+    #[actix_web::test]
+    async fn the_sessions_of_one_tenant_make_no_stranger_of_another() {
+        let home = tempfile::tempdir().unwrap();
+        let state = state_in(&home);
+        state.identify_token("cookie".to_owned(), |_, _| Ok(Some(Session)), |_| "honest").await.unwrap();
+        for number in 0..=KNOWN_TOKENS {
+            state.identify_token(number.to_string(), |_, _| Ok(Some(Session)), |_| "greedy").await.unwrap();
+        }
+        assert!(state.knows_token::<Session>("cookie") && !state.knows_token::<Session>("0"));
+    }
+
     #[actix_web::test]
     async fn a_cookie_of_the_desk_does_not_count_as_the_address_of_a_shop() {
-        struct Session;
         let home = tempfile::tempdir().unwrap();
-        let database = DatabaseUrl::Sqlite(home.path().join("orders.db"));
-        let state = AppState::open(Config { database, ..Config::defaults() }).unwrap();
+        let state = state_in(&home);
         state.identify_token("cookie".to_owned(), |_, _| Ok(Some(Session)), |_| "acme").await.unwrap();
         assert!(state.knows_token::<Session>("cookie") && !state.knows_token::<Shop>("cookie"));
     }
