@@ -33,8 +33,8 @@ pub async fn receive(
 ) -> Result<HttpResponse, ProblemError> {
     let path = path::param(&request)?;
     let kept = keep(&request, payload, &state, &path).await;
-    // 400 and 408: the body broke off, or came too slowly.
-    if kept.as_ref().is_err_and(|error| matches!(error.problem.status(), 400 | 408 | 500..)) {
+    // The body broke off, came too slowly or was too large, or the fault is ours.
+    if kept.as_ref().is_err_and(|error| matches!(error.problem.status(), 400 | 408 | 413 | 500..)) {
         state.missed.add(&path, state.knows_token::<Shop>(&path));
     }
     kept
@@ -55,7 +55,7 @@ async fn keep(
     caller_is_shop(request, &shop);
     // Not the share of the tenant: before the signature is checked, this may be anybody who knows the address.
     server::protect(request, state.unverified.try_take(&shop.path));
-    let _share = state.admit_body(&shop.path, request).await?;
+    let _share = state.admit_body(&shop.path, request).await.inspect_err(|_| state.missed.add(path, true))?;
     let body = body::read_any(request, payload, state.config.max_body, state.config.body_timeout).await?;
     let Some(signature) = header(request, woocommerce::SIGNATURE) else {
         return if woocommerce::is_test_call(&body) { Ok(HttpResponse::Ok().finish()) } else { Err(unsigned().into()) };

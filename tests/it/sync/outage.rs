@@ -81,11 +81,13 @@ on_both_databases! {
         world.restart(&[SECRET]).await;
         eventually(SOON, "the shop is due after the start of a process without an inbox", is_due).await;
 
-        look(&world).await;
-        let mut cut = world.raw();
-        assert!(cut.send(format!("POST {} HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\n{{", shop.path).as_bytes()));
-        cut.finish_sending();
-        eventually(SOON, "the shop is due after a body that broke off", is_due).await;
+        for (length, body) in [(9, "that broke off"), (99_999_999, "that is too large")] {
+            look(&world).await;
+            let (mut cut, path) = (world.raw(), &shop.path);
+            assert!(cut.send(format!("POST {path} HTTP/1.1\r\nHost: x\r\nContent-Length: {length}\r\n\r\n{{").as_bytes()));
+            cut.finish_sending();
+            eventually(SOON, &format!("the shop is due after a body {body}"), is_due).await;
+        }
     }
 
     async fn a_look_that_could_not_be_written_down_is_repeated(world: World) {
