@@ -6,6 +6,9 @@ use std::sync::Arc;
 
 use actix_web::dev::Server;
 use actix_web::web;
+use futures_util::FutureExt;
+use futures_util::future::join;
+use tokio::sync::oneshot;
 
 use super::{Chore, StartError, background, metrics_of, serve_metrics, stop_signal};
 use crate::config::Config;
@@ -50,12 +53,16 @@ impl RelayAlone {
     pub async fn run(self) -> io::Result<()> {
         let relay = (Some(self.relay), self.config.drain);
         let chores: Vec<Chore> = vec![("the inbox", Box::pin(self.inbox.run()))];
+        // Another relay is to repeat the looks that a stop cuts off. Not only after the drain: Docker kills a process before its end.
+        let hand_over = async || Missed::default().write_all(&self.pools.writes).await;
+        let (stops, stopped) = oneshot::channel::<()>();
+        let stop = stop_signal().inspect(|_| drop(stops));
+        let work = background::run(stop, self.metrics_server, relay, chores);
         let result = tokio::select! {
-            result = background::run(stop_signal(), self.metrics_server, relay, chores) => result,
+            (result, ()) = join(work, stopped.then(|_| hand_over())) => result,
             error = self.pools.watch() => Err(error),
         };
-        // Another relay is to repeat the looks that were cut off.
-        Missed::default().write_all(&self.pools.writes).await;
+        hand_over().await;
         result
     }
 }

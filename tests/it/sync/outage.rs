@@ -4,6 +4,9 @@ use std::sync::{Arc, Barrier};
 use std::time::Duration;
 
 use super::catch_up::{Api, KEY, connect, is_asked_soon, look, order};
+use crate::harness::erp::{FakeErp, Step};
+use crate::harness::process::{Process, signal};
+use crate::harness::relay::{self, FAST};
 use crate::harness::scripted::Scripted;
 use crate::harness::wait::eventually;
 use crate::harness::woocommerce::{Capture, SECRET, inbox};
@@ -88,6 +91,20 @@ on_both_databases! {
             cut.finish_sending();
             eventually(SOON, &format!("the shop is due after a body {body}"), is_due).await;
         }
+    }
+
+    async fn a_relay_that_stops_has_the_shops_asked_before_its_attempts_end(world: World) {
+        let (api, erp) = (Scripted::<Api>::start(), FakeErp::start());
+        connect(&world, &api).await;
+        erp.script(&[Step::Hang]);
+        relay::create(&relay::shop_with(&world, &erp, "lookup"), "1").await;
+        let patient = [("ORDERS_DRAIN", "10m"), ("ORDERS_ERP_TIMEOUT", "10m"), ("ORDERS_LEASE", "1h")];
+        let mut old = Process::relay(world.database().url(), &[&patient[..], &[FAST[0], relay::SECRET, KEY]].concat());
+        erp.wait_for_posts(1);
+        eventually(SOON, "its first look has begun", async || (!is_asked_soon(&world)).then_some(())).await;
+        assert!(signal("-TERM", old.id()));
+        eventually(SOON, "the shop is due", async || is_asked_soon(&world).then_some(())).await;
+        assert!(old.ended().is_none());
     }
 
     async fn a_look_that_could_not_be_written_down_is_repeated(world: World) {
