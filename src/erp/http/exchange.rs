@@ -165,8 +165,12 @@ async fn read(response: hyper::Response<Incoming>, most: usize) -> Result<Answer
     let most = if head.status.is_success() { most } else { most.min(MAX_ERROR) };
     let mut body = Vec::new();
     while body.len() < most {
-        let Some(frame) = frames.frame().await else { break };
-        let chunk = frame?.into_data().unwrap_or_default();
+        let chunk = match frames.frame().await {
+            None => break,
+            // "Not now" needs no more words. Who says it before it has read the request often cuts the connection.
+            Some(Err(_)) if matches!(head.status.as_u16(), 429 | 503) => break,
+            Some(frame) => frame?.into_data().unwrap_or_default(),
+        };
         body.extend_from_slice(&chunk[..chunk.len().min(most - body.len())]);
     }
     // Each byte that is no UTF-8 becomes three.
@@ -215,6 +219,19 @@ mod tests {
         assert!(tokio::time::timeout(Duration::from_millis(10), &mut exchange).await.is_err());
         drop(erp);
         assert!(matches!(exchange.await, Err(Failure::Unknown(words)) if words.contains("the whole message")));
+    }
+
+    #[tokio::test]
+    async fn only_a_not_now_counts_where_its_words_are_cut_off() {
+        for (status, counts) in [(429, true), (503, true), (200, false), (404, false)] {
+            let (ours, mut erp) = tokio::io::duplex(1_000);
+            let request = Request::new("GET", "http://erp/".parse().unwrap()).build().unwrap();
+            let (answer, ()) = tokio::join!(exchange(Box::new(ours), request, 100), async move {
+                erp.read_u8().await.unwrap();
+                erp.write_all(format!("HTTP/1.1 {status} X\r\ncontent-length: 9\r\n\r\n{{").as_bytes()).await.unwrap();
+            });
+            assert_eq!(answer.ok().map(|answer| answer.status), counts.then_some(status));
+        }
     }
 
     #[tokio::test]
