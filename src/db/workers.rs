@@ -19,6 +19,10 @@ use crate::config::DatabaseUrl;
 /// After this time the coordinator is asked again where a tenant is: it may have been moved.
 const PLACED_FOR: Duration = Duration::from_mins(1);
 
+/// How long the connection of a question to one worker stays after that has ended. A worker has a new name after each failover, and a
+/// connection for each question under each old name would use up those of the coordinator.
+const ASKED_AGAIN_WITHIN: Duration = Duration::from_secs(5);
+
 /// How long a question about all tenants may take. After a failover it may hang on the old server, and the next one finds the new.
 const ASKED_FOR: Duration = Duration::from_secs(8);
 
@@ -43,7 +47,7 @@ impl Pool {
         work: impl FnOnce(&mut Db) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, Fault> {
         let Some(workers) = &self.workers else { return self.run_here(lane, tenant_id, work).await };
-        let pool = workers.pool(&Box::pin(workers.of(tenant_id)).await?, workers.size);
+        let pool = workers.pool(&Box::pin(workers.of(tenant_id)).await?, workers.size, PLACED_FOR);
         // The wait for a turn, that for a rival of the same key, and the work itself.
         tokio::time::timeout(3 * workers.timeout, pool.run_here(lane, tenant_id, work))
             .await
@@ -61,7 +65,8 @@ impl Pool {
             let found = tokio::time::timeout(ASKED_FOR.max(self.timeout), self.run(move |db| question(db, None))).await;
             return found.unwrap_or(Err(Fault::Unanswered));
         };
-        if let Ok(found) = workers.ask(what, workers.timeout / 2, move |db| question(db, None)).await {
+        let pool = workers.pool(what, 1, PLACED_FOR);
+        if let Ok(found) = workers.ask(&pool, workers.timeout / 2, move |db| question(db, None)).await {
             return Ok(found);
         }
         let mut tenants: HashMap<String, Vec<String>> = HashMap::new();
@@ -70,7 +75,8 @@ impl Pool {
         }
         let found = join_all(tenants.into_iter().map(|(worker, tenants)| async move {
             let (name, names) = (format!("{what} at {worker}"), tenants.clone());
-            let found = workers.ask(&name, workers.timeout, move |db| question(db, Some(&names))).await;
+            let pool = workers.pool(&name, 1, workers.timeout + ASKED_AGAIN_WITHIN);
+            let found = workers.ask(&pool, workers.timeout, move |db| question(db, Some(&names))).await;
             if found.is_err() {
                 lock(&workers.unseen_at)
                     .extend(tenants.into_iter().map(|tenant_id| ((what.to_owned(), tenant_id), Instant::now())));
@@ -106,7 +112,7 @@ pub(super) struct Workers {
     size: u32,
     timeout: Duration,
     lost_at: LostAt,
-    /// Each with the time of its last use.
+    /// Each with the time until which it stays unused.
     pools: Mutex<HashMap<String, (Pool, Instant)>>,
     placed: Mutex<HashMap<String, (String, Instant)>>,
     /// By question and tenant: when its worker last failed to answer.
@@ -151,14 +157,14 @@ impl Workers {
         lock(&self.pools).values().filter_map(|(pool, _)| pool.renewed_at()).max()
     }
 
-    fn pool(&self, name: &str, size: u32) -> Pool {
-        let mut pools = lock(&self.pools);
-        // A worker has a new name after each failover. The pools of its old names would keep their sessions for ever.
+    /// The pool of this name. It is closed when nobody has asked for it for `kept_for`.
+    fn pool(&self, name: &str, size: u32, kept_for: Duration) -> Pool {
+        let (mut pools, now) = (lock(&self.pools), Instant::now());
         let is_at_work = |Usage { open, idle, .. }| open > idle;
-        pools.retain(|of, (pool, used_at)| of == name || used_at.elapsed() < PLACED_FOR || is_at_work(pool.usage()));
-        let new = || (Pool::new(&self.url, size, self.timeout, &self.lost_at).on_citus(None), Instant::now());
-        let (pool, used_at) = pools.entry(name.to_owned()).or_insert_with(new);
-        *used_at = Instant::now();
+        pools.retain(|of, (pool, until)| of == name || now < *until || is_at_work(pool.usage()));
+        let new = || (Pool::new(&self.url, size, self.timeout, &self.lost_at).on_citus(None), now);
+        let (pool, until) = pools.entry(name.to_owned()).or_insert_with(new);
+        *until = now + kept_for;
         pool.clone()
     }
 
@@ -187,17 +193,16 @@ impl Workers {
             };
             Ok(diesel::sql_query(PLACEMENTS).bind::<Array<Text>, _>(names).load(conn)?)
         };
-        self.pool("coordinator", 1).run(read).await
+        self.pool("coordinator", 1, PLACED_FOR).run(read).await
     }
 
     /// Asks on the question's own connection. While that waits for the last answer, nobody waits again.
     async fn ask<T: Send + 'static>(
         &self,
-        what: &str,
+        pool: &Pool,
         timeout: Duration,
         question: impl FnOnce(&mut Db) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, Fault> {
-        let pool = self.pool(what, 1);
         let Usage { open, idle, .. } = pool.usage();
         if open > idle {
             return Err(Fault::Unanswered);
@@ -216,11 +221,10 @@ mod tests {
     fn the_pool_of_a_name_that_no_worker_has_any_more_is_closed() {
         let url = DatabaseUrl::Postgres("postgres://127.0.0.1:1/none".to_owned());
         let workers = Workers::new(&url, 1, Duration::ZERO, &LostAt::default());
-        let old = std::sync::Arc::downgrade(&workers.pool("old", 1).current);
-        workers.pool("in use", 1);
-        lock(&workers.pools).values_mut().for_each(|(_, used_at)| *used_at -= PLACED_FOR);
-        workers.pool("in use", 1);
+        workers.pool("in use", 1, PLACED_FOR);
+        let old = std::sync::Arc::downgrade(&workers.pool("old", 1, Duration::ZERO).current);
+        workers.pool("new", 1, PLACED_FOR);
         assert!(old.upgrade().is_none());
-        assert_eq!(workers.usage().len(), 1);
+        assert_eq!(workers.usage().len(), 2);
     }
 }
