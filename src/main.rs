@@ -157,7 +157,7 @@ fn serve(config: Config) -> Result<(), Failure> {
         let app = App::build(config)?;
         let address = app.address();
         log::info!(
-            "serving http://{address}, the desk at http://{address}/desk, documentation at http://{address}/docs/"
+            "serving http://{address}, documentation at http://{address}/docs/ and the desk at http://{address}/desk"
         );
         if let Some(address) = app.metrics_address() {
             log::info!("metrics at http://{address}/metrics");
