@@ -222,6 +222,32 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_yes_counts_where_the_erp_has_read_all_and_closed_before_we_look_again() {
+        use std::io::{BufRead, Write};
+        for rest in [
+            "content-length: 0\r\n\r\n",
+            "content-length: 2\r\n\r\n{}",
+            "connection: close\r\ncontent-length: 2\r\n\r\n{}",
+            "\r\n{}",
+        ] {
+            let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+            socket2::SockRef::from(&server).set_recv_buffer_size(1).unwrap();
+            let ours = dial::connect(&[server.local_addr().unwrap()]).await.unwrap();
+            let request = Request::new("POST", "http://erp/".parse().unwrap()).body("#".repeat(1_300) + "!");
+            let mut exchange = pin!(exchange(Box::new(ours), request.build().unwrap(), 100));
+            assert!(tokio::time::timeout(Duration::from_millis(10), &mut exchange).await.is_err());
+            let mut erp = server.accept().unwrap().0;
+            erp.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+            io::BufReader::new(&erp).skip_until(b'!').unwrap();
+            erp.write_all(format!("HTTP/1.1 200 OK\r\n{rest}").as_bytes()).unwrap();
+            // Behind an answer of a known length, the end is a reset.
+            socket2::SockRef::from(&erp).set_linger(rest.contains("length").then_some(Duration::ZERO)).unwrap();
+            drop(erp);
+            assert_eq!(exchange.await.unwrap().status, 200, "{rest}");
+        }
+    }
+
+    #[tokio::test]
     async fn only_a_not_now_counts_where_its_words_are_cut_off() {
         for (status, counts) in [(429, true), (503, true), (200, false), (404, false)] {
             let (ours, mut erp) = tokio::io::duplex(1_000);
