@@ -1,5 +1,5 @@
-//! A TCP connection to a tenant's server that leaves nothing behind. Linux keeps what is not sent yet after we have closed a connection,
-//! for as long as the other side goes on reading, and counts it as our memory. A server that reads slowly could fill that memory.
+//! A TCP connection to a tenant's server that leaves nothing behind. After we have closed a connection, Linux keeps what the other side has
+//! not acknowledged, for as long as that goes on slowly, and counts it as our memory. A slow server could fill that memory.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,11 +15,18 @@ use tokio::net::TcpStream;
 /// After this silence the system asks whether the other side is still there. That also keeps a firewall from forgetting a slow answer.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 
-/// A flush waits until the system has sent all. Where nobody has waited for that, the connection ends with a reset.
+/// The most bytes that are on their way while we write; Linux takes twice the number.
+const SEND_BUFFER: usize = 128 * 1024;
+
+/// The last words of TLS or SMTP have fewer bytes. They are worth no reset, which could cost the server the end of its message.
+const GOODBYE: usize = 64;
+
+/// A flush waits until the system has sent all, and holds 3 kB at most. Where nobody has waited for that, the connection ends with a reset.
 #[derive(Debug)]
 pub struct Socket {
     stream: TcpStream,
-    is_flushed: bool,
+    /// The bytes written since the last flush.
+    unflushed: usize,
 }
 
 impl Socket {
@@ -33,15 +40,21 @@ impl Socket {
         }
         socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))?;
         stream.set_nodelay(true)?;
-        Ok(Socket { stream, is_flushed: true })
+        Ok(Socket { stream, unflushed: 0 })
     }
 
     pub fn peer_addr(&self) -> io::Result<SocketAddr> {
         self.stream.peer_addr()
     }
 
-    /// Asks the system: tokio believes that a connection is ready until a write fails.
-    fn is_ready_for_writing(&self) -> io::Result<()> {
+    fn set_send_buffer(&self, bytes: usize) -> io::Result<()> {
+        if cfg!(target_os = "linux") { SockRef::from(&self.stream).set_send_buffer_size(bytes) } else { Ok(()) }
+    }
+
+    /// Asks the system: tokio believes that a connection is ready until a write fails. With the smallest buffer, it is ready when nearly
+    /// all is acknowledged.
+    fn is_drained(&self) -> io::Result<()> {
+        self.set_send_buffer(1)?;
         let ready = event::poll(&mut [PollFd::new(&self.stream, PollFlags::OUT)], Some(&Timespec::default()))?;
         if ready == 0 { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
     }
@@ -49,7 +62,7 @@ impl Socket {
 
 impl Drop for Socket {
     fn drop(&mut self) {
-        if !self.is_flushed {
+        if self.unflushed > GOODBYE {
             let _ = SockRef::from(&self.stream).set_linger(Some(Duration::ZERO));
         }
     }
@@ -63,17 +76,19 @@ impl AsyncRead for Socket {
 
 impl AsyncWrite for Socket {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.is_flushed = false;
-        Pin::new(&mut self.stream).poll_write(cx, bytes)
+        self.set_send_buffer(SEND_BUFFER)?;
+        let written = ready!(Pin::new(&mut self.stream).poll_write(cx, bytes))?;
+        self.unflushed += written;
+        Poll::Ready(Ok(written))
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         // A signal can interrupt the question.
         use io::ErrorKind::{Interrupted, WouldBlock};
-        while !self.is_flushed {
+        while self.unflushed > 0 {
             ready!(self.stream.poll_write_ready(cx))?;
-            match self.stream.try_io(Interest::WRITABLE, || self.is_ready_for_writing()) {
-                Ok(()) => self.is_flushed = true,
+            match self.stream.try_io(Interest::WRITABLE, || self.is_drained()) {
+                Ok(()) => self.unflushed = 0,
                 Err(error) if matches!(error.kind(), WouldBlock | Interrupted) => {}
                 Err(error) => return Poll::Ready(Err(error)),
             }
@@ -115,6 +130,15 @@ mod tests {
         let (ours, mut server, _) = with_a_slow_reader().await;
         drop(ours);
         assert_eq!(server.read_to_end(&mut Vec::new()).await.unwrap_err().kind(), io::ErrorKind::ConnectionReset);
+    }
+
+    #[tokio::test]
+    async fn a_goodbye_that_nobody_has_waited_for_is_no_reset() {
+        let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut ours = Socket::new(TcpStream::connect(server.local_addr().unwrap()).await.unwrap()).unwrap();
+        ours.write_all(&[0; GOODBYE]).await.unwrap();
+        drop(ours);
+        assert_eq!(server.accept().await.unwrap().0.read_to_end(&mut Vec::new()).await.unwrap(), GOODBYE);
     }
 
     #[tokio::test]

@@ -104,7 +104,7 @@ pub(super) async fn exchange(
 ) -> Result<Answer, Failure> {
     let cut_off = |_| Failure::Unknown("the connection ended before the ERP's answer was complete".to_owned());
     let (tells, has_left) = oneshot::channel();
-    let stream = Watched { stream, unwritten: request.body().len() + 1, tells: Some(tells) };
+    let stream = Watched { stream, unwritten: request.body().len() + 1, is_written: false, tells: Some(tells) };
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(cut_off)?;
     let answer = pin!(async move {
         let answer = read(sender.send_request(request).await.map_err(cut_off)?, most).await.map_err(cut_off)?;
@@ -129,12 +129,18 @@ struct Watched {
     stream: Box<dyn Stream>,
     /// The request has at least so many more bytes.
     unwritten: usize,
+    is_written: bool,
     tells: Option<oneshot::Sender<()>>,
 }
 
 impl AsyncRead for Watched {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(cx, buffer)
+        ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
+        // Where stray bytes follow the answer, hyper ends without a last look at its flush.
+        if self.is_written {
+            let _ = self.poll_flush(cx);
+        }
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -146,8 +152,9 @@ impl AsyncWrite for Watched {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.is_written = self.unwritten == 0;
         ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
-        if self.unwritten == 0
+        if self.is_written
             && let Some(tells) = self.tells.take()
         {
             let _ = tells.send(());
@@ -227,6 +234,7 @@ mod tests {
         for rest in [
             "content-length: 0\r\n\r\n",
             "content-length: 2\r\n\r\n{}",
+            "content-length: 0\r\n\r\n\r\n",
             "connection: close\r\ncontent-length: 2\r\n\r\n{}",
             "\r\n{}",
         ] {
