@@ -35,6 +35,10 @@ const SEND_BUFFER: usize = 128 * 1024;
 #[cfg(target_os = "linux")]
 const UNSENT: u32 = 16 * 1024;
 
+/// The most bytes that the system holds of a client before we read them; Linux takes twice the number, which is what it begins with.
+/// Left alone, it grows the buffer of a distant client to many megabytes.
+const RECEIVE_BUFFER: usize = 64 * 1024;
+
 /// Limits a new connection: the system ends it when the client has read nothing for `timeout` (`TCP_USER_TIMEOUT`, RFC 5482). Other
 /// systems than Linux do not know that; there [`in_pieces`] ends the connection with the next piece that the client reads.
 pub(super) fn limit_connection(stream: &TcpStream, timeout: Duration) {
@@ -45,6 +49,7 @@ pub(super) fn limit_connection(stream: &TcpStream, timeout: Duration) {
     let limited = socket.set_tcp_user_timeout(Some(timeout)).and_then(|()| socket.set_tcp_notsent_lowat(UNSENT));
     #[cfg(not(target_os = "linux"))]
     let limited = Ok::<(), io::Error>(());
+    let limited = limited.and_then(|()| socket.set_recv_buffer_size(RECEIVE_BUFFER));
     if let Err(error) = limited.and_then(|()| socket.set_send_buffer_size(SEND_BUFFER)) {
         log::debug!("a connection without limits: {error}");
     }
@@ -247,5 +252,17 @@ mod tests {
         assert!(body(0, WRITE_TIMEOUT + Duration::from_secs(1)).is_too_slow());
         assert!(!body(100 * SLOWEST, WRITE_TIMEOUT + Duration::from_secs(99)).is_too_slow());
         assert!(body(100 * SLOWEST, WRITE_TIMEOUT + Duration::from_secs(101)).is_too_slow());
+    }
+
+    /// Loopback has no distance that would let it grow. But a size that was set stays.
+    #[cfg(target_os = "linux")]
+    #[actix_web::test]
+    async fn the_system_holds_little_of_what_a_client_sends() {
+        use super::{RECEIVE_BUFFER, SockRef, limit_connection};
+        let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let stream = super::TcpStream::connect(server.local_addr().unwrap()).await.unwrap();
+        SockRef::from(&stream).set_recv_buffer_size(3 * RECEIVE_BUFFER).unwrap();
+        limit_connection(&stream, WRITE_TIMEOUT);
+        assert_eq!(SockRef::from(&stream).recv_buffer_size().unwrap(), 2 * RECEIVE_BUFFER);
     }
 }
