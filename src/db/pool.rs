@@ -321,6 +321,12 @@ impl Pool {
         let state = connections.state();
         Usage { max: connections.max_size(), open: state.connections, idle: state.idle_connections }
     }
+
+    /// Whether a connection is in use, also one that hangs and was left behind.
+    pub(super) fn is_at_work(&self) -> bool {
+        let Usage { open, idle, .. } = self.usage();
+        open > idle || self.generation().left_behind.strong_count() > 0
+    }
 }
 
 /// A job in the queue. It leaves the queue when its caller goes away.

@@ -160,8 +160,7 @@ impl Workers {
     /// The pool of this name. It is closed when nobody has asked for it for `kept_for`.
     fn pool(&self, name: &str, size: u32, kept_for: Duration) -> Pool {
         let (mut pools, now) = (lock(&self.pools), Instant::now());
-        let is_at_work = |Usage { open, idle, .. }| open > idle;
-        pools.retain(|of, (pool, until)| of == name || now < *until || is_at_work(pool.usage()));
+        pools.retain(|of, (pool, until)| of == name || now < *until || pool.is_at_work());
         let new = || (Pool::new(&self.url, size, self.timeout, &self.lost_at).on_citus(None), now);
         let (pool, until) = pools.entry(name.to_owned()).or_insert_with(new);
         *until = now + kept_for;

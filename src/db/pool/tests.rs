@@ -100,6 +100,7 @@ async fn on_citus_only_one_generation_is_left_behind() {
         frozen.push(never);
         let hung = pool.run(move |_| Ok(answer.recv())).await;
         assert_eq!(matches!(hung, Err(Fault::Unanswered)), is_begun, "{hung:?}");
+        assert!(pool.is_at_work());
     }
 }
 
