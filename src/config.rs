@@ -28,7 +28,7 @@ use settings::{Variables, address, allowing, duration, duration_from, log_filter
 pub const SECRET_PREFIX: &str = "ORDERS_SECRET_";
 
 const DATABASE_URLS: &str = "sqlite://<path of a file> or postgres://<user>:<password>@<host>:<port>/<database>, with '@', '/', '%' \
-    and blanks in a password percent-encoded";
+    and blanks in a password percent-encoded, and several servers as @db1,db2/ and not as host=";
 
 const ORIGINS: &str = "*, or origins such as https://shop.example separated by commas, or nothing for none";
 

@@ -23,7 +23,9 @@ impl DatabaseUrl {
             ("sqlite", path) if path.starts_with("file:") => None,
             ("sqlite", path) if path.ends_with('/') => None,
             ("sqlite", path) => Some(DatabaseUrl::Sqlite(PathBuf::from(path))),
-            ("postgres" | "postgresql", rest) if is_unambiguous(rest) => Some(DatabaseUrl::Postgres(text.to_owned())),
+            ("postgres" | "postgresql", rest) if is_unambiguous(rest) && !lists_hosts_as_a_parameter(rest) => {
+                Some(DatabaseUrl::Postgres(text.to_owned()))
+            }
             _ => None,
         }
     }
@@ -84,6 +86,12 @@ fn is_unambiguous(rest: &str) -> bool {
     let has_blanks = rest.contains(|letter: char| letter.is_whitespace() || letter.is_control());
     let is_readable = !rest.is_empty() && !has_blanks && rest.matches('@').count() <= 1;
     is_readable && ports_are_numbers && escapes_are_whole && has_pairs_only
+}
+
+/// libpq also takes `?host=a,b`. But the service would not choose among those servers itself, and could stay at the wrong one after a failover.
+fn lists_hosts_as_a_parameter(rest: &str) -> bool {
+    let mut parameters = url::form_urlencoded::parse(rest.split_once('?').unwrap_or_default().1.as_bytes());
+    parameters.any(|(name, value)| matches!(&*name, "host" | "hostaddr") && value.contains(','))
 }
 
 /// The URL with `***` in the place of every password: after the user's name, and in parameters such as `password=`. What
@@ -161,6 +169,14 @@ mod tests {
         ] {
             assert_eq!(DatabaseUrl::parse(text), None, "{text}");
         }
+    }
+
+    #[test]
+    fn several_servers_are_named_where_the_service_finds_them() {
+        for text in ["postgres:///orders?host=a,b", "postgres:///orders?port=1&hostaddr=10.0.0.1%2C10.0.0.2"] {
+            assert_eq!(DatabaseUrl::parse(text), None, "{text}");
+        }
+        assert!(DatabaseUrl::parse("postgres://a,b/orders?application_name=c,d").is_some());
     }
 
     #[test]
