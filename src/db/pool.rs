@@ -63,6 +63,8 @@ pub(super) type LostAt = Arc<Mutex<Option<Instant>>>;
 pub(super) struct Generation {
     /// That of its sessions at PostgreSQL.
     name: String,
+    /// See [`Manager`].
+    given_up: Vec<String>,
     connections: r2d2::Pool<Manager>,
     threads: Threads,
     /// Each thread that is at work holds a copy.
@@ -81,7 +83,7 @@ type Job = Box<dyn FnOnce(&Ticket) + Send>;
 
 impl Generation {
     fn new(url: &DatabaseUrl, size: u32, before: Option<&Generation>) -> Arc<Generation> {
-        let (name, given_up) = (new_name(), before.map(|before| before.name.clone()));
+        let (name, given_up) = (new_name(), before.map(Generation::names_to_end).unwrap_or_default());
         let (url, is_left) = (with_name(url, &name), Arc::default());
         let connections = r2d2::Pool::builder()
             .max_size(size)
@@ -91,13 +93,14 @@ impl Generation {
             .error_handler(Box::new(Log))
             .build_unchecked(Manager {
                 url: url.clone(),
-                given_up,
+                given_up: given_up.clone(),
                 is_left: Arc::clone(&is_left),
                 was_slow: Arc::default(),
             });
         let left_behind = before.map_or_else(Weak::new, |before| Arc::downgrade(&before.at_work));
         Arc::new(Generation {
             name,
+            given_up,
             connections,
             threads: Threads::new(size),
             at_work: Arc::default(),
@@ -107,6 +110,12 @@ impl Generation {
             stall: Stall::new(url),
             is_left,
         })
+    }
+
+    /// The sessions that the next generation has to end. Without a connection this one may not have ended those before. The oldest count most.
+    fn names_to_end(&self) -> Vec<String> {
+        let older = if self.connections.state().connections == 0 { &self.given_up[..] } else { &[] };
+        older.iter().take(3).chain([&self.name]).cloned().collect()
     }
 
     /// Wakes a thread for each job that may begin.
@@ -322,10 +331,10 @@ impl Pool {
         Usage { max: connections.max_size(), open: state.connections, idle: state.idle_connections }
     }
 
-    /// Whether a connection is in use, also one that hangs and was left behind.
+    /// Whether a connection is in use, also one that hangs and was left behind, or old sessions are yet to be ended.
     pub(super) fn is_at_work(&self) -> bool {
-        let Usage { open, idle, .. } = self.usage();
-        open > idle || self.generation().left_behind.strong_count() > 0
+        let (Usage { open, idle, .. }, current) = (self.usage(), self.generation());
+        open > idle || current.left_behind.strong_count() > 0 || (open == 0 && !current.given_up.is_empty())
     }
 }
 

@@ -14,8 +14,8 @@ use crate::config::DatabaseUrl;
 /// Makes and checks the connections of one database.
 pub(super) struct Manager {
     pub(super) url: DatabaseUrl,
-    /// The name of the sessions that the pool had before these.
-    pub(super) given_up: Option<String>,
+    /// The names of the sessions that the pool had before these.
+    pub(super) given_up: Vec<String>,
     /// Whether the pool has left these connections behind. Those that do not hang must not keep their places at a server or a pooler.
     pub(super) is_left: Arc<AtomicBool>,
     /// Whether the last connection that was made took [`QUICK`] or longer, also if it came too late.
@@ -81,7 +81,7 @@ impl r2d2::ManageConnection for Manager {
         let (url, given_up) = (self.url.clone(), self.given_up.clone());
         let set_up = |mut db| {
             let (Db::Postgres(postgres) | Db::Citus(postgres)) = &mut db else { return (None, db) };
-            if let Some(name) = given_up {
+            for name in given_up {
                 stall::end_sessions(postgres.connection(), &name);
             }
             (Timeline::of(postgres.connection()), db)

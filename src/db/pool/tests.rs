@@ -9,7 +9,7 @@ fn a_new_connection_that_hangs_is_left_behind_soon_unless_the_last_one_was_slow(
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url =
         DatabaseUrl::Postgres(format!("postgres://shop@{}/orders?connect_timeout=15", silent.local_addr().unwrap()));
-    let manager = Manager { url, given_up: None, is_left: Arc::default(), was_slow: Arc::default() };
+    let manager = Manager { url, given_up: Vec::new(), is_left: Arc::default(), was_slow: Arc::default() };
     assert!(matches!(manager.connect(), Err(ManageError::Silent)));
     assert!(!manager.was_slow.swap(true, Ordering::Relaxed), "one that hangs is not slow");
     assert!(matches!(manager.connect(), Err(ManageError::Connect(_))), "libpq has come to its own end");
@@ -87,6 +87,14 @@ fn a_generation_that_is_left_behind_closes_the_connections_that_do_not_hang() {
     while Arc::ptr_eq(&old, &pool.generation()) {}
     drop(late);
     assert_eq!(old.connections.state().connections, 1);
+}
+
+#[test]
+fn generations_that_cannot_connect_pass_on_whose_sessions_are_to_be_ended() {
+    let url = DatabaseUrl::Postgres("postgres://127.0.0.1:1/none".to_owned());
+    let first = Generation::new(&url, 1, None);
+    let last = (0..10).fold(Arc::clone(&first), |before, _| Generation::new(&url, 1, Some(&before)));
+    assert!(last.given_up.contains(&first.name) && last.given_up.len() < 10, "{:?}", last.given_up);
 }
 
 #[actix_web::test]
