@@ -23,6 +23,9 @@ const PLACED_FOR: Duration = Duration::from_mins(1);
 /// connection for each question under each old name would use up those of the coordinator.
 const ASKED_AGAIN_WITHIN: Duration = Duration::from_secs(5);
 
+/// The same for a question that names no worker. A coordinator that is full would give no new connection.
+const KEPT_FOR: Duration = Duration::from_hours(24);
+
 /// How long a question about all tenants may take. After a failover it may hang on the old server, and the next one finds the new.
 const ASKED_FOR: Duration = Duration::from_secs(8);
 
@@ -65,7 +68,7 @@ impl Pool {
             let found = tokio::time::timeout(ASKED_FOR.max(self.timeout), self.run(move |db| question(db, None))).await;
             return found.unwrap_or(Err(Fault::Unanswered));
         };
-        let pool = workers.pool(what, 1, PLACED_FOR);
+        let pool = workers.pool(what, 1, KEPT_FOR);
         if let Ok(found) = workers.ask(&pool, workers.timeout / 2, move |db| question(db, None)).await {
             return Ok(found);
         }
@@ -192,7 +195,7 @@ impl Workers {
             };
             Ok(diesel::sql_query(PLACEMENTS).bind::<Array<Text>, _>(names).load(conn)?)
         };
-        self.pool("coordinator", 1, PLACED_FOR).run(read).await
+        self.pool("coordinator", 1, KEPT_FOR).run(read).await
     }
 
     /// Asks on the question's own connection. While that waits for the last answer, nobody waits again.
