@@ -53,8 +53,9 @@ async function renew() {
   }
 }
 
+// A dialog that was just closed can still have the focus.
 function onKey(event) {
-  if (event.ctrlKey || event.metaKey || event.altKey || event.target.closest("input, select, textarea, dialog")) return;
+  if (event.ctrlKey || event.metaKey || event.altKey || event.target.closest("input, select, textarea, dialog[open]")) return;
   const pages = document.querySelectorAll("header nav a");
   if (event.key === "/") document.querySelector("[role=search] input")?.focus();
   else if (event.key === "?") document.getElementById("keys")?.showModal();
