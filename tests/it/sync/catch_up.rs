@@ -32,7 +32,7 @@ pub(super) struct Api {
     unrouted: &'static str,
     /// It gives its first page, whatever it is asked for.
     repeats: bool,
-    /// It answers its first question when everybody who waits here was asked.
+    /// It waits here twice: when it has its first question, and before it answers that.
     pub(super) gate: Option<Arc<Barrier>>,
 }
 
@@ -47,6 +47,7 @@ impl Behaviour for Api {
             return Self::refusal("");
         }
         if let Some(gate) = self.gate.take() {
+            gate.wait();
             gate.wait();
         }
         let (path, query) = request.path.split_once('?').unwrap_or((&request.path, ""));

@@ -23,6 +23,12 @@ async fn shop_with_a_lost_order(world: &World) -> Scripted<Api> {
     api
 }
 
+/// The first time, it waits until the shop has a question. The second time, it lets the shop answer.
+async fn meet(gate: &Arc<Barrier>) {
+    let gate = Arc::clone(gate);
+    tokio::task::spawn_blocking(move || gate.wait()).await.expect("the shop was asked");
+}
+
 on_both_databases! {
     async fn a_start_asks_a_shop_whose_time_has_not_come(world: World) {
         let _api = shop_with_a_lost_order(&world).await;
@@ -57,11 +63,11 @@ on_both_databases! {
         });
         let inbox = inbox(&world, &[SECRET, KEY]);
         let meanwhile = async {
-            eventually(SOON, "the look has begun", async || (!is_asked_soon(&world)).then_some(())).await;
+            meet(&gate).await;
             // What `shop set --from` writes. The command itself would wait at the gate.
             world.database().execute("UPDATE shops SET seen_until = '2026-12-17 00:00:00', next_look_at = '2000-01-01 00:00:00'");
             inbox.look().await.expect("the database works");
-            tokio::task::spawn_blocking(move || gate.wait()).await.expect("the shop was asked");
+            meet(&gate).await;
         };
         tokio::join!(inbox.look(), meanwhile).0.expect("the database works");
         assert_eq!(world.count("deliveries"), 1);
@@ -118,9 +124,9 @@ on_both_databases! {
             }
         };
         let meanwhile = async {
-            eventually(SOON, "the look has begun", async || (!is_asked_soon(&world)).then_some(())).await;
+            meet(&gate).await;
             rename("", "away_");
-            tokio::task::spawn_blocking(move || gate.wait()).await.expect("the shop was asked");
+            meet(&gate).await;
         };
         tokio::join!(inbox.look(), meanwhile).0.expect_err("the database fails");
         rename("away_", "");
