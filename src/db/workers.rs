@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use diesel::dsl::sql;
 use diesel::prelude::*;
 use diesel::sql_types::{Array, Text};
 use futures_util::future::join_all;
@@ -19,12 +20,8 @@ use crate::config::DatabaseUrl;
 /// After this time the coordinator is asked again where a tenant is: it may have been moved.
 const PLACED_FOR: Duration = Duration::from_mins(1);
 
-/// How long the connection of a question to one worker stays after that has ended. A worker has a new name after each failover, and a
-/// connection for each question under each old name would use up those of the coordinator.
-const ASKED_AGAIN_WITHIN: Duration = Duration::from_secs(5);
-
-/// The same for a question that names no worker. A coordinator that is full would give no new connection.
-const KEPT_FOR: Duration = Duration::from_hours(24);
+/// In the name of a pool: its work is no question of [`Pool::across`], or it goes to no single worker.
+const ANY: &str = "";
 
 /// How long a question about all tenants may take. After a failover it may hang on the old server, and the next one finds the new.
 const ASKED_FOR: Duration = Duration::from_secs(8);
@@ -50,7 +47,7 @@ impl Pool {
         work: impl FnOnce(&mut Db) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, Fault> {
         let Some(workers) = &self.workers else { return self.run_here(lane, tenant_id, work).await };
-        let pool = workers.pool(&Box::pin(workers.of(tenant_id)).await?, workers.size, PLACED_FOR);
+        let pool = workers.pool(ANY, &Box::pin(workers.of(tenant_id)).await?, workers.size);
         // The wait for a turn, that for a rival of the same key, and the work itself.
         tokio::time::timeout(3 * workers.timeout, pool.run_here(lane, tenant_id, work))
             .await
@@ -68,8 +65,9 @@ impl Pool {
             let found = tokio::time::timeout(ASKED_FOR.max(self.timeout), self.run(move |db| question(db, None))).await;
             return found.unwrap_or(Err(Fault::Unanswered));
         };
-        let pool = workers.pool(what, 1, KEPT_FOR);
+        let pool = workers.pool(what, ANY, 1);
         if let Ok(found) = workers.ask(&pool, workers.timeout / 2, move |db| question(db, None)).await {
+            workers.close(|of, worker| of == what && worker != ANY);
             return Ok(found);
         }
         let mut tenants: HashMap<String, Vec<String>> = HashMap::new();
@@ -77,14 +75,13 @@ impl Pool {
             tenants.entry(worker).or_default().push(tenant_id);
         }
         let found = join_all(tenants.into_iter().map(|(worker, tenants)| async move {
-            let (name, names) = (format!("{what} at {worker}"), tenants.clone());
-            let pool = workers.pool(&name, 1, workers.timeout + ASKED_AGAIN_WITHIN);
+            let (pool, names) = (workers.pool(what, &worker, 1), tenants.clone());
             let found = workers.ask(&pool, workers.timeout, move |db| question(db, Some(&names))).await;
             if found.is_err() {
                 lock(&workers.unseen_at)
                     .extend(tenants.into_iter().map(|tenant_id| ((what.to_owned(), tenant_id), Instant::now())));
             }
-            found.inspect_err(|fault| log::warn!("nobody can see {name}: {fault}")).ok()
+            found.inspect_err(|fault| log::warn!("nobody can see {what} at {worker}: {fault}")).ok()
         }));
         let found = found.await;
         if !found.is_empty() && found.iter().all(Option::is_none) {
@@ -115,8 +112,8 @@ pub(super) struct Workers {
     size: u32,
     timeout: Duration,
     lost_at: LostAt,
-    /// Each with the time until which it stays unused.
-    pools: Mutex<HashMap<String, (Pool, Instant)>>,
+    /// By question and worker.
+    pools: Mutex<HashMap<(String, String), Pool>>,
     placed: Mutex<HashMap<String, (String, Instant)>>,
     /// By question and tenant: when its worker last failed to answer.
     unseen_at: Mutex<HashMap<(String, String), Instant>>,
@@ -153,21 +150,29 @@ impl Workers {
     }
 
     pub(super) fn usage(&self) -> Vec<Usage> {
-        lock(&self.pools).values().map(|(pool, _)| pool.usage()).collect()
+        lock(&self.pools).values().map(Pool::usage).collect()
     }
 
     pub(super) fn renewed_at(&self) -> Option<Instant> {
-        lock(&self.pools).values().filter_map(|(pool, _)| pool.renewed_at()).max()
+        lock(&self.pools).values().filter_map(Pool::renewed_at).max()
     }
 
-    /// The pool of this name. It is closed when nobody has asked for it for `kept_for`.
-    fn pool(&self, name: &str, size: u32, kept_for: Duration) -> Pool {
-        let (mut pools, now) = (lock(&self.pools), Instant::now());
-        pools.retain(|of, (pool, until)| of == name || now < *until || pool.is_at_work());
-        let new = || (Pool::new(&self.url, size, self.timeout, &self.lost_at).on_citus(None), now);
-        let (pool, until) = pools.entry(name.to_owned()).or_insert_with(new);
-        *until = now + kept_for;
-        pool.clone()
+    fn pool(&self, what: &str, worker: &str, size: u32) -> Pool {
+        let new = || Pool::new(&self.url, size, self.timeout, &self.lost_at).on_citus(None);
+        lock(&self.pools).entry((what.to_owned(), worker.to_owned())).or_insert_with(new).clone()
+    }
+
+    /// Closes the pools of these questions and workers. Not one whose work hangs: the next one would add as many sessions again.
+    fn close(&self, is_meant: impl Fn(&str, &str) -> bool) {
+        lock(&self.pools).retain(|(what, worker), pool| !is_meant(what, worker) || pool.is_at_work());
+    }
+
+    /// Forgets the workers that Citus lists no more. A worker has a new name after each failover, and pools under each old name would use up
+    /// the connections of the coordinator.
+    fn keep_only(&self, listed: &[String]) {
+        let is_gone = |worker: &str| worker != ANY && listed.iter().all(|name| name != worker);
+        lock(&self.placed).retain(|_, (worker, _)| !is_gone(worker));
+        self.close(|_, worker| is_gone(worker));
     }
 
     /// The worker of a tenant.
@@ -193,9 +198,12 @@ impl Workers {
                 Some(tenant_id) => vec![tenant_id],
                 None => tenants::table.select(tenants::tenant_id).load(conn)?,
             };
-            Ok(diesel::sql_query(PLACEMENTS).bind::<Array<Text>, _>(names).load(conn)?)
+            let placements = diesel::sql_query(PLACEMENTS).bind::<Array<Text>, _>(names).load(conn)?;
+            Ok((placements, diesel::select(sql::<Text>("nodename || ':' || nodeport FROM pg_dist_node")).load(conn)?))
         };
-        self.pool("coordinator", 1, KEPT_FOR).run(read).await
+        let (placements, listed) = self.pool(ANY, ANY, 1).run(read).await?;
+        self.keep_only(&listed);
+        Ok(placements)
     }
 
     /// Asks on the question's own connection. While that waits for the last answer, nobody waits again.
@@ -212,21 +220,5 @@ impl Workers {
         let found = tokio::time::timeout(timeout, pool.run(question)).await.unwrap_or(Err(Fault::Unanswered))?;
         *lock(&self.silent_since) = None;
         Ok(found)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_pool_of_a_name_that_no_worker_has_any_more_is_closed() {
-        let url = DatabaseUrl::Postgres("postgres://127.0.0.1:1/none".to_owned());
-        let workers = Workers::new(&url, 1, Duration::ZERO, &LostAt::default());
-        workers.pool("in use", 1, PLACED_FOR);
-        let old = std::sync::Arc::downgrade(&workers.pool("old", 1, Duration::ZERO).current);
-        workers.pool("new", 1, PLACED_FOR);
-        assert!(old.upgrade().is_none());
-        assert_eq!(workers.usage().len(), 2);
     }
 }

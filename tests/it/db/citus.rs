@@ -7,7 +7,7 @@ use diesel::RunQueryDsl;
 use diesel::dsl::sql;
 use diesel::sql_types::Text;
 use futures_util::future::join_all;
-use order_service::db::{Db, migrate};
+use order_service::db::{Db, Pools, migrate};
 use order_service::outbox::due;
 use serde_json::{Value, json};
 
@@ -30,7 +30,8 @@ const STAND_IN: &str = "CREATE SCHEMA stand_in; \
     CREATE TABLE stand_in.truncated (name TEXT); \
     CREATE FUNCTION stand_in.truncate_local_data_after_distributing_table(REGCLASS) RETURNS VOID LANGUAGE SQL AS \
         $$ INSERT INTO stand_in.truncated VALUES ($1::text) $$; \
-    CREATE VIEW stand_in.pg_dist_shard_placement (shardid, nodename, nodeport) AS VALUES (0, 'first', 5432), (1, 'second', 5432); \
+    CREATE TABLE stand_in.pg_dist_node (groupid, nodename, nodeport) AS VALUES (0, 'first', 5432), (1, 'second', 5432); \
+    CREATE VIEW stand_in.pg_dist_shard_placement (shardid, nodename, nodeport) AS TABLE stand_in.pg_dist_node; \
     CREATE FUNCTION stand_in.get_shard_id_for_distribution_column(REGCLASS, TEXT) RETURNS INT LANGUAGE SQL AS \
         $$ SELECT ($2 = 'other')::int $$; \
     DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET search_path = public, stand_in', current_database()); END $$";
@@ -142,6 +143,24 @@ on_postgres! {
 
     async fn a_server_that_is_frozen_stops_only_its_own_tenants(world: World) {
         only_the_other_tenant_stops(&world, "PERFORM pg_sleep(0.1)").await;
+    }
+
+    async fn the_connections_for_an_old_address_of_a_server_are_closed(world: World) {
+        world.database().execute(STAND_IN);
+        let pools = Pools::single(&config(world.database().url(), &[]).database, Duration::from_secs(10)).expect("it opens");
+        let session = async |tenant_id: &str| {
+            let read = |db: &mut Db| {
+                let Db::Citus(postgres) = db else { panic!("it is Citus") };
+                Ok(diesel::select(sql::<Text>("pg_backend_pid()::text")).get_result::<String>(postgres.connection())?)
+            };
+            pools.reads.run_for(tenant_id, read).await.expect("it answers")
+        };
+        let (moved, stays) = (session(TENANT).await, session("other").await);
+        world.database().execute("UPDATE stand_in.pg_dist_node SET nodename = 'standby' WHERE nodename = 'first'");
+        let new = session("a tenant that nobody has asked for yet").await;
+        let is_closed = async || (world.count(&format!("pg_stat_activity WHERE pid = {moved}")) == 0).then_some(());
+        eventually(Duration::from_mins(1), "the end of the old session", is_closed).await;
+        assert_eq!((session(TENANT).await, session("other").await), (new, stays));
     }
 
     async fn without_any_server_of_tenants_the_service_is_not_ready(world: World) {
