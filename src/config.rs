@@ -157,6 +157,13 @@ impl Config {
         refuse_unknown(variables.keys().map(String::as_str))?;
         let secrets = Secrets::among(&variables);
         let config = Config::read(|name| variables.get(name).cloned())?;
+        // As with `?host=a,b`, the service would not choose among those servers itself.
+        if let Some(hosts) =
+            variables.get("PGHOST").filter(|hosts| hosts.contains(',') && config.database.names_no_host())
+        {
+            let allowed = "one server; name several in DATABASE_URL, as postgres://shop@db1,db2/orders".to_owned();
+            return Err(BadSetting::Value { name: "PGHOST", shown: hosts.escape_debug().to_string(), allowed });
+        }
         let database = config.database.clone().with_options(variables.get("PGOPTIONS"));
         Ok(Config { database, secrets, ..config })
     }

@@ -43,6 +43,13 @@ impl DatabaseUrl {
         }
     }
 
+    /// Whether libpq takes the server from `PGHOST`.
+    pub(super) fn names_no_host(&self) -> bool {
+        let DatabaseUrl::Postgres(url) = self else { return false };
+        let hosts = hosts(url.split_once("://").unwrap_or_default().1);
+        (hosts.is_empty() || hosts.starts_with(':')) && !url.contains("host=")
+    }
+
     /// Whether this is the default file, whose directory the program makes itself. The directory of any other file has
     /// to exist, because a wrong path must not become a new empty database.
     #[must_use]
@@ -67,13 +74,17 @@ impl fmt::Debug for DatabaseUrl {
     }
 }
 
+/// `one:5432,two` in `user@one:5432,two/database`.
+fn hosts(rest: &str) -> &str {
+    let authority = rest.split(['/', '?']).next().unwrap_or_default();
+    authority.rsplit_once('@').map_or(authority, |(_, hosts)| hosts)
+}
+
 /// Whether libpq reads the URL as it was meant. A password with an unescaped '@', '/' or '%' would be cut into pieces, and a
 /// piece of it would then stand in an error message as the name of a host or a port. So would a piece of a password with an unescaped
 /// '&' or '=' in a parameter. Of a URL with a blank libpq prints all.
 fn is_unambiguous(rest: &str) -> bool {
-    let authority = rest.split(['/', '?']).next().unwrap_or_default();
-    let hosts = authority.rsplit_once('@').map_or(authority, |(_, hosts)| hosts);
-    let ports_are_numbers = hosts.split(',').all(|host| match host.rsplit_once(':') {
+    let ports_are_numbers = hosts(rest).split(',').all(|host| match host.rsplit_once(':') {
         Some((_, port)) if !port.ends_with(']') => port.bytes().all(|byte| byte.is_ascii_digit()),
         _ => true,
     });

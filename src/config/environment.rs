@@ -39,7 +39,7 @@ fn merge(
 }
 
 fn concerns_the_service(name: &str) -> bool {
-    name.starts_with("ORDERS_") || name == "PGOPTIONS" || settings().any(|(known, _)| known == name)
+    name.starts_with("ORDERS_") || matches!(name, "PGOPTIONS" | "PGHOST") || settings().any(|(known, _)| known == name)
 }
 
 /// Stands for a `$` while the file is parsed. No text has this letter.

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use order_service::config::{self, BadSetting, Config, CorsOrigins, DatabaseUrl, LogFormat};
 
+use crate::harness::process;
+
 fn read(settings: &[(&str, &str)]) -> Result<Config, BadSetting> {
     Config::read(|name| settings.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned()))
 }
@@ -130,6 +132,26 @@ fn what_can_be_off_is_switched_off() {
     assert_eq!(config.cleaner_interval, None);
     assert_eq!(config.metrics_bind, None);
     assert_eq!(config.cors_origins, CorsOrigins::These(Vec::new()));
+}
+
+#[test]
+fn a_list_of_servers_in_pghost_is_refused_where_libpq_would_use_it() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = format!("sqlite://{}", directory.path().join("orders.db").display());
+    for (url, is_refused) in [
+        ("postgres://shop@/orders", true),
+        ("postgres://:1/orders", true),
+        ("postgres://127.0.0.1:1/orders", false),
+        ("postgres:///orders?host=127.0.0.1&port=1", false),
+        (&file, false),
+    ] {
+        let output = process::run(url, &["migrate"], &[("PGHOST", "db1,db2")]);
+        assert_eq!(
+            String::from_utf8_lossy(&output.stderr).contains("PGHOST is 'db1,db2'"),
+            is_refused,
+            "{url}: {output:?}"
+        );
+    }
 }
 
 #[test]
