@@ -1,7 +1,5 @@
 //! What waits for a person, as the desk shows it: with its order, and with the verdict on another try.
 
-use actix_web::web;
-
 use super::queries::{self, Entry};
 use super::verdict::Verdict;
 use super::words::{Moment, subject};
@@ -47,7 +45,7 @@ impl Found {
     }
 
     /// Judges each of them. Nobody outside is asked: a gateway knows by itself how a doubt about it is removed.
-    pub fn judge(self, gateways: &web::Data<Gateways>) -> Vec<Case> {
+    pub fn judge(self, gateways: &Gateways) -> Vec<Case> {
         let gateway = self.connection(Destination::Erp).and_then(|connection| gateways.open(connection).ok());
         let how = |kind: Kind, channel: &str| -> Option<Verification> {
             match kind {

@@ -12,6 +12,7 @@ use super::frame::Frame;
 use super::words::MOST_COUNTED;
 use crate::api_key::{Principal, session};
 use crate::db::{Db, Fault};
+use crate::erp::Gateways;
 use crate::http::trace_id::TraceId;
 use crate::http::{AppState, path};
 use crate::outbox::stuck;
@@ -61,16 +62,31 @@ impl Visit {
         &self,
         query: impl FnOnce(&mut Db, &str) -> Result<T, Fault> + Send + 'static,
     ) -> Result<(Frame, T), Problem> {
+        self.make(|db, tenant_id, frame| Ok((frame, query(db, tenant_id)?))).await
+    }
+
+    /// As [`Visit::look`], for a page that may be large. It is made and [`written`] in the query, on no thread that serves other clients.
+    pub async fn make<T: Send + 'static>(
+        &self,
+        query: impl FnOnce(&mut Db, &str, Frame) -> Result<T, Fault> + Send + 'static,
+    ) -> Result<T, Problem> {
         let turn =
             tokio::time::timeout(self.state.config.pool_timeout, self.state.pages.take(&self.who.tenant_id)).await;
         let turn = turn.map_err(|_| Fault::Busy.problem(&self.trace_id()))?;
-        // The query keeps the turn: it goes on when the browser has left.
-        let read =
-            move |db: &mut Db, of: &str| Ok((turn, db.now()?, stuck::tally(db, of, MOST_COUNTED)?, query(db, of)?));
-        let (_turn, now, tally, found) = self.read(read).await?;
         // It stands in each form, and a page may have hundreds.
         let here = self.request.uri().path_and_query().map_or("/desk", |path| own_path(path.as_str()));
-        Ok((Frame::new(&self.who, here, [self.field("q"), self.field("done")], now, tally.count), found))
+        let (who, [here, q, done]) = (self.who.clone(), [here, self.field("q"), self.field("done")].map(str::to_owned));
+        let read = move |db: &mut Db, of: &str| {
+            let frame = Frame::new(&who, &here, [&q, &done], db.now()?, stuck::tally(db, of, MOST_COUNTED)?.count);
+            // The query keeps the turn: it goes on when the browser has left.
+            Ok((query(db, of, frame)?, turn))
+        };
+        Ok(self.read(read).await?.0)
+    }
+
+    /// What knows the kinds of ERPs.
+    pub fn gateways(&self) -> web::Data<Gateways> {
+        self.request.app_data::<web::Data<Gateways>>().expect("the app is built with them").clone()
     }
 
     /// Runs a query for the tenant.
@@ -248,7 +264,16 @@ pub fn go_to(path: &str) -> HttpResponse {
 
 /// A page as an answer.
 pub fn html(page: &impl Template) -> HttpResponse {
-    let text = page.render().expect("a page is written into memory");
+    ok(written(page))
+}
+
+/// A page as text.
+pub fn written(page: &impl Template) -> String {
+    page.render().expect("a page is written into memory")
+}
+
+/// The answer 200 with what was [`written`].
+pub fn ok(text: String) -> HttpResponse {
     HttpResponse::Ok().content_type("text/html; charset=utf-8").body(text)
 }
 

@@ -1,11 +1,11 @@
 //! `/desk/orders/{orderId}`: does the ERP have it? Then what can be decided, what happened, and what was ordered.
 
-use actix_web::{HttpResponse, web};
+use actix_web::HttpResponse;
 use askama::Template;
 use rust_decimal::Decimal;
 
 use super::cases::{Case, Found};
-use super::door::{Visit, html};
+use super::door::{Visit, ok, written};
 use super::frame::Frame;
 use super::queries::{self, Entry};
 use super::timeline::{self, Line};
@@ -61,51 +61,44 @@ impl Hindrance {
     }
 }
 
-/// What is read for the page.
-struct Read {
-    entry: Entry,
-    row: OrderRow,
-    order: Order,
-    shipments: Vec<Shipment>,
-    events: Vec<Event>,
-    cases: Found,
-}
-
 /// `GET /desk/orders/{orderId}`.
 pub async fn show(visit: Visit) -> Result<HttpResponse, Problem> {
-    let order_id = visit.parameter().to_owned();
-    let (frame, found) = visit.look(move |db, tenant_id| read(db, tenant_id, &order_id)).await?;
-    let found = found.ok_or_else(|| Problem::new(Code::OrderNotFound, "There is no order with this id."))?;
-    let gateways = visit.request.app_data::<web::Data<Gateways>>().expect("the app is built with them");
-    let Read { entry, row, order, shipments, events, cases } = found;
-    let erp = cases.connection(Destination::Erp).cloned();
-    let cases = cases.judge(gateways);
-    Ok(html(&Page {
-        headline: headline(&entry, &cases, &events),
-        hindrance: (entry.status == Status::Accepted && cases.is_empty()).then(|| Hindrance::of(erp)).flatten(),
-        may_cancel: frame.may_cancel && matches!(entry.status, Status::Accepted | Status::Confirmed),
-        lines: timeline::lines(events),
-        currency: Currency::from_code(&order.currency),
-        frame,
-        entry,
-        cases,
-        row,
-        order,
-        shipments,
-    }))
+    let (order_id, gateways) = (visit.parameter().to_owned(), visit.gateways());
+    let page = visit.make(move |db, tenant_id, frame| {
+        Ok(read(db, (tenant_id, &order_id), frame, &gateways)?.as_ref().map(written))
+    });
+    page.await?.map(ok).ok_or_else(|| Problem::new(Code::OrderNotFound, "There is no order with this id."))
 }
 
-fn read(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<Read>, Fault> {
+fn read(
+    db: &mut Db,
+    (tenant_id, order_id): (&str, &str),
+    frame: Frame,
+    gateways: &Gateways,
+) -> Result<Option<Page>, Fault> {
     let Some(events) = history::of_order(db, tenant_id, order_id)? else { return Ok(None) };
     let Some((row, order)) = queries::order(db, tenant_id, order_id)? else { return Ok(None) };
-    let entry = queries::entries(db, tenant_id, &[order_id])?.remove(order_id);
+    let Some(entry) = queries::entries(db, tenant_id, &[order_id])?.remove(order_id) else { return Ok(None) };
     let mut stuck = stuck::of_order(db, tenant_id, order_id)?;
     // The hand-over and the newest fifty. Each has three forms; the others move up when these are decided.
     let rest = stuck.split_off(stuck.len().min(50));
     stuck.extend(rest.into_iter().filter(|one| one.operation_id == row.operation_id));
     let cases = Found::read(db, tenant_id, stuck)?;
-    let shipments = shipment::read(&shipment::of_orders(db, tenant_id, &[order_id])?)?;
-    Ok(entry.map(|entry| Read { entry, row, order, shipments, events, cases }))
+    let erp = cases.connection(Destination::Erp).cloned();
+    let cases = cases.judge(gateways);
+    Ok(Some(Page {
+        headline: headline(&entry, &cases, &events),
+        hindrance: (entry.status == Status::Accepted && cases.is_empty()).then(|| Hindrance::of(erp)).flatten(),
+        may_cancel: frame.may_cancel && matches!(entry.status, Status::Accepted | Status::Confirmed),
+        lines: timeline::lines(events),
+        currency: Currency::from_code(&order.currency),
+        shipments: shipment::read(&shipment::of_orders(db, tenant_id, &[order_id])?)?,
+        frame,
+        entry,
+        cases,
+        row,
+        order,
+    }))
 }
 
 fn headline(entry: &Entry, cases: &[Case], events: &[Event]) -> Headline {

@@ -1,12 +1,12 @@
 //! `/desk/stuck`: what waits for a person, grouped by its cause; and everything that is safe tried again at once, after a look at
 //! what that would be.
 
-use actix_web::{HttpResponse, web};
+use actix_web::HttpResponse;
 use askama::Template;
 
 use super::act;
 use super::cases::{Case, Found};
-use super::door::{Visit, go_to, html, own_path};
+use super::door::{Visit, go_to, ok, own_path, written};
 use super::frame::{Frame, with_done};
 use super::words::{Moment, span};
 use crate::db::{Db, Fault};
@@ -105,12 +105,17 @@ impl Preview {
 
 /// `GET /desk/stuck`.
 pub async fn show(visit: Visit) -> Result<HttpResponse, Problem> {
-    let of_shops = if visit.field("cause").is_empty() { LIMIT } else { 0 };
-    // One look for both: between two, hundreds of requests would wait with their cases in memory.
-    let both =
-        visit.look(move |db, tenant_id| Ok((find(db, tenant_id)?, delivery::stuck(db, tenant_id, None, of_shops)?)));
-    let (frame, (found, sent)) = both.await?;
-    let cases = matching(&visit, found);
+    let (cause, gateways) = (visit.field("cause").to_owned(), visit.gateways());
+    let page = visit.make(move |db, tenant_id, frame| {
+        let cases = find(db, tenant_id, &cause, &gateways)?;
+        let sent = delivery::stuck(db, tenant_id, None, if cause.is_empty() { LIMIT } else { 0 })?;
+        Ok(written(&page(frame, &cause, cases, sent)))
+    });
+    page.await.map(ok)
+}
+
+/// The page of what waits; `only` names one cause, or is empty.
+fn page(frame: Frame, only: &str, cases: Vec<Case>, sent: Vec<delivery::Stuck>) -> Page {
     let shown = i64::try_from(cases.len() + sent.len()).unwrap_or(LIMIT);
     let mut groups: Vec<(String, Vec<Case>)> = Vec::new();
     for case in cases {
@@ -128,7 +133,7 @@ pub async fn show(visit: Visit) -> Result<HttpResponse, Problem> {
     let group = |(cause, cases): (String, Vec<Case>)| Group {
         words: words(&cause, &cases),
         safe: cases.iter().filter(|case| case.verdict.is_safe()).count(),
-        more: if visit.field("cause").is_empty() { cases.len().saturating_sub(SHOWN) } else { 0 },
+        more: if only.is_empty() { cases.len().saturating_sub(SHOWN) } else { 0 },
         oldest: cases
             .iter()
             .map(|case| case.stuck.since)
@@ -140,27 +145,30 @@ pub async fn show(visit: Visit) -> Result<HttpResponse, Problem> {
     };
     let groups = groups.into_iter().map(group).collect();
     let sent = sent.into_iter().map(Sent::of).collect();
-    Ok(html(&Page { groups, sent, cause: visit.field("cause").to_owned(), shown, frame }))
+    Page { groups, sent, cause: only.to_owned(), shown, frame }
 }
 
 /// `GET /desk/stuck/retry`: what would be tried again, before it is.
 pub async fn preview(visit: Visit) -> Result<HttpResponse, Problem> {
-    let (frame, found) = visit.look(find).await?;
-    let (safe, unsafe_ones) = matching(&visit, found).into_iter().partition(|case| case.verdict.is_safe());
+    let (cause, gateways) = (visit.field("cause").to_owned(), visit.gateways());
     let back = own_path(visit.field("back")).to_owned();
-    Ok(html(&Preview { frame, cause: visit.field("cause").to_owned(), safe, unsafe_ones, back }))
+    let page = visit.make(move |db, tenant_id, frame| {
+        let cases = find(db, tenant_id, &cause, &gateways)?;
+        let (safe, unsafe_ones) = cases.into_iter().partition(|case| case.verdict.is_safe());
+        Ok(written(&Preview { frame, cause, safe, unsafe_ones, back }))
+    });
+    page.await.map(ok)
 }
 
 /// `POST /desk/stuck/retry`: tries everything again that matches and is safe, each as a command of its own. Two clicks have the same
 /// keys, and so one effect.
 pub async fn retry(visit: Visit) -> Result<HttpResponse, Problem> {
-    let (_, found) = visit.look(find).await?;
-    let safe: Vec<String> = matching(&visit, found)
-        .iter()
-        .filter(|case| case.verdict.is_safe())
-        .map(|case| case.stuck.operation_id.clone())
-        .collect();
-    for operation_id in &safe {
+    let (cause, gateways) = (visit.field("cause").to_owned(), visit.gateways());
+    let safe = visit.make(move |db, tenant_id, _| {
+        let safe = find(db, tenant_id, &cause, &gateways)?.into_iter().filter(|case| case.verdict.is_safe());
+        Ok(safe.map(|case| case.stuck.operation_id).collect::<Vec<_>>())
+    });
+    for operation_id in &safe.await? {
         let key = format!("{}.{operation_id}", visit.field("key"));
         let tried = act::submit_retry(&visit, operation_id, &key).await;
         // Somebody else may have decided meanwhile.
@@ -173,18 +181,12 @@ pub async fn retry(visit: Visit) -> Result<HttpResponse, Problem> {
     Ok(go_to(&with_done("/desk/stuck", "bulk")))
 }
 
-fn find(db: &mut Db, tenant_id: &str) -> Result<Found, Fault> {
+/// What waits; of one cause, where that is not empty.
+fn find(db: &mut Db, tenant_id: &str, cause: &str, gateways: &Gateways) -> Result<Vec<Case>, Fault> {
     let stuck = stuck::list(db, tenant_id, None, LIMIT)?;
     let ids: Vec<&str> = stuck.iter().map(|stuck| stuck.order_id.as_str()).collect();
     let fitting = excerpt::fitting(db, tenant_id, &ids)?;
-    Found::read(db, tenant_id, stuck.into_iter().take(fitting).collect())
-}
-
-/// What waits, of one cause where the address names one.
-fn matching(visit: &Visit, found: Found) -> Vec<Case> {
-    let gateways = visit.request.app_data::<web::Data<Gateways>>().expect("the app is built with them");
-    let mut cases = found.judge(gateways);
-    let cause = visit.field("cause");
+    let mut cases = Found::read(db, tenant_id, stuck.into_iter().take(fitting).collect())?.judge(gateways);
     cases.retain(|case| cause.is_empty() || case.cause.trim() == cause);
-    cases
+    Ok(cases)
 }

@@ -5,7 +5,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::document::schemas::{self, Shown, one_of};
-use super::read::{Access, Read, Reader};
+use super::read::{Access, Read, Reader, ok, written};
 use crate::connection::outcome::Outcome;
 use crate::db;
 use crate::history::{self, Event, What};
@@ -220,16 +220,15 @@ const REFUNDED: Shown = || schemas::decimal_text("What was refunded.");
 
 async fn get(reader: Reader) -> Result<HttpResponse, Problem> {
     let find = |db: &mut db::Db, tenant_id: &str, order_id: &str| {
-        let events = history::of_order(db, tenant_id, order_id)?;
-        Ok(events.map(|events| (order_id.to_owned(), events)))
+        let Some(events) = history::of_order(db, tenant_id, order_id)? else { return Ok(None) };
+        let path = order_path(order_id);
+        Ok(Some(written(&View {
+            links: Links::default().with("self", format!("{path}/history")).with("order", path),
+            order_id: order_id.to_owned(),
+            events: events.into_iter().map(EventView::from).collect(),
+        })))
     };
-    let (order_id, events) = reader.find(find, Code::OrderNotFound, "There is no order with this id.").await?;
-    let path = order_path(&order_id);
-    Ok(HttpResponse::Ok().json(View {
-        links: Links::default().with("self", format!("{path}/history")).with("order", path),
-        order_id,
-        events: events.into_iter().map(EventView::from).collect(),
-    }))
+    reader.find(find, Code::OrderNotFound, "There is no order with this id.").await.map(ok)
 }
 
 impl From<Event> for EventView {

@@ -15,7 +15,7 @@ use super::document::headers::RequestHeader;
 use super::document::schemas::{self, Shown, one_of};
 use super::page::{self, Parameter, Query, Values, narrow};
 use super::prefer;
-use super::read::{Access, Read, Reader};
+use super::read::{Access, Read, Reader, ok, written};
 use crate::command::send_message::message_path;
 use crate::db::schema::operations;
 use crate::db::{self, Cursor, Db, Fault, PlannedAnew};
@@ -284,9 +284,11 @@ async fn list(reader: Reader) -> Result<HttpResponse, Problem> {
     let sees_all = caller.has_scope(SCOPE) && operation_id.is_none();
     let client_id = (!sees_all).then(|| caller.client_id.clone());
     let page = reader.run(move |db, tenant_id| {
-        db.snapshot(|db| read_page(db, tenant_id, (client_id.as_deref(), operation_id.as_deref()), &query))
+        let page =
+            db.snapshot(|db| read_page(db, tenant_id, (client_id.as_deref(), operation_id.as_deref()), &query))?;
+        Ok(written(&page))
     });
-    Ok(HttpResponse::Ok().json(page.await?))
+    Ok(ok(page.await?))
 }
 
 fn read_page(

@@ -14,7 +14,7 @@ use super::document::headers::RequestHeader;
 use super::document::schemas::{Schemas, Shown, decimal_text, links, one_of};
 use super::operations;
 use super::page::{self, Parameter, Query, Values};
-use super::read::{Access, Read, Reader};
+use super::read::{Access, Read, Reader, ok, written};
 use super::shipments;
 use crate::body::Body;
 use crate::db::schema::orders;
@@ -272,12 +272,6 @@ fn is_known(request: &HttpRequest, etag: &EntityTag) -> bool {
     }
 }
 
-/// An answer as text. An order may have a megabyte, so this belongs into the query: there the tenant's lane pays for the time, and no
-/// thread that serves other clients.
-fn written(answer: &impl Serialize) -> String {
-    serde_json::to_string(answer).expect("a view always has a JSON text")
-}
-
 /// The version of an order, and the order as text.
 fn find(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<(i64, String)>, Fault> {
     db.snapshot(|db| {
@@ -324,8 +318,7 @@ async fn list(reader: Reader) -> Result<HttpResponse, Problem> {
             next_cursor: page.next.as_ref().map(Cursor::encode),
         }))
     });
-    let page = page.await?;
-    Ok(HttpResponse::Ok().content_type(ContentType::json()).body(page))
+    Ok(ok(page.await?))
 }
 
 /// These orders as entries of a list, the newest first.

@@ -4,7 +4,9 @@
 
 use std::future::Future;
 
+use actix_web::http::header::ContentType;
 use actix_web::{HttpRequest, HttpResponse, Route, web};
+use serde::Serialize;
 use utoipa::openapi::{RefOr, Schema};
 
 use super::answer::{ProblemError, problem_of};
@@ -115,4 +117,15 @@ impl Reader {
         let found = self.run(move |db, tenant_id| find(db, tenant_id, &name)).await?;
         found.ok_or_else(|| Problem::new(missing, detail))
     }
+}
+
+/// An answer as text. One that may have a megabyte is written in the query: there the tenant's lane pays for the time, and no thread that
+/// serves other clients.
+pub(super) fn written(answer: &impl Serialize) -> String {
+    serde_json::to_string(answer).expect("a view always has a JSON text")
+}
+
+/// The answer 200 with what was [`written`].
+pub(super) fn ok(text: String) -> HttpResponse {
+    HttpResponse::Ok().content_type(ContentType::json()).body(text)
 }

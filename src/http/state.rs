@@ -62,7 +62,7 @@ pub struct AppState {
     waiting_bodies: Shares,
     /// The large answers that a tenant may have on their way at a time. One counts once for each mebibyte.
     answers: Shares,
-    /// The pages of the desk that are made for a tenant at a time. A large one keeps an HTTP worker busy.
+    /// The pages of the desk that are made for a tenant at a time. A large one takes megabytes.
     pub pages: Shares,
     /// The tables that a tenant may save at a time.
     pub downloads: Shares,

@@ -10,7 +10,7 @@ use utoipa::openapi::schema::{SchemaType, Type};
 
 use super::document::schemas::{self, Shown, one_of};
 use super::page::{self, Query};
-use super::read::{Access, Read, Reader};
+use super::read::{Access, Read, Reader, ok, written};
 use crate::connection::outcome::Outcome;
 use crate::db::schema::orders;
 use crate::db::{self, Cursor, Db, Fault, PlannedAnew};
@@ -149,20 +149,19 @@ struct Page {
 
 async fn list(reader: Reader) -> Result<HttpResponse, Problem> {
     let query = Query::read(&reader.request, LIST.query).checked()?;
+    let page = reader.run(move |db, tenant_id| Ok(written(&db.snapshot(|db| read_page(db, tenant_id, &query))?)));
+    Ok(ok(page.await?))
+}
+
+fn read_page(db: &mut Db, tenant_id: &str, query: &Query) -> Result<Page, Fault> {
     let after = query.cursor().map(|Cursor { created_at, id }| StuckCursor { since: created_at, operation_id: id });
-    let limit = query.limit() + 1;
-    let read = move |db: &mut Db, tenant_id: &str| {
-        let place = after.as_ref().map(|place| (place.since, place.operation_id.as_str()));
-        let sent = delivery::stuck(db, tenant_id, place, limit)?;
-        let found = stuck::list(db, tenant_id, after.as_ref(), limit)?;
-        let ids: Vec<&str> = found.iter().map(|stuck| stuck.order_id.as_str()).collect();
-        let fit = fitting(db, tenant_id, &ids)?.max(1).min(ids.len());
-        let names = names(db, tenant_id, &ids[..fit])?;
-        let shorter = i64::try_from(fit).ok().filter(|_| fit < ids.len());
-        Ok((found, names, sent, shorter))
-    };
-    let (mut found, names, mut sent, shorter) =
-        reader.run(move |db, tenant_id| db.snapshot(|db| read(db, tenant_id))).await?;
+    let place = after.as_ref().map(|place| (place.since, place.operation_id.as_str()));
+    let mut sent = delivery::stuck(db, tenant_id, place, query.limit() + 1)?;
+    let mut found = stuck::list(db, tenant_id, after.as_ref(), query.limit() + 1)?;
+    let ids: Vec<&str> = found.iter().map(|stuck| stuck.order_id.as_str()).collect();
+    let fit = fitting(db, tenant_id, &ids)?.max(1).min(ids.len());
+    let names = names(db, tenant_id, &ids[..fit])?;
+    let shorter = i64::try_from(fit).ok().filter(|_| fit < ids.len());
     let of_found = found.iter().map(|stuck| (stuck.since, stuck.operation_id.clone()));
     let mut places: Vec<_> = of_found.chain(sent.iter().map(|sent| (sent.since, sent.delivery_id.clone()))).collect();
     places.sort_unstable_by(|one, other| other.cmp(one));
@@ -172,7 +171,7 @@ async fn list(reader: Reader) -> Result<HttpResponse, Problem> {
     found.retain(|stuck| is_here(stuck.since, &stuck.operation_id));
     sent.retain(|sent| is_here(sent.since, &sent.delivery_id));
     let stuck = found.into_iter().map(|stuck| view(&names, stuck)).collect();
-    Ok(HttpResponse::Ok().json(Page { stuck, next_cursor, deliveries: sent.into_iter().map(view_sent).collect() }))
+    Ok(Page { stuck, next_cursor, deliveries: sent.into_iter().map(view_sent).collect() })
 }
 
 fn view_sent(delivery: delivery::Stuck) -> Sent {
