@@ -14,7 +14,7 @@ use std::{mem, slice};
 use diesel::dsl::{case_when, sql};
 use diesel::expression::SqlLiteral;
 use diesel::prelude::*;
-use diesel::sql_types::{Bool, Integer, Text};
+use diesel::sql_types::{BigInt, Bool, Integer, Text};
 
 use super::circuit_breaker::{self, Breaker, Probe};
 use super::{Kind, State, attempt, kind, ordering};
@@ -39,6 +39,11 @@ const SCAN_FACTORS: [usize; 3] = [1, 8, 64];
 
 /// The bytes of messages at which a look beyond the wanted ones ends. SQLite reads and writes each whole, while all tenants wait.
 const SCANNED_BYTES: i64 = 4 * 1024 * 1024;
+
+/// To see whether a message has to wait, each message of its order is read. Each counts as so many bytes.
+const ROW_BYTES: i64 = 500;
+const OF_ORDER: &str =
+    "(SELECT count(*) FROM outbox AS other WHERE other.order_id = outbox.order_id AND other.tenant_id = ";
 
 /// How a relay leases.
 #[derive(Clone, Copy, Debug)]
@@ -261,7 +266,7 @@ fn choose(
 }
 
 /// The messages in this state that are due the longest; for [`Probe::Newest`], the shortest. `width` of them, or fewer where they are
-/// large, but not fewer than `wanted`.
+/// large or their orders have many, but not fewer than `wanted`.
 fn due(
     db: &mut Db,
     connection: &Connection,
@@ -283,8 +288,11 @@ fn due(
     };
     let mut count = wanted;
     if width > wanted {
-        let sizes: Vec<i32> = on_db!(&mut *db, conn => first(width).select(super::size()).load(conn))?;
-        let sums = sizes.into_iter().scan(0, |sum, size| Some(mem::replace(sum, *sum + i64::from(size))));
+        let of_order = || sql::<BigInt>(OF_ORDER).bind::<Text, _>(&connection.tenant_id).sql(")");
+        let sizes: Vec<(i32, i64)> =
+            on_db!(&mut *db, conn => first(width).select((super::size(), of_order())).load(conn))?;
+        let sizes = sizes.into_iter().map(|(size, of_order)| i64::from(size) + of_order * ROW_BYTES);
+        let sums = sizes.scan(0, |sum, size| Some(mem::replace(sum, *sum + size)));
         count = sums.take_while(|before| *before < SCANNED_BYTES).count().max(wanted);
     }
     // A row that a command is withdrawing right now is locked, and is skipped.
