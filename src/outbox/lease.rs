@@ -126,18 +126,18 @@ struct Due {
 pub(super) const PENDING: &str = "outbox.state IN ('waiting', 'leased')";
 
 /// Leases a tenant's due messages to one destination, and returns them with the connection. Respects the circuit breaker, and the
-/// parallel limit over all relays. `leasing` is asked when the connection is locked, which may have taken a whole outage.
+/// parallel limit over all relays. `leasing` hears the time when the connection is locked, which may have taken a whole outage.
 /// `before_commit` hears what was leased: the answer to COMMIT may never come.
 pub fn lease(
     db: &mut Db,
     tenant_id: &str,
     destination: Destination,
-    leasing: impl FnOnce() -> LeasePolicy,
+    leasing: impl FnOnce(db::Instant) -> LeasePolicy,
     before_commit: impl FnOnce(&[Leased]) -> Result<(), Fault>,
 ) -> Result<Option<(Connection, Vec<Leased>)>, Fault> {
     db.transaction(LOCK_WAIT, |db| {
         let Some((connection, now)) = connection::lock(db, tenant_id, destination)? else { return Ok(None) };
-        let leasing = leasing();
+        let leasing = leasing(now);
         correct_times(db, &connection, leasing, now)?;
         let leased = take(db, &connection, leasing, now)?;
         before_commit(&leased)?;

@@ -39,7 +39,7 @@ pub(super) fn commit_attempts(
     ended: &[FinishedAttempt],
     policy: &DeliveryPolicy,
     shorter_wait: Option<Duration>,
-    leasing: impl FnOnce() -> Option<LeasePolicy>,
+    leasing: impl FnOnce(db::Instant) -> Option<LeasePolicy>,
     before_commit: impl FnOnce(&[Leased]) -> Result<(), Fault>,
 ) -> Result<Committed, Fault> {
     let mut change = None;
@@ -71,7 +71,7 @@ pub(super) fn commit_attempts(
         let before = connection.clone();
         let connection = circuit_breaker::report(db, connection, &in_time, policy, now)?;
         change = Some((before, connection.clone()));
-        let leased = leasing().map(|leasing| lease::take(db, &connection, leasing, now)).transpose()?;
+        let leased = leasing(now).map(|leasing| lease::take(db, &connection, leasing, now)).transpose()?;
         before_commit(leased.as_deref().unwrap_or_default())?;
         Ok(Committed { lost, next: leased.map(|leased| (connection, leased)) })
     })?;

@@ -232,7 +232,7 @@ impl Relay {
         let Some(leasing) = leasing else { return Vec::new() };
         let (key, outage) = (queue.clone(), self.outage.clone());
         let lease = move |db: &mut Db, asked_at, tell: Tell| {
-            let next = lease::lease(db, &key.0, key.1, || outage.limit(&key, asked_at, leasing), tell)?;
+            let next = lease::lease(db, &key.0, key.1, |now| outage.limit(&key, (asked_at, now), leasing), tell)?;
             Ok(Committed { lost: Vec::new(), next })
         };
         let jobs = self.jobs(queue, lease).await;
@@ -249,7 +249,7 @@ impl Relay {
     ) -> Result<Vec<Job>, Fault> {
         let (policy, key, attempts, outage) = (self.policy, queue.clone(), ended.to_vec(), self.outage.clone());
         let commit = move |db: &mut Db, asked_at, tell: Tell| {
-            let leasing = || leasing.map(|leasing| outage.limit(&key, asked_at, leasing));
+            let leasing = |now| leasing.map(|leasing| outage.limit(&key, (asked_at, now), leasing));
             record::commit_attempts(db, &key, &attempts, &policy, shorter_wait, leasing, tell)
         };
         self.jobs(queue, commit).await

@@ -89,7 +89,7 @@ on_both_databases! {
         let (_, operation_id) = create(&shop, "1").await;
         let mut db = Db::open(&relay_config(world.database(), &[]).database).expect("the database takes connections");
         let terms = LeasePolicy { parallel: 4, length: Duration::from_mins(1), max_delay: Duration::from_mins(15), takes_over: true };
-        lease::lease(&mut db, TENANT, Destination::Erp, || terms, |_| Ok(())).expect("it works").expect("it is due");
+        lease::lease(&mut db, TENANT, Destination::Erp, |_| terms, |_| Ok(())).expect("it works").expect("it is due");
         world.database().execute("UPDATE outbox SET next_attempt_at = '2100-01-01 00:00:00'");
         assert_eq!(relay.step().await, 0, "its relay may be alive");
         let wrong = "SELECT count(*) AS found FROM outbox WHERE next_attempt_at > '2099-01-01 00:00:00'";

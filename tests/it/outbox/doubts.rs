@@ -123,7 +123,7 @@ on_both_databases! {
         let mut db = Db::open(&relay_config(world.database(), &[]).database).expect("the database takes connections");
         let none = LeasePolicy { parallel: 4, length: Duration::ZERO, max_delay: Duration::from_mins(15), takes_over: true };
         for _ in 0..3 {
-            lease::lease(&mut db, TENANT, Destination::Erp, || none, |_| Ok(())).expect("it works").expect("it is due");
+            lease::lease(&mut db, TENANT, Destination::Erp, |_| none, |_| Ok(())).expect("it works").expect("it is due");
         }
         assert_eq!(relay.step().await, 1);
         assert_eq!(operation(&shop, &operation_id).await["status"], "unresolved");

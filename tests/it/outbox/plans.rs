@@ -44,7 +44,7 @@ fn fill(database: &Database) {
 
 fn lease(db: &mut Db) {
     let (_, leased) =
-        lease::lease(db, "busy", Destination::Erp, || TERMS, |_| Ok(())).expect("it works").expect("much is due");
+        lease::lease(db, "busy", Destination::Erp, |_| TERMS, |_| Ok(())).expect("it works").expect("much is due");
     assert_eq!(leased.len(), 4);
 }
 
