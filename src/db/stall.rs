@@ -53,6 +53,11 @@ impl Session {
         self.state == "disabled" || (self.state == "active" && self.in_state_for > 1_000)
     }
 
+    /// Whether it waits for a standby, for the disk, or for a page that another session is reading from the disk.
+    fn waits_for_storage(&self) -> bool {
+        ["SyncRep", "WAL", "DataFile", "Buffer"].iter().any(|wait| self.waits_for.starts_with(wait))
+    }
+
     /// Whether it waits for us in vain: for the next statement of its transaction, for the rest of one, or for a reader of its answer.
     fn is_cut_off(&self) -> bool {
         match self.state.as_str() {
@@ -154,8 +159,8 @@ impl Stall {
         let sessions: Vec<Session> =
             as_login(postgres.connection(), |conn| diesel::sql_query(SESSIONS).load(conn)).ok()?;
         lock(&self.asked).missed_at = (!has_slow_work(&sessions)).then(Instant::now);
-        if sessions.iter().any(|session| session.waits_for == "SyncRep" || session.waits_for.starts_with("WAL")) {
-            // A commit waits for a standby or for the disk, so a standby may have been promoted.
+        if sessions.iter().any(Session::waits_for_storage) {
+            // A standby may have been promoted for that reason.
             meet_all_servers(&self.url);
         }
         Some(())
