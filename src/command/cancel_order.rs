@@ -18,6 +18,9 @@ use crate::outbox;
 use crate::problem::{Code, Problem};
 use crate::stock::reservation;
 
+/// Each cancel that the ERP refuses leaves a message. Other commands end at half of this number, so that a cancel has room after them.
+const MAX_MESSAGES: i64 = 2_000;
+
 /// The order that is to be cancelled, and why.
 #[derive(Clone, Debug)]
 pub struct CancelOrder {
@@ -66,6 +69,13 @@ impl Command for CancelOrder {
     fn execute(self, tx: &mut Tx<'_>) -> Result<Done, Stop> {
         let order = lock_order(tx, &self.order_id)?;
         match order.status {
+            Status::Confirmed
+                if outbox::count_of_order(tx.db, &tx.call.tenant_id, &order.order_id)? >= MAX_MESSAGES =>
+            {
+                let detail =
+                    format!("The order has caused {MAX_MESSAGES} messages, and the ERP keeps it. Cancel it there.");
+                return Err(Problem::about_order(Code::OrderNotCancellable, detail, &order.order_id).into());
+            }
             Status::Accepted | Status::Confirmed => {}
             // Nobody has decided about it yet, and this does.
             Status::Rejected if order.is_refused() => {}

@@ -57,6 +57,21 @@ on_both_databases! {
         assert_eq!(world.rows("SELECT status FROM orders"), [json!({"status": "cancelled"})]);
     }
 
+    async fn cancels_that_the_erp_refuses_end_at_two_thousand_messages(world: World) {
+        let shop = world.shop();
+        let (order_id, _) = create(&shop, "1").await;
+        world.database().execute(
+            "WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 1998) \
+             INSERT INTO outbox (tenant_id, message_id, operation_id, kind, order_id, position, state, payload, created_at) \
+             SELECT tenant_id, 'msg_' || n, 'op_' || n, 'order.cancelled', order_id, 2, 'delivered', '{}', created_at FROM outbox, numbers",
+        );
+        for (key, status) in [("last", 200), ("more", 409)] {
+            world.database().execute("UPDATE orders SET status = 'confirmed'; UPDATE outbox SET state = 'delivered'");
+            shop.post(&format!("/v1/orders/{order_id}/cancel"), key, &json!({})).await.expect(status);
+            assert_eq!(world.count("outbox"), 2_000);
+        }
+    }
+
     async fn one_lease_postpones_a_few_megabytes_of_messages(world: World) {
         let postponed = postponed_by_one_lease(&world, 100, 512 * 1024).await;
         assert!((8..40).contains(&postponed), "{postponed}");
