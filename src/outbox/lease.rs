@@ -246,11 +246,13 @@ fn choose(
         if held_up.is_empty() {
             break;
         }
+        // A short look has seen all that is due, or has cost enough.
+        let was_short = found.len() < width;
         found.retain(|due| !held_up.contains(&due.message_id));
         if state == State::Waiting {
             ordering::postpone(db, &connection.tenant_id, &held_up, now)?;
         }
-        if found.len() >= wanted {
+        if was_short || found.len() >= wanted {
             break;
         }
     }
