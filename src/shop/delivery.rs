@@ -217,7 +217,7 @@ pub fn as_new_as(db: &mut Db, delivery: &Delivery) -> Result<Vec<Delivery>, Faul
     let recent = again::recent(db, &delivery.tenant_id, (&delivery.channel, delivery.external_order_id.as_deref()))?;
     let found = on_db!(db, conn => deliveries::table
         .filter(deliveries::tenant_id.eq(&delivery.tenant_id))
-        .filter(deliveries::delivery_id.eq_any(&recent))
+        .filter(deliveries::delivery_id.eq_any(recent.iter().map(|(delivery_id, _)| delivery_id)))
         .filter(deliveries::topic.ne(REFUND))
         .filter(deliveries::modified_at.ge(delivery.modified_at).or(deliveries::modified_at.eq(deliveries::received_at)))
         .order(deliveries::delivery_id.desc())

@@ -1,6 +1,7 @@
 //! When a delivery is dealt with once more though the shop has sent nothing new: so a line for people ends with its cause.
 
 use diesel::dsl::{exists, not, sql};
+use diesel::expression::SqlLiteral;
 use diesel::prelude::*;
 use diesel::sql_types::Integer;
 
@@ -69,7 +70,7 @@ pub fn retry_stuck(db: &mut Db, shop: &Shop) -> Result<(), Fault> {
         return Ok(());
     }
     let (most, mut room) = MOST_RETRIED;
-    let sizes = stuck.select((deliveries::delivery_id, sql::<Integer>("octet_length(deliveries.body)")));
+    let sizes = stuck.select((deliveries::delivery_id, size()));
     let sizes: Vec<(String, i32)> =
         on_db!(&mut *db, conn => sizes.order(deliveries::updated_at).limit(most).load(conn))?;
     for (delivery_id, size) in sizes {
@@ -89,12 +90,12 @@ pub fn reopen(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<(), Fault>
         .select((orders::channel, orders::external_order_id))
         .first(conn))?;
     let recent = recent(db, tenant_id, (&channel, external_order_id.as_deref()))?;
+    let recent = recent.iter().filter(|(_, is_decided)| !is_decided).map(|(delivery_id, _)| delivery_id);
     let last: Option<String> = on_db!(&mut *db, conn => deliveries::table
         .filter(deliveries::tenant_id.eq(tenant_id))
-        .filter(deliveries::delivery_id.eq_any(&recent))
+        .filter(deliveries::delivery_id.eq_any(recent))
         .filter(deliveries::topic.ne(REFUND))
-        .filter(deliveries::reason.is_null().or(is_stuck()))
-        .filter(deliveries::body.ne(""))
+        .filter(size().gt(0))
         .order(deliveries::delivery_id.desc())
         .select(deliveries::delivery_id)
         .first(conn)
@@ -106,19 +107,25 @@ pub fn reopen(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<(), Fault>
     Ok(())
 }
 
-/// The hundred newest deliveries about an order. Asked for the last ones by their ids, a database would look at all of the tenant.
+/// SQL for the bytes of a body. Neither database reads the text for that.
+fn size() -> SqlLiteral<Integer> {
+    sql("octet_length(deliveries.body)")
+}
+
+/// The hundred newest deliveries about an order, and whether each had a line for people that has ended. Asked for the last ones by their
+/// ids, a database would look at all of the tenant. The index has all of this: in the table, SQLite would read each body to get behind it.
 pub(super) fn recent(
     db: &mut Db,
     tenant_id: &str,
     (channel, order): (&str, Option<&str>),
-) -> Result<Vec<String>, Fault> {
+) -> Result<Vec<(String, bool)>, Fault> {
     Ok(on_db!(db, conn => deliveries::table
         .filter(deliveries::tenant_id.eq(tenant_id))
         .filter(deliveries::channel.eq(channel))
         .filter(deliveries::external_order_id.eq(order))
         .order(deliveries::modified_at.desc())
         .limit(100)
-        .select(deliveries::delivery_id)
+        .select((deliveries::delivery_id, deliveries::reason.is_not_null().and(deliveries::state.ne(DeliveryState::Stuck))))
         .load(conn))?)
 }
 

@@ -121,6 +121,8 @@ on_both_databases! {
         let (order_id, _) = create(&world.shop(), "1").await;
         let asked = statements_of(world.database(), |db| delivery::reopen(db, TENANT, &order_id).expect("it works"));
         assert_by_index(world.database(), &asked[1], "deliveries_of_order");
+        let plan = plan(world.database(), &asked[1]).concat();
+        assert!(world.database().dialect() == Dialect::Postgres || plan.contains("COVERING INDEX"), "no body is read: {plan}");
     }
 }
 
