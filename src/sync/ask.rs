@@ -124,6 +124,11 @@ impl Asker {
         read(&url, answer)
     }
 
+    /// Counts the row of an order that is kept. An answer can name a new one in two bytes.
+    pub(super) fn charge_row(&self, shop: &Shop) {
+        self.quota.charge((&shop.tenant_id, &shop.path), 1024);
+    }
+
     /// When the first note of an order was written; `None` where it has none.
     pub(super) async fn first_note(&self, shop: &Shop, order_id: &str) -> Result<Option<db::Instant>, NoAnswer> {
         let answer = self.ask_up_to(shop, &api::notes(order_id), MAX_DETAILS).await?;

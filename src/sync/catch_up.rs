@@ -127,7 +127,7 @@ async fn catch_up(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<bool, NoA
             return Ok(false);
         }
         let found = i32::try_from(orders.len()).unwrap_or(i32::MAX);
-        let newest = keep_news(pools, shop, since, orders).await?;
+        let newest = keep_news(pools, asker, shop, since, orders).await?;
         if found < shop.page_size {
             // Small pages have done their work. An outage looks like a slow shop, and must not slow down all later looks.
             if shop.page_size < shop::MAX_PAGE {
@@ -158,7 +158,13 @@ async fn go_on_from(pools: &Pools, shop: &Shop, since: Instant, page_size: i32) 
 }
 
 /// Keeps those of the orders that say something new. Returns how new the newest is, or `since`.
-async fn keep_news(pools: &Pools, shop: &Shop, since: Instant, orders: Vec<String>) -> Result<Instant, Fault> {
+async fn keep_news(
+    pools: &Pools,
+    asker: &Asker,
+    shop: &Shop,
+    since: Instant,
+    orders: Vec<String>,
+) -> Result<Instant, Fault> {
     let (now, mut newest) = (pools.reads.run(Db::now).await?, since);
     // Each order takes its own turns at the pool, so that other tenants do not wait for a whole page.
     for body in orders {
@@ -173,6 +179,7 @@ async fn keep_news(pools: &Pools, shop: &Shop, since: Instant, orders: Vec<Strin
         }
         // Not on a connection: to compare may take seconds, and would look like a database that hangs.
         if is_news(&delivery, &known, &settings) {
+            asker.charge_row(shop);
             pools.writes.run_for(&shop.tenant_id, move |db| delivery::keep(db, &delivery)).await?;
         }
     }
