@@ -5,7 +5,7 @@ use diesel::connection::SimpleConnection;
 use diesel::pg::PgConnection;
 use diesel::prelude::*;
 use diesel::sql_query;
-use diesel::sql_types::Text;
+use diesel::sql_types::{Bool, Text};
 
 /// Set before the schema changes. Else a table that points to another one cannot be spread or changed in the same transaction.
 /// It means nothing where there is no Citus.
@@ -21,6 +21,31 @@ pub(super) fn set_up(conn: &mut PgConnection) -> QueryResult<()> {
         "SET citus.propagate_set_commands = 'local'; SET plan_cache_mode = 'force_custom_plan'; \
          SET citus.max_cached_connection_lifetime = '5s'",
     )
+}
+
+/// Asks each worker on a new connection. A worker names its session after that of the coordinator: the last ten digits of a global pid are
+/// the pid there. Work of many statements is idle for moments.
+const SERVED: &str = "SELECT success, result FROM run_command_on_workers($$ \
+    SELECT coalesce(string_agg(right(application_name, 10), ' '), '') FROM pg_stat_activity WHERE application_name LIKE 'citus_internal%' \
+    AND (state = 'disabled' OR (state = 'active' AND wait_event_type IS DISTINCT FROM 'Client') OR state_change > now() - interval '2 s') $$)";
+
+#[derive(QueryableByName)]
+struct OfWorker {
+    #[diesel(sql_type = Bool)]
+    success: bool,
+    #[diesel(sql_type = Text)]
+    result: String,
+}
+
+/// The pids of the coordinator's sessions that the workers work for, inside the caller's transaction. `None`: a worker does not answer,
+/// or there is none.
+///
+/// After a failover the new worker answers, and knows nothing of the sessions that hang at the old one.
+pub(super) fn served_sessions(conn: &mut PgConnection) -> QueryResult<Option<Vec<i32>>> {
+    conn.batch_execute("SET LOCAL citus.node_connection_timeout = '1s'; SET LOCAL statement_timeout = '2s'")?;
+    let workers: Vec<OfWorker> = sql_query(SERVED).load(conn)?;
+    let pids = workers.iter().flat_map(|worker| worker.result.split(' ')).filter_map(|pid| pid.parse().ok());
+    Ok((!workers.is_empty() && workers.iter().all(|worker| worker.success)).then(|| pids.collect()))
 }
 
 /// Whether nothing is left on the coordinator alone. Asks no other server.

@@ -107,7 +107,7 @@ impl Generation {
             left_behind,
             made_at: Instant::now(),
             is_renewed: before.is_some(),
-            stall: Stall::new(url),
+            stall: Stall::new(url, before.filter(|before| before.is_renewed).map(|before| before.made_at)),
             is_left,
         })
     }

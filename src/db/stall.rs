@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 
 use diesel::connection::SimpleConnection;
 use diesel::prelude::*;
-use diesel::sql_types::{BigInt, Text};
+use diesel::sql_types::{BigInt, Integer, Text};
 
 use super::connect::meet_all_servers;
 use super::pool::lock;
-use super::{Db, Pool};
+use super::{Db, Pool, citus};
 use crate::config::DatabaseUrl;
 use crate::on_db;
 
@@ -27,9 +27,12 @@ const ON_ITS_WAY: Duration = Duration::from_millis(500);
 /// The time between two questions. It doubles with each one that hangs: that may keep a place in a pooler for good.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The other sessions under our own name. A coordinator of Citus says `ClientRead` also while it waits for a worker.
-const SESSIONS: &str = "SELECT coalesce(state, '') AS state, \
-    CASE WHEN wait_event = 'ClientRead' AND to_regclass('pg_dist_partition') IS NOT NULL THEN '' ELSE coalesce(wait_event, '') END AS waits_for, \
+/// After two renewals of a pool within this time, Citus's workers are not asked until it is over. Nothing ends a session that waits for a
+/// frozen worker, so an answer that misleads again and again would fill the coordinator.
+const SPARED_FOR: Duration = Duration::from_secs(30);
+
+/// The other sessions under our own name.
+const SESSIONS: &str = "SELECT pid, coalesce(state, '') AS state, coalesce(wait_event, '') AS waits_for, \
     coalesce(extract(epoch FROM now() - state_change) * 1000, 0)::int8 AS in_state_for \
     FROM pg_stat_activity WHERE pid <> pg_backend_pid() \
     AND (usename, datname, application_name) = (session_user, current_database(), current_setting('application_name'))";
@@ -37,6 +40,8 @@ const SESSIONS: &str = "SELECT coalesce(state, '') AS state, \
 /// What the server says of a session.
 #[derive(QueryableByName)]
 struct Session {
+    #[diesel(sql_type = Integer)]
+    pid: i32,
     #[diesel(sql_type = Text)]
     state: String,
     #[diesel(sql_type = Text)]
@@ -66,6 +71,20 @@ impl Session {
             _ => false,
         }
     }
+
+    /// On Citus: whether it may wait for a worker. The coordinator names no such wait, or calls it a wait for its client.
+    fn may_wait_for_worker(&self) -> bool {
+        self.state == "active" && ["ClientRead", "Extension", ""].contains(&self.waits_for.as_str())
+    }
+
+    /// The same, for so long that it is cut off unless a worker has its statement.
+    fn waits_long_for_worker(&self) -> bool {
+        self.may_wait_for_worker() && self.in_state_for > 4_000
+    }
+}
+
+fn sessions(conn: &mut PgConnection) -> Option<Vec<Session>> {
+    as_login(conn, |conn| diesel::sql_query(SESSIONS).load(conn)).ok()
 }
 
 /// One session that is cut off proves the loss, whatever the others do: they may wait for its locks.
@@ -75,6 +94,17 @@ fn has_slow_work(sessions: &[Session]) -> bool {
 
 /// A role that the login acts as (`ALTER ROLE … SET role`) may neither see nor end our sessions.
 const AS_LOGIN: &str = "SET LOCAL ROLE NONE";
+
+/// The same for a coordinator of Citus. `served` are the sessions that its workers work for, where all workers have answered.
+fn has_slow_work_on_citus(sessions: Vec<Session>, served: Option<&[i32]>) -> bool {
+    let (at_workers, here): (Vec<_>, Vec<_>) = sessions.into_iter().partition(Session::may_wait_for_worker);
+    let is_forgotten = |session: &Session| {
+        session.waits_long_for_worker() && served.is_some_and(|served| !served.contains(&session.pid))
+    };
+    at_workers.iter().chain(&here).any(Session::is_slow)
+        && !here.iter().any(Session::is_cut_off)
+        && !at_workers.iter().any(is_forgotten)
+}
 
 fn as_login<T>(conn: &mut PgConnection, statement: impl FnOnce(&mut PgConnection) -> QueryResult<T>) -> QueryResult<T> {
     conn.transaction(|conn| conn.batch_execute(AS_LOGIN).and_then(|()| statement(conn)))
@@ -96,7 +126,7 @@ pub(super) fn end_sessions(conn: &mut PgConnection, name: &str) {
 }
 
 /// PostgreSQL ends a transaction that hears nothing between two statements, but not one that hears nothing in the middle of one.
-/// On Citus only `statement_timeout` tells it from one that waits for a worker.
+/// On Citus it looks like one that waits for a worker, and that ends by `statement_timeout`.
 const END_HALF_STATEMENTS: &str = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
     WHERE (usename, datname) = (session_user, current_database()) AND application_name LIKE 'order-service-%' \
     AND state = 'active' AND wait_event_type = 'Client' AND \
@@ -118,6 +148,8 @@ pub(super) async fn end_half_statements(pool: &Pool) -> ! {
 pub(super) struct Stall {
     /// The URL of these connections. It names their sessions: slow work of another pool must not hide that ours is lost.
     url: DatabaseUrl,
+    /// See [`SPARED_FOR`].
+    spared_until: Option<Instant>,
     asked: Mutex<Asked>,
 }
 
@@ -131,8 +163,9 @@ struct Asked {
 }
 
 impl Stall {
-    pub(super) fn new(url: DatabaseUrl) -> Arc<Stall> {
-        Arc::new(Stall { url, asked: Mutex::default() })
+    /// `renewed_at` is the time of the renewal before the one that made these connections.
+    pub(super) fn new(url: DatabaseUrl, renewed_at: Option<Instant>) -> Arc<Stall> {
+        Arc::new(Stall { url, spared_until: renewed_at.map(|at| at + SPARED_FOR), asked: Mutex::default() })
     }
 
     /// Whether work whose last answer has this `age` is lost. While that is not known, the server is asked from time to time.
@@ -155,11 +188,21 @@ impl Stall {
     }
 
     fn ask(&self) -> Option<()> {
-        let (Db::Postgres(mut postgres) | Db::Citus(mut postgres)) = Db::connect(&self.url).ok()? else { return None };
-        let sessions: Vec<Session> =
-            as_login(postgres.connection(), |conn| diesel::sql_query(SESSIONS).load(conn)).ok()?;
-        lock(&self.asked).missed_at = (!has_slow_work(&sessions)).then(Instant::now);
-        if sessions.iter().any(Session::waits_for_storage) {
+        let db = Db::connect(&self.url).ok()?;
+        let is_citus = matches!(db, Db::Citus(_));
+        let (Db::Postgres(mut postgres) | Db::Citus(mut postgres)) = db else { return None };
+        let conn = postgres.connection();
+        let (mut found, mut served) = (sessions(conn)?, None);
+        let is_spared = self.spared_until.is_some_and(|until| Instant::now() < until);
+        if is_citus && !is_spared && found.iter().any(Session::waits_long_for_worker) {
+            served = as_login(conn, citus::served_sessions).ok().flatten();
+            // A statement may have ended before the workers were asked.
+            found = sessions(conn)?;
+        }
+        let waits_for_storage = found.iter().any(Session::waits_for_storage);
+        let is_slow = if is_citus { has_slow_work_on_citus(found, served.as_deref()) } else { has_slow_work(&found) };
+        lock(&self.asked).missed_at = (!is_slow).then(Instant::now);
+        if waits_for_storage {
             // A standby may have been promoted for that reason.
             meet_all_servers(&self.url);
         }
@@ -172,7 +215,7 @@ mod tests {
     use super::*;
 
     fn session(state: &str, waits_for: &str, in_state_for: i64) -> Session {
-        Session { state: state.to_owned(), waits_for: waits_for.to_owned(), in_state_for }
+        Session { pid: 7, state: state.to_owned(), waits_for: waits_for.to_owned(), in_state_for }
     }
 
     #[test]
@@ -183,6 +226,16 @@ mod tests {
             );
         }
         assert!(has_slow_work(&[session("active", "DataFileRead", 6_000)]));
+    }
+
+    #[test]
+    fn on_citus_a_long_wait_for_a_worker_is_slow_work_as_long_as_a_worker_may_have_it() {
+        let is_slow = |wait, age, served| has_slow_work_on_citus(vec![session("active", wait, age)], served);
+        for wait in ["ClientRead", "Extension", ""] {
+            assert!(is_slow(wait, 6_000, None) && is_slow(wait, 6_000, Some(&[7])) && is_slow(wait, 1_500, Some(&[])));
+            assert!(!is_slow(wait, 6_000, Some(&[8])));
+        }
+        assert!(is_slow("relation", 6_000, Some(&[])) && !is_slow("ClientWrite", 6_000, None));
     }
 
     #[test]

@@ -7,13 +7,15 @@ use diesel::RunQueryDsl;
 use diesel::dsl::sql;
 use diesel::sql_types::Text;
 use futures_util::future::join_all;
-use order_service::db::{Db, Pools, migrate};
+use order_service::db::{Db, Pool, Pools, migrate};
+use order_service::on_db;
 use order_service::outbox::due;
 use serde_json::{Value, json};
 
 use crate::harness::database::{Database, Dialect};
 use crate::harness::erp::FakeErp;
 use crate::harness::orders::{Tally, smallest};
+use crate::harness::proxy::{Mode, Proxy};
 use crate::harness::relay::{HandRelay, SECRET, connect, create, shop_with};
 use crate::harness::settings::config;
 use crate::harness::wait::eventually;
@@ -35,6 +37,11 @@ const STAND_IN: &str = "CREATE SCHEMA stand_in; \
     CREATE FUNCTION stand_in.get_shard_id_for_distribution_column(REGCLASS, TEXT) RETURNS INT LANGUAGE SQL AS \
         $$ SELECT ($2 = 'other')::int $$; \
     DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET search_path = public, stand_in', current_database()); END $$";
+
+/// One worker, which is this server itself, and answers where `stand_in.worker` says so. Each question leaves a row.
+const WORKER: &str = "CREATE TABLE stand_in.worker AS SELECT FALSE AS answers; CREATE TABLE stand_in.asked (); \
+    CREATE FUNCTION stand_in.run_command_on_workers(command TEXT, OUT success BOOLEAN, OUT result TEXT) LANGUAGE plpgsql AS \
+        $$ BEGIN INSERT INTO stand_in.asked DEFAULT VALUES; success := (TABLE stand_in.worker); EXECUTE command INTO result; END $$";
 
 /// How each table is spread, in the order in which it was done.
 fn spread(database: &Database) -> Vec<Value> {
@@ -143,6 +150,25 @@ on_postgres! {
 
     async fn a_server_that_is_frozen_stops_only_its_own_tenants(world: World) {
         only_the_other_tenant_stops(&world, "PERFORM pg_sleep(0.1)").await;
+    }
+
+    /// To the coordinator half a statement is what a frozen worker is: its session is active, and waits to read.
+    async fn work_that_hangs_is_given_up_when_all_servers_answer_and_none_has_it(world: World) {
+        world.database().execute(&format!("{STAND_IN}; {WORKER}"));
+        let (proxy, url) = Proxy::to(world.database().url());
+        let (patience, url) = (Duration::from_mins(1), config(&url, &[]).database);
+        let pool = Pool::single(&url, Duration::from_secs(3));
+        eventually(patience, "the connection is made", async || pool.run(Db::now).await.ok()).await;
+        proxy.set(Mode::HangInStatement);
+        let hangs = pool.run(|db| Ok(on_db!(db, conn => diesel::sql_query("SELECT 'half'").execute(conn))?));
+        let fails_over = async {
+            eventually(patience, "three questions", async || (world.count("stand_in.asked") >= 3).then_some(())).await;
+            assert_eq!(pool.renewed_at(), None, "a server that does not answer may still have the work");
+            world.database().execute("UPDATE stand_in.worker SET answers = TRUE");
+            eventually(patience, "new connections", async || pool.renewed_at()).await;
+        };
+        assert!(tokio::join!(hangs, fails_over).0.is_err());
+        eventually(patience, "they work", async || pool.run(Db::now).await.ok()).await;
     }
 
     async fn the_connections_for_an_old_address_of_a_server_are_closed(world: World) {
