@@ -96,6 +96,8 @@ fn configuration(home: &str, address: SocketAddr, services: &[SocketAddr]) -> St
         ("ssl_certificate /etc/ssl/orders.example.pem;", ""),
         ("ssl_certificate_key /etc/ssl/orders.example.key;", ""),
         ("location @whole {", "location = /refused { return 429; } location @whole {"),
+        ("access_log syslog:server=unix:/dev/log,nohostname order_service;", ""),
+        ("error_log syslog:server=unix:/dev/log,nohostname;", ""),
         ("proxy_connect_timeout 2s;", "proxy_connect_timeout 1s;"),
         ("proxy_read_timeout 75s;", "proxy_read_timeout 600ms; proxy_next_upstream_tries 3;"),
         (

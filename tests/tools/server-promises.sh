@@ -24,6 +24,10 @@ systemctl is-active order-service nginx postgresql prometheus order-service-back
 systemd-analyze verify order-service.service order-service-backup.service order-service-backup.timer
 systemd-analyze security --no-pager --threshold=20 order-service >/dev/null
 
+# nginx logs into the journal, which has a size, and into no file.
+journalctl --identifier=nginx --output=cat | grep -E '^127.0.0.1 201 [0-9.]+ [0-9a-f]{32}$'
+[ ! -s /var/log/nginx/access.log ]
+
 eventually sh /root/healthy.sh
 up() { curl -s 'http://127.0.0.1:9090/api/v1/query?query=up\{job="order-service"\}' | grep -q '"1"\]'; }
 eventually up
