@@ -130,12 +130,14 @@ pub struct Patience {
 pub(super) struct Sockets {
     patience: Patience,
     open: RefCell<Vec<Weak<Control>>>,
+    /// How many have come since room was last made.
+    newcomers: Cell<usize>,
     turns: Turns,
 }
 
 impl Sockets {
     pub(super) fn new(patience: Patience) -> Sockets {
-        Sockets { patience, open: RefCell::default(), turns: Turns::start() }
+        Sockets { patience, open: RefCell::default(), newcomers: Cell::new(0), turns: Turns::start() }
     }
 
     pub(super) fn accept(&self, stream: TcpStream) -> Socket {
@@ -153,7 +155,10 @@ impl Sockets {
             turns: self.turns.clone(),
         });
         self.open.borrow_mut().push(Rc::downgrade(&control));
-        if self.open.borrow().len() > self.patience.connections {
+        self.newcomers.update(|count| count + 1);
+        // Room is made for a fiftieth at once. To sort all sockets for each new one would keep the worker from its requests.
+        if self.open.borrow().len() > self.patience.connections && self.newcomers.get() > self.patience.connections / 50
+        {
             self.make_room();
         }
         Socket { stream: BufReader::with_capacity(SLICE, stream), control, has_given: false, turn: None }
@@ -181,6 +186,7 @@ impl Sockets {
 
     /// Closes the sockets that are beyond its [`Patience`].
     fn make_room(&self) {
+        self.newcomers.set(0);
         let mut idle = self.all();
         idle.retain(|control| control.waits_for_client() || control.share.borrow().is_none());
         idle.sort_by_key(|control| Reverse(control.used_at.get()));

@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 
 use actix_web::dev::ServerHandle;
 use actix_web::web::{self, Bytes};
+use futures_util::FutureExt;
 use futures_util::stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -221,6 +222,19 @@ async fn a_body_that_drips_pushes_no_newer_client_out() {
     assert!(poll_immediate(honest.control.closed()).await.is_none());
     let _one_more = connect().await;
     assert!(poll_immediate(honest.control.closed()).await.is_some(), "now it is among the oldest");
+}
+
+#[actix_web::test]
+async fn room_is_made_for_a_few_newcomers_at_once() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let sockets = Sockets::new(Patience { connections: 100, ..PATIENT });
+    let (mut all, mut closed) = (Vec::new(), Vec::new());
+    for _ in 0..107 {
+        let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        all.push(sockets.accept(listener.accept().await.unwrap().0));
+        closed.push(all.iter().filter(|socket| socket.control.closed().now_or_never().is_some()).count());
+    }
+    assert_eq!(closed[99..], [0, 1, 1, 1, 4, 4, 4, 7]);
 }
 
 #[actix_web::test]
