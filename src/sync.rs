@@ -173,10 +173,9 @@ impl Inbox {
             self.service.quota.check(client)?;
             let processed = Box::pin(contained(task.process())).await?;
             self.service.quota.charge(client, processed.bytes());
-            let is_to_be_asked = catch_up::is_to_be_asked(&delivery, &processed);
-            let record = move |db: &mut Db| delivery::record(db, &delivery, &processed, keep_for);
-            self.pools.writes.run_for(&shop.tenant_id, record).await.map_err(|fault| fault.problem(""))?;
-            if is_to_be_asked {
+            let record = move |db: &mut Db| catch_up::record(db, &delivery, &processed, keep_for);
+            let is_to_be_asked = self.pools.writes.run_for(&shop.tenant_id, record).await;
+            if is_to_be_asked.map_err(|fault| fault.problem(""))? {
                 self.looks.ask_soon(shop);
             }
         }

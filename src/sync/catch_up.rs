@@ -68,10 +68,22 @@ async fn look_once(pools: &Pools, asker: &Asker, mut shop: Shop) -> Result<(), F
     pools.writes.run(write).await
 }
 
-/// Whether a delivery has left a question to its shop open. Not for what a look has fetched: that would never end.
-pub(super) fn is_to_be_asked(delivery: &Delivery, processed: &Processed) -> bool {
+/// Records what became of a delivery, and says whether its shop is to be asked soon: about a question that the delivery has left open,
+/// or about the next ones after a look has brought an answer. Not about a question that a look has left open: that would never end.
+pub(super) fn record(
+    db: &mut Db,
+    delivery: &Delivery,
+    processed: &Processed,
+    keep_for: (Duration, Duration),
+) -> Result<bool, Fault> {
+    let is_fetched = delivery.topic == api::PRESENT;
+    let was_open = is_fetched && delivery::is_unanswered(db, delivery)?;
+    delivery::record(db, delivery, processed, keep_for)?;
+    if is_fetched {
+        return Ok(was_open && !delivery::is_unanswered(db, delivery)?);
+    }
     let mut reasons = processed.refunds.iter().flatten().map(|(_, reason)| reason).chain([&processed.reason]).flatten();
-    delivery.topic != api::PRESENT && reasons.any(|reason| reason.ends_with(delivery::ASKED_AGAIN))
+    Ok(reasons.any(|reason| reason.ends_with(delivery::ASKED_AGAIN)))
 }
 
 /// Says whether the shop has more changes than one look reads.

@@ -5,7 +5,7 @@ use diesel::expression::SqlLiteral;
 use diesel::prelude::*;
 use diesel::sql_types::Integer;
 
-use super::{DeliveryState, REFUND, is_stuck};
+use super::{Delivery, DeliveryState, REFUND, is_stuck, told};
 use crate::db::schema::{deliveries, orders};
 use crate::db::{self, Db, Fault};
 use crate::on_db;
@@ -26,6 +26,12 @@ pub fn unanswered(db: &mut Db, shop: &Shop, limit: i64) -> Result<Vec<String>, F
         .limit(limit)
         .load(conn))?;
     Ok(found.into_iter().flatten().collect())
+}
+
+/// Whether the order of this delivery is one of the [`unanswered`].
+pub fn is_unanswered(db: &mut Db, delivery: &Delivery) -> Result<bool, Fault> {
+    let told = told::of_order(db, &delivery.tenant_id, (&delivery.channel, delivery.external_order_id.as_deref()))?;
+    Ok(told.iter().any(|told| told.is_stuck() && told.reason.as_ref().is_some_and(|why| why.ends_with(ASKED_AGAIN))))
 }
 
 /// At most a thousand of the stuck deliveries whose orders have changed here since, such as by a cancel at the desk. It looks at all that

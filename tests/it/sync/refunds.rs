@@ -71,6 +71,31 @@ on_both_databases! {
         assert_eq!(world.rows("SELECT state FROM outbox WHERE channel = 'erp.refund'"), vec![json!({"state": "delivered"}); 2]);
     }
 
+    async fn all_refunds_that_wait_for_a_shop_follow_its_first_answer_and_one_without_an_answer_keeps_nobody_asking(world: World) {
+        let api = Scripted::<Api>::start();
+        let shop = catch_up::connect(&world, &api).await;
+        let refund = json!({"id": 99, "total": "-5", "date_created_gmt": "2026-12-18T10:00:00"});
+        for id in 1..=46 {
+            let sent = order("12c", json!({"id": id, "refunds": [refund]}));
+            api.script(&format!("/wp-json/wc/v3/orders/{id}/refunds"), &vec![Say::Page(503); if id == 46 { 99 } else { 1 }]);
+            shop.send_order(&sent).await;
+            api.with(|api| api.orders.push(sent));
+        }
+        api.with(|api| api.refunds = vec![refund]);
+        let inbox = inbox(&world, &[SECRET, catch_up::KEY]);
+        let rounds = async |count| {
+            for _ in 0..count {
+                inbox.run_once().await.expect("the database works");
+                inbox.look().await.expect("the database works");
+            }
+            (world.count("refunds"), world.count("deliveries"))
+        };
+        assert_eq!(rounds(1).await.0, 0);
+        let at_rest = rounds(5).await;
+        assert_eq!((at_rest.0, reasons(&world).len()), (45, 1));
+        assert_eq!(rounds(2).await, at_rest, "the next look is after the interval");
+    }
+
     async fn an_order_that_is_refunded_whole_before_it_was_completed_is_cancelled(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         for (id, completed) in [(1, None), (2, Some("2026-12-17T06:28:27"))] {
