@@ -259,10 +259,22 @@ fn without(scope: &str) -> Problem {
 #[derive(Debug, Default)]
 pub struct KnownKeys(Mutex<HashMap<String, Arc<Principal>>>);
 
-/// The most keys that are remembered; then it begins anew.
-const MOST_KNOWN: usize = 10_000;
-
 impl KnownKeys {
+    /// Reads the owners of all valid keys. Only an operator makes keys, so no client can make them many.
+    pub fn load(db: &mut Db) -> Result<KnownKeys, Fault> {
+        let rows = on_db!(db, conn => api_keys::table
+            .filter(valid())
+            .select((api_keys::key_hash, api_keys::tenant_id, api_keys::client_id, api_keys::scopes))
+            .load(conn))?;
+        let owners = rows.into_iter().map(Principal::from_row).map(|owner| (owner.key_hash.clone(), Arc::new(owner)));
+        Ok(KnownKeys(Mutex::new(owners.collect())))
+    }
+
+    /// Remembers the keys of `others`, and no more.
+    pub fn replace(&self, others: &KnownKeys) {
+        std::mem::swap(&mut *self.lock(), &mut others.lock());
+    }
+
     /// Whose key this is, where this process has met it.
     #[must_use]
     pub fn owner(&self, key: &str) -> Option<Arc<Principal>> {
@@ -272,11 +284,7 @@ impl KnownKeys {
     /// Remembers the owner of a key, and gives it back.
     pub fn remember(&self, principal: Principal) -> Arc<Principal> {
         let principal = Arc::new(principal);
-        let mut known = self.lock();
-        if known.len() >= MOST_KNOWN {
-            known.clear();
-        }
-        known.insert(principal.key_hash.clone(), principal.clone());
+        self.lock().insert(principal.key_hash.clone(), principal.clone());
         principal
     }
 

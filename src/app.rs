@@ -230,12 +230,14 @@ fn mailers(config: &Config) -> Mailers {
     Mailers::new(config.secrets.clone(), config.erp_allow_private)
 }
 
-/// Once a minute: keeps the memory of the rate limit as small as the number of clients that are at work, and writes down which keys
-/// they use.
+/// At the start and once a minute: meets new keys and shops, keeps the memory of the rate limit as small as the number of clients that
+/// are at work, and writes down which keys they use.
 async fn keep_house(state: web::Data<AppState>) {
     let mut minutes = rt::time::interval(Duration::from_mins(1));
     loop {
         minutes.tick().await;
+        // Where the database fails, the requests say so.
+        let _ = state.meet_callers().await;
         state.limit.forget_idle();
         state.sign_ins.forget_idle();
         write_used_keys(&state).await;

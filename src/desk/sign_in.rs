@@ -5,7 +5,7 @@ use actix_web::{HttpRequest, HttpResponse, web};
 use askama::Template;
 
 use super::door::{finish, go_to, html, is_local, may_look, own_path, read_form, set_cookie, token};
-use crate::api_key::{self, UNKNOWN_KEY, session};
+use crate::api_key::{self, Principal, UNKNOWN_KEY, session};
 use crate::db::{Fault, Lane};
 use crate::http::AppState;
 use crate::http::trace_id::TraceId;
@@ -80,7 +80,9 @@ async fn open(request: &HttpRequest, state: &AppState, key: &str) -> Result<Stri
     let tenant_id = who.tenant_id.clone();
     let begun =
         state.pools.writes.run_here(Lane::Commands, &tenant_id, move |db| session::begin(db, &who.key_hash)).await;
-    begun.map_err(|fault| fault.problem(trace_id.as_str()))
+    let token = begun.map_err(|fault| fault.problem(trace_id.as_str()))?;
+    state.meet_token::<Principal>(token.clone(), &tenant_id);
+    Ok(token)
 }
 
 /// Ends a session. A token that is nobody's costs no write.

@@ -2,7 +2,7 @@
 
 use std::any::TypeId;
 use std::collections::HashMap;
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use actix_web::body::{BodySize, MessageBody};
 use actix_web::http::header::TRANSFER_ENCODING;
@@ -20,7 +20,7 @@ use crate::config::Config;
 use crate::db::{Db, Fault, Lane, OpenError, Pools};
 use crate::problem::{Code, Problem};
 use crate::share::{Share, Shares};
-use crate::shop::Missed;
+use crate::shop::{self, Missed, Shop};
 
 /// What every handler works with.
 #[allow(missing_debug_implementations, reason = "the pools have no Debug")]
@@ -164,27 +164,47 @@ impl AppState {
         query: fn(&mut Db, &str) -> Result<Option<T>, Fault>,
         tenant_of: fn(&T) -> &str,
     ) -> Result<Option<T>, Fault> {
-        let known = || self.known_tokens.lock().unwrap_or_else(PoisonError::into_inner);
-        let (asked, token) = (token.clone(), (TypeId::of::<T>(), token));
-        let tenant_id = known().get(&token).cloned();
+        let (asked, name) = (token.clone(), (TypeId::of::<T>(), token));
+        let tenant_id = self.known_tokens().get(&name).cloned();
         let found = self.identify(tenant_id.as_deref(), move |db| query(db, &asked)).await?;
-        let mut known = known();
-        if known.len() >= KNOWN_TOKENS {
-            forget_the_tenant_with_most(&mut known);
-        }
         match &found {
-            Some(found) => known.insert(token, tenant_of(found).to_owned()),
-            None => known.remove(&token),
-        };
+            Some(found) => self.meet_token::<T>(name.1, tenant_of(found)),
+            None => drop(self.known_tokens().remove(&name)),
+        }
         Ok(found)
     }
 
-    /// Whether [`AppState::identify_token`] has found a `T` by this one before.
+    /// Remembers whose `T` a token names.
+    pub fn meet_token<T: 'static>(&self, token: String, tenant_id: &str) {
+        let mut known = self.known_tokens();
+        if known.len() >= KNOWN_TOKENS {
+            forget_the_tenant_with_most(&mut known);
+        }
+        known.insert((TypeId::of::<T>(), token), tenant_id.to_owned());
+    }
+
+    /// Whether this process has met a `T` by this token.
     pub(super) fn knows_token<T: 'static>(&self, token: &str) -> bool {
-        self.known_tokens
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .contains_key(&(TypeId::of::<T>(), token.to_owned()))
+        self.known_tokens().contains_key(&(TypeId::of::<T>(), token.to_owned()))
+    }
+
+    fn known_tokens(&self) -> MutexGuard<'_, HashMap<(TypeId, String), String>> {
+        self.known_tokens.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Meets the keys and the addresses of shops before they are used. In a flood of strangers a first request would lose its
+    /// connection before the database has said whose it is, each time that it comes.
+    ///
+    /// # Errors
+    /// As [`Pool::run`](crate::db::Pool::run).
+    pub async fn meet_callers(&self) -> Result<(), Fault> {
+        let (keys, shops) = self.pools.reads.run(|db| Ok((KnownKeys::load(db)?, shop::all(db)?))).await?;
+        self.known_keys.replace(&keys);
+        // The other half is for sessions.
+        for shop in shops.into_iter().take(KNOWN_TOKENS / 2) {
+            self.meet_token::<Shop>(shop.path, &shop.tenant_id);
+        }
+        Ok(())
     }
 
     /// Waits until a tenant may send the body of this request. A small one is never waited for.
@@ -245,7 +265,6 @@ fn too_much(detail: &str) -> Problem {
 mod tests {
     use super::*;
     use crate::config::DatabaseUrl;
-    use crate::shop::Shop;
 
     struct Session;
 

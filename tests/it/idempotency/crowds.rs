@@ -14,8 +14,9 @@ use diesel::{Connection, PgConnection};
 use futures_util::FutureExt;
 use futures_util::future::{LocalBoxFuture, join, join_all};
 use order_service::api_key;
-use order_service::db::{Db, Pool, Pools};
+use order_service::db::{Db, Pool};
 use order_service::http::{self, AppState, trace};
+use order_service::shop::{self, Kind};
 use serde_json::{Value, json};
 use tokio::task::unconstrained;
 
@@ -32,7 +33,7 @@ type Answer = (u16, Value);
 struct Inside {
     database: Database,
     api_key: String,
-    pools: Pools,
+    state: web::Data<AppState>,
     /// Asks, and reads nothing of the answer's body yet.
     ask: Rc<dyn Fn(TestRequest) -> LocalBoxFuture<'static, ServiceResponse>>,
     call: Rc<dyn Fn(TestRequest) -> LocalBoxFuture<'static, Answer>>,
@@ -60,8 +61,7 @@ impl Inside {
         let api_key = api_key::issue(&mut db, TENANT, CLIENT, SCOPES).expect("a key can be issued");
         let state = web::Data::new(AppState::open(config).expect("the database opens"));
         let watching = rt::spawn(state.watch.clone().run(state.pools.reads.clone()));
-        let pools = state.pools.clone();
-        let app = App::new().app_data(state).wrap(from_fn(trace::middleware)).configure(http::configure);
+        let app = App::new().app_data(state.clone()).wrap(from_fn(trace::middleware)).configure(http::configure);
         let app = Rc::new(init_service(app).await);
         let ask = move |request: TestRequest| {
             let app = Rc::clone(&app);
@@ -81,7 +81,7 @@ impl Inside {
             });
             answer
         };
-        Self { database, api_key, pools, ask, call: Rc::new(call), watching }
+        Self { database, api_key, state, ask, call: Rc::new(call), watching }
     }
 
     fn post(&self, key: &str) -> impl Future<Output = Answer> + use<> {
@@ -138,7 +138,7 @@ on_both_databases! {
         assert_eq!((inside.post("first").await.0, of_other("first").await.0), (201, 201));
         let crowd = (0..400).map(|number| inside.post(&format!("crowd-{number}")).boxed_local());
         let mut all: Vec<_> = crowd.chain([of_other("last")]).map(unconstrained).collect();
-        let busy = occupy(&inside.pools.writes);
+        let busy = occupy(&inside.state.pools.writes);
         assert!(all.iter_mut().all(|order| order.now_or_never().is_none()));
         drop(busy);
         assert!(join_all(all).await.iter().all(|(status, _)| *status == 201));
@@ -253,7 +253,8 @@ fn lock_table(database: &Database, table: &str) -> PgConnection {
 async fn a_crowd_of_strangers_holds_up_no_client() {
     let inside = Inside::open(Dialect::Postgres, &[("ORDERS_POOL_SIZE", "2"), ("ORDERS_POOL_TIMEOUT", "60s")]).await;
     let read = || (inside.call)(inside.with_api_key(TestRequest::get().uri("/v1/orders")));
-    assert_eq!(read().await.0, 200);
+    // As at a start: the key has not been used yet.
+    inside.state.meet_callers().await.expect("the database answers");
     // So each look for a shop takes a second.
     let _locked = lock_table(&inside.database, "shops");
     let strangers = (0..2_000).map(|number| match number % 2 {
@@ -266,6 +267,23 @@ async fn a_crowd_of_strangers_holds_up_no_client() {
     strangers.retain_mut(|stranger| stranger.now_or_never().is_none());
     assert_eq!((read().await.0, inside.post("k").await.0), (200, 201));
     assert!(strangers.pop().expect("they wait").now_or_never().is_none(), "the last stranger came first");
+}
+
+on_both_databases! {
+    async fn the_first_webhook_of_a_shop_waits_for_no_crowd_of_strangers(world: World) {
+        let inside = Inside::open(world.dialect(), &[("ORDERS_POOL_SIZE", "2"), ("ORDERS_POOL_TIMEOUT", "60s")]).await;
+        let mut db = Db::open(&inside.state.config.database).expect("the database opens");
+        let woo = shop::new(&mut db, (TENANT, "woo"), Kind::Woocommerce, "ORDERS_SECRET_WOO").expect("it works");
+        shop::save(&mut db, woo.clone()).expect("it works");
+        inside.state.meet_callers().await.expect("the database answers");
+        let call = |path: &str| unconstrained((inside.call)(TestRequest::post().uri(&format!("/v1/shops/{path}"))));
+        let occupied = occupy(&inside.state.pools.reads);
+        // Nobody takes their results, so their line stands still.
+        let mut crowd: Vec<_> = (0..100).map(|_| call("nobody")).collect();
+        assert!(crowd.iter_mut().all(|stranger| stranger.now_or_never().is_none()));
+        drop(occupied);
+        assert_eq!(call(&woo.path).await.1["error"], "SignatureInvalid");
+    }
 }
 
 #[actix_web::test]
