@@ -28,6 +28,12 @@ systemd-analyze security --no-pager --threshold=20 order-service >/dev/null
 journalctl --identifier=nginx --output=cat | grep -E '^127.0.0.1 201 [0-9.]+ [0-9a-f]{32}$'
 [ ! -s /var/log/nginx/access.log ]
 
+# nginx takes only the groups of TLS that are cheap for it.
+hello() { openssl s_client -connect 127.0.0.1:443 -groups "$1" </dev/null >/dev/null 2>&1; }
+hello X25519
+hello P-256
+if hello ffdhe8192 || hello P-384; then exit 1; fi
+
 eventually sh /root/healthy.sh
 up() { curl -s 'http://127.0.0.1:9090/api/v1/query?query=up\{job="order-service"\}' | grep -q '"1"\]'; }
 eventually up
