@@ -5,6 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::io;
+use std::mem::MaybeUninit;
 use std::pin::{Pin, pin};
 use std::rc::{Rc, Weak};
 use std::task::{Context, Poll, ready};
@@ -161,7 +162,7 @@ impl Sockets {
         {
             self.make_room();
         }
-        Socket { stream: BufReader::with_capacity(SLICE, stream), control, has_given: false, turn: None }
+        Socket { stream: BufReader::with_capacity(SLICE, stream), control, is_new: true, has_given: false, turn: None }
     }
 
     /// Keeps the limits, for ever. Soon after `stop` no client is waited for any more.
@@ -180,8 +181,8 @@ impl Sockets {
 
     fn all(&self) -> Vec<Rc<Control>> {
         let mut open = self.open.borrow_mut();
-        open.retain(|control| control.upgrade().is_some_and(|control| !control.is_closed.get()));
-        open.iter().filter_map(Weak::upgrade).collect()
+        open.retain(|control| control.strong_count() > 0);
+        open.iter().filter_map(Weak::upgrade).filter(|control| !control.is_closed.get()).collect()
     }
 
     /// Closes the sockets that are beyond its [`Patience`].
@@ -216,6 +217,8 @@ impl Sockets {
 pub(super) struct Socket {
     stream: BufReader<TcpStream>,
     pub(super) control: Rc<Control>,
+    /// Whether no byte of it has been read yet.
+    is_new: bool,
     /// Whether the last read gave bytes of a head. actix parses them only when a read gives none.
     has_given: bool,
     turn: Option<Turn>,
@@ -245,10 +248,20 @@ fn may_end_chunks(bytes: &[u8]) -> bool {
 
 impl AsyncRead for Socket {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let Socket { stream, control, has_given, turn } = self.get_mut();
+        let Socket { stream, control, is_new, has_given, turn } = self.get_mut();
+        // In a flood a socket gets old before the worker comes to it. If its first bytes are there, the client was not slow. The
+        // system is asked, because tokio may not know of them yet.
+        if *is_new
+            && control.is_closed.get()
+            && matches!(SockRef::from(stream.get_ref()).peek(&mut [MaybeUninit::uninit()]), Ok(1))
+        {
+            control.is_closed.set(false);
+            control.used_at.set(Instant::now());
+        }
         control.require_open(cx)?;
         let is_unparsed = std::mem::take(has_given);
         let bytes = ready!(Pin::new(&mut *stream).poll_fill_buf(cx))?;
+        *is_new = false;
         if bytes.is_empty() {
             return Poll::Ready(Ok(()));
         }

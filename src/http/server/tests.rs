@@ -225,6 +225,27 @@ async fn a_body_that_drips_pushes_no_newer_client_out() {
 }
 
 #[actix_web::test]
+async fn a_request_that_has_come_is_read_before_its_socket_makes_room() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let sockets = Sockets::new(Patience { connections: 1, ..PATIENT });
+    let connect = async |text: &str| {
+        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        client.write_all(text.as_bytes()).await.unwrap();
+        let stream = listener.accept().await.unwrap().0;
+        if !text.is_empty() {
+            stream.readable().await.unwrap();
+        }
+        (client, sockets.accept(stream))
+    };
+    let ((_client, mut quick), (_other, mut silent), _newer) =
+        (connect("GET").await, connect("").await, connect("").await);
+    assert_eq!(quick.read_u8().await.unwrap(), b'G');
+    assert_eq!(silent.read_u8().await.unwrap_err().kind(), ErrorKind::TimedOut);
+    let _newest = connect("").await;
+    assert_eq!(quick.read_u8().await.unwrap_err().kind(), ErrorKind::TimedOut, "it is spared once");
+}
+
+#[actix_web::test]
 async fn room_is_made_for_a_few_newcomers_at_once() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let sockets = Sockets::new(Patience { connections: 100, ..PATIENT });
