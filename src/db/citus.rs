@@ -25,27 +25,31 @@ pub(super) fn set_up(conn: &mut PgConnection) -> QueryResult<()> {
 
 /// Asks each worker on a new connection. A worker names its session after that of the coordinator: the last ten digits of a global pid are
 /// the pid there. Work of many statements is idle for moments.
-const SERVED: &str = "SELECT success, result FROM run_command_on_workers($$ \
+const SERVED: &str = "SELECT nodename || ':' || nodeport AS name, success, result FROM run_command_on_workers($$ \
     SELECT coalesce(string_agg(right(application_name, 10), ' '), '') FROM pg_stat_activity WHERE application_name LIKE 'citus_internal%' \
     AND (state = 'disabled' OR (state = 'active' AND wait_event_type IS DISTINCT FROM 'Client') OR state_change > now() - interval '2 s') $$)";
 
 #[derive(QueryableByName)]
 struct OfWorker {
+    #[diesel(sql_type = Text)]
+    name: String,
     #[diesel(sql_type = Bool)]
     success: bool,
     #[diesel(sql_type = Text)]
     result: String,
 }
 
-/// The pids of the coordinator's sessions that the workers work for, inside the caller's transaction. `None`: a worker does not answer,
-/// or there is none.
+/// The pids of the coordinator's sessions that the workers work for, inside the caller's transaction. `None`: a worker that may have
+/// the work does not answer, or there is none. Where the work has its `own` worker, the answer of that one is enough.
 ///
 /// After a failover the new worker answers, and knows nothing of the sessions that hang at the old one.
-pub(super) fn served_sessions(conn: &mut PgConnection) -> QueryResult<Option<Vec<i32>>> {
+pub(super) fn served_sessions(conn: &mut PgConnection, own: Option<&String>) -> QueryResult<Option<Vec<i32>>> {
     conn.batch_execute("SET LOCAL citus.node_connection_timeout = '1s'; SET LOCAL statement_timeout = '2s'")?;
     let workers: Vec<OfWorker> = sql_query(SERVED).load(conn)?;
     let pids = workers.iter().flat_map(|worker| worker.result.split(' ')).filter_map(|pid| pid.parse().ok());
-    Ok((!workers.is_empty() && workers.iter().all(|worker| worker.success)).then(|| pids.collect()))
+    let is_known = workers.iter().any(|worker| worker.success && Some(&worker.name) == own)
+        || (!workers.is_empty() && workers.iter().all(|worker| worker.success));
+    Ok(is_known.then(|| pids.collect()))
 }
 
 /// Whether nothing is left on the coordinator alone. Asks no other server.

@@ -74,7 +74,7 @@ pub(super) struct Generation {
     made_at: Instant,
     /// Whether it took the place of another one.
     is_renewed: bool,
-    stall: Arc<Stall>,
+    pub(super) stall: Arc<Stall>,
     /// See [`Manager`].
     is_left: Arc<AtomicBool>,
 }
@@ -98,6 +98,7 @@ impl Generation {
                 was_slow: Arc::default(),
             });
         let left_behind = before.map_or_else(Weak::new, |before| Arc::downgrade(&before.at_work));
+        let renewed_at = before.filter(|before| before.is_renewed).map(|before| before.made_at);
         Arc::new(Generation {
             name,
             given_up,
@@ -107,7 +108,7 @@ impl Generation {
             left_behind,
             made_at: Instant::now(),
             is_renewed: before.is_some(),
-            stall: Stall::new(url, before.filter(|before| before.is_renewed).map(|before| before.made_at)),
+            stall: Stall::new(url, before.map(|before| &*before.stall), renewed_at),
             is_left,
         })
     }

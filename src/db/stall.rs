@@ -1,7 +1,7 @@
 //! Tells work that is slow from work that is lost. A server or a proxy that hangs keeps its connections open, so no time-out of TCP ends
 //! them. But a new connection can ask the server that works now whether it has any slow work of this pool. If it has none, the wait is in vain.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -95,7 +95,7 @@ fn has_slow_work(sessions: &[Session]) -> bool {
 /// A role that the login acts as (`ALTER ROLE … SET role`) may neither see nor end our sessions.
 const AS_LOGIN: &str = "SET LOCAL ROLE NONE";
 
-/// The same for a coordinator of Citus. `served` are the sessions that its workers work for, where all workers have answered.
+/// The same for a coordinator of Citus. `served` are the sessions that its workers work for, where that is known.
 fn has_slow_work_on_citus(sessions: Vec<Session>, served: Option<&[i32]>) -> bool {
     let (at_workers, here): (Vec<_>, Vec<_>) = sessions.into_iter().partition(Session::may_wait_for_worker);
     let is_forgotten = |session: &Session| {
@@ -148,6 +148,8 @@ pub(super) async fn end_half_statements(pool: &Pool) -> ! {
 pub(super) struct Stall {
     /// The URL of these connections. It names their sessions: slow work of another pool must not hide that ours is lost.
     url: DatabaseUrl,
+    /// On Citus: the worker that all work of this pool goes to, if there is one.
+    pub(super) worker: OnceLock<String>,
     /// See [`SPARED_FOR`].
     spared_until: Option<Instant>,
     asked: Mutex<Asked>,
@@ -163,9 +165,10 @@ struct Asked {
 }
 
 impl Stall {
-    /// `renewed_at` is the time of the renewal before the one that made these connections.
-    pub(super) fn new(url: DatabaseUrl, renewed_at: Option<Instant>) -> Arc<Stall> {
-        Arc::new(Stall { url, spared_until: renewed_at.map(|at| at + SPARED_FOR), asked: Mutex::default() })
+    /// `before` has watched the connections that these replace, and `renewed_at` is the time of the renewal that made those.
+    pub(super) fn new(url: DatabaseUrl, before: Option<&Stall>, renewed_at: Option<Instant>) -> Arc<Stall> {
+        let worker = before.map(|before| before.worker.clone()).unwrap_or_default();
+        Arc::new(Stall { url, worker, spared_until: renewed_at.map(|at| at + SPARED_FOR), asked: Mutex::default() })
     }
 
     /// Whether work whose last answer has this `age` is lost. While that is not known, the server is asked from time to time.
@@ -195,7 +198,7 @@ impl Stall {
         let (mut found, mut served) = (sessions(conn)?, None);
         let is_spared = self.spared_until.is_some_and(|until| Instant::now() < until);
         if is_citus && !is_spared && found.iter().any(Session::waits_long_for_worker) {
-            served = as_login(conn, citus::served_sessions).ok().flatten();
+            served = as_login(conn, |conn| citus::served_sessions(conn, self.worker.get())).ok().flatten();
             // A statement may have ended before the workers were asked.
             found = sessions(conn)?;
         }

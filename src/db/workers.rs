@@ -158,7 +158,13 @@ impl Workers {
     }
 
     fn pool(&self, what: &str, worker: &str, size: u32) -> Pool {
-        let new = || Pool::new(&self.url, size, self.timeout, &self.lost_at).on_citus(None);
+        let new = || {
+            let pool = Pool::new(&self.url, size, self.timeout, &self.lost_at).on_citus(None);
+            if worker != ANY {
+                lock(&pool.current).stall.worker.get_or_init(|| worker.to_owned());
+            }
+            pool
+        };
         lock(&self.pools).entry((what.to_owned(), worker.to_owned())).or_insert_with(new).clone()
     }
 

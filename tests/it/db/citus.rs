@@ -7,7 +7,7 @@ use diesel::RunQueryDsl;
 use diesel::dsl::sql;
 use diesel::sql_types::Text;
 use futures_util::future::join_all;
-use order_service::db::{Db, Pool, Pools, migrate};
+use order_service::db::{Db, Pools, migrate};
 use order_service::on_db;
 use order_service::outbox::due;
 use serde_json::{Value, json};
@@ -38,10 +38,44 @@ const STAND_IN: &str = "CREATE SCHEMA stand_in; \
         $$ SELECT ($2 = 'other')::int $$; \
     DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET search_path = public, stand_in', current_database()); END $$";
 
-/// One worker, which is this server itself, and answers where `stand_in.worker` says so. Each question leaves a row.
-const WORKER: &str = "CREATE TABLE stand_in.worker AS SELECT FALSE AS answers; CREATE TABLE stand_in.asked (); \
-    CREATE FUNCTION stand_in.run_command_on_workers(command TEXT, OUT success BOOLEAN, OUT result TEXT) LANGUAGE plpgsql AS \
-        $$ BEGIN INSERT INTO stand_in.asked DEFAULT VALUES; success := (TABLE stand_in.worker); EXECUTE command INTO result; END $$";
+/// Both workers are this server itself, and answer where `stand_in.worker` says so. Each question leaves a row.
+const WORKERS: &str = "CREATE TABLE stand_in.worker AS SELECT nodename, nodeport, FALSE AS answers FROM stand_in.pg_dist_node; \
+    CREATE TABLE stand_in.asked (); \
+    CREATE FUNCTION stand_in.run_command_on_workers(command TEXT) RETURNS TABLE (nodename TEXT, nodeport INT, success BOOLEAN, result TEXT) \
+    LANGUAGE plpgsql AS $$ BEGIN INSERT INTO stand_in.asked DEFAULT VALUES; EXECUTE command INTO result; \
+        RETURN QUERY SELECT *, result FROM stand_in.worker; END $$";
+
+/// Work of a tenant, or of none, hangs. It is kept while only the workers `first` answer, and given up once those of `then` do.
+///
+/// To the coordinator half a statement is what a frozen worker is: its session is active, and waits to read.
+async fn work_is_given_up(world: &World, tenant_id: Option<&str>, [first, then]: [&str; 2]) {
+    let answers =
+        |name| world.database().execute(&format!("UPDATE stand_in.worker SET answers = nodename IN ({name})"));
+    world.database().execute(&format!("{STAND_IN}; {WORKERS}"));
+    // A service that knows nothing of Citus would end the half statement after six seconds.
+    world.restart(&[]).await;
+    answers(first);
+    let (proxy, url) = Proxy::to(world.database().url());
+    let patience = Duration::from_mins(1);
+    let pool = Pools::single(&config(&url, &[]).database, Duration::from_secs(5)).expect("it opens").reads;
+    let run = async |statement: &'static str| {
+        let work = move |db: &mut Db| Ok(on_db!(db, conn => diesel::sql_query(statement).execute(conn))?);
+        if let Some(tenant_id) = tenant_id { pool.run_for(tenant_id, work).await } else { pool.run(work).await }
+    };
+    eventually(patience, "the connection is made", async || run("SELECT").await.ok()).await;
+    proxy.set(Mode::HangInStatement);
+    let fails_over = async {
+        let is_asked = async || {
+            assert_eq!(pool.renewed_at(), None, "a server that does not answer may still have the work");
+            (world.count("stand_in.asked") >= 3).then_some(())
+        };
+        eventually(patience, "three questions", is_asked).await;
+        answers(then);
+        eventually(patience, "new connections", async || pool.renewed_at()).await;
+    };
+    assert!(tokio::join!(run("SELECT 'half'"), fails_over).0.is_err());
+    eventually(patience, "they work", async || run("SELECT").await.ok()).await;
+}
 
 /// How each table is spread, in the order in which it was done.
 fn spread(database: &Database) -> Vec<Value> {
@@ -152,23 +186,12 @@ on_postgres! {
         only_the_other_tenant_stops(&world, "PERFORM pg_sleep(0.1)").await;
     }
 
-    /// To the coordinator half a statement is what a frozen worker is: its session is active, and waits to read.
     async fn work_that_hangs_is_given_up_when_all_servers_answer_and_none_has_it(world: World) {
-        world.database().execute(&format!("{STAND_IN}; {WORKER}"));
-        let (proxy, url) = Proxy::to(world.database().url());
-        let (patience, url) = (Duration::from_mins(1), config(&url, &[]).database);
-        let pool = Pool::single(&url, Duration::from_secs(3));
-        eventually(patience, "the connection is made", async || pool.run(Db::now).await.ok()).await;
-        proxy.set(Mode::HangInStatement);
-        let hangs = pool.run(|db| Ok(on_db!(db, conn => diesel::sql_query("SELECT 'half'").execute(conn))?));
-        let fails_over = async {
-            eventually(patience, "three questions", async || (world.count("stand_in.asked") >= 3).then_some(())).await;
-            assert_eq!(pool.renewed_at(), None, "a server that does not answer may still have the work");
-            world.database().execute("UPDATE stand_in.worker SET answers = TRUE");
-            eventually(patience, "new connections", async || pool.renewed_at()).await;
-        };
-        assert!(tokio::join!(hangs, fails_over).0.is_err());
-        eventually(patience, "they work", async || pool.run(Db::now).await.ok()).await;
+        work_is_given_up(&world, None, ["'first'", "'first', 'second'"]).await;
+    }
+
+    async fn work_of_a_tenant_is_given_up_when_its_server_lacks_it_though_another_is_away(world: World) {
+        work_is_given_up(&world, Some(TENANT), ["'second'", "'first'"]).await;
     }
 
     async fn the_connections_for_an_old_address_of_a_server_are_closed(world: World) {
