@@ -14,15 +14,17 @@ use crate::shop::Shop;
 /// How a reason ends whose cause is a question that the shop did not answer.
 pub const ASKED_AGAIN: &str = "The shop is asked again every five minutes.";
 
-/// At most `limit` of the shop's orders about which it did not answer a question, by the shop's ids.
+/// At most `limit` of the shop's orders about which it did not answer a question, by the shop's ids. They are drawn by lot:
+/// else those that never get an answer would keep all others from their turn.
 pub fn unanswered(db: &mut Db, shop: &Shop, limit: i64) -> Result<Vec<String>, Fault> {
     let found: Vec<Option<String>> = on_db!(db, conn => deliveries::table
         .filter(deliveries::tenant_id.eq(&shop.tenant_id))
         .filter(deliveries::channel.eq(&shop.channel))
         .filter(is_stuck())
         .filter(deliveries::reason.like(format!("%{ASKED_AGAIN}")))
+        .group_by(deliveries::external_order_id)
         .select(deliveries::external_order_id)
-        .distinct()
+        .order(sql::<Integer>("random()"))
         .limit(limit)
         .load(conn))?;
     Ok(found.into_iter().flatten().collect())

@@ -1,5 +1,8 @@
 //! A refund in the shop reaches the ERP by itself, with its lines and once. People hear only of what no command can say.
 
+use std::collections::BTreeSet;
+
+use order_service::shop::{self, delivery};
 use serde_json::{Value, json};
 
 use super::catch_up::{self, Api, look};
@@ -94,6 +97,20 @@ on_both_databases! {
         let at_rest = rounds(5).await;
         assert_eq!((at_rest.0, reasons(&world).len()), (45, 1));
         assert_eq!(rounds(2).await, at_rest, "the next look is after the interval");
+    }
+
+    async fn each_question_that_a_shop_leaves_open_gets_its_turn(world: World) {
+        let api = Scripted::<Api>::start();
+        let woo = catch_up::connect(&world, &api).await;
+        for id in 1..=3 {
+            api.script(&format!("/wp-json/wc/v3/orders/{id}/refunds"), &[Say::Page(503)]);
+            woo.send_order(&order("12c", json!({"id": id, "refunds": [{"id": 99, "total": "-5"}]}))).await;
+        }
+        inbox(&world, &[SECRET, catch_up::KEY]).run_once().await.expect("the database works");
+        let mut db = crate::retention::connect(world.database());
+        let shop = shop::all(&mut db).expect("it works").remove(0);
+        let asked: BTreeSet<_> = (0..200).flat_map(|_| delivery::unanswered(&mut db, &shop, 1).expect("it works")).collect();
+        assert_eq!(Vec::from_iter(asked), ["1", "2", "3"]);
     }
 
     async fn an_order_that_is_refunded_whole_before_it_was_completed_is_cancelled(world: World) {
