@@ -20,7 +20,7 @@ done
 [ "$(dpkg-query --showformat='${Version}' --show order-service)" = 0.1.0-1 ]
 
 # All that was started runs, and the service may do little else.
-systemctl is-active order-service nginx postgresql prometheus order-service-backup.timer
+systemctl is-active order-service nginx nftables postgresql prometheus order-service-backup.timer
 systemd-analyze verify order-service.service order-service-backup.service order-service-backup.timer
 systemd-analyze security --no-pager --threshold=20 order-service >/dev/null
 
@@ -75,6 +75,29 @@ systemctl stop other
 sold=$(sort -u /root/answers | wc -l)
 [ "$(wc -l </root/answers)" = $((2 * sold)) ]
 [ "$(su - postgres -c "psql -At --dbname=orders --command='SELECT count(*) FROM orders'")" = $((1 + sold)) ]
+
+# The firewall slows a stranger down, and no client that is listed. Each of its three rules counts what it has dropped.
+dropped() { nft list chain inet orders clients | sed -n 's/.* counter packets \([0-9]*\) .*/\1/p' | sed 's/^[1-9].*/some/' | xargs; }
+crowd() {
+    curl --silent --interface "$1" --parallel --parallel-immediate --parallel-max 300 --output /dev/null 'http://127.0.0.1/?[1-600]'
+}
+upload() {
+    [ "$(head -c 1000000 /dev/zero | curl --silent --interface "$1" --insecure --output /dev/null --write-out '%{http_code}' \
+        https://127.0.0.1/v1/orders -H "Authorization: Bearer $key" -H 'Idempotency-Key: large' --json @-)" = 400 ]
+}
+hold() { prlimit --nofile=2000 bash -c 'for _ in {1..1100}; do exec {open}<>/dev/tcp/::1/80 || exit; done'; }
+nft 'add element inet orders own4 { 127.0.0.77 }; add element inet orders own6 { ::1 }'
+crowd 127.0.0.77
+upload 127.0.0.77
+hold
+[ "$(dropped)" = '0 0 0' ]
+upload 127.0.0.66
+[ "$(dropped)" = '0 0 some' ]
+crowd 127.0.0.66
+[ "$(dropped)" = 'some 0 some' ]
+nft 'delete element inet orders own6 { ::1 }'
+if hold; then exit 1; fi
+[ "$(dropped)" = 'some some some' ]
 
 # A bad setting stops the start, and the log says which.
 echo ORDERS_POOLSIZE=9 >>/etc/order-service/env

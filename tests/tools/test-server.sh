@@ -19,9 +19,9 @@ if ! [ -d "$clean" ]; then
     rm -rf "$clean.part"
     debootstrap --variant=minbase --include=systemd-sysv,dbus,ca-certificates bookworm "$clean.part"
     chroot "$clean.part" apt-get update -q
-    chroot "$clean.part" apt-get install -qq -y --download-only postgresql nginx curl openssl prometheus
     mv "$clean.part" "$clean"
 fi
+chroot "$clean" apt-get install -qq -y --download-only postgresql nginx nftables curl openssl prometheus
 rm -rf "$tree"
 cp -a --reflink=auto "$clean" "$tree"
 trap 'rm -rf "$tree" "$place/next"' EXIT
