@@ -108,8 +108,8 @@ fn count(attempt: Attempt<'_>, before: Count, retry: &RetryPolicy, random: u64, 
         }
         Outcome::Misconfigured if does_harm => next.max(FIRST_HARMFUL),
         Outcome::Misconfigured => next_harmless.max(OPENS_AFTER),
-        // Repeated unknown outcomes point to the message, not to the connection.
-        Outcome::Unknown if again && !is_probe => before.failures,
+        // Repeated unknown outcomes of a message that fails alone point to that message, not to the connection.
+        Outcome::Unknown if again && !is_probe && before.failures <= 1 => before.failures,
         // An ERP that says when to come back is not dead.
         _ if wished.is_some() => next.min(before.failures.max(OPENS_AFTER - 1)),
         _ if does_harm && next >= OPENS_AFTER => next.max(FIRST_HARMFUL),
@@ -249,7 +249,9 @@ mod tests {
             Count { failures: OPENS_AFTER, paused_until: Some(after_noon(700)) }
         );
         let again = Attempt { again: true, ..attempt(&unknown, false) };
-        assert_eq!(count(again, after(LAST), &RETRY, 700, noon()), after(LAST), "it says nothing new");
+        for (before, then) in [(0, 0), (1, 1), (2, 3)] {
+            assert_eq!(count(again, after(before), &RETRY, 700, noon()), after(then), "one alone says nothing new");
+        }
         let answers: [Answer; 4] = [
             Ok(Receipt::created(None)),
             Ok(Receipt::already_there(None)),

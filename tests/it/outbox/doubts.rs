@@ -82,6 +82,23 @@ on_both_databases! {
         assert_eq!(failures, [json!({"failures": 0, "paused_until": null})], "old failures again say nothing new");
     }
 
+    async fn an_outage_behind_a_proxy_uses_up_no_attempts_of_a_quiet_shop(world: World) {
+        let settings = [("ORDERS_ERP_SETTLE", "0s"), ("ORDERS_RETRY_ATTEMPTS", "5")];
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &settings));
+        let shop = shop_with(&world, &erp, "resend");
+        erp.always("", Step::Status(502));
+        create(&shop, "1").await;
+        create(&shop, "2").await;
+        for _ in 0..15 {
+            make_due(&world);
+            relay.step().await;
+        }
+        assert_eq!((world.count("outbox WHERE state = 'waiting'"), world.count("connections WHERE failures >= 5")), (2, 1));
+        erp.always("nothing holds this", Step::Accept);
+        relay.drain(&world).await;
+        assert_eq!(erp.orders().len(), 2);
+    }
+
     async fn an_erp_that_is_not_there_costs_an_order_time_and_no_attempts(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
