@@ -50,8 +50,8 @@ pub(super) struct Control {
     since: Cell<Instant>,
     /// The bytes that were read for [`Demand::Head`] since then.
     head_bytes: Cell<usize>,
-    /// When the connection was made, or a tenant's request on it began or ended. The requests of a stranger make it no younger, nor
-    /// do the bytes of a body: a tenant could drip them on thousands of connections.
+    /// When the connection was made or spared, or a tenant's request on it began or ended. Other requests of a stranger make it no
+    /// younger, nor do the bytes of a body: a tenant could drip them on thousands of connections.
     used_at: Cell<Instant>,
     /// Whether an answer waits for the client to read.
     is_blocked: Cell<bool>,
