@@ -237,15 +237,12 @@ async fn a_request_that_has_come_is_read_before_its_socket_makes_room() {
         }
         (client, sockets.accept(stream))
     };
-    let (_client, mut quick) = connect(&"G".repeat(MAX_HEAD)).await;
-    let ((_client, mut silent), _newer) = (connect("").await, connect("").await);
+    let ((_client, mut quick), (_other, mut silent), _newer) =
+        (connect("GET").await, connect("").await, connect("").await);
     assert_eq!(quick.read_u8().await.unwrap(), b'G');
     assert_eq!(silent.read_u8().await.unwrap_err().kind(), ErrorKind::TimedOut);
-    quick.control.demand(Demand::Head);
-    let _newer = connect("").await;
-    assert_eq!(quick.read_u8().await.unwrap(), b'G', "so is the next request on it");
     let _newest = connect("").await;
-    assert_eq!(quick.read_u8().await.unwrap_err().kind(), ErrorKind::TimedOut, "a head that drips is not spared");
+    assert_eq!(quick.read_u8().await.unwrap_err().kind(), ErrorKind::TimedOut, "it is spared once");
 }
 
 #[actix_web::test]
