@@ -50,9 +50,11 @@ pub(super) struct Control {
     since: Cell<Instant>,
     /// The bytes that were read for [`Demand::Head`] since then.
     head_bytes: Cell<usize>,
-    /// When the connection was made, or a tenant's request on it began or ended. The requests of a stranger make it no younger, nor
-    /// do the bytes of a body: a tenant could drip them on thousands of connections.
+    /// When the connection was made or spared, or a tenant's request on it began or ended. The requests of a stranger make it no
+    /// younger, nor do the bytes of a body: a tenant could drip them on thousands of connections.
     used_at: Cell<Instant>,
+    /// Whether it is new, or has ended a tenant's request, and was neither read nor spared since.
+    may_be_spared: Cell<bool>,
     /// Whether an answer waits for the client to read.
     is_blocked: Cell<bool>,
     /// Whether bytes have come that actix may not read yet.
@@ -70,6 +72,7 @@ impl Control {
         self.demand.set(demand);
         if demand == Demand::Head && self.share.borrow().is_some() {
             self.used_at.set(Instant::now());
+            self.may_be_spared.set(true);
         }
         if matches!(demand, Demand::Head | Demand::Nothing) {
             self.since.set(Instant::now());
@@ -103,6 +106,18 @@ impl Control {
     fn close(&self) {
         self.is_closed.set(true);
         self.task.wake();
+    }
+
+    /// Takes [`Control::close`] back where the first bytes of a request have come: in a flood a socket gets old before the worker comes
+    /// to it, and its client was not slow. The system is asked, because tokio may not know of the bytes yet.
+    ///
+    /// Only once: behind an urgent byte (RFC 9293, section 3.8.5) the system has bytes that tokio never reads.
+    fn spare_if_asked(&self, stream: &TcpStream) {
+        let has_bytes = || matches!(SockRef::from(stream).peek(&mut [MaybeUninit::uninit()]), Ok(1));
+        if self.is_closed.get() && self.may_be_spared.take() && !self.is_blocked.get() && has_bytes() {
+            self.is_closed.set(false);
+            self.used_at.set(Instant::now());
+        }
     }
 
     /// Ready once the socket is closed. actix does not notice that by itself after the client has ended its half.
@@ -148,6 +163,7 @@ impl Sockets {
             since: Cell::new(Instant::now()),
             head_bytes: Cell::new(0),
             used_at: Cell::new(Instant::now()),
+            may_be_spared: Cell::new(true),
             is_blocked: Cell::new(false),
             holds_back: Cell::new(false),
             share: RefCell::default(),
@@ -162,7 +178,7 @@ impl Sockets {
         {
             self.make_room();
         }
-        Socket { stream: BufReader::with_capacity(SLICE, stream), control, is_new: true, has_given: false, turn: None }
+        Socket { stream: BufReader::with_capacity(SLICE, stream), control, has_given: false, turn: None }
     }
 
     /// Keeps the limits, for ever. Soon after `stop` no client is waited for any more.
@@ -217,8 +233,6 @@ impl Sockets {
 pub(super) struct Socket {
     stream: BufReader<TcpStream>,
     pub(super) control: Rc<Control>,
-    /// Whether no byte of it has been read yet.
-    is_new: bool,
     /// Whether the last read gave bytes of a head. actix parses them only when a read gives none.
     has_given: bool,
     turn: Option<Turn>,
@@ -248,20 +262,12 @@ fn may_end_chunks(bytes: &[u8]) -> bool {
 
 impl AsyncRead for Socket {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let Socket { stream, control, is_new, has_given, turn } = self.get_mut();
-        // In a flood a socket gets old before the worker comes to it. If its first bytes are there, the client was not slow. The
-        // system is asked, because tokio may not know of them yet.
-        if *is_new
-            && control.is_closed.get()
-            && matches!(SockRef::from(stream.get_ref()).peek(&mut [MaybeUninit::uninit()]), Ok(1))
-        {
-            control.is_closed.set(false);
-            control.used_at.set(Instant::now());
-        }
+        let Socket { stream, control, has_given, turn } = self.get_mut();
+        control.spare_if_asked(stream.get_ref());
         control.require_open(cx)?;
         let is_unparsed = std::mem::take(has_given);
         let bytes = ready!(Pin::new(&mut *stream).poll_fill_buf(cx))?;
-        *is_new = false;
+        control.may_be_spared.set(false);
         if bytes.is_empty() {
             return Poll::Ready(Ok(()));
         }

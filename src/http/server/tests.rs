@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::*;
-use crate::http::socket::MAX_HEAD;
+use crate::http::socket::{MAX_HEAD, Socket};
 use crate::share::Shares;
 
 /// How long a test waits for what has to happen.
@@ -224,25 +224,59 @@ async fn a_body_that_drips_pushes_no_newer_client_out() {
     assert!(poll_immediate(honest.control.closed()).await.is_some(), "now it is among the oldest");
 }
 
+/// A client and its socket, at which `text` has arrived.
+async fn arrived(sockets: &Sockets, text: &str) -> (TcpStream, Socket) {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    client.write_all(text.as_bytes()).await.unwrap();
+    let stream = listener.accept().await.unwrap().0;
+    if !text.is_empty() {
+        stream.readable().await.unwrap();
+    }
+    (client, sockets.accept(stream))
+}
+
+/// Whether `socket` stays open when another client wants the only place.
+async fn is_spared(sockets: &Sockets, socket: &mut Socket) -> bool {
+    let _newer = arrived(sockets, "").await;
+    !matches!(poll_immediate(socket.read_u8()).await, Some(Err(error)) if error.kind() == ErrorKind::TimedOut)
+}
+
+/// Ends a request on `socket`, of a tenant or of a stranger.
+fn end_request(socket: &Socket, tenant: Option<&str>) {
+    socket.control.protect(tenant.and_then(|tenant| Shares::new(1).try_take(tenant)));
+    drop(Answering(Rc::clone(&socket.control)));
+}
+
 #[actix_web::test]
 async fn a_request_that_has_come_is_read_before_its_socket_makes_room() {
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let sockets = Sockets::new(Patience { connections: 1, ..PATIENT });
-    let connect = async |text: &str| {
-        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        client.write_all(text.as_bytes()).await.unwrap();
-        let stream = listener.accept().await.unwrap().0;
-        if !text.is_empty() {
-            stream.readable().await.unwrap();
-        }
-        (client, sockets.accept(stream))
-    };
-    let ((_client, mut quick), (_other, mut silent), _newer) =
-        (connect("GET").await, connect("").await, connect("").await);
-    assert_eq!(quick.read_u8().await.unwrap(), b'G');
-    assert_eq!(silent.read_u8().await.unwrap_err().kind(), ErrorKind::TimedOut);
-    let _newest = connect("").await;
-    assert_eq!(quick.read_u8().await.unwrap_err().kind(), ErrorKind::TimedOut, "it is spared once");
+    let (_client, mut silent) = arrived(&sockets, "").await;
+    assert!(!is_spared(&sockets, &mut silent).await);
+    for tenant in [Some("honest"), None] {
+        let (_client, mut quick) = arrived(&sockets, &"G".repeat(MAX_HEAD)).await;
+        assert!(is_spared(&sockets, &mut quick).await);
+        end_request(&quick, tenant);
+        assert_eq!(is_spared(&sockets, &mut quick).await, tenant.is_some(), "the next request of {tenant:?}");
+    }
+    let (_client, mut drips) = arrived(&sockets, &"G".repeat(MAX_HEAD)).await;
+    assert_eq!(drips.read_u8().await.unwrap(), b'G');
+    assert!(!is_spared(&sockets, &mut drips).await, "its head has had a turn");
+}
+
+#[actix_web::test]
+async fn bytes_that_are_never_read_spare_a_socket_only_once() {
+    let sockets = Sockets::new(Patience { connections: 1, ..PATIENT });
+    let (mut client, mut socket) = arrived(&sockets, "G").await;
+    client.set_nodelay(true).unwrap();
+    SockRef::from(&client).send_out_of_band(b"!").unwrap();
+    client.write_all(b"E").await.unwrap();
+    // tokio hears of all three now. Its read ends at the urgent byte, and then it waits for news.
+    tokio::task::yield_now().await;
+    assert_eq!(socket.read_u8().await.unwrap(), b'G');
+    end_request(&socket, Some("greedy"));
+    assert!(is_spared(&sockets, &mut socket).await);
+    assert!(!is_spared(&sockets, &mut socket).await);
 }
 
 #[actix_web::test]
