@@ -63,7 +63,7 @@ async fn work_is_given_up(world: &World, tenant_id: Option<&str>, [first, then]:
         if let Some(tenant_id) = tenant_id { pool.run_for(tenant_id, work).await } else { pool.run(work).await }
     };
     eventually(patience, "the connection is made", async || run("SELECT").await.ok()).await;
-    proxy.set(Mode::HangInStatement);
+    proxy.set(Mode::HangIn("'half'"));
     let fails_over = async {
         let is_asked = async || {
             assert_eq!(pool.renewed_at(), None, "a server that does not answer may still have the work");
@@ -73,7 +73,8 @@ async fn work_is_given_up(world: &World, tenant_id: Option<&str>, [first, then]:
         answers(then);
         eventually(patience, "new connections", async || pool.renewed_at()).await;
     };
-    assert!(tokio::join!(run("SELECT 'half'"), fails_over).0.is_err());
+    let hangs = async { run("SELECT 'half'").await.expect_err("its end never arrives") };
+    tokio::join!(hangs, fails_over);
     eventually(patience, "they work", async || run("SELECT").await.ok()).await;
 }
 

@@ -225,7 +225,7 @@ on_postgres! {
         world.restart(&[("DATABASE_URL", &own)]).await;
         let (proxy, url) = Proxy::to(&own);
         let mut gone = Db::open(&config(&format!("{url}?application_name=order-service-gone"), &[]).database).expect("it opens");
-        proxy.set(Mode::HangInStatement);
+        proxy.set(Mode::HangIn("'half'"));
         std::thread::spawn(move || on_db!(&mut gone, conn => diesel::sql_query("SELECT 'half'").execute(conn)));
         let sessions = "pg_stat_activity WHERE application_name = 'order-service-gone'";
         until(RECOVERY, "it has begun", || rows.count(&format!("{sessions} AND state = 'active'")) == 1);

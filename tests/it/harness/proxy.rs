@@ -14,8 +14,8 @@ pub enum Mode {
     Cut,
     /// What was connected stays so, and no answer comes any more. New connections work.
     Hang,
-    /// The next statement arrives without its last bytes, and then nothing more of that client.
-    HangInStatement,
+    /// The next statement with this text arrives without its last bytes, and then nothing more of that client.
+    HangIn(&'static str),
     /// It breaks when the next COMMIT comes, before the server hears of it.
     BreakBeforeCommit,
     /// It breaks when the next COMMIT is answered, before the client hears of it.
@@ -105,7 +105,7 @@ impl Shared {
             || false,
             |bytes| {
                 let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-                if state.mode == Mode::HangInStatement {
+                if matches!(state.mode, Mode::HangIn(text) if has(bytes, text)) {
                     state.mode = Mode::Whole;
                     drop(state);
                     beside.write_all(&bytes[..bytes.len() - 2]).expect("the server reads");
@@ -113,7 +113,8 @@ impl Shared {
                         thread::park();
                     }
                 }
-                if !commits(bytes) {
+                // With its end: BEGIN speaks of READ COMMITTED.
+                if !has(bytes, "COMMIT\0") || !matches!(state.mode, Mode::BreakBeforeCommit | Mode::BreakAfterCommit) {
                     return true;
                 }
                 let mode = std::mem::replace(&mut state.mode, Mode::Whole);
@@ -124,10 +125,8 @@ impl Shared {
     }
 }
 
-/// Whether these bytes end a transaction. BEGIN speaks of READ COMMITTED.
-fn commits(bytes: &[u8]) -> bool {
-    let word = b"COMMIT\0";
-    bytes.windows(word.len()).any(|some| some == word)
+fn has(bytes: &[u8], text: &str) -> bool {
+    bytes.windows(text.len()).any(|some| some == text.as_bytes())
 }
 
 fn carry_answers(mut server: TcpStream, mut client: TcpStream, breaks: &Mutex<bool>, hangs: impl Fn() -> bool) {
