@@ -7,6 +7,8 @@ use diesel::prelude::*;
 use diesel::sql_query;
 use diesel::sql_types::{Bool, Text};
 
+use super::Db;
+
 /// Set before the schema changes. Else a table that points to another one cannot be spread or changed in the same transaction.
 /// It means nothing where there is no Citus.
 pub(super) const ONE_AFTER_THE_OTHER: &str = "SET LOCAL citus.multi_shard_modify_mode = 'sequential'";
@@ -21,6 +23,13 @@ pub(super) fn set_up(conn: &mut PgConnection) -> QueryResult<()> {
         "SET citus.propagate_set_commands = 'local'; SET plan_cache_mode = 'force_custom_plan'; \
          SET citus.max_cached_connection_lifetime = '5s'",
     )
+}
+
+/// Has each transaction of this session connect anew to the workers. That is for writes to the tables that every server has: one that
+/// hangs on an old connection to a frozen worker keeps their locks, even after a failover. An attempt to connect ends by itself.
+pub(super) fn keep_no_connections(db: &mut Db) -> QueryResult<()> {
+    let Db::Citus(postgres) = db else { return Ok(()) };
+    postgres.connection().batch_execute("SET citus.max_cached_conns_per_worker = 0")
 }
 
 /// Asks each worker on a new connection. A worker names its session after that of the coordinator: the last ten digits of a global pid are

@@ -12,7 +12,6 @@ use diesel::sqlite::SqliteConnection;
 use diesel::{ConnectionError, sql_query};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use super::pool::one_line;
 use super::pooled::{CONNECT_TIMEOUT, within};
 use super::pools::require_directory;
 use super::{Db, OpenError, Postgres, citus, copy, hosts, timeline};
@@ -225,6 +224,11 @@ fn with_parameter(mut url: String, (name, value): &(&str, &str)) -> String {
     url.push(if url.contains('?') { '&' } else { '?' });
     url.extend([name, "=", value]);
     url
+}
+
+/// Messages of the database client have line breaks; a start that fails says one line.
+pub(super) fn one_line(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]

@@ -10,13 +10,13 @@ use std::time::{Duration, Instant};
 use diesel::connection::{Connection, InstrumentationEvent};
 use tokio::sync::oneshot;
 
-use super::connect::{new_name, with_name};
+use super::connect::{new_name, one_line, with_name};
 use super::pooled::{Log, Manager};
 use super::queue::{Lane, Queue, Ticket};
 use super::stall::Stall;
 use super::threads::{Threads, computed};
 use super::workers::Workers;
-use super::{Db, Fault, journal};
+use super::{Db, Fault, citus, journal};
 use crate::config::DatabaseUrl;
 use crate::share::Shares;
 
@@ -51,6 +51,8 @@ pub struct Pool {
     pub(super) pause: Arc<RwLock<()>>,
     /// The journal of SQLite, in the pool that writes. No work begins that would take the room to empty it.
     pub(super) journal: Option<Arc<Path>>,
+    /// Whether its own work writes to the tables that every server of Citus has.
+    pub(super) writes_everywhere: bool,
     /// Only on Citus.
     pub(super) workers: Option<Arc<Workers>>,
 }
@@ -162,6 +164,7 @@ impl Pool {
             disk_full_at: Arc::default(),
             pause: Arc::default(),
             journal: None,
+            writes_everywhere: false,
             workers: None,
         }
     }
@@ -275,7 +278,7 @@ impl Pool {
         let _share = share.map_err(|_| Fault::Busy)?;
         let (current, pause, journal) = (Arc::downgrade(&self.current), Arc::clone(&self.pause), self.journal.clone());
         let of_writer = journal.is_some().then(|| Arc::downgrade(&self.queue));
-        let (answer, mut done) = oneshot::channel();
+        let (writes_everywhere, (answer, mut done)) = (self.writes_everywhere, oneshot::channel());
         let job = move |ticket: &Ticket| {
             let Some(connections) = current.upgrade().map(|current| lock(&current).connections.clone()) else { return };
             let run = || {
@@ -283,6 +286,9 @@ impl Pool {
                 drop(pause.read());
                 journal.as_deref().map_or(Ok(()), journal::require_room)?;
                 note_answers(&mut pooled.db, Arc::clone(&ticket.heard_at));
+                if writes_everywhere {
+                    citus::keep_no_connections(&mut pooled.db)?;
+                }
                 let began = of_writer.and_then(|queue| Some((queue.upgrade()?, Instant::now(), computed())));
                 let result = work(&mut pooled.db);
                 if let Some((queue, began, before)) = began {
@@ -385,11 +391,6 @@ pub struct Usage {
     pub open: u32,
     /// Those of the open ones that nobody uses.
     pub idle: u32,
-}
-
-/// Messages of the database client have line breaks; a start that fails says one line.
-pub(super) fn one_line(text: &str) -> String {
-    text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]

@@ -105,6 +105,7 @@ impl Pools {
         let mut writes = if matches!(db, Db::Postgres(_)) { reads.clone() } else { pool(1) };
         let file = if let DatabaseUrl::Sqlite(path) = url { Some((path.clone(), file_id(path).ok())) } else { None };
         writes.journal = file.as_ref().map(|(path, _)| journal::of(path).into());
+        writes.writes_everywhere = workers.is_some();
         Ok(Pools { reads, writes, serving: None, file })
     }
 

@@ -226,6 +226,18 @@ on_postgres! {
         }
     }
 
+    async fn only_a_write_for_all_servers_keeps_no_connections_to_them(world: World) {
+        world.database().execute(STAND_IN);
+        let pools = Pools::single(&config(world.database().url(), &[]).database, Duration::from_mins(1)).expect("it opens");
+        let kept = |db: &mut Db| {
+            let setting = sql::<Text>("COALESCE(current_setting('citus.max_cached_conns_per_worker', TRUE), 'as usual')");
+            Ok(on_db!(db, conn => diesel::select(setting).get_result::<String>(conn))?)
+        };
+        assert_eq!(pools.writes.run(kept).await.expect("it answers"), "0");
+        assert_eq!(pools.writes.run_for(TENANT, kept).await.expect("it answers"), "as usual");
+        assert_eq!(pools.reads.run(kept).await.expect("it answers"), "as usual");
+    }
+
     async fn a_connection_is_set_up_for_citus_where_there_is_one_and_only_there(world: World) {
         let settings = || {
             let mut db = Db::open(&config(world.database().url(), &[]).database).expect("it takes connections");
