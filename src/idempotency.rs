@@ -3,7 +3,7 @@
 //!
 //! Nothing here knows what a command does, or that its client speaks HTTP.
 
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::db::{self, Db, Fault};
@@ -48,8 +48,8 @@ pub struct Call {
     pub permit: gate::Permit,
     /// How long answers and keys are remembered.
     pub retention: Retention,
-    /// The bytes of the messages that it has written, for the client's quota.
-    pub enqueued: AtomicUsize,
+    /// The bytes of the messages and shipments that it has written, for the client's quota.
+    pub written: AtomicUsize,
 }
 
 impl Call {
@@ -93,6 +93,11 @@ const ROW_WAIT: Duration = Duration::from_secs(5);
 const ROW_WAIT_AT_LEAST: Duration = Duration::from_secs(1);
 
 impl Tx<'_> {
+    /// Counts a stored document against the client's quota. That is needed where it can be far larger than the command's body.
+    pub fn count(&self, document: &str) {
+        self.call.written.fetch_add(document.len(), Ordering::Relaxed);
+    }
+
     /// Raises the lock timeout for rows that commands share. Sends no statement if the timeout is long enough already.
     pub fn extend_lock_timeout(&mut self) -> Result<(), Fault> {
         if self.lock_wait < ROW_WAIT_AT_LEAST {

@@ -64,6 +64,8 @@ impl Command for PutShipment {
         if after == before {
             return Ok(done(200, self.shipment_id, order.order_id));
         }
+        // PostgreSQL writes all items anew, and keeps the old row until its next vacuum.
+        tx.count(&known.document);
         shipment::replace(tx.db, &known, &after, tx.now)?;
         rows::change(tx.db, tenant_id, &order, &Change::default(), tx.now)?;
         // A wrong number may be the right one of another parcel.

@@ -152,7 +152,7 @@ impl Service {
             deadline: arrived + timeout.saturating_sub((timeout / 10).min(HEAD_START)),
             permit,
             retention: self.retention,
-            enqueued: 0.into(),
+            written: 0.into(),
         };
         let quota = Arc::clone(&self.quota);
         let work = move |db: &mut Db| {
@@ -161,7 +161,7 @@ impl Service {
             quota.check(who).map_err(|problem| Fault::Denied(Box::new(problem)))?;
             let answer = run_until_answered(db, &call, &command)?;
             if let Answer::First { recorded, .. } = &answer {
-                quota.charge(who, bytes + call.enqueued.load(Ordering::Relaxed) + recorded.body.len());
+                quota.charge(who, bytes + call.written.load(Ordering::Relaxed) + recorded.body.len());
             }
             if !matches!(answer, Answer::InProgress { .. }) {
                 call.permit.answered();

@@ -63,7 +63,7 @@ async fn send(db: &mut Db, api_key: &str, body: &str) -> Result<Answer, Fault> {
         member_digests: String::new(),
         trace_id: "0".repeat(32),
         deadline,
-        enqueued: 0.into(),
+        written: 0.into(),
         retention: Retention { replay_window: Duration::from_hours(1), key_memory: Duration::from_hours(2) },
         intent: intent.clone(),
     };

@@ -36,14 +36,14 @@ pub struct Cause<'a> {
     /// `false` only after `erp set --kind none`: then no message is written for the ERP.
     pub has_erp: bool,
     /// Counts the bytes of its messages.
-    pub enqueued: &'a AtomicUsize,
+    pub written: &'a AtomicUsize,
 }
 
 /// The cause of the messages that a command leaves.
 #[must_use]
 pub fn cause<'a>(tx: &Tx<'a>) -> Cause<'a> {
-    let Call { tenant_id, operation_id, trace_id, enqueued, .. } = tx.call;
-    Cause { tenant_id, operation_id, trace_id, now: tx.now, has_erp: tx.has_erp, enqueued }
+    let Call { tenant_id, operation_id, trace_id, written, .. } = tx.call;
+    Cause { tenant_id, operation_id, trace_id, now: tx.now, has_erp: tx.has_erp, written }
 }
 
 /// Enqueues a message for the ERP about an order, behind those that wait already. `content` are the members that it adds. `false`, and
@@ -220,7 +220,7 @@ fn append(
         unknown_since: None,
         trace_id: cause.trace_id.to_owned(),
     };
-    cause.enqueued.fetch_add(row.payload.len(), Ordering::Relaxed);
+    cause.written.fetch_add(row.payload.len(), Ordering::Relaxed);
     db.insert(outbox::table, row)?;
     Ok(message_id)
 }
@@ -375,7 +375,7 @@ pub fn repeat(db: &mut Db, cause: Cause<'_>, message_id: &str) -> Result<(), Fau
         unknown_since: Some(cause.now),
         trace_id: cause.trace_id.to_owned(),
     };
-    cause.enqueued.fetch_add(row.payload.len(), Ordering::Relaxed);
+    cause.written.fetch_add(row.payload.len(), Ordering::Relaxed);
     db.insert(outbox::table, row)
 }
 

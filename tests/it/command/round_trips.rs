@@ -53,7 +53,7 @@ async fn call(world: &World, number: u32) -> Call {
         member_digests: String::new(),
         trace_id: "0".repeat(32),
         deadline,
-        enqueued: 0.into(),
+        written: 0.into(),
         retention: Retention { replay_window: Duration::from_hours(1), key_memory: Duration::from_hours(2) },
         intent,
     }
