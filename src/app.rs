@@ -126,11 +126,16 @@ impl App {
         }
         let (chores, relay) = (self.chores(), (self.relay, self.state.config.drain.min(RELAY_DRAIN)));
         let (requests_end, requests_ended) = oneshot::channel::<()>();
-        let requests = self.server.inspect(|_| drop(requests_end));
+        let (server, requests) = (self.server.handle(), self.server.inspect(|_| drop(requests_end)));
+        // Only here a signal is heard. A server that listened for it, too, could miss an early one, and go on without its relay.
+        let stop_requests = |()| {
+            drop(server.stop(true));
+            self.state.watch.stop();
+        };
         // The port is closed from the signal on. So requests and attempts finish side by side.
         let stop = async {
             tokio::select! {
-                signal = stop_signal() => signal.map(|()| self.state.watch.stop()),
+                signal = background::stop_signal() => signal.map(stop_requests),
                 _ = requests_ended => Ok(()),
             }
         };
@@ -165,16 +170,6 @@ impl App {
         }
         chores
     }
-}
-
-async fn stop_signal() -> io::Result<()> {
-    use tokio::signal::unix::{SignalKind, signal};
-    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
-    tokio::select! {
-        _ = terminate.recv() => {}
-        _ = interrupt.recv() => {}
-    }
-    Ok(())
 }
 
 /// Asks the other side of a connection whether it is there and lets us in.
@@ -283,6 +278,7 @@ fn serve(
             .service(web::scope("").wrap(cors(&state.config.cors_origins)).configure(http::configure))
     };
     let limits = Server::build()
+        .disable_signals()
         .workers(workers)
         .max_concurrent_connections(outgoing::MOST_CONNECTIONS / workers)
         .shutdown_timeout(whole_seconds(drain));

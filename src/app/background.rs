@@ -7,6 +7,7 @@ use std::time::Duration;
 use actix_web::dev::Server;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::task::{AbortHandle, JoinSet};
 
@@ -56,6 +57,17 @@ pub(super) async fn run(
         scrapes.stop(false).await;
     }
     result
+}
+
+/// Waits for SIGTERM or SIGINT.
+pub(super) async fn stop_signal() -> io::Result<()> {
+    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    tokio::select! {
+        _ = terminate.recv() => {}
+        _ = interrupt.recv() => {}
+    }
+    log::info!("asked to stop; what is under way finishes first");
+    Ok(())
 }
 
 #[cfg(test)]

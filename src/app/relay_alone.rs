@@ -10,7 +10,7 @@ use futures_util::FutureExt;
 use futures_util::future::join;
 use tokio::sync::oneshot;
 
-use super::{Chore, StartError, background, metrics_of, serve_metrics, stop_signal};
+use super::{Chore, StartError, background, metrics_of, serve_metrics};
 use crate::config::Config;
 use crate::db::Pools;
 use crate::outbox::Relay;
@@ -56,7 +56,7 @@ impl RelayAlone {
         // Another relay is to repeat the looks that a stop cuts off. Not only after the drain: Docker kills a process before its end.
         let hand_over = async || Missed::default().write_all(&self.pools.writes).await;
         let (stops, stopped) = oneshot::channel::<()>();
-        let stop = stop_signal().inspect(|_| drop(stops));
+        let stop = background::stop_signal().inspect(|_| drop(stops));
         let work = background::run(stop, self.metrics_server, relay, chores);
         let result = tokio::select! {
             (result, ()) = join(work, stopped.then(|_| hand_over())) => result,

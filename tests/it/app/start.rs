@@ -335,23 +335,32 @@ on_both_databases! {
     }
 }
 
+async fn finishes_a_command_after(signal: &str, world: &World) {
+    let process = world.process(&[]);
+    let (id, address) = (process.id(), process.address());
+    let hold = Rival::begin(world.database(), "LOCK TABLE outbox IN ACCESS EXCLUSIVE MODE");
+    let caller = world.shop().at(address);
+    let request = rt::spawn(async move { caller.post("/v1/orders", "one", &smallest()).await });
+    until_waiting(world.database(), 1).await;
+    assert!(process::signal(signal, id));
+    until(LIMIT, "the service takes no more connections", || TcpStream::connect(address).is_err());
+    hold.roll_back();
+    let answer = request.await.expect("the request ends").expect(201);
+    let mut process = process;
+    let (status, log) = (process.wait(), process.log());
+    assert!(status.success(), "{status}: {log}");
+    let replay = world.shop().post("/v1/orders", "one", &smallest()).await.expect(201);
+    assert_eq!(replay.body, answer.body);
+    assert_eq!(Tally::of(world.database()), Tally::orders(1));
+}
+
 on_postgres! {
     async fn a_stop_lets_a_command_on_its_way_finish(world: World) {
-        let process = world.process(&[]);
-        let (id, address) = (process.id(), process.address());
-        let hold = Rival::begin(world.database(), "LOCK TABLE outbox IN ACCESS EXCLUSIVE MODE");
-        let caller = world.shop().at(address);
-        let request = rt::spawn(async move { caller.post("/v1/orders", "one", &smallest()).await });
-        until_waiting(world.database(), 1).await;
-        assert!(process::signal("-TERM", id));
-        until(LIMIT, "the service takes no more connections", || TcpStream::connect(address).is_err());
-        hold.roll_back();
-        let answer = request.await.expect("the request ends").expect(201);
-        let mut process = process;
-        let (status, log) = (process.wait(), process.log());
-        assert!(status.success(), "{status}: {log}");
-        let replay = world.shop().post("/v1/orders", "one", &smallest()).await.expect(201);
-        assert_eq!(replay.body, answer.body);
-        assert_eq!(Tally::of(world.database()), Tally::orders(1));
+        finishes_a_command_after("-TERM", &world).await;
+    }
+
+    // Actix would cut the command off. So this shows that the server does not listen for signals by itself.
+    async fn an_interrupt_is_the_same_stop(world: World) {
+        finishes_a_command_after("-INT", &world).await;
     }
 }
