@@ -39,7 +39,7 @@ const LEFT_TO_PEOPLE: i64 = 20;
 
 /// Asks a shop, and writes down whether it answered. Where the database fails over that, the shop is due again once it is back.
 pub(super) async fn look(pools: &Pools, asker: &Asker, look: Look) -> Result<(), Fault> {
-    look_once(pools, asker, look.shop.clone()).await.inspect_err(|_| look.repeat())
+    look_once(pools, asker, look.shop.clone()).await.map(|()| look.end())
 }
 
 async fn look_once(pools: &Pools, asker: &Asker, mut shop: Shop) -> Result<(), Fault> {

@@ -35,9 +35,11 @@ impl Own {
     }
 }
 
-/// A shop that this process is to ask. It is under way until this is dropped.
+/// A shop that this process is to ask. It is under way until this is dropped. Without [`Look::end`] the shop is due again then: the
+/// database may have failed, or the system had no thread for it.
 pub(super) struct Look {
     pub(super) shop: Shop,
+    has_ended: bool,
     own: Arc<Own>,
 }
 
@@ -46,14 +48,17 @@ impl Look {
         self.shop.name()
     }
 
-    /// Makes the shop due again.
-    pub(super) fn repeat(&self) {
-        self.own.wanted.add(&self.shop.path, true);
+    /// What came of the look is written down.
+    pub(super) fn end(mut self) {
+        self.has_ended = true;
     }
 }
 
 impl Drop for Look {
     fn drop(&mut self) {
+        if !self.has_ended {
+            self.own.wanted.add(&self.shop.path, true);
+        }
         self.own.under_way().remove(&self.name());
     }
 }
@@ -94,7 +99,7 @@ impl Looks {
         let shops = self.own.wanted.write(&pools.writes).and_then(|()| pools.writes.run(take));
         let shops = shops.await.inspect_err(|_| self.after_outage())?;
         self.own.under_way().extend(shops.iter().map(Shop::name));
-        Ok(shops.into_iter().map(|shop| Look { shop, own: Arc::clone(&self.own) }).collect())
+        Ok(shops.into_iter().map(|shop| Look { shop, has_ended: false, own: Arc::clone(&self.own) }).collect())
     }
 }
 
