@@ -57,7 +57,7 @@ pub enum Failure {
     #[error("{0}")]
     Unauthorized(String),
     /// The host name leads nowhere, the certificate is not accepted, or something else answers at the address, as a proxy does during a
-    /// deploy. Surely nothing was done.
+    /// deploy; or a mail server takes no mail of this sender for now. Surely nothing was done.
     #[error("{0}")]
     Unreachable(String),
     /// Surely not arrived.

@@ -254,6 +254,8 @@ impl Smtp {
             _ if error.is_transient() => Failure::Unavailable { detail, retry_after: None },
             // "No service here", in place of a greeting (RFC 5321, section 3.1).
             Stage::Entrance if code.to_string() == "554" => Failure::Unreachable(detail),
+            // It passes by itself, and to ask again locks no account.
+            Stage::Entrance if !wants_login && is_about_us(&words) => Failure::Unreachable(detail),
             Stage::Entrance => Failure::Unauthorized(detail),
             Stage::Recipient | Stage::Content if wants_login => Failure::Unauthorized(detail),
             _ if is_about_us(&words) => Failure::Unavailable { detail, retry_after: None },
