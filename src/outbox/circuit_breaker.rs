@@ -1,6 +1,6 @@
 //! The circuit breaker of a connection. While it is **closed**, messages go out side by side. After failures in a row, or one that
 //! blames the connection itself, it **opens**: nothing is sent for a pause. When the pause is over it is **half-open**: one message
-//! tries. If it gets an answer, the breaker closes.
+//! tries. If the other side takes or refuses it, the breaker closes.
 //!
 //! The pause stays at some seconds: the other side may be back at any moment, and the messages that failed may have a fault of their own.
 //! It grows to `ORDERS_RETRY_CAP` only while each try does harm: a wrong key may lock an account, and a doubt may be work for a person.
@@ -88,12 +88,16 @@ struct Attempt<'a> {
     needs_a_person: bool,
 }
 
+/// The count after a try that does no harm.
+fn next_harmless(failures: i32) -> i32 {
+    if failures < FIRST_HARMFUL - 1 { failures + 1 } else { SHORT_PAUSE - 1 }
+}
+
 /// Counts an attempt.
 fn count(attempt: Attempt<'_>, before: Count, retry: &RetryPolicy, random: u64, now: db::Instant) -> Count {
     let Attempt { answer, again, is_probe, needs_a_person } = attempt;
     let does_harm = needs_a_person || matches!(answer, Err(Failure::Unauthorized(_)));
     let next = before.failures.saturating_add(1);
-    let next_harmless = if next < FIRST_HARMFUL { next } else { SHORT_PAUSE - 1 };
     let was_open = before.failures >= OPENS_AFTER;
     // A closed breaker pauses only because the ERP asked for it. What comes of earlier requests does not end that.
     let asked_for = before.paused_until.filter(|until| !was_open && *until > now);
@@ -107,13 +111,13 @@ fn count(attempt: Attempt<'_>, before: Count, retry: &RetryPolicy, random: u64, 
             return Count { paused_until: before.paused_until.max(wished.map(|pause| now + pause)), ..before };
         }
         Outcome::Misconfigured if does_harm => next.max(FIRST_HARMFUL),
-        Outcome::Misconfigured => next_harmless.max(OPENS_AFTER),
+        Outcome::Misconfigured => next_harmless(before.failures).max(OPENS_AFTER),
         // Repeated unknown outcomes of a message that fails alone point to that message, not to the connection.
         Outcome::Unknown if again && !is_probe && before.failures <= 1 => before.failures,
         // An ERP that says when to come back is not dead.
         _ if wished.is_some() => next.min(before.failures.max(OPENS_AFTER - 1)),
         _ if does_harm && next >= OPENS_AFTER => next.max(FIRST_HARMFUL),
-        Outcome::Unknown | Outcome::NotDelivered | Outcome::Unavailable => next_harmless,
+        Outcome::Unknown | Outcome::NotDelivered | Outcome::Unavailable => next_harmless(before.failures),
     };
     let doublings = if does_harm { failures - FIRST_HARMFUL } else { failures.min(SHORT_PAUSE) - OPENS_AFTER };
     let pauses = u32::try_from(doublings + 1).unwrap_or_default();
@@ -149,10 +153,14 @@ pub(super) fn report(
     };
     let telling: Vec<&&FinishedAttempt> = ended.iter().filter(says_something).collect();
     for FinishedAttempt { leased, report } in &telling {
-        // "Not found yet" ends no message, but it is the answer that a probe asks for.
-        let answered = Ok(Receipt::already_there(None));
-        let answer = if leased.is_probe && report.not_before.is_some() { &answered } else { &report.answer };
-        let again = leased.spent_since.is_some();
+        // "Not found yet" is no failure, and no proof: an ERP with a full disk can still read. So the next message tries at once.
+        if leased.is_probe && report.not_before.is_some() {
+            if after.failures >= OPENS_AFTER {
+                after.failures = next_harmless(after.failures);
+            }
+            continue;
+        }
+        let (answer, again) = (&report.answer, leased.spent_since.is_some());
         let attempt = Attempt { answer, again, is_probe: leased.is_probe, needs_a_person: report.ask_a_person };
         let next = count(attempt, after, &policy.retry, random()?, now);
         if next.paused_until != after.paused_until {

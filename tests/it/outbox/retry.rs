@@ -27,11 +27,16 @@ async fn create_owned(shop: &Caller, number: i32) {
 }
 
 on_both_databases! {
-    async fn a_look_up_that_is_answered_closes_the_breaker(world: World) {
+    async fn a_look_up_that_finds_nothing_yet_leaves_it_to_the_next_message_to_close_the_breaker(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
-        create(&shop_with(&world, &erp, "lookup"), "1").await;
+        let shop = shop_with(&world, &erp, "lookup");
+        create(&shop, "1").await;
         world.database().execute("UPDATE outbox SET unknown_since = created_at; UPDATE connections SET failures = 9");
-        assert_eq!((relay.step().await, erp.orders().len(), world.count("connections WHERE failures = 0")), (1, 0, 1));
+        assert_eq!((relay.step().await, erp.orders().len()), (1, 0));
+        // Else an ERP that can only read would close it again and again, and each order would use up its attempts.
+        assert_eq!(world.count("connections WHERE failures >= 5 AND paused_until IS NULL"), 1);
+        create(&shop, "2").await;
+        assert_eq!((relay.step().await, erp.orders().len(), world.count("connections WHERE failures = 0")), (1, 1, 1));
     }
 
     async fn attempts_of_an_earlier_trouble_make_no_pause_long(world: World) {
