@@ -48,7 +48,7 @@ pub struct Call {
     pub permit: gate::Permit,
     /// How long answers and keys are remembered.
     pub retention: Retention,
-    /// The bytes of the messages and shipments that it has written, for the client's quota.
+    /// The bytes of its messages, and those of [`Tx::count`], for the client's quota.
     pub written: AtomicUsize,
 }
 
@@ -93,9 +93,9 @@ const ROW_WAIT: Duration = Duration::from_secs(5);
 const ROW_WAIT_AT_LEAST: Duration = Duration::from_secs(1);
 
 impl Tx<'_> {
-    /// Counts a stored document against the client's quota. That is needed where it can be far larger than the command's body.
-    pub fn count(&self, document: &str) {
-        self.call.written.fetch_add(document.len(), Ordering::Relaxed);
+    /// Counts bytes against the client's quota. That is needed where a command writes far more than its body.
+    pub fn count(&self, bytes: usize) {
+        self.call.written.fetch_add(bytes, Ordering::Relaxed);
     }
 
     /// Raises the lock timeout for rows that commands share. Sends no statement if the timeout is long enough already.

@@ -78,7 +78,7 @@ impl Command for CreateShipment {
             created_at: tx.now,
             updated_at: tx.now,
         };
-        tx.count(&row.document);
+        tx.count(row.document.len());
         shipment::insert(tx.db, row)?;
         let change = Change { fulfilment: Some(fulfilment), ..Change::default() };
         rows::change(tx.db, tenant_id, &order, &change, tx.now)?;

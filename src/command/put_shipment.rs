@@ -65,7 +65,7 @@ impl Command for PutShipment {
             return Ok(done(200, self.shipment_id, order.order_id));
         }
         // PostgreSQL writes all items anew, and keeps the old row until its next vacuum.
-        tx.count(&known.document);
+        tx.count(known.document.len());
         shipment::replace(tx.db, &known, &after, tx.now)?;
         rows::change(tx.db, tenant_id, &order, &Change::default(), tx.now)?;
         // A wrong number may be the right one of another parcel.

@@ -36,5 +36,7 @@ pub fn give_up(tx: &mut Tx<'_>, refused: &OrderRow) -> Result<(), Fault> {
 fn release_held_back(tx: &mut Tx<'_>, refused: &OrderRow) -> Result<(), Fault> {
     let tenant_id = tx.call.tenant_id.as_str();
     let released = enqueue::move_all(tx.db, (tenant_id, &refused.order_id), State::DeadLetter, State::Waiting)?;
+    // PostgreSQL writes each of these rows anew, and again with the next refusal.
+    tx.count(released.len() * 1024);
     operation::update(tx.db, (tenant_id, &released), (operation::Status::Processing, None), tx.call.retention, tx.now)
 }
