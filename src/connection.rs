@@ -51,6 +51,7 @@ macro_rules! columns {
             connections::pause_reason,
             connections::pause_outcome,
             connections::resting_since,
+            connections::stalled_at,
             connections::restored_at,
             connections::polled_until,
             connections::poll_fault,
@@ -85,6 +86,8 @@ pub struct Connection {
     pub pause_outcome: Option<Outcome>,
     /// Since when no message arrives. A delivery clears this; a change of the settings does not.
     pub resting_since: Option<db::Instant>,
+    /// When a probe last waited in vain. The other side may have stood still until then, with earlier requests in its hands.
+    pub stalled_at: Option<db::Instant>,
     /// When the database was last brought back from a copy. The ERP may have orders that the copy lacks.
     pub restored_at: Option<db::Instant>,
     /// Until when the shipments and cancelled sales of the ERP are known.
@@ -208,6 +211,7 @@ impl Connection {
             pause_reason: None,
             pause_outcome: None,
             resting_since: None,
+            stalled_at: None,
             restored_at: None,
             polled_until: None,
             poll_fault: None,
@@ -239,6 +243,7 @@ pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, Fault> {
         connections::secret_name.eq(&wanted.secret_name),
         connections::options.eq(&wanted.options),
         connections::resting_since.eq(before.as_ref().and_then(|before| before.resting_since)),
+        connections::stalled_at.eq(before.as_ref().and_then(|before| before.stalled_at)),
         connections::restored_at.eq(before.as_ref().and_then(|before| before.restored_at)),
         connections::polled_until.eq(same_kind.and_then(|before| before.polled_until)),
         connections::created_at.eq(now),
@@ -267,6 +272,7 @@ pub fn save_breaker(db: &mut Db, connection: &Connection, now: db::Instant) -> R
             connections::pause_reason.eq(&connection.pause_reason),
             connections::pause_outcome.eq(connection.pause_outcome),
             connections::resting_since.eq(connection.resting_since),
+            connections::stalled_at.eq(connection.stalled_at),
             connections::updated_at.eq(now),
         ))
         .execute(conn))

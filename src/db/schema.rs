@@ -179,6 +179,7 @@ diesel::table! {
         next_poll_at -> Nullable<Timestamp>,
         polled_until -> Nullable<Timestamp>,
         poll_fault -> Nullable<Text>,
+        stalled_at -> Nullable<Timestamp>,
     }
 }
 
@@ -201,6 +202,7 @@ diesel::table! {
         restored_at -> Nullable<Timestamp>,
         polled_until -> Nullable<Timestamp>,
         poll_fault -> Nullable<Text>,
+        stalled_at -> Nullable<Timestamp>,
     }
 }
 

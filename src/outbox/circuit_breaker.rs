@@ -169,7 +169,9 @@ pub(super) fn report(
         after = next;
     }
     let is_well = after.failures == 0 && !telling.is_empty();
-    if after == stored && !(is_well && connection.resting_since.is_some()) {
+    // Only the probes are tried, so they speak for all messages. One slow order among many good ones does not.
+    let has_stalled = telling.iter().any(|ended| ended.leased.is_probe && ended.report.has_stalled);
+    if after == stored && !has_stalled && !(is_well && connection.resting_since.is_some()) {
         return Ok(connection);
     }
     let Count { failures, paused_until } = after;
@@ -180,7 +182,9 @@ pub(super) fn report(
         Some(since) if since >= connection.created_at || connection.created_at > now => Some(since),
         earlier => paused_until.map(|_| now).or(earlier),
     };
-    let connection = Connection { failures, paused_until, pause_reason, pause_outcome, resting_since, ..connection };
+    let stalled_at = if has_stalled { Some(now) } else { connection.stalled_at };
+    let connection =
+        Connection { failures, paused_until, pause_reason, pause_outcome, resting_since, stalled_at, ..connection };
     connection::save_breaker(db, &connection, now)?;
     Ok(connection)
 }

@@ -73,6 +73,9 @@ pub(super) struct DeliveryPolicy {
 /// The most characters of the ERP's number of an order that are stored: every list of orders shows that number.
 const MAX_REFERENCE: usize = 255;
 
+/// A failure that takes so long is a time-out: ours, that of a TLS handshake, or that of a proxy.
+const STALL: Duration = Duration::from_secs(5);
+
 /// The result of an attempt.
 #[derive(Clone, Debug)]
 pub(super) struct Report {
@@ -84,11 +87,13 @@ pub(super) struct Report {
     pub(super) not_before: Option<db::Instant>,
     /// Nobody but a person can find out.
     pub(super) ask_a_person: bool,
+    /// Whether it waited in vain: see [`Time::has_stalled`].
+    pub(super) has_stalled: bool,
 }
 
 impl Report {
     fn new(answer: Result<Receipt, Failure>, unknown_since: Option<db::Instant>) -> Report {
-        Report { answer, unknown_since, not_before: None, ask_a_person: false }
+        Report { answer, unknown_since, not_before: None, ask_a_person: false, has_stalled: false }
     }
 
     /// The report of an answer received at `now`. `before` is the earlier `unknown_since`, kept if this request had no effect.
@@ -153,6 +158,12 @@ impl Time<'_> {
         (Instant::now() + self.policy.timeout).min(self.leased_at + self.policy.lease)
     }
 
+    /// Whether the other side seems to stand still. It may then hold an earlier request, and finish it when it goes on.
+    fn has_stalled(self, failure: &Failure) -> bool {
+        matches!(failure, Failure::NotDelivered(_) | Failure::Unavailable { .. } | Failure::Unknown(_))
+            && self.leased_at.elapsed() >= STALL.min(self.policy.timeout)
+    }
+
     /// Whether the lease is long enough for a whole request.
     fn is_enough(self) -> bool {
         Instant::now() + self.policy.timeout <= self.leased_at + self.policy.lease
@@ -175,7 +186,10 @@ pub(super) async fn deliver<T: Transport>(
     };
     tokio::select! {
         biased;
-        report = look_and_send(transport, &message, time) => report,
+        report = look_and_send(transport, &message, time) => {
+            let failure = report.answer.as_ref().err().filter(|_| report.not_before.is_none());
+            Report { has_stalled: failure.is_some_and(|failure| time.has_stalled(failure)), ..report }
+        }
         () = cut_off => {
             let failure = if transport.may_have_sent(&message) {
                 Failure::Unknown("the service stopped before the answer came".to_owned())
@@ -191,7 +205,7 @@ async fn look_and_send<T: Transport>(transport: &T, message: &T::Message, time: 
     let Time { leased, policy, .. } = time;
     let verification = transport.verification(message);
     let window_ends = match leased.unknown_since {
-        Some(since) => Some(since + policy.settle_window),
+        Some(since) => Some(since.max(leased.stalled_at.unwrap_or(since)) + policy.settle_window),
         None if needs_look_after_restore(leased, verification, policy) => Some(leased.leased_at),
         None => None,
     };
@@ -238,8 +252,7 @@ async fn look_first<T: Transport>(
         }
         Verification::LookThenSend | Verification::LookAndWait => {}
     }
-    let until = time.request_deadline();
-    match transport.look(message, until).await {
+    match transport.look(message, time.request_deadline()).await {
         Ok(Some(found)) => {
             let found = Receipt { before: true, ..found };
             Err(Box::new(advance(transport, message, found, (time.request_deadline(), time)).await))
@@ -249,8 +262,8 @@ async fn look_first<T: Transport>(
             let report = Report::still_unknown(leased, "not found yet, but the other side may still be working on it");
             Err(Box::new(Report { not_before: Some(window_ends), ..report }))
         }
-        // The other side stands still, perhaps with the first request unread. Its time for that request begins anew.
-        Err(failure) if Instant::now() >= until => {
+        // The other side's time for the first request begins anew.
+        Err(failure) if time.has_stalled(&failure) => {
             Err(Box::new(Report::new(Err(failure), leased.unknown_since.map(|_| time.now()))))
         }
         // A look that fails has changed nothing, and says nothing about the message.

@@ -86,6 +86,8 @@ pub struct Leased {
     pub spent_since: Option<db::Instant>,
     /// Since when the ERP may have it; `None`: it surely has not.
     pub unknown_since: Option<db::Instant>,
+    /// [`Connection::stalled_at`] of the connection that it goes by.
+    pub stalled_at: Option<db::Instant>,
     /// [`Connection::restored_at`] of the connection that it goes by.
     pub restored_at: Option<db::Instant>,
     /// Whether a person asked for it to be sent again although nobody can look.
@@ -382,6 +384,7 @@ fn begin(
         // What lies in the future was written by a wrong clock.
         spent_since: due.spent_since.map(|since| since.min(now)),
         unknown_since: due.unknown_since.map(|since| since.min(now)),
+        stalled_at: connection.stalled_at.filter(|at| *at <= now),
         restored_at: connection.restored_at,
         resend_asked: due.resend_asked != 0,
         elsewhere: due.elsewhere != 0 && due.unknown_since.is_some(),

@@ -118,6 +118,7 @@ pub fn make_due_on(database: &Database) {
 /// Lets the settle window of every doubt be over.
 pub fn end_settle_window(world: &World) {
     world.database().execute("UPDATE outbox SET unknown_since = '2000-01-01 00:00:00' WHERE unknown_since IS NOT NULL");
+    world.database().execute("UPDATE connections SET stalled_at = NULL");
 }
 
 /// Lets every lease be over, as if its relay had died.

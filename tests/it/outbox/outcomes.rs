@@ -40,6 +40,33 @@ on_both_databases! {
         assert_eq!((erp.requests("POST").len(), erp.requests("GET").len()), (1, 2));
     }
 
+    async fn nor_does_it_run_for_the_orders_that_wait_behind_the_probe(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[GIVES_UP_SOON]));
+        let shop = shop_with(&world, &erp, "lookup");
+        create(&shop, "1").await;
+        create(&shop, "2").await;
+        world.database().execute("UPDATE outbox SET unknown_since = created_at; UPDATE connections SET failures = 5");
+        end_settle_window(&world);
+        erp.script_look_ups(&[Step::Hang]);
+        assert_eq!(relay.step().await, 1);
+        world.database().execute("UPDATE connections SET failures = 0, paused_until = NULL");
+        make_due(&world);
+        assert_eq!((relay.step().await, erp.requests("POST").len()), (2, 0));
+        end_settle_window(&world);
+        relay.drain(&world).await;
+        assert_eq!(erp.orders().len(), 2);
+    }
+
+    async fn nor_does_it_run_while_the_erp_ends_no_handshake(world: World) {
+        let frozen = std::net::TcpListener::bind("127.0.0.1:0").expect("a port is free");
+        let url = format!("https://{}/erp", frozen.local_addr().expect("it has an address"));
+        let (shop, relay) = (world.shop(), HandRelay::new(&world, &[]));
+        crate::harness::relay::connect_to(&world, "acme", &url, "lookup");
+        create(&shop, "1").await;
+        world.database().execute("UPDATE outbox SET unknown_since = created_at");
+        assert_eq!((relay.step().await, world.count("outbox WHERE unknown_since > created_at")), (1, 1));
+    }
+
     async fn a_proxy_without_a_route_neither_refuses_nor_doubles_an_order(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_ERP_SETTLE", "0s")]));
         let shop = shop_with(&world, &erp, "lookup");
