@@ -82,7 +82,7 @@ impl Fault {
 
     /// Whether the disk of the database is full. Diesel has no kind for that, so this reads the words: those of SQLite, and the English ones
     /// of PostgreSQL.
-    pub(super) fn is_disk_full(&self) -> bool {
+    pub(crate) fn is_disk_full(&self) -> bool {
         let (Fault::Database(error) | Fault::CommitUnknown(error)) = self else { return matches!(self, Fault::NoRoom) };
         let words = error.to_string();
         ["could not extend file", "database or disk is full"].iter().any(|full| words.starts_with(full))

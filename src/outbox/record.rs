@@ -228,8 +228,14 @@ pub(super) fn give_back(
     })
 }
 
+/// Whether a record that failed so is tried again. A locked row may hold up this message alone, so the relay's patience has an end. With a
+/// full disk or without a database nothing else could go on either, and an answer that is given up may be work for a person.
+pub(super) fn is_tried_again(fault: &Fault, has_patience: bool) -> bool {
+    is_transient(fault) && (has_patience || fault.is_disk_full() || matches!(fault, Fault::Unreachable(_)))
+}
+
 /// Whether a transaction that failed so may pass later.
-pub(super) fn is_transient(fault: &Fault) -> bool {
+fn is_transient(fault: &Fault) -> bool {
     match fault {
         Fault::Busy
         | Fault::Unreachable(_)
@@ -239,5 +245,17 @@ pub(super) fn is_transient(fault: &Fault) -> bool {
         | Fault::Serialization(_)
         | Fault::CommitUnknown(_) => true,
         Fault::Denied(_) | Fault::ClaimHeld | Fault::AlreadyExists(_) | Fault::Bug(_) => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Fault, is_tried_again};
+
+    #[test]
+    fn an_answer_is_kept_for_as_long_as_nothing_can_be_written() {
+        assert!(is_tried_again(&Fault::NoRoom, false) && is_tried_again(&Fault::Unreachable(String::new()), false));
+        assert!(is_tried_again(&Fault::Busy, true) && !is_tried_again(&Fault::Busy, false));
+        assert!(!is_tried_again(&Fault::Bug(String::new()), true));
     }
 }

@@ -255,7 +255,7 @@ impl Relay {
         self.jobs(queue, commit).await
     }
 
-    /// Records one attempt after its batch has failed: another one may be to blame. Tries for the longest pause of the settings, and
+    /// Records one attempt after its batch has failed: another one may be to blame. Tries for the longest pause of the settings at least, and
     /// renews the lease before each try: another relay may not notice that a table is locked, and would take the outcome for unknown.
     async fn record_alone(&self, queue: &Queue, ended: &FinishedAttempt) -> Result<(), Fault> {
         let record = || async {
@@ -352,7 +352,7 @@ where
     loop {
         tries += 1;
         match write().await {
-            Err(fault) if record::is_transient(&fault) && RECORD_AGAIN * tries < patience => {
+            Err(fault) if record::is_tried_again(&fault, RECORD_AGAIN * tries < patience) => {
                 if tries.is_power_of_two() {
                     log::warn!("attempt {} of {} is not written down yet: {fault}", leased.number, leased.message_id);
                 }
