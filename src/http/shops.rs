@@ -81,6 +81,8 @@ async fn keep(
         return Err(problem.into());
     }
     server::protect(request, state.connections.try_take(&shop.tenant_id));
+    let share = tokio::time::timeout(state.config.pool_timeout, state.webhooks.take(&shop.path)).await;
+    let _share = share.map_err(|_| problem_of(request, &Fault::Busy))?;
     let within_quota =
         || state.service.quota.check((&shop.tenant_id, &shop.path)).map(|()| storable(&body, state.config.max_body));
     let text = state.service.in_turn(&shop.tenant_id, within_quota).await?;

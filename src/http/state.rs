@@ -54,7 +54,9 @@ pub struct AppState {
     pub(super) connections: Shares,
     /// The same for the address of a shop, until the signature is checked.
     pub(super) unverified: Shares,
-    /// Its bodies between [`USUAL`] and [`LARGE`] that are in memory.
+    /// The signed webhooks of a shop that are in its tenant's line for the database. The others wait before that line.
+    pub(super) webhooks: Shares,
+    /// A tenant's bodies between [`USUAL`] and [`LARGE`] that are in memory.
     medium_bodies: Shares,
     /// The large bodies that a tenant may send at a time.
     bodies: Shares,
@@ -93,6 +95,7 @@ impl AppState {
             readiness: tokio::sync::Mutex::default(),
             connections: Shares::new(outgoing::MOST_CONNECTIONS / 4),
             unverified: Shares::new(UNVERIFIED),
+            webhooks: Shares::new(config.pool_size as usize),
             medium_bodies: Shares::new(WAITING_BODIES),
             bodies: Shares::new(LARGE_BODIES),
             waiting_bodies: Shares::new(WAITING_BODIES),

@@ -16,7 +16,7 @@ use futures_util::future::{LocalBoxFuture, join, join_all};
 use order_service::api_key;
 use order_service::db::{Db, Pool};
 use order_service::http::{self, AppState, trace};
-use order_service::shop::{self, Kind};
+use order_service::shop::{self, Kind, Shop};
 use serde_json::{Value, json};
 use tokio::task::unconstrained;
 
@@ -24,6 +24,7 @@ use crate::harness::database::{Database, Dialect};
 use crate::harness::orders::{Tally, smallest, with};
 use crate::harness::rival::{Rival, until_waiting};
 use crate::harness::settings::config;
+use crate::harness::woocommerce::{Capture, SECRET};
 use crate::harness::world::{CLIENT, SCOPES, TENANT, World, issue_api_key, on_both_databases};
 
 /// An answer: its status and its body.
@@ -272,10 +273,7 @@ async fn a_crowd_of_strangers_holds_up_no_client() {
 on_both_databases! {
     async fn the_first_webhook_of_a_shop_waits_for_no_crowd_of_strangers(world: World) {
         let inside = Inside::open(world.dialect(), &[("ORDERS_POOL_SIZE", "2"), ("ORDERS_POOL_TIMEOUT", "60s")]).await;
-        let mut db = Db::open(&inside.state.config.database).expect("the database opens");
-        let woo = shop::new(&mut db, (TENANT, "woo"), Kind::Woocommerce, "ORDERS_SECRET_WOO").expect("it works");
-        shop::save(&mut db, woo.clone()).expect("it works");
-        inside.state.meet_callers().await.expect("the database answers");
+        let woo = known_shop(&inside).await;
         let call = |path: &str| unconstrained((inside.call)(TestRequest::post().uri(&format!("/v1/shops/{path}"))));
         let occupied = occupy(&inside.state.pools.reads);
         // Nobody takes their results, so their line stands still.
@@ -284,6 +282,44 @@ on_both_databases! {
         drop(occupied);
         assert_eq!(call(&woo.path).await.1["error"], "SignatureInvalid");
     }
+}
+
+/// Only SQLite lets the test stop the writes while the reads go on.
+#[actix_web::test]
+async fn a_crowd_of_one_shop_holds_up_no_order_of_its_tenant() {
+    let inside =
+        Inside::open(Dialect::Sqlite, &[SECRET, ("ORDERS_POOL_SIZE", "2"), ("ORDERS_POOL_TIMEOUT", "60s")]).await;
+    let address = format!("/v1/shops/{}", known_shop(&inside).await.path);
+    let call = |Capture { headers, body }| {
+        let request = TestRequest::post().uri(&address).set_payload(body);
+        unconstrained(
+            (inside.ask)(headers.into_iter().fold(request, TestRequest::insert_header))
+                .map(|answer| answer.status().as_u16()),
+        )
+    };
+    let occupied = occupy(&inside.state.pools.writes);
+    let mut crowd = join_all((0..200).map(|number| call(Capture::signed("coupon.created", &json!(number)))));
+    // The shop is looked up for one after the other: when the last one is refused, all before it wait for the database.
+    tokio::select! {
+        biased;
+        _ = &mut crowd => panic!("the database is busy"),
+        status = call(Capture { headers: Vec::new(), body: b"{}".to_vec() }) => assert_eq!(status, 401),
+    }
+    let mut order = unconstrained(inside.post("last").boxed_local());
+    assert!((&mut order).now_or_never().is_none());
+    drop(occupied);
+    let (webhooks, order) = join(crowd, order).await;
+    assert!(order.0 == 201 && webhooks.iter().all(|status| *status == 200));
+    let before = inside.database.count("deliveries WHERE received_at < (SELECT created_at FROM orders)");
+    assert!(before < 150 && inside.database.count("deliveries") == 200, "{before} webhooks came first");
+}
+
+async fn known_shop(inside: &Inside) -> Shop {
+    let mut db = Db::open(&inside.state.config.database).expect("the database opens");
+    let woo = shop::new(&mut db, (TENANT, "woo"), Kind::Woocommerce, SECRET.0).expect("it works");
+    shop::save(&mut db, woo.clone()).expect("it works");
+    inside.state.meet_callers().await.expect("the database answers");
+    woo
 }
 
 #[actix_web::test]
