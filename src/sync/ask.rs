@@ -50,6 +50,12 @@ pub enum NoAnswer {
     /// WooCommerce itself has no such order. A proxy, or WordPress during an update, says 404 too.
     #[error("the shop has no such order")]
     NoOrder,
+    /// Something before the shop says 403, and has not looked at the key: WordPress answers in JSON.
+    #[error(
+        "a firewall or a maintenance page before the shop does not let us in{}; it is asked again by itself",
+        quoted(_0)
+    )]
+    Blocked(String),
     /// It does not let us in, or has a fault.
     #[error("the shop answers with the status {status}{}; {}", quoted(words), advice(*status))]
     Status {
@@ -164,6 +170,7 @@ fn read(asked: &Url, answer: Answer) -> Result<String, NoAnswer> {
         300..=399 => Err(NoAnswer::Redirect(shortened(header("location").split('?').next().unwrap_or_default()))),
         404 if answer.body.contains("order_invalid_id") => Err(NoAnswer::NoOrder),
         401 if is_unseen => Err(NoAnswer::UnseenTls),
+        403 if api::read(&answer.body).is_none() => Err(NoAnswer::Blocked(api::words(&answer.body))),
         status => Err(NoAnswer::Status { status, words: api::words(&answer.body) }),
     }
 }
@@ -234,6 +241,7 @@ mod tests {
                 refused,
                 "401 ('Sorry, you cannot list resources.'); the key may not read",
             ),
+            (403, ("server", "nginx"), refused, "403 ('Sorry, you cannot list resources.'); the key may not read"),
             (
                 503,
                 ("retry-after", "60"),

@@ -298,8 +298,8 @@ on_both_databases! {
         api.with(|api| api.orders = vec![Capture::read("01b").json()]);
         let desk = world.caller(TENANT, "anna", &["operations:read"]);
         // A refused key is tried in the address, too.
-        api.script("/wp-json/wc/v3/orders", &[Say::Refusal, Say::Refusal, Say::Page(200), Say::Page(503), Say::Cut]);
-        for words in ["the status 401", "is it in maintenance", "the status 503", "the shop's answer was complete"] {
+        api.script("/wp-json/wc/v3/orders", &[Say::Refusal, Say::Refusal, Say::Page(200), Say::Page(403), Say::Page(503), Say::Cut]);
+        for words in ["the status 401", "is it in maintenance", "a firewall", "the status 503", "the shop's answer was complete"] {
             look(&world).await;
             assert_eq!((world.count("deliveries"), is_asked_soon(&world)), (0, words != "the status 401"), "{words}");
             let shops = desk.get("/v1/connections").await.expect(200).json()["shops"].clone();
