@@ -298,9 +298,9 @@ fn read_page(
     query: &Query,
 ) -> Result<Page, Fault> {
     let is_unresolved = query.text("status") == Some(Status::Unresolved.as_str());
-    let has_index = is_unresolved || operation_id.or(query.text("orderId")).is_some();
+    let has_index = is_unresolved || operation_id.is_some();
     let is_search = client_id.or(query.text("command")).or(query.text("status")).is_some();
-    let end = if is_search && !has_index { last_look(db, tenant_id, query.cursor().as_ref())? } else { None };
+    let end = if is_search && !has_index { last_look(db, tenant_id, query)? } else { None };
     let few = if is_unresolved { few_unresolved(db, tenant_id)? } else { None };
     let mut operations = on_db!(&mut *db, conn => {
         let mut rows = operations::table
@@ -349,12 +349,14 @@ fn few_unresolved(db: &mut Db, tenant_id: &str) -> Result<Option<Vec<String>>, F
 }
 
 /// Where a page stops to look for what no index finds. `None`: the list ends before.
-fn last_look(db: &mut Db, tenant_id: &str, after: Option<&Cursor>) -> Result<Option<Cursor>, Fault> {
+fn last_look(db: &mut Db, tenant_id: &str, query: &Query) -> Result<Option<Cursor>, Fault> {
     let (created_at, id) = (operations::created_at, operations::operation_id);
     let found = on_db!(db, conn => {
         let mut rows = operations::table.filter(operations::tenant_id.eq(tenant_id)).select((created_at, id)).into_boxed();
-        behind!(rows, after, (created_at, id));
-        rows.order((created_at.desc(), id.desc())).offset(LOOKS - 1).first::<(db::Instant, String)>(conn).optional()
+        behind!(rows, query.cursor(), (created_at, id));
+        narrow!(rows, operations::order_id, query.text("orderId"));
+        let last = rows.order((created_at.desc(), id.desc())).offset(LOOKS - 1).limit(1);
+        PlannedAnew(last).get_result::<(db::Instant, String)>(conn).optional()
     })?;
     Ok(found.map(|(created_at, id)| Cursor { created_at, id }))
 }

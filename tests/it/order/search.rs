@@ -224,6 +224,12 @@ on_both_databases! {
         let rest = page(&format!("command=orders.put&cursor={}", text(&first["nextCursor"]))).await;
         assert_eq!((&rest["operations"][0]["status"], &rest["nextCursor"]), (&json!("unresolved"), &Value::Null));
         assert_eq!(page("status=unresolved").await, rest, "an index finds at once what waits for people");
+        let order_id = text(&rest["operations"][0]["orderId"]);
+        let of_order = format!("command=orders.put&orderId={order_id}");
+        assert_eq!(page(&of_order).await, rest, "the operations of other orders do not count");
+        // Each refused command adds one.
+        world.database().execute(&format!("UPDATE operations SET order_id = '{order_id}'"));
+        assert_eq!(page(&of_order).await, first);
     }
 
     async fn a_search_reads_no_table_from_end_to_end(world: World) {
