@@ -3,6 +3,7 @@
 use diesel::prelude::*;
 use diesel::sql_types::Timestamp;
 
+use super::lease::Leased;
 use crate::connection::outcome::{MAX_DETAIL, Outcome};
 use crate::db::schema::{attempts, outbox};
 use crate::db::{self, Db, Fault, PlannedAnew};
@@ -10,6 +11,9 @@ use crate::on_db;
 
 /// How many attempts of a message people see.
 const SHOWN: i32 = 100;
+
+/// The `detail` of an attempt whose look-up has found nothing within the settle window.
+pub(super) const NOT_FOUND_YET: &str = "not found yet, but the other side may still be working on it";
 
 /// One attempt as it stands.
 #[derive(Clone, Debug, Queryable, Selectable)]
@@ -90,6 +94,18 @@ pub(super) fn misconfigured_like(
         .load(conn))?;
     let is_alike = |earlier: &&String| earlier.split(' ').take(2).eq(detail.split(' ').take(2));
     Ok(u32::try_from(details.iter().flatten().take_while(is_alike).count()).unwrap_or_default())
+}
+
+/// When a look-up first found nothing, since the outcome of a message is unknown. A time in the future was written by a wrong clock.
+pub(super) fn not_found_since(db: &mut Db, leased: &Leased) -> Result<Option<db::Instant>, Fault> {
+    let Some(unknown_since) = leased.unknown_since else { return Ok(None) };
+    let times: Vec<db::Instant> = on_db!(db, conn => attempts::table
+        .filter(attempts::tenant_id.eq(&leased.tenant_id))
+        .filter(attempts::message_id.eq(&leased.message_id))
+        .filter(attempts::detail.eq(NOT_FOUND_YET))
+        .select(attempts::started_at)
+        .load(conn))?;
+    Ok(times.into_iter().filter(|at| (unknown_since..=leased.leased_at).contains(at)).min())
 }
 
 /// Removes the attempts of a message that nobody sees any more after attempt `number`. Those that spend no budget would fill the disk.

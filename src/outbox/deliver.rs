@@ -3,6 +3,7 @@
 use std::future::{Future, ready};
 use std::time::{Duration, Instant};
 
+use super::attempt::NOT_FOUND_YET;
 use super::lease::Leased;
 use crate::config::RetryPolicy;
 use crate::connection::outcome::{Failure, Receipt};
@@ -87,7 +88,7 @@ pub(super) struct Report {
     pub(super) not_before: Option<db::Instant>,
     /// Nobody but a person can find out.
     pub(super) ask_a_person: bool,
-    /// Whether it waited in vain: see [`Time::has_stalled`].
+    /// Whether its first request waited in vain: see [`Time::has_stalled`].
     pub(super) has_stalled: bool,
 }
 
@@ -186,10 +187,7 @@ pub(super) async fn deliver<T: Transport>(
     };
     tokio::select! {
         biased;
-        report = look_and_send(transport, &message, time) => {
-            let failure = report.answer.as_ref().err().filter(|_| report.not_before.is_none());
-            Report { has_stalled: failure.is_some_and(|failure| time.has_stalled(failure)), ..report }
-        }
+        report = look_and_send(transport, &message, time) => report,
         () = cut_off => {
             let failure = if transport.may_have_sent(&message) {
                 Failure::Unknown("the service stopped before the answer came".to_owned())
@@ -204,11 +202,7 @@ pub(super) async fn deliver<T: Transport>(
 async fn look_and_send<T: Transport>(transport: &T, message: &T::Message, time: Time<'_>) -> Report {
     let Time { leased, policy, .. } = time;
     let verification = transport.verification(message);
-    let window_ends = match leased.unknown_since {
-        Some(since) => Some(since.max(leased.stalled_at.unwrap_or(since)) + policy.settle_window),
-        None if needs_look_after_restore(leased, verification, policy) => Some(leased.leased_at),
-        None => None,
-    };
+    let window_ends = end_of_settle_window(leased, verification, policy);
     if let Some(window_ends) = window_ends
         && let Err(report) = look_first(transport, message, verification, window_ends, time).await
     {
@@ -223,9 +217,24 @@ async fn look_and_send<T: Transport>(transport: &T, message: &T::Message, time: 
     let until = time.request_deadline();
     let report = match transport.send(message, until).await {
         Ok(taken) => advance(transport, message, taken, (until, time)).await,
-        Err(failure) => Report::of(Err(failure), doubt, time.now()),
+        Err(failure) => {
+            // Who has just answered a look-up does not stand still: only this message is slow.
+            let has_stalled = window_ends.is_none() && time.has_stalled(&failure);
+            Report { has_stalled, ..Report::of(Err(failure), doubt, time.now()) }
+        }
     };
     check_refusal(report, verification, window_ends, leased)
+}
+
+/// From when on no earlier request is expected to arrive any more. `None`: there was none.
+fn end_of_settle_window(leased: &Leased, verification: Verification, policy: &DeliveryPolicy) -> Option<db::Instant> {
+    let begins = match leased.unknown_since {
+        // Until it has answered a look-up, the other side may have been frozen with the request in its hands.
+        Some(_) if verification == Verification::LookAndWait => leased.not_found_since.unwrap_or(leased.leased_at),
+        Some(since) => since,
+        None => return needs_look_after_restore(leased, verification, policy).then_some(leased.leased_at),
+    };
+    Some(begins.max(leased.stalled_at.unwrap_or(begins)) + policy.settle_window)
 }
 
 /// Whether even a new message needs a look-up. After a restore from a backup, shops resend lost orders that the ERP may already have.
@@ -259,12 +268,13 @@ async fn look_first<T: Transport>(
         }
         Ok(None) if verification == Verification::LookThenSend || window_ends <= leased.leased_at => Ok(()),
         Ok(None) => {
-            let report = Report::still_unknown(leased, "not found yet, but the other side may still be working on it");
+            let report = Report::still_unknown(leased, NOT_FOUND_YET);
             Err(Box::new(Report { not_before: Some(window_ends), ..report }))
         }
         // The other side's time for the first request begins anew.
         Err(failure) if time.has_stalled(&failure) => {
-            Err(Box::new(Report::new(Err(failure), leased.unknown_since.map(|_| time.now()))))
+            let report = Report::new(Err(failure), leased.unknown_since.map(|_| time.now()));
+            Err(Box::new(Report { has_stalled: true, ..report }))
         }
         // A look that fails has changed nothing, and says nothing about the message.
         Err(Failure::Refused(detail)) => Err(Box::new(Report::still_unknown(leased, detail))),

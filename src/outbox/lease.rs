@@ -24,6 +24,10 @@ use crate::db::schema::outbox;
 use crate::db::{self, Db, Fault};
 use crate::{load_skip_locked, on_db};
 
+mod leased;
+
+pub use leased::Leased;
+
 /// How long a relay waits for another one that leases for the same connection. That takes milliseconds; a relay that
 /// holds the row longer must not delay the other tenants.
 const LOCK_WAIT: Duration = Duration::from_secs(1);
@@ -56,53 +60,6 @@ pub struct LeasePolicy {
     pub max_delay: Duration,
     /// Whether leases that have ended are taken over. Not while this relay, or another one, may still have an outcome to record.
     pub takes_over: bool,
-}
-
-/// A message that a relay holds until its lease ends.
-#[derive(Clone, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own; they are no states of one thing")]
-pub struct Leased {
-    /// The tenant whose message it is.
-    pub tenant_id: String,
-    /// Its stable name, the same in every attempt.
-    pub message_id: String,
-    /// The operation of the message.
-    pub operation_id: String,
-    /// What it tells.
-    pub kind: Kind,
-    /// Where it goes.
-    pub destination: Destination,
-    /// The order that it is about.
-    pub order_id: String,
-    /// The JSON text that is sent.
-    pub payload: String,
-    /// The W3C trace that it belongs to.
-    pub trace_id: String,
-    /// The number of this attempt, from 1.
-    pub number: i32,
-    /// The attempts before this one that count against the budget.
-    pub spent: i32,
-    /// When the first attempt failed: the time of the retry budget counts from here.
-    pub spent_since: Option<db::Instant>,
-    /// Since when the ERP may have it; `None`: it surely has not.
-    pub unknown_since: Option<db::Instant>,
-    /// [`Connection::stalled_at`] of the connection that it goes by.
-    pub stalled_at: Option<db::Instant>,
-    /// [`Connection::restored_at`] of the connection that it goes by.
-    pub restored_at: Option<db::Instant>,
-    /// Whether a person asked for it to be sent again although nobody can look.
-    pub resend_asked: bool,
-    /// Whether it may have arrived at the ERP that the tenant had before this one.
-    pub elsewhere: bool,
-    /// The database's clock at the lease.
-    pub leased_at: db::Instant,
-    /// Whether it was taken over from a relay whose lease ended.
-    pub reclaimed: bool,
-    /// Whether it tries for a half-open circuit breaker.
-    pub is_probe: bool,
-    /// [`Connection::created_at`] of the connection that it goes by.
-    pub connection_made_at: db::Instant,
-    pub(super) token: String,
 }
 
 #[derive(Queryable, Selectable)]
@@ -384,6 +341,7 @@ fn begin(
         // What lies in the future was written by a wrong clock.
         spent_since: due.spent_since.map(|since| since.min(now)),
         unknown_since: due.unknown_since.map(|since| since.min(now)),
+        not_found_since: None,
         stalled_at: connection.stalled_at.filter(|at| *at <= now),
         restored_at: connection.restored_at,
         resend_asked: due.resend_asked != 0,
@@ -393,5 +351,5 @@ fn begin(
         is_probe: breaker == Breaker::HalfOpen,
         connection_made_at: connection.created_at,
     });
-    Ok(leased.collect())
+    leased.map(|leased| Ok(Leased { not_found_since: attempt::not_found_since(db, &leased)?, ..leased })).collect()
 }

@@ -115,10 +115,18 @@ pub fn make_due_on(database: &Database) {
     );
 }
 
-/// Lets the settle window of every doubt be over.
+/// Lets every doubt be old, and the settle window be over where a look-up has begun it.
 pub fn end_settle_window(world: &World) {
-    world.database().execute("UPDATE outbox SET unknown_since = '2000-01-01 00:00:00' WHERE unknown_since IS NOT NULL");
-    world.database().execute("UPDATE connections SET stalled_at = NULL");
+    end_settle_window_on(world.database());
+}
+
+/// As [`end_settle_window`], on this database.
+pub fn end_settle_window_on(database: &Database) {
+    database.execute(
+        "UPDATE outbox SET unknown_since = '2000-01-01 00:00:00' WHERE unknown_since IS NOT NULL; \
+         UPDATE attempts SET started_at = '2000-01-01 00:00:00' WHERE detail LIKE 'not found yet%'; \
+         UPDATE connections SET stalled_at = NULL",
+    );
 }
 
 /// Lets every lease be over, as if its relay had died.

@@ -97,6 +97,8 @@ on_both_databases! {
         let (_, operation_id) = create(&shop, "1").await;
         relay.step().await;
         make_due(&world);
+        relay.step().await;
+        make_due(&world);
         end_settle_window(&world);
         let mut db = Db::open(&relay_config(world.database(), &[]).database).expect("the database takes connections");
         // A lease without a length is over at once; it is a lease all the same (field case 10).
@@ -104,8 +106,8 @@ on_both_databases! {
         lease::lease(&mut db, TENANT, Destination::Erp, |_| none, |_| Ok(())).expect("it works").expect("it is due");
         assert_eq!(relay.step().await, 1);
         let asked = (erp.requests("GET").len(), erp.requests("POST").len());
-        assert_eq!(asked, (1, 1), "absent proves nothing so soon after the lost relay may have sent it");
-        assert_eq!(outcomes(&operation(&shop, &operation_id).await), ["unknown", "unknown", "unknown"]);
+        assert_eq!(asked, (2, 1), "absent proves nothing so soon after the lost relay may have sent it");
+        assert_eq!(outcomes(&operation(&shop, &operation_id).await), ["unknown"; 4]);
     }
 
     async fn the_lease_of_a_lost_relay_does_not_prolong_a_pause(world: World) {

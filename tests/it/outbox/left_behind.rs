@@ -15,7 +15,7 @@ use crate::command::model::{on_ground, runner};
 use crate::harness::database::Database;
 use crate::harness::erp::{FakeErp, Step as Answer};
 use crate::harness::http::{Caller, send};
-use crate::harness::relay::{HandRelay, connect_on, connect_to_none_on, make_due_on};
+use crate::harness::relay::{HandRelay, connect_on, connect_to_none_on, end_settle_window_on, make_due_on};
 use crate::harness::world::{World, issue_api_key, on_both_databases};
 
 /// Sequences of one run, on each database.
@@ -207,8 +207,7 @@ impl Tale<'_> {
     async fn deliver(&self) {
         for _ in 0..200 {
             make_due_on(self.database);
-            self.database
-                .execute("UPDATE outbox SET unknown_since = '2000-01-01 00:00:00' WHERE unknown_since IS NOT NULL");
+            end_settle_window_on(self.database);
             if self.relay.step().await == 0 {
                 return;
             }

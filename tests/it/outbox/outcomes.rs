@@ -26,18 +26,47 @@ on_both_databases! {
         assert_eq!(world.count(&format!("outbox WHERE last_outcome = 'not_delivered' AND next_attempt_at < {soon}")), 1);
     }
 
+    /// The ERP may have been frozen while no relay could see that: together with our database, or behind a balancer that says 503 at once.
+    async fn the_settle_window_begins_when_the_erp_answers_a_look_up(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        erp.script(&[Step::Cut, Step::Cut]);
+        create(&shop_with(&world, &erp, "lookup"), "1").await;
+        relay.step().await;
+        world.database().execute("UPDATE outbox SET unknown_since = '2000-01-01 00:00:00'");
+        for sent in [1, 2] {
+            make_due(&world);
+            assert_eq!((relay.step().await, erp.requests("POST").len()), (1, sent), "each doubt has a window of its own");
+            end_settle_window(&world);
+            make_due(&world);
+            assert_eq!((relay.step().await, erp.requests("POST").len()), (1, sent + 1));
+        }
+        assert_eq!(erp.orders().len(), 1);
+    }
+
+    async fn a_slow_order_does_not_begin_the_settle_window_of_the_others_anew(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[GIVES_UP_SOON, ("ORDERS_ERP_SETTLE", "0s")]));
+        erp.script(&[Step::Hang]);
+        create(&shop_with(&world, &erp, "lookup"), "1").await;
+        world.database().execute("UPDATE outbox SET unknown_since = created_at; UPDATE connections SET failures = 5");
+        assert_eq!((relay.step().await, erp.requests("POST").len()), (1, 1));
+        assert_eq!(world.count("connections WHERE failures > 5 AND stalled_at IS NULL"), 1);
+    }
+
     async fn the_settle_window_does_not_run_while_the_erp_stands_still(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[GIVES_UP_SOON]));
         erp.script(&[Step::HangThenAccept]);
-        erp.script_look_ups(&[Step::Hang]);
         create(&shop_with(&world, &erp, "lookup"), "1").await;
-        relay.step().await;
+        for _ in 0..2 {
+            make_due(&world);
+            relay.step().await;
+        }
         end_settle_window(&world);
+        erp.script_look_ups(&[Step::Hang]);
         for _ in 0..2 {
             make_due(&world);
             assert_eq!(relay.step().await, 1);
         }
-        assert_eq!((erp.requests("POST").len(), erp.requests("GET").len()), (1, 2));
+        assert_eq!((erp.requests("POST").len(), erp.requests("GET").len()), (1, 3));
     }
 
     async fn nor_does_it_run_for_the_orders_that_wait_behind_the_probe(world: World) {
@@ -45,8 +74,11 @@ on_both_databases! {
         let shop = shop_with(&world, &erp, "lookup");
         create(&shop, "1").await;
         create(&shop, "2").await;
-        world.database().execute("UPDATE outbox SET unknown_since = created_at; UPDATE connections SET failures = 5");
+        world.database().execute("UPDATE outbox SET unknown_since = created_at");
+        assert_eq!(relay.step().await, 2);
+        world.database().execute("UPDATE connections SET failures = 5");
         end_settle_window(&world);
+        make_due(&world);
         erp.script_look_ups(&[Step::Hang]);
         assert_eq!(relay.step().await, 1);
         world.database().execute("UPDATE connections SET failures = 0, paused_until = NULL");

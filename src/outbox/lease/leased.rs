@@ -1,0 +1,56 @@
+//! What an attempt knows of its message and its connection. It needs the database no more.
+
+#[cfg(doc)]
+use crate::connection::Connection;
+use crate::connection::Destination;
+use crate::db;
+use crate::outbox::Kind;
+
+/// A message that a relay holds until its lease ends.
+#[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own; they are no states of one thing")]
+pub struct Leased {
+    /// The tenant whose message it is.
+    pub tenant_id: String,
+    /// Its stable name, the same in every attempt.
+    pub message_id: String,
+    /// The operation of the message.
+    pub operation_id: String,
+    /// What it tells.
+    pub kind: Kind,
+    /// Where it goes.
+    pub destination: Destination,
+    /// The order that it is about.
+    pub order_id: String,
+    /// The JSON text that is sent.
+    pub payload: String,
+    /// The W3C trace that it belongs to.
+    pub trace_id: String,
+    /// The number of this attempt, from 1.
+    pub number: i32,
+    /// The attempts before this one that count against the budget.
+    pub spent: i32,
+    /// When the first attempt failed: the time of the retry budget counts from here.
+    pub spent_since: Option<db::Instant>,
+    /// Since when the ERP may have it; `None`: it surely has not.
+    pub unknown_since: Option<db::Instant>,
+    /// When a look-up first found nothing since then.
+    pub not_found_since: Option<db::Instant>,
+    /// [`Connection::stalled_at`] of the connection that it goes by.
+    pub stalled_at: Option<db::Instant>,
+    /// [`Connection::restored_at`] of the connection that it goes by.
+    pub restored_at: Option<db::Instant>,
+    /// Whether a person asked for it to be sent again although nobody can look.
+    pub resend_asked: bool,
+    /// Whether it may have arrived at the ERP that the tenant had before this one.
+    pub elsewhere: bool,
+    /// The database's clock at the lease.
+    pub leased_at: db::Instant,
+    /// Whether it was taken over from a relay whose lease ended.
+    pub reclaimed: bool,
+    /// Whether it tries for a half-open circuit breaker.
+    pub is_probe: bool,
+    /// [`Connection::created_at`] of the connection that it goes by.
+    pub connection_made_at: db::Instant,
+    pub(in crate::outbox) token: String,
+}
