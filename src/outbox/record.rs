@@ -230,8 +230,13 @@ pub(super) fn give_back(
 
 /// Whether a record that failed so is tried again. A locked row may hold up this message alone, so the relay's patience has an end. With a
 /// full disk or without a database nothing else could go on either, and an answer that is given up may be work for a person.
-pub(super) fn is_tried_again(fault: &Fault, has_patience: bool) -> bool {
-    is_transient(fault) && (has_patience || fault.is_disk_full() || matches!(fault, Fault::Unreachable(_)))
+/// So such tries take nothing from `tries_left`: whoever mends the disk may lock a table, too.
+pub(super) fn is_tried_again(fault: &Fault, tries_left: &mut u128) -> bool {
+    if fault.is_disk_full() || matches!(fault, Fault::Unreachable(_)) {
+        return true;
+    }
+    *tries_left = tries_left.saturating_sub(1);
+    is_transient(fault) && *tries_left > 0
 }
 
 /// Whether a transaction that failed so may pass later.
@@ -254,8 +259,9 @@ mod tests {
 
     #[test]
     fn an_answer_is_kept_for_as_long_as_nothing_can_be_written() {
-        assert!(is_tried_again(&Fault::NoRoom, false) && is_tried_again(&Fault::Unreachable(String::new()), false));
-        assert!(is_tried_again(&Fault::Busy, true) && !is_tried_again(&Fault::Busy, false));
-        assert!(!is_tried_again(&Fault::Bug(String::new()), true));
+        let mut tries_left = 2;
+        let faults = [Fault::NoRoom, Fault::Unreachable(String::new()), Fault::NoRoom, Fault::Busy, Fault::Busy];
+        assert_eq!(faults.map(|fault| is_tried_again(&fault, &mut tries_left)), [true, true, true, true, false]);
+        assert!(!is_tried_again(&Fault::Bug(String::new()), &mut 9));
     }
 }

@@ -348,11 +348,11 @@ async fn insist<T, F>(leased: &Leased, patience: Duration, write: impl Fn() -> F
 where
     F: Future<Output = Result<T, Fault>>,
 {
-    let mut tries: u32 = 0;
+    let (mut tries, mut tries_left) = (0_u32, patience.as_millis() / RECORD_AGAIN.as_millis());
     loop {
         tries += 1;
         match write().await {
-            Err(fault) if record::is_tried_again(&fault, RECORD_AGAIN * tries < patience) => {
+            Err(fault) if record::is_tried_again(&fault, &mut tries_left) => {
                 if tries.is_power_of_two() {
                     log::warn!("attempt {} of {} is not written down yet: {fault}", leased.number, leased.message_id);
                 }
