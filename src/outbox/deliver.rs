@@ -35,6 +35,12 @@ pub(super) trait Transport: Sync {
         ready(Ok(None))
     }
 
+    /// Asks whether the other side is there, by a request that changes nothing. `Ok` also where there is no such request.
+    fn knock(&self, message: &Self::Message, until: Instant) -> impl Future<Output = Result<(), Failure>> + Send {
+        let _ = (message, until);
+        ready(Ok(()))
+    }
+
     /// Sends the message, once.
     fn send(&self, message: &Self::Message, until: Instant) -> impl Future<Output = Result<Receipt, Failure>> + Send;
 
@@ -210,6 +216,14 @@ async fn look_and_send<T: Transport>(transport: &T, message: &T::Message, time: 
     }
     // A doubt stays until a request gets its answer: the first request may still commit, and a proxy may have said "not found".
     let doubt = leased.unknown_since;
+    // The other side is probably still down, and a lost answer to this message would be work for a person.
+    if leased.is_probe
+        && verification == Verification::AskAPerson
+        && let Err(failure @ (Failure::NotDelivered(_) | Failure::Unavailable { .. })) =
+            transport.knock(message, time.request_deadline()).await
+    {
+        return Report { has_stalled: time.has_stalled(&failure), ..Report::new(Err(failure), doubt) };
+    }
     if !time.is_enough() {
         let detail = "the lease was nearly over before anything was sent; if this repeats, raise ORDERS_LEASE";
         return Report::new(Err(Failure::NotDelivered(detail.to_owned())), doubt);

@@ -5,7 +5,8 @@ use std::time::Instant;
 use super::Transport;
 use crate::connection::Connection;
 use crate::connection::outcome::{Failure, Receipt};
-use crate::erp::{Gateway, Gateways, Outgoing, Pending, Verification};
+use crate::erp::http::nothing_changed;
+use crate::erp::{Gateway, Gateways, Notice, Outgoing, Pending, Verification};
 use crate::outbox::lease::Leased;
 
 pub(in crate::outbox) struct ToErp(Box<dyn Gateway>);
@@ -30,6 +31,14 @@ impl Transport for ToErp {
 
     async fn look(&self, message: &Outgoing, until: Instant) -> Result<Option<Receipt>, Failure> {
         in_time(until, self.0.find(message)).await
+    }
+
+    /// A webhook's look-up finds no payment and no refund, but asks for their order. Odoo and Tryton are read before each write anyway.
+    async fn knock(&self, message: &Outgoing, until: Instant) -> Result<(), Failure> {
+        if self.0.verification(Notice::OrderCreated) == Verification::LookAndWait {
+            self.look(message, until).await.map_err(nothing_changed)?;
+        }
+        Ok(())
     }
 
     async fn send(&self, message: &Outgoing, until: Instant) -> Result<Receipt, Failure> {

@@ -58,6 +58,23 @@ on_both_databases! {
         assert_eq!((erp.payments().len(), &order(&shop, &order_id).await["erpReference"]), (1, &json!("SO-1")));
     }
 
+    async fn no_payment_is_spent_to_learn_that_the_erp_is_still_down(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "lookup");
+        let (order_id, _) = create(&shop, "1").await;
+        relay.drain(&world).await;
+        let payment = json!({"orderId": order_id, "amount": 1, "currency": "EUR", "method": "card"});
+        shop.post("/v1/payments", "p", &payment).await.expect(201);
+        world.database().execute("UPDATE connections SET failures = 5");
+        // A look-up that is refused says that the ERP is there, and nothing about the payment.
+        erp.script_look_ups(&[Step::Status(502), Step::Cut, Step::Status(400)]);
+        for payments in [0, 0, 1] {
+            make_due(&world);
+            assert_eq!((relay.step().await, erp.payments().len()), (1, payments));
+        }
+        assert_eq!((world.count("outbox WHERE state = 'delivered'"), world.count("connections WHERE failures = 0")), (2, 1));
+    }
+
     async fn poisoned_orders_do_not_make_the_connection_rest_for_the_others(world: World) {
         let settings = [("ORDERS_ERP_SETTLE", "0s"), ("ORDERS_RELAY_PARALLEL", "8")];
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &settings));
