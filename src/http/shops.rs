@@ -32,12 +32,26 @@ pub async fn receive(
     state: web::Data<AppState>,
 ) -> Result<HttpResponse, ProblemError> {
     let path = path::param(&request)?;
+    let mut webhook = Webhook { state: &state, path: &path, is_missed: true };
     let kept = keep(&request, payload, &state, &path).await;
     // The body broke off, came too slowly or was too large, or the fault is ours.
-    if kept.as_ref().is_err_and(|error| matches!(error.problem.status(), 400 | 408 | 413 | 500..)) {
-        state.missed.add(&path, state.knows_token::<Shop>(&path));
-    }
+    webhook.is_missed = kept.as_ref().is_err_and(|error| matches!(error.problem.status(), 400 | 408 | 413 | 500..));
     kept
+}
+
+/// Has the shop asked for a webhook that was missed. Also where its connection breaks: that drops the handler.
+struct Webhook<'a> {
+    state: &'a AppState,
+    path: &'a str,
+    is_missed: bool,
+}
+
+impl Drop for Webhook<'_> {
+    fn drop(&mut self) {
+        if self.is_missed {
+            self.state.missed.add(self.path, self.state.knows_token::<Shop>(self.path));
+        }
+    }
 }
 
 async fn keep(

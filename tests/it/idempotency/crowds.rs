@@ -282,6 +282,17 @@ on_both_databases! {
         drop(occupied);
         assert_eq!(call(&woo.path).await.1["error"], "SignatureInvalid");
     }
+
+    async fn a_shop_whose_connection_breaks_while_its_webhook_waits_is_asked_soon(world: World) {
+        let inside = Inside::open(world.dialect(), &[("ORDERS_POOL_SIZE", "2")]).await;
+        let webhook = TestRequest::post().uri(&format!("/v1/shops/{}", known_shop(&inside).await.path));
+        inside.database.execute("UPDATE shops SET next_look_at = '2100-01-01 00:00:00'");
+        let occupied = occupy(&inside.state.pools.reads);
+        assert!((inside.call)(webhook).now_or_never().is_none());
+        drop(occupied);
+        inside.state.missed.write(&inside.state.pools.writes).await.expect("the database answers");
+        assert_eq!(inside.database.count("shops WHERE next_look_at < '2099-01-01 00:00:00'"), 1);
+    }
 }
 
 /// Only SQLite lets the test stop the writes while the reads go on.
