@@ -99,13 +99,14 @@ pub(super) fn misconfigured_like(
 /// When a look-up first found nothing, since the outcome of a message is unknown. A time in the future was written by a wrong clock.
 pub(super) fn not_found_since(db: &mut Db, leased: &Leased) -> Result<Option<db::Instant>, Fault> {
     let Some(unknown_since) = leased.unknown_since else { return Ok(None) };
-    let times: Vec<db::Instant> = on_db!(db, conn => attempts::table
+    // The end, because the look-up may have hung in a frozen ERP.
+    let times: Vec<Option<db::Instant>> = on_db!(db, conn => attempts::table
         .filter(attempts::tenant_id.eq(&leased.tenant_id))
         .filter(attempts::message_id.eq(&leased.message_id))
         .filter(attempts::detail.eq(NOT_FOUND_YET))
-        .select(attempts::started_at)
+        .select(attempts::ended_at)
         .load(conn))?;
-    Ok(times.into_iter().filter(|at| (unknown_since..=leased.leased_at).contains(at)).min())
+    Ok(times.into_iter().flatten().filter(|at| (unknown_since..=leased.leased_at).contains(at)).min())
 }
 
 /// Removes the attempts of a message that nobody sees any more after attempt `number`. Those that spend no budget would fill the disk.

@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use super::deliver::{DeliveryPolicy, FinishedAttempt};
+use super::lease::Leased;
 use super::retry::{probe_after, random, wished_pause};
 use crate::config::RetryPolicy;
 use crate::connection::outcome::{self, Failure, Outcome, Receipt};
@@ -169,8 +170,9 @@ pub(super) fn report(
         after = next;
     }
     let is_well = after.failures == 0 && !telling.is_empty();
-    // Only the probes are tried, so they speak for all messages. One slow order among many good ones does not.
-    let has_stalled = telling.iter().any(|ended| ended.leased.is_probe && ended.report.has_stalled);
+    // Only the probes are tried, so they speak for all messages. One that has had no answer before does not: the fault may be its own.
+    let speaks = |leased: &Leased| leased.is_probe && (leased.number == 1 || leased.not_found_since.is_some());
+    let has_stalled = telling.iter().any(|ended| ended.report.has_stalled && speaks(&ended.leased));
     if after == stored && !has_stalled && !(is_well && connection.resting_since.is_some()) {
         return Ok(connection);
     }

@@ -83,6 +83,9 @@ const MAX_REFERENCE: usize = 255;
 /// A failure that takes so long is a time-out: ours, that of a TLS handshake, or that of a proxy.
 const STALL: Duration = Duration::from_secs(5);
 
+/// The usual most time until an attempt is recorded. Where that takes longer, a message is looked for once more.
+const MOMENT: Duration = Duration::from_millis(500);
+
 /// The result of an attempt.
 #[derive(Clone, Debug)]
 pub(super) struct Report {
@@ -283,12 +286,16 @@ async fn look_first<T: Transport>(
         Ok(None) if verification == Verification::LookThenSend || window_ends <= leased.leased_at => Ok(()),
         Ok(None) => {
             let report = Report::still_unknown(leased, NOT_FOUND_YET);
-            Err(Box::new(Report { not_before: Some(window_ends), ..report }))
+            // The window begins when the first such answer is written down, in a moment.
+            let first_ends = leased.not_found_since.is_none().then(|| time.now() + MOMENT + time.policy.settle_window);
+            Err(Box::new(Report { not_before: first_ends.max(Some(window_ends)), ..report }))
         }
-        // The other side's time for the first request begins anew.
-        Err(failure) if time.has_stalled(&failure) => {
-            let report = Report::new(Err(failure), leased.unknown_since.map(|_| time.now()));
-            Err(Box::new(Report { has_stalled: true, ..report }))
+        // The other side's time for the first request begins anew. A balancer fails at once for an ERP that is frozen.
+        Err(
+            failure @ (Failure::NotDelivered(_) | Failure::Unknown(_) | Failure::Unavailable { retry_after: None, .. }),
+        ) => {
+            let (has_stalled, since) = (time.has_stalled(&failure), leased.unknown_since.map(|_| time.now()));
+            Err(Box::new(Report { has_stalled, ..Report::new(Err(failure), since) }))
         }
         // A look that fails has changed nothing, and says nothing about the message.
         Err(Failure::Refused(detail)) => Err(Box::new(Report::still_unknown(leased, detail))),

@@ -49,7 +49,27 @@ on_both_databases! {
         create(&shop_with(&world, &erp, "lookup"), "1").await;
         world.database().execute("UPDATE outbox SET unknown_since = created_at; UPDATE connections SET failures = 5");
         assert_eq!((relay.step().await, erp.requests("POST").len()), (1, 1));
+        erp.script_look_ups(&[Step::Hang]);
+        make_due(&world);
+        assert_eq!((relay.step().await, erp.requests("POST").len()), (1, 1), "nor does its slow look-up");
         assert_eq!(world.count("connections WHERE failures > 5 AND stalled_at IS NULL"), 1);
+    }
+
+    async fn the_settle_window_counts_from_the_answer_to_a_look_up_and_anew_after_one_that_fails(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        create(&shop_with(&world, &erp, "lookup"), "1").await;
+        world.database().execute("UPDATE outbox SET unknown_since = '2000-01-01 00:00:00'");
+        let only_looks = async || {
+            make_due(&world);
+            assert_eq!((relay.step().await, erp.requests("POST").len()), (1, 0));
+        };
+        only_looks().await;
+        world.database().execute("UPDATE attempts SET started_at = '2000-01-01 00:00:00'");
+        only_looks().await;
+        end_settle_window(&world);
+        erp.script_look_ups(&[Step::Status(503)]);
+        only_looks().await;
+        only_looks().await;
     }
 
     async fn the_settle_window_does_not_run_while_the_erp_stands_still(world: World) {
