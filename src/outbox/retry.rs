@@ -63,7 +63,8 @@ pub(super) fn plan(
             // time of the budget runs on.
             let counts = !leased.is_probe && wished_pause(&report.answer, retry).is_none();
             let spent = u32::try_from(leased.spent).unwrap_or_default() + u32::from(counts);
-            let doublings = leased.number.unsigned_abs() / if leased.is_probe { PROBES_PER_DOUBLING } else { 1 };
+            // Also the earlier attempts may have been quick probes.
+            let doublings = spent.max(leased.number.unsigned_abs() / PROBES_PER_DOUBLING);
             if report.ask_a_person || !has_another(retry, (doublings, spent), leased.spent_since.unwrap_or(now), now) {
                 return Plan { counts, ..in_state(State::DeadLetter) };
             }

@@ -144,6 +144,9 @@ on_both_databases! {
         // The probes of two minutes.
         world.database().execute("UPDATE outbox SET attempts = 20, spent_since = '2000-01-01 00:00:00'; UPDATE connections SET failures = 9");
         assert_eq!((relay.step().await, world.count("outbox WHERE state = 'waiting'")), (1, 1));
+        world.database().execute("UPDATE connections SET failures = 0");
+        make_due(&world);
+        assert_eq!((relay.step().await, world.count("outbox WHERE state = 'waiting'")), (1, 1), "another order has closed the breaker");
     }
 
     async fn retry_after_is_obeyed_within_the_cap(world: World) {
