@@ -97,12 +97,12 @@ fn has_another(retry: &RetryPolicy, (doublings, spent): (u32, u32), since: db::I
     spent < retry.attempts && (has_just_begun || (now - since).to_std().unwrap_or_default() < retry.budget)
 }
 
-/// The next attempt waits for the backoff, the capped `Retry-After`, and the settle window.
+/// The next attempt waits for the backoff and the capped `Retry-After`. Within the settle window the other side has answered: only that counts.
 fn next_attempt(report: &Report, retry: &RetryPolicy, mut pause: Duration, now: db::Instant) -> db::Instant {
     if let Some(wished) = wished_pause(&report.answer, retry) {
         pause = pause.max(wished);
     }
-    report.not_before.map_or(now + pause, |not_before| not_before.max(now + pause))
+    report.not_before.map_or(now + pause, |not_before| not_before.max(now))
 }
 
 /// The pause that the other side asks for, within the cap.

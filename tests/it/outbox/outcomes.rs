@@ -43,6 +43,15 @@ on_both_databases! {
         assert_eq!(erp.orders().len(), 1);
     }
 
+    async fn the_second_look_up_comes_when_the_window_ends_however_long_the_pauses_were(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_BASE", "1m"), ("ORDERS_RETRY_CAP", "1d")]));
+        create(&shop_with(&world, &erp, "lookup"), "1").await;
+        world.database().execute("UPDATE outbox SET unknown_since = created_at, spent = 15");
+        assert_eq!(relay.step().await, 1);
+        let soon = crate::retention::clock_plus(world.database(), 122);
+        assert_eq!(world.count(&format!("outbox WHERE state = 'waiting' AND next_attempt_at < {soon}")), 1);
+    }
+
     async fn a_slow_order_does_not_begin_the_settle_window_of_the_others_anew(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[GIVES_UP_SOON, ("ORDERS_ERP_SETTLE", "0s")]));
         erp.script(&[Step::Hang]);
