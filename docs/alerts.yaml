@@ -67,7 +67,7 @@ groups:
           summary: "{{ $labels.tenant }}: shipments have not come back from the ERP for {{ $value | humanizeDuration }}"
           description: >-
             Customers do not hear of their parcels. `order-service erp check --tenant {{ $labels.tenant }}` says why, such as a missing
-            right. Nothing is lost: the next poll that works goes on where the last one ended.
+            right. If it finds no fault, the ERP's clock is behind. Nothing is lost: the next poll that works goes on where the last one ended.
 
       - alert: OrdersChannelSilent
         expr: time() - max by (tenant, channel) (orders_channel_last_order_timestamp_seconds) > 86400

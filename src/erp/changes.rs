@@ -24,12 +24,15 @@ pub struct Changes {
     pub sales: Vec<ChangedSale>,
     /// What the next page is asked with; `None` after the last.
     pub next: Option<i64>,
+    /// The time of the answer by the ERP's clock, which also dates the changes.
+    pub erp_time: Option<db::Instant>,
 }
 
 impl Changes {
     /// The page that an ERP has answered with these rows.
-    pub(super) fn page(rows: &[Json], sales: Vec<ChangedSale>) -> Changes {
-        Changes { sales, next: rows.last().filter(|_| rows.len() >= PAGE).and_then(|row| value::id(row, &["id"])) }
+    pub(super) fn page(rows: &[Json], sales: Vec<ChangedSale>, erp_time: Option<db::Instant>) -> Changes {
+        let next = rows.last().filter(|_| rows.len() >= PAGE).and_then(|row| value::id(row, &["id"]));
+        Changes { sales, next, erp_time }
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use hyper::header::{CONTENT_TYPE, HeaderMap, RETRY_AFTER};
+use hyper::header::{CONTENT_TYPE, DATE, HeaderMap, RETRY_AFTER};
 use tokio_rustls::TlsConnector;
 use url::Url;
 
@@ -59,6 +59,11 @@ pub(crate) struct Answer {
 }
 
 impl Answer {
+    /// When it was made, by the clock of the other side (RFC 9110, section 6.6.1).
+    pub(super) fn date(&self) -> Option<db::Instant> {
+        read_date(self.headers.get(DATE)?.to_str().ok()?)
+    }
+
     /// Whether it is an HTML page. No ERP answers a program with one: it comes from a login, a maintenance notice or a firewall
     /// before the ERP. The type alone proves nothing, because PHP sends `text/html` with every text.
     pub(super) fn is_page(&self) -> bool {
@@ -176,8 +181,11 @@ pub fn retry_after(headers: &HeaderMap, now: db::Instant) -> Option<Duration> {
         // More seconds than fit are very many.
         return Some(Duration::from_secs(text.parse().unwrap_or(u64::from(u32::MAX))));
     }
-    let date = chrono::DateTime::parse_from_rfc2822(text).ok()?;
-    Some((date.naive_utc() - now).to_std().unwrap_or_default())
+    Some((read_date(text)? - now).to_std().unwrap_or_default())
+}
+
+fn read_date(text: &str) -> Option<db::Instant> {
+    Some(chrono::DateTime::parse_from_rfc2822(text).ok()?.naive_utc())
 }
 
 #[cfg(test)]

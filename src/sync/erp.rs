@@ -27,7 +27,7 @@ use crate::shipment::{self, Shipment, ShipmentRow, Tracking};
 /// How often the database is asked which polls are due.
 const TICK: Duration = Duration::from_secs(1);
 
-/// How far back a poll begins. An ERP dates a change by the begin of its transaction, and by its own clock.
+/// How far back a poll begins. An ERP dates a change by the begin of its transaction.
 const OVERLAP: Duration = Duration::from_mins(10);
 
 /// The most pages of one poll: an ERP that never comes to an end has a fault.
@@ -54,7 +54,7 @@ pub struct ErpPoller {
 struct Progress {
     /// Which list: when the connection was made, and since when the sales have changed.
     list: (Instant, Instant),
-    /// When its first page was asked for. What changed later is in the next list.
+    /// When its first page was asked for, by our clock or the ERP's, whichever is behind. What changed later is in the next list.
     began: Instant,
     /// The id of the last sale that is dealt with.
     after: i64,
@@ -111,7 +111,8 @@ impl ErpPoller {
         if let (Some(fault), None) = (&fault, &erp.poll_fault) {
             log::warn!("tenant={} reason={fault:?}", erp.tenant_id);
         }
-        let until = if fault.is_some() { since } else { progress.began };
+        // A clock that says 1970 must not have each poll read all sales.
+        let until = if fault.is_some() { since } else { progress.began.max(now - poll::REWIND) };
         if fault.is_some() && progress.after > 0 {
             unfinished().insert(erp.tenant_id.clone(), Progress { failures: progress.failures + 1, ..progress });
         }
@@ -126,6 +127,7 @@ impl ErpPoller {
         let mut has_warned = false;
         for _ in 0..MAX_PAGES {
             let page = gateway.changes(since, progress.after).await.map_err(|failure| failure.to_string())?;
+            progress.began = page.erp_time.map_or(progress.began, |erp_time| erp_time.min(progress.began));
             for sale in page.sales {
                 self.follow(erp, sale, &mut has_warned).await.map_err(|problem| problem.detail)?;
             }

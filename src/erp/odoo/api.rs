@@ -59,7 +59,16 @@ impl Api {
     }
 
     /// Calls a method that may change something. [`Failure::Unknown`] when nobody knows whether it did.
-    pub(super) async fn call(&self, (model, method): (&str, &str), arguments: &Value) -> Result<Said, Failure> {
+    pub(super) async fn call(&self, method: (&str, &str), arguments: &Value) -> Result<Said, Failure> {
+        Ok(self.call_dated(method, arguments).await?.0)
+    }
+
+    /// As [`Api::call`], with the time of the answer by Odoo's clock.
+    pub(super) async fn call_dated(
+        &self,
+        (model, method): (&str, &str),
+        arguments: &Value,
+    ) -> Result<(Said, Option<db::Instant>), Failure> {
         let mut url = self.base.clone();
         let no_path = |()| Failure::Misconfigured("the URL of the connection has no path".to_owned());
         url.path_segments_mut().map_err(no_path)?.pop_if_empty().extend(["json", "2", model, method]);
@@ -69,7 +78,7 @@ impl Api {
             .header("x-odoo-database", &self.database)
             .body(arguments.to_string());
         let answer = self.client.send_up_to(request, MAX_ANSWER).await?;
-        self.meaning(&answer, model)
+        Ok((self.meaning(&answer, model)?, answer.date()))
     }
 
     /// Calls a method that only tells something.

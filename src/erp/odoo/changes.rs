@@ -24,7 +24,7 @@ impl Session<'_> {
         let sale = json!({"origin": {}, "delivery_status": {}, "state": {}, "order_line": {"fields": line}, "picking_ids": {"fields": self.parcel_fields().await?}});
         let question =
             json!({"domain": domain, "specification": sale, "order": "id", "limit": PAGE, "count_limit": PAGE});
-        let answer = self.shown((SALE, "web_search_read"), &question).await?;
+        let (answer, erp_time) = self.shown((SALE, "web_search_read"), &question).await?;
         let rows = answer.get("records").and_then(Json::as_array).filter(|rows| rows.len() <= PAGE);
         let rows =
             rows.ok_or_else(|| Failure::NotDelivered("the ERP did not answer with a list of sales".to_owned()))?;
@@ -42,7 +42,7 @@ impl Session<'_> {
                 });
             }
         }
-        Ok(Changes::page(rows, sales))
+        Ok(Changes::page(rows, sales, erp_time))
     }
 
     /// What is asked of a delivery. It has a carrier only where Odoo's delivery methods are switched on.
@@ -50,17 +50,17 @@ impl Session<'_> {
         let mut fields =
             json!({"name": {}, "state": {}, "date_done": {}, "location_dest_id": {"fields": {"usage": {}}}});
         let question = json!({"allfields": ["carrier_id"], "attributes": ["type"]});
-        if self.shown(("stock.picking", "fields_get"), &question).await?.get("carrier_id").is_some() {
+        if self.shown(("stock.picking", "fields_get"), &question).await?.0.get("carrier_id").is_some() {
             fields["carrier_id"] = json!({"fields": {"name": {}}});
             (fields["carrier_tracking_ref"], fields["carrier_tracking_url"]) = (json!({}), json!({}));
         }
         Ok(fields)
     }
 
-    async fn shown(&self, method: (&str, &str), question: &Value) -> Result<Json, Failure> {
-        match self.api.ask(method, question).await? {
-            Said::Done(answer) => Ok(answer),
-            Said::Refused(words) => {
+    async fn shown(&self, method: (&str, &str), question: &Value) -> Result<(Json, Option<db::Instant>), Failure> {
+        match self.api.call_dated(method, question).await? {
+            (Said::Done(answer), erp_time) => Ok((answer, erp_time)),
+            (Said::Refused(words), _) => {
                 Err(Failure::Misconfigured(format!("the ERP does not show its deliveries: {words}")))
             }
         }

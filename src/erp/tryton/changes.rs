@@ -53,8 +53,8 @@ impl Session<'_> {
             condition("id", ">", value::integer(after)),
             list([Json::from("OR"), shipped, nothing_to_ship]),
         ]);
-        let rows = self.rest.page(SALE, domain, &fields, Some(PAGE)).await?;
-        Ok(Changes::page(&rows, rows.iter().filter_map(changed_sale).collect()))
+        let (rows, erp_time) = self.rest.page(SALE, domain, &fields, Some(PAGE)).await?;
+        Ok(Changes::page(&rows, rows.iter().filter_map(changed_sale).collect(), erp_time))
     }
 }
 

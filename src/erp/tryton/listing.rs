@@ -21,7 +21,7 @@ impl Session<'_> {
             // Refunds are no orders.
             value::condition("web_id", "not like", Json::from(format!("{}%", refund::reference("")))),
         ]);
-        let rows = self.rest.page(SALE, domain, super::FIELDS, Some(PAGE)).await?;
+        let (rows, _) = self.rest.page(SALE, domain, super::FIELDS, Some(PAGE)).await?;
         let last = rows.last().and_then(|row| value::id(row, &["id"]));
         let next = last.filter(|_| rows.len() == PAGE).map(|id| id.to_string());
         Ok(Listing::Page { orders: rows.iter().filter_map(listed).collect(), next })

@@ -71,25 +71,26 @@ impl Rest {
 
     /// The records that a domain describes.
     pub(super) async fn search(&self, model: &str, domain: Json, fields: Fields<'_>) -> Result<Vec<Json>, Failure> {
-        self.page(model, domain, fields, None).await
+        Ok(self.page(model, domain, fields, None).await?.0)
     }
 
-    /// As [`Rest::search`], the first `limit` by their ids.
+    /// As [`Rest::search`], the first `limit` by their ids, with the time of the answer by Tryton's clock.
     pub(super) async fn page(
         &self,
         model: &str,
         domain: Json,
         fields: Fields<'_>,
         limit: Option<usize>,
-    ) -> Result<Vec<Json>, Failure> {
+    ) -> Result<(Vec<Json>, Option<db::Instant>), Failure> {
         let mut url = self.url(&[model], fields)?;
         url.query_pairs_mut().append_pair("d", &encoded(&domain));
         if let Some(limit) = limit {
             let by_id = value::list([value::list([Json::from("id"), Json::from("ASC")])]);
             url.query_pairs_mut().append_pair("s", &limit.to_string()).append_pair("o", &encoded(&by_id));
         }
-        match self.ask(Request::new("GET", url)).await? {
-            Said::Done(Json::Array(records)) if limit.is_none_or(|limit| records.len() <= limit) => Ok(records),
+        let (said, date) = self.ask(Request::new("GET", url)).await?;
+        match said {
+            Said::Done(Json::Array(records)) if limit.is_none_or(|limit| records.len() <= limit) => Ok((records, date)),
             Said::Done(_) => Err(Failure::NotDelivered(format!("the ERP did not answer with a list of {model}"))),
             Said::Refused(text) => Err(Failure::Misconfigured(format!("the ERP does not show its {model}: {text}"))),
             Said::Missing => Err(Failure::Unreachable(
@@ -100,7 +101,7 @@ impl Rest {
 
     /// The record of this id; `None` when there is none, or it is not shown to us.
     pub(super) async fn record(&self, model: &str, id: i64, fields: Fields<'_>) -> Result<Option<Json>, Failure> {
-        match self.ask(Request::new("GET", self.url(&[model, &id.to_string()], fields)?)).await? {
+        match self.ask(Request::new("GET", self.url(&[model, &id.to_string()], fields)?)).await?.0 {
             Said::Done(record) => Ok(Some(record)),
             Said::Refused(text) => Err(Failure::Misconfigured(format!("the ERP does not show its {model}: {text}"))),
             Said::Missing => Ok(None),
@@ -148,12 +149,12 @@ impl Rest {
         }
     }
 
-    async fn ask(&self, request: Request) -> Result<Said, Failure> {
+    async fn ask(&self, request: Request) -> Result<(Said, Option<db::Instant>), Failure> {
         let answer = self.client.send_up_to(self.signed(request), MAX_ANSWER).await.map_err(nothing_changed)?;
         match answer.status {
             // After a question it is plain that nothing was done.
             503 => Err(Failure::Unavailable { detail: status_of(&answer), retry_after: self.retry_after(&answer) }),
-            _ => self.meaning(&answer).map_err(nothing_changed),
+            _ => Ok((self.meaning(&answer).map_err(nothing_changed)?, answer.date())),
         }
     }
 

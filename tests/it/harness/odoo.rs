@@ -88,6 +88,8 @@ pub struct Odoo {
     pub changed: Vec<Value>,
     /// How many more pages of these it gives, where it has a limit.
     pub pages_left: Option<u8>,
+    /// Further header lines of its good answers.
+    pub headers: String,
     /// Its credit notes, with their totals.
     pub credit_notes: Vec<Value>,
     /// Its payments.
@@ -139,7 +141,7 @@ impl Behaviour for Odoo {
             Err(no(401, "werkzeug.exceptions.Unauthorized", "Invalid apikey"))
         };
         match said {
-            Ok(value) => answer(200, JSON, &value.to_string()),
+            Ok(value) => answer(200, &format!("{JSON}{}", self.headers), &value.to_string()),
             Err((status, name, words)) => {
                 let error =
                     json!({"name": name, "message": words, "arguments": [], "context": {}, "debug": "Traceback"});

@@ -1,7 +1,7 @@
 //! The poll of an ERP, before a fake that answers as a real Odoo 19 did. `tests/real_erp/poll.rs` polls a real Tryton.
 
 use order_service::connection::{Connection, Destination};
-use order_service::db::{Db, Pools};
+use order_service::db::{Db, Instant, Pools};
 use order_service::sync::ErpPoller;
 use serde_json::{Value, json};
 
@@ -42,11 +42,15 @@ fn sale(id: u32, state: &str, transfers: &[(&str, &str, [f64; 3])]) -> Value {
         "order_line": [line(1, "TEE", 1.0), line(0, "TEE", 2.0), line(2, "COFFEE", 0.5), service]})
 }
 
+fn days_ago(world: &World, days: i64) -> Instant {
+    let now = Db::open(&relay_config(world.database(), &[]).database).expect("it opens").now().expect("it has a clock");
+    now - chrono::TimeDelta::days(days)
+}
+
 /// The first sale, with a parcel that left two days ago.
 fn shipped_days_ago(world: &World) -> Value {
-    let now = Db::open(&relay_config(world.database(), &[]).database).expect("it opens").now().expect("it has a clock");
     let mut shipped = sale(1, "sale", &[("customer", "JD1", [1.0, 0.0, 0.0])]);
-    shipped["write_date"] = json!((now - chrono::TimeDelta::days(2)).format("%F %T").to_string());
+    shipped["write_date"] = json!(days_ago(world, 2).format("%F %T").to_string());
     shipped
 }
 
@@ -111,6 +115,22 @@ on_both_databases! {
         sell(&world, &connect(&world, &odoo), 1).await;
         world.database().execute("UPDATE connections SET polled_until = '2999-01-01 12:00:00'");
         assert_eq!(poll(&world, &odoo, &[shipped_days_ago(&world)]).await.len(), 1);
+    }
+
+    async fn a_parcel_is_found_while_the_clock_of_the_erp_is_behind_ours(world: World) {
+        let odoo = FakeOdoo::start();
+        sell(&world, &connect(&world, &odoo), 1).await;
+        let parcel = shipped_days_ago(&world);
+        let set_clock = |days| odoo.with(|odoo| odoo.headers = days_ago(&world, days).format("date: %a, %d %b %Y %T GMT\r\n").to_string());
+        for (days, earliest, latest) in [(-400, 1, 0), (9_000, 15, 13)] {
+            set_clock(days);
+            poll(&world, &odoo, &[]).await;
+            let (earliest, latest) = (days_ago(&world, earliest), days_ago(&world, latest));
+            assert_eq!(world.count(&format!("connections WHERE polled_until BETWEEN '{earliest}' AND '{latest}'")), 1, "{days}");
+        }
+        set_clock(2);
+        poll(&world, &odoo, &[]).await;
+        assert_eq!(poll(&world, &odoo, &[parcel]).await.len(), 1);
     }
 
     async fn an_order_that_comes_again_after_a_restore_gets_its_parcel(world: World) {
