@@ -155,8 +155,8 @@ pub(super) fn report(
     let telling: Vec<&&FinishedAttempt> = ended.iter().filter(says_something).collect();
     for FinishedAttempt { leased, report } in &telling {
         // "Not found yet" is no failure, and no proof: an ERP with a full disk can still read. So the next message tries at once.
-        if leased.is_probe && report.not_before.is_some() {
-            if after.failures >= OPENS_AFTER {
+        if report.not_before.is_some() {
+            if leased.is_probe && after.failures >= OPENS_AFTER {
                 after.failures = next_harmless(after.failures);
             }
             continue;

@@ -116,6 +116,19 @@ on_both_databases! {
         assert_eq!(erp.orders().len(), 2);
     }
 
+    async fn an_erp_that_answers_not_found_is_not_taken_for_down(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_ERP_SETTLE", "1h"), ("ORDERS_RETRY_CAP", "1h")]));
+        let shop = shop_with(&world, &erp, "lookup");
+        for number in 0..6 {
+            create(&shop, &number.to_string()).await;
+        }
+        // As after a restore.
+        world.database().execute("UPDATE outbox SET unknown_since = created_at");
+        while relay.step().await > 0 {}
+        assert_eq!((erp.requests("GET").len(), erp.requests("POST").len()), (6, 0));
+        assert_eq!(world.rows("SELECT failures, paused_until FROM connections"), [json!({"failures": 0, "paused_until": null})]);
+    }
+
     async fn an_erp_that_is_not_there_costs_an_order_time_and_no_attempts(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
