@@ -9,6 +9,7 @@ use crate::config::RetryPolicy;
 use crate::connection::outcome::{Failure, Receipt};
 use crate::db;
 use crate::erp::Verification;
+use crate::erp::http::nothing_changed;
 use crate::idempotency::Retention;
 
 /// Looks up and sends messages at one destination. Only the relay retries. Each request ends by `until`.
@@ -35,10 +36,9 @@ pub(super) trait Transport: Sync {
         ready(Ok(None))
     }
 
-    /// Asks whether the other side is there, by a request that changes nothing. `Ok` also where there is no such request.
-    fn knock(&self, message: &Self::Message, until: Instant) -> impl Future<Output = Result<(), Failure>> + Send {
-        let _ = (message, until);
-        ready(Ok(()))
+    /// Whether [`Transport::look`] shows that the other side is there, also for a message that it cannot find.
+    fn can_knock(&self) -> bool {
+        false
     }
 
     /// Sends the message, once.
@@ -219,11 +219,17 @@ async fn look_and_send<T: Transport>(transport: &T, message: &T::Message, time: 
     }
     // A doubt stays until a request gets its answer: the first request may still commit, and a proxy may have said "not found".
     let doubt = leased.unknown_since;
-    // The other side is probably still down, and a lost answer to this message would be work for a person.
-    if leased.is_probe
-        && verification == Verification::AskAPerson
+    let knocks = match verification {
+        // The other side is probably still down, and a lost answer to this message would be work for a person.
+        Verification::AskAPerson => leased.is_probe,
+        // A further lost answer would not tell an outage from a fault of this message, and would use up its attempts.
+        Verification::SendAgain => doubt.is_some(),
+        Verification::LookThenSend | Verification::LookAndWait => false,
+    };
+    if knocks
+        && transport.can_knock()
         && let Err(failure @ (Failure::NotDelivered(_) | Failure::Unavailable { .. })) =
-            transport.knock(message, time.request_deadline()).await
+            transport.look(message, time.request_deadline()).await.map_err(nothing_changed)
     {
         return Report { has_stalled: time.has_stalled(&failure), ..Report::new(Err(failure), doubt) };
     }

@@ -5,7 +5,6 @@ use std::time::Instant;
 use super::Transport;
 use crate::connection::Connection;
 use crate::connection::outcome::{Failure, Receipt};
-use crate::erp::http::nothing_changed;
 use crate::erp::{Gateway, Gateways, Notice, Outgoing, Pending, Verification};
 use crate::outbox::lease::Leased;
 
@@ -33,12 +32,9 @@ impl Transport for ToErp {
         in_time(until, self.0.find(message)).await
     }
 
-    /// A webhook's look-up finds no payment and no refund, but asks for their order. Odoo and Tryton are read before each write anyway.
-    async fn knock(&self, message: &Outgoing, until: Instant) -> Result<(), Failure> {
-        if self.0.verification(Notice::OrderCreated) == Verification::LookAndWait {
-            self.look(message, until).await.map_err(nothing_changed)?;
-        }
-        Ok(())
+    /// A webhook's look-up finds no payment, refund or cancel, but asks for their order. Odoo and Tryton are read before each write anyway.
+    fn can_knock(&self) -> bool {
+        self.0.verification(Notice::OrderCreated) == Verification::LookAndWait
     }
 
     async fn send(&self, message: &Outgoing, until: Instant) -> Result<Receipt, Failure> {

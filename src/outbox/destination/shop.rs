@@ -110,6 +110,10 @@ impl Transport for ToShop {
         Ok(is_there.then_some(TAKEN_BEFORE))
     }
 
+    fn can_knock(&self) -> bool {
+        self.verification_by(Notice::OrderCreated) == Verification::LookAndWait
+    }
+
     async fn send(&self, message: &Outgoing, until: Instant) -> Result<Receipt, Failure> {
         let taken = match &self.0 {
             Program::Woocommerce(shop) => in_time(until, shop.tell(message)).await?,

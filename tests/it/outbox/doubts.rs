@@ -116,6 +116,23 @@ on_both_databases! {
         assert_eq!(erp.orders().len(), 2);
     }
 
+    async fn a_night_behind_a_proxy_leaves_no_lone_cancel_to_a_person(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_ATTEMPTS", "8")]));
+        let shop = shop_with(&world, &erp, "lookup");
+        let (order_id, _) = create(&shop, "1").await;
+        relay.drain(&world).await;
+        erp.always("", Step::Status(502));
+        erp.script_look_ups(&[Step::Status(502); 14]);
+        shop.post(&format!("/v1/orders/{order_id}/cancel"), "c", &json!({})).await.expect(200);
+        for _ in 0..15 {
+            make_due(&world);
+            assert_eq!(relay.step().await, 1);
+        }
+        erp.always("nothing holds this", Step::Accept);
+        relay.drain(&world).await;
+        assert_eq!((&order(&shop, &order_id).await["status"], erp.cancelled().len()), (&json!("cancelled"), 1));
+    }
+
     async fn an_erp_that_answers_not_found_is_not_taken_for_down(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_ERP_SETTLE", "1h"), ("ORDERS_RETRY_CAP", "1h")]));
         let shop = shop_with(&world, &erp, "lookup");

@@ -230,6 +230,20 @@ on_both_databases! {
         assert_eq!(sold.listed("notes", "note"), ["Shipped: OUT/2"]);
     }
 
+    async fn a_night_behind_a_proxy_leaves_no_cancel_for_a_home_made_shop_to_a_person(world: World) {
+        let (home_made, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_ATTEMPTS", "8")]));
+        let (order_id, _) = create(&world.shop(), "7").await;
+        connect_sandbox(&world, TENANT);
+        tell(&world, "web", &["webhook", "--url", &home_made.url(), "--secret-env", SECRET.0]);
+        relay.drain(&world).await;
+        home_made.script(&[Step::Status(502)]);
+        home_made.script_look_ups(&[Step::Status(502); 14]);
+        cancelled(&world, &order_id, b"SO-1/cancelled").await;
+        relay.drain(&world).await;
+        assert_eq!((home_made.requests("POST").len(), home_made.requests("GET").len()), (2, 15));
+        assert_eq!(world.count("outbox WHERE state <> 'delivered'"), 0);
+    }
+
     async fn a_shop_that_rests_holds_up_no_other_and_a_home_made_one_is_asked_before_it_is_told_again(world: World) {
         let (sold, home_made) = (Sold::by_a_shop_with(&world, &["notes"], true).await, FakeErp::start());
         sold.shop.script("POST notes", &[Say::Error(401, "read only"); 40]);
