@@ -80,8 +80,10 @@ enum Encryption {
 enum Stage {
     /// The greeting, encryption, the login and the sender: nothing that a single mail can change.
     Entrance,
-    /// The recipient, and the question whether the mail may come.
+    /// The recipient.
     Recipient,
+    /// The question whether the mail may come. The server has taken the recipient, and has not seen the mail.
+    Data,
     /// The mail itself, to its last dot, and the answer to it.
     Content,
 }
@@ -187,7 +189,7 @@ impl Smtp {
             let detail = format!("the mail server answered {} to DATA, where 354 asks for the mail", answer.code());
             return Err(Failure::NotDelivered(detail));
         }
-        said(Stage::Recipient, answer)
+        said(Stage::Data, answer)
     }
 
     /// A connection that is encrypted where it has to be, and logged in.
@@ -257,9 +259,13 @@ impl Smtp {
             // It passes by itself, and to ask again locks no account.
             Stage::Entrance if !wants_login && is_about_us(&words) => Failure::Unreachable(detail),
             Stage::Entrance => Failure::Unauthorized(detail),
-            Stage::Recipient | Stage::Content if wants_login => Failure::Unauthorized(detail),
-            _ if is_about_us(&words) => Failure::Unavailable { detail, retry_after: None },
-            Stage::Recipient | Stage::Content => Failure::Refused(detail),
+            _ if wants_login => Failure::Unauthorized(detail),
+            Stage::Recipient if !is_about_us(&words) => Failure::Refused(detail),
+            // All mails are made of the same templates. So behind the recipient, the fault is ours unless the server says otherwise.
+            Stage::Data | Stage::Content if is_about_the_mail(&words) && !is_about_us(&words) => {
+                Failure::Refused(detail)
+            }
+            Stage::Recipient | Stage::Data | Stage::Content => Failure::Unavailable { detail, retry_after: None },
         }
     }
 
@@ -276,30 +282,36 @@ impl Smtp {
     }
 }
 
-/// Whether a refusal is about the sender's quota, or its right to send. No mail is to blame, and none must be lost to it. The codes of
-/// RFC 3463 do not tell that from a recipient who is barred, so these are the words of the common servers.
+/// Whether a refusal is about the sender or the server. No mail is to blame, and none must be lost to it. The codes of RFC 3463 do not
+/// tell a sender who is barred from a recipient who is, so these are the words of the common servers, too.
 fn is_about_us(words: &str) -> bool {
-    let words = words.to_lowercase();
     let known = [
-        "submissionquota",
+        "sender",
+        "sending",
+        "quota",
+        "limit",
         "throttl",
-        "sending rate",
-        "rate limit",
-        "ratelimit",
-        "sending limit",
-        "sending quota",
-        "message quota",
         "per hour",
+        "try again later",
         "relay access denied",
         "relay not permitted",
         "relaying denied",
         "relay denied",
         "unable to relay",
-        "sender address rejected",
         "client host",
         "authentication required",
     ];
-    words.starts_with("5.4.5") || known.iter().any(|known| words.contains(known))
+    says(words, &["5.1.7", "5.1.8", "5.3.1", "5.3.2", "5.3.5", "5.4.5"], &known)
+}
+
+/// Whether a refusal names the recipient or the content (RFC 3463, section 3: address, mailbox, size, content).
+fn is_about_the_mail(words: &str) -> bool {
+    says(words, &["5.1.", "5.2.", "5.3.4", "5.6."], &["recipient", "address", "mailbox", "spam", "virus"])
+}
+
+fn says(words: &str, codes: &[&str], known: &[&str]) -> bool {
+    let words = words.to_lowercase();
+    codes.iter().any(|code| words.starts_with(code)) || known.iter().any(|known| words.contains(known))
 }
 
 /// Whether the certificate or the TLS is at fault: rustls reports what it does not accept as invalid data.
