@@ -76,6 +76,14 @@ pub(super) fn end(
     Ok(())
 }
 
+/// Replaces the `unknown` that another relay has written for this attempt.
+pub(super) fn correct(db: &mut Db, leased: &Leased, outcome: Outcome, detail: &str) -> Result<(), Fault> {
+    on_db!(db, conn => diesel::update(attempts::table.find((&leased.tenant_id, &leased.message_id, leased.number)))
+        .set((attempts::outcome.eq(outcome), attempts::detail.eq(detail)))
+        .execute(conn))?;
+    Ok(())
+}
+
 /// How many of the last attempts of a message were `misconfigured` in the way of `detail`. Its first words tell a refused key from a
 /// wrong name or certificate, whose quick tries must not make a pause long.
 pub(super) fn misconfigured_like(

@@ -108,9 +108,12 @@ fn record<'a>(
             retry::plan(report, (leased, misconfigured), &policy.retry, random()?, now),
         ));
     }
-    let written = write(db, tenant_id, &plans, now)?;
+    let mut written = write(db, tenant_id, &plans, now)?;
     let mut transitions = Vec::new();
     for (leased, answer, plan) in &plans {
+        if answer.is_ok() && !written.contains(&leased.message_id) && end_doubt(db, leased, answer, plan, now)? {
+            written.push(leased.message_id.clone());
+        }
         // A message that is tried again changes nothing for the client that waits.
         if plan.state == State::Waiting || !written.contains(&leased.message_id) {
             continue;
@@ -208,6 +211,25 @@ pub fn write(
         written.extend(message_ids);
     }
     Ok(written)
+}
+
+/// Writes a good answer that has lost its lease, if the message waits for a person who is to find out just that. Says whether it did.
+fn end_doubt(
+    db: &mut Db,
+    leased: &Leased,
+    answer: &Result<Receipt, Failure>,
+    plan: &Plan,
+    now: db::Instant,
+) -> Result<bool, Fault> {
+    let ended = on_db!(&mut *db, conn => diesel::update(outbox::table.find((&leased.tenant_id, &leased.message_id)))
+        .filter(outbox::state.eq(State::DeadLetter))
+        .filter(outbox::last_outcome.eq(Outcome::Unknown))
+        .set(MessageChange::by(leased, answer, plan, now))
+        .execute(conn))?;
+    if ended == 1 {
+        attempt::correct(db, leased, Outcome::of(answer), &outcome::detail(answer))?;
+    }
+    Ok(ended == 1)
 }
 
 /// Ends leases whose messages nobody has sent. They are due again, with all their attempts. Leases that never committed change nothing.

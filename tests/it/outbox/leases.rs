@@ -1,4 +1,4 @@
-//! A lease ends, and who lost it changes nothing any more; messages of one order go one after the other.
+//! A lease ends, and who lost it overrules nobody; messages of one order go one after the other.
 
 use std::time::Duration;
 
@@ -87,6 +87,23 @@ on_both_databases! {
         let done = operation(&shop, &operation_id).await;
         assert_eq!((&done["status"], outcomes(&done)), (&json!("succeeded"), vec!["unknown".into(), "already_there".into()]));
         assert_eq!((erp.requests("POST").len(), erp.orders().len()), (1, 1));
+    }
+
+    async fn a_late_good_answer_ends_the_doubt_that_waits_for_a_person(world: World) {
+        let (erp, slow, quick) = (FakeErp::start(), HandRelay::new(&world, &[]), HandRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "hold");
+        erp.script(&[Step::HangThenAccept]);
+        let (_, operation_id) = create(&shop, "1").await;
+        let other = async {
+            eventually(SOON, "the request is under way", async || (!erp.requests("POST").is_empty()).then_some(())).await;
+            end_leases(&world);
+            assert_eq!((quick.step().await, world.count("operations WHERE status = 'unresolved'")), (1, 1));
+            erp.release();
+        };
+        assert_eq!(tokio::join!(slow.step(), other).0, 1);
+        let done = operation(&shop, &operation_id).await;
+        assert_eq!((&done["status"], outcomes(&done)), (&json!("succeeded"), vec!["delivered".into(), "unknown".into()]));
+        assert_eq!((erp.requests("POST").len(), world.count("orders WHERE status = 'confirmed' AND erp_reference = 'SO-1'")), (1, 1));
     }
 
     /// The lost relay may have sent it as late as the end of its lease, however old an earlier doubt is.
