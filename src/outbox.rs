@@ -53,6 +53,9 @@ pub use ordering::{bytes_of_refunds, count_of_order};
 pub use relay::Relay;
 pub use retry::Plan;
 
+/// Why an order is not replaced while its hand-over is under way or in doubt.
+pub const MAY_BE_THERE: &str = "The ERP may have this order already; cancel it and send a new one.";
+
 text_enum! {
     /// The state of a message.
     pub enum State {

@@ -139,8 +139,7 @@ impl PutOrder {
             && connection::restored_within(tx.db, tenant_id, tx.call.retention.replay_window)?.is_some();
         let withdrawn = if may_be_known { None } else { outbox::withdraw_hand_over(tx.db, tenant_id, &old.order_id)? };
         if withdrawn.is_none() && outbox::has_open_hand_over(tx.db, tenant_id, &old.order_id)? {
-            let detail = "The ERP may have this order already; cancel it and send a new one.";
-            return Err(Problem::about_order(Code::OrderNotReplaceable, detail, &old.order_id).into());
+            return Err(Problem::about_order(Code::OrderNotReplaceable, outbox::MAY_BE_THERE, &old.order_id).into());
         }
         rows::replace(tx.db, old, &new_order(tx, &old.order_id, &self.order))?;
         // An order that was made while the tenant had no ERP is none of the ERP's that it has now.

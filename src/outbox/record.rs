@@ -11,13 +11,14 @@ use super::deliver::{DeliveryPolicy, FinishedAttempt};
 use super::lease::{self, LeasePolicy, Leased};
 use super::retry::{self, Plan, random};
 use super::transition::{self, Transition};
-use super::{State, attempt, circuit_breaker};
+use super::{MAY_BE_THERE, State, attempt, circuit_breaker};
 use crate::connection::outcome::{self, Failure, Outcome, Receipt};
 use crate::connection::{self, Connection, Destination};
 use crate::db::schema::outbox;
 use crate::db::{self, Db, Fault};
 use crate::on_db;
 use crate::order::rows;
+use crate::shop::delivery;
 
 /// How long this waits for a rival that changes the same order.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
@@ -114,14 +115,22 @@ fn record<'a>(
         if answer.is_ok() && !written.contains(&leased.message_id) && end_doubt(db, leased, answer, plan, now)? {
             written.push(leased.message_id.clone());
         }
-        // A message that is tried again changes nothing for the client that waits.
-        if plan.state == State::Waiting || !written.contains(&leased.message_id) {
+        if !written.contains(&leased.message_id) {
             continue;
         }
         let order = orders.iter().find(|order| order.order_id == leased.order_id);
+        let order = order.ok_or_else(|| Fault::Bug(format!("a message is about no order: {}", leased.order_id)))?;
+        // A message that is tried again changes nothing for the client that waits.
+        if plan.state == State::Waiting {
+            // The ERP surely has not got the order. So a shop's change that came during this attempt can be made now.
+            if leased.kind.is_hand_over() && plan.unknown_since.is_none() {
+                delivery::revisit_saying(db, tenant_id, order, MAY_BE_THERE)?;
+            }
+            continue;
+        }
         transitions.push(Transition {
             tenant_id,
-            order: order.ok_or_else(|| Fault::Bug(format!("a message is about no order: {}", leased.order_id)))?,
+            order,
             operation_id: &leased.operation_id,
             message_id: &leased.message_id,
             kind: leased.kind,

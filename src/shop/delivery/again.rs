@@ -9,6 +9,7 @@ use super::{Delivery, DeliveryState, REFUND, is_stuck, told};
 use crate::db::schema::{deliveries, orders};
 use crate::db::{self, Db, Fault};
 use crate::on_db;
+use crate::order::rows::OrderRow;
 use crate::shop::Shop;
 
 /// How a reason ends whose cause is a question that the shop did not answer.
@@ -64,6 +65,14 @@ pub fn revisit(db: &mut Db, tenant_id: &str, delivery_id: &str) -> Result<(), Fa
         .set(deliveries::state.eq(DeliveryState::Waiting))
         .execute(conn))?;
     Ok(())
+}
+
+/// Has the stuck deliveries about an order dealt with again whose reason holds these words.
+pub fn revisit_saying(db: &mut Db, tenant_id: &str, order: &OrderRow, words: &str) -> Result<(), Fault> {
+    let Some(external_order_id) = order.external_order_id.as_deref() else { return Ok(()) };
+    let told = told::of_order(db, tenant_id, (&order.channel, Some(external_order_id)))?;
+    let mut saying = told.iter().filter(|told| told.reason.as_ref().is_some_and(|reason| reason.contains(words)));
+    saying.try_for_each(|told| revisit(db, tenant_id, &told.delivery_id))
 }
 
 /// The most deliveries that SQLite tries again at once, and their most bytes. It writes each row anew, and all tenants wait for that.

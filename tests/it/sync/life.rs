@@ -4,7 +4,7 @@ use chrono::DateTime;
 use serde_json::{Value, json};
 
 use super::{orders, reasons};
-use crate::harness::erp::FakeErp;
+use crate::harness::erp::{FakeErp, Step};
 use crate::harness::orders::Tally;
 use crate::harness::process;
 use crate::harness::relay::{HandRelay, connect};
@@ -133,6 +133,24 @@ on_both_databases! {
             work(&world, &inbox).await;
         }
         assert_eq!((orders(&world), reasons(&world)), (vec![json!(["41", "cancelled", "12.5"])], Vec::new()));
+    }
+
+    async fn a_change_during_an_attempt_that_reaches_nobody_is_made_after_it(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        connect(&world, TENANT, &erp, "hold");
+        live(&world, &shop, &["05a"]).await;
+        world.database().execute("UPDATE outbox SET state = 'leased', lease_token = 'of an attempt under way'");
+        live(&world, &shop, &["05b"]).await;
+        assert_eq!(reasons(&world).len(), 1);
+        world.database().execute("UPDATE outbox SET state = 'waiting', lease_token = NULL");
+        erp.script(&[Step::Status(503)]);
+        assert_eq!(relay.step().await, 1);
+
+        work(&world, &inbox(&world, &[])).await;
+        relay.drain(&world).await;
+        let quantity = |post: usize| serde_json::from_str::<Value>(&erp.requests("POST")[post].body).expect("JSON")["order"]["items"][0]["qty"].take();
+        assert_eq!(([0, 1].map(quantity), erp.orders().len(), reasons(&world)), ([json!("3"), json!("2")], 1, Vec::new()));
     }
 
     async fn what_the_erp_has_already_is_for_people(world: World) {
