@@ -7,6 +7,7 @@ use super::{Reason, Task, asked};
 use crate::command::create_refund::CreateRefund;
 use crate::db::{self, Db};
 use crate::money::Currency;
+use crate::order::Status;
 use crate::order::rows::OrderRow;
 use crate::problem::Problem;
 use crate::refund::{self, RefundedLine};
@@ -72,9 +73,12 @@ impl Task<'_> {
             let words = format!("The shop has deleted its refund {id}. Delete the credit note for it in the ERP.");
             refunds.others.push((format!("{id}/deleted"), Some(words)));
         }
-        refunds.has_commands |= refunds.new.iter().any(|refund| !self.is_forgotten(refund, row));
+        let has_commands = |new: &[ShopRefund]| new.iter().any(|refund| !self.is_forgotten(refund, row));
+        refunds.has_commands |= has_commands(&refunds.new);
         if !refunds.new.is_empty() && self.shop.url.is_some() {
             self.ask_for_lines(snapshot, &mut refunds).await;
+            // Only now a refund has a date of its own: its order may be much older.
+            refunds.has_commands |= has_commands(&refunds.new);
         }
         Ok(refunds)
     }
@@ -125,7 +129,11 @@ impl Task<'_> {
         // The same delivery may just have changed the order.
         let (row, order) = self.prior().await?.order.expect("no order is ever removed");
         if self.is_forgotten(refund, &row) {
-            return Ok(Some("A person may have booked it long ago.".to_owned()));
+            let goes_on =
+                snapshot.stage == Stage::Refunded && matches!(row.status, Status::Accepted | Status::Confirmed);
+            let advice =
+                if goes_on { " The order is not cancelled here: if nobody is to get it, cancel it." } else { "" };
+            return Ok(Some(format!("A person may have booked it long ago.{advice}")));
         }
         let is_here = |line_id| order.items.iter().any(|line| line.line_id.as_ref() == Some(line_id));
         if !refund.lines.iter().all(|line| is_here(&line.line_id)) {

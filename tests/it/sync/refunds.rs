@@ -130,6 +130,24 @@ on_both_databases! {
         assert!(orders(&world)[2][1] == "accepted" && reasons(&world)[0].contains("what a gift card paid"));
     }
 
+    async fn a_whole_refund_of_today_cancels_an_order_that_a_wrong_clock_has_made_old(world: World) {
+        let api = Scripted::<Api>::start();
+        let shop = catch_up::connect(&world, &api).await;
+        let (inbox, today) = (inbox(&world, &[SECRET, catch_up::KEY]), crate::retention::connect(world.database()).now().expect("it has a clock"));
+        for (id, refunded_at) in [(1, today.format("%FT%T").to_string()), (2, "2002-01-02T00:00:00".to_owned())] {
+            shop.send_order(&order("12c", json!({"id": id, "date_paid_gmt": null}))).await;
+            inbox.run_once().await.expect("the database works");
+            world.database().execute("UPDATE orders SET created_at = '2002-01-01 00:00:00'");
+            let refund = json!({"id": 9, "total": "-12.50", "date_created_gmt": refunded_at});
+            shop.send_order(&order("12c", json!({"id": id, "status": "refunded", "date_completed_gmt": null, "refunds": [refund]}))).await;
+            api.with(|api| api.refunds = vec![refund]);
+            inbox.run_once().await.expect("the database works");
+        }
+        assert_eq!([0, 1].map(|at| orders(&world)[at][1].clone()), ["cancelled", "accepted"]);
+        let reasons = reasons(&world);
+        assert!(matches!(&reasons[..], [one] if one.contains("The order is not cancelled here")), "{reasons:?}");
+    }
+
     async fn a_transfer_is_not_less_by_a_later_refund_of_which_we_hear_at_once(world: World) {
         let api = Scripted::<Api>::start();
         catch_up::connect(&world, &api).await;
