@@ -18,6 +18,9 @@ const DELETED_BEFORE: &str = "This was bought, and the shop deleted it before it
 /// What people are told of an order that is over in the shop, and unknown here after a restore.
 const LOST_IN_A_RESTORE: &str = "The shop has cancelled or refunded this order, and the backup that was restored does not know it. If the ERP has it, cancel it or write the credit note there.";
 
+/// What people are told of a new purchase with an old date.
+const DATED_BACK: &str = "The shop tells of this as a new purchase, but dates it before the day from which on orders are taken. Is its clock behind?";
+
 /// A body with so many bytes is no bare deletion.
 const MORE_THAN_AN_ID: i32 = 256;
 
@@ -112,6 +115,11 @@ impl Task<'_> {
     /// # Errors
     /// That nobody can tell, for people.
     async fn is_from_before(&self, snapshot: &Snapshot, prior: &Prior) -> Result<bool, String> {
+        // A later change does not show that any more.
+        let is_told = prior.left.as_ref().is_some_and(|left| left.starts_with(DATED_BACK));
+        if is_told || Snapshot::is_dated_back(self.delivery, prior.before.as_ref(), self.settings) {
+            return Err(format!("{DATED_BACK} {TAKE_IT}"));
+        }
         if let Some(is_before) = snapshot.is_from_before(self.delivery, prior.before.as_ref(), self.settings) {
             return Ok(is_before);
         }

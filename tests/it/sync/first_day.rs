@@ -3,15 +3,37 @@
 use serde_json::json;
 
 use super::catch_up::{Api, KEY, look};
-use super::one_line::order;
-use super::orders;
+use super::one_line::{order, send};
+use super::{orders, reasons};
 use crate::harness::process;
 use crate::harness::relay::FAST;
 use crate::harness::scripted::Scripted;
-use crate::harness::woocommerce::{CHANNEL, SECRET};
+use crate::harness::woocommerce::{CHANNEL, Capture, SECRET, Woo, inbox, work};
 use crate::harness::world::{TENANT, World, on_both_databases};
 
 on_both_databases! {
+    async fn a_new_purchase_that_the_shops_clock_dates_before_the_first_day_is_a_line_for_people(world: World) {
+        let (shop, at) = (Woo::connect(&world, &["--from", "2020-03-11"]).await, "2002-01-01T00:00:00");
+        let dated = |id: u32, status: &str, modified: &str| {
+            order("12c", json!({"id": id, "status": status, "date_created_gmt": at, "date_paid_gmt": at, "date_modified_gmt": modified}))
+        };
+        shop.try_send(&Capture::signed("order.created", &dated(1, "processing", at))).await.expect(200);
+        send(&world, &shop, &dated(2, "pending", at)).await;
+        for (status, modified) in [("processing", "2002-01-01T00:01:00"), ("completed", "2020-03-12T00:00:00")] {
+            for id in 1..=3 {
+                send(&world, &shop, &dated(id, status, modified)).await;
+            }
+            let is_told: Vec<bool> = reasons(&world).iter().map(|reason| reason.contains("Is its clock behind?")).collect();
+            assert_eq!((is_told, world.count("orders")), (vec![true; 2], 0), "the third is an old order that has changed");
+        }
+        let desk = world.caller(TENANT, "anna", &["orders:read", "orders:write", "operations:read", "operations:manage"]);
+        let line = desk.get("/v1/stuck").await.expect(200).json()["deliveries"][0]["deliveryId"].take();
+        let path = format!("/v1/deliveries/{}/resolve", line.as_str().expect("it has a name"));
+        desk.post(&path, "take", &json!({"outcome": "take"})).await.expect(200);
+        work(&world, &inbox(&world, &[])).await;
+        assert_eq!((world.count("orders"), reasons(&world).len()), (1, 1));
+    }
+
     async fn a_shop_begins_with_today_or_with_the_day_that_it_is_given_and_keeps_it(world: World) {
         world.shop();
         let api = Scripted::<Api>::start();
