@@ -296,16 +296,13 @@ async fn look_first<T: Transport>(
             let first_ends = leased.not_found_since.is_none().then(|| time.now() + MOMENT + time.policy.settle_window);
             Err(Box::new(Report { not_before: first_ends.max(Some(window_ends)), ..report }))
         }
-        // The other side's time for the first request begins anew. A balancer fails at once for an ERP that is frozen.
-        Err(
-            failure @ (Failure::NotDelivered(_) | Failure::Unknown(_) | Failure::Unavailable { retry_after: None, .. }),
-        ) => {
+        // The other side's time for the first request begins anew. A balancer may say anything for an ERP that is frozen.
+        Err(failure) => {
             let (has_stalled, since) = (time.has_stalled(&failure), leased.unknown_since.map(|_| time.now()));
+            // A look-up that is refused says nothing about the message.
+            let failure = if let Failure::Refused(detail) = failure { Failure::Unknown(detail) } else { failure };
             Err(Box::new(Report { has_stalled, ..Report::new(Err(failure), since) }))
         }
-        // A look that fails has changed nothing, and says nothing about the message.
-        Err(Failure::Refused(detail)) => Err(Box::new(Report::still_unknown(leased, detail))),
-        Err(failure) => Err(Box::new(Report::new(Err(failure), leased.unknown_since))),
     }
 }
 

@@ -75,10 +75,12 @@ on_both_databases! {
         only_looks().await;
         world.database().execute("UPDATE attempts SET started_at = '2000-01-01 00:00:00'");
         only_looks().await;
-        end_settle_window(&world);
-        erp.script_look_ups(&[Step::Status(503)]);
-        only_looks().await;
-        only_looks().await;
+        for failure in [Step::Status(503), Step::Busy("5"), Step::Status(401), Step::Status(400)] {
+            end_settle_window(&world);
+            erp.script_look_ups(&[failure]);
+            only_looks().await;
+            only_looks().await;
+        }
     }
 
     async fn the_settle_window_does_not_run_while_the_erp_stands_still(world: World) {
