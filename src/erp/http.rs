@@ -2,7 +2,7 @@
 //! proxy, keeps no connection, and tries nothing twice.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -141,12 +141,16 @@ impl Client {
     /// As [`Client::send`], for answers of up to `most` bytes.
     pub(super) async fn send_up_to(&self, request: Request, most: usize) -> Result<Answer, Failure> {
         let (timeout, url) = (request.timeout.unwrap_or(self.timeout), request.url.clone());
-        let request = request.build()?;
+        let (request, began) = (request.build()?, Instant::now());
         let work = Box::pin(async {
             // A connection that does not come about must be known for that, before the whole time is over.
             let connect = exchange::connect(&url, self.allow_private, &self.tls);
             let stream = tokio::time::timeout(CONNECT_TIMEOUT.min(self.timeout / 2), connect).await;
             let stream = stream.unwrap_or_else(|_| Err(exchange::no_connection()))?;
+            // A timer fires only after what is ready. If this process was frozen, another one may have sent the message by now.
+            if began.elapsed() >= timeout {
+                return Err(exchange::no_connection());
+            }
             exchange::exchange(stream, request, most).await
         });
         let answer = tokio::time::timeout(timeout, work).await;
@@ -242,6 +246,25 @@ mod tests {
         ] {
             assert!(!is_page(kind, body), "{kind:?} {body:?}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_process_that_was_frozen_while_it_connected_sends_nothing() {
+        let (erp, timeout) = (tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap(), Duration::from_secs(2));
+        let url = format!("http://{}/", erp.local_addr().unwrap()).parse().unwrap();
+        let freeze = async {
+            let _connection = erp.accept().await.unwrap();
+            #[expect(clippy::disallowed_methods, reason = "it is the freeze")]
+            std::thread::sleep(timeout);
+            std::future::pending().await
+        };
+        let client = Client::new(timeout, true);
+        let sent = tokio::select! {
+            biased;
+            never = freeze => never,
+            sent = client.send(Request::new("POST", url)) => sent,
+        };
+        assert!(matches!(sent, Err(Failure::NotDelivered(_))));
     }
 
     #[actix_web::test]

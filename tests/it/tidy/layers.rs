@@ -102,6 +102,7 @@ const CLOCKS: &[&str] = &[
     "src/db/queue.rs",
     "src/db/stall.rs",
     "src/db/workers.rs",
+    "src/erp/http.rs",
     "src/http/access.rs",
     "src/http/health.rs",
     "src/http/outgoing.rs",
