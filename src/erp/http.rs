@@ -60,7 +60,7 @@ pub(crate) struct Answer {
 
 impl Answer {
     /// When it was made, by the clock of the other side (RFC 9110, section 6.6.1).
-    pub(super) fn date(&self) -> Option<db::Instant> {
+    pub(crate) fn date(&self) -> Option<db::Instant> {
         read_date(self.headers.get(DATE)?.to_str().ok()?)
     }
 

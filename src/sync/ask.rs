@@ -123,11 +123,26 @@ impl Asker {
     }
 
     async fn ask_up_to(&self, shop: &Shop, question: &str, bytes: usize) -> Result<String, NoAnswer> {
+        Ok(self.ask_dated(shop, question, bytes).await?.0)
+    }
+
+    /// The time by the shop's clock, where its answers tell it.
+    pub(super) async fn time(&self, shop: &Shop) -> Result<Option<db::Instant>, NoAnswer> {
+        Ok(self.ask_dated(shop, &api::these(&["0".to_owned()]), MAX_DETAILS).await?.1)
+    }
+
+    async fn ask_dated(
+        &self,
+        shop: &Shop,
+        question: &str,
+        bytes: usize,
+    ) -> Result<(String, Option<db::Instant>), NoAnswer> {
         let (url, user, password) = self.way(shop, question)?;
         self.quota.check((&shop.tenant_id, &shop.path)).map_err(|_| NoAnswer::OverQuota)?;
         let answer = self.client.send_with_consumer_key(("GET", url.clone(), None), (user, password), bytes).await?;
         self.quota.charge((&shop.tenant_id, &shop.path), answer.body.len());
-        read(&url, answer)
+        let date = answer.date();
+        Ok((read(&url, answer)?, date))
     }
 
     /// Counts the row of an order that is kept. An answer can name a new one in two bytes.

@@ -42,13 +42,9 @@ pub(super) async fn look(pools: &Pools, asker: &Asker, look: Look) -> Result<(),
     look_once(pools, asker, look.shop.clone()).await.map(|()| look.end())
 }
 
-async fn look_once(pools: &Pools, asker: &Asker, mut shop: Shop) -> Result<(), Fault> {
-    // A clock that was ahead has written this time. The shop would never have anything newer.
+async fn look_once(pools: &Pools, asker: &Asker, shop: Shop) -> Result<(), Fault> {
     let now = pools.reads.run(Db::now).await?;
-    if shop.seen_until > now + OVERLAP {
-        shop.seen_until = now - COMPARED_FOR;
-    }
-    let found = look_at(pools, asker, &shop).await;
+    let found = look_at(pools, asker, &shop, now).await;
     if let Err(error) = &found {
         log::warn!("{}: it cannot be asked what has changed: {error}", shop.name());
     }
@@ -87,7 +83,8 @@ pub(super) fn record(
 }
 
 /// Says whether the shop has more changes than one look reads.
-async fn look_at(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<bool, NoAnswer> {
+async fn look_at(pools: &Pools, asker: &Asker, shop: &Shop, now: Instant) -> Result<bool, NoAnswer> {
+    let shop = &Shop { seen_until: seen_until(asker, shop, now).await?, ..shop.clone() };
     let has_more = catch_up(pools, asker, shop).await?;
     let compared = compare(pools, asker, shop).await;
     let of_shop = shop.clone();
@@ -95,6 +92,15 @@ async fn look_at(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<bool, NoAn
         pools.reads.run_for(&shop.tenant_id, move |db| delivery::unanswered(db, &of_shop, LEFT_TO_PEOPLE)).await?;
     let fetched = fetch(pools, asker, shop, unanswered).await;
     compared.and(fetched).and(check_webhooks(pools, asker, shop).await).and(Ok(has_more))
+}
+
+/// Where a look goes on. Behind a time that a clock ahead has written, the shop would never have anything newer. But it may be our clock
+/// that is behind now, so the shop's decides: old orders that are read again look like news, where their deliveries are forgotten.
+async fn seen_until(asker: &Asker, shop: &Shop, mut now: Instant) -> Result<Instant, NoAnswer> {
+    if shop.seen_until > now + OVERLAP {
+        now = asker.time(shop).await?.unwrap_or(now);
+    }
+    Ok(if shop.seen_until > now + OVERLAP { now - COMPARED_FOR } else { shop.seen_until })
 }
 
 /// Writes down whether the shop has switched a webhook off.

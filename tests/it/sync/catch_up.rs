@@ -28,6 +28,8 @@ pub(super) struct Api {
     noted: String,
     /// What PHP writes before its answers.
     warning: String,
+    /// The header lines of its answer about given orders.
+    pub(super) headers: &'static str,
     /// The order for which a proxy answers 404.
     unrouted: &'static str,
     /// It gives its first page, whatever it is asked for.
@@ -76,7 +78,7 @@ impl Behaviour for Api {
                 ids.split(',').any(|id| order["id"].as_u64() == id.parse().ok()) && order["status"] != "trash"
             };
             let found: Vec<&Value> = self.orders.iter().filter(is_meant).collect();
-            return answer(200, "", &json!(found).to_string());
+            return answer(200, self.headers, &json!(found).to_string());
         }
         let found = if request.path.contains("/webhooks") {
             vec![json!({"topic": "order.created", "status": self.hook_status, "delivery_url": self.hook})]
@@ -174,15 +176,6 @@ on_both_databases! {
             inbox.look().await.expect("the database works");
         }
         assert_eq!((world.count("deliveries"), world.count("shops WHERE catch_up_fault LIKE '%ORDERS_DAILY_QUOTA%'")), (2, 1));
-    }
-
-    async fn a_clock_that_was_ahead_hides_no_order(world: World) {
-        let api = Scripted::<Api>::start();
-        connect(&world, &api).await;
-        world.database().execute("UPDATE shops SET seen_until = '2999-01-01 00:00:00'");
-        api.with(|api| api.orders = vec![order(1, "2100-01-01T00:00:00")]);
-        look(&world).await;
-        assert_eq!(world.count("orders"), 1);
     }
 
     async fn a_payment_that_looks_older_than_its_order_is_asked_about(world: World) {

@@ -30,6 +30,17 @@ async fn meet(gate: &Arc<Barrier>) {
 }
 
 on_both_databases! {
+    async fn a_clock_that_was_ahead_hides_no_order_and_one_that_is_behind_reads_no_old_ones(world: World) {
+        let api = Scripted::<Api>::start();
+        connect(&world, &api).await;
+        world.database().execute("UPDATE shops SET seen_until = '2999-01-01 00:00:00'");
+        for (headers, orders) in [("date: Tue, 01 Jan 2999 00:00:00 GMT\r\n", 0), ("", 1)] {
+            api.with(|api| (api.orders, api.headers) = (vec![order(1, "2100-01-01T00:00:00")], headers));
+            look(&world).await;
+            assert_eq!(world.count("orders"), orders);
+        }
+    }
+
     async fn a_start_asks_a_shop_whose_time_has_not_come(world: World) {
         let _api = shop_with_a_lost_order(&world).await;
         let found = eventually(SOON, "the order is here", async || (world.count("orders") == 1).then_some(()));
