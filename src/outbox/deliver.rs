@@ -1,6 +1,7 @@
 //! One attempt, without the database: look where the last outcome is unknown, send where that is safe, and report.
 
 use std::future::{Future, ready};
+use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use super::attempt::NOT_FOUND_YET;
@@ -194,17 +195,45 @@ pub(super) async fn deliver<T: Transport>(
         Ok(message) => message,
         Err(failure) => return Report::of(Err(failure), leased.unknown_since, time.now()),
     };
+    let stopped = |may_have_sent| {
+        let failure = if may_have_sent {
+            Failure::Unknown("the service stopped before the answer came".to_owned())
+        } else {
+            Failure::NotDelivered("the service stopped before it was sent".to_owned())
+        };
+        Report::of(Err(failure), leased.unknown_since, time.now())
+    };
+    let mut cut_off = pin!(cut_off);
+    tokio::select! {
+        biased;
+        knocked = knock(transport, &message, time) => if let Err(failure) = knocked {
+            return Report { has_stalled: time.has_stalled(&failure), ..Report::new(Err(failure), leased.unknown_since) };
+        },
+        () = &mut cut_off => return stopped(false),
+    }
     tokio::select! {
         biased;
         report = look_and_send(transport, &message, time) => report,
-        () = cut_off => {
-            let failure = if transport.may_have_sent(&message) {
-                Failure::Unknown("the service stopped before the answer came".to_owned())
-            } else {
-                Failure::NotDelivered("the service stopped before it was sent".to_owned())
-            };
-            Report::of(Err(failure), leased.unknown_since, time.now())
-        }
+        () = cut_off => stopped(transport.may_have_sent(&message)),
+    }
+}
+
+/// Asks whether the other side is there, where a lost answer to the message itself would cost more. `Err`: it is not.
+async fn knock<T: Transport>(transport: &T, message: &T::Message, time: Time<'_>) -> Result<(), Failure> {
+    let Leased { is_probe, unknown_since, resend_asked, .. } = *time.leased;
+    let knocks = match transport.verification(message) {
+        // The other side is probably still down, and a lost answer would be work for a person.
+        Verification::AskAPerson => is_probe && (unknown_since.is_none() || resend_asked),
+        // A further lost answer would not tell an outage from a fault of this message, and would use up its attempts.
+        Verification::SendAgain => unknown_since.is_some(),
+        Verification::LookThenSend | Verification::LookAndWait => false,
+    };
+    if !knocks || !transport.can_knock() {
+        return Ok(());
+    }
+    match transport.look(message, time.request_deadline()).await.map_err(nothing_changed) {
+        Err(failure @ (Failure::NotDelivered(_) | Failure::Unavailable { .. })) => Err(failure),
+        _ => Ok(()),
     }
 }
 
@@ -219,20 +248,6 @@ async fn look_and_send<T: Transport>(transport: &T, message: &T::Message, time: 
     }
     // A doubt stays until a request gets its answer: the first request may still commit, and a proxy may have said "not found".
     let doubt = leased.unknown_since;
-    let knocks = match verification {
-        // The other side is probably still down, and a lost answer to this message would be work for a person.
-        Verification::AskAPerson => leased.is_probe,
-        // A further lost answer would not tell an outage from a fault of this message, and would use up its attempts.
-        Verification::SendAgain => doubt.is_some(),
-        Verification::LookThenSend | Verification::LookAndWait => false,
-    };
-    if knocks
-        && transport.can_knock()
-        && let Err(failure @ (Failure::NotDelivered(_) | Failure::Unavailable { .. })) =
-            transport.look(message, time.request_deadline()).await.map_err(nothing_changed)
-    {
-        return Report { has_stalled: time.has_stalled(&failure), ..Report::new(Err(failure), doubt) };
-    }
     if !time.is_enough() {
         let detail = "the lease was nearly over before anything was sent; if this repeats, raise ORDERS_LEASE";
         return Report::new(Err(Failure::NotDelivered(detail.to_owned())), doubt);

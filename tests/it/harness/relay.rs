@@ -78,6 +78,11 @@ impl HandRelay {
         self.relay.run_once().await
     }
 
+    /// Ends the attempts under way, as a stop does that cannot wait for them.
+    pub fn cut_off(&self) {
+        self.relay.cut_off();
+    }
+
     /// Runs by itself until `scene` is over, and then ends what is under way.
     pub async fn run_beside(self, scene: impl Future<Output = ()>) {
         Arc::new(self.relay).run(scene).await;

@@ -75,6 +75,24 @@ on_both_databases! {
         assert_eq!((world.count("outbox WHERE state = 'delivered'"), world.count("connections WHERE failures = 0")), (2, 1));
     }
 
+    async fn a_stop_during_the_look_up_before_a_payment_leaves_no_doubt(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "lookup");
+        let (order_id, _) = create(&shop, "1").await;
+        relay.drain(&world).await;
+        let payment = json!({"orderId": order_id, "amount": 1, "currency": "EUR", "method": "card"});
+        shop.post("/v1/payments", "p", &payment).await.expect(201);
+        world.database().execute("UPDATE connections SET failures = 5");
+        erp.script_look_ups(&[Step::Hang]);
+        let deploy = async {
+            eventually(SOON, "the look-up is under way", async || (!erp.requests("GET").is_empty()).then_some(())).await;
+            relay.cut_off();
+        };
+        assert_eq!((tokio::join!(relay.step(), deploy).0, erp.payments().len()), (1, 0));
+        HandRelay::new(&world, &[]).drain(&world).await;
+        assert_eq!((erp.payments().len(), world.count("operations WHERE status <> 'succeeded'")), (1, 0));
+    }
+
     async fn poisoned_orders_do_not_make_the_connection_rest_for_the_others(world: World) {
         let settings = [("ORDERS_ERP_SETTLE", "0s"), ("ORDERS_RELAY_PARALLEL", "8")];
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &settings));
