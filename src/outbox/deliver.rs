@@ -98,13 +98,22 @@ pub(super) struct Report {
     pub(super) not_before: Option<db::Instant>,
     /// Nobody but a person can find out.
     pub(super) ask_a_person: bool,
+    /// Whether it says that the message has arrived, and no later attempt could find that out.
+    pub(super) is_only_proof: bool,
     /// Whether its first request waited in vain: see [`Time::has_stalled`].
     pub(super) has_stalled: bool,
 }
 
 impl Report {
     fn new(answer: Result<Receipt, Failure>, unknown_since: Option<db::Instant>) -> Report {
-        Report { answer, unknown_since, not_before: None, ask_a_person: false, has_stalled: false }
+        Report {
+            answer,
+            unknown_since,
+            not_before: None,
+            ask_a_person: false,
+            is_only_proof: false,
+            has_stalled: false,
+        }
     }
 
     /// The report of an answer received at `now`. `before` is the earlier `unknown_since`, kept if this request had no effect.
@@ -261,7 +270,8 @@ async fn look_and_send<T: Transport>(transport: &T, message: &T::Message, time: 
             Report { has_stalled, ..Report::of(Err(failure), doubt, time.now()) }
         }
     };
-    check_refusal(report, verification, window_ends, leased)
+    let is_only_proof = verification == Verification::AskAPerson && report.answer.is_ok();
+    check_refusal(Report { is_only_proof, ..report }, verification, window_ends, leased)
 }
 
 /// From when on no earlier request is expected to arrive any more. `None`: there was none.

@@ -3,6 +3,7 @@
 //! the relay repeats the transaction, but not the request to the other side.
 
 use std::collections::HashSet;
+use std::slice;
 use std::time::Duration;
 
 use diesel::prelude::*;
@@ -111,8 +112,8 @@ fn record<'a>(
     }
     let mut written = write(db, tenant_id, &plans, now)?;
     let mut transitions = Vec::new();
-    for (leased, answer, plan) in &plans {
-        if answer.is_ok() && !written.contains(&leased.message_id) && end_doubt(db, leased, answer, plan, now)? {
+    for ((leased, answer, plan), FinishedAttempt { report, .. }) in plans.iter().zip(&ended) {
+        if report.is_only_proof && !written.contains(&leased.message_id) && end_doubt(db, leased, answer, plan, now)? {
             written.push(leased.message_id.clone());
         }
         if !written.contains(&leased.message_id) {
@@ -222,7 +223,7 @@ pub fn write(
     Ok(written)
 }
 
-/// Writes a good answer that has lost its lease, if the message waits for a person who is to find out just that. Says whether it did.
+/// Writes a good answer that has lost its lease, if the message is still open: else a person would have to find it out. Says whether it did.
 fn end_doubt(
     db: &mut Db,
     leased: &Leased,
@@ -231,12 +232,13 @@ fn end_doubt(
     now: db::Instant,
 ) -> Result<bool, Fault> {
     let ended = on_db!(&mut *db, conn => diesel::update(outbox::table.find((&leased.tenant_id, &leased.message_id)))
-        .filter(outbox::state.eq(State::DeadLetter))
-        .filter(outbox::last_outcome.eq(Outcome::Unknown))
+        .filter(outbox::state.eq_any(State::open()))
         .set(MessageChange::by(leased, answer, plan, now))
         .execute(conn))?;
     if ended == 1 {
         attempt::correct(db, leased, Outcome::of(answer), &outcome::detail(answer))?;
+        let under_way = (leased.tenant_id.as_str(), slice::from_ref(&leased.message_id));
+        attempt::end(db, under_way, Outcome::Unknown, "the answer to an earlier attempt has come", now)?;
     }
     Ok(ended == 1)
 }

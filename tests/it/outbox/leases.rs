@@ -89,21 +89,29 @@ on_both_databases! {
         assert_eq!((erp.requests("POST").len(), erp.orders().len()), (1, 1));
     }
 
-    async fn a_late_good_answer_ends_the_doubt_that_waits_for_a_person(world: World) {
-        let (erp, slow, quick) = (FakeErp::start(), HandRelay::new(&world, &[]), HandRelay::new(&world, &[]));
-        let shop = shop_with(&world, &erp, "hold");
-        erp.script(&[Step::HangThenAccept]);
-        let (_, operation_id) = create(&shop, "1").await;
-        let other = async {
-            eventually(SOON, "the request is under way", async || (!erp.requests("POST").is_empty()).then_some(())).await;
-            end_leases(&world);
-            assert_eq!((quick.step().await, world.count("operations WHERE status = 'unresolved'")), (1, 1));
-            erp.release();
-        };
-        assert_eq!(tokio::join!(slow.step(), other).0, 1);
-        let done = operation(&shop, &operation_id).await;
-        assert_eq!((&done["status"], outcomes(&done)), (&json!("succeeded"), vec!["delivered".into(), "unknown".into()]));
-        assert_eq!((erp.requests("POST").len(), world.count("orders WHERE status = 'confirmed' AND erp_reference = 'SO-1'")), (1, 1));
+    async fn a_late_good_answer_counts_where_only_a_person_could_find_it_out(world: World) {
+        for (name, state) in [("1", "parked"), ("2", "leased")] {
+            let (erp, slow) = (FakeErp::start(), HandRelay::new(&world, &[]));
+            let shop = shop_with(&world, &erp, "hold");
+            erp.script(&[Step::HangThenAccept]);
+            let (_, operation_id) = create(&shop, name).await;
+            let other = async {
+                eventually(SOON, "the request is under way", async || (!erp.requests("POST").is_empty()).then_some(())).await;
+                end_leases(&world);
+                if state == "leased" {
+                    let mut db = crate::retention::connect(world.database());
+                    lease::lease(&mut db, TENANT, Destination::Erp, |_| TERMS, |_| Ok(())).expect("it works").expect("it is due");
+                } else {
+                    HandRelay::new(&world, &[]).step().await;
+                }
+                assert_eq!(world.count(&format!("outbox WHERE state = '{state}' AND attempts = 2")), 1);
+                erp.release();
+            };
+            assert_eq!(tokio::join!(slow.step(), other).0, 1);
+            let done = operation(&shop, &operation_id).await;
+            assert_eq!((&done["status"], outcomes(&done)), (&json!("succeeded"), vec!["delivered".into(), "unknown".into()]));
+            assert_eq!((erp.requests("POST").len(), world.count("orders WHERE status <> 'confirmed' OR erp_reference IS NULL")), (1, 0));
+        }
     }
 
     /// The lost relay may have sent it as late as the end of its lease, however old an earlier doubt is.
