@@ -78,6 +78,10 @@ pub(super) fn record(
     if is_fetched {
         return Ok(was_open && !delivery::is_unanswered(db, delivery)?);
     }
+    // WordPress sends its error in the place of the order. Only a look can bring that order.
+    if delivery.topic != api::CHANGED && delivery.external_order_id.is_none() && processed.reason.is_some() {
+        return Ok(true);
+    }
     let mut reasons = processed.refunds.iter().flatten().map(|(_, reason)| reason).chain([&processed.reason]).flatten();
     Ok(reasons.any(|reason| reason.ends_with(delivery::ASKED_AGAIN)))
 }

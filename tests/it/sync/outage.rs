@@ -110,6 +110,20 @@ on_both_databases! {
         }
     }
 
+    async fn so_has_one_that_holds_an_error_in_the_place_of_its_order(world: World) {
+        let api = Scripted::<Api>::start();
+        let shop = connect(&world, &api).await;
+        look(&world).await;
+        api.with(|api| api.orders = vec![order(1, "2026-12-17T07:00:00")]);
+        shop.send_order(&serde_json::json!({"code": "rest_no_route", "message": "No route was found."})).await;
+        let inbox = inbox(&world, &[SECRET, KEY]);
+        for _ in 0..3 {
+            inbox.run_once().await.expect("the database works");
+            inbox.look().await.expect("the database works");
+        }
+        assert_eq!(world.count("orders"), 1);
+    }
+
     async fn a_relay_that_stops_has_the_shops_asked_before_its_attempts_end(world: World) {
         let (api, erp) = (Scripted::<Api>::start(), FakeErp::start());
         connect(&world, &api).await;
