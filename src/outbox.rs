@@ -38,6 +38,7 @@ mod ordering;
 pub mod record;
 pub mod refused;
 mod relay;
+mod report;
 pub mod resolution;
 mod retry;
 pub mod stuck;

@@ -7,8 +7,9 @@
 
 use std::time::Duration;
 
-use super::deliver::{DeliveryPolicy, FinishedAttempt};
+use super::deliver::DeliveryPolicy;
 use super::lease::Leased;
+use super::report::FinishedAttempt;
 use super::retry::{probe_after, random, wished_pause};
 use crate::config::RetryPolicy;
 use crate::connection::outcome::{self, Failure, Outcome, Receipt};

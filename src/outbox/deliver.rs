@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::attempt::NOT_FOUND_YET;
 use super::lease::Leased;
+use super::report::Report;
 use crate::config::RetryPolicy;
 use crate::connection::outcome::{Failure, Receipt};
 use crate::db;
@@ -86,77 +87,6 @@ const STALL: Duration = Duration::from_secs(5);
 
 /// The usual most time until an attempt is recorded. Where that takes longer, a message is looked for once more.
 const MOMENT: Duration = Duration::from_millis(500);
-
-/// The result of an attempt.
-#[derive(Clone, Debug)]
-pub(super) struct Report {
-    /// What the other side said; or why it was not asked.
-    pub(super) answer: Result<Receipt, Failure>,
-    /// Since when the outcome is unknown. `None`: the outcome is certain.
-    pub(super) unknown_since: Option<db::Instant>,
-    /// The end of the settle window: do not retry earlier.
-    pub(super) not_before: Option<db::Instant>,
-    /// Nobody but a person can find out.
-    pub(super) ask_a_person: bool,
-    /// Whether it says that the message has arrived, and no later attempt could find that out.
-    pub(super) is_only_proof: bool,
-    /// Whether its first request waited in vain: see [`Time::has_stalled`].
-    pub(super) has_stalled: bool,
-}
-
-impl Report {
-    fn new(answer: Result<Receipt, Failure>, unknown_since: Option<db::Instant>) -> Report {
-        Report {
-            answer,
-            unknown_since,
-            not_before: None,
-            ask_a_person: false,
-            is_only_proof: false,
-            has_stalled: false,
-        }
-    }
-
-    /// The report of an answer received at `now`. `before` is the earlier `unknown_since`, kept if this request had no effect.
-    fn of(answer: Result<Receipt, Failure>, before: Option<db::Instant>, now: db::Instant) -> Report {
-        let unknown_since = match &answer {
-            Ok(_) | Err(Failure::Refused(_)) => None,
-            // The other side has something under our reference, perhaps from an earlier attempt. So the message must not be
-            // withdrawn as if there were nothing.
-            Err(Failure::Conflict(_) | Failure::Unknown(_)) => Some(now),
-            Err(
-                Failure::Misconfigured(_)
-                | Failure::Unauthorized(_)
-                | Failure::Unreachable(_)
-                | Failure::NotDelivered(_)
-                | Failure::Unavailable { .. }
-                | Failure::NoDestination,
-            ) => before,
-        };
-        Report::new(answer, unknown_since)
-    }
-
-    /// The settings of the connection allow no transport.
-    pub(super) fn not_connected(leased: &Leased, failure: Failure) -> Report {
-        Report::new(Err(failure), leased.unknown_since)
-    }
-
-    /// Nobody knows more than before.
-    fn still_unknown(leased: &Leased, detail: impl Into<String>) -> Report {
-        Report::new(Err(Failure::Unknown(detail.into())), leased.unknown_since)
-    }
-
-    /// As [`Report::still_unknown`], and only a person can find out.
-    pub(super) fn for_a_person(leased: &Leased, detail: impl Into<String>) -> Report {
-        Report { ask_a_person: true, ..Report::still_unknown(leased, detail) }
-    }
-}
-
-/// An attempt that is over, and what it came to.
-#[derive(Clone, Debug)]
-pub(super) struct FinishedAttempt {
-    pub(super) leased: Leased,
-    pub(super) report: Report,
-}
 
 /// The time of an attempt. This machine's clock says how much of the lease is left; the database's says what is stored.
 #[derive(Clone, Copy)]
@@ -368,30 +298,5 @@ fn check_refusal(
         // The look-up before this attempt did not find it, at a time when "not found" could be trusted.
         Verification::LookThenSend | Verification::LookAndWait => report,
         Verification::SendAgain | Verification::AskAPerson => Report::for_a_person(leased, in_doubt),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::Report;
-    use crate::connection::outcome::Failure;
-
-    #[test]
-    fn only_a_failure_that_surely_left_nothing_leaves_no_doubt() {
-        let day = |day| chrono::NaiveDate::from_ymd_opt(2026, 3, day).and_then(|day| day.and_hms_opt(12, 0, 0));
-        let (before, now) = (day(1), day(2));
-        let text = || "why".to_owned();
-        let unavailable = Failure::Unavailable { detail: text(), retry_after: None };
-        for (failure, of_none, of_some) in [
-            (Failure::Refused(text()), None, None),
-            (Failure::Conflict(text()), now, now),
-            (Failure::Misconfigured(text()), None, before),
-            (Failure::NotDelivered(text()), None, before),
-            (unavailable, None, before),
-            (Failure::Unknown(text()), now, now),
-        ] {
-            let since = |before| Report::of(Err(failure.clone()), before, now.expect("a date")).unknown_since;
-            assert_eq!([since(None), since(before)], [of_none, of_some], "{failure:?}");
-        }
     }
 }

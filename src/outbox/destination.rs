@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use super::deliver::{self, DeliveryPolicy, Report, Transport};
+use super::deliver::{self, DeliveryPolicy, Transport};
 use super::lease::Leased;
+use super::report::Report;
 use crate::config::Config;
 use crate::connection::outcome::Failure;
 use crate::connection::{Connection, Destination};

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use diesel::prelude::*;
 
-use super::deliver::{DeliveryPolicy, FinishedAttempt};
+use super::deliver::DeliveryPolicy;
 use super::lease::{self, LeasePolicy, Leased};
+use super::report::FinishedAttempt;
 use super::retry::{self, Plan, random};
 use super::transition::{self, Transition};
 use super::{MAY_BE_THERE, State, attempt, circuit_breaker};

@@ -14,10 +14,11 @@ use futures_util::future::join_all;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinError, JoinSet};
 
-use super::deliver::{DeliveryPolicy, FinishedAttempt, Report};
+use super::deliver::DeliveryPolicy;
 use super::destination::{AnyTransport, Destinations};
 use super::lease::{self, LeasePolicy, Leased};
 use super::record::{self, Committed};
+use super::report::{FinishedAttempt, Report};
 use super::{connect, due, ordering, retry};
 use crate::bulkhead::Bulkheads;
 use crate::config::Config;

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use super::State;
-use super::deliver::Report;
 use super::lease::Leased;
+use super::report::Report;
 use crate::config::RetryPolicy;
 use crate::connection::Destination;
 use crate::connection::outcome::{Failure, Receipt};
