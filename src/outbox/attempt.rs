@@ -15,6 +15,9 @@ const SHOWN: i32 = 100;
 /// The `detail` of an attempt whose look-up has found nothing within the settle window.
 pub(super) const NOT_FOUND_YET: &str = "not found yet, but the other side may still be working on it";
 
+/// The `detail` of an attempt whose lease another relay has taken over.
+pub(super) const TAKEN_OVER: &str = "the relay stopped before it knew the outcome";
+
 /// One attempt as it stands.
 #[derive(Clone, Debug, Queryable, Selectable)]
 #[diesel(table_name = attempts)]
@@ -74,6 +77,12 @@ pub(super) fn end(
         ))
         .execute(conn))?;
     Ok(())
+}
+
+/// Whether this attempt stands as [`TAKEN_OVER`].
+pub(super) fn is_taken_over(db: &mut Db, leased: &Leased) -> Result<bool, Fault> {
+    let attempt = attempts::table.find((&leased.tenant_id, &leased.message_id, leased.number));
+    Ok(on_db!(db, conn => attempt.filter(attempts::detail.eq(TAKEN_OVER)).count().get_result::<i64>(conn))? == 1)
 }
 
 /// Replaces the `unknown` that another relay has written for this attempt.

@@ -134,6 +134,18 @@ pub(super) async fn deliver<T: Transport>(
         Ok(message) => message,
         Err(failure) => return Report::of(Err(failure), leased.unknown_since, time.now()),
     };
+    let report = attempt(transport, &message, time, cut_off).await;
+    let needs_a_person = transport.verification(&message) == Verification::AskAPerson;
+    Report { is_only_proof: needs_a_person && report.unknown_since.is_none(), ..report }
+}
+
+async fn attempt<T: Transport>(
+    transport: &T,
+    message: &T::Message,
+    time: Time<'_>,
+    cut_off: impl Future<Output = ()>,
+) -> Report {
+    let leased = time.leased;
     let stopped = |may_have_sent| {
         let failure = if may_have_sent {
             Failure::Unknown("the service stopped before the answer came".to_owned())
@@ -145,15 +157,15 @@ pub(super) async fn deliver<T: Transport>(
     let mut cut_off = pin!(cut_off);
     tokio::select! {
         biased;
-        knocked = knock(transport, &message, time) => if let Err(failure) = knocked {
+        knocked = knock(transport, message, time) => if let Err(failure) = knocked {
             return Report { has_stalled: time.has_stalled(&failure), ..Report::new(Err(failure), leased.unknown_since) };
         },
         () = &mut cut_off => return stopped(false),
     }
     tokio::select! {
         biased;
-        report = look_and_send(transport, &message, time) => report,
-        () = cut_off => stopped(transport.may_have_sent(&message)),
+        report = look_and_send(transport, message, time) => report,
+        () = cut_off => stopped(transport.may_have_sent(message)),
     }
 }
 
@@ -200,8 +212,7 @@ async fn look_and_send<T: Transport>(transport: &T, message: &T::Message, time: 
             Report { has_stalled, ..Report::of(Err(failure), doubt, time.now()) }
         }
     };
-    let is_only_proof = verification == Verification::AskAPerson && report.answer.is_ok();
-    check_refusal(Report { is_only_proof, ..report }, verification, window_ends, leased)
+    check_refusal(report, verification, window_ends, leased)
 }
 
 /// From when on no earlier request is expected to arrive any more. `None`: there was none.

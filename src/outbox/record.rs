@@ -114,16 +114,17 @@ fn record<'a>(
     let mut written = write(db, tenant_id, &plans, now)?;
     let mut transitions = Vec::new();
     for ((leased, answer, plan), FinishedAttempt { report, .. }) in plans.iter().zip(&ended) {
-        if report.is_only_proof && !written.contains(&leased.message_id) && end_doubt(db, leased, answer, plan, now)? {
+        let is_late = !written.contains(&leased.message_id);
+        if is_late {
+            if !(report.is_only_proof && end_doubt(db, leased, answer, plan, now)?) {
+                continue;
+            }
             written.push(leased.message_id.clone());
-        }
-        if !written.contains(&leased.message_id) {
-            continue;
         }
         let order = orders.iter().find(|order| order.order_id == leased.order_id);
         let order = order.ok_or_else(|| Fault::Bug(format!("a message is about no order: {}", leased.order_id)))?;
-        // A message that is tried again changes nothing for the client that waits.
-        if plan.state == State::Waiting {
+        // A message that is tried again changes nothing for the client that waits, unless it was a dead letter.
+        if plan.state == State::Waiting && !is_late {
             // The ERP surely has not got the order. So a shop's change that came during this attempt can be made now.
             if leased.kind.is_hand_over() && plan.unknown_since.is_none() {
                 delivery::revisit_saying(db, tenant_id, order, MAY_BE_THERE)?;
@@ -224,7 +225,8 @@ pub fn write(
     Ok(written)
 }
 
-/// Writes a good answer that has lost its lease, if the message is still open: else a person would have to find it out. Says whether it did.
+/// Writes a certain outcome that has lost its lease: else a person would have to find it out. Says whether it did. The attempt that took
+/// over has sent nothing, but a further one may have.
 fn end_doubt(
     db: &mut Db,
     leased: &Leased,
@@ -232,14 +234,19 @@ fn end_doubt(
     plan: &Plan,
     now: db::Instant,
 ) -> Result<bool, Fault> {
+    // After a COMMIT without an answer, the outcome may be written already. Then the next attempt does send.
+    if !attempt::is_taken_over(db, leased)? {
+        return Ok(false);
+    }
     let ended = on_db!(&mut *db, conn => diesel::update(outbox::table.find((&leased.tenant_id, &leased.message_id)))
         .filter(outbox::state.eq_any(State::open()))
+        .filter(outbox::attempts.eq(leased.number + 1))
         .set(MessageChange::by(leased, answer, plan, now))
         .execute(conn))?;
     if ended == 1 {
         attempt::correct(db, leased, Outcome::of(answer), &outcome::detail(answer))?;
         let under_way = (leased.tenant_id.as_str(), slice::from_ref(&leased.message_id));
-        attempt::end(db, under_way, Outcome::Unknown, "the answer to an earlier attempt has come", now)?;
+        attempt::end(db, under_way, Outcome::Unknown, "the outcome of the attempt before has become known", now)?;
     }
     Ok(ended == 1)
 }

@@ -15,7 +15,7 @@ pub(super) struct Report {
     pub(super) not_before: Option<db::Instant>,
     /// Nobody but a person can find out.
     pub(super) ask_a_person: bool,
-    /// Whether it says that the message has arrived, and no later attempt could find that out.
+    /// Whether its outcome is certain, and no later attempt could find it out.
     pub(super) is_only_proof: bool,
     /// Whether its first request waited in vain: the other side seems to stand still.
     pub(super) has_stalled: bool,

@@ -8,12 +8,14 @@ use order_service::db::Db;
 use order_service::outbox::lease::{self, LeasePolicy};
 use order_service::outbox::{Plan, State, record};
 use serde_json::json;
+use tokio::net::TcpListener;
 
 use crate::harness::database::Database;
 use crate::harness::erp::{FakeErp, Step};
 use crate::harness::proxy::{Mode, Proxy};
 use crate::harness::relay::{
-    HandRelay, create, end_leases, end_settle_window, make_due, operation, outcomes, relay_config, shop_with,
+    HandRelay, connect_to, create, end_leases, end_settle_window, make_due, operation, outcomes, relay_config,
+    shop_with,
 };
 use crate::harness::rival::Rival;
 use crate::harness::wait::eventually;
@@ -111,6 +113,29 @@ on_both_databases! {
             let done = operation(&shop, &operation_id).await;
             assert_eq!((&done["status"], outcomes(&done)), (&json!("succeeded"), vec!["delivered".into(), "unknown".into()]));
             assert_eq!((erp.requests("POST").len(), world.count("orders WHERE status <> 'confirmed' OR erp_reference IS NULL")), (1, 0));
+        }
+    }
+
+    async fn a_late_not_sent_frees_the_message_unless_it_was_sent_since(world: World) {
+        for (name, change, status) in [
+            ("1", "SELECT 1", "processing"),
+            ("2", "UPDATE outbox SET attempts = 3", "unresolved"),
+            ("3", "UPDATE attempts SET detail = 'as its own relay has written it'", "unresolved"),
+        ] {
+            let (erp, slow) = (TcpListener::bind("127.0.0.1:0").await.expect("a free port"), HandRelay::new(&world, &[]));
+            let shop = world.shop();
+            connect_to(&world, TENANT, &format!("https://{}/", erp.local_addr().expect("it is bound")), "hold");
+            let (_, operation_id) = create(&shop, name).await;
+            let other = async {
+                let _handshake = erp.accept().await.expect("the relay connects");
+                end_leases(&world);
+                HandRelay::new(&world, &[]).step().await;
+                world.database().execute(change);
+            };
+            assert_eq!(tokio::join!(slow.step(), other).0, 1);
+            assert_eq!(operation(&shop, &operation_id).await["status"], status, "{change}");
+            assert_eq!(world.count("outbox WHERE state = 'waiting' AND unknown_since IS NULL"), i64::from(status == "processing"));
+            world.database().execute("UPDATE outbox SET state = 'abandoned'");
         }
     }
 
