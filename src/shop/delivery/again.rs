@@ -107,18 +107,19 @@ pub fn reopen(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<(), Fault>
         .select((orders::channel, orders::external_order_id))
         .first(conn))?;
     let recent = recent(db, tenant_id, (&channel, external_order_id.as_deref()))?;
-    let recent = recent.iter().filter(|(_, is_decided)| !is_decided).map(|(delivery_id, _)| delivery_id);
-    let last: Option<String> = on_db!(&mut *db, conn => deliveries::table
+    let recent = || recent.iter().filter(|(_, is_decided)| !is_decided).map(|(delivery_id, _)| delivery_id);
+    let whole: Vec<String> = on_db!(&mut *db, conn => deliveries::table
         .filter(deliveries::tenant_id.eq(tenant_id))
-        .filter(deliveries::delivery_id.eq_any(recent))
+        .filter(deliveries::delivery_id.eq_any(recent()))
         .filter(deliveries::topic.ne(REFUND))
         .filter(size().gt(0))
-        .order(deliveries::delivery_id.desc())
         .select(deliveries::delivery_id)
-        .first(conn)
-        .optional())?;
-    let Some(last) = last else { return Ok(()) };
-    on_db!(db, conn => diesel::update(deliveries::table.find((tenant_id, &last)))
+        .load(conn))?;
+    // The last by our clock, and the last by the shop's: one of the two may have been wrong. The outdated one changes nothing.
+    let last = [whole.iter().max(), recent().find(|delivery_id| whole.contains(delivery_id))];
+    on_db!(db, conn => diesel::update(deliveries::table)
+        .filter(deliveries::tenant_id.eq(tenant_id))
+        .filter(deliveries::delivery_id.eq_any(last.into_iter().flatten()))
         .set((deliveries::state.eq(DeliveryState::Waiting), deliveries::forget_at.eq(None::<db::Instant>)))
         .execute(conn))?;
     Ok(())

@@ -153,6 +153,20 @@ on_both_databases! {
         assert_eq!(([0, 1].map(quantity), erp.orders().len(), reasons(&world)), ([json!("3"), json!("2")], 1, Vec::new()));
     }
 
+    async fn people_hear_of_a_cancel_that_is_too_late_though_our_clock_was_ahead_at_the_purchase(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        connect(&world, TENANT, &erp, "hold");
+        live(&world, &shop, &["05a"]).await;
+        relay.drain(&world).await;
+        world.database().execute("UPDATE deliveries SET delivery_id = 'dlv_ff'");
+        live(&world, &shop, &["05e"]).await;
+        erp.always("order.cancelled", Step::Status(422));
+        relay.drain(&world).await;
+        work(&world, &inbox(&world, &[])).await;
+        assert!(reasons(&world).iter().any(|reason| reason.contains("Stop the goods")), "{:?}", reasons(&world));
+    }
+
     async fn what_the_erp_has_already_is_for_people(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
