@@ -228,7 +228,7 @@ impl Task<'_> {
         // A deletion does not tell that the order was cancelled before.
         let counts = !prior.is_outdated || (snapshot.stage, before) == (Stage::Cancelled, Some(Stage::Deleted));
         let about = [Some(snapshot), prior.before.as_ref()].into_iter().flatten().find_map(Snapshot::about);
-        let mut reason = prior.mix_up(snapshot).or_else(|| self.hidden_money(snapshot, &prior));
+        let mut reason = prior.mix_up(snapshot).or_else(|| self.hidden_news(snapshot, &prior));
         if prior.order.is_none() {
             reason = self.begin(snapshot, &prior, counts).await?;
             drop(prior);

@@ -1,6 +1,6 @@
 //! What is known of an order when the shop tells of it, and whether a purchase that is not known becomes an order.
 
-use super::{Reason, Task, asked};
+use super::{Reason, Task, asked, changes};
 use crate::body::Body;
 use crate::command::create_order::CreateOrder;
 use crate::connection;
@@ -95,19 +95,36 @@ impl Task<'_> {
         Ok(Prior { before: snapshot(before), left, is_outdated, is_as_old, last_done, last_named, order })
     }
 
-    /// That a delivery looks old, and yet tells of money that the newer one does not know. Only the shop can say which is true.
-    pub(super) fn hidden_money(&self, snapshot: &Snapshot, prior: &Prior) -> Reason {
+    /// That a delivery looks old, and yet tells what the newer one does not know. Only the shop can say which is true.
+    pub(super) fn hidden_news(&self, snapshot: &Snapshot, prior: &Prior) -> Reason {
         let newer = prior.before.as_ref().filter(|before| prior.is_outdated && before.stage != Stage::Deleted)?;
         let known = newer.refund_ids();
         let has_more =
             (snapshot.is_paid() && !newer.is_paid()) || snapshot.refund_ids().iter().any(|id| !known.contains(id));
+        // Money only grows, but a change may well be the older one. So that needs a shop to ask, or a date that cannot be.
+        let is_suspect = self.shop.url.is_some() || self.delivery.modified_at < snapshot.begun_at(self.delivery);
+        let what = if has_more {
+            "a payment or a refund"
+        } else if is_suspect && self.says_otherwise(snapshot, newer) {
+            "a cancel or a change"
+        } else {
+            return None;
+        };
         let advice =
             if self.shop.url.is_some() { ASKED_AGAIN } else { "Save the order there when the clock is right." };
-        has_more.then(|| {
-            format!(
-                "The shop has a payment or a refund that it lacks under a later date. Was its clock put back? {advice}"
-            )
-        })
+        Some(format!("The shop has {what} that it lacks under a later date. Was its clock put back? {advice}"))
+    }
+
+    /// Whether it cancels or changes what `newer` has as bought.
+    fn says_otherwise(&self, snapshot: &Snapshot, newer: &Snapshot) -> bool {
+        let read = |snapshot: &Snapshot| snapshot.order(&self.delivery.channel, self.settings).ok();
+        match (snapshot.stage, newer.stage) {
+            (Stage::Cancelled, Stage::Bought) => true,
+            (Stage::Bought, Stage::Bought) => read(newer)
+                .zip(read(snapshot))
+                .is_some_and(|(one, other)| !changes::between(&one, &other, true).is_empty()),
+            _ => false,
+        }
     }
 
     /// Whether it was bought before the day from which on orders are taken.

@@ -4,12 +4,13 @@ use std::sync::{Arc, Barrier};
 use std::time::Duration;
 
 use super::catch_up::{Api, KEY, connect, is_asked_soon, look, order};
+use super::reasons;
 use crate::harness::erp::{FakeErp, Step};
 use crate::harness::process::{Process, signal};
 use crate::harness::relay::{self, FAST};
 use crate::harness::scripted::Scripted;
 use crate::harness::wait::eventually;
-use crate::harness::woocommerce::{Capture, SECRET, inbox};
+use crate::harness::woocommerce::{Capture, SECRET, inbox, work};
 use crate::harness::world::{World, on_both_databases, on_postgres};
 
 const SOON: Duration = Duration::from_mins(1);
@@ -39,6 +40,24 @@ on_both_databases! {
             look(&world).await;
             assert_eq!(world.count("orders"), orders);
         }
+    }
+
+    async fn a_change_and_a_cancel_that_look_older_than_their_order_are_asked_about(world: World) {
+        let api = Scripted::<Api>::start();
+        let shop = connect(&world, &api).await;
+        for (number, pointer, value) in [(1, "/billing/city", "Elsewhere"), (2, "/status", "cancelled")] {
+            shop.send_order(&order(number, "2026-12-18T07:00:00")).await;
+            look(&world).await;
+            let mut changed = order(number, "2026-12-17T05:00:00");
+            *changed.pointer_mut(pointer).expect("an order has it") = value.into();
+            shop.send_order(&changed).await;
+            work(&world, &inbox(&world, &[SECRET, KEY])).await;
+            assert!(matches!(&reasons(&world)[..], [one] if one.contains("a cancel or a change")), "{:?}", reasons(&world));
+            api.with(|api| api.orders.push(changed));
+            look(&world).await;
+            assert_eq!(reasons(&world), Vec::<String>::new());
+        }
+        assert_eq!(["document LIKE '%Elsewhere%'", "status = 'cancelled'"].map(|what| world.count(&format!("orders WHERE {what}"))), [1, 1]);
     }
 
     async fn a_start_asks_a_shop_whose_time_has_not_come(world: World) {
