@@ -239,7 +239,8 @@ impl Task<'_> {
         };
         // The payment and the cancel go first: they depend on which refunds are new, also after a crash.
         let refunds = self.refunds(snapshot, row).await?;
-        let reason = self.go_on(snapshot, (row, order), prior.last_done.as_ref(), &refunds).await?;
+        let last_done = prior.last_done.as_ref().or(self.is_read_again(row).then_some(snapshot));
+        let reason = self.go_on(snapshot, (row, order), last_done, &refunds).await?;
         let refunds = if snapshot.stage == Stage::Deleted { None } else { Some(self.refund(snapshot, refunds).await?) };
         Ok(Processed { reason, is_newest: true, refunds, about })
     }

@@ -222,6 +222,8 @@ pub struct OrderRow {
     pub erased_at: Option<db::Instant>,
     /// When it came.
     pub created_at: db::Instant,
+    /// When it changed last.
+    pub updated_at: db::Instant,
 }
 
 impl OrderRow {

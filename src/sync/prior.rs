@@ -95,6 +95,15 @@ impl Task<'_> {
         Ok(Prior { before: snapshot(before), left, is_outdated, is_as_old, last_done, last_named, order })
     }
 
+    /// Whether a look has brought what is so old that its first delivery is forgotten, and the order has changed here since. Each look
+    /// brings the last order of a shop that sells nothing.
+    pub(super) fn is_read_again(&self, row: &OrderRow) -> bool {
+        let Delivery { topic, modified_at, received_at, .. } = self.delivery;
+        topic == woocommerce::api::CHANGED
+            && *modified_at + self.inbox.keep_for <= *received_at
+            && *modified_at < row.updated_at
+    }
+
     /// That a delivery looks old, and yet tells what the newer one does not know. Only the shop can say which is true.
     pub(super) fn hidden_news(&self, snapshot: &Snapshot, prior: &Prior) -> Reason {
         let newer = prior.before.as_ref().filter(|before| prior.is_outdated && before.stage != Stage::Deleted)?;

@@ -60,6 +60,16 @@ on_both_databases! {
         assert_eq!(["document LIKE '%Elsewhere%'", "status = 'cancelled'"].map(|what| world.count(&format!("orders WHERE {what}"))), [1, 1]);
     }
 
+    async fn the_last_order_of_a_quiet_shop_is_no_news_when_its_delivery_is_forgotten(world: World) {
+        let _api = shop_with_a_lost_order(&world).await;
+        look(&world).await;
+        for by_people in ["status = 'confirmed', document = replace(document, '\"city\":\"', '\"city\":\"New ')", "status = 'cancelled'"] {
+            world.database().execute(&format!("UPDATE orders SET {by_people}; DELETE FROM deliveries"));
+            look(&world).await;
+            assert_eq!((world.count("deliveries"), reasons(&world)), (1, Vec::new()), "{by_people}");
+        }
+    }
+
     async fn a_start_asks_a_shop_whose_time_has_not_come(world: World) {
         let _api = shop_with_a_lost_order(&world).await;
         let found = eventually(SOON, "the order is here", async || (world.count("orders") == 1).then_some(()));
