@@ -16,7 +16,7 @@ use crate::on_db;
 const INTERVAL: Duration = Duration::from_secs(30);
 
 /// How far back a poll begins that has missed something: after a restore, or after a clock that was ahead.
-pub const REWIND: Duration = Duration::from_hours(14 * 24);
+const REWIND: Duration = Duration::from_hours(14 * 24);
 
 /// A poll that lies further ahead than two intervals was planned by a clock that has jumped back since.
 #[diesel::dsl::auto_type(no_type_alias)]

@@ -111,8 +111,7 @@ impl ErpPoller {
         if let (Some(fault), None) = (&fault, &erp.poll_fault) {
             log::warn!("tenant={} reason={fault:?}", erp.tenant_id);
         }
-        // A clock that says 1970 must not have each poll read all sales.
-        let until = if fault.is_some() { since } else { progress.began.max(now - poll::REWIND) };
+        let until = if fault.is_some() { since } else { progress.began };
         if fault.is_some() && progress.after > 0 {
             unfinished().insert(erp.tenant_id.clone(), Progress { failures: progress.failures + 1, ..progress });
         }

@@ -122,7 +122,7 @@ on_both_databases! {
         sell(&world, &connect(&world, &odoo), 1).await;
         let parcel = shipped_days_ago(&world);
         let set_clock = |days| odoo.with(|odoo| odoo.headers = days_ago(&world, days).format("date: %a, %d %b %Y %T GMT\r\n").to_string());
-        for (days, earliest, latest) in [(-400, 1, 0), (9_000, 15, 13)] {
+        for (days, earliest, latest) in [(-400, 1, 0), (9_000, 9_001, 8_999)] {
             set_clock(days);
             poll(&world, &odoo, &[]).await;
             let (earliest, latest) = (days_ago(&world, earliest), days_ago(&world, latest));
