@@ -34,6 +34,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long we wait to be seen off. It changes nothing any more.
 const FAREWELL: Duration = Duration::from_secs(1);
 
+/// The codes of RFC 3463 for a mailbox that is not there, or does not take the mail. Its quota or limit is none of ours.
+const OF_THE_MAILBOX: [&str; 7] = ["5.1.1", "5.1.2", "5.1.3", "5.2.1", "5.2.2", "5.2.3", "5.3.4"];
+
 /// Who mails come from: what `mail set` asks for beside the address of the server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sender<'a> {
@@ -260,7 +263,7 @@ impl Smtp {
             Stage::Entrance if !wants_login && is_about_us(&words) => Failure::Unreachable(detail),
             Stage::Entrance => Failure::Unauthorized(detail),
             _ if wants_login => Failure::Unauthorized(detail),
-            Stage::Recipient if !is_about_us(&words) => Failure::Refused(detail),
+            Stage::Recipient if says(&words, &OF_THE_MAILBOX, &[]) || !is_about_us(&words) => Failure::Refused(detail),
             // All mails are made of the same templates. So behind the recipient, the fault is ours unless the server says otherwise.
             Stage::Data | Stage::Content if is_about_the_mail(&words) && !is_about_us(&words) => {
                 Failure::Refused(detail)
@@ -293,12 +296,14 @@ fn is_about_us(words: &str) -> bool {
         "throttl",
         "per hour",
         "try again later",
-        "relay access denied",
-        "relay not permitted",
-        "relaying denied",
-        "relay denied",
-        "unable to relay",
+        "relay",
+        "outgoing",
+        "outbound",
+        "helo",
         "client host",
+        "ip address",
+        "blocked using",
+        "server error",
         "authentication required",
     ];
     says(words, &["5.1.7", "5.1.8", "5.3.1", "5.3.2", "5.3.5", "5.4.5"], &known)
@@ -306,7 +311,11 @@ fn is_about_us(words: &str) -> bool {
 
 /// Whether a refusal names the recipient or the content (RFC 3463, section 3: address, mailbox, size, content).
 fn is_about_the_mail(words: &str) -> bool {
-    says(words, &["5.1.", "5.2.", "5.3.4", "5.6."], &["recipient", "address", "mailbox", "spam", "virus"])
+    says(
+        words,
+        &["5.1.", "5.2.", "5.3.4", "5.6."],
+        &["recipient", "address", "mailbox", "spam", "virus", "content", "policy"],
+    )
 }
 
 fn says(words: &str, codes: &[&str], known: &[&str]) -> bool {
