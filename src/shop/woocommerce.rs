@@ -231,12 +231,11 @@ impl Snapshot {
         }
     }
 
-    /// Whether it comes as a new purchase, but with a date that is left alone and long past: the shop's clock may be behind.
+    /// Whether it comes as a new purchase, but with a date that is left alone: the shop's clock may be behind.
     #[must_use]
-    pub fn is_dated_back(delivery: &Delivery, before: Option<&Snapshot>, settings: &Settings) -> bool {
+    pub fn is_new_but_left_alone(delivery: &Delivery, before: Option<&Snapshot>, settings: &Settings) -> bool {
         (delivery.topic == CREATED || before.is_some_and(|before| before.stage == Stage::Open))
             && settings.is_before(delivery.modified_at)
-            && !settings.is_before(delivery.received_at - TimeDelta::hours(1))
     }
 
     /// Whether these are two orders under one id. The shop draws `order_key` once for each order.

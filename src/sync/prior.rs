@@ -1,5 +1,7 @@
 //! What is known of an order when the shop tells of it, and whether a purchase that is not known becomes an order.
 
+use std::time::Duration;
+
 use super::{Reason, Task, asked, changes};
 use crate::body::Body;
 use crate::command::create_order::CreateOrder;
@@ -143,7 +145,10 @@ impl Task<'_> {
     async fn is_from_before(&self, snapshot: &Snapshot, prior: &Prior) -> Result<bool, String> {
         // A later change does not show that any more.
         let is_told = prior.left.as_ref().is_some_and(|left| left.starts_with(DATED_BACK));
-        if is_told || Snapshot::is_dated_back(self.delivery, prior.before.as_ref(), self.settings) {
+        // Before the first day that is as it should be, unless our clock has fallen back, too.
+        let came_at = self.delivery.received_at;
+        let is_odd = !self.settings.is_before(came_at - Duration::from_hours(1)) || came_at < self.shop.created_at;
+        if is_told || (is_odd && Snapshot::is_new_but_left_alone(self.delivery, prior.before.as_ref(), self.settings)) {
             return Err(format!("{DATED_BACK} {TAKE_IT}"));
         }
         if let Some(is_before) = snapshot.is_from_before(self.delivery, prior.before.as_ref(), self.settings) {

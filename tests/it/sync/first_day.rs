@@ -18,6 +18,8 @@ on_both_databases! {
             order("12c", json!({"id": id, "status": status, "date_created_gmt": at, "date_paid_gmt": at, "date_modified_gmt": modified}))
         };
         shop.try_send(&Capture::signed("order.created", &dated(1, "processing", at))).await.expect(200);
+        // Our clock was as wrong when the first one came.
+        world.database().execute("UPDATE deliveries SET received_at = '2002-01-01 00:00:01', updated_at = '2002-01-01 00:00:01'");
         send(&world, &shop, &dated(2, "pending", at)).await;
         for (status, modified) in [("processing", "2002-01-01T00:01:00"), ("completed", "2020-03-12T00:00:00")] {
             for id in 1..=3 {
