@@ -143,6 +143,8 @@ on_both_databases! {
         world.database().execute("UPDATE outbox SET state = 'leased', lease_token = 'of an attempt under way'");
         live(&world, &shop, &["05b"]).await;
         assert_eq!(reasons(&world).len(), 1);
+        // Also where the purchase has its dates from a clock that was ahead.
+        world.database().execute("UPDATE deliveries SET modified_at = '2999-01-01 00:00:00', received_at = '2999-01-01 00:00:01' WHERE state = 'done'");
         world.database().execute("UPDATE outbox SET state = 'waiting', lease_token = NULL");
         erp.script(&[Step::Status(503)]);
         assert_eq!(relay.step().await, 1);
