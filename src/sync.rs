@@ -313,7 +313,9 @@ impl Task<'_> {
         Ok(refused.map(|refusal| {
             let changes = changes.join("; ");
             let refusal = if row.status == Status::Confirmed { "The ERP has it as it was before." } else { &refusal };
-            format!("{} {changes}. {refusal} Change it in the ERP by hand, or cancel it here.", prior::CHANGED)
+            format!(
+                "The shop has changed the order: {changes}. {refusal} Change it in the ERP by hand, or cancel it here."
+            )
         }))
     }
 

@@ -106,7 +106,7 @@ async fn keep(
     let kept = state.service.write(&shop.tenant_id, text.len(), move |db| {
         let mut delivery = Delivery::new(&of_shop, &topic, text, db.now()?);
         woocommerce::label(&mut delivery);
-        delivery::keep(db, &delivery)
+        delivery::receive(db, delivery)
     });
     kept.await.map_err(|fault| problem_of(request, &fault))?;
     if shop.webhook_fault.as_deref().is_some_and(|fault| !fault.starts_with(shop::WEBHOOK_OFF)) {

@@ -4,18 +4,18 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use chrono::TimeDelta;
 use diesel::dsl::{exists, max, sql};
 use diesel::expression::SqlLiteral;
 use diesel::prelude::*;
-use diesel::sql_types::{Bool, Integer, Text};
+use diesel::sql_types::{Bool, Text};
 
 use super::Shop;
 use crate::db::schema::deliveries;
-use crate::db::{self, Db, Fault, PlannedAnew};
+use crate::db::{self, Db, Fault};
 use crate::{email, on_db, text_enum};
 
 mod again;
+mod newest;
 pub mod refund;
 mod stuck;
 mod told;
@@ -23,6 +23,7 @@ mod told;
 pub use again::{
     ASKED_AGAIN, forget_untaken, is_unanswered, outdated, reopen, retry_stuck, revisit, revisit_saying, unanswered,
 };
+pub use newest::{alike, last_done, last_name, line_up, newest, receive};
 pub use stuck::{About, Stuck, TAKE_IT, decide, left_to_people, only_refunds, stuck, stuck_since, take};
 pub use told::{ID_GIVEN_AGAIN, is_given_again};
 use told::{MOST_STUCK, Told};
@@ -45,11 +46,14 @@ const REFUND: &str = "refund";
 /// The topic of what a person has said to be bought.
 pub const TAKEN: &str = "order.taken";
 
+/// The topic of an order that was taken out of the trash. It has the date from before.
+const RESTORED: &str = "order.restored";
+
+/// The topic of an order that the shop was asked for by its id.
+pub const PRESENT: &str = "order.present";
+
 /// The most characters of a reason that are kept. The shop's own words stand in it, however many they are.
 const MAX_REASON: usize = 2_000;
-
-/// A clock that is less ahead by this was put right. Below it, deliveries only took different times to come.
-pub(super) const CLOCK_WAS_SET: TimeDelta = TimeDelta::seconds(30);
 
 /// The reason of what says nothing any more, because a newer delivery about the same order does.
 const ENDED: &str = "";
@@ -60,13 +64,13 @@ const ENDED: &str = "";
 pub struct Delivery {
     /// The tenant whose shop it is.
     pub tenant_id: String,
-    /// Its name, made by the program. Later ones are greater.
+    /// Its name, made by the program. Later ones about the same order are greater.
     pub delivery_id: String,
     /// The channel of the shop.
     pub channel: String,
     /// The shop's id of the order that it is about.
     pub external_order_id: Option<String>,
-    /// How new it is, by the shop's clock.
+    /// When the shop has changed the order last, by its clock. `received_at` where it does not tell.
     pub modified_at: db::Instant,
     /// What the shop says it is about, such as `order.created`.
     pub topic: String,
@@ -116,37 +120,10 @@ impl Delivery {
             about: None,
         }
     }
-
-    /// Whether this says something newer than the other one about the same order. The shop's clock tells, unless it was ahead when
-    /// the other came, and was put right since. What has no date of the shop's is as new as its arrival.
-    #[must_use]
-    pub fn is_newer_than(&self, other: &Delivery) -> bool {
-        let came_later = self.received_at > other.received_at;
-        let has_newer_date = self.modified_at > other.modified_at;
-        let ahead = |delivery: &Delivery| (delivery.modified_at - delivery.received_at).max(TimeDelta::zero());
-        match (self.is_dated(), other.is_dated()) {
-            (false, true) => came_later || has_newer_date,
-            (true, false) => came_later && has_newer_date,
-            _ if ahead(other) > ahead(self) + CLOCK_WAS_SET => came_later,
-            _ if ahead(self) > ahead(other) + CLOCK_WAS_SET => came_later,
-            _ => has_newer_date,
-        }
-    }
-
-    /// Whether the other one was dealt with, and this one never. Then this one came later, even if our clock was put back in between.
-    pub(super) fn is_next_after(&self, other: &Delivery) -> bool {
-        other.state != DeliveryState::Waiting
-            && self.state == DeliveryState::Waiting
-            && self.updated_at == self.received_at
-    }
-
-    fn is_dated(&self) -> bool {
-        self.modified_at != self.received_at
-    }
 }
 
-/// Keeps a delivery. One whose name is known already is the same, and changes nothing.
-pub fn keep(db: &mut Db, delivery: &Delivery) -> Result<(), Fault> {
+/// Keeps a row. One whose name is known already is the same, and changes nothing.
+fn keep(db: &mut Db, delivery: &Delivery) -> Result<(), Fault> {
     on_db!(db, conn => diesel::insert_into(deliveries::table)
         .values(delivery)
         .on_conflict_do_nothing()
@@ -167,43 +144,6 @@ pub fn waiting(db: &mut Db, shop: &Shop, limit: i64) -> Result<Vec<Delivery>, Fa
     Ok(found?)
 }
 
-/// The newest delivery about the same order, of those that were dealt with before and of those that say something newer.
-pub fn newest(db: &mut Db, delivery: &Delivery) -> Result<Option<Delivery>, Fault> {
-    let found = on_db!(db, conn => PlannedAnew(deliveries::table
-        .filter(deliveries::tenant_id.eq(&delivery.tenant_id))
-        .filter(deliveries::channel.eq(&delivery.channel))
-        .filter(deliveries::external_order_id.eq(&delivery.external_order_id))
-        .filter(deliveries::delivery_id.ne(&delivery.delivery_id))
-        .filter(deliveries::topic.ne(REFUND))
-        .filter(deliveries::state.ne(DeliveryState::Waiting).or(deliveries::modified_at.gt(delivery.modified_at)))
-        .order((deliveries::modified_at.desc(), deliveries::delivery_id.desc()))
-        .select(Delivery::as_select())
-        .limit(1))
-        .get_result(conn)
-        .optional());
-    Ok(found?)
-}
-
-/// The newest other delivery about the order that is done: it became commands, or a person has dealt with it. Only one
-/// whose body has `least` bytes: a database knows that without reading the body.
-pub fn last_done(db: &mut Db, delivery: &Delivery, least: i32) -> Result<Option<Delivery>, Fault> {
-    let found = on_db!(db, conn => PlannedAnew(deliveries::table
-        .filter(deliveries::tenant_id.eq(&delivery.tenant_id))
-        .filter(deliveries::channel.eq(&delivery.channel))
-        .filter(deliveries::external_order_id.eq(&delivery.external_order_id))
-        .filter(deliveries::delivery_id.ne(&delivery.delivery_id))
-        .filter(deliveries::topic.ne(REFUND))
-        .filter(deliveries::state.eq(DeliveryState::Done))
-        .filter(deliveries::reason.is_null().or(deliveries::reason.ne(ENDED)))
-        .filter(sql::<Integer>("octet_length(deliveries.body)").ge(least))
-        .order((deliveries::modified_at.desc(), deliveries::delivery_id.desc()))
-        .select(Delivery::as_select())
-        .limit(1))
-        .get_result(conn)
-        .optional());
-    Ok(found?)
-}
-
 /// When a shop sent something last.
 pub fn last(db: &mut Db, shop: &Shop) -> Result<Option<db::Instant>, Fault> {
     let found = on_db!(db, conn => deliveries::table
@@ -211,21 +151,6 @@ pub fn last(db: &mut Db, shop: &Shop) -> Result<Option<db::Instant>, Fault> {
         .filter(deliveries::channel.eq(&shop.channel))
         .select(max(deliveries::received_at))
         .first(conn));
-    Ok(found?)
-}
-
-/// The last five deliveries about the same order that are as new, or newer, or have only the date of their arrival.
-pub fn as_new_as(db: &mut Db, delivery: &Delivery) -> Result<Vec<Delivery>, Fault> {
-    let recent = again::recent(db, &delivery.tenant_id, (&delivery.channel, delivery.external_order_id.as_deref()))?;
-    let found = on_db!(db, conn => deliveries::table
-        .filter(deliveries::tenant_id.eq(&delivery.tenant_id))
-        .filter(deliveries::delivery_id.eq_any(recent.iter().map(|(delivery_id, _)| delivery_id)))
-        .filter(deliveries::topic.ne(REFUND))
-        .filter(deliveries::modified_at.ge(delivery.modified_at).or(deliveries::modified_at.eq(deliveries::received_at)))
-        .order(deliveries::delivery_id.desc())
-        .limit(5)
-        .select(Delivery::as_select())
-        .load(conn));
     Ok(found?)
 }
 

@@ -4,12 +4,12 @@
 
 use std::collections::BTreeMap;
 
-use chrono::{NaiveDate, TimeDelta};
+use chrono::NaiveDate;
 use rust_decimal::Decimal;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::delivery::{About, CLOCK_WAS_SET, Delivery};
+use super::delivery::{About, Delivery};
 use crate::body::{Body, Violation};
 use crate::connection::outcome::shortened;
 use crate::db;
@@ -43,12 +43,6 @@ If the service ran already when {secret} was set, start it anew.";
 /// The topic of an order that was just bought.
 const CREATED: &str = "order.created";
 
-/// The topic of an order that was taken out of the trash.
-const RESTORED: &str = "order.restored";
-
-/// How fast the clock of a shop may be. Within that, its dates still tell which of two deliveries is the newer one.
-const FAST_CLOCK: TimeDelta = TimeDelta::minutes(5);
-
 /// Reads what a shop sent. The inbox has three of these in memory for each shop, so each may have 100,000 values: a megabyte of a real
 /// order has fewer.
 fn parse(delivery: &Delivery) -> Result<Json, json::Malformed> {
@@ -56,28 +50,11 @@ fn parse(delivery: &Delivery) -> Result<Json, json::Malformed> {
 }
 
 /// Writes down which order a delivery is about and how new it is, so that it is found by that. What tells no date, such as a
-/// deletion, or one in the future, is as new as its arrival: else nothing would be newer than it for years.
+/// deletion, is as new as its arrival.
 pub fn label(delivery: &mut Delivery) {
     let Ok(body) = parse(delivery) else { return };
     delivery.external_order_id = id(&body);
-    // An order that comes back from the trash has the date from before.
-    let is_dated = ![RESTORED, api::PRESENT].contains(&delivery.topic.as_str());
-    let modified_at =
-        instant(&body, "date_modified_gmt").filter(|at| is_dated && *at <= delivery.received_at + FAST_CLOCK);
-    delivery.modified_at = modified_at.unwrap_or(delivery.received_at);
-}
-
-/// Whether a delivery makes another one about the same order worthless. One that is as new as its arrival does not hide a later change
-/// in a shop whose clock is slow: the dates in the two orders tell.
-#[must_use]
-pub fn outdates(one: &Delivery, other: &Delivery) -> bool {
-    let date = |of: &Delivery| instant(&parse(of).ok()?, "date_modified_gmt");
-    let is_later_change = || other.received_at > one.received_at && date(one).is_some_and(|at| date(other) >= Some(at));
-    // Our clock was put back between the two, and perhaps the shop's with it.
-    let was_put_back = one.received_at > other.received_at + CLOCK_WAS_SET;
-    let came_by_a_slow_clock =
-        || other.is_next_after(one) && (was_put_back || date(one).is_some_and(|at| date(other) > Some(at)));
-    one.is_newer_than(other) && !is_later_change() && !came_by_a_slow_clock()
+    delivery.modified_at = instant(&body, "date_modified_gmt").unwrap_or(delivery.received_at);
 }
 
 /// What differs from shop to shop.

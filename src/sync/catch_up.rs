@@ -72,7 +72,7 @@ pub(super) fn record(
     processed: &Processed,
     keep_for: (Duration, Duration),
 ) -> Result<bool, Fault> {
-    let is_fetched = delivery.topic == api::PRESENT;
+    let is_fetched = delivery.topic == delivery::PRESENT;
     let was_open = is_fetched && delivery::is_unanswered(db, delivery)?;
     delivery::record(db, delivery, processed, keep_for)?;
     if is_fetched {
@@ -193,16 +193,19 @@ async fn keep_news(
         let settings = Settings::read(&shop.settings).unwrap_or_default();
         let mut delivery = Delivery::new(shop, api::CHANGED, body, now);
         woocommerce::label(&mut delivery);
-        let read = move |db: &mut Db| Ok((delivery::as_new_as(db, &delivery)?, delivery));
+        let read = move |db: &mut Db| {
+            delivery::line_up(db, &mut delivery)?;
+            Ok((delivery::alike(db, &delivery)?, delivery))
+        };
         let (known, delivery) = pools.reads.run_in(Lane::Reads, &shop.tenant_id, read).await?;
         // A date in the future does not mean that all before it was seen.
         if delivery.modified_at < now {
             newest = newest.max(delivery.modified_at);
         }
         // Not on a connection: to compare may take seconds, and would look like a database that hangs.
-        if is_news(&delivery, &known, &settings) {
+        if known.is_some_and(|known| is_news(&delivery, &known, &settings)) {
             asker.charge_row(shop);
-            pools.writes.run_for(&shop.tenant_id, move |db| delivery::keep(db, &delivery)).await?;
+            pools.writes.run_for(&shop.tenant_id, move |db| delivery::receive(db, delivery)).await?;
         }
     }
     let shop = shop.clone();
@@ -216,7 +219,7 @@ fn is_news(delivery: &Delivery, known: &[Delivery], settings: &Settings) -> bool
         (Some(one), Ok(Some(other))) => one.says_the_same(&other, &delivery.channel, settings),
         _ => known.body == delivery.body,
     };
-    !known.iter().any(|known| woocommerce::outdates(known, delivery) || says_the_same(known))
+    !known.iter().any(says_the_same)
 }
 
 /// Compares the orders that are on their way here with those in the shop, some in each look. An order that is deleted, or comes back
@@ -280,16 +283,17 @@ async fn fetch(pools: &Pools, asker: &Asker, shop: &Shop, ids: Vec<String>) -> R
 
 /// Keeps what the shop has at this moment.
 fn keep_present(db: &mut Db, shop: &Shop, body: String) -> Result<(), Fault> {
-    let mut delivery = Delivery::new(shop, api::PRESENT, body, db.now()?);
+    let mut delivery = Delivery::new(shop, delivery::PRESENT, body, db.now()?);
     woocommerce::label(&mut delivery);
-    delivery::keep(db, &delivery)
+    delivery::receive(db, delivery)
 }
 
 /// Whether the order in `body` is elsewhere in the shop than it has said.
 fn differs(db: &mut Db, shop: &Shop, body: String) -> Result<bool, Fault> {
     let settings = Settings::read(&shop.settings).unwrap_or_default();
-    let mut delivery = Delivery::new(shop, api::PRESENT, body, db.now()?);
+    let mut delivery = Delivery::new(shop, delivery::PRESENT, body, db.now()?);
     woocommerce::label(&mut delivery);
+    delivery::line_up(db, &mut delivery)?;
     let stage = |delivery: &Delivery| Snapshot::read(delivery, &settings).ok().flatten().map(|order| order.stage);
     // What the shop said is forgotten after a while; the order was bought then.
     let said = delivery::newest(db, &delivery)?.map_or(Some(Stage::Bought), |newest| stage(&newest));

@@ -11,7 +11,7 @@ use crate::order::Order;
 use crate::order::rows::OrderRow;
 use crate::problem::Problem;
 use crate::shop;
-use crate::shop::delivery::{self, ASKED_AGAIN, Delivery, DeliveryState, ID_GIVEN_AGAIN, TAKE_IT};
+use crate::shop::delivery::{self, ASKED_AGAIN, Delivery, ID_GIVEN_AGAIN, TAKE_IT};
 use crate::shop::woocommerce::{self, Snapshot, Stage};
 
 /// What people are told of a purchase that the shop deleted before it was taken here.
@@ -22,9 +22,6 @@ const LOST_IN_A_RESTORE: &str = "The shop has cancelled or refunded this order, 
 
 /// What people are told of a new purchase with an old date.
 const DATED_BACK: &str = "The shop tells of this as a new purchase, but dates it before the day from which on orders are taken. Is its clock behind?";
-
-/// How the line begins of a change that could not be made here.
-pub(super) const CHANGED: &str = "The shop has changed the order:";
 
 /// A body with so many bytes is no bare deletion.
 const MORE_THAN_AN_ID: i32 = 256;
@@ -85,11 +82,7 @@ impl Task<'_> {
             Ok((before, last_done, shop::order(db, &delivery.tenant_id, name)?))
         };
         let (before, last_done, order) = self.inbox.read(self.shop, read).await?;
-        // Only the newest delivery gets this line, and a newer one ends it. So it is the newest still, whatever a clock has written.
-        let was_newest = self.delivery.reason.as_ref().is_some_and(|reason| reason.starts_with(CHANGED));
-        let is_outdated = before.as_ref().is_some_and(|before| {
-            (!was_newest || before.state == DeliveryState::Waiting) && woocommerce::outdates(before, self.delivery)
-        });
+        let is_outdated = before.as_ref().is_some_and(|before| before.outdates(self.delivery));
         let left = before.as_ref().and_then(|before| before.reason.clone());
         let is_as_old = before.as_ref().is_some_and(|before| before.modified_at == self.delivery.modified_at);
         // What was erased, or was no order, says nothing.

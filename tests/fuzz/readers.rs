@@ -55,7 +55,7 @@ fn delivery(sent: &[u8]) {
     let _ = woocommerce::api::webhooks(&text, &shop.path);
     let mut delivery = Delivery::new(&shop, woocommerce::api::CHANGED, text.into_owned(), Instant::default());
     woocommerce::label(&mut delivery);
-    assert!(!delivery.is_newer_than(&delivery));
+    assert!(!delivery.outdates(&delivery));
     let Ok(Some(snapshot)) = Snapshot::read(&delivery, &settings) else { return };
     assert!(snapshot.says_the_same(&snapshot, &shop.channel, &settings));
     let _ = (snapshot.about(), snapshot.is_from_before(&delivery, None, &settings));

@@ -5,7 +5,7 @@ use diesel::expression::SqlLiteral;
 use diesel::prelude::*;
 use diesel::sql_types::Integer;
 
-use super::{Delivery, DeliveryState, REFUND, is_stuck, told};
+use super::{Delivery, DeliveryState, REFUND, is_stuck, newest, told};
 use crate::db::schema::{deliveries, orders};
 use crate::db::{self, Db, Fault};
 use crate::on_db;
@@ -106,20 +106,11 @@ pub fn reopen(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<(), Fault>
         .find((tenant_id, order_id))
         .select((orders::channel, orders::external_order_id))
         .first(conn))?;
-    let recent = recent(db, tenant_id, (&channel, external_order_id.as_deref()))?;
-    let recent = || recent.iter().filter(|(_, is_decided)| !is_decided).map(|(delivery_id, _)| delivery_id);
-    let whole: Vec<String> = on_db!(&mut *db, conn => deliveries::table
-        .filter(deliveries::tenant_id.eq(tenant_id))
-        .filter(deliveries::delivery_id.eq_any(recent()))
-        .filter(deliveries::topic.ne(REFUND))
-        .filter(size().gt(0))
-        .select(deliveries::delivery_id)
-        .load(conn))?;
-    // The last by our clock, and the last by the shop's: one of the two may have been wrong. The outdated one changes nothing.
-    let last = [whole.iter().max(), recent().find(|delivery_id| whole.contains(delivery_id))];
-    on_db!(db, conn => diesel::update(deliveries::table)
-        .filter(deliveries::tenant_id.eq(tenant_id))
-        .filter(deliveries::delivery_id.eq_any(last.into_iter().flatten()))
+    let known = newest::of_order(db, tenant_id, (&channel, external_order_id.as_deref()))?;
+    // A line that has ended must not come back.
+    let undecided = known.into_iter().filter(|(_, state, has_reason)| !has_reason || *state == DeliveryState::Stuck);
+    let Some(last) = newest::newest_of(undecided.map(|(arrival, ..)| arrival)) else { return Ok(()) };
+    on_db!(db, conn => diesel::update(deliveries::table.find((tenant_id, &last.delivery_id)).filter(size().gt(0)))
         .set((deliveries::state.eq(DeliveryState::Waiting), deliveries::forget_at.eq(None::<db::Instant>)))
         .execute(conn))?;
     Ok(())
@@ -128,23 +119,6 @@ pub fn reopen(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<(), Fault>
 /// SQL for the bytes of a body. Neither database reads the text for that.
 fn size() -> SqlLiteral<Integer> {
     sql("octet_length(deliveries.body)")
-}
-
-/// The hundred newest deliveries about an order, and whether each had a line for people that has ended. Asked for the last ones by their
-/// ids, a database would look at all of the tenant. The index has all of this: in the table, SQLite would read each body to get behind it.
-pub(super) fn recent(
-    db: &mut Db,
-    tenant_id: &str,
-    (channel, order): (&str, Option<&str>),
-) -> Result<Vec<(String, bool)>, Fault> {
-    Ok(on_db!(db, conn => deliveries::table
-        .filter(deliveries::tenant_id.eq(tenant_id))
-        .filter(deliveries::channel.eq(channel))
-        .filter(deliveries::external_order_id.eq(order))
-        .order(deliveries::modified_at.desc())
-        .limit(100)
-        .select((deliveries::delivery_id, deliveries::reason.is_not_null().and(deliveries::state.ne(DeliveryState::Stuck))))
-        .load(conn))?)
 }
 
 /// Forgets what a shop said of orders that were left alone. They are news again when orders are taken from an earlier day on.

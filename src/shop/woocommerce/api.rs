@@ -11,9 +11,6 @@ use crate::json::{self, Json};
 /// The topic of what the shop was asked for.
 pub const CHANGED: &str = "order.changed";
 
-/// The topic of what the shop has at the moment of the question, whatever its dates say.
-pub const PRESENT: &str = "order.present";
-
 const ORDERS: &str = "/wp-json/wc/v3/orders";
 
 /// The question for the orders that have changed since a moment, those first that changed first.

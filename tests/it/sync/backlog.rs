@@ -137,8 +137,14 @@ on_both_databases! {
         let (order_id, _) = create(&world.shop(), "1").await;
         let asked = statements_of(world.database(), |db| delivery::reopen(db, TENANT, &order_id).expect("it works"));
         assert_by_index(world.database(), &asked[1], "deliveries_of_order");
-        let plan = plan(world.database(), &asked[1]).concat();
-        assert!(world.database().dialect() == Dialect::Postgres || plan.contains("COVERING INDEX"), "no body is read: {plan}");
+        if world.database().dialect() == Dialect::Sqlite {
+            let behind_the_body = world.rows(
+                "SELECT name FROM pragma_table_info('deliveries') WHERE cid >= (SELECT cid FROM pragma_table_info('deliveries') WHERE name = 'body') \
+                 EXCEPT SELECT name FROM pragma_index_info('deliveries_of_order')",
+            );
+            let is_read = |column: &serde_json::Value| asked[1].contains(column["name"].as_str().expect("a column has a name"));
+            assert!(!behind_the_body.is_empty() && !behind_the_body.iter().any(is_read), "no body is read: {}", asked[1]);
+        }
     }
 }
 

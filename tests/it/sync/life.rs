@@ -161,7 +161,10 @@ on_both_databases! {
         connect(&world, TENANT, &erp, "hold");
         live(&world, &shop, &["05a"]).await;
         relay.drain(&world).await;
-        world.database().execute("UPDATE deliveries SET delivery_id = 'dlv_ff'");
+        world.database().execute(
+            "UPDATE deliveries SET delivery_id = 'dlv_f0000000000070008000000000000000', modified_at = '2999-01-01 00:00:00', \
+             received_at = '2999-01-01 00:00:01'",
+        );
         live(&world, &shop, &["05e"]).await;
         erp.always("order.cancelled", Step::Status(422));
         relay.drain(&world).await;

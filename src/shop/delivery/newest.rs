@@ -1,0 +1,222 @@
+//! Which of a shop's deliveries about one order is the newest. One rule tells: the later arrival is the newer one, unless the shop's
+//! dates show that it was overtaken on its way. The order of arrival stands in the names of the deliveries, and no clock can change it.
+
+use chrono::TimeDelta;
+use diesel::dsl::sql;
+use diesel::prelude::*;
+use diesel::sql_types::Integer;
+use uuid::Uuid;
+
+use super::{Delivery, DeliveryState, ENDED, PRESENT, REFUND, RESTORED, TAKEN, keep};
+use crate::db::schema::deliveries;
+use crate::db::{self, Db, Fault, PlannedAnew};
+use crate::on_db;
+
+/// A clock that is less ahead by this was put back. Below it, deliveries only took different times to come.
+const CLOCK_WAS_SET: TimeDelta = TimeDelta::seconds(30);
+
+/// The most deliveries about one order that are compared: those with the latest dates. A shop can send millions.
+const MOST_COMPARED: i64 = 100;
+
+/// What is compared of a delivery. The index `deliveries_of_order` has all that stands behind the body, which SQLite would read.
+#[derive(Clone, Debug, Queryable, Selectable)]
+#[diesel(table_name = deliveries)]
+pub(super) struct Arrival {
+    pub(super) delivery_id: String,
+    topic: String,
+    modified_at: db::Instant,
+    received_at: db::Instant,
+}
+
+impl Arrival {
+    fn of(delivery: &Delivery) -> Arrival {
+        let Delivery { delivery_id, topic, modified_at, received_at, .. } = delivery;
+        Arrival {
+            delivery_id: delivery_id.clone(),
+            topic: topic.clone(),
+            modified_at: *modified_at,
+            received_at: *received_at,
+        }
+    }
+
+    /// Whether it tells how the order stands at its arrival, whatever its date is. A deletion has no date.
+    fn is_current(&self) -> bool {
+        [PRESENT, RESTORED, TAKEN].contains(&self.topic.as_str()) || self.modified_at == self.received_at
+    }
+
+    /// Whether it says something older than one that came before it. Dates prove nothing where a clock was put back in between.
+    fn was_overtaken_by(&self, earlier: &Arrival) -> bool {
+        let ahead = |arrival: &Arrival| (arrival.modified_at - arrival.received_at).max(TimeDelta::zero());
+        let ours_was_put_back = earlier.received_at > self.received_at + CLOCK_WAS_SET;
+        let the_shops_was_put_back = ahead(earlier) > ahead(self) + CLOCK_WAS_SET;
+        self.modified_at < earlier.modified_at && !self.is_current() && !ours_was_put_back && !the_shops_was_put_back
+    }
+
+    /// Of two with one date, neither outdates the other: the shop counts in whole seconds.
+    fn outdates(&self, other: &Arrival) -> bool {
+        if self.delivery_id <= other.delivery_id {
+            return other.was_overtaken_by(self);
+        }
+        !self.was_overtaken_by(other) && (self.modified_at != other.modified_at || self.is_current())
+    }
+}
+
+impl Delivery {
+    /// Whether this makes the other one about the same order worthless.
+    #[must_use]
+    pub fn outdates(&self, other: &Delivery) -> bool {
+        Arrival::of(self).outdates(&Arrival::of(other))
+    }
+}
+
+/// The newest of these.
+pub(super) fn newest_of(arrivals: impl Iterator<Item = Arrival>) -> Option<Arrival> {
+    let mut arrivals: Vec<Arrival> = arrivals.collect();
+    arrivals.sort_by(|one, other| one.delivery_id.cmp(&other.delivery_id));
+    arrivals.into_iter().reduce(|newest, next| if next.was_overtaken_by(&newest) { newest } else { next })
+}
+
+/// A delivery, how far it is, and whether it has a reason.
+type Known = (Arrival, DeliveryState, bool);
+
+/// The deliveries about an order that are compared.
+pub(super) fn of_order(
+    db: &mut Db,
+    tenant_id: &str,
+    (channel, order): (&str, Option<&str>),
+) -> Result<Vec<Known>, Fault> {
+    Ok(on_db!(db, conn => PlannedAnew(deliveries::table
+        .filter(deliveries::tenant_id.eq(tenant_id))
+        .filter(deliveries::channel.eq(channel))
+        .filter(deliveries::external_order_id.eq(order))
+        .filter(deliveries::topic.ne(REFUND))
+        .order(deliveries::modified_at.desc())
+        .limit(MOST_COMPARED)
+        .select((Arrival::as_select(), deliveries::state, deliveries::reason.is_not_null())))
+        .load(conn))?)
+}
+
+fn others(db: &mut Db, delivery: &Delivery) -> Result<Vec<Known>, Fault> {
+    let mut known = of_order(db, &delivery.tenant_id, (&delivery.channel, delivery.external_order_id.as_deref()))?;
+    known.retain(|(other, ..)| other.delivery_id != delivery.delivery_id);
+    Ok(known)
+}
+
+fn whole(db: &mut Db, tenant_id: &str, arrival: Option<Arrival>) -> Result<Option<Delivery>, Fault> {
+    let Some(Arrival { delivery_id, .. }) = arrival else { return Ok(None) };
+    let row = deliveries::table.find((tenant_id, delivery_id));
+    Ok(on_db!(db, conn => row.select(Delivery::as_select()).first(conn).optional())?)
+}
+
+/// The name of the delivery about an order that came last.
+pub fn last_name(db: &mut Db, tenant_id: &str, name: (&str, Option<&str>)) -> Result<Option<String>, Fault> {
+    Ok(of_order(db, tenant_id, name)?.into_iter().map(|(arrival, ..)| arrival.delivery_id).max())
+}
+
+/// Gives a delivery that has just come a greater name than all others about its order have. Names are made of the time, and another
+/// machine, or this one before, may have been ahead.
+pub fn line_up(db: &mut Db, delivery: &mut Delivery) -> Result<(), Fault> {
+    let last = last_name(db, &delivery.tenant_id, (&delivery.channel, delivery.external_order_id.as_deref()))?;
+    let ahead = last.filter(|last| *last >= delivery.delivery_id);
+    if let Some(last) = ahead.and_then(|last| Uuid::try_parse(last.strip_prefix("dlv_")?).ok()) {
+        // A step by lot: two processes must not make the same name.
+        let step = 1 + (Uuid::new_v4().as_u128() & ((1 << 56) - 1));
+        delivery.delivery_id = format!("dlv_{:032x}", last.as_u128().saturating_add(step));
+    }
+    Ok(())
+}
+
+/// Keeps a delivery that has just come, behind all others about its order.
+pub fn receive(db: &mut Db, mut delivery: Delivery) -> Result<(), Fault> {
+    line_up(db, &mut delivery)?;
+    keep(db, &delivery)
+}
+
+/// The newest other delivery about the same order, of those that were dealt with before and of those that outdate this one.
+pub fn newest(db: &mut Db, delivery: &Delivery) -> Result<Option<Delivery>, Fault> {
+    let this = Arrival::of(delivery);
+    let rivals = others(db, delivery)?.into_iter();
+    let rivals = rivals.filter(|(other, state, _)| *state != DeliveryState::Waiting || other.outdates(&this));
+    whole(db, &delivery.tenant_id, newest_of(rivals.map(|(other, ..)| other)))
+}
+
+/// The newest other delivery about the order that is done: it became commands, or a person has dealt with it. Only one
+/// whose body has `least` bytes: a database knows that without reading the body.
+pub fn last_done(db: &mut Db, delivery: &Delivery, least: i32) -> Result<Option<Delivery>, Fault> {
+    let done: Vec<Arrival> = on_db!(&mut *db, conn => PlannedAnew(deliveries::table
+        .filter(deliveries::tenant_id.eq(&delivery.tenant_id))
+        .filter(deliveries::channel.eq(&delivery.channel))
+        .filter(deliveries::external_order_id.eq(&delivery.external_order_id))
+        .filter(deliveries::delivery_id.ne(&delivery.delivery_id))
+        .filter(deliveries::topic.ne(REFUND))
+        .filter(deliveries::state.eq(DeliveryState::Done))
+        .filter(deliveries::reason.is_null().or(deliveries::reason.ne(ENDED)))
+        .filter(sql::<Integer>("octet_length(deliveries.body)").ge(least))
+        .order(deliveries::modified_at.desc())
+        .select(Arrival::as_select())
+        .limit(MOST_COMPARED))
+        .load(conn))?;
+    whole(db, &delivery.tenant_id, newest_of(done.into_iter()))
+}
+
+/// The last five deliveries that may say the same as this one, which is lined up and not kept yet. `None`: it is outdated.
+pub fn alike(db: &mut Db, delivery: &Delivery) -> Result<Option<Vec<Delivery>>, Fault> {
+    let this = Arrival::of(delivery);
+    let mut others: Vec<Arrival> = others(db, delivery)?.into_iter().map(|(other, ..)| other).collect();
+    if newest_of(others.iter().cloned()).is_some_and(|newest| newest.outdates(&this)) {
+        return Ok(None);
+    }
+    others.retain(|other| other.modified_at == this.modified_at || other.modified_at == other.received_at);
+    others.sort_by(|one, other| other.delivery_id.cmp(&one.delivery_id));
+    let last = others.into_iter().take(5);
+    last.filter_map(|other| whole(db, &delivery.tenant_id, Some(other)).transpose()).collect::<Result<_, _>>().map(Some)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: i64 = 3_600;
+
+    /// Deliveries in the order of their arrival: topic, the shop's date and ours, in seconds.
+    fn arrivals<const N: usize>(list: [(&str, i64, i64); N]) -> [Arrival; N] {
+        let (mut names, at) = (0.., |seconds| db::Instant::default() + TimeDelta::seconds(seconds));
+        list.map(|(topic, shops, ours)| Arrival {
+            delivery_id: format!("dlv_{}", names.next().unwrap()),
+            topic: topic.to_owned(),
+            modified_at: at(shops),
+            received_at: at(ours),
+        })
+    }
+
+    #[test]
+    fn the_later_arrival_is_the_newer_one_unless_it_was_overtaken() {
+        for (case, first, second, is_second_newer) in [
+            ("in their order", ("", 0, 1), ("", 5, 6), true),
+            ("overtaken", ("", 5, 6), ("", 0, 7), false),
+            ("overtaken at a shop whose clock is fast", ("", HOUR + 5, 6), ("", HOUR, 7), false),
+            ("overtaken by a deletion", ("", 6, 6), ("", 0, 7), false),
+            ("overtaken by an answer", (PRESENT, 5, 6), ("", 0, 7), false),
+            ("the shop's clock was ahead", ("", HOUR, 1), ("", 5, 6), true),
+            ("both clocks were ahead", ("", HOUR, HOUR + 1), ("", 5, 6), true),
+            ("both clocks are behind", ("", 0, 1), ("", -HOUR, 1 - HOUR), true),
+            ("our clock is behind", ("", 0, 1), ("", 5, -HOUR), true),
+            ("a deletion while our clock is behind", ("", 0, 1), ("", -HOUR, -HOUR), true),
+            ("back from the trash with its old date", ("", 6, 6), (RESTORED, 0, 7), true),
+            ("a slow shop changes what it has answered", (PRESENT, -HOUR, 1), ("", 5 - HOUR, 6), true),
+        ] {
+            let [first, second] = arrivals([first, second]);
+            assert_eq!(
+                (second.outdates(&first), first.outdates(&second)),
+                (is_second_newer, !is_second_newer),
+                "{case}"
+            );
+        }
+    }
+
+    #[test]
+    fn what_came_under_a_clock_that_was_ahead_stays_beaten() {
+        let all = arrivals([("", HOUR, HOUR + 1), ("", 10, 11), ("", 5, 12)]);
+        assert_eq!(newest_of(all.into_iter().rev()).unwrap().delivery_id, "dlv_1");
+    }
+}
