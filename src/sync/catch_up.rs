@@ -265,6 +265,9 @@ async fn compare(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnsw
 async fn fetch(pools: &Pools, asker: &Asker, shop: &Shop, ids: Vec<String>) -> Result<(), NoAnswer> {
     let mut fetched = Ok(());
     for id in ids {
+        let (of_shop, of_order) = (shop.clone(), id.clone());
+        let last = move |db: &mut Db| delivery::last_name(db, &of_shop.tenant_id, (&of_shop.channel, Some(&of_order)));
+        let before = pools.reads.run_in(Lane::Reads, &shop.tenant_id, last.clone()).await?;
         let answer = asker.ask(shop, &api::one(&id)).await;
         let body = match answer.and_then(|answer| api::order(&answer).ok_or_else(|| unreadable(&answer))) {
             Ok(body) => body,
@@ -276,7 +279,9 @@ async fn fetch(pools: &Pools, asker: &Asker, shop: &Shop, ids: Vec<String>) -> R
             Err(error) => return Err(error),
         };
         let of_shop = shop.clone();
-        pools.writes.run_for(&shop.tenant_id, move |db| keep_present(db, &of_shop, body)).await?;
+        // A webhook that has come since the question may be newer than the answer, which would count whatever its date is.
+        let keep = move |db: &mut Db| if last(db)? == before { keep_present(db, &of_shop, body) } else { Ok(()) };
+        pools.writes.run_for(&shop.tenant_id, keep).await?;
     }
     fetched
 }

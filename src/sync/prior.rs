@@ -169,14 +169,20 @@ impl Task<'_> {
         if snapshot.stage == Stage::Deleted && prior.left.as_deref() == Some(DELETED_BEFORE) {
             return Ok(Some(DELETED_BEFORE.to_owned()));
         }
-        if self.delivery.topic == delivery::TAKEN && matches!(snapshot.stage, Stage::Bought | Stage::Unknown) {
+        // What came back after it was completed was sold all the same: the ERP needs the sale, the payment and the credit note.
+        let is_sale = matches!(snapshot.stage, Stage::Bought | Stage::Unknown)
+            || (snapshot.stage == Stage::Refunded && snapshot.was_completed());
+        if self.delivery.topic == delivery::TAKEN && is_sale {
             return self.create(snapshot).await;
         }
         if counts && matches!(snapshot.stage, Stage::Cancelled | Stage::Refunded) {
-            return self.lost_in_a_restore(snapshot, prior).await;
+            let lost = self.lost_in_a_restore(snapshot, prior).await?;
+            if lost.is_some() {
+                return Ok(lost);
+            }
         }
         let doubt = prior.doubt(snapshot);
-        if !matches!(snapshot.stage, Stage::Bought | Stage::Unknown) || (doubt.is_none() && !counts) {
+        if !is_sale || (doubt.is_none() && !counts) {
             return Ok(None);
         }
         match self.is_from_before(snapshot, prior).await {
@@ -185,7 +191,10 @@ impl Task<'_> {
             Ok(false) => {}
             Err(reason) => return Ok(Some(reason)),
         }
-        if snapshot.stage == Stage::Unknown {
+        // The delivery of the purchase may have waited until this one outdated it.
+        let was_bought = prior.before.as_ref().is_some_and(|before| before.stage == Stage::Bought)
+            && prior.left.as_deref().is_none_or(str::is_empty);
+        if snapshot.stage == Stage::Unknown && !was_bought {
             return Ok(Some(format!(
                 "Was this bought? The shop has a status '{}' of its own. {TAKE_IT} If not, press 'Done'. 'shop set \
                  --settings' tells the service what this status means.",

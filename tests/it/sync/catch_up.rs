@@ -36,6 +36,8 @@ pub(super) struct Api {
     repeats: bool,
     /// It waits here twice: when it has its first question, and before it answers that.
     pub(super) gate: Option<Arc<Barrier>>,
+    /// What the path of that question holds.
+    pub(super) gate_at: &'static str,
 }
 
 impl Behaviour for Api {
@@ -48,7 +50,7 @@ impl Behaviour for Api {
         if !is_asked_by_header && !request.path.ends_with("&consumer_key=ck_1&consumer_secret=cs_2") {
             return Self::refusal("");
         }
-        if let Some(gate) = self.gate.take() {
+        if let Some(gate) = self.gate.take_if(|_| request.path.contains(self.gate_at)) {
             gate.wait();
             gate.wait();
         }

@@ -3,14 +3,16 @@
 use std::sync::{Arc, Barrier};
 use std::time::Duration;
 
+use serde_json::json;
+
 use super::catch_up::{Api, KEY, connect, is_asked_soon, look, order};
-use super::reasons;
+use super::{orders, reasons};
 use crate::harness::erp::{FakeErp, Step};
 use crate::harness::process::{Process, signal};
 use crate::harness::relay::{self, FAST};
 use crate::harness::scripted::Scripted;
 use crate::harness::wait::eventually;
-use crate::harness::woocommerce::{Capture, SECRET, inbox, work};
+use crate::harness::woocommerce::{Capture, SECRET, Woo, inbox, work};
 use crate::harness::world::{World, on_both_databases, on_postgres};
 
 const SOON: Duration = Duration::from_mins(1);
@@ -58,6 +60,41 @@ on_both_databases! {
             assert_eq!(reasons(&world), Vec::<String>::new());
         }
         assert_eq!(["document LIKE '%Elsewhere%'", "status = 'cancelled'"].map(|what| world.count(&format!("orders WHERE {what}"))), [1, 1]);
+    }
+
+    async fn a_slow_answer_does_not_undo_a_webhook_that_has_overtaken_it(world: World) {
+        let (api, gate) = (Scripted::<Api>::start(), Arc::new(Barrier::new(2)));
+        let shop = connect(&world, &api).await;
+        shop.send_order(&order(1, "2026-12-17T07:00:00")).await;
+        let inbox = inbox(&world, &[SECRET, KEY]);
+        work(&world, &inbox).await;
+        let mut stale = order(1, "2026-12-17T06:00:00");
+        stale["status"] = "cancelled".into();
+        api.with(|api| (api.orders, api.gate, api.gate_at) = (vec![stale], Some(Arc::clone(&gate)), "/orders/1001"));
+        let meanwhile = async {
+            meet(&gate).await;
+            shop.send_order(&order(1, "2026-12-17T07:00:05")).await;
+            meet(&gate).await;
+        };
+        tokio::join!(look(&world), meanwhile);
+        assert_eq!((world.count("orders WHERE status = 'accepted'"), reasons(&world)), (1, Vec::new()));
+    }
+
+    async fn a_sale_whose_life_has_gone_on_during_an_outage_is_an_order(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        let whole = json!([{"id": 9, "total": "-12.50"}]);
+        for (number, status, completed) in [(1, "refunded", true), (2, "refunded", false), (3, "shipped", false)] {
+            shop.send_order(&order(number, "2026-12-17T07:00:00")).await;
+            let mut later = order(number, "2026-12-17T08:00:00");
+            (later["status"], later["date_completed_gmt"]) = (status.into(), completed.then_some("2026-12-17T07:30:00").into());
+            if status == "refunded" {
+                later["refunds"] = whole.clone();
+            }
+            shop.send_order(&later).await;
+        }
+        work(&world, &inbox(&world, &[])).await;
+        let sold = ["1001", "1003"].map(|id| json!([id, "accepted", "12.5"]));
+        assert_eq!((orders(&world), world.count("refunds"), reasons(&world)), (sold.to_vec(), 1, Vec::new()));
     }
 
     async fn the_last_order_of_a_quiet_shop_is_no_news_when_its_delivery_is_forgotten(world: World) {
@@ -144,7 +181,7 @@ on_both_databases! {
         let shop = connect(&world, &api).await;
         look(&world).await;
         api.with(|api| api.orders = vec![order(1, "2026-12-17T07:00:00")]);
-        shop.send_order(&serde_json::json!({"code": "rest_no_route", "message": "No route was found."})).await;
+        shop.send_order(&json!({"code": "rest_no_route", "message": "No route was found."})).await;
         let inbox = inbox(&world, &[SECRET, KEY]);
         for _ in 0..3 {
             inbox.run_once().await.expect("the database works");
