@@ -107,9 +107,8 @@ pub fn reopen(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<(), Fault>
         .select((orders::channel, orders::external_order_id))
         .first(conn))?;
     let known = newest::of_order(db, tenant_id, (&channel, external_order_id.as_deref()))?;
-    // A line that has ended must not come back.
-    let undecided = known.into_iter().filter(|(_, state, has_reason)| !has_reason || *state == DeliveryState::Stuck);
-    let Some(last) = newest::newest_of(undecided.map(|(arrival, ..)| arrival)) else { return Ok(()) };
+    // Also one whose line a person has ended: that comes back with the refusal, of which nobody would hear otherwise.
+    let Some(last) = newest::newest_of(known.into_iter().map(|(arrival, _)| arrival)) else { return Ok(()) };
     on_db!(db, conn => diesel::update(deliveries::table.find((tenant_id, &last.delivery_id)).filter(size().gt(0)))
         .set((deliveries::state.eq(DeliveryState::Waiting), deliveries::forget_at.eq(None::<db::Instant>)))
         .execute(conn))?;

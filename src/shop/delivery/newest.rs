@@ -76,8 +76,8 @@ pub(super) fn newest_of(arrivals: impl Iterator<Item = Arrival>) -> Option<Arriv
     arrivals.into_iter().reduce(|newest, next| if next.was_overtaken_by(&newest) { newest } else { next })
 }
 
-/// A delivery, how far it is, and whether it has a reason.
-type Known = (Arrival, DeliveryState, bool);
+/// A delivery, and how far it is.
+type Known = (Arrival, DeliveryState);
 
 /// The deliveries about an order that are compared.
 pub(super) fn of_order(
@@ -92,13 +92,13 @@ pub(super) fn of_order(
         .filter(deliveries::topic.ne(REFUND))
         .order(deliveries::modified_at.desc())
         .limit(MOST_COMPARED)
-        .select((Arrival::as_select(), deliveries::state, deliveries::reason.is_not_null())))
+        .select((Arrival::as_select(), deliveries::state)))
         .load(conn))?)
 }
 
 fn others(db: &mut Db, delivery: &Delivery) -> Result<Vec<Known>, Fault> {
     let mut known = of_order(db, &delivery.tenant_id, (&delivery.channel, delivery.external_order_id.as_deref()))?;
-    known.retain(|(other, ..)| other.delivery_id != delivery.delivery_id);
+    known.retain(|(other, _)| other.delivery_id != delivery.delivery_id);
     Ok(known)
 }
 
@@ -110,7 +110,7 @@ fn whole(db: &mut Db, tenant_id: &str, arrival: Option<Arrival>) -> Result<Optio
 
 /// The name of the delivery about an order that came last.
 pub fn last_name(db: &mut Db, tenant_id: &str, name: (&str, Option<&str>)) -> Result<Option<String>, Fault> {
-    Ok(of_order(db, tenant_id, name)?.into_iter().map(|(arrival, ..)| arrival.delivery_id).max())
+    Ok(of_order(db, tenant_id, name)?.into_iter().map(|(arrival, _)| arrival.delivery_id).max())
 }
 
 /// Gives a delivery that has just come a greater name than all others about its order have. Names are made of the time, and another
@@ -136,8 +136,8 @@ pub fn receive(db: &mut Db, mut delivery: Delivery) -> Result<(), Fault> {
 pub fn newest(db: &mut Db, delivery: &Delivery) -> Result<Option<Delivery>, Fault> {
     let this = Arrival::of(delivery);
     let rivals = others(db, delivery)?.into_iter();
-    let rivals = rivals.filter(|(other, state, _)| *state != DeliveryState::Waiting || other.outdates(&this));
-    whole(db, &delivery.tenant_id, newest_of(rivals.map(|(other, ..)| other)))
+    let rivals = rivals.filter(|(other, state)| *state != DeliveryState::Waiting || other.outdates(&this));
+    whole(db, &delivery.tenant_id, newest_of(rivals.map(|(other, _)| other)))
 }
 
 /// The newest other delivery about the order that is done: it became commands, or a person has dealt with it. Only one
@@ -162,7 +162,7 @@ pub fn last_done(db: &mut Db, delivery: &Delivery, least: i32) -> Result<Option<
 /// The last five deliveries that may say the same as this one, which is lined up and not kept yet. `None`: it is outdated.
 pub fn alike(db: &mut Db, delivery: &Delivery) -> Result<Option<Vec<Delivery>>, Fault> {
     let this = Arrival::of(delivery);
-    let mut others: Vec<Arrival> = others(db, delivery)?.into_iter().map(|(other, ..)| other).collect();
+    let mut others: Vec<Arrival> = others(db, delivery)?.into_iter().map(|(other, _)| other).collect();
     if newest_of(others.iter().cloned()).is_some_and(|newest| newest.outdates(&this)) {
         return Ok(None);
     }

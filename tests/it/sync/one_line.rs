@@ -239,6 +239,21 @@ on_both_databases! {
         assert_eq!(["orders_stuck", "orders_stuck_refunds"].map(|name| crate::sync::figure(&world, name)), [Some(1), Some(0)]);
     }
 
+    async fn so_is_a_refusal_that_comes_after_a_person_has_ended_the_line_of_its_order(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        connect(&world, TENANT, &erp, "hold");
+        send(&world, &shop, &order("05a", json!({}))).await;
+        relay.drain(&world).await;
+        send(&world, &shop, &order("05b", json!({"refunds": [{"id": 31, "total": "-5.00"}]}))).await;
+        assert!(reasons(&world).concat().contains("has changed the order"), "{:?}", reasons(&world));
+        world.database().execute("UPDATE deliveries SET state = 'done'");
+        erp.script(&[Step::Refuse("no")]);
+        relay.drain(&world).await;
+        work(&world, &inbox(&world, &[])).await;
+        assert!(reasons(&world).concat().contains("The ERP refuses it."), "{:?}", reasons(&world));
+    }
+
     /// The shop lets people edit an order, and customers pay a second time, while it is 'pending'.
     async fn a_detour_by_pending_hides_no_change_and_no_purchase(world: World) {
         let shop = Woo::connect(&world, &[]).await;
