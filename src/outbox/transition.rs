@@ -58,7 +58,7 @@ pub(super) fn apply(
         }
         match transition.kind {
             Kind::Mail => message::set_status(context.db, (tenant_id, transition.message_id), of_mail(status), now)?,
-            Kind::Erp(notice) => context.update_order(notice, transition.state)?,
+            Kind::Erp(notice) => context.update_order(notice, transition.state, transition.operation_id)?,
             Kind::Shipped | Kind::CancelledAtErp => {}
         }
     }
@@ -157,9 +157,9 @@ struct Context<'a> {
 
 impl Context<'_> {
     /// What the order becomes when the ERP has heard this, or will not. A hand-over that arrived is left to [`confirm_orders`].
-    fn update_order(&mut self, notice: Notice, state: State) -> Result<(), Fault> {
+    fn update_order(&mut self, notice: Notice, state: State, operation_id: &str) -> Result<(), Fault> {
         if state == State::Refused && matches!(notice, Notice::OrderCancelled | Notice::RefundCreated) {
-            crate::shop::delivery::reopen(self.db, self.tenant_id, &self.order.order_id)?;
+            crate::shop::delivery::reopen(self.db, self.tenant_id, self.order, operation_id, self.now)?;
         }
         match (notice, state) {
             (_, State::Waiting | State::Leased | State::DeadLetter)

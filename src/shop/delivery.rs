@@ -196,7 +196,8 @@ pub fn record(
         let (state, kept) = outcome(delivery, reason.as_deref(), processed.is_newest, &told);
         let is_mine = on_db!(&mut *db, conn => diesel::update(deliveries::table
             .find((&delivery.tenant_id, &delivery.delivery_id))
-            .filter(is_waiting()))
+            .filter(is_waiting())
+            .filter(deliveries::updated_at.eq(delivery.updated_at)))
             .set((
                 deliveries::state.eq(state),
                 deliveries::reason.eq(kept),
@@ -207,7 +208,7 @@ pub fn record(
             .execute(conn))?;
         let refunds = processed.refunds.as_ref();
         if is_mine == 0 {
-            // Another process was quicker. If it is of version 0.1.0, it has left to people what is a command by now.
+            // It was reopened, or another process was quicker. One of version 0.1.0 has left to people what is a command by now.
             let mut commands = refunds.into_iter().flatten().filter(|(_, reason)| reason.is_none());
             return commands.try_for_each(|(id, _)| refund::end(db, delivery, id, now + key_memory));
         }

@@ -5,15 +5,18 @@ use diesel::expression::SqlLiteral;
 use diesel::prelude::*;
 use diesel::sql_types::Integer;
 
-use super::{Delivery, DeliveryState, REFUND, is_stuck, newest, told};
-use crate::db::schema::{deliveries, orders};
+use super::{Delivery, DeliveryState, REFUND, is_stuck, keep, newest, told};
+use crate::db::schema::{deliveries, operations, orders};
 use crate::db::{self, Db, Fault};
 use crate::on_db;
 use crate::order::rows::OrderRow;
-use crate::shop::Shop;
+use crate::shop::{self, Shop};
 
 /// How a reason ends whose cause is a question that the shop did not answer.
 pub const ASKED_AGAIN: &str = "The shop is asked again every five minutes.";
+
+/// What people are told where no delivery is left that could say more.
+const REFUSED_LATE: &str = "The ERP refuses a cancel or a refund that the shop has made days ago. Look at the order here: stop the goods, or write the credit note by hand.";
 
 /// At most `limit` of the shop's orders about which it did not answer a question, by the shop's ids. They are drawn by lot:
 /// else those that never get an answer would keep all others from their turn.
@@ -100,19 +103,51 @@ pub fn retry_stuck(db: &mut Db, shop: &Shop) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Has the last delivery about an order dealt with again, because the ERP has refused what came of it. A shop reads no operation.
-pub fn reopen(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<(), Fault> {
-    let (channel, external_order_id): (String, Option<String>) = on_db!(&mut *db, conn => orders::table
-        .find((tenant_id, order_id))
-        .select((orders::channel, orders::external_order_id))
-        .first(conn))?;
-    let known = newest::of_order(db, tenant_id, (&channel, external_order_id.as_deref()))?;
+/// Has the last delivery about an order dealt with again, because the ERP has refused this operation. A shop reads no operation.
+pub fn reopen(
+    db: &mut Db,
+    tenant_id: &str,
+    order: &OrderRow,
+    operation_id: &str,
+    now: db::Instant,
+) -> Result<(), Fault> {
+    let known = newest::of_order(db, tenant_id, (&order.channel, order.external_order_id.as_deref()))?;
     // Also one whose line a person has ended: that comes back with the refusal, of which nobody would hear otherwise.
-    let Some(last) = newest::newest_of(known.into_iter().map(|(arrival, _)| arrival)) else { return Ok(()) };
+    let Some(last) = newest::newest_of(known.into_iter().map(|(arrival, _)| arrival)) else {
+        return tell_late(db, tenant_id, order, operation_id, now);
+    };
     on_db!(db, conn => diesel::update(deliveries::table.find((tenant_id, &last.delivery_id)).filter(size().gt(0)))
-        .set((deliveries::state.eq(DeliveryState::Waiting), deliveries::forget_at.eq(None::<db::Instant>)))
+        .set((
+            deliveries::state.eq(DeliveryState::Waiting),
+            // The inbox may be at work on it, and know of no refusal: then it records nothing, and begins again.
+            deliveries::updated_at.eq(now),
+            deliveries::forget_at.eq(None::<db::Instant>),
+        ))
         .execute(conn))?;
     Ok(())
+}
+
+/// Tells people of a refusal that has come after the deliveries were forgotten. It is the row of a refund, so that the next
+/// delivery puts its own words in its place.
+fn tell_late(
+    db: &mut Db,
+    tenant_id: &str,
+    order: &OrderRow,
+    operation_id: &str,
+    now: db::Instant,
+) -> Result<(), Fault> {
+    let Some(shop) = shop::find(db, tenant_id, &order.channel)? else { return Ok(()) };
+    let of_shop = operations::table.find((tenant_id, operation_id)).filter(operations::client_id.eq(&shop.channel));
+    if !on_db!(&mut *db, conn => diesel::select(exists(of_shop)).get_result::<bool>(conn))? {
+        return Ok(());
+    }
+    let line = Delivery {
+        external_order_id: order.external_order_id.clone(),
+        state: DeliveryState::Stuck,
+        reason: Some(REFUSED_LATE.to_owned()),
+        ..Delivery::new(&shop, REFUND, String::new(), now)
+    };
+    keep(db, &line)
 }
 
 /// SQL for the bytes of a body. Neither database reads the text for that.

@@ -134,16 +134,22 @@ on_both_databases! {
 
     async fn a_refusal_by_the_erp_reads_only_the_deliveries_of_its_order(world: World) {
         fill(&world).await;
-        let (order_id, _) = create(&world.shop(), "1").await;
-        let asked = statements_of(world.database(), |db| delivery::reopen(db, TENANT, &order_id).expect("it works"));
-        assert_by_index(world.database(), &asked[1], "deliveries_of_order");
+        create(&world.shop(), "1").await;
+        let channel = world.rows("SELECT channel, external_order_id AS id FROM orders").remove(0);
+        let asked = statements_of(world.database(), |db| {
+            let name = ["channel", "id"].map(|column| channel[column].as_str().expect("it is text"));
+            let (order, _) = shop::order(db, TENANT, name.into()).expect("it works").expect("it is there");
+            delivery::reopen(db, TENANT, &order, "op_1", order.created_at).expect("it works");
+        });
+        let asked: Vec<&String> = asked.iter().filter(|sql| sql.contains("deliveries")).collect();
+        assert_by_index(world.database(), asked[0], "deliveries_of_order");
         if world.database().dialect() == Dialect::Sqlite {
             let behind_the_body = world.rows(
                 "SELECT name FROM pragma_table_info('deliveries') WHERE cid >= (SELECT cid FROM pragma_table_info('deliveries') WHERE name = 'body') \
                  EXCEPT SELECT name FROM pragma_index_info('deliveries_of_order')",
             );
-            let is_read = |column: &serde_json::Value| asked[1].contains(column["name"].as_str().expect("a column has a name"));
-            assert!(!behind_the_body.is_empty() && !behind_the_body.iter().any(is_read), "no body is read: {}", asked[1]);
+            let is_read = |column: &serde_json::Value| asked[0].contains(column["name"].as_str().expect("a column has a name"));
+            assert!(!behind_the_body.is_empty() && !behind_the_body.iter().any(is_read), "no body is read: {}", asked[0]);
         }
     }
 }

@@ -9,11 +9,11 @@ use super::catch_up::{Api, KEY, connect, is_asked_soon, look, order};
 use super::{orders, reasons};
 use crate::harness::erp::{FakeErp, Step};
 use crate::harness::process::{Process, signal};
-use crate::harness::relay::{self, FAST};
+use crate::harness::relay::{self, FAST, HandRelay};
 use crate::harness::scripted::Scripted;
 use crate::harness::wait::eventually;
 use crate::harness::woocommerce::{Capture, SECRET, Woo, inbox, work};
-use crate::harness::world::{World, on_both_databases, on_postgres};
+use crate::harness::world::{TENANT, World, on_both_databases, on_postgres};
 
 const SOON: Duration = Duration::from_mins(1);
 
@@ -95,6 +95,36 @@ on_both_databases! {
         work(&world, &inbox(&world, &[])).await;
         let sold = ["1001", "1003"].map(|id| json!([id, "accepted", "12.5"]));
         assert_eq!((orders(&world), world.count("refunds"), reasons(&world)), (sold.to_vec(), 1, Vec::new()));
+    }
+
+    async fn people_hear_of_a_refusal_that_comes_while_the_inbox_waits_for_the_shop_or_days_late(world: World) {
+        let (api, gate) = (Scripted::<Api>::start(), Arc::new(Barrier::new(2)));
+        let (shop, inbox) = (connect(&world, &api).await, inbox(&world, &[SECRET, KEY]));
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        relay::connect(&world, TENANT, &erp, "hold");
+        let mut sold = order(1, "2026-12-17T07:00:00");
+        shop.send_order(&sold).await;
+        work(&world, &inbox).await;
+        relay.drain(&world).await;
+        erp.always("order.cancelled", Step::Status(422));
+        sold["status"] = "cancelled".into();
+        shop.send_order(&sold).await;
+        work(&world, &inbox).await;
+        sold["refunds"] = json!([{"id": 9, "total": "-5"}]);
+        api.with(|api| (api.refunds, api.gate) = (vec![sold["refunds"][0].clone()], Some(Arc::clone(&gate))));
+        shop.send_order(&sold).await;
+        let meanwhile = async {
+            meet(&gate).await;
+            relay.drain(&world).await;
+            meet(&gate).await;
+        };
+        tokio::join!(work(&world, &inbox), meanwhile);
+        assert!(reasons(&world).concat().contains("Stop the goods"), "{:?}", reasons(&world));
+
+        world.database().execute("DELETE FROM deliveries");
+        erp.always("refund.created", Step::Refuse("no"));
+        relay.drain(&world).await;
+        assert!(matches!(&reasons(&world)[..], [one] if one.contains("days ago")), "{:?}", reasons(&world));
     }
 
     async fn the_last_order_of_a_quiet_shop_is_no_news_when_its_delivery_is_forgotten(world: World) {
