@@ -16,7 +16,6 @@ use serde_json::json;
 use crate::api_key::{Principal, inner};
 use crate::body::Body;
 use crate::command::cancel_order::CancelOrder;
-use crate::command::create_payment::CreatePayment;
 use crate::command::put_order::PutOrder;
 use crate::command::{Command, CommandRequest, Service};
 use crate::config::Config;
@@ -35,6 +34,7 @@ mod catch_up;
 mod changes;
 mod erp;
 mod looks;
+mod payment;
 mod prior;
 mod refunds;
 mod request;
@@ -44,6 +44,7 @@ use ask::Asker;
 pub use ask::{NoAnswer, check, from_day, webhooks};
 pub use erp::ErpPoller;
 use looks::{Look, Looks};
+use prior::Prior;
 use refunds::Refunds;
 use request::{about, asked};
 
@@ -239,8 +240,7 @@ impl Task<'_> {
         };
         // The payment and the cancel go first: they depend on which refunds are new, also after a crash.
         let refunds = self.refunds(snapshot, row).await?;
-        let last_done = prior.last_done.as_ref().or(self.is_read_again(row).then_some(snapshot));
-        let reason = self.go_on(snapshot, (row, order), last_done, &refunds).await?;
+        let reason = self.go_on(snapshot, (row, order), &prior, &refunds).await?;
         let refunds = if snapshot.stage == Stage::Deleted { None } else { Some(self.refund(snapshot, refunds).await?) };
         Ok(Processed { reason, is_newest: true, refunds, about })
     }
@@ -250,9 +250,10 @@ impl Task<'_> {
         &self,
         snapshot: &Snapshot,
         (row, order): (&OrderRow, &Order),
-        last_done: Option<&Snapshot>,
+        prior: &Prior,
         refunds: &Refunds,
     ) -> Result<Reason, Problem> {
+        let last_done = prior.last_done.as_ref().or(self.is_read_again(row).then_some(snapshot));
         let is_open = matches!(row.status, Status::Accepted | Status::Confirmed) || row.is_refused();
         // An order that was cancelled only here is no news, nor is the delivery that made it.
         let was_bought = last_done.map_or(self.delivery.received_at < row.created_at, |last_done| {
@@ -264,8 +265,8 @@ impl Task<'_> {
                 "The shop has opened the order again, and it is cancelled here. If it is to be delivered, make a new order of it in the shop."
                     .to_owned(),
             )),
-            // What a cancel has left to people does not end with the cancel.
-            _ if !is_open => Ok(self.delivery.reason.clone().filter(|reason| reason.starts_with(PAID_BEFORE))),
+            // What a cancel has left to people ends neither with the cancel nor with the next delivery.
+            _ if !is_open => Ok([&self.delivery.reason, &prior.left].into_iter().flatten().find(|left| left.starts_with(PAID_BEFORE)).cloned()),
             Stage::Cancelled => self.cancel(snapshot, row, refunds).await,
             // To give all the money back is how a shop calls off an order that is paid.
             Stage::Refunded if is_unsent && refunds.has_commands => {
@@ -317,26 +318,6 @@ impl Task<'_> {
                 "The shop has changed the order: {changes}. {refusal} Change it in the ERP by hand, or cancel it here."
             )
         }))
-    }
-
-    /// Tells of the payment, once: a shop order is paid as a whole.
-    async fn pay(&self, snapshot: &Snapshot, row: &OrderRow, refunds: &Refunds) -> Result<Reason, Problem> {
-        if refunds.is_unanswered && row.paid_amount == "0" && snapshot.is_paid() && snapshot.is_paid_later() {
-            return Ok(Some(format!(
-                "The order is paid in the shop, before its refund or after it. {}",
-                delivery::ASKED_AGAIN
-            )));
-        }
-        let Some(payment) = snapshot.payment(&row.order_id, &refunds.new).filter(|_| row.paid_amount == "0") else {
-            return Ok(None);
-        };
-        let refused = self.submit::<CreatePayment>("paid", asked(&payment)).await?;
-        let advice = if row.is_refused() {
-            "Decide about the order; the payment follows."
-        } else {
-            "Book the payment in the ERP by hand."
-        };
-        Ok(refused.map(|refusal| format!("The order is paid in the shop. {refusal} {advice}")))
     }
 
     async fn cancel(&self, snapshot: &Snapshot, row: &OrderRow, refunds: &Refunds) -> Result<Reason, Problem> {

@@ -31,7 +31,7 @@ pub(super) struct Prior {
     /// What the newest other delivery about it says.
     pub(super) before: Option<Snapshot>,
     /// What that left to people.
-    left: Reason,
+    pub(super) left: Reason,
     /// Whether that is newer than this one.
     pub(super) is_outdated: bool,
     /// Whether it is of the same second, so that nobody can tell which was first.

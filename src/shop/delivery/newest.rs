@@ -167,9 +167,20 @@ pub fn alike(db: &mut Db, delivery: &Delivery) -> Result<Option<Vec<Delivery>>, 
         return Ok(None);
     }
     others.retain(|other| other.modified_at == this.modified_at || other.modified_at == other.received_at);
-    others.sort_by(|one, other| other.delivery_id.cmp(&one.delivery_id));
-    let last = others.into_iter().take(5);
-    last.filter_map(|other| whole(db, &delivery.tenant_id, Some(other)).transpose()).collect::<Result<_, _>>().map(Some)
+    last_of(db, &delivery.tenant_id, others, 5).map(Some)
+}
+
+/// The last `most` deliveries about the order that this one outdates, in the order of their arrival.
+pub fn earlier(db: &mut Db, delivery: &Delivery, most: usize) -> Result<Vec<Delivery>, Fault> {
+    let this = Arrival::of(delivery);
+    let earlier = others(db, delivery)?.into_iter().map(|(other, _)| other).filter(|other| this.outdates(other));
+    last_of(db, &delivery.tenant_id, earlier.collect(), most)
+}
+
+fn last_of(db: &mut Db, tenant_id: &str, mut arrivals: Vec<Arrival>, most: usize) -> Result<Vec<Delivery>, Fault> {
+    arrivals.sort_by(|one, other| one.delivery_id.cmp(&other.delivery_id));
+    let last = arrivals.split_off(arrivals.len().saturating_sub(most));
+    last.into_iter().filter_map(|arrival| whole(db, tenant_id, Some(arrival)).transpose()).collect()
 }
 
 #[cfg(test)]

@@ -160,6 +160,29 @@ on_both_databases! {
         assert_eq!((orders(&world), reasons(&world)), (vec![json!(["41", "accepted", "12.5"])], Vec::new()));
     }
 
+    async fn nor_is_one_whose_delivery_has_waited_beside_that_of_the_refund(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        shop.send_order(&order("12c", json!({"payment_method": "bacs"}))).await;
+        let refunded = json!({"payment_method": "bacs", "date_modified_gmt": "2026-12-18T10:00:00", "refunds": [{"id": 9, "total": "-5"}]});
+        send(&world, &shop, &order("12c", refunded)).await;
+        assert_eq!((orders(&world), world.count("refunds")), (vec![json!(["41", "accepted", "12.5"])], 1));
+    }
+
+    async fn the_line_of_a_payment_that_a_cancel_has_overtaken_outlasts_the_next_delivery(world: World) {
+        let api = Scripted::<Api>::start();
+        let shop = catch_up::connect(&world, &api).await;
+        shop.send_order(&order("12c", json!({"payment_method": "bacs", "date_paid_gmt": null}))).await;
+        look(&world).await;
+        let refund = json!({"id": 9, "total": "-12.50", "date_created_gmt": "2026-12-18T10:00:00"});
+        let over = json!({"payment_method": "bacs", "status": "refunded", "date_modified_gmt": "2026-12-18T10:00:00", "refunds": [refund]});
+        api.with(|api| (api.orders, api.refunds) = (vec![order("12c", over)], vec![refund]));
+        api.script("/wp-json/wc/v3/orders/41/refunds", &[Say::Page(503)]);
+        look(&world).await;
+        look(&world).await;
+        assert_eq!((orders(&world), world.count("refunds")), (vec![json!(["41", "cancelled", "0"])], 1));
+        assert!(matches!(&reasons(&world)[..], [one] if one.contains("Book the payment")), "{:?}", reasons(&world));
+    }
+
     async fn a_refund_that_no_command_can_say_is_a_line_while_its_cause_lasts(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         let refund = |id: u32, total: &str| json!({"id": id, "total": total});
