@@ -12,8 +12,11 @@ use crate::db::schema::deliveries;
 use crate::db::{self, Db, Fault, PlannedAnew};
 use crate::on_db;
 
-/// A clock that is less ahead by this was put back. Below it, deliveries only took different times to come.
+/// A clock that seems less ahead by this was put right. Below it, deliveries only took different times to come.
 const CLOCK_WAS_SET: TimeDelta = TimeDelta::seconds(30);
+
+/// The same for a shop's clock that is still ahead. That it was set is less likely than a slow delivery.
+const FAST_CLOCK_WAS_SET: TimeDelta = TimeDelta::minutes(5);
 
 /// The most deliveries about one order that are compared: those with the latest dates. A shop can send millions.
 const MOST_COMPARED: i64 = 100;
@@ -48,7 +51,8 @@ impl Arrival {
     fn was_overtaken_by(&self, earlier: &Arrival) -> bool {
         let ahead = |arrival: &Arrival| (arrival.modified_at - arrival.received_at).max(TimeDelta::zero());
         let ours_was_put_back = earlier.received_at > self.received_at + CLOCK_WAS_SET;
-        let the_shops_was_put_back = ahead(earlier) > ahead(self) + CLOCK_WAS_SET;
+        let margin = if ahead(self).num_seconds() > 1 { FAST_CLOCK_WAS_SET } else { CLOCK_WAS_SET };
+        let the_shops_was_put_back = ahead(earlier) > ahead(self) + margin;
         self.modified_at < earlier.modified_at && !self.is_current() && !ours_was_put_back && !the_shops_was_put_back
     }
 
@@ -163,10 +167,12 @@ pub fn last_done(db: &mut Db, delivery: &Delivery, least: i32) -> Result<Option<
 pub fn alike(db: &mut Db, delivery: &Delivery) -> Result<Option<Vec<Delivery>>, Fault> {
     let this = Arrival::of(delivery);
     let mut others: Vec<Arrival> = others(db, delivery)?.into_iter().map(|(other, _)| other).collect();
-    if newest_of(others.iter().cloned()).is_some_and(|newest| newest.outdates(&this)) {
+    let Some(newest) = newest_of(others.iter().cloned()) else { return Ok(Some(Vec::new())) };
+    if newest.outdates(&this) {
         return Ok(None);
     }
-    others.retain(|other| other.modified_at == this.modified_at || other.modified_at == other.received_at);
+    // What says the same as one that was beaten is news.
+    others.retain(|other| other.modified_at == newest.modified_at);
     last_of(db, &delivery.tenant_id, others, 5).map(Some)
 }
 
@@ -206,6 +212,7 @@ mod tests {
             ("in their order", ("", 0, 1), ("", 5, 6), true),
             ("overtaken", ("", 5, 6), ("", 0, 7), false),
             ("overtaken at a shop whose clock is fast", ("", HOUR + 5, 6), ("", HOUR, 7), false),
+            ("a minute on its way from such a shop", ("", 180, 61), ("", 120, 62), false),
             ("overtaken by a deletion", ("", 6, 6), ("", 0, 7), false),
             ("overtaken by an answer", (PRESENT, 5, 6), ("", 0, 7), false),
             ("the shop's clock was ahead", ("", HOUR, 1), ("", 5, 6), true),
