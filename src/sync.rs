@@ -266,7 +266,7 @@ impl Task<'_> {
                     .to_owned(),
             )),
             // What a cancel has left to people ends neither with the cancel nor with the next delivery.
-            _ if !is_open => Ok([&self.delivery.reason, &prior.left].into_iter().flatten().find(|left| left.starts_with(PAID_BEFORE)).cloned()),
+            _ if !is_open => Ok(prior.left.iter().chain(&self.delivery.reason).find(|left| left.starts_with(PAID_BEFORE)).cloned()),
             Stage::Cancelled => self.cancel(snapshot, row, refunds).await,
             // To give all the money back is how a shop calls off an order that is paid.
             Stage::Refunded if is_unsent && refunds.has_commands => {

@@ -25,7 +25,7 @@ pub use again::{
 };
 pub use newest::{alike, earlier, last_done, last_name, line_up, newest, receive};
 pub use stuck::{About, Stuck, TAKE_IT, decide, left_to_people, only_refunds, stuck, stuck_since, take};
-pub use told::{ID_GIVEN_AGAIN, is_given_again};
+pub use told::{ID_GIVEN_AGAIN, is_given_again, reasons};
 use told::{MOST_STUCK, Told};
 
 text_enum! {

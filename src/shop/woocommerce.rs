@@ -210,9 +210,9 @@ impl Snapshot {
 
     /// Whether it comes as a new purchase, but with a date that is left alone: the shop's clock may be behind.
     #[must_use]
-    pub fn is_new_but_left_alone(delivery: &Delivery, before: Option<&Snapshot>, settings: &Settings) -> bool {
+    pub fn is_new_but_left_alone(&self, delivery: &Delivery, before: Option<&Snapshot>, settings: &Settings) -> bool {
         (delivery.topic == CREATED || before.is_some_and(|before| before.stage == Stage::Open))
-            && settings.is_before(delivery.modified_at)
+            && settings.is_before(delivery.modified_at.max(self.begun_at(delivery)))
     }
 
     /// Whether these are two orders under one id. The shop draws `order_key` once for each order.

@@ -8,9 +8,6 @@ use crate::problem::Problem;
 use crate::shop::delivery;
 use crate::shop::woocommerce::Snapshot;
 
-/// The most deliveries that are read to find the first one with the payment. Each may have a megabyte.
-const MOST_EARLIER: usize = 10;
-
 impl Task<'_> {
     /// Tells of the payment, once: a shop order is paid as a whole.
     pub(super) async fn pay(&self, snapshot: &Snapshot, row: &OrderRow, refunds: &Refunds) -> Result<Reason, Problem> {
@@ -18,7 +15,9 @@ impl Task<'_> {
             return Ok(None);
         }
         let has_refunds = |snapshot: &Snapshot| !snapshot.refund_ids().is_empty();
-        let first = if has_refunds(snapshot) { self.first_paid().await? } else { None };
+        // A delivery that was outdated before its turn may have told of the payment. The refunds that it lacks came later.
+        let first =
+            if has_refunds(snapshot) { self.earlier().await?.into_iter().find(Snapshot::is_paid) } else { None };
         let snapshot = first.as_ref().unwrap_or(snapshot);
         if refunds.is_unanswered && has_refunds(snapshot) && snapshot.is_paid_later() {
             return Ok(Some(format!(
@@ -34,12 +33,5 @@ impl Task<'_> {
             "Book the payment in the ERP by hand."
         };
         Ok(refused.map(|refusal| format!("The order is paid in the shop. {refusal} {advice}")))
-    }
-
-    /// The first delivery that has called the order paid, and was outdated before its turn. The refunds that it lacks came after the payment.
-    async fn first_paid(&self) -> Result<Option<Snapshot>, Problem> {
-        let of = self.delivery.clone();
-        let earlier = self.inbox.read(self.shop, move |db| delivery::earlier(db, &of, MOST_EARLIER)).await?;
-        Ok(earlier.iter().filter_map(|one| Snapshot::read(one, self.settings).ok()?).find(Snapshot::is_paid))
     }
 }

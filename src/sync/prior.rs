@@ -23,6 +23,9 @@ const LOST_IN_A_RESTORE: &str = "The shop has cancelled or refunded this order, 
 /// What people are told of a new purchase with an old date.
 const DATED_BACK: &str = "The shop tells of this as a new purchase, but dates it before the day from which on orders are taken. Is its clock behind?";
 
+/// The most outdated deliveries that are read for what they tell of the past. Each may have a megabyte.
+const MOST_EARLIER: usize = 10;
+
 /// A body with so many bytes is no bare deletion.
 const MORE_THAN_AN_ID: i32 = 256;
 
@@ -30,9 +33,9 @@ const MORE_THAN_AN_ID: i32 = 256;
 pub(super) struct Prior {
     /// What the newest other delivery about it says.
     pub(super) before: Option<Snapshot>,
-    /// What that left to people.
-    pub(super) left: Reason,
-    /// Whether that is newer than this one.
+    /// What the other deliveries have left to people.
+    pub(super) left: Vec<String>,
+    /// Whether `before` is newer than this one.
     pub(super) is_outdated: bool,
     /// Whether it is of the same second, so that nobody can tell which was first.
     is_as_old: bool,
@@ -45,6 +48,10 @@ pub(super) struct Prior {
 }
 
 impl Prior {
+    fn has_told(&self, words: &str) -> bool {
+        self.left.iter().any(|left| left.starts_with(words))
+    }
+
     /// That the delivery is not about the order that is here: its cancel or its refund would hit another customer.
     pub(super) fn mix_up(&self, snapshot: &Snapshot) -> Reason {
         let is_another = self
@@ -52,7 +59,7 @@ impl Prior {
             .as_ref()
             .or(self.last_done.as_ref())
             .is_some_and(|known| snapshot.is_another_order_than(known));
-        let is_told = self.left.as_ref().is_some_and(|left| left.starts_with(ID_GIVEN_AGAIN));
+        let is_told = self.has_told(ID_GIVEN_AGAIN);
         // Other words make a new line, also after a person has closed that of the checkout.
         let news = if snapshot.stage == Stage::Bought { " The new order is bought." } else { "" };
         (self.order.is_some() && (is_another || is_told)).then(|| format!("{ID_GIVEN_AGAIN}{news}"))
@@ -79,11 +86,11 @@ impl Task<'_> {
         let read = move |db: &mut Db| {
             let name = (delivery.channel.as_str(), delivery.external_order_id.as_deref().unwrap_or_default());
             let (before, last_done) = (delivery::newest(db, &delivery)?, delivery::last_done(db, &delivery, 0)?);
-            Ok((before, last_done, shop::order(db, &delivery.tenant_id, name)?))
+            let left = delivery::reasons(db, &delivery.tenant_id, (name.0, Some(name.1)))?;
+            Ok((before, last_done, left, shop::order(db, &delivery.tenant_id, name)?))
         };
-        let (before, last_done, order) = self.inbox.read(self.shop, read).await?;
+        let (before, last_done, left, order) = self.inbox.read(self.shop, read).await?;
         let is_outdated = before.as_ref().is_some_and(|before| before.outdates(self.delivery));
-        let left = before.as_ref().and_then(|before| before.reason.clone());
         let is_as_old = before.as_ref().is_some_and(|before| before.modified_at == self.delivery.modified_at);
         // What was erased, or was no order, says nothing.
         let snapshot = |delivery: Option<Delivery>| Snapshot::read(&delivery?, self.settings).ok()?;
@@ -138,19 +145,33 @@ impl Task<'_> {
         }
     }
 
+    /// Whether the shop has told of it as a new purchase with an old date. A later change does not show that any more.
+    fn is_dated_back(&self, snapshot: &Snapshot, prior: &Prior) -> bool {
+        // Before the first day that is as it should be, unless our clock has fallen back, too.
+        let came_at = self.delivery.received_at;
+        let is_odd = !self.settings.is_before(came_at - Duration::from_hours(1)) || came_at < self.shop.created_at;
+        prior.has_told(DATED_BACK)
+            || (is_odd && snapshot.is_new_but_left_alone(self.delivery, prior.before.as_ref(), self.settings))
+    }
+
+    /// Whether the last status with a known meaning was a purchase, whose delivery has waited until a newer one outdated it.
+    async fn was_bought(&self, prior: &Prior) -> Result<bool, Problem> {
+        let mut stages = self.earlier().await?.into_iter().map(|earlier| earlier.stage);
+        Ok(prior.left.is_empty() && stages.rfind(|stage| *stage != Stage::Unknown) == Some(Stage::Bought))
+    }
+
+    /// What the last deliveries say that this one outdates, in the order of their arrival.
+    pub(super) async fn earlier(&self) -> Result<Vec<Snapshot>, Problem> {
+        let of = self.delivery.clone();
+        let earlier = self.inbox.read(self.shop, move |db| delivery::earlier(db, &of, MOST_EARLIER)).await?;
+        Ok(earlier.iter().filter_map(|one| Snapshot::read(one, self.settings).ok()?).collect())
+    }
+
     /// Whether it was bought before the day from which on orders are taken.
     ///
     /// # Errors
     /// That nobody can tell, for people.
     async fn is_from_before(&self, snapshot: &Snapshot, prior: &Prior) -> Result<bool, String> {
-        // A later change does not show that any more.
-        let is_told = prior.left.as_ref().is_some_and(|left| left.starts_with(DATED_BACK));
-        // Before the first day that is as it should be, unless our clock has fallen back, too.
-        let came_at = self.delivery.received_at;
-        let is_odd = !self.settings.is_before(came_at - Duration::from_hours(1)) || came_at < self.shop.created_at;
-        if is_told || (is_odd && Snapshot::is_new_but_left_alone(self.delivery, prior.before.as_ref(), self.settings)) {
-            return Err(format!("{DATED_BACK} {TAKE_IT}"));
-        }
         if let Some(is_before) = snapshot.is_from_before(self.delivery, prior.before.as_ref(), self.settings) {
             return Ok(is_before);
         }
@@ -166,7 +187,8 @@ impl Task<'_> {
 
     /// Makes an order of a purchase that is not known here.
     pub(super) async fn begin(&self, snapshot: &Snapshot, prior: &Prior, counts: bool) -> Result<Reason, Problem> {
-        if snapshot.stage == Stage::Deleted && prior.left.as_deref() == Some(DELETED_BEFORE) {
+        let is_told = prior.has_told(DELETED_BEFORE) || self.delivery.reason.as_deref() == Some(DELETED_BEFORE);
+        if snapshot.stage == Stage::Deleted && is_told {
             return Ok(Some(DELETED_BEFORE.to_owned()));
         }
         // What came back after it was completed was sold all the same: the ERP needs the sale, the payment and the credit note.
@@ -181,6 +203,9 @@ impl Task<'_> {
                 return Ok(lost);
             }
         }
+        if is_sale && self.is_dated_back(snapshot, prior) {
+            return Ok(Some(format!("{DATED_BACK} {TAKE_IT}")));
+        }
         let doubt = prior.doubt(snapshot);
         if !is_sale || (doubt.is_none() && !counts) {
             return Ok(None);
@@ -191,10 +216,7 @@ impl Task<'_> {
             Ok(false) => {}
             Err(reason) => return Ok(Some(reason)),
         }
-        // The delivery of the purchase may have waited until this one outdated it.
-        let was_bought = prior.before.as_ref().is_some_and(|before| before.stage == Stage::Bought)
-            && prior.left.as_deref().is_none_or(str::is_empty);
-        if snapshot.stage == Stage::Unknown && !was_bought {
+        if snapshot.stage == Stage::Unknown && !self.was_bought(prior).await? {
             return Ok(Some(format!(
                 "Was this bought? The shop has a status '{}' of its own. {TAKE_IT} If not, press 'Done'. 'shop set \
                  --settings' tells the service what this status means.",

@@ -23,9 +23,13 @@ pub const ID_GIVEN_AGAIN: &str = "The shop has given the id of an order that is 
 
 /// Whether people were told [`ID_GIVEN_AGAIN`] of this order.
 pub fn is_given_again(db: &mut Db, tenant_id: &str, name: (&str, Option<&str>)) -> Result<bool, Fault> {
-    Ok(of_order(db, tenant_id, name)?
-        .iter()
-        .any(|told| told.reason.as_ref().is_some_and(|reason| reason.starts_with(ID_GIVEN_AGAIN))))
+    Ok(reasons(db, tenant_id, name)?.iter().any(|reason| reason.starts_with(ID_GIVEN_AGAIN)))
+}
+
+/// What deliveries about an order have left to people, also where people have decided it. The lines of its refunds are not among them.
+pub fn reasons(db: &mut Db, tenant_id: &str, name: (&str, Option<&str>)) -> Result<Vec<String>, Fault> {
+    let told = of_order(db, tenant_id, name)?.into_iter();
+    Ok(told.filter(|told| !told.is_refund()).filter_map(|told| told.reason).collect())
 }
 
 /// A delivery, or the row of a refund, that has a reason.

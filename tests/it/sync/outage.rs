@@ -91,6 +91,8 @@ on_both_databases! {
                 later["refunds"] = whole.clone();
             }
             shop.send_order(&later).await;
+            later["date_modified_gmt"] = "2026-12-17T09:00:00".into();
+            shop.send_order(&later).await;
         }
         work(&world, &inbox(&world, &[])).await;
         let sold = ["1001", "1003"].map(|id| json!([id, "accepted", "12.5"]));
@@ -125,6 +127,40 @@ on_both_databases! {
         erp.always("refund.created", Step::Refuse("no"));
         relay.drain(&world).await;
         assert!(matches!(&reasons(&world)[..], [one] if one.contains("days ago")), "{:?}", reasons(&world));
+    }
+
+    async fn a_purchase_that_was_deleted_during_an_outage_stays_a_line(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        for modified in ["2026-12-17T07:00:00", "2026-12-17T07:00:05"] {
+            shop.send_order(&order(1, modified)).await;
+        }
+        shop.try_send(&Capture::signed("order.deleted", &json!({"id": 1001}))).await.expect(200);
+        for pass in ["the first", "'Try again'"] {
+            work(&world, &inbox(&world, &[])).await;
+            assert!(matches!(&reasons(&world)[..], [one] if one.contains("deleted it before")), "{pass}: {:?}", reasons(&world));
+            world.database().execute("UPDATE deliveries SET state = 'waiting' WHERE state = 'stuck'");
+        }
+    }
+
+    async fn a_shops_clock_that_falls_before_the_first_day_loses_no_purchase(world: World) {
+        let api = Scripted::<Api>::start();
+        let shop = connect(&world, &api).await;
+        let mut opened = order(1, "2026-12-17T07:00:00");
+        opened["status"] = "pending".into();
+        let bought = order(1, "2020-01-01T00:00:00");
+        for (number, topic, modified) in [(2, "order.created", "2020-01-01T00:00:00"), (2, "order.updated", "2020-01-01T00:00:05")] {
+            let mut dated_back = order(number, modified);
+            dated_back["date_created_gmt"] = "2020-01-01T00:00:00".into();
+            shop.try_send(&Capture::signed(topic, &dated_back)).await.expect(200);
+            api.with(|api| api.orders = vec![bought.clone(), dated_back]);
+        }
+        for sent in [&opened, &bought] {
+            shop.send_order(sent).await;
+        }
+        look(&world).await;
+        look(&world).await;
+        assert_eq!(orders(&world), [json!(["1001", "accepted", "12.5"])]);
+        assert!(matches!(&reasons(&world)[..], [one] if one.contains("Is its clock behind?")), "{:?}", reasons(&world));
     }
 
     async fn the_last_order_of_a_quiet_shop_is_no_news_when_its_delivery_is_forgotten(world: World) {
