@@ -197,11 +197,8 @@ impl Task<'_> {
         if self.delivery.topic == delivery::TAKEN && is_sale {
             return self.create(snapshot).await;
         }
-        if counts && matches!(snapshot.stage, Stage::Cancelled | Stage::Refunded) {
-            let lost = self.lost_in_a_restore(snapshot, prior).await?;
-            if lost.is_some() {
-                return Ok(lost);
-            }
+        if counts && !is_sale && matches!(snapshot.stage, Stage::Cancelled | Stage::Refunded) {
+            return self.lost_in_a_restore(snapshot, prior).await;
         }
         if is_sale && self.is_dated_back(snapshot, prior) {
             return Ok(Some(format!("{DATED_BACK} {TAKE_IT}")));

@@ -47,6 +47,8 @@ on_both_databases! {
         }
         let lines = world.rows("SELECT external_order_id AS id FROM deliveries WHERE state = 'stuck' AND reason LIKE '%backup%' ORDER BY 1");
         assert_eq!((lines, world.count("orders")), (vec![json!({"id": "2"}), json!({"id": "3"})], 0));
+        send(&world, &shop, &order("23a", json!({"id": 5, "status": "refunded", "date_completed_gmt": begun}))).await;
+        assert_eq!(world.count("orders"), 1, "what was completed is a sale like any other");
     }
 
     async fn a_restored_shop_that_gives_an_id_again_cancels_no_order_of_another_customer(world: World) {
