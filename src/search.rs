@@ -226,11 +226,13 @@ pub fn channels(db: &mut Db, tenant_id: &str, most: usize) -> Result<Vec<String>
     Ok(found)
 }
 
-/// The last order of a channel.
+/// The last order of a channel. One that a wrong clock has dated in the future would hide that the channel is silent.
 pub fn last_order(db: &mut Db, tenant_id: &str, channel: &str) -> Result<Option<db::Instant>, Fault> {
+    let soon = db.now()? + chrono::TimeDelta::minutes(1);
     let found = on_db!(db, conn => orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(orders::channel.eq(channel))
+        .filter(orders::created_at.le(soon))
         .select(max(orders::created_at))
         .first(conn));
     Ok(found?)

@@ -67,6 +67,14 @@ on_both_databases! {
         assert!(value(&page, "orders_cleaner_oldest_due_timestamp_seconds").is_some_and(|due| due > now), "{page}");
     }
 
+    async fn an_order_from_a_clock_that_was_ahead_hides_no_silent_channel(world: World) {
+        create(&world.shop(), "1").await;
+        world.database().execute("UPDATE orders SET created_at = '2999-01-01 00:00:00'");
+        create(&world.shop(), "2").await;
+        let last = value(&page(&world), r#"orders_channel_last_order_timestamp_seconds{channel="web",tenant="acme"}"#);
+        assert!(last.is_some_and(|at| at <= retention::now(world.database())), "{last:?}");
+    }
+
     async fn an_order_that_the_erp_refused_is_counted_until_somebody_decides(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
