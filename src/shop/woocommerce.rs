@@ -41,7 +41,7 @@ to the ports 80, 443 and 8080, and not to private addresses.
 If the service ran already when {secret} was set, start it anew.";
 
 /// The topic of an order that was just bought.
-const CREATED: &str = "order.created";
+pub const CREATED: &str = "order.created";
 
 /// Reads what a shop sent. The inbox has three of these in memory for each shop, so each may have 100,000 values: a megabyte of a real
 /// order has fewer.
@@ -206,13 +206,6 @@ impl Snapshot {
         } else {
             None
         }
-    }
-
-    /// Whether it comes as a new purchase, but with a date that is left alone: the shop's clock may be behind.
-    #[must_use]
-    pub fn is_new_but_left_alone(&self, delivery: &Delivery, before: Option<&Snapshot>, settings: &Settings) -> bool {
-        (delivery.topic == CREATED || before.is_some_and(|before| before.stage == Stage::Open))
-            && settings.is_before(delivery.modified_at.max(self.begun_at(delivery)))
     }
 
     /// Whether these are two orders under one id. The shop draws `order_key` once for each order.

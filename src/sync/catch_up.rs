@@ -301,6 +301,6 @@ fn differs(db: &mut Db, shop: &Shop, body: String) -> Result<bool, Fault> {
     delivery::line_up(db, &mut delivery)?;
     let stage = |delivery: &Delivery| Snapshot::read(delivery, &settings).ok().flatten().map(|order| order.stage);
     // What the shop said is forgotten after a while; the order was bought then.
-    let said = delivery::newest(db, &delivery)?.map_or(Some(Stage::Bought), |newest| stage(&newest));
+    let said = delivery::newest(db, &delivery, false)?.map_or(Some(Stage::Bought), |newest| stage(&newest));
     Ok(stage(&delivery) != said)
 }

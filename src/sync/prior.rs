@@ -85,9 +85,10 @@ impl Task<'_> {
         let delivery = self.delivery.clone();
         let read = move |db: &mut Db| {
             let name = (delivery.channel.as_str(), delivery.external_order_id.as_deref().unwrap_or_default());
-            let (before, last_done) = (delivery::newest(db, &delivery)?, delivery::last_done(db, &delivery, 0)?);
+            let order = shop::order(db, &delivery.tenant_id, name)?;
+            let before = delivery::newest(db, &delivery, order.is_some())?;
             let left = delivery::reasons(db, &delivery.tenant_id, (name.0, Some(name.1)))?;
-            Ok((before, last_done, left, shop::order(db, &delivery.tenant_id, name)?))
+            Ok((before, delivery::last_done(db, &delivery, 0)?, left, order))
         };
         let (before, last_done, left, order) = self.inbox.read(self.shop, read).await?;
         let is_outdated = before.as_ref().is_some_and(|before| before.outdates(self.delivery));
@@ -146,12 +147,16 @@ impl Task<'_> {
     }
 
     /// Whether the shop has told of it as a new purchase with an old date. A later change does not show that any more.
-    fn is_dated_back(&self, snapshot: &Snapshot, prior: &Prior) -> bool {
+    async fn is_dated_back(&self, snapshot: &Snapshot, prior: &Prior) -> Result<bool, Problem> {
         // Before the first day that is as it should be, unless our clock has fallen back, too.
         let came_at = self.delivery.received_at;
         let is_odd = !self.settings.is_before(came_at - Duration::from_hours(1)) || came_at < self.shop.created_at;
-        prior.has_told(DATED_BACK)
-            || (is_odd && snapshot.is_new_but_left_alone(self.delivery, prior.before.as_ref(), self.settings))
+        if !is_odd || !self.settings.is_before(self.delivery.modified_at.max(snapshot.begun_at(self.delivery))) {
+            return Ok(prior.has_told(DATED_BACK));
+        }
+        let is_open = |snapshot: &Snapshot| snapshot.stage == Stage::Open;
+        let is_new = self.delivery.topic == woocommerce::CREATED || prior.before.as_ref().is_some_and(is_open);
+        Ok(is_new || prior.has_told(DATED_BACK) || self.earlier().await?.iter().any(is_open))
     }
 
     /// Whether the last status with a known meaning was a purchase, whose delivery has waited until a newer one outdated it.
@@ -200,7 +205,7 @@ impl Task<'_> {
         if counts && !is_sale && matches!(snapshot.stage, Stage::Cancelled | Stage::Refunded) {
             return self.lost_in_a_restore(snapshot, prior).await;
         }
-        if is_sale && self.is_dated_back(snapshot, prior) {
+        if is_sale && self.is_dated_back(snapshot, prior).await? {
             return Ok(Some(format!("{DATED_BACK} {TAKE_IT}")));
         }
         let doubt = prior.doubt(snapshot);

@@ -42,9 +42,14 @@ impl Arrival {
         }
     }
 
-    /// Whether it tells how the order stands at its arrival, whatever its date is. A deletion has no date.
+    /// A deletion has no date of the shop's.
+    fn is_dated(&self) -> bool {
+        self.modified_at != self.received_at
+    }
+
+    /// Whether it tells how the order stands at its arrival, whatever its date is.
     fn is_current(&self) -> bool {
-        [PRESENT, RESTORED, TAKEN].contains(&self.topic.as_str()) || self.modified_at == self.received_at
+        [PRESENT, RESTORED, TAKEN].contains(&self.topic.as_str()) || !self.is_dated()
     }
 
     /// Whether it says something older than one that came before it. Dates prove nothing where a clock was put back in between.
@@ -136,11 +141,13 @@ pub fn receive(db: &mut Db, mut delivery: Delivery) -> Result<(), Fault> {
     keep(db, &delivery)
 }
 
-/// The newest other delivery about the same order, of those that were dealt with before and of those that outdate this one.
-pub fn newest(db: &mut Db, delivery: &Delivery) -> Result<Option<Delivery>, Fault> {
+/// The newest other delivery about the same order, of those that were dealt with before and of those that outdate this one. Where the
+/// order `is_here`, a deletion waits for its turn: it tells of no payment and no refund.
+pub fn newest(db: &mut Db, delivery: &Delivery, is_here: bool) -> Result<Option<Delivery>, Fault> {
     let this = Arrival::of(delivery);
+    let goes_first = |other: &Arrival| other.outdates(&this) && (other.is_dated() || !is_here);
     let rivals = others(db, delivery)?.into_iter();
-    let rivals = rivals.filter(|(other, state)| *state != DeliveryState::Waiting || other.outdates(&this));
+    let rivals = rivals.filter(|(other, state)| *state != DeliveryState::Waiting || goes_first(other));
     whole(db, &delivery.tenant_id, newest_of(rivals.map(|(other, _)| other)))
 }
 

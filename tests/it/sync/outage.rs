@@ -142,16 +142,28 @@ on_both_databases! {
         }
     }
 
+    async fn a_deletion_hides_no_refund_that_has_waited_before_it(world: World) {
+        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
+        let mut sold = order(1, "2026-12-17T07:00:00");
+        shop.send_order(&sold).await;
+        work(&world, &inbox).await;
+        sold["refunds"] = json!([{"id": 9, "total": "-5"}]);
+        shop.send_order(&sold).await;
+        shop.try_send(&Capture::signed("order.deleted", &json!({"id": 1001}))).await.expect(200);
+        work(&world, &inbox).await;
+        assert!(world.count("refunds") == 1 && reasons(&world).concat().contains("has deleted the order"), "{:?}", reasons(&world));
+    }
+
     async fn a_shops_clock_that_falls_before_the_first_day_loses_no_purchase(world: World) {
         let api = Scripted::<Api>::start();
         let shop = connect(&world, &api).await;
         let mut opened = order(1, "2026-12-17T07:00:00");
         opened["status"] = "pending".into();
         let bought = order(1, "2020-01-01T00:00:00");
-        for (number, topic, modified) in [(2, "order.created", "2020-01-01T00:00:00"), (2, "order.updated", "2020-01-01T00:00:05")] {
-            let mut dated_back = order(number, modified);
-            dated_back["date_created_gmt"] = "2020-01-01T00:00:00".into();
-            shop.try_send(&Capture::signed(topic, &dated_back)).await.expect(200);
+        for (second, status) in ["pending", "on-hold", "processing"].into_iter().enumerate() {
+            let mut dated_back = order(2, &format!("2020-01-01T00:00:0{second}"));
+            (dated_back["status"], dated_back["date_created_gmt"]) = (status.into(), "2020-01-01T00:00:00".into());
+            shop.send_order(&dated_back).await;
             api.with(|api| api.orders = vec![bought.clone(), dated_back]);
         }
         for sent in [&opened, &bought] {
