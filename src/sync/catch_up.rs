@@ -195,7 +195,7 @@ async fn keep_news(
         woocommerce::label(&mut delivery);
         let read = move |db: &mut Db| {
             delivery::line_up(db, &mut delivery)?;
-            Ok((delivery::alike(db, &delivery)?, delivery))
+            Ok((delivery::newest_kept(db, &delivery)?, delivery))
         };
         let (known, delivery) = pools.reads.run_in(Lane::Reads, &shop.tenant_id, read).await?;
         // A date in the future does not mean that all before it was seen.
@@ -203,9 +203,10 @@ async fn keep_news(
             newest = newest.max(delivery.modified_at);
         }
         // Not on a connection: to compare may take seconds, and would look like a database that hangs.
-        if known.is_some_and(|known| is_news(&delivery, &known, &settings)) {
+        if known.is_none_or(|known| is_news(&delivery, &known, &settings)) {
             asker.charge_row(shop);
-            pools.writes.run_for(&shop.tenant_id, move |db| delivery::receive(db, delivery)).await?;
+            let of_shop = shop.clone();
+            pools.writes.run_for(&shop.tenant_id, move |db| keep(db, &of_shop, api::CHANGED, delivery.body)).await?;
         }
     }
     let shop = shop.clone();
@@ -213,13 +214,13 @@ async fn keep_news(
     Ok(newest)
 }
 
-fn is_news(delivery: &Delivery, known: &[Delivery], settings: &Settings) -> bool {
-    let snapshot = Snapshot::read(delivery, settings).ok().flatten();
-    let says_the_same = |known: &Delivery| match (&snapshot, Snapshot::read(known, settings)) {
-        (Some(one), Ok(Some(other))) => one.says_the_same(&other, &delivery.channel, settings),
+/// Only the newest delivery is `known`. What says the same as one before it puts that one right, also under the same date.
+fn is_news(delivery: &Delivery, known: &Delivery, settings: &Settings) -> bool {
+    let says_the_same = || match (Snapshot::read(delivery, settings), Snapshot::read(known, settings)) {
+        (Ok(Some(one)), Ok(Some(other))) => one.says_the_same(&other, &delivery.channel, settings),
         _ => known.body == delivery.body,
     };
-    !known.iter().any(says_the_same)
+    !known.outdates(delivery) && !says_the_same()
 }
 
 /// Compares the orders that are on their way here with those in the shop, some in each look. An order that is deleted, or comes back
@@ -280,15 +281,16 @@ async fn fetch(pools: &Pools, asker: &Asker, shop: &Shop, ids: Vec<String>) -> R
         };
         let of_shop = shop.clone();
         // A webhook that has come since the question may be newer than the answer, which would count whatever its date is.
-        let keep = move |db: &mut Db| if last(db)? == before { keep_present(db, &of_shop, body) } else { Ok(()) };
-        pools.writes.run_for(&shop.tenant_id, keep).await?;
+        let write =
+            move |db: &mut Db| if last(db)? == before { keep(db, &of_shop, delivery::PRESENT, body) } else { Ok(()) };
+        pools.writes.run_for(&shop.tenant_id, write).await?;
     }
     fetched
 }
 
-/// Keeps what the shop has at this moment.
-fn keep_present(db: &mut Db, shop: &Shop, body: String) -> Result<(), Fault> {
-    let mut delivery = Delivery::new(shop, delivery::PRESENT, body, db.now()?);
+/// Keeps what the shop has answered. It arrives now: behind a webhook, an earlier time would look like a clock that was put back.
+fn keep(db: &mut Db, shop: &Shop, topic: &str, body: String) -> Result<(), Fault> {
+    let mut delivery = Delivery::new(shop, topic, body, db.now()?);
     woocommerce::label(&mut delivery);
     delivery::receive(db, delivery)
 }

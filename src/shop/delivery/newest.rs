@@ -172,30 +172,20 @@ pub fn last_done(db: &mut Db, delivery: &Delivery, least: i32) -> Result<Option<
     whole(db, &delivery.tenant_id, newest_of(done.into_iter()))
 }
 
-/// The last five deliveries that may say the same as this one, which is lined up and not kept yet. `None`: it is outdated.
-pub fn alike(db: &mut Db, delivery: &Delivery) -> Result<Option<Vec<Delivery>>, Fault> {
-    let this = Arrival::of(delivery);
-    let mut others: Vec<Arrival> = others(db, delivery)?.into_iter().map(|(other, _)| other).collect();
-    let Some(newest) = newest_of(others.iter().cloned()) else { return Ok(Some(Vec::new())) };
-    if newest.outdates(&this) {
-        return Ok(None);
-    }
-    // What says the same as one that was beaten is news.
-    others.retain(|other| other.modified_at == newest.modified_at);
-    last_of(db, &delivery.tenant_id, others, 5).map(Some)
+/// The newest of all other deliveries about the same order, also of those that wait.
+pub fn newest_kept(db: &mut Db, delivery: &Delivery) -> Result<Option<Delivery>, Fault> {
+    let newest = newest_of(others(db, delivery)?.into_iter().map(|(other, _)| other));
+    whole(db, &delivery.tenant_id, newest)
 }
 
 /// The last `most` deliveries about the order that this one outdates, in the order of their arrival.
 pub fn earlier(db: &mut Db, delivery: &Delivery, most: usize) -> Result<Vec<Delivery>, Fault> {
     let this = Arrival::of(delivery);
     let earlier = others(db, delivery)?.into_iter().map(|(other, _)| other).filter(|other| this.outdates(other));
-    last_of(db, &delivery.tenant_id, earlier.collect(), most)
-}
-
-fn last_of(db: &mut Db, tenant_id: &str, mut arrivals: Vec<Arrival>, most: usize) -> Result<Vec<Delivery>, Fault> {
-    arrivals.sort_by(|one, other| one.delivery_id.cmp(&other.delivery_id));
-    let last = arrivals.split_off(arrivals.len().saturating_sub(most));
-    last.into_iter().filter_map(|arrival| whole(db, tenant_id, Some(arrival)).transpose()).collect()
+    let mut earlier: Vec<Arrival> = earlier.collect();
+    earlier.sort_by(|one, other| one.delivery_id.cmp(&other.delivery_id));
+    let last = earlier.split_off(earlier.len().saturating_sub(most));
+    last.into_iter().filter_map(|arrival| whole(db, &delivery.tenant_id, Some(arrival)).transpose()).collect()
 }
 
 #[cfg(test)]

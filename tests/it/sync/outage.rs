@@ -142,6 +142,20 @@ on_both_databases! {
         }
     }
 
+    async fn the_next_look_puts_an_incomplete_answer_right(world: World) {
+        let api = Scripted::<Api>::start();
+        connect(&world, &api).await;
+        let whole = order(1, "2026-12-17T07:00:00");
+        let mut half = whole.clone();
+        (half["line_items"], half["shipping_lines"]) = (json!([]), json!([]));
+        for (answer, lines) in [(&whole, 0), (&half, 1), (&whole, 0), (&whole, 0)] {
+            api.with(|api| api.orders = vec![answer.clone()]);
+            look(&world).await;
+            assert_eq!(reasons(&world).len(), lines);
+        }
+        assert_eq!(world.count("deliveries"), 3);
+    }
+
     async fn a_deletion_hides_no_refund_that_has_waited_before_it(world: World) {
         let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
         let mut sold = order(1, "2026-12-17T07:00:00");
