@@ -9,7 +9,7 @@ use rust_decimal::Decimal;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::delivery::{About, Delivery};
+use super::delivery::{About, Delivery, PRESENT};
 use crate::body::{Body, Violation};
 use crate::connection::outcome::shortened;
 use crate::db;
@@ -54,7 +54,9 @@ fn parse(delivery: &Delivery) -> Result<Json, json::Malformed> {
 pub fn label(delivery: &mut Delivery) {
     let Ok(body) = parse(delivery) else { return };
     delivery.external_order_id = id(&body);
-    delivery.modified_at = instant(&body, "date_modified_gmt").unwrap_or(delivery.received_at);
+    // An order in the trash has the date from before.
+    let is_deletion = delivery.topic == PRESENT && body.text("status") == Some(TRASH);
+    delivery.modified_at = instant(&body, "date_modified_gmt").filter(|_| !is_deletion).unwrap_or(delivery.received_at);
 }
 
 /// What differs from shop to shop.

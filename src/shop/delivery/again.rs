@@ -16,7 +16,7 @@ use crate::shop::{self, Shop};
 pub const ASKED_AGAIN: &str = "The shop is asked again every five minutes.";
 
 /// What people are told where no delivery is left that could say more.
-const REFUSED_LATE: &str = "The ERP refuses a cancel or a refund that the shop has made days ago. Look at the order here: stop the goods, or write the credit note by hand.";
+const REFUSED_LATE: &str = "The ERP refuses a cancel or a refund of the shop. Look at the order here: stop the goods, or write the credit note by hand.";
 
 /// At most `limit` of the shop's orders about which it did not answer a question, by the shop's ids. They are drawn by lot:
 /// else those that never get an answer would keep all others from their turn.
@@ -104,6 +104,7 @@ pub fn retry_stuck(db: &mut Db, shop: &Shop) -> Result<(), Fault> {
 }
 
 /// Has the last delivery about an order dealt with again, because the ERP has refused this operation. A shop reads no operation.
+/// A line that a person has ended comes back with the refusal, of which nobody would hear otherwise.
 pub fn reopen(
     db: &mut Db,
     tenant_id: &str,
@@ -112,10 +113,11 @@ pub fn reopen(
     now: db::Instant,
 ) -> Result<(), Fault> {
     let known = newest::of_order(db, tenant_id, (&order.channel, order.external_order_id.as_deref()))?;
-    // Also one whose line a person has ended: that comes back with the refusal, of which nobody would hear otherwise.
-    let Some(last) = newest::newest_of(known.into_iter().map(|(arrival, _)| arrival)) else {
-        return tell_late(db, tenant_id, order, operation_id, now);
-    };
+    let last = newest::newest_of(known.into_iter().map(|(arrival, _)| arrival));
+    if !last.as_ref().is_some_and(newest::Arrival::is_dated) {
+        tell_late(db, tenant_id, order, operation_id, now)?;
+    }
+    let Some(last) = last else { return Ok(()) };
     on_db!(db, conn => diesel::update(deliveries::table.find((tenant_id, &last.delivery_id)).filter(size().gt(0)))
         .set((
             deliveries::state.eq(DeliveryState::Waiting),
@@ -127,7 +129,7 @@ pub fn reopen(
     Ok(())
 }
 
-/// Tells people of a refusal that has come after the deliveries were forgotten. It is the row of a refund, so that the next
+/// Tells people of a refusal that has come after the order was deleted in the shop, or its deliveries here. It is the row of a refund, so that the next
 /// delivery puts its own words in its place.
 fn tell_late(
     db: &mut Db,

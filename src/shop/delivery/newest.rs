@@ -44,7 +44,7 @@ impl Arrival {
     }
 
     /// A deletion has no date of the shop's.
-    fn is_dated(&self) -> bool {
+    pub(super) fn is_dated(&self) -> bool {
         self.modified_at != self.received_at
     }
 

@@ -126,7 +126,7 @@ on_both_databases! {
         world.database().execute("DELETE FROM deliveries");
         erp.always("refund.created", Step::Refuse("no"));
         relay.drain(&world).await;
-        assert!(matches!(&reasons(&world)[..], [one] if one.contains("days ago")), "{:?}", reasons(&world));
+        assert!(matches!(&reasons(&world)[..], [one] if one.contains("a cancel or a refund of the shop")), "{:?}", reasons(&world));
     }
 
     async fn a_purchase_that_was_deleted_during_an_outage_stays_a_line(world: World) {
@@ -156,16 +156,27 @@ on_both_databases! {
         assert_eq!(world.count("deliveries"), 3);
     }
 
-    async fn a_deletion_hides_no_refund_that_has_waited_before_it(world: World) {
+    async fn a_deletion_hides_neither_a_refund_that_has_waited_before_it_nor_its_refusal(world: World) {
         let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        relay::connect(&world, TENANT, &erp, "hold");
         let mut sold = order(1, "2026-12-17T07:00:00");
         shop.send_order(&sold).await;
         work(&world, &inbox).await;
         sold["refunds"] = json!([{"id": 9, "total": "-5"}]);
         shop.send_order(&sold).await;
+        sold["status"] = "trash".into();
         shop.try_send(&Capture::signed("order.deleted", &json!({"id": 1001}))).await.expect(200);
+        // What a look finds in the trash.
+        sold["date_modified_gmt"] = "2026-12-17T08:00:00".into();
+        shop.try_send(&Capture::signed("order.present", &sold)).await.expect(200);
         work(&world, &inbox).await;
         assert!(world.count("refunds") == 1 && reasons(&world).concat().contains("has deleted the order"), "{:?}", reasons(&world));
+
+        erp.always("refund.created", Step::Refuse("no"));
+        relay.drain(&world).await;
+        work(&world, &inbox).await;
+        assert!(reasons(&world).concat().contains("write the credit note"), "{:?}", reasons(&world));
     }
 
     async fn a_shops_clock_that_falls_before_the_first_day_loses_no_purchase(world: World) {
