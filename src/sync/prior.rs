@@ -151,12 +151,16 @@ impl Task<'_> {
         // Before the first day that is as it should be, unless our clock has fallen back, too.
         let came_at = self.delivery.received_at;
         let is_odd = !self.settings.is_before(came_at - Duration::from_hours(1)) || came_at < self.shop.created_at;
-        if !is_odd || !self.settings.is_before(self.delivery.modified_at.max(snapshot.begun_at(self.delivery))) {
-            return Ok(prior.has_told(DATED_BACK));
+        let is_told = prior.has_told(DATED_BACK) || self.delivery.reason.iter().any(|own| own.starts_with(DATED_BACK));
+        if !self.settings.is_before(snapshot.begun_at(self.delivery)) {
+            return Ok(false);
+        }
+        if is_told || !is_odd || !self.settings.is_before(self.delivery.modified_at) {
+            return Ok(is_told);
         }
         let is_open = |snapshot: &Snapshot| snapshot.stage == Stage::Open;
         let is_new = self.delivery.topic == woocommerce::CREATED || prior.before.as_ref().is_some_and(is_open);
-        Ok(is_new || prior.has_told(DATED_BACK) || self.earlier().await?.iter().any(is_open))
+        Ok(is_new || self.earlier().await?.iter().any(is_open))
     }
 
     /// Whether the last status with a known meaning was a purchase, whose delivery has waited until a newer one outdated it.

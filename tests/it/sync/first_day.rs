@@ -25,6 +25,9 @@ on_both_databases! {
             for id in 1..=3 {
                 send(&world, &shop, &dated(id, status, modified)).await;
             }
+            // 'Try again'.
+            world.database().execute("UPDATE deliveries SET state = 'waiting' WHERE state = 'stuck'");
+            work(&world, &inbox(&world, &[])).await;
             let is_told: Vec<bool> = reasons(&world).iter().map(|reason| reason.contains("Is its clock behind?")).collect();
             assert_eq!((is_told, world.count("orders")), (vec![true; 2], 0), "the third is an old order that has changed");
         }
