@@ -63,6 +63,9 @@ const REVISIT: Duration = Duration::from_secs(10);
 /// How the line begins of a payment that could not be told before the cancel.
 const PAID_BEFORE: &str = "The order was paid and then";
 
+/// How the line begins of a whole refund that did not stop the goods.
+const NOT_STOPPED: &str = "The order is refunded in the shop.";
+
 /// Turns what shops have sent into commands.
 #[allow(missing_debug_implementations, reason = "the pools have no Debug")]
 pub struct Inbox {
@@ -259,7 +262,10 @@ impl Task<'_> {
         let was_bought = last_done.map_or(self.delivery.received_at < row.created_at, |last_done| {
             matches!(last_done.stage, Stage::Bought | Stage::Unknown)
         });
-        let is_unsent = row.fulfilment == Fulfilment::Open && !snapshot.was_completed();
+        let is_told = prior.left.iter().chain(&self.delivery.reason).any(|left| left.starts_with(NOT_STOPPED));
+        let is_unsent = snapshot.stage == Stage::Refunded
+            && !snapshot.was_completed()
+            && (row.fulfilment == Fulfilment::Open || is_told || !self.came_after_goods(row).await?);
         match snapshot.stage {
             Stage::Bought if !is_open && !was_bought && row.erased_at.is_none() => Ok(Some(
                 "The shop has opened the order again, and it is cancelled here. If it is to be delivered, make a new order of it in the shop."

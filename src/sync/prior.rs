@@ -10,9 +10,9 @@ use crate::db::Db;
 use crate::order::Order;
 use crate::order::rows::OrderRow;
 use crate::problem::Problem;
-use crate::shop;
 use crate::shop::delivery::{self, ASKED_AGAIN, Delivery, ID_GIVEN_AGAIN, TAKE_IT};
 use crate::shop::woocommerce::{self, Snapshot, Stage};
+use crate::{shipment, shop};
 
 /// What people are told of a purchase that the shop deleted before it was taken here.
 const DELETED_BEFORE: &str = "This was bought, and the shop deleted it before it was taken here. If it is to be delivered, restore it in the shop or make it anew there.";
@@ -167,6 +167,13 @@ impl Task<'_> {
     async fn was_bought(&self, prior: &Prior) -> Result<bool, Problem> {
         let mut stages = self.earlier().await?.into_iter().map(|earlier| earlier.stage);
         Ok(prior.left.is_empty() && stages.rfind(|stage| *stage != Stage::Unknown) == Some(Stage::Bought))
+    }
+
+    /// Whether goods of the order had left when this delivery came. What has left since is no reason to keep quiet about it.
+    pub(super) async fn came_after_goods(&self, row: &OrderRow) -> Result<bool, Problem> {
+        let (tenant_id, order_id) = (self.shop.tenant_id.clone(), row.order_id.clone());
+        let shipments = self.inbox.read(self.shop, move |db| shipment::of_orders(db, &tenant_id, &[&order_id])).await?;
+        Ok(shipments.iter().any(|shipment| shipment.created_at <= self.delivery.received_at))
     }
 
     /// What the last deliveries say that this one outdates, in the order of their arrival.
