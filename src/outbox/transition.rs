@@ -158,7 +158,9 @@ struct Context<'a> {
 impl Context<'_> {
     /// What the order becomes when the ERP has heard this, or will not. A hand-over that arrived is left to [`confirm_orders`].
     fn update_order(&mut self, notice: Notice, state: State, operation_id: &str) -> Result<(), Fault> {
-        if state == State::Refused && matches!(notice, Notice::OrderCancelled | Notice::RefundCreated) {
+        if state == State::Refused
+            && matches!(notice, Notice::OrderCancelled | Notice::RefundCreated | Notice::PaymentReceived)
+        {
             crate::shop::delivery::reopen(self.db, self.tenant_id, self.order, operation_id, self.now)?;
         }
         match (notice, state) {

@@ -49,10 +49,16 @@ impl Task<'_> {
         let names: Vec<String> = in_shop.iter().map(|refund| delivery::refund::name(&delivery, &refund.id)).collect();
         let read = move |db: &mut Db| {
             let recorded = refund::of_order(db, &delivery.tenant_id, &order_id)?;
-            Ok((delivery::refund::rows(db, &delivery, &names)?, delivery::refund::refused(db, &recorded)?, recorded))
+            let is_payment_refused = delivery::refund::is_payment_refused(db, &delivery, &order_id)?;
+            let refused = delivery::refund::refused(db, &recorded)?;
+            Ok((delivery::refund::rows(db, &delivery, &names)?, refused, recorded, is_payment_refused))
         };
-        let (told, refused, recorded) = self.inbox.read(self.shop, read).await?;
+        let (told, refused, recorded, is_payment_refused) = self.inbox.read(self.shop, read).await?;
         let mut refunds = Refunds { has_commands: !recorded.is_empty(), ..Refunds::default() };
+        if is_payment_refused {
+            let words = "The order is paid in the shop. The ERP refuses the payment. Book it there by hand.";
+            refunds.others.push(("payment/refused".to_owned(), Some(words.to_owned())));
+        }
         // A refund of nothing only puts goods back into the shop's stock.
         for refund in in_shop.into_iter().rev().filter(|refund| !refund.amount.is_zero()) {
             if refused.contains(&refund.id) {

@@ -7,8 +7,8 @@ use diesel::prelude::*;
 use sha2::{Digest, Sha256};
 
 use super::{Delivery, DeliveryState, REFUND, Told, is_stuck, keep};
-use crate::db::schema::{deliveries, operations};
-use crate::db::{self, Db, Fault};
+use crate::db::schema::{deliveries, operations, payments};
+use crate::db::{self, Db, Fault, PlannedAnew};
 use crate::on_db;
 use crate::problem::Code;
 use crate::refund::RefundRow;
@@ -38,14 +38,30 @@ pub fn rows(db: &mut Db, delivery: &Delivery, names: &[String]) -> Result<Vec<De
 pub fn refused(db: &mut Db, refunds: &[RefundRow]) -> Result<Vec<String>, Fault> {
     let mut refused = Vec::new();
     for refund in refunds {
-        let failed = operations::table
-            .find((&refund.tenant_id, &refund.operation_id))
-            .filter(operations::error.eq(Code::RefusedByErp.entry().name));
-        if on_db!(&mut *db, conn => diesel::select(exists(failed)).get_result(conn))? {
+        if is_refused(db, &refund.tenant_id, &refund.operation_id)? {
             refused.extend(refund.external_refund_id.clone());
         }
     }
     Ok(refused)
+}
+
+/// Whether the ERP has refused the payment that the shop of this delivery has made of an order. People hear of it as of a refund.
+pub fn is_payment_refused(db: &mut Db, delivery: &Delivery, order_id: &str) -> Result<bool, Fault> {
+    let operation_id: Option<String> = on_db!(&mut *db, conn => PlannedAnew(payments::table
+        .filter(payments::tenant_id.eq(&delivery.tenant_id))
+        .filter(payments::order_id.eq(order_id))
+        .filter(payments::client_id.eq(&delivery.channel))
+        .select(payments::operation_id)
+        .limit(1))
+        .get_result(conn)
+        .optional())?;
+    operation_id.map_or(Ok(false), |operation_id| is_refused(db, &delivery.tenant_id, &operation_id))
+}
+
+fn is_refused(db: &mut Db, tenant_id: &str, operation_id: &str) -> Result<bool, Fault> {
+    let failed =
+        operations::table.find((tenant_id, operation_id)).filter(operations::error.eq(Code::RefusedByErp.entry().name));
+    Ok(on_db!(db, conn => diesel::select(exists(failed)).get_result(conn))?)
 }
 
 /// Ends the line of a refund that has become a command.

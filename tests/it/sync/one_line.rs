@@ -241,6 +241,20 @@ on_both_databases! {
         assert_eq!(["orders_stuck", "orders_stuck_refunds"].map(|name| crate::sync::figure(&world, name)), [Some(1), Some(0)]);
     }
 
+    async fn so_is_a_payment_that_it_refuses_until_a_person_has_booked_it(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        connect(&world, TENANT, &erp, "hold");
+        erp.always("payment.received", Step::Refuse("no"));
+        send(&world, &shop, &order("12c", json!({}))).await;
+        relay.drain(&world).await;
+        work(&world, &inbox(&world, &[])).await;
+        assert!(matches!(&reasons(&world)[..], [one] if one.contains("refuses the payment")), "{:?}", reasons(&world));
+        world.database().execute("UPDATE deliveries SET state = 'done'");
+        send(&world, &shop, &order("12c", json!({}))).await;
+        assert_eq!(reasons(&world), Vec::<String>::new());
+    }
+
     async fn so_is_a_refusal_that_comes_after_a_person_has_ended_the_line_of_its_order(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
