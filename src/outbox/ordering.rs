@@ -37,21 +37,43 @@ pub(super) fn next(
     (tenant_id, destination): (&str, Destination),
     order_ids: &[&str],
 ) -> Result<Vec<String>, Fault> {
+    let mut open = open_messages(db, (tenant_id, destination), order_ids)?;
+    if destination == Destination::Refunds && !open.is_empty() {
+        let (there, paying) = (at_the_erp(db, tenant_id, order_ids)?, being_paid(db, tenant_id, order_ids)?);
+        open.retain(|message| there.contains(&message.order_id) && !paying.contains(&message.order_id));
+    }
+    Ok(by_order(&open).flat_map(deliverable).map(|message| message.message_id.clone()).collect())
+}
+
+/// The messages of these orders that are not final: order after order, each by its position.
+fn open_messages(
+    db: &mut Db,
+    (tenant_id, destination): (&str, Destination),
+    order_ids: &[&str],
+) -> Result<Vec<OpenMessage>, Fault> {
     let open = State::open();
-    let mut open: Vec<OpenMessage> = on_db!(&mut *db, conn => PlannedAnew(outbox::table
+    Ok(on_db!(db, conn => PlannedAnew(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq_any(order_ids))
         .filter(outbox::state.eq_any(open))
         .filter(outbox::destination.eq(destination))
         .order((outbox::order_id, outbox::position, outbox::message_id))
         .select(OpenMessage::as_select()))
-        .load(conn))?;
-    if destination == Destination::Refunds && !open.is_empty() {
-        let there = at_the_erp(db, tenant_id, order_ids)?;
-        open.retain(|message| there.contains(&message.order_id));
-    }
-    let orders = open.chunk_by(|one, other| one.order_id == other.order_id);
-    Ok(orders.flat_map(deliverable).map(|message| message.message_id.clone()).collect())
+        .load(conn))?)
+}
+
+fn by_order(open: &[OpenMessage]) -> impl Iterator<Item = &[OpenMessage]> {
+    open.chunk_by(|one, other| one.order_id == other.order_id)
+}
+
+/// Those of these orders whose payment is on its way: an ERP may refuse to give back what it has not got. A payment that waits for a
+/// person holds up no refund.
+fn being_paid(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec<String>, Fault> {
+    let open = open_messages(db, (tenant_id, Destination::Erp), order_ids)?;
+    let first = by_order(&open).filter_map(<[OpenMessage]>::first);
+    let paying =
+        first.filter(|first| first.kind == Notice::PaymentReceived.as_str() && first.state != State::DeadLetter);
+    Ok(paying.map(|payment| payment.order_id.clone()).collect())
 }
 
 /// Those of these orders that the ERP has. A refund of any other waits; the hand-over of an order that is being cancelled may still
@@ -95,7 +117,7 @@ pub fn make_next_due(
         .filter(outbox::message_id.eq_any(next))
         .filter(outbox::state.eq(State::Waiting))
         // A message that was tried waits for its next attempt, not for another message. Only a refund can be held up
-        // after a try: by a cancel of its order.
+        // after a try: by a cancel or a payment of its order.
         .filter(outbox::attempts.eq(0).or(outbox::destination.eq(Destination::Refunds)))
         .filter(outbox::next_attempt_at.gt(now)))
         .set(outbox::next_attempt_at.eq(now))

@@ -70,7 +70,7 @@ pub(super) fn apply(
     let followed = transitions.iter().filter(may_be_followed);
     let order_ids: Vec<&str> = followed.map(|transition| transition.order.order_id.as_str()).collect();
     for destination in destination.sharing() {
-        // An order that has just arrived lets its refunds go.
+        // An order or a payment that has just arrived lets its refunds go.
         ordering::make_next_due(db, (tenant_id, destination), &order_ids, now)?;
     }
     Ok(())

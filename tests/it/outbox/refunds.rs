@@ -121,6 +121,21 @@ on_both_databases! {
         assert_eq!(erp.refunds(), ["web/one 5"]);
     }
 
+    async fn a_refund_waits_for_a_payment_unless_that_waits_for_a_person(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "hold");
+        for (refunds, (name, answer)) in [("one", Step::Accept), ("two", Step::AcceptThenCut)].into_iter().enumerate() {
+            let (order_id, _) = create(&shop, name).await;
+            relay.step().await;
+            erp.always("payment.received", answer);
+            let paid = json!({"orderId": order_id, "amount": "39.90", "currency": "EUR", "method": "card"});
+            shop.post("/v1/payments", name, &paid).await.expect(201);
+            give_back(&world, &shop, name, &order_id).await;
+            assert_eq!((relay.step().await, erp.refunds().len()), (1, refunds), "{name}");
+            assert_eq!((relay.step().await, erp.refunds().len()), (1, refunds + 1), "{name}");
+        }
+    }
+
     async fn the_sandbox_takes_refunds(world: World) {
         let shop = world.caller(TENANT, "shop", &["orders:write", "orders:read", "payments:write", "operations:read"]);
         connect_sandbox(&world, TENANT);
