@@ -60,9 +60,6 @@ const TRIES: u32 = 100;
 /// How often the database is asked whether lines for people have lost their cause.
 const REVISIT: Duration = Duration::from_secs(10);
 
-/// How the line begins of a payment that could not be told before the cancel.
-const PAID_BEFORE: &str = "The order was paid and then";
-
 /// How the line begins of a whole refund that did not stop the goods.
 const NOT_STOPPED: &str = "The order is refunded in the shop.";
 
@@ -271,8 +268,7 @@ impl Task<'_> {
                 "The shop has opened the order again, and it is cancelled here. If it is to be delivered, make a new order of it in the shop."
                     .to_owned(),
             )),
-            // What a cancel has left to people ends neither with the cancel nor with the next delivery.
-            _ if !is_open => Ok(prior.left.iter().chain(&self.delivery.reason).find(|left| left.starts_with(PAID_BEFORE)).cloned()),
+            _ if !is_open => Ok(self.unbooked(snapshot, row, prior, refunds)),
             Stage::Cancelled => self.cancel(snapshot, row, refunds).await,
             // To give all the money back is how a shop calls off an order that is paid.
             Stage::Refunded if is_unsent && refunds.has_commands => {
@@ -339,7 +335,7 @@ impl Task<'_> {
             .order
             .is_some_and(|(row, _)| matches!(row.status, Status::Cancelling | Status::Cancelled))
         {
-            return Ok(unpaid.map(|_| format!("{PAID_BEFORE} {how} in the shop. Book the payment in the ERP by hand.")));
+            return Ok(unpaid.map(|_| payment::not_booked(snapshot)));
         }
         let refusal = refused.unwrap_or_else(|| "The ERP does not cancel it.".to_owned());
         Ok(Some(format!(

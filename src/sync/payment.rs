@@ -1,14 +1,45 @@
 //! An order that the shop calls paid becomes `payments.create`. The shop names no amount: it is the total, less what was refunded before.
 
+use super::prior::Prior;
 use super::refunds::Refunds;
 use super::{Reason, Task, asked};
 use crate::command::create_payment::CreatePayment;
+use crate::order::Status;
 use crate::order::rows::OrderRow;
 use crate::problem::Problem;
 use crate::shop::delivery;
-use crate::shop::woocommerce::Snapshot;
+use crate::shop::woocommerce::{Snapshot, Stage};
+
+/// How the line begins of a payment that came too late: a cancelled order takes none.
+const NOT_BOOKED: &str = "The order was paid";
+
+/// That line.
+pub(super) fn not_booked(snapshot: &Snapshot) -> String {
+    let story = match snapshot.stage {
+        Stage::Refunded => "and then refunded in the shop",
+        Stage::Cancelled => "and then cancelled in the shop",
+        _ => "in the shop, and it is cancelled here. The customer may want the money back",
+    };
+    format!("{NOT_BOOKED} {story}. Book the payment in the ERP by hand.")
+}
 
 impl Task<'_> {
+    /// Whether the shop has a payment that neither a command nor a person has dealt with.
+    pub(super) fn is_payment_new(&self, snapshot: &Snapshot, row: &OrderRow, prior: &Prior) -> bool {
+        let is_known = prior.last_named().map_or(self.is_read_again(row), Snapshot::is_paid);
+        snapshot.is_paid() && row.paid_amount == "0" && !is_known
+    }
+
+    /// What people are told of the payment of an order that is over here. Only a person ends that line.
+    pub(super) fn unbooked(&self, snapshot: &Snapshot, row: &OrderRow, prior: &Prior, refunds: &Refunds) -> Reason {
+        let told = prior.left.iter().chain(&self.delivery.reason).find(|left| left.starts_with(NOT_BOOKED));
+        let is_missing = matches!(row.status, Status::Cancelling | Status::Cancelled)
+            && row.erased_at.is_none()
+            && self.is_payment_new(snapshot, row, prior)
+            && (refunds.is_unanswered || snapshot.payment(&row.order_id, &refunds.new).is_some());
+        told.cloned().or_else(|| is_missing.then(|| not_booked(snapshot)))
+    }
+
     /// Tells of the payment, once: a shop order is paid as a whole.
     pub(super) async fn pay(&self, snapshot: &Snapshot, row: &OrderRow, refunds: &Refunds) -> Result<Reason, Problem> {
         if row.paid_amount != "0" || !snapshot.is_paid() {

@@ -52,13 +52,14 @@ impl Prior {
         self.left.iter().any(|left| left.starts_with(words))
     }
 
+    /// The last delivery that is done and says more than an id.
+    pub(super) fn last_named(&self) -> Option<&Snapshot> {
+        self.last_named.as_ref().or(self.last_done.as_ref())
+    }
+
     /// That the delivery is not about the order that is here: its cancel or its refund would hit another customer.
     pub(super) fn mix_up(&self, snapshot: &Snapshot) -> Reason {
-        let is_another = self
-            .last_named
-            .as_ref()
-            .or(self.last_done.as_ref())
-            .is_some_and(|known| snapshot.is_another_order_than(known));
+        let is_another = self.last_named().is_some_and(|known| snapshot.is_another_order_than(known));
         let is_told = self.has_told(ID_GIVEN_AGAIN);
         // Other words make a new line, also after a person has closed that of the checkout.
         let news = if snapshot.stage == Stage::Bought { " The new order is bought." } else { "" };
