@@ -32,6 +32,7 @@ use crate::shop::{self, Shop};
 mod ask;
 mod catch_up;
 mod changes;
+mod deletion;
 mod erp;
 mod looks;
 mod payment;
@@ -213,6 +214,15 @@ struct Task<'a> {
 /// Why a person has to look, where one has to.
 type Reason = Option<String>;
 
+fn both(one: Reason, other: Reason) -> Reason {
+    one.into_iter().chain(other).reduce(|one, other| format!("{one} {other}"))
+}
+
+/// Whether an order is on its way, or people have yet to decide about it.
+fn is_open(row: &OrderRow) -> bool {
+    matches!(row.status, Status::Accepted | Status::Confirmed) || row.is_refused()
+}
+
 impl Task<'_> {
     async fn process(&self) -> Result<Processed, Problem> {
         match Snapshot::read(self.delivery, self.settings) {
@@ -235,13 +245,17 @@ impl Task<'_> {
             drop(prior);
             prior = self.prior().await?;
         }
-        let Some((row, order)) = prior.order.as_ref().filter(|_| counts && reason.is_none()) else {
+        let is_deleted = if counts { snapshot.stage == Stage::Deleted } else { before == Some(Stage::Deleted) };
+        let Some((row, order)) = prior.order.as_ref().filter(|_| (counts || is_deleted) && reason.is_none()) else {
             return Ok(Processed { reason, is_newest: counts, refunds: None, about });
         };
+        if is_deleted {
+            return Ok(Processed { about, ..self.deleted(snapshot, row, &prior, counts).await? });
+        }
         // The payment and the cancel go first: they depend on which refunds are new, also after a crash.
         let refunds = self.refunds(snapshot, row).await?;
         let reason = self.go_on(snapshot, (row, order), &prior, &refunds).await?;
-        let refunds = if snapshot.stage == Stage::Deleted { None } else { Some(self.refund(snapshot, refunds).await?) };
+        let refunds = Some(self.refund(snapshot, refunds).await?);
         Ok(Processed { reason, is_newest: true, refunds, about })
     }
 
@@ -254,7 +268,7 @@ impl Task<'_> {
         refunds: &Refunds,
     ) -> Result<Reason, Problem> {
         let last_done = prior.last_done.as_ref().or(self.is_read_again(row).then_some(snapshot));
-        let is_open = matches!(row.status, Status::Accepted | Status::Confirmed) || row.is_refused();
+        let is_open = is_open(row);
         // An order that was cancelled only here is no news, nor is the delivery that made it.
         let was_bought = last_done.map_or(self.delivery.received_at < row.created_at, |last_done| {
             matches!(last_done.stage, Stage::Bought | Stage::Unknown)
@@ -278,15 +292,8 @@ impl Task<'_> {
                 }
                 self.cancel(snapshot, row, refunds).await
             }
-            // Shops tidy up what is shipped. But a line that stands does not end because the goods left all the same.
-            Stage::Deleted => Ok((row.fulfilment != Fulfilment::Shipped || self.delivery.reason.is_some()).then(|| {
-                "The shop has deleted the order, and it is on its way here. If nobody is to get it, cancel it here.".to_owned()
-            })),
-            // People set an order back to 'pending' to edit it.
-            Stage::Bought | Stage::Open | Stage::Refunded | Stage::Unknown => {
-                let reasons = [self.revise(snapshot, (row, order), last_done).await?, self.pay(snapshot, row, refunds).await?];
-                Ok(reasons.into_iter().flatten().reduce(|one, other| format!("{one} {other}")))
-            }
+            // Also what is not bought any more: people set an order back to 'pending' to edit it.
+            _ => Ok(both(self.revise(snapshot, (row, order), last_done).await?, self.pay(snapshot, row, refunds).await?)),
         }
     }
 

@@ -33,9 +33,6 @@ pub(super) struct Refunds {
 impl Task<'_> {
     /// Finds the new refunds of an order, and asks the shop for their lines.
     pub(super) async fn refunds(&self, snapshot: &Snapshot, row: &OrderRow) -> Result<Refunds, Problem> {
-        if snapshot.stage == Stage::Deleted {
-            return Ok(Refunds::default());
-        }
         let ids = snapshot.refund_ids();
         let Some(in_shop) = snapshot.refunds().filter(|refunds| refunds.len() <= MAX_REFUNDS) else {
             let words = format!(

@@ -33,7 +33,7 @@ pub(super) struct Arrival {
 }
 
 impl Arrival {
-    fn of(delivery: &Delivery) -> Arrival {
+    pub(super) fn of(delivery: &Delivery) -> Arrival {
         let Delivery { delivery_id, topic, modified_at, received_at, .. } = delivery;
         Arrival {
             delivery_id: delivery_id.clone(),
@@ -144,7 +144,7 @@ pub fn receive(db: &mut Db, mut delivery: Delivery) -> Result<(), Fault> {
 }
 
 /// The newest other delivery about the same order, of those that were dealt with before and of those that outdate this one. Where the
-/// order `is_here`, a deletion waits for its turn: it tells of no payment and no refund.
+/// order `is_here`, a deletion waits for its turn: what came before it is dealt with in full.
 pub fn newest(db: &mut Db, delivery: &Delivery, is_here: bool) -> Result<Option<Delivery>, Fault> {
     let this = Arrival::of(delivery);
     let goes_first = |other: &Arrival| other.outdates(&this) && (other.is_dated() || !is_here);
@@ -176,6 +176,12 @@ pub fn last_done(db: &mut Db, delivery: &Delivery, least: i32) -> Result<Option<
 pub fn newest_kept(db: &mut Db, delivery: &Delivery) -> Result<Option<Delivery>, Fault> {
     let newest = newest_of(others(db, delivery)?.into_iter().map(|(other, _)| other));
     whole(db, &delivery.tenant_id, newest)
+}
+
+/// The newest of all deliveries about the same order that have a date, this one too.
+pub fn newest_dated(db: &mut Db, delivery: &Delivery) -> Result<Option<Delivery>, Fault> {
+    let known = of_order(db, &delivery.tenant_id, (&delivery.channel, delivery.external_order_id.as_deref()))?;
+    whole(db, &delivery.tenant_id, newest_of(known.into_iter().map(|(arrival, _)| arrival).filter(Arrival::is_dated)))
 }
 
 /// The last `most` deliveries about the order that this one outdates, in the order of their arrival.

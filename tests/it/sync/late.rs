@@ -3,9 +3,10 @@
 
 use serde_json::{Value, json};
 
-use super::catch_up::order;
-use super::reasons;
-use crate::harness::woocommerce::{Woo, inbox, work};
+use super::catch_up::{Api, connect, look, order};
+use super::{orders, reasons};
+use crate::harness::scripted::Scripted;
+use crate::harness::woocommerce::{Capture, Woo, inbox, work};
 use crate::harness::world::{World, on_both_databases};
 
 /// Order 1001 as it is at this hour.
@@ -13,6 +14,10 @@ fn at(hour: u8, status: &str, is_paid: bool) -> Value {
     let mut order = order(1, &format!("2026-12-17T{hour:02}:00:00"));
     (order["status"], order["date_paid_gmt"]) = (status.into(), is_paid.then_some("2026-12-17T07:30:00").into());
     order
+}
+
+async fn delete(shop: &Woo) {
+    shop.try_send(&Capture::signed("order.deleted", &json!({"id": 1001}))).await.expect(200);
 }
 
 /// Whether one line waits for people, and it holds these words.
@@ -36,5 +41,38 @@ on_both_databases! {
         shop.send_order(&at(10, "cancelled", true)).await;
         work(&world, &inbox).await;
         assert_eq!((reasons(&world), world.count("payments")), (Vec::new(), 0));
+    }
+
+    async fn money_counts_that_a_deletion_has_overtaken(world: World) {
+        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
+        shop.send_order(&at(7, "on-hold", false)).await;
+        work(&world, &inbox).await;
+        delete(&shop).await;
+        work(&world, &inbox).await;
+        let mut refunded = at(9, "processing", true);
+        (refunded["refunds"], refunded["transaction_id"]) = (json!([{"id": 9, "total": "-5"}]), "pi_1".into());
+        refunded["payment_method"] = "stripe".into();
+        for late in [refunded, at(8, "processing", true)] {
+            shop.send_order(&late).await;
+            work(&world, &inbox).await;
+            assert_eq!((orders(&world), world.count("refunds")), (vec![json!(["1001", "accepted", "12.5"])], 1));
+            assert!(says(&world, "has deleted the order"));
+        }
+    }
+
+    async fn a_refund_that_waits_for_its_lines_goes_on_in_the_trash(world: World) {
+        let api = Scripted::<Api>::start();
+        let shop = connect(&world, &api).await;
+        let mut sold = at(7, "processing", true);
+        api.with(|api| api.orders = vec![at(7, "trash", true)]);
+        sold["refunds"] = json!([{"id": 9, "total": "-5"}]);
+        shop.send_order(&sold).await;
+        work(&world, &inbox(&world, &[])).await;
+        delete(&shop).await;
+        look(&world).await;
+        assert!(world.count("refunds") == 0 && reasons(&world).concat().contains("for which lines"), "{:?}", reasons(&world));
+        api.with(|api| api.refunds = vec![sold["refunds"][0].clone()]);
+        look(&world).await;
+        assert!(world.count("refunds") == 1 && says(&world, "has deleted the order"));
     }
 }

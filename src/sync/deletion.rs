@@ -1,0 +1,51 @@
+//! An order that the shop has deleted. A deletion calls nothing off, and takes no money back: the payment and the refunds that the shop
+//! had of the order still count, in whatever order their deliveries come.
+
+use super::prior::Prior;
+use super::{Task, both, is_open};
+use crate::order::Fulfilment;
+use crate::order::rows::OrderRow;
+use crate::problem::Problem;
+use crate::shop::delivery::{self, Processed};
+use crate::shop::woocommerce::{Snapshot, Stage};
+
+const DELETED: &str =
+    "The shop has deleted the order, and it is on its way here. If nobody is to get it, cancel it here.";
+
+impl Task<'_> {
+    /// Deals with a deletion that `is_newest`, or with a delivery that a deletion has outdated.
+    pub(super) async fn deleted(
+        &self,
+        snapshot: &Snapshot,
+        row: &OrderRow,
+        prior: &Prior,
+        is_newest: bool,
+    ) -> Result<Processed, Problem> {
+        let money = &self.with_most_money(snapshot, prior).await?;
+        let refunds = self.refunds(money, row).await?;
+        let reason = if is_open(row) {
+            // Shops tidy up what is shipped. But a line that stands does not end because the goods left all the same.
+            let matters = is_newest && (row.fulfilment != Fulfilment::Shipped || self.delivery.reason.is_some());
+            let unpaid =
+                if self.is_payment_new(money, row, prior) { self.pay(money, row, &refunds).await? } else { None };
+            both(matters.then(|| DELETED.to_owned()), unpaid)
+        } else {
+            self.unbooked(money, row, prior, &refunds)
+        };
+        // The refunds of an order may go into the trash with it. Then it shows none, and that says nothing.
+        let is_silent = money.stage == Stage::Deleted && money.refund_ids().is_empty();
+        let refunds = if is_silent { None } else { Some(self.refund(money, refunds).await?) };
+        Ok(Processed { reason, is_newest, refunds, about: None })
+    }
+
+    /// The last thing that the shop said of the order's money. What is in the trash has no date, but money only grows.
+    async fn with_most_money(&self, snapshot: &Snapshot, prior: &Prior) -> Result<Snapshot, Problem> {
+        let of = self.delivery.clone();
+        let dated = self.inbox.read(self.shop, move |db| delivery::newest_dated(db, &of)).await?;
+        let dated = dated.and_then(|dated| Snapshot::read(&dated, self.settings).ok()?);
+        let deletion = Some(snapshot).filter(|snapshot| snapshot.stage == Stage::Deleted);
+        let said = [deletion, prior.last_named(), dated.as_ref()].into_iter().flatten();
+        let said = said.filter(|said| prior.mix_up(said).is_none());
+        Ok(said.max_by_key(|said| (said.refund_ids().len(), said.is_paid())).unwrap_or(snapshot).clone())
+    }
+}
