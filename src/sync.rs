@@ -310,6 +310,8 @@ impl Task<'_> {
             Ok(now) => now,
             Err(reason) => return Ok(Some(reason)),
         };
+        // Nobody has looked at a change that came with a cancel.
+        let last_done = last_done.filter(|last_done| last_done.stage != Stage::Cancelled);
         let last_done = last_done.and_then(|last_done| read(last_done).ok());
         let changes = changes::between(order, &now, last_done.is_some());
         let is_unchanged = last_done.is_some_and(|last_done| changes::between(&last_done, &now, true).is_empty());

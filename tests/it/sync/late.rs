@@ -5,9 +5,11 @@ use serde_json::{Value, json};
 
 use super::catch_up::{Api, connect, look, order};
 use super::{orders, reasons};
+use crate::harness::erp::{FakeErp, Step};
+use crate::harness::relay::{self, HandRelay};
 use crate::harness::scripted::Scripted;
 use crate::harness::woocommerce::{Capture, Woo, inbox, work};
-use crate::harness::world::{World, on_both_databases};
+use crate::harness::world::{TENANT, World, on_both_databases};
 
 /// Order 1001 as it is at this hour.
 fn at(hour: u8, status: &str, is_paid: bool) -> Value {
@@ -74,5 +76,23 @@ on_both_databases! {
         api.with(|api| api.refunds = vec![sold["refunds"][0].clone()]);
         look(&world).await;
         assert!(world.count("refunds") == 1 && says(&world, "has deleted the order"));
+    }
+
+    async fn a_new_address_is_told_after_a_cancel_that_was_taken_back_and_refused(world: World) {
+        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        relay::connect(&world, TENANT, &erp, "hold");
+        shop.send_order(&at(7, "on-hold", false)).await;
+        work(&world, &inbox).await;
+        relay.drain(&world).await;
+        for mut moved in [at(8, "cancelled", false), at(9, "on-hold", false)] {
+            moved["billing"]["city"] = "Elsewhere".into();
+            shop.send_order(&moved).await;
+            work(&world, &inbox).await;
+        }
+        erp.always("order.cancelled", Step::Status(422));
+        relay.drain(&world).await;
+        work(&world, &inbox).await;
+        assert!(says(&world, "the address of the invoice"));
     }
 }
