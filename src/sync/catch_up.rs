@@ -190,28 +190,35 @@ async fn keep_news(
     let (now, mut newest) = (pools.reads.run(Db::now).await?, since);
     // Each order takes its own turns at the pool, so that other tenants do not wait for a whole page.
     for body in orders {
-        let settings = Settings::read(&shop.settings).unwrap_or_default();
-        let mut delivery = Delivery::new(shop, api::CHANGED, body, now);
-        woocommerce::label(&mut delivery);
-        let read = move |db: &mut Db| {
-            delivery::line_up(db, &mut delivery)?;
-            Ok((delivery::newest_kept(db, &delivery)?, delivery))
-        };
-        let (known, delivery) = pools.reads.run_in(Lane::Reads, &shop.tenant_id, read).await?;
+        let modified_at = keep_if_news(pools, asker, shop, body, now).await?;
         // A date in the future does not mean that all before it was seen.
-        if delivery.modified_at < now {
-            newest = newest.max(delivery.modified_at);
-        }
-        // Not on a connection: to compare may take seconds, and would look like a database that hangs.
-        if known.is_none_or(|known| is_news(&delivery, &known, &settings)) {
-            asker.charge_row(shop);
-            let of_shop = shop.clone();
-            pools.writes.run_for(&shop.tenant_id, move |db| keep(db, &of_shop, api::CHANGED, delivery.body)).await?;
+        if modified_at < now {
+            newest = newest.max(modified_at);
         }
     }
     let shop = shop.clone();
     pools.writes.run(move |db| shop::seen(db, &shop, newest.max(shop.seen_until))).await?;
     Ok(newest)
+}
+
+/// Keeps an order of a list if it says something new. Returns its date.
+async fn keep_if_news(pools: &Pools, asker: &Asker, shop: &Shop, body: String, now: Instant) -> Result<Instant, Fault> {
+    let settings = Settings::read(&shop.settings).unwrap_or_default();
+    let mut delivery = Delivery::new(shop, api::CHANGED, body, now);
+    woocommerce::label(&mut delivery);
+    let read = move |db: &mut Db| {
+        delivery::line_up(db, &mut delivery)?;
+        Ok((delivery::newest_kept(db, &delivery)?, delivery))
+    };
+    let (known, delivery) = pools.reads.run_in(Lane::Reads, &shop.tenant_id, read).await?;
+    let modified_at = delivery.modified_at;
+    // Not on a connection: to compare may take seconds, and would look like a database that hangs.
+    if known.is_none_or(|known| is_news(&delivery, &known, &settings)) {
+        asker.charge_row(shop);
+        let of_shop = shop.clone();
+        pools.writes.run_for(&shop.tenant_id, move |db| keep(db, &of_shop, api::CHANGED, delivery.body)).await?;
+    }
+    Ok(modified_at)
 }
 
 /// Only the newest delivery is `known`. What says the same as one before it puts that one right, also under the same date.
@@ -238,7 +245,7 @@ async fn compare(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnsw
     // Also if these fail: their turn comes again, and the others must get theirs.
     let of_shop = shop.clone();
     pools.writes.run(move |db| shop::compared(db, &of_shop, until)).await?;
-    let mut ids: BTreeSet<String> = open.into_iter().map(|(_, id)| id).chain(left_to_people).collect();
+    let mut ids: BTreeSet<String> = open.into_iter().map(|(_, id)| id).chain(left_to_people.clone()).collect();
     if !ids.is_empty() {
         let statuses = async |question: String| {
             let answer = asker.ask(shop, &question).await?;
@@ -258,6 +265,30 @@ async fn compare(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnsw
             }
         }
         fetch(pools, asker, shop, differ).await?;
+    }
+    read_again(pools, asker, shop, left_to_people).await
+}
+
+/// Reads those of these orders again that could not be taken as they came. A shop whose database fails leaves out parts of an order, and
+/// the whole one has the same date.
+async fn read_again(pools: &Pools, asker: &Asker, shop: &Shop, ids: Vec<String>) -> Result<(), NoAnswer> {
+    let (settings, mut broken) = (Settings::read(&shop.settings).unwrap_or_default(), Vec::new());
+    let now = pools.reads.run(Db::now).await?;
+    for id in ids {
+        let of =
+            Delivery { external_order_id: Some(id.clone()), ..Delivery::new(shop, api::CHANGED, String::new(), now) };
+        let newest = pools.reads.run_in(Lane::Reads, &shop.tenant_id, move |db| delivery::newest_kept(db, &of)).await?;
+        let said = newest.and_then(|newest| Snapshot::read(&newest, &settings).ok()?);
+        if said.is_some_and(|said| said.stage != Stage::Deleted && said.order(&shop.channel, &settings).is_err()) {
+            broken.push(id);
+        }
+    }
+    if broken.is_empty() {
+        return Ok(());
+    }
+    let answer = asker.ask(shop, &api::whole(&broken)).await?;
+    for body in api::orders(&answer).ok_or_else(|| unreadable(&answer))? {
+        keep_if_news(pools, asker, shop, body, now).await?;
     }
     Ok(())
 }

@@ -22,10 +22,16 @@ pub fn changes(since: db::Instant, page_size: i32, page: u32) -> String {
     )
 }
 
-/// The question for how far these orders are. Those in the trash are not among them.
+/// The question for these orders. Those in the trash are not among them.
+#[must_use]
+pub fn whole(ids: &[String]) -> String {
+    format!("{ORDERS}?include={}&per_page={}", ids.join(","), ids.len())
+}
+
+/// The question for how far they are.
 #[must_use]
 pub fn these(ids: &[String]) -> String {
-    format!("{ORDERS}?include={}&per_page={}&_fields=id,status", ids.join(","), ids.len())
+    format!("{}&_fields=id,status", whole(ids))
 }
 
 /// The question for the orders that were put into the trash since a moment.

@@ -95,4 +95,18 @@ on_both_databases! {
         work(&world, &inbox).await;
         assert!(says(&world, "the address of the invoice"));
     }
+
+    async fn an_older_order_that_was_read_without_its_lines_is_read_again(world: World) {
+        let api = Scripted::<Api>::start();
+        connect(&world, &api).await;
+        let mut half = at(7, "on-hold", false);
+        (half["line_items"], half["shipping_lines"]) = (json!([]), json!([]));
+        api.with(|api| api.orders = vec![half, order(2, "2026-12-17T09:00:00")]);
+        look(&world).await;
+        look(&world).await;
+        assert_eq!((world.count("deliveries"), reasons(&world).len()), (2, 1), "the same answer is not kept again");
+        api.with(|api| api.orders[0] = at(7, "on-hold", false));
+        look(&world).await;
+        assert_eq!((world.count("orders"), reasons(&world)), (2, Vec::new()));
+    }
 }
