@@ -21,7 +21,8 @@ mod stuck;
 mod told;
 
 pub use again::{
-    ASKED_AGAIN, forget_untaken, is_unanswered, outdated, reopen, retry_stuck, revisit, revisit_saying, unanswered,
+    ASKED_AGAIN, WAS_IT_BOUGHT, forget_untaken, is_unanswered, outdated, reopen, retry_stuck, revisit, revisit_saying,
+    unanswered,
 };
 pub use newest::{earlier, last_done, last_name, line_up, newest, newest_dated, newest_kept, receive};
 pub use stuck::{About, Stuck, TAKE_IT, decide, left_to_people, only_refunds, stuck, stuck_since, take};
@@ -214,6 +215,8 @@ pub fn record(
         }
         if processed.is_newest {
             end_older(db, delivery, &told, reason.as_deref(), now + keep_for)?;
+        } else if let Some(asking) = told.iter().find(|told| told.is_stuck() && told.begins_with(WAS_IT_BOUGHT)) {
+            revisit(db, &delivery.tenant_id, &asking.delivery_id)?;
         }
         let Some(refunds) = refunds else { return Ok(()) };
         refund::record(db, delivery, (refunds, &of_refunds), about.as_deref(), (now, now + key_memory))

@@ -10,7 +10,7 @@ use crate::db::Db;
 use crate::order::Order;
 use crate::order::rows::OrderRow;
 use crate::problem::Problem;
-use crate::shop::delivery::{self, ASKED_AGAIN, Delivery, ID_GIVEN_AGAIN, TAKE_IT};
+use crate::shop::delivery::{self, ASKED_AGAIN, Delivery, ID_GIVEN_AGAIN, TAKE_IT, WAS_IT_BOUGHT};
 use crate::shop::woocommerce::{self, Snapshot, Stage};
 use crate::{shipment, shop};
 
@@ -232,7 +232,7 @@ impl Task<'_> {
         }
         if snapshot.stage == Stage::Unknown && !self.was_bought(prior).await? {
             return Ok(Some(format!(
-                "Was this bought? The shop has a status '{}' of its own. {TAKE_IT} If not, press 'Done'. 'shop set \
+                "{WAS_IT_BOUGHT} The shop has a status '{}' of its own. {TAKE_IT} If not, press 'Done'. 'shop set \
                  --settings' tells the service what this status means.",
                 snapshot.status()
             )));

@@ -15,6 +15,9 @@ use crate::shop::{self, Shop};
 /// How a reason ends whose cause is a question that the shop did not answer.
 pub const ASKED_AGAIN: &str = "The shop is asked again every five minutes.";
 
+/// How the reason begins of an order whose status has no known meaning. Its purchase may only be late.
+pub const WAS_IT_BOUGHT: &str = "Was this bought?";
+
 /// What people are told where no delivery is left that could say more.
 pub(super) const REFUSED_LATE: &str = "The ERP refuses a payment, a cancel or a refund of the shop. Look at the order here: book the payment, stop the goods, or write the credit note by hand.";
 

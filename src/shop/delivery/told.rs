@@ -47,6 +47,10 @@ impl Told {
         self.state == DeliveryState::Stuck
     }
 
+    pub(super) fn begins_with(&self, words: &str) -> bool {
+        self.reason.as_ref().is_some_and(|reason| reason.starts_with(words))
+    }
+
     pub(super) fn is_refund(&self) -> bool {
         self.topic == REFUND
     }

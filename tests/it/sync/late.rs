@@ -109,4 +109,13 @@ on_both_databases! {
         look(&world).await;
         assert_eq!((world.count("orders"), reasons(&world)), (2, Vec::new()));
     }
+
+    async fn a_purchase_that_its_next_status_has_overtaken_ends_the_question_whether_it_was_bought(world: World) {
+        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
+        for (late, orders) in [(at(9, "packed", false), 0), (at(7, "pending", false), 0), (at(8, "on-hold", false), 1)] {
+            shop.send_order(&late).await;
+            work(&world, &inbox).await;
+            assert_eq!((world.count("orders"), says(&world, "Was this bought?")), (orders, orders == 0));
+        }
+    }
 }
