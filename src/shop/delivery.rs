@@ -194,6 +194,8 @@ pub fn record(
         let now = db.now()?;
         let told = told::of_order(db, &delivery.tenant_id, (&delivery.channel, delivery.external_order_id.as_deref()))?;
         let (of_refunds, told): (Vec<Told>, Vec<Told>) = told.into_iter().partition(Told::is_refund);
+        // Under a clock that is behind, the newest delivery would go first, and leave an old one to speak for the order.
+        let forget_at = newest::last_arrival(db, delivery)?.map_or(now, |last| last.max(now)) + keep_for;
         let (state, kept) = outcome(delivery, reason.as_deref(), processed.is_newest, &told);
         let is_mine = on_db!(&mut *db, conn => diesel::update(deliveries::table
             .find((&delivery.tenant_id, &delivery.delivery_id))
@@ -203,7 +205,7 @@ pub fn record(
                 deliveries::state.eq(state),
                 deliveries::reason.eq(kept),
                 deliveries::updated_at.eq(now),
-                deliveries::forget_at.eq((state == DeliveryState::Done).then(|| now + keep_for)),
+                deliveries::forget_at.eq((state == DeliveryState::Done).then_some(forget_at)),
                 deliveries::about.eq(&about),
             ))
             .execute(conn))?;

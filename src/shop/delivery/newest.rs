@@ -124,6 +124,11 @@ pub fn last_name(db: &mut Db, tenant_id: &str, name: (&str, Option<&str>)) -> Re
     Ok(of_order(db, tenant_id, name)?.into_iter().map(|(arrival, _)| arrival.delivery_id).max())
 }
 
+/// The latest time at which another delivery about the order came.
+pub(super) fn last_arrival(db: &mut Db, delivery: &Delivery) -> Result<Option<db::Instant>, Fault> {
+    Ok(others(db, delivery)?.into_iter().map(|(other, _)| other.received_at).max())
+}
+
 /// Gives a delivery that has just come a greater name than all others about its order have. Names are made of the time, and another
 /// machine, or this one before, may have been ahead.
 pub fn line_up(db: &mut Db, delivery: &mut Delivery) -> Result<(), Fault> {

@@ -78,11 +78,12 @@ on_both_databases! {
         });
         assert_eq!(world.count("deliveries WHERE state = 'done'"), 2, "the older one of 'o7', and 'o8'");
         let asked: Vec<&String> = asked.iter().filter(|sql| sql.contains("deliveries") && !sql.contains("body")).collect();
-        assert_eq!(asked.len(), 6, "{asked:#?}");
+        assert_eq!(asked.len(), 7, "{asked:#?}");
         for statement in asked {
             let plan = plan(world.database(), statement).concat();
             let by_name = ["deliveries_pkey", "delivery_id=?", "delivery_id = "].iter().any(|step| plan.contains(step));
-            assert!(plan.contains("deliveries_told") || by_name && !plan.contains("Seq Scan"), "{statement}\n{plan}");
+            let is_short = plan.contains("deliveries_told") || plan.contains("deliveries_of_order") && !plan.contains("Sort") && !plan.contains("TEMP B-TREE");
+            assert!(is_short || by_name && !plan.contains("Seq Scan"), "{statement}\n{plan}");
         }
     }
 

@@ -118,4 +118,14 @@ on_both_databases! {
             assert_eq!((world.count("orders"), says(&world, "Was this bought?")), (orders, orders == 0));
         }
     }
+
+    async fn a_delivery_under_a_clock_that_is_behind_is_kept_as_long_as_those_before_it(world: World) {
+        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
+        shop.send_order(&at(7, "on-hold", false)).await;
+        work(&world, &inbox).await;
+        world.database().execute("UPDATE deliveries SET received_at = '2999-01-01 00:00:00', forget_at = '2999-01-08 00:00:00'");
+        shop.send_order(&at(8, "cancelled", false)).await;
+        work(&world, &inbox).await;
+        assert_eq!(world.count("deliveries WHERE forget_at > '2999-01-02 00:00:00'"), 2);
+    }
 }
