@@ -246,26 +246,25 @@ async fn compare(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnsw
     let of_shop = shop.clone();
     pools.writes.run(move |db| shop::compared(db, &of_shop, until)).await?;
     let mut ids: BTreeSet<String> = open.into_iter().map(|(_, id)| id).chain(left_to_people.clone()).collect();
-    if !ids.is_empty() {
-        let statuses = async |question: String| {
-            let answer = asker.ask(shop, &question).await?;
-            api::statuses(&answer).ok_or_else(|| unreadable(&answer))
-        };
-        let mut there = statuses(api::these(&Vec::from_iter(ids.clone()))).await?;
-        // A busy shop has too many orders to compare them all soon. What it has put into the trash is seen at once.
-        there.extend(statuses(api::trashed(shop.seen_until - OVERLAP)).await?);
-        ids.extend(there.iter().map(|(id, _)| id.clone()));
-        let mut differ = Vec::new();
-        // One job for each: an order may have a megabyte, and hundreds of these would look like a database that hangs.
-        for id in ids {
-            let status = there.iter().find(|(known, _)| *known == id).map(|(_, status)| status);
-            let (of_shop, body) = (shop.clone(), json!({ "id": id, "status": status }).to_string());
-            if pools.reads.run_in(Lane::Reads, &shop.tenant_id, move |db| differs(db, &of_shop, body)).await? {
-                differ.push(id);
-            }
+    let statuses = async |question: String| {
+        let answer = asker.ask(shop, &question).await?;
+        api::statuses(&answer).ok_or_else(|| unreadable(&answer))
+    };
+    let mut there =
+        if ids.is_empty() { Vec::new() } else { statuses(api::these(&Vec::from_iter(ids.clone()))).await? };
+    // A busy shop has too many orders to compare them all soon. What it has put into the trash is seen at once.
+    there.extend(statuses(api::trashed(shop.seen_until - OVERLAP)).await?);
+    ids.extend(there.iter().map(|(id, _)| id.clone()));
+    let mut differ = Vec::new();
+    // One job for each: an order may have a megabyte, and hundreds of these would look like a database that hangs.
+    for id in ids {
+        let status = there.iter().find(|(known, _)| *known == id).map(|(_, status)| status);
+        let (of_shop, body) = (shop.clone(), json!({ "id": id, "status": status }).to_string());
+        if pools.reads.run_in(Lane::Reads, &shop.tenant_id, move |db| differs(db, &of_shop, body)).await? {
+            differ.push(id);
         }
-        fetch(pools, asker, shop, differ).await?;
     }
+    fetch(pools, asker, shop, differ).await?;
     read_again(pools, asker, shop, left_to_people).await
 }
 

@@ -18,7 +18,7 @@ use crate::{shipment, shop};
 const DELETED_BEFORE: &str = "This was bought, and the shop deleted it before it was taken here. If it is to be delivered, restore it in the shop or make it anew there.";
 
 /// What people are told of an order that is over in the shop, and unknown here after a restore.
-const LOST_IN_A_RESTORE: &str = "The shop has cancelled or refunded this order, and the backup that was restored does not know it. If the ERP has it, cancel it or write the credit note there.";
+const LOST_IN_A_RESTORE: &str = "The shop has cancelled, refunded or deleted this order, and the backup that was restored does not know it. If the ERP has it, cancel it or write the credit note there.";
 
 /// What people are told of a new purchase with an old date.
 const DATED_BACK: &str = "The shop tells of this as a new purchase, but dates it before the day from which on orders are taken. Is its clock behind?";
@@ -214,7 +214,7 @@ impl Task<'_> {
         if self.delivery.topic == delivery::TAKEN && is_sale {
             return self.create(snapshot).await;
         }
-        if counts && !is_sale && matches!(snapshot.stage, Stage::Cancelled | Stage::Refunded) {
+        if counts && !is_sale && matches!(snapshot.stage, Stage::Cancelled | Stage::Refunded | Stage::Deleted) {
             return self.lost_in_a_restore(snapshot, prior).await;
         }
         if is_sale && self.is_dated_back(snapshot, prior).await? {
