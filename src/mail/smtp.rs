@@ -206,7 +206,11 @@ impl Smtp {
             // Nothing is left to do.
         } else if connection.can_starttls() {
             let tls = TlsParameters::new_rustls(self.host.clone()).map_err(fail)?;
-            connection.starttls(tls, &hello).await.map_err(fail)?;
+            connection.starttls(tls, &hello).await.map_err(|error| match fail(error) {
+                // The server has seen no password yet, so to ask again soon locks no account.
+                Failure::Unauthorized(detail) => Failure::Unreachable(detail),
+                failure => failure,
+            })?;
         } else if !self.allow_private {
             let detail = "the mail server offers no encryption (STARTTLS); \
                           without it mails are sent only with ORDERS_ERP_ALLOW_PRIVATE=on";

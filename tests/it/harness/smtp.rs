@@ -48,6 +48,8 @@ pub enum Step {
 pub enum Moment {
     /// The connection.
     Greeting,
+    /// `STARTTLS`, which the server offers only to refuse it.
+    Encryption,
     /// `AUTH`
     Login,
     /// `MAIL FROM`
@@ -226,6 +228,12 @@ fn converse(state: &State, stream: TcpStream) -> Option<()> {
         let line = talk.line()?;
         let verb: String = line.chars().take(4).collect::<String>().to_ascii_uppercase();
         match verb.as_str() {
+            "EHLO" if matches!(talk.step, Step::Say(Moment::Encryption, _)) => {
+                talk.say("250-mail.test\r\n250 STARTTLS")?;
+            }
+            "STAR" => {
+                talk.answer(Moment::Encryption, "502 not here")?;
+            }
             "EHLO" => talk.say("250-mail.test\r\n250-8BITMIME\r\n250 AUTH PLAIN LOGIN")?,
             "AUTH" => {
                 let decoded = STANDARD.decode(line.rsplit(' ').next()?).ok()?;

@@ -106,11 +106,13 @@ async fn each_answer_of_a_mail_server_means_one_thing() {
 }
 
 #[actix_web::test]
-async fn a_quota_that_is_told_before_the_recipient_is_no_wrong_password() {
+async fn a_quota_or_a_refused_encryption_is_no_wrong_password() {
     let server = FakeSmtp::start();
     let mailer = mailer(&server.url(), true).expect("it is well configured");
     server.script(&[Step::Say(Moment::Sender, "550 5.4.5 Daily user sending quota exceeded")]);
     assert!(matches!(send(&mailer, LONG).await, Err(Failure::Unreachable(_))));
+    server.script(&[Step::Say(Moment::Encryption, "502 no certificate")]);
+    assert!(matches!(send(&mailer, LONG).await, Err(Failure::Unreachable(said)) if said.contains("502")));
     server.script(&[Step::Say(Moment::Login, "535 rate limit of wrong passwords")]);
     assert!(matches!(send(&mailer, LONG).await, Err(Failure::Unauthorized(_))));
 }
