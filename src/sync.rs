@@ -282,7 +282,7 @@ impl Task<'_> {
                 "The shop has opened the order again, and it is cancelled here. If it is to be delivered, make a new order of it in the shop."
                     .to_owned(),
             )),
-            _ if !is_open => Ok(self.unbooked(snapshot, row, prior, refunds)),
+            _ if !is_open => self.pay_late(snapshot, row, prior, refunds).await,
             Stage::Cancelled => self.cancel(snapshot, row, refunds).await,
             // To give all the money back is how a shop calls off an order that is paid.
             Stage::Refunded if is_unsent && refunds.has_commands => {
@@ -338,13 +338,10 @@ impl Task<'_> {
         let reason = json!({ "reason": format!("It was {how} in the shop.") });
         let refused = self.submit::<CancelOrder>("cancel", about(row, &reason)).await?;
         // A replay does not tell that the ERP has said no since.
-        if self
-            .prior()
-            .await?
-            .order
-            .is_some_and(|(row, _)| matches!(row.status, Status::Cancelling | Status::Cancelled))
-        {
-            return Ok(unpaid.map(|_| payment::not_booked(snapshot)));
+        match self.prior().await?.order.map(|(row, _)| row.status) {
+            Some(Status::Cancelling) => return Ok(unpaid),
+            Some(Status::Cancelled) => return Ok(unpaid.map(|_| payment::not_booked(snapshot))),
+            _ => {}
         }
         let refusal = refused.unwrap_or_else(|| "The ERP does not cancel it.".to_owned());
         Ok(Some(format!(

@@ -30,7 +30,7 @@ impl Task<'_> {
                 if self.is_payment_new(money, row, prior) { self.pay(money, row, &refunds).await? } else { None };
             both(matters.then(|| DELETED.to_owned()), unpaid)
         } else {
-            self.unbooked(money, row, prior, &refunds)
+            self.pay_late(money, row, prior, &refunds).await?
         };
         // The refunds of an order may go into the trash with it. Then it shows none, and that says nothing.
         let is_silent = money.stage == Stage::Deleted && money.refund_ids().is_empty();

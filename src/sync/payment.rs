@@ -30,14 +30,24 @@ impl Task<'_> {
         snapshot.is_paid() && row.paid_amount == "0" && !is_known
     }
 
-    /// What people are told of the payment of an order that is over here. Only a person ends that line.
-    pub(super) fn unbooked(&self, snapshot: &Snapshot, row: &OrderRow, prior: &Prior, refunds: &Refunds) -> Reason {
+    /// Deals with the payment of an order that is called off here. While the ERP may still refuse the cancel, the payment is ours to
+    /// send. After that it is a person's, and only that person ends the line.
+    pub(super) async fn pay_late(
+        &self,
+        snapshot: &Snapshot,
+        row: &OrderRow,
+        prior: &Prior,
+        refunds: &Refunds,
+    ) -> Result<Reason, Problem> {
+        if row.status == Status::Cancelling {
+            return self.pay(snapshot, row, refunds).await;
+        }
         let told = prior.left.iter().chain(&self.delivery.reason).find(|left| left.starts_with(NOT_BOOKED));
-        let is_missing = matches!(row.status, Status::Cancelling | Status::Cancelled)
+        let is_missing = row.status == Status::Cancelled
             && row.erased_at.is_none()
             && self.is_payment_new(snapshot, row, prior)
             && (refunds.is_unanswered || snapshot.payment(&row.order_id, &refunds.new).is_some());
-        told.cloned().or_else(|| is_missing.then(|| not_booked(snapshot)))
+        Ok(told.cloned().or_else(|| is_missing.then(|| not_booked(snapshot))))
     }
 
     /// Tells of the payment, once: a shop order is paid as a whole.

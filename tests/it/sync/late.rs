@@ -138,4 +138,14 @@ on_both_databases! {
         look(&world).await;
         assert!(says(&world, "the backup that was restored does not know it"));
     }
+
+    async fn nobody_is_asked_to_book_a_payment_while_the_erp_may_refuse_the_cancel(world: World) {
+        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
+        shop.send_order(&at(7, "on-hold", false)).await;
+        work(&world, &inbox).await;
+        world.database().execute("UPDATE orders SET status = 'cancelling'");
+        shop.send_order(&at(8, "processing", true)).await;
+        work(&world, &inbox).await;
+        assert_eq!((orders(&world), reasons(&world)), (vec![json!(["1001", "cancelling", "12.5"])], Vec::new()));
+    }
 }
