@@ -14,9 +14,7 @@ use futures_util::future::join_all;
 use serde_json::json;
 
 use crate::api_key::{Principal, inner};
-use crate::body::Body;
 use crate::command::cancel_order::CancelOrder;
-use crate::command::put_order::PutOrder;
 use crate::command::{Command, CommandRequest, Service};
 use crate::config::Config;
 use crate::db::{Db, Fault, Pools};
@@ -39,6 +37,7 @@ mod payment;
 mod prior;
 mod refunds;
 mod request;
+mod revise;
 mod side_by_side;
 
 use ask::Asker;
@@ -63,6 +62,8 @@ const REVISIT: Duration = Duration::from_secs(10);
 
 /// How the line begins of a whole refund that did not stop the goods.
 const NOT_STOPPED: &str = "The order is refunded in the shop.";
+
+const STOP_THE_GOODS: &str = "Stop the goods in the ERP, or ask the customer to send them back.";
 
 /// Turns what shops have sent into commands.
 #[allow(missing_debug_implementations, reason = "the pools have no Debug")]
@@ -290,45 +291,16 @@ impl Task<'_> {
                     let words = "The shop has refunded all but what a gift card paid. If nobody is to get the order, cancel it here.";
                     return Ok(Some(words.to_owned()));
                 }
+                // It may be a return all the same, and a clock may be wrong. So it is for a person to call off what has left.
+                if row.fulfilment != Fulfilment::Open {
+                    let words = format!("{NOT_STOPPED} Its goods have left. {STOP_THE_GOODS}");
+                    return Ok(both(Some(words), self.pay(snapshot, row, refunds).await?));
+                }
                 self.cancel(snapshot, row, refunds).await
             }
             // Also what is not bought any more: people set an order back to 'pending' to edit it.
             _ => Ok(both(self.revise(snapshot, (row, order), last_done).await?, self.pay(snapshot, row, refunds).await?)),
         }
-    }
-
-    /// Replaces the order, if the shop has changed it so that the ERP would do something else. What people have corrected here stays,
-    /// as long as the shop says the same as when it was last dealt with.
-    async fn revise(
-        &self,
-        snapshot: &Snapshot,
-        (row, order): (&OrderRow, &Order),
-        last_done: Option<&Snapshot>,
-    ) -> Result<Reason, Problem> {
-        let read = |snapshot: &Snapshot| snapshot.order(&self.delivery.channel, self.settings);
-        let now = match read(snapshot) {
-            Ok(now) => now,
-            Err(reason) => return Ok(Some(reason)),
-        };
-        // Nobody has looked at a change that came with a cancel.
-        let last_done = last_done.filter(|last_done| last_done.stage != Stage::Cancelled);
-        let last_done = last_done.and_then(|last_done| read(last_done).ok());
-        let changes = changes::between(order, &now, last_done.is_some());
-        let is_unchanged = last_done.is_some_and(|last_done| changes::between(&last_done, &now, true).is_empty());
-        // What was erased for a customer does not come back.
-        if changes.is_empty() || is_unchanged || row.erased_at.is_some() {
-            return Ok(None);
-        }
-        let if_match = Some(format!("\"{}\"", row.version));
-        let asked = CommandRequest { if_match, ..about(row, &now.to_json()) };
-        let refused = self.submit::<PutOrder>(&format!("change-{}", row.version), asked).await?;
-        Ok(refused.map(|refusal| {
-            let changes = changes.join("; ");
-            let refusal = if row.status == Status::Confirmed { "The ERP has it as it was before." } else { &refusal };
-            format!(
-                "The shop has changed the order: {changes}. {refusal} Change it in the ERP by hand, or cancel it here."
-            )
-        }))
     }
 
     async fn cancel(&self, snapshot: &Snapshot, row: &OrderRow, refunds: &Refunds) -> Result<Reason, Problem> {
@@ -344,9 +316,7 @@ impl Task<'_> {
             _ => {}
         }
         let refusal = refused.unwrap_or_else(|| "The ERP does not cancel it.".to_owned());
-        Ok(Some(format!(
-            "The order is {how} in the shop. {refusal} Stop the goods in the ERP, or ask the customer to send them back."
-        )))
+        Ok(Some(format!("The order is {how} in the shop. {refusal} {STOP_THE_GOODS}")))
     }
 
     /// Has a command carried out, or hears why not. The key is made of shop, order and try, such as

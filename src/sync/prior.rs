@@ -170,11 +170,14 @@ impl Task<'_> {
         Ok(prior.left.is_empty() && stages.rfind(|stage| *stage != Stage::Unknown) == Some(Stage::Bought))
     }
 
-    /// Whether goods of the order had left when this delivery came. What has left since is no reason to keep quiet about it.
+    /// Whether goods of the order were known to have left when the shop made this change. What has left since is no reason to keep quiet.
     pub(super) async fn came_after_goods(&self, row: &OrderRow) -> Result<bool, Problem> {
         let (tenant_id, order_id) = (self.shop.tenant_id.clone(), row.order_id.clone());
-        let shipments = self.inbox.read(self.shop, move |db| shipment::of_orders(db, &tenant_id, &[&order_id])).await?;
-        Ok(shipments.iter().any(|shipment| shipment.created_at <= self.delivery.received_at))
+        let read = move |db: &mut Db| Ok((shipment::of_orders(db, &tenant_id, &[&order_id])?, db.now()?));
+        let (shipments, now) = self.inbox.read(self.shop, read).await?;
+        let changed_at = self.delivery.modified_at.min(self.delivery.received_at);
+        // A time in the future is from a clock that was ahead, some time ago.
+        Ok(shipments.iter().any(|shipment| shipment.created_at <= changed_at || shipment.created_at > now))
     }
 
     /// What the last deliveries say that this one outdates, in the order of their arrival.

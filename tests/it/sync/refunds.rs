@@ -8,10 +8,10 @@ use serde_json::{Value, json};
 use super::catch_up::{self, Api, look};
 use super::one_line::{order, send};
 use super::{figure, orders, reasons};
-use crate::harness::erp::{FakeErp, Step};
+use crate::harness::erp::FakeErp;
 use crate::harness::relay::{HandRelay, connect};
 use crate::harness::scripted::{Say, Scripted};
-use crate::harness::woocommerce::{Capture, SECRET, Woo, inbox, work};
+use crate::harness::woocommerce::{Capture, SECRET, Woo, inbox};
 use crate::harness::world::{TENANT, World, on_both_databases};
 
 /// What version 0.1.0 calls its line about the refund 31 of the order 30.
@@ -134,25 +134,18 @@ on_both_databases! {
         let (shop, warehouse) = (Woo::connect(&world, &[]).await, world.caller(TENANT, "warehouse", &["shipments:write"]));
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
         connect(&world, TENANT, &erp, "hold");
-        erp.always("order.cancelled", Step::Status(422));
         let refunded = |id: u8| order("12c", json!({"id": id, "status": "refunded", "date_completed_gmt": null, "refunds": [{"id": 9, "total": "-12.50"}]}));
-        for (id, is_refunded_first) in [(1, false), (2, true)] {
+        // The refund is always heard of last. The shop has made it on 17 December.
+        for (id, shipped_at, is_told) in [(1, "2026-12-01", false), (2, "2999-01-01", false), (3, "2026-12-19", true)] {
             send(&world, &shop, &order("12c", json!({"id": id}))).await;
             relay.drain(&world).await;
-            if is_refunded_first {
-                shop.send_order(&refunded(id)).await;
-                world.database().execute("UPDATE deliveries SET received_at = '2026-12-18 00:00:00' WHERE external_order_id = '2'");
-            }
             let order_id = world.rows(&format!("SELECT order_id FROM orders WHERE external_order_id = '{id}'"))[0]["order_id"].take();
             warehouse.post("/v1/shipments", &format!("parcel-{id}"), &json!({"orderId": order_id, "externalShipmentId": "1"})).await.expect(201);
-            if !is_refunded_first {
-                shop.send_order(&refunded(id)).await;
-            }
-            work(&world, &inbox(&world, &[])).await;
-            relay.drain(&world).await;
-            work(&world, &inbox(&world, &[])).await;
-            assert_eq!(reasons(&world).concat().contains("Stop the goods"), is_refunded_first, "{:?}", reasons(&world));
+            world.database().execute(&format!("UPDATE shipments SET created_at = '{shipped_at} 00:00:00'"));
+            send(&world, &shop, &refunded(id)).await;
+            assert_eq!(reasons(&world).concat().contains("Stop the goods"), is_told, "{:?}", reasons(&world));
         }
+        assert_eq!((world.count("orders WHERE status = 'confirmed'"), world.count("refunds")), (3, 3));
     }
 
     async fn a_whole_refund_of_today_cancels_an_order_that_a_wrong_clock_has_made_old(world: World) {

@@ -1,0 +1,46 @@
+//! An order that the shop has changed becomes `orders.put`, for as long as the ERP does not have it. After that a person changes it there.
+
+use super::{Reason, Task, about, changes};
+use crate::body::Body;
+use crate::command::CommandRequest;
+use crate::command::put_order::PutOrder;
+use crate::order::rows::OrderRow;
+use crate::order::{Order, Status};
+use crate::problem::Problem;
+use crate::shop::woocommerce::{Snapshot, Stage};
+
+impl Task<'_> {
+    /// Replaces the order, if the shop has changed it so that the ERP would do something else. What people have corrected here stays,
+    /// as long as the shop says the same as when it was last dealt with.
+    pub(super) async fn revise(
+        &self,
+        snapshot: &Snapshot,
+        (row, order): (&OrderRow, &Order),
+        last_done: Option<&Snapshot>,
+    ) -> Result<Reason, Problem> {
+        let read = |snapshot: &Snapshot| snapshot.order(&self.delivery.channel, self.settings);
+        let now = match read(snapshot) {
+            Ok(now) => now,
+            Err(reason) => return Ok(Some(reason)),
+        };
+        // Nobody has looked at a change that came with a cancel.
+        let last_done = last_done.filter(|last_done| last_done.stage != Stage::Cancelled);
+        let last_done = last_done.and_then(|last_done| read(last_done).ok());
+        let changes = changes::between(order, &now, last_done.is_some());
+        let is_unchanged = last_done.is_some_and(|last_done| changes::between(&last_done, &now, true).is_empty());
+        // What was erased for a customer does not come back.
+        if changes.is_empty() || is_unchanged || row.erased_at.is_some() {
+            return Ok(None);
+        }
+        let if_match = Some(format!("\"{}\"", row.version));
+        let asked = CommandRequest { if_match, ..about(row, &now.to_json()) };
+        let refused = self.submit::<PutOrder>(&format!("change-{}", row.version), asked).await?;
+        Ok(refused.map(|refusal| {
+            let changes = changes.join("; ");
+            let refusal = if row.status == Status::Confirmed { "The ERP has it as it was before." } else { &refusal };
+            format!(
+                "The shop has changed the order: {changes}. {refusal} Change it in the ERP by hand, or cancel it here."
+            )
+        }))
+    }
+}
