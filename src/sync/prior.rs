@@ -89,7 +89,7 @@ impl Task<'_> {
             let order = shop::order(db, &delivery.tenant_id, name)?;
             let before = delivery::newest(db, &delivery, order.is_some())?;
             let left = delivery::reasons(db, &delivery.tenant_id, (name.0, Some(name.1)))?;
-            Ok((before, delivery::last_done(db, &delivery, 0)?, left, order))
+            Ok((before, delivery::last_done(db, &delivery, 0, &[])?, left, order))
         };
         let (before, last_done, left, order) = self.inbox.read(self.shop, read).await?;
         let is_outdated = before.as_ref().is_some_and(|before| before.outdates(self.delivery));
@@ -100,10 +100,25 @@ impl Task<'_> {
         if last_done.as_ref().is_some_and(|last_done| last_done.stage == Stage::Deleted) {
             let delivery = self.delivery.clone();
             last_named = snapshot(
-                self.inbox.read(self.shop, move |db| delivery::last_done(db, &delivery, MORE_THAN_AN_ID)).await?,
+                self.inbox.read(self.shop, move |db| delivery::last_done(db, &delivery, MORE_THAN_AN_ID, &[])).await?,
             );
         }
         Ok(Prior { before: snapshot(before), left, is_outdated, is_as_old, last_done, last_named, order })
+    }
+
+    /// The last delivery that is done and is no cancel.
+    pub(super) async fn done_before_cancels(&self) -> Result<Option<Snapshot>, Problem> {
+        let mut cancels = Vec::new();
+        while cancels.len() < MOST_EARLIER {
+            let (of, but) = (self.delivery.clone(), cancels.clone());
+            let read = move |db: &mut Db| delivery::last_done(db, &of, MORE_THAN_AN_ID, &but);
+            let Some(done) = self.inbox.read(self.shop, read).await? else { break };
+            match Snapshot::read(&done, self.settings).ok().flatten() {
+                Some(cancel) if cancel.stage == Stage::Cancelled => cancels.push(done.delivery_id),
+                other => return Ok(other),
+            }
+        }
+        Ok(None)
     }
 
     /// Whether a look has brought what is so old that its first delivery is forgotten, and the order has changed here since. Each look

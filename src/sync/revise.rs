@@ -24,8 +24,11 @@ impl Task<'_> {
             Err(reason) => return Ok(Some(reason)),
         };
         // Nobody has looked at a change that came with a cancel.
-        let last_done = last_done.filter(|last_done| last_done.stage != Stage::Cancelled);
-        let last_done = last_done.and_then(|last_done| read(last_done).ok());
+        let last_done = match last_done {
+            Some(cancel) if cancel.stage == Stage::Cancelled => self.done_before_cancels().await?.as_ref().map(read),
+            last_done => last_done.map(read),
+        };
+        let last_done = last_done.and_then(Result::ok);
         let changes = changes::between(order, &now, last_done.is_some());
         let is_unchanged = last_done.is_some_and(|last_done| changes::between(&last_done, &now, true).is_empty());
         // What was erased for a customer does not come back.

@@ -159,8 +159,8 @@ pub fn newest(db: &mut Db, delivery: &Delivery, is_here: bool) -> Result<Option<
 }
 
 /// The newest other delivery about the order that is done: it became commands, or a person has dealt with it. Only one
-/// whose body has `least` bytes: a database knows that without reading the body.
-pub fn last_done(db: &mut Db, delivery: &Delivery, least: i32) -> Result<Option<Delivery>, Fault> {
+/// whose body has `least` bytes, which a database knows without reading the body; and none of those named in `but`.
+pub fn last_done(db: &mut Db, delivery: &Delivery, least: i32, but: &[String]) -> Result<Option<Delivery>, Fault> {
     let done: Vec<Arrival> = on_db!(&mut *db, conn => PlannedAnew(deliveries::table
         .filter(deliveries::tenant_id.eq(&delivery.tenant_id))
         .filter(deliveries::channel.eq(&delivery.channel))
@@ -174,7 +174,7 @@ pub fn last_done(db: &mut Db, delivery: &Delivery, least: i32) -> Result<Option<
         .select(Arrival::as_select())
         .limit(MOST_COMPARED))
         .load(conn))?;
-    whole(db, &delivery.tenant_id, newest_of(done.into_iter()))
+    whole(db, &delivery.tenant_id, newest_of(done.into_iter().filter(|one| !but.contains(&one.delivery_id))))
 }
 
 /// The newest of all other deliveries about the same order, also of those that wait.

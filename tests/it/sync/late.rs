@@ -148,4 +148,16 @@ on_both_databases! {
         work(&world, &inbox).await;
         assert_eq!((orders(&world), reasons(&world)), (vec![json!(["1001", "cancelling", "12.5"])], Vec::new()));
     }
+
+    async fn a_correction_by_people_is_no_change_of_the_shop_after_such_a_cancel(world: World) {
+        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
+        for (hour, status) in [(7, "on-hold"), (8, "cancelled"), (9, "cancelled")] {
+            shop.send_order(&at(hour, status, false)).await;
+            work(&world, &inbox).await;
+        }
+        world.database().execute("UPDATE orders SET status = 'confirmed', document = replace(document, 'jan@', 'new@')");
+        shop.send_order(&at(10, "on-hold", false)).await;
+        work(&world, &inbox).await;
+        assert_eq!((reasons(&world), world.count("orders WHERE document LIKE '%new@%'")), (Vec::new(), 1));
+    }
 }
