@@ -248,7 +248,7 @@ impl Task<'_> {
         }
         let is_deleted = if counts { snapshot.stage == Stage::Deleted } else { before == Some(Stage::Deleted) };
         let Some((row, order)) = prior.order.as_ref().filter(|_| (counts || is_deleted) && reason.is_none()) else {
-            return Ok(Processed { reason, is_newest: counts, refunds: None, about });
+            return Ok(Processed { reason, is_newest: counts, about, ..Processed::default() });
         };
         if is_deleted {
             return Ok(Processed { about, ..self.deleted(snapshot, row, &prior, counts).await? });
@@ -257,7 +257,7 @@ impl Task<'_> {
         let refunds = self.refunds(snapshot, row).await?;
         let reason = self.go_on(snapshot, (row, order), &prior, &refunds).await?;
         let refunds = Some(self.refund(snapshot, refunds).await?);
-        Ok(Processed { reason, is_newest: true, refunds, about })
+        Ok(Processed { reason, is_newest: true, refunds, may_lack_refunds: false, about })
     }
 
     /// Brings an order that is here to where it is in the shop.

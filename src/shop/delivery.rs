@@ -164,6 +164,8 @@ pub struct Processed {
     pub is_newest: bool,
     /// The refunds that the shop has of the order: the id of each, and why a person has to look. `None`: the shop told nothing of them.
     pub refunds: Option<Vec<(String, Option<String>)>>,
+    /// Whether the shop may have more refunds than these. Then the lines of the others stay.
+    pub may_lack_refunds: bool,
     /// What people know the order by.
     pub about: Option<About>,
 }
@@ -193,7 +195,7 @@ pub fn record(
     db.transaction(db::LOCK_WAIT, |db| {
         let now = db.now()?;
         let told = told::of_order(db, &delivery.tenant_id, (&delivery.channel, delivery.external_order_id.as_deref()))?;
-        let (of_refunds, told): (Vec<Told>, Vec<Told>) = told.into_iter().partition(Told::is_refund);
+        let (mut of_refunds, told): (Vec<Told>, Vec<Told>) = told.into_iter().partition(Told::is_refund);
         // Under a clock that is behind, the newest delivery would go first, and leave an old one to speak for the order.
         let forget_at = newest::last_arrival(db, delivery)?.map_or(now, |last| last.max(now)) + keep_for;
         let (state, kept) = outcome(delivery, reason.as_deref(), processed.is_newest, &told);
@@ -221,6 +223,9 @@ pub fn record(
             revisit(db, &delivery.tenant_id, &asking.delivery_id)?;
         }
         let Some(refunds) = refunds else { return Ok(()) };
+        if processed.may_lack_refunds {
+            of_refunds.retain(|row| refunds.iter().any(|(id, _)| refund::name(delivery, id) == row.delivery_id));
+        }
         refund::record(db, delivery, (refunds, &of_refunds), about.as_deref(), (now, now + key_memory))
     })
 }

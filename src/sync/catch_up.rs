@@ -325,7 +325,7 @@ fn keep(db: &mut Db, shop: &Shop, topic: &str, body: String) -> Result<(), Fault
     delivery::receive(db, delivery)
 }
 
-/// Whether the order in `body` is elsewhere in the shop than it has said.
+/// Whether the order in `body` is elsewhere in the shop than it has said, or was not read since its deletion.
 fn differs(db: &mut Db, shop: &Shop, body: String) -> Result<bool, Fault> {
     let settings = Settings::read(&shop.settings).unwrap_or_default();
     let mut delivery = Delivery::new(shop, delivery::PRESENT, body, db.now()?);
@@ -333,6 +333,9 @@ fn differs(db: &mut Db, shop: &Shop, body: String) -> Result<bool, Fault> {
     delivery::line_up(db, &mut delivery)?;
     let stage = |delivery: &Delivery| Snapshot::read(delivery, &settings).ok().flatten().map(|order| order.stage);
     // What the shop said is forgotten after a while; the order was bought then.
-    let said = delivery::newest(db, &delivery, false)?.map_or(Some(Stage::Bought), |newest| stage(&newest));
-    Ok(stage(&delivery) != said)
+    let newest = delivery::newest(db, &delivery, false)?;
+    let said = newest.as_ref().map_or(Some(Stage::Bought), stage);
+    // The webhook of a deletion has only the id. The one before it may have been lost, with a payment or a refund.
+    let is_unread = said == Some(Stage::Deleted) && newest.is_some_and(|newest| newest.topic != delivery::PRESENT);
+    Ok(is_unread || stage(&delivery) != said)
 }

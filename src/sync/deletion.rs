@@ -2,6 +2,7 @@
 //! had of the order still count, in whatever order their deliveries come.
 
 use super::prior::Prior;
+use super::refunds::DELETED_REFUND;
 use super::{Task, both, is_open};
 use crate::order::Fulfilment;
 use crate::order::rows::OrderRow;
@@ -25,17 +26,18 @@ impl Task<'_> {
         let refunds = self.refunds(money, row).await?;
         let reason = if is_open(row) {
             // Shops tidy up what is shipped. But a line that stands does not end because the goods left all the same.
-            let matters = is_newest && (row.fulfilment != Fulfilment::Shipped || self.delivery.reason.is_some());
+            let is_told = self.delivery.reason.is_some() || prior.has_told(DELETED);
+            let matters = is_newest && (row.fulfilment != Fulfilment::Shipped || is_told);
             let unpaid =
                 if self.is_payment_new(money, row, prior) { self.pay(money, row, &refunds).await? } else { None };
             both(matters.then(|| DELETED.to_owned()), unpaid)
         } else {
             self.pay_late(money, row, prior, &refunds).await?
         };
-        // The refunds of an order may go into the trash with it. Then it shows none, and that says nothing.
-        let is_silent = money.stage == Stage::Deleted && money.refund_ids().is_empty();
-        let refunds = if is_silent { None } else { Some(self.refund(money, refunds).await?) };
-        Ok(Processed { reason, is_newest, refunds, about: None })
+        // The refunds of an order may go into the trash with it. So it says nothing that one is missing.
+        let mut refunds = self.refund(money, refunds).await?;
+        refunds.retain(|(id, _)| !id.ends_with(DELETED_REFUND));
+        Ok(Processed { reason, is_newest, refunds: Some(refunds), may_lack_refunds: true, about: None })
     }
 
     /// The last thing that the shop said of the order's money. What is in the trash has no date, but money only grows.

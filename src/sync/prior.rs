@@ -48,7 +48,7 @@ pub(super) struct Prior {
 }
 
 impl Prior {
-    fn has_told(&self, words: &str) -> bool {
+    pub(super) fn has_told(&self, words: &str) -> bool {
         self.left.iter().any(|left| left.starts_with(words))
     }
 

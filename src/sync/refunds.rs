@@ -17,6 +17,9 @@ use crate::shop::woocommerce::{ShopRefund, Snapshot, Stage};
 /// The most refunds of an order that are dealt with one by one.
 const MAX_REFUNDS: usize = 20;
 
+/// How the name of the line ends that tells of a refund which the shop has deleted.
+pub(super) const DELETED_REFUND: &str = "/deleted";
+
 /// The refunds of an order, compared with those that are known here.
 #[derive(Default)]
 pub(super) struct Refunds {
@@ -74,7 +77,7 @@ impl Task<'_> {
         for recorded in recorded.into_iter().filter(|recorded| recorded.client_id == self.shop.channel) {
             let Some(id) = recorded.external_refund_id.filter(|id| !ids.contains(id)) else { continue };
             let words = format!("The shop has deleted its refund {id}. Delete the credit note for it in the ERP.");
-            refunds.others.push((format!("{id}/deleted"), Some(words)));
+            refunds.others.push((format!("{id}{DELETED_REFUND}"), Some(words)));
         }
         let has_commands = |new: &[ShopRefund]| new.iter().any(|refund| !self.is_forgotten(refund, row));
         refunds.has_commands |= has_commands(&refunds.new);

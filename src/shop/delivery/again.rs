@@ -19,7 +19,7 @@ pub const ASKED_AGAIN: &str = "The shop is asked again every five minutes.";
 pub const WAS_IT_BOUGHT: &str = "Was this bought?";
 
 /// What people are told where no delivery is left that could say more.
-pub(super) const REFUSED_LATE: &str = "The ERP refuses a payment, a cancel or a refund of the shop. Look at the order here: book the payment, stop the goods, or write the credit note by hand.";
+const REFUSED_LATE: &str = "The ERP refuses a payment, a cancel or a refund of the shop. Look at the order here: book the payment, stop the goods, or write the credit note by hand.";
 
 /// At most `limit` of the shop's orders about which it did not answer a question, by the shop's ids. They are drawn by lot:
 /// else those that never get an answer would keep all others from their turn.

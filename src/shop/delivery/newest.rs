@@ -33,7 +33,7 @@ pub(super) struct Arrival {
 }
 
 impl Arrival {
-    pub(super) fn of(delivery: &Delivery) -> Arrival {
+    fn of(delivery: &Delivery) -> Arrival {
         let Delivery { delivery_id, topic, modified_at, received_at, .. } = delivery;
         Arrival {
             delivery_id: delivery_id.clone(),

@@ -6,8 +6,6 @@ use diesel::dsl::exists;
 use diesel::prelude::*;
 use sha2::{Digest, Sha256};
 
-use super::again::REFUSED_LATE;
-use super::newest::Arrival;
 use super::{Delivery, DeliveryState, REFUND, Told, is_stuck, keep};
 use crate::db::schema::{deliveries, operations, payments};
 use crate::db::{self, Db, Fault, PlannedAnew};
@@ -85,9 +83,7 @@ pub(super) fn record(
     (now, forget_at): (db::Instant, db::Instant),
 ) -> Result<(), Fault> {
     let names: Vec<String> = refunds.iter().map(|(id, _)| name(delivery, id)).collect();
-    // A deletion has no words of its own for a cancel that the ERP has refused.
-    let stands_in = |row: &Told| row.reason.as_deref() == Some(REFUSED_LATE) && !Arrival::of(delivery).is_dated();
-    for row in told.iter().filter(|row| row.is_stuck() && !stands_in(row)) {
+    for row in told.iter().filter(|row| row.is_stuck()) {
         let stays =
             names.iter().zip(refunds).any(|(name, (_, reason))| *name == row.delivery_id && *reason == row.reason);
         if !stays {

@@ -46,7 +46,8 @@ async fn fill(world: &World) {
 fn record(db: &mut Db, reason: &str, is_newest: bool) {
     let shop = shop::of_tenant(db, TENANT).expect("it works").remove(0);
     let first = delivery::waiting(db, &shop, 1).expect("it works").remove(0);
-    let processed = Processed { reason: Some(reason.to_owned()), is_newest, refunds: Some(Vec::new()), about: None };
+    let processed =
+        Processed { reason: Some(reason.to_owned()), is_newest, refunds: Some(Vec::new()), ..Processed::default() };
     delivery::record(db, &first, &processed, (Duration::from_hours(1), Duration::from_hours(1))).expect("it works");
 }
 

@@ -160,4 +160,25 @@ on_both_databases! {
         work(&world, &inbox).await;
         assert_eq!((reasons(&world), world.count("orders WHERE document LIKE '%new@%'")), (Vec::new(), 1));
     }
+
+    async fn money_whose_webhook_was_lost_is_found_in_the_trash_and_outlives_it(world: World) {
+        let api = Scripted::<Api>::start();
+        let shop = connect(&world, &api).await;
+        shop.send_order(&at(7, "on-hold", false)).await;
+        work(&world, &inbox(&world, &[])).await;
+        let mut trashed = at(8, "trash", true);
+        trashed["refunds"] = json!([{"id": 9, "total": "-5"}]);
+        api.with(|api| (api.refunds, api.orders) = (vec![trashed["refunds"][0].clone()], vec![trashed.clone()]));
+        for _ in ["into the trash", "out of it for good"] {
+            delete(&shop).await;
+            look(&world).await;
+            look(&world).await;
+            assert_eq!((world.count("payments"), world.count("refunds")), (1, 1));
+            assert!(says(&world, "has deleted the order"));
+            api.with(|api| api.orders.clear());
+        }
+        let kept = world.count("deliveries");
+        look(&world).await;
+        assert_eq!(world.count("deliveries"), kept, "it is read once");
+    }
 }
