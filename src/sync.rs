@@ -254,10 +254,11 @@ impl Task<'_> {
             return Ok(Processed { about, ..self.deleted(snapshot, row, &prior, counts).await? });
         }
         // The payment and the cancel go first: they depend on which refunds are new, also after a crash.
-        let refunds = self.refunds(snapshot, row).await?;
+        let mut refunds = self.refunds(snapshot, row).await?;
+        let may_lack_refunds = self.tell_of_missing(snapshot, &mut refunds).await;
         let reason = self.go_on(snapshot, (row, order), &prior, &refunds).await?;
         let refunds = Some(self.refund(snapshot, refunds).await?);
-        Ok(Processed { reason, is_newest: true, refunds, may_lack_refunds: false, about })
+        Ok(Processed { reason, is_newest: true, refunds, may_lack_refunds, about })
     }
 
     /// Brings an order that is here to where it is in the shop.

@@ -253,6 +253,20 @@ impl Snapshot {
             && self.order(channel, settings) == other.order(channel, settings)
     }
 
+    /// Whether a part is empty that the other one has. Under one date, that is a shop whose database has failed over this part.
+    #[must_use]
+    pub fn lacks_a_part_of(&self, other: &Snapshot) -> bool {
+        let parts = |Snapshot { body, .. }: &Snapshot| {
+            let lists = ["line_items", "shipping_lines", "fee_lines"].map(|name| !list(body, name).is_empty());
+            let addresses =
+                ["billing", "shipping"].map(|name| body.get(name).and_then(|it| text(it, "address_1")).is_some());
+            lists.into_iter().chain(addresses).collect::<Vec<bool>>()
+        };
+        self.body.text("date_modified_gmt") == other.body.text("date_modified_gmt")
+            && self.status() == other.status()
+            && parts(self).into_iter().zip(parts(other)).any(|(has, has_other)| has_other && !has)
+    }
+
     /// What people know it by. `None`: the shop told nothing but its id.
     #[must_use]
     pub fn about(&self) -> Option<About> {

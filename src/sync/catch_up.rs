@@ -223,11 +223,13 @@ async fn keep_if_news(pools: &Pools, asker: &Asker, shop: &Shop, body: String, n
 
 /// Only the newest delivery is `known`. What says the same as one before it puts that one right, also under the same date.
 fn is_news(delivery: &Delivery, known: &Delivery, settings: &Settings) -> bool {
-    let says_the_same = || match (Snapshot::read(delivery, settings), Snapshot::read(known, settings)) {
-        (Ok(Some(one)), Ok(Some(other))) => one.says_the_same(&other, &delivery.channel, settings),
+    let adds_nothing = || match (Snapshot::read(delivery, settings), Snapshot::read(known, settings)) {
+        (Ok(Some(one)), Ok(Some(other))) => {
+            one.says_the_same(&other, &delivery.channel, settings) || one.lacks_a_part_of(&other)
+        }
         _ => known.body == delivery.body,
     };
-    !known.outdates(delivery) && !says_the_same()
+    !known.outdates(delivery) && !adds_nothing()
 }
 
 /// Compares the orders that are on their way here with those in the shop, some in each look. An order that is deleted, or comes back

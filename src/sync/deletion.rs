@@ -2,7 +2,6 @@
 //! had of the order still count, in whatever order their deliveries come.
 
 use super::prior::Prior;
-use super::refunds::DELETED_REFUND;
 use super::{Task, both, is_open};
 use crate::order::Fulfilment;
 use crate::order::rows::OrderRow;
@@ -35,8 +34,7 @@ impl Task<'_> {
             self.pay_late(money, row, prior, &refunds).await?
         };
         // The refunds of an order may go into the trash with it. So it says nothing that one is missing.
-        let mut refunds = self.refund(money, refunds).await?;
-        refunds.retain(|(id, _)| !id.ends_with(DELETED_REFUND));
+        let refunds = self.refund(money, refunds).await?;
         Ok(Processed { reason, is_newest, refunds: Some(refunds), may_lack_refunds: true, about: None })
     }
 

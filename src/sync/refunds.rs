@@ -17,9 +17,6 @@ use crate::shop::woocommerce::{ShopRefund, Snapshot, Stage};
 /// The most refunds of an order that are dealt with one by one.
 const MAX_REFUNDS: usize = 20;
 
-/// How the name of the line ends that tells of a refund which the shop has deleted.
-pub(super) const DELETED_REFUND: &str = "/deleted";
-
 /// The refunds of an order, compared with those that are known here.
 #[derive(Default)]
 pub(super) struct Refunds {
@@ -27,6 +24,8 @@ pub(super) struct Refunds {
     pub(super) new: Vec<ShopRefund>,
     /// The others: the id of each, and why a person has to look.
     others: Vec<(String, Reason)>,
+    /// The ids of those that are recorded here, and that the order does not show.
+    missing: Vec<String>,
     /// Whether one of them is a command, or is to become one. If none is, people have dealt with the order.
     pub(super) has_commands: bool,
     /// Whether the shop owes the lines and the date of one of them.
@@ -74,11 +73,9 @@ impl Task<'_> {
                 None => refunds.new.push(refund),
             }
         }
-        for recorded in recorded.into_iter().filter(|recorded| recorded.client_id == self.shop.channel) {
-            let Some(id) = recorded.external_refund_id.filter(|id| !ids.contains(id)) else { continue };
-            let words = format!("The shop has deleted its refund {id}. Delete the credit note for it in the ERP.");
-            refunds.others.push((format!("{id}{DELETED_REFUND}"), Some(words)));
-        }
+        let of_shop = recorded.into_iter().filter(|recorded| recorded.client_id == self.shop.channel);
+        refunds.missing =
+            of_shop.filter_map(|recorded| recorded.external_refund_id).filter(|id| !ids.contains(id)).collect();
         let has_commands = |new: &[ShopRefund]| new.iter().any(|refund| !self.is_forgotten(refund, row));
         refunds.has_commands |= has_commands(&refunds.new);
         if !refunds.new.is_empty() && self.shop.url.is_some() {
@@ -87,6 +84,23 @@ impl Task<'_> {
             refunds.has_commands |= has_commands(&refunds.new);
         }
         Ok(refunds)
+    }
+
+    /// Tells people of the refunds that the shop has deleted. Says whether it has one that its order does not show: an order can come
+    /// without a part.
+    pub(super) async fn tell_of_missing(&self, snapshot: &Snapshot, refunds: &mut Refunds) -> bool {
+        if !refunds.missing.is_empty()
+            && let (Some(_), Some(order_id)) = (&self.shop.url, &self.delivery.external_order_id)
+            && let Ok(answer) = self.inbox.asker.refunds(self.shop, order_id).await
+            && refunds.missing.iter().any(|id| snapshot.refund_in(&answer, id).is_some())
+        {
+            return true;
+        }
+        for id in &refunds.missing {
+            let words = format!("The shop has deleted its refund {id}. Delete the credit note for it in the ERP.");
+            refunds.others.push((format!("{id}/deleted"), Some(words)));
+        }
+        false
     }
 
     /// Without its lines a credit note could have the wrong tax: so a refund waits until the shop answers.

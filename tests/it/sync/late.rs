@@ -3,12 +3,12 @@
 
 use serde_json::{Value, json};
 
-use super::catch_up::{Api, connect, look, order};
+use super::catch_up::{Api, KEY, connect, look, order};
 use super::{orders, reasons};
 use crate::harness::erp::{FakeErp, Step};
 use crate::harness::relay::{self, HandRelay};
 use crate::harness::scripted::Scripted;
-use crate::harness::woocommerce::{Capture, Woo, inbox, work};
+use crate::harness::woocommerce::{Capture, SECRET, Woo, inbox, work};
 use crate::harness::world::{TENANT, World, on_both_databases};
 
 /// Order 1001 as it is at this hour.
@@ -180,5 +180,19 @@ on_both_databases! {
         let kept = world.count("deliveries");
         look(&world).await;
         assert_eq!(world.count("deliveries"), kept, "it is read once");
+    }
+
+    async fn a_refund_that_its_order_does_not_show_is_deleted_only_if_the_shop_lacks_it(world: World) {
+        let api = Scripted::<Api>::start();
+        let (shop, inbox) = (connect(&world, &api).await, inbox(&world, &[SECRET, KEY]));
+        let refunds = vec![json!({"id": 9, "total": "-5"})];
+        for (hour, shown, there) in [(7, true, true), (8, false, true), (9, false, false)] {
+            let mut sold = at(hour, "processing", true);
+            sold["refunds"] = json!(if shown { &refunds[..] } else { &[] });
+            api.with(|api| api.refunds = if there { refunds.clone() } else { Vec::new() });
+            shop.send_order(&sold).await;
+            work(&world, &inbox).await;
+            assert_eq!((world.count("refunds"), says(&world, "deleted its refund 9")), (1, !there));
+        }
     }
 }

@@ -148,12 +148,12 @@ on_both_databases! {
         let whole = order(1, "2026-12-17T07:00:00");
         let mut half = whole.clone();
         (half["line_items"], half["shipping_lines"]) = (json!([]), json!([]));
-        for (answer, lines) in [(&whole, 0), (&half, 1), (&whole, 0), (&whole, 0)] {
+        for (answer, lines) in [(&half, 1), (&whole, 0), (&half, 0), (&whole, 0)] {
             api.with(|api| api.orders = vec![answer.clone()]);
             look(&world).await;
             assert_eq!(reasons(&world).len(), lines);
         }
-        assert_eq!(world.count("deliveries"), 3);
+        assert_eq!(world.count("deliveries"), 2);
     }
 
     async fn a_deletion_hides_neither_a_refund_that_has_waited_before_it_nor_its_refusal(world: World) {
