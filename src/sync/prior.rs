@@ -265,7 +265,9 @@ impl Task<'_> {
             self.inbox.read(self.shop, move |db| connection::restored_within(db, &tenant_id, window)).await?;
         let may_be_lost = restored_at.is_some_and(|at| snapshot.begun_at(self.delivery) < at)
             && snapshot.is_from_before(self.delivery, prior.before.as_ref(), self.settings) != Some(true);
-        Ok(may_be_lost.then(|| LOST_IN_A_RESTORE.to_owned()))
+        // A deletion for good has no dates.
+        let is_told = prior.has_told(LOST_IN_A_RESTORE) || self.delivery.reason.as_deref() == Some(LOST_IN_A_RESTORE);
+        Ok((may_be_lost || is_told).then(|| LOST_IN_A_RESTORE.to_owned()))
     }
 
     async fn create(&self, snapshot: &Snapshot) -> Result<Reason, Problem> {

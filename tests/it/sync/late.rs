@@ -131,11 +131,14 @@ on_both_databases! {
 
     async fn an_order_in_the_trash_that_a_backup_lacks_is_a_line(world: World) {
         let api = Scripted::<Api>::start();
-        connect(&world, &api).await;
+        let shop = connect(&world, &api).await;
         relay::connect(&world, TENANT, &FakeErp::start(), "lookup");
         world.database().execute(&format!("UPDATE connections SET restored_at = {}", crate::retention::clock_plus(world.database(), 0)));
         api.with(|api| api.orders = vec![at(7, "trash", true)]);
         look(&world).await;
+        assert!(says(&world, "the backup that was restored does not know it"));
+        delete(&shop).await;
+        work(&world, &inbox(&world, &[])).await;
         assert!(says(&world, "the backup that was restored does not know it"));
     }
 
