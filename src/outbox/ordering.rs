@@ -116,9 +116,11 @@ pub fn make_next_due(
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::message_id.eq_any(next))
         .filter(outbox::state.eq(State::Waiting))
-        // A message that was tried waits for its next attempt, not for another message. Only a refund can be held up
-        // after a try: by a cancel or a payment of its order.
-        .filter(outbox::attempts.eq(0).or(outbox::destination.eq(Destination::Refunds)))
+        // A message that was tried waits for its next attempt, not for another message. Two can be held up after a try: a refund, by a
+        // cancel or a payment of its order; and a cancel, by a payment that it has passed and that a person has retried.
+        .filter(outbox::attempts.eq(0)
+            .or(outbox::destination.eq(Destination::Refunds))
+            .or(outbox::kind.eq(Notice::OrderCancelled.as_str())))
         .filter(outbox::next_attempt_at.gt(now)))
         .set(outbox::next_attempt_at.eq(now))
         .execute(conn))?;

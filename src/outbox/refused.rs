@@ -1,7 +1,8 @@
 //! What becomes of an order that the ERP refused. It stays `rejected` until somebody decides: it is handed over again, as it stands or
 //! corrected, or it is closed. The refused operation is final, so a new hand-over belongs to the operation of the command that decided.
 
-use super::{State, cause, enqueue};
+use super::{State, cause, enqueue, ordering};
+use crate::connection::Destination;
 use crate::db::Fault;
 use crate::erp::Notice;
 use crate::idempotency::operation;
@@ -22,7 +23,10 @@ pub fn hand_over(tx: &mut Tx<'_>, refused: &OrderRow, order: &Order) -> Result<b
 pub fn confirm(tx: &mut Tx<'_>, refused: &OrderRow, erp_reference: Option<&str>) -> Result<(), Fault> {
     release_held_back(tx, refused)?;
     let change = Change { status: Some(Status::Confirmed), erp_reference, ..Change::default() };
-    rows::change(tx.db, &tx.call.tenant_id, refused, &change, tx.now)
+    rows::change(tx.db, &tx.call.tenant_id, refused, &change, tx.now)?;
+    let wake =
+        |destination| ordering::make_next_due(tx.db, (&tx.call.tenant_id, destination), &[&refused.order_id], tx.now);
+    Destination::Erp.sharing().into_iter().try_for_each(wake)
 }
 
 /// A person has decided that the order stays `rejected`.

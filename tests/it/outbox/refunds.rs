@@ -15,6 +15,11 @@ async fn give_back(world: &World, shop: &Caller, key: &str, order_id: &str) -> S
     made["operationId"].as_str().expect("an id").to_owned()
 }
 
+async fn pay(shop: &Caller, key: &str, order_id: &str) -> String {
+    let body = json!({"orderId": order_id, "amount": "39.90", "currency": "EUR", "method": "card"});
+    shop.post("/v1/payments", key, &body).await.expect(201).json()["operationId"].as_str().expect("an id").to_owned()
+}
+
 /// The status and the error of an operation.
 async fn status(shop: &Caller, operation_id: &str) -> Value {
     let operation = operation(shop, operation_id).await;
@@ -128,12 +133,36 @@ on_both_databases! {
             let (order_id, _) = create(&shop, name).await;
             relay.step().await;
             erp.always("payment.received", answer);
-            let paid = json!({"orderId": order_id, "amount": "39.90", "currency": "EUR", "method": "card"});
-            shop.post("/v1/payments", name, &paid).await.expect(201);
+            pay(&shop, name, &order_id).await;
             give_back(&world, &shop, name, &order_id).await;
             assert_eq!((relay.step().await, erp.refunds().len()), (1, refunds), "{name}");
             assert_eq!((relay.step().await, erp.refunds().len()), (1, refunds + 1), "{name}");
         }
+    }
+
+    async fn a_refund_goes_at_once_when_a_person_finds_its_refused_order_at_the_erp(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "hold");
+        erp.script(&[Step::Refuse("no product 17")]);
+        let (order_id, handed_over) = create(&shop, "one").await;
+        pay(&shop, "p", &order_id).await;
+        give_back(&world, &shop, "r1", &order_id).await;
+        assert_eq!([relay.step().await, relay.step().await], [1, 0]);
+        let found = json!({"outcome": "delivered", "erpReference": "SO-1", "reason": "a test"});
+        shop.post(&format!("/v1/operations/{handed_over}/resolve"), "x", &found).await.expect(200);
+        assert_eq!((relay.step().await, relay.step().await, erp.refunds().len()), (1, 1, 1));
+    }
+
+    async fn a_cancel_that_was_tried_goes_on_when_the_payment_before_it_ends(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "hold");
+        let (order_id, _) = create(&shop, "one").await;
+        relay.step().await;
+        pay(&shop, "p", &order_id).await;
+        shop.post(&format!("/v1/orders/{order_id}/cancel"), "c", &json!({})).await.expect(200);
+        let postponed = crate::retention::clock_plus(world.database(), 300);
+        world.database().execute(&format!("UPDATE outbox SET attempts = 1, next_attempt_at = {postponed} WHERE kind = 'order.cancelled'"));
+        assert_eq!((relay.step().await, relay.step().await, world.count("orders WHERE status = 'cancelled'")), (1, 1, 1));
     }
 
     async fn the_sandbox_takes_refunds(world: World) {
