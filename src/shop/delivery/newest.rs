@@ -19,6 +19,9 @@ const CLOCK_WAS_SET: TimeDelta = TimeDelta::seconds(30);
 /// The same for a shop's clock that may still be ahead: a look reads orders of any age. That it was set is less likely than a slow delivery.
 const FAST_CLOCK_WAS_SET: TimeDelta = TimeDelta::minutes(5);
 
+/// Deliveries that arrive within this time may have waited together, such as for a frozen process. Then any of them may be the old one.
+const TOGETHER: TimeDelta = TimeDelta::seconds(3);
+
 /// The most deliveries about one order that are compared: those with the latest dates. A shop can send millions.
 const MOST_COMPARED: i64 = 100;
 
@@ -57,7 +60,8 @@ impl Arrival {
     fn was_overtaken_by(&self, earlier: &Arrival) -> bool {
         let ahead = |arrival: &Arrival| (arrival.modified_at - arrival.received_at).max(TimeDelta::zero());
         let ours_was_put_back = earlier.received_at > self.received_at + CLOCK_WAS_SET;
-        let may_be_fast = ahead(self) > CLOCK_WAS_SET || self.topic == CHANGED;
+        let may_be_old = self.topic == CHANGED || self.received_at - earlier.received_at < TOGETHER;
+        let may_be_fast = ahead(self) > CLOCK_WAS_SET || may_be_old;
         let margin = if may_be_fast { FAST_CLOCK_WAS_SET } else { CLOCK_WAS_SET };
         let the_shops_was_put_back = ahead(earlier) > ahead(self) + margin;
         self.modified_at < earlier.modified_at && !self.is_current() && !ours_was_put_back && !the_shops_was_put_back
@@ -223,6 +227,7 @@ mod tests {
             ("overtaken", ("", 5, 6), ("", 0, 7), false),
             ("overtaken at a shop whose clock is fast", ("", HOUR + 5, 6), ("", HOUR, 7), false),
             ("a minute on its way from such a shop", ("", 180, 61), ("", 120, 62), false),
+            ("both have waited for a frozen process", ("", 78, 45), ("", 40, 45), false),
             ("a look at such a shop", ("", 180, 61), (CHANGED, 0, 62), false),
             ("such a clock is put right, and ours is slow", ("", 240, 1), ("", 15, 10), true),
             ("overtaken by a deletion", ("", 6, 6), ("", 0, 7), false),

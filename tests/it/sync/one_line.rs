@@ -330,6 +330,7 @@ on_both_databases! {
         let now = chrono::Utc::now();
         let at = |minutes| json!((now + chrono::TimeDelta::minutes(minutes)).format("%Y-%m-%dT%H:%M:%S").to_string());
         send(&world, &shop, &order("12c", json!({"date_modified_gmt": at(4)}))).await;
+        world.database().execute(&format!("UPDATE deliveries SET received_at = {}", crate::retention::clock_plus(world.database(), -10)));
         send(&world, &shop, &order("12c", json!({"date_modified_gmt": at(0), "status": "cancelled"}))).await;
         assert_eq!(orders(&world), [json!(["41", "cancelled", "12.5"])]);
     }
