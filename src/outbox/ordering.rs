@@ -39,8 +39,8 @@ pub(super) fn next(
 ) -> Result<Vec<String>, Fault> {
     let mut open = open_messages(db, (tenant_id, destination), order_ids)?;
     if destination == Destination::Refunds && !open.is_empty() {
-        let (there, paying) = (at_the_erp(db, tenant_id, order_ids)?, being_paid(db, tenant_id, order_ids)?);
-        open.retain(|message| there.contains(&message.order_id) && !paying.contains(&message.order_id));
+        let (there, busy) = (at_the_erp(db, tenant_id, order_ids)?, under_way(db, tenant_id, order_ids)?);
+        open.retain(|message| there.contains(&message.order_id) && !busy.contains(&message.order_id));
     }
     Ok(by_order(&open).flat_map(deliverable).map(|message| message.message_id.clone()).collect())
 }
@@ -66,14 +66,16 @@ fn by_order(open: &[OpenMessage]) -> impl Iterator<Item = &[OpenMessage]> {
     open.chunk_by(|one, other| one.order_id == other.order_id)
 }
 
-/// Those of these orders whose payment is on its way: an ERP may refuse to give back what it has not got. A payment that waits for a
-/// person holds up no refund.
-fn being_paid(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec<String>, Fault> {
+/// Those of these orders about which something else is on its way to the ERP: a payment, or the order once more. An ERP may refuse to
+/// give back what it has not got. A payment that waits for a person holds up no refund.
+fn under_way(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec<String>, Fault> {
     let open = open_messages(db, (tenant_id, Destination::Erp), order_ids)?;
     let first = by_order(&open).filter_map(<[OpenMessage]>::first);
-    let paying =
-        first.filter(|first| first.kind == Notice::PaymentReceived.as_str() && first.state != State::DeadLetter);
-    Ok(paying.map(|payment| payment.order_id.clone()).collect())
+    Ok(first.filter(|first| !is_doubtful_payment(first)).map(|first| first.order_id.clone()).collect())
+}
+
+fn is_doubtful_payment(message: &OpenMessage) -> bool {
+    message.kind == Notice::PaymentReceived.as_str() && message.state == State::DeadLetter
 }
 
 /// Those of these orders that the ERP has. A refund of any other waits; the hand-over of an order that is being cancelled may still
@@ -130,9 +132,7 @@ pub fn make_next_due(
 /// The messages of one order that may be sent: the first one, even if it is under way or a dead letter. Only a cancel overtakes
 /// payments that wait for a person: the ERP must not send goods because of a doubt about money.
 fn deliverable(order: &[OpenMessage]) -> impl Iterator<Item = &OpenMessage> {
-    let waits_for_a_person =
-        |message: &OpenMessage| message.kind == Notice::PaymentReceived.as_str() && message.state == State::DeadLetter;
-    let doubtful = order.iter().take_while(|message| waits_for_a_person(message)).count();
+    let doubtful = order.iter().take_while(|message| is_doubtful_payment(message)).count();
     let cancel = order.get(doubtful).filter(|message| doubtful > 0 && message.kind == Notice::OrderCancelled.as_str());
     order.first().into_iter().chain(cancel)
 }

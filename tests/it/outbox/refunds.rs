@@ -153,6 +153,17 @@ on_both_databases! {
         assert_eq!((relay.step().await, relay.step().await, erp.refunds().len()), (1, 1, 1));
     }
 
+    async fn a_refund_waits_for_an_order_that_is_handed_over_once_more(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "hold");
+        let (order_id, _) = create(&shop, "one").await;
+        // As after `erp reconcile --fix`.
+        world.database().execute("UPDATE orders SET status = 'confirmed', version = 2");
+        give_back(&world, &shop, "r1", &order_id).await;
+        assert_eq!((relay.step().await, erp.refunds().len()), (1, 0));
+        assert_eq!((relay.step().await, erp.refunds().len()), (1, 1));
+    }
+
     async fn a_cancel_that_was_tried_goes_on_when_the_payment_before_it_ends(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
