@@ -36,9 +36,10 @@ pub fn give_up(tx: &mut Tx<'_>, refused: &OrderRow) -> Result<(), Fault> {
     rows::change(tx.db, &tx.call.tenant_id, refused, &change, tx.now)
 }
 
-/// Requeues the messages that became dead letters when the ERP refused their order.
+/// Requeues the messages that became dead letters when the ERP refused their order, and a shop's payment that came later.
 fn release_held_back(tx: &mut Tx<'_>, refused: &OrderRow) -> Result<(), Fault> {
     let tenant_id = tx.call.tenant_id.as_str();
+    crate::shop::delivery::let_payment_follow(tx.db, tenant_id, refused, tx.now)?;
     let released = enqueue::move_all(tx.db, (tenant_id, &refused.order_id), State::DeadLetter, State::Waiting)?;
     // PostgreSQL writes each of these rows anew, and again with the next refusal.
     tx.count(released.len() * 1024);

@@ -68,11 +68,7 @@ impl Task<'_> {
         }
         let Some(payment) = snapshot.payment(&row.order_id, &refunds.new) else { return Ok(None) };
         let refused = self.submit::<CreatePayment>("paid", asked(&payment)).await?;
-        let advice = if row.is_refused() {
-            "Decide about the order; the payment follows."
-        } else {
-            "Book the payment in the ERP by hand."
-        };
+        let advice = if row.is_refused() { delivery::PAYMENT_FOLLOWS } else { "Book the payment in the ERP by hand." };
         Ok(refused.map(|refusal| format!("The order is paid in the shop. {refusal} {advice}")))
     }
 }

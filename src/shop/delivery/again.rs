@@ -1,5 +1,7 @@
 //! When a delivery is dealt with once more though the shop has sent nothing new: so a line for people ends with its cause.
 
+use std::time::Duration;
+
 use diesel::dsl::{exists, not, sql};
 use diesel::expression::SqlLiteral;
 use diesel::prelude::*;
@@ -17,6 +19,9 @@ pub const ASKED_AGAIN: &str = "The shop is asked again every five minutes.";
 
 /// How the reason begins of an order whose status has no known meaning. Its purchase may only be late.
 pub const WAS_IT_BOUGHT: &str = "Was this bought?";
+
+/// What people are told of a payment whose order the ERP has refused.
+pub const PAYMENT_FOLLOWS: &str = "Decide about the order; the payment follows.";
 
 /// What people are told where no delivery is left that could say more.
 const REFUSED_LATE: &str = "The ERP refuses a payment, a cancel or a refund of the shop. Look at the order here: book the payment, stop the goods, or write the credit note by hand.";
@@ -52,7 +57,10 @@ pub fn outdated(db: &mut Db, shop: &Shop) -> Result<Vec<String>, Fault> {
         .filter(orders::tenant_id.eq(deliveries::tenant_id))
         .filter(orders::channel.eq(&shop.channel))
         .filter(orders::external_order_id.eq(deliveries::external_order_id))
-        .filter(orders::updated_at.gt(deliveries::updated_at))
+        // A line from under a clock that was ahead would look newer than every change.
+        .filter(
+            orders::updated_at.gt(deliveries::updated_at).or(deliveries::updated_at.gt(now + Duration::from_mins(1))),
+        )
         .filter(orders::updated_at.le(now));
     Ok(on_db!(db, conn => deliveries::table
         .filter(deliveries::tenant_id.eq(&shop.tenant_id))
@@ -75,10 +83,15 @@ pub fn revisit(db: &mut Db, tenant_id: &str, delivery_id: &str) -> Result<(), Fa
 
 /// Has the stuck deliveries about an order dealt with again whose reason holds these words.
 pub fn revisit_saying(db: &mut Db, tenant_id: &str, order: &OrderRow, words: &str) -> Result<(), Fault> {
-    let Some(external_order_id) = order.external_order_id.as_deref() else { return Ok(()) };
-    let told = told::of_order(db, tenant_id, (&order.channel, Some(external_order_id)))?;
-    let mut saying = told.iter().filter(|told| told.reason.as_ref().is_some_and(|reason| reason.contains(words)));
-    saying.try_for_each(|told| revisit(db, tenant_id, &told.delivery_id))
+    saying(db, tenant_id, order, words)?.iter().try_for_each(|name| revisit(db, tenant_id, name))
+}
+
+/// The names of the deliveries about an order whose reason holds these words: the newest few, for SQLite writes each anew.
+fn saying(db: &mut Db, tenant_id: &str, order: &OrderRow, words: &str) -> Result<Vec<String>, Fault> {
+    let Some(external_order_id) = order.external_order_id.as_deref() else { return Ok(Vec::new()) };
+    let told = told::of_order(db, tenant_id, (&order.channel, Some(external_order_id)))?.into_iter();
+    let saying = told.filter(|told| told.reason.as_ref().is_some_and(|reason| reason.contains(words)));
+    Ok(saying.take(told::MOST_STUCK).map(|told| told.delivery_id).collect())
 }
 
 /// The most deliveries that SQLite tries again at once, and their most bytes. It writes each row anew, and all tenants wait for that.
@@ -120,11 +133,21 @@ pub fn reopen(
     if !last.as_ref().is_some_and(newest::Arrival::is_dated) {
         tell_late(db, tenant_id, order, operation_id, now)?;
     }
-    let Some(last) = last else { return Ok(()) };
-    on_db!(db, conn => diesel::update(deliveries::table.find((tenant_id, &last.delivery_id)).filter(size().gt(0)))
+    last.map_or(Ok(()), |last| wake(db, tenant_id, &last.delivery_id, now))
+}
+
+/// Has the deliveries dealt with again that were promised [`PAYMENT_FOLLOWS`], because this order goes on. Also after a person has ended
+/// their line: it asked nobody to book anything.
+pub fn let_payment_follow(db: &mut Db, tenant_id: &str, order: &OrderRow, now: db::Instant) -> Result<(), Fault> {
+    saying(db, tenant_id, order, PAYMENT_FOLLOWS)?.iter().try_for_each(|name| wake(db, tenant_id, name, now))
+}
+
+/// Makes a delivery wait, whatever has become of it.
+fn wake(db: &mut Db, tenant_id: &str, delivery_id: &str, now: db::Instant) -> Result<(), Fault> {
+    on_db!(db, conn => diesel::update(deliveries::table.find((tenant_id, delivery_id)).filter(size().gt(0)))
         .set((
             deliveries::state.eq(DeliveryState::Waiting),
-            // The inbox may be at work on it, and know of no refusal: then it records nothing, and begins again.
+            // The inbox may be at work on it, and know nothing of the cause: then it records nothing, and begins again.
             deliveries::updated_at.eq(now),
             deliveries::forget_at.eq(None::<db::Instant>),
         ))

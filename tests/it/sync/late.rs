@@ -198,4 +198,36 @@ on_both_databases! {
             assert_eq!((world.count("refunds"), says(&world, "deleted its refund 9")), (1, !there));
         }
     }
+
+    async fn the_money_of_a_refused_order_follows_it_though_a_person_has_ended_its_line(world: World) {
+        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let desk = relay::shop_with(&world, &erp, "hold");
+        erp.script(&[Step::Refuse("no route")]);
+        shop.send_order(&at(7, "on-hold", false)).await;
+        work(&world, &inbox).await;
+        relay.drain(&world).await;
+        let mut paid = at(8, "processing", true);
+        paid["refunds"] = json!([{"id": 9, "total": "-5"}]);
+        shop.send_order(&paid).await;
+        work(&world, &inbox).await;
+        assert!(says(&world, "the payment follows") && world.count("refunds") == 0);
+        world.database().execute("UPDATE deliveries SET state = 'done' WHERE state = 'stuck'");
+        let refused = world.rows("SELECT operation_id FROM orders")[0]["operation_id"].take();
+        desk.post(&format!("/v1/operations/{}/retry", refused.as_str().expect("an id")), "r", &json!({"reason": "a test"})).await.expect(200);
+        work(&world, &inbox).await;
+        assert_eq!((world.count("payments"), world.count("refunds"), reasons(&world)), (1, 1, Vec::new()));
+    }
+
+    async fn a_line_from_under_a_clock_that_was_ahead_ends_with_its_cause(world: World) {
+        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
+        shop.send_order(&at(7, "on-hold", false)).await;
+        work(&world, &inbox).await;
+        delete(&shop).await;
+        work(&world, &inbox).await;
+        world.database().execute("UPDATE deliveries SET updated_at = '2999-01-01 00:00:00'; UPDATE orders SET status = 'cancelled'");
+        inbox.look().await.expect("the database works");
+        work(&world, &inbox).await;
+        assert_eq!(reasons(&world), Vec::<String>::new());
+    }
 }
