@@ -203,7 +203,7 @@ on_both_databases! {
     async fn the_last_order_of_a_quiet_shop_is_no_news_when_its_delivery_is_forgotten(world: World) {
         let _api = shop_with_a_lost_order(&world).await;
         look(&world).await;
-        for by_people in ["status = 'confirmed', document = replace(document, '\"city\":\"', '\"city\":\"New ')", "status = 'cancelled'"] {
+        for by_people in ["status = 'confirmed', document = replace(document, 'jan@', 'new@')", "status = 'cancelled'"] {
             world.database().execute(&format!("UPDATE orders SET {by_people}; DELETE FROM deliveries"));
             look(&world).await;
             assert_eq!((world.count("deliveries"), reasons(&world)), (1, Vec::new()), "{by_people}");
