@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::refunds::Refunds;
 use super::{Reason, Task, asked, changes};
 use crate::body::Body;
 use crate::command::create_order::CreateOrder;
@@ -185,12 +186,14 @@ impl Task<'_> {
         Ok(prior.left.is_empty() && stages.rfind(|stage| *stage != Stage::Unknown) == Some(Stage::Bought))
     }
 
-    /// Whether goods of the order were known to have left when the shop made this change. What has left since is no reason to keep quiet.
-    pub(super) async fn came_after_goods(&self, row: &OrderRow) -> Result<bool, Problem> {
+    /// Whether goods of the order were known to have left when the shop made its last refund. What has left since is no reason to keep quiet.
+    pub(super) async fn came_after_goods(&self, row: &OrderRow, refunds: &Refunds) -> Result<bool, Problem> {
         let (tenant_id, order_id) = (self.shop.tenant_id.clone(), row.order_id.clone());
         let read = move |db: &mut Db| Ok((shipment::of_orders(db, &tenant_id, &[&order_id])?, db.now()?));
         let (shipments, now) = self.inbox.read(self.shop, read).await?;
-        let changed_at = self.delivery.modified_at.min(self.delivery.received_at);
+        // The order may have been saved again since, such as for the parcel.
+        let refunded_at = refunds.new.iter().filter_map(|refund| refund.refunded_at).max();
+        let changed_at = refunded_at.unwrap_or(self.delivery.modified_at).min(self.delivery.received_at);
         // A time in the future is from a clock that was ahead, some time ago.
         Ok(shipments.iter().any(|shipment| shipment.created_at <= changed_at || shipment.created_at > now))
     }

@@ -230,4 +230,21 @@ on_both_databases! {
         work(&world, &inbox).await;
         assert_eq!(reasons(&world), Vec::<String>::new());
     }
+
+    async fn goods_that_left_after_a_refund_are_told_though_the_order_was_saved_since(world: World) {
+        let api = Scripted::<Api>::start();
+        let (shop, inbox) = (connect(&world, &api).await, inbox(&world, &[SECRET, KEY]));
+        shop.send_order(&at(7, "processing", true)).await;
+        work(&world, &inbox).await;
+        let parcel = json!({"orderId": world.rows("SELECT order_id FROM orders")[0]["order_id"], "externalShipmentId": "1"});
+        world.caller(TENANT, "warehouse", &["shipments:write"]).post("/v1/shipments", "parcel", &parcel).await.expect(201);
+        world.database().execute("UPDATE shipments SET created_at = '2026-12-17 09:00:00'");
+        let whole = json!({"id": 9, "total": "-12.50", "date_created_gmt": "2026-12-17T08:00:00"});
+        let mut refunded = at(10, "refunded", true);
+        (refunded["refunds"], refunded["date_completed_gmt"]) = (json!([{"id": 9, "total": "-12.50"}]), Value::Null);
+        api.with(|api| api.refunds = vec![whole]);
+        shop.send_order(&refunded).await;
+        work(&world, &inbox).await;
+        assert!(says(&world, "Its goods have left"));
+    }
 }
