@@ -67,8 +67,10 @@ impl Task<'_> {
             )));
         }
         let Some(payment) = snapshot.payment(&row.order_id, &refunds.new) else { return Ok(None) };
-        let refused = self.submit::<CreatePayment>("paid", asked(&payment)).await?;
-        let advice = if row.is_refused() { delivery::PAYMENT_FOLLOWS } else { "Book the payment in the ERP by hand." };
-        Ok(refused.map(|refusal| format!("The order is paid in the shop. {refusal} {advice}")))
+        let Some(refusal) = self.submit::<CreatePayment>("paid", asked(&payment)).await? else { return Ok(None) };
+        // The ERP may have refused the order while the shop was asked for the refunds.
+        let is_refused = row.is_refused() || self.prior().await?.order.is_some_and(|(row, _)| row.is_refused());
+        let advice = if is_refused { delivery::PAYMENT_FOLLOWS } else { "Book the payment in the ERP by hand." };
+        Ok(Some(format!("The order is paid in the shop. {refusal} {advice}")))
     }
 }

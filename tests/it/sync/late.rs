@@ -1,9 +1,12 @@
 //! After an outage, what a shop has said comes late, or in another order. Its order ends as it would have without the outage, or people
 //! hear of it.
 
+use std::sync::{Arc, Barrier};
+
 use serde_json::{Value, json};
 
 use super::catch_up::{Api, KEY, connect, look, order};
+use super::outage::meet;
 use super::{orders, reasons};
 use crate::harness::erp::{FakeErp, Step};
 use crate::harness::relay::{self, HandRelay};
@@ -246,5 +249,21 @@ on_both_databases! {
         shop.send_order(&refunded).await;
         work(&world, &inbox).await;
         assert!(says(&world, "Its goods have left"));
+    }
+
+    async fn a_payment_waits_for_an_order_that_the_erp_refuses_while_the_shop_is_asked(world: World) {
+        let (api, gate) = (Scripted::<Api>::start(), Arc::new(Barrier::new(2)));
+        let (shop, inbox) = (connect(&world, &api).await, inbox(&world, &[SECRET, KEY]));
+        let mut sold = at(8, "processing", true);
+        sold["refunds"] = json!([{"id": 9, "total": "-5"}]);
+        api.with(|api| (api.refunds, api.gate) = (vec![sold["refunds"][0].clone()], Some(Arc::clone(&gate))));
+        shop.send_order(&sold).await;
+        let meanwhile = async {
+            meet(&gate).await;
+            world.database().execute("UPDATE orders SET status = 'rejected'");
+            meet(&gate).await;
+        };
+        tokio::join!(work(&world, &inbox), meanwhile);
+        assert!(says(&world, "the payment follows") && world.count("refunds") == 0);
     }
 }

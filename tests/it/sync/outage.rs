@@ -27,7 +27,7 @@ async fn shop_with_a_lost_order(world: &World) -> Scripted<Api> {
 }
 
 /// The first time, it waits until the shop has a question. The second time, it lets the shop answer.
-async fn meet(gate: &Arc<Barrier>) {
+pub(super) async fn meet(gate: &Arc<Barrier>) {
     let gate = Arc::clone(gate);
     tokio::task::spawn_blocking(move || gate.wait()).await.expect("the shop was asked");
 }
