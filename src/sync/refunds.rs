@@ -86,15 +86,22 @@ impl Task<'_> {
         Ok(refunds)
     }
 
-    /// Tells people of the refunds that the shop has deleted. Says whether it has one that its order does not show: an order can come
+    /// Tells people of the refunds that the shop has deleted. Says whether it may have one that its order does not show: an order can come
     /// without a part.
     pub(super) async fn tell_of_missing(&self, snapshot: &Snapshot, refunds: &mut Refunds) -> bool {
-        if !refunds.missing.is_empty()
-            && let (Some(_), Some(order_id)) = (&self.shop.url, &self.delivery.external_order_id)
-            && let Ok(answer) = self.inbox.asker.refunds(self.shop, order_id).await
-            && refunds.missing.iter().any(|id| snapshot.refund_in(&answer, id).is_some())
-        {
-            return true;
+        if !refunds.missing.is_empty() && self.shop.url.is_some() {
+            let order_id = self.delivery.external_order_id.as_deref().unwrap_or_default();
+            match self.inbox.asker.refunds(self.shop, order_id).await {
+                Ok(answer) if refunds.missing.iter().all(|id| snapshot.refund_in(&answer, id).is_none()) => {}
+                Ok(_) => return true,
+                Err(error) => {
+                    let words = format!(
+                        "The order shows one of its refunds no more. Nobody knows whether it is deleted: {error}. {ASKED_AGAIN}"
+                    );
+                    refunds.others.push(("missing".to_owned(), Some(words)));
+                    return true;
+                }
+            }
         }
         for id in &refunds.missing {
             let words = format!("The shop has deleted its refund {id}. Delete the credit note for it in the ERP.");

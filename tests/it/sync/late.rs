@@ -191,6 +191,7 @@ on_both_databases! {
     async fn a_refund_that_its_order_does_not_show_is_deleted_only_if_the_shop_lacks_it(world: World) {
         let api = Scripted::<Api>::start();
         let (shop, inbox) = (connect(&world, &api).await, inbox(&world, &[SECRET, KEY]));
+        let without_key = crate::harness::woocommerce::inbox(&world, &[]);
         let refunds = vec![json!({"id": 9, "total": "-5"})];
         for (hour, shown, there) in [(7, true, true), (8, false, true), (9, false, false)] {
             let mut sold = at(hour, "processing", true);
@@ -199,6 +200,11 @@ on_both_databases! {
             shop.send_order(&sold).await;
             work(&world, &inbox).await;
             assert_eq!((world.count("refunds"), says(&world, "deleted its refund 9")), (1, !there));
+            if !shown && there {
+                shop.send_order(&sold).await;
+                work(&world, &without_key).await;
+                assert!(says(&world, "whether it is deleted") && says(&world, "is asked again"));
+            }
         }
     }
 
