@@ -101,6 +101,7 @@ pub(super) fn postpone(db: &mut Db, tenant_id: &str, message_ids: &[String], now
 }
 
 /// Makes the next message of each order due, after another one became final or a dead letter. The rows of the orders must be locked.
+/// Also one that was tried before: it may have been postponed since, and one early attempt does no harm.
 pub fn make_next_due(
     db: &mut Db,
     (tenant_id, destination): (&str, Destination),
@@ -118,11 +119,6 @@ pub fn make_next_due(
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::message_id.eq_any(next))
         .filter(outbox::state.eq(State::Waiting))
-        // A message that was tried waits for its next attempt, not for another message. Two can be held up after a try: a refund, by a
-        // cancel or a payment of its order; and a cancel, by a payment that it has passed and that a person has retried.
-        .filter(outbox::attempts.eq(0)
-            .or(outbox::destination.eq(Destination::Refunds))
-            .or(outbox::kind.eq(Notice::OrderCancelled.as_str())))
         .filter(outbox::next_attempt_at.gt(now)))
         .set(outbox::next_attempt_at.eq(now))
         .execute(conn))?;

@@ -164,16 +164,20 @@ on_both_databases! {
         assert_eq!((relay.step().await, erp.refunds().len()), (1, 1));
     }
 
-    async fn a_cancel_that_was_tried_goes_on_when_the_payment_before_it_ends(world: World) {
+    async fn what_was_tried_goes_on_when_the_message_before_it_ends(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
         let (order_id, _) = create(&shop, "one").await;
         relay.step().await;
-        pay(&shop, "p", &order_id).await;
+        for key in ["p1", "p2"] {
+            let half = json!({"orderId": order_id, "amount": "5", "currency": "EUR", "method": "card"});
+            shop.post("/v1/payments", key, &half).await.expect(201);
+        }
         shop.post(&format!("/v1/orders/{order_id}/cancel"), "c", &json!({})).await.expect(200);
         let postponed = crate::retention::clock_plus(world.database(), 300);
-        world.database().execute(&format!("UPDATE outbox SET attempts = 1, next_attempt_at = {postponed} WHERE kind = 'order.cancelled'"));
-        assert_eq!((relay.step().await, relay.step().await, world.count("orders WHERE status = 'cancelled'")), (1, 1, 1));
+        world.database().execute(&format!("UPDATE outbox SET attempts = 1, next_attempt_at = {postponed} WHERE position > (SELECT min(position) FROM outbox WHERE state = 'waiting')"));
+        assert_eq!([relay.step().await, relay.step().await, relay.step().await], [1, 1, 1]);
+        assert_eq!(world.count("orders WHERE status = 'cancelled'"), 1);
     }
 
     async fn the_sandbox_takes_refunds(world: World) {
