@@ -39,8 +39,8 @@ pub(super) fn next(
 ) -> Result<Vec<String>, Fault> {
     let mut open = open_messages(db, (tenant_id, destination), order_ids)?;
     if destination == Destination::Refunds && !open.is_empty() {
-        let (there, busy) = (at_the_erp(db, tenant_id, order_ids)?, under_way(db, tenant_id, order_ids)?);
-        open.retain(|message| there.contains(&message.order_id) && !busy.contains(&message.order_id));
+        let (going, busy) = (going_on(db, tenant_id, order_ids)?, under_way(db, tenant_id, order_ids)?);
+        open.retain(|message| going.contains(&message.order_id) && !busy.contains(&message.order_id));
     }
     Ok(by_order(&open).flat_map(deliverable).map(|message| message.message_id.clone()).collect())
 }
@@ -66,7 +66,7 @@ fn by_order(open: &[OpenMessage]) -> impl Iterator<Item = &[OpenMessage]> {
     open.chunk_by(|one, other| one.order_id == other.order_id)
 }
 
-/// Those of these orders about which something else is on its way to the ERP: a payment, or the order once more. An ERP may refuse to
+/// Those of these orders about which something else is on its way to the ERP: the order itself, or a payment. An ERP may refuse to
 /// give back what it has not got. A payment that waits for a person holds up no refund.
 fn under_way(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec<String>, Fault> {
     let open = open_messages(db, (tenant_id, Destination::Erp), order_ids)?;
@@ -78,13 +78,12 @@ fn is_doubtful_payment(message: &OpenMessage) -> bool {
     message.kind == Notice::PaymentReceived.as_str() && message.state == State::DeadLetter
 }
 
-/// Those of these orders that the ERP has. A refund of any other waits; the hand-over of an order that is being cancelled may still
-/// be on its way.
-fn at_the_erp(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec<String>, Fault> {
+/// Those of these orders that the ERP has neither refused nor been asked to cancel. A refund of any other waits.
+fn going_on(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec<String>, Fault> {
     let found = on_db!(db, conn => PlannedAnew(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(orders::order_id.eq_any(order_ids))
-        .filter(orders::status.ne_all([Status::Accepted, Status::Rejected, Status::Cancelling]))
+        .filter(orders::status.ne_all([Status::Rejected, Status::Cancelling]))
         .select(orders::order_id))
         .load(conn));
     Ok(found?)

@@ -180,6 +180,16 @@ on_both_databases! {
         assert_eq!(world.count("orders WHERE status = 'cancelled'"), 1);
     }
 
+    async fn a_refund_ends_with_its_order_when_there_is_no_erp_any_more(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "hold");
+        let (order_id, _) = create(&shop, "one").await;
+        let told = give_back(&world, &shop, "r1", &order_id).await;
+        world.database().execute("UPDATE connections SET kind = 'none'");
+        assert_eq!([relay.step().await, relay.step().await], [1, 1]);
+        assert_eq!((status(&shop, &told).await, erp.refunds()), (json!(["succeeded", null]), vec![]));
+    }
+
     async fn the_sandbox_takes_refunds(world: World) {
         let shop = world.caller(TENANT, "shop", &["orders:write", "orders:read", "payments:write", "operations:read"]);
         connect_sandbox(&world, TENANT);
