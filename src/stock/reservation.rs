@@ -148,6 +148,7 @@ impl ReservationState {
 
     fn at(now: db::Instant, expires_at: Option<db::Instant>, released_at: Option<db::Instant>) -> ReservationState {
         match (released_at, expires_at) {
+            (Some(released_at), Some(moment)) if moment <= released_at => ReservationState::Expired(moment),
             (Some(moment), _) => ReservationState::Released(moment),
             (None, Some(moment)) if moment <= now => ReservationState::Expired(moment),
             (None, _) => ReservationState::Reserved,
@@ -196,14 +197,13 @@ pub fn release(db: &mut Db, tenant_id: &str, reservation_id: &str, now: db::Inst
 }
 
 /// Gives the stock of all reservations of an order back, and tells how many there were. The order's row must be locked, so
-/// that no reservation comes in between. What has expired stays expired.
+/// that no reservation comes in between. What has expired stays expired, and is freed all the same: the clock may be ahead.
 pub fn release_of_order(db: &mut Db, tenant_id: &str, order_id: &str, now: db::Instant) -> Result<usize, Fault> {
     // A rival that releases one of them holds only its row and waits for no other, so the order of these rows is free.
     let released: Vec<String> = on_db!(&mut *db, conn => diesel::update(reservations::table
             .filter(reservations::tenant_id.eq(tenant_id))
             .filter(reservations::order_id.eq(order_id))
-            .filter(reservations::released_at.is_null())
-            .filter(reservations::expires_at.is_null().or(reservations::expires_at.gt(now))))
+            .filter(reservations::released_at.is_null()))
         .set(reservations::released_at.eq(now))
         .returning(reservations::reservation_id)
         .get_results(conn))?;

@@ -165,6 +165,17 @@ on_both_databases! {
         assert_eq!(level(&warehouse, "ABC").await, ["1", "1", "0"]);
     }
 
+    async fn a_cancel_under_a_clock_that_is_ahead_frees_the_goods(world: World) {
+        let (warehouse, order_id) = (warehouse(&world), order(&world, "o1").await);
+        put(&warehouse, "ABC", "s1", "1").await.expect(201);
+        let body = json!({"orderId": order_id, "items": items(&[("ABC", "1")]), "expiresAt": "2099-01-01T00:00:00Z"});
+        let reservation = id(&warehouse.post("/v1/reservations", "r1", &body).await.expect(201), "reservationId");
+        let_expire(&world);
+        world.shop().post(&format!("/v1/orders/{order_id}/cancel"), "c", &json!({})).await.expect(200);
+        assert_eq!(warehouse.get(&format!("/v1/reservations/{reservation}")).await.expect(200).json()["status"], "expired");
+        assert_eq!(world.count("reservation_lines WHERE held_until IS NOT NULL"), 0, "no clock brings it back");
+    }
+
     async fn a_reservation_expires_by_the_clock_of_the_database(world: World) {
         let warehouse = warehouse(&world);
         put(&warehouse, "ABC", "s1", "2").await.expect(201);
