@@ -271,7 +271,9 @@ impl Task<'_> {
         prior: &Prior,
         refunds: &Refunds,
     ) -> Result<Reason, Problem> {
-        let last_done = prior.last_done.as_ref().or(self.is_read_again(row).then_some(snapshot));
+        // A delivery that has waited only with its payment is no news again: it would undo what people have corrected since.
+        let last_done = self.has_only_to_pay().then_some(snapshot).or(prior.last_done.as_ref());
+        let last_done = last_done.or(self.is_read_again(row).then_some(snapshot));
         let is_open = is_open(row);
         // An order that was cancelled only here is no news, nor is the delivery that made it.
         let was_bought = last_done.map_or(self.delivery.received_at < row.created_at, |last_done| {

@@ -10,6 +10,9 @@ use crate::problem::Problem;
 use crate::shop::delivery;
 use crate::shop::woocommerce::{Snapshot, Stage};
 
+/// How the line begins of a payment that was refused here.
+const PAID: &str = "The order is paid in the shop.";
+
 /// How the line begins of a payment that came too late: a cancelled order takes none.
 const NOT_BOOKED: &str = "The order was paid";
 
@@ -24,6 +27,14 @@ pub(super) fn not_booked(snapshot: &Snapshot) -> String {
 }
 
 impl Task<'_> {
+    /// Whether all of this delivery was dealt with before, but the payment of its refused order.
+    pub(super) fn has_only_to_pay(&self) -> bool {
+        self.delivery
+            .reason
+            .as_ref()
+            .is_some_and(|own| own.starts_with(PAID) && own.ends_with(delivery::PAYMENT_FOLLOWS))
+    }
+
     /// Whether the shop has a payment that neither a command nor a person has dealt with.
     pub(super) fn is_payment_new(&self, snapshot: &Snapshot, row: &OrderRow, prior: &Prior) -> bool {
         let is_known = prior.last_named().map_or(self.is_read_again(row), Snapshot::is_paid);
@@ -71,6 +82,6 @@ impl Task<'_> {
         // The ERP may have refused the order while the shop was asked for the refunds.
         let is_refused = row.is_refused() || self.prior().await?.order.is_some_and(|(row, _)| row.is_refused());
         let advice = if is_refused { delivery::PAYMENT_FOLLOWS } else { "Book the payment in the ERP by hand." };
-        Ok(Some(format!("The order is paid in the shop. {refusal} {advice}")))
+        Ok(Some(format!("{PAID} {refusal} {advice}")))
     }
 }

@@ -272,4 +272,19 @@ on_both_databases! {
         tokio::join!(work(&world, &inbox), meanwhile);
         assert!(says(&world, "the payment follows") && world.count("refunds") == 0);
     }
+
+    async fn a_payment_that_follows_its_order_undoes_no_correction(world: World) {
+        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
+        shop.send_order(&at(7, "on-hold", false)).await;
+        work(&world, &inbox).await;
+        world.database().execute("UPDATE orders SET status = 'rejected'; DELETE FROM deliveries");
+        shop.send_order(&at(8, "processing", true)).await;
+        work(&world, &inbox).await;
+        assert!(says(&world, "the payment follows"));
+        world.database().execute(
+            "UPDATE orders SET status = 'accepted', document = replace(document, 'jan@', 'new@'); UPDATE deliveries SET state = 'waiting'",
+        );
+        work(&world, &inbox).await;
+        assert_eq!((world.count("payments"), world.count("orders WHERE document LIKE '%new@%'"), reasons(&world)), (1, 1, Vec::new()));
+    }
 }
