@@ -257,9 +257,7 @@ impl Task<'_> {
         let mut refunds = self.refunds(snapshot, row).await?;
         let may_lack_refunds = self.tell_of_missing(snapshot, &mut refunds).await;
         let reason = self.go_on(snapshot, (row, order), &prior, &refunds).await?;
-        // Refunds do not overtake their payment. Its amount depends on their dates, too.
-        let has_to_wait = reason.as_ref().is_some_and(|reason| reason.ends_with(delivery::PAYMENT_FOLLOWS));
-        let refunds = if has_to_wait { None } else { Some(self.refund(snapshot, refunds).await?) };
+        let refunds = self.refund(snapshot, refunds, reason.as_deref()).await?;
         Ok(Processed { reason, is_newest: true, refunds, may_lack_refunds, about })
     }
 

@@ -34,8 +34,8 @@ impl Task<'_> {
             self.pay_late(money, row, prior, &refunds).await?
         };
         // The refunds of an order may go into the trash with it. So it says nothing that one is missing.
-        let refunds = self.refund(money, refunds).await?;
-        Ok(Processed { reason, is_newest, refunds: Some(refunds), may_lack_refunds: true, about: None })
+        let refunds = self.refund(money, refunds, reason.as_deref()).await?;
+        Ok(Processed { reason, is_newest, refunds, may_lack_refunds: true, about: None })
     }
 
     /// The last thing that the shop said of the order's money. What is in the trash has no date, but money only grows.

@@ -132,19 +132,24 @@ impl Task<'_> {
         }
     }
 
-    /// Makes a command of each new refund. Returns all refunds: the id of each, and why a person has to look.
+    /// Makes a command of each new refund. Returns all refunds: the id of each, and why a person has to look. `None`: the `reason`
+    /// of the delivery says that their payment waits. They do not overtake it, and its amount depends on their dates.
     pub(super) async fn refund(
         &self,
         snapshot: &Snapshot,
         Refunds { new, others: mut all, .. }: Refunds,
-    ) -> Result<Vec<(String, Reason)>, Problem> {
+        reason: Option<&str>,
+    ) -> Result<Option<Vec<(String, Reason)>>, Problem> {
+        if reason.is_some_and(|reason| reason.ends_with(delivery::PAYMENT_FOLLOWS)) {
+            return Ok(None);
+        }
         for refund in new {
             let refusal = self.create_refund(snapshot, &refund).await?;
             let words =
                 |refusal| format!("{} {refusal} See that the ERP has a credit note for it.", snapshot.tell_of(&refund));
             all.push((refund.id.clone(), refusal.map(words)));
         }
-        Ok(all)
+        Ok(Some(all))
     }
 
     /// Whether a refund may be so old that nobody remembers whether a person has booked it.
