@@ -72,10 +72,7 @@ impl Task<'_> {
             if has_refunds(snapshot) { self.earlier().await?.into_iter().find(Snapshot::is_paid) } else { None };
         let snapshot = first.as_ref().unwrap_or(snapshot);
         if refunds.is_unanswered && has_refunds(snapshot) && snapshot.is_paid_later() {
-            return Ok(Some(format!(
-                "The order is paid in the shop, before its refund or after it. {}",
-                delivery::ASKED_AGAIN
-            )));
+            return Ok(Some(format!("{} {}", delivery::PAYMENT_UNDATED, delivery::ASKED_AGAIN)));
         }
         let Some(payment) = snapshot.payment(&row.order_id, &refunds.new) else { return Ok(None) };
         let Some(refusal) = self.submit::<CreatePayment>("paid", asked(&payment)).await? else { return Ok(None) };

@@ -23,6 +23,9 @@ pub const WAS_IT_BOUGHT: &str = "Was this bought?";
 /// What people are told of a payment whose order the ERP has refused.
 pub const PAYMENT_FOLLOWS: &str = "Decide about the order; the payment follows.";
 
+/// What people are told of a payment whose amount depends on the date of a refund.
+pub const PAYMENT_UNDATED: &str = "The order is paid in the shop, before its refund or after it.";
+
 /// What people are told where no delivery is left that could say more.
 const REFUSED_LATE: &str = "The ERP refuses a payment, a cancel or a refund of the shop. Look at the order here: book the payment, stop the goods, or write the credit note by hand.";
 
@@ -143,7 +146,7 @@ pub fn let_payment_follow(db: &mut Db, tenant_id: &str, order: &OrderRow, now: d
 }
 
 /// Makes a delivery wait, whatever has become of it.
-fn wake(db: &mut Db, tenant_id: &str, delivery_id: &str, now: db::Instant) -> Result<(), Fault> {
+pub(super) fn wake(db: &mut Db, tenant_id: &str, delivery_id: &str, now: db::Instant) -> Result<(), Fault> {
     on_db!(db, conn => diesel::update(deliveries::table.find((tenant_id, delivery_id)).filter(size().gt(0)))
         .set((
             deliveries::state.eq(DeliveryState::Waiting),

@@ -9,7 +9,7 @@ use diesel::prelude::*;
 use diesel::sql_types::{BigInt, Bool};
 use serde::{Deserialize, Serialize};
 
-use super::{DeliveryState, REFUND, TAKEN, is_stuck, told};
+use super::{DeliveryState, PAYMENT_UNDATED, REFUND, TAKEN, again, is_stuck, told};
 use crate::db::schema::{deliveries, orders};
 use crate::db::{self, Db, Fault, PlannedAnew};
 use crate::on_db;
@@ -74,7 +74,7 @@ pub fn decide(
     let meant: Vec<&str> = meant.chain([delivery_id]).collect();
     // The names of refunds are no topic of a shop.
     let spared = if state == DeliveryState::Done { "" } else { REFUND };
-    on_db!(db, conn => diesel::update(deliveries::table
+    on_db!(&mut *db, conn => diesel::update(deliveries::table
         .filter(deliveries::tenant_id.eq(tenant_id))
         .filter(deliveries::delivery_id.eq_any(meant))
         .filter(is_stuck())
@@ -85,6 +85,11 @@ pub fn decide(
             deliveries::forget_at.eq((state == DeliveryState::Done).then(|| now + keep_for)),
         ))
         .execute(conn))?;
+    // A person has taken over the refund, and not the payment that has waited with it.
+    let says_it = |told: &&told::Told| told.reason.as_ref().is_some_and(|reason| reason.contains(PAYMENT_UNDATED));
+    if let Some(paid) = told.iter().filter(|told| told.is_stuck()).find(says_it) {
+        again::wake(db, tenant_id, &paid.delivery_id, now)?;
+    }
     Ok(true)
 }
 

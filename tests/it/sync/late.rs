@@ -287,4 +287,20 @@ on_both_databases! {
         work(&world, &inbox).await;
         assert_eq!((world.count("payments"), world.count("orders WHERE document LIKE '%new@%'"), reasons(&world)), (1, 1, Vec::new()));
     }
+
+    async fn a_payment_goes_on_when_a_person_takes_over_the_refund_that_it_has_waited_with(world: World) {
+        let api = Scripted::<Api>::start();
+        let (shop, inbox) = (connect(&world, &api).await, inbox(&world, &[]));
+        let mut sold = at(8, "processing", true);
+        (sold["refunds"], sold["payment_method"]) = (json!([{"id": 9, "total": "-5"}]), "bacs".into());
+        shop.send_order(&sold).await;
+        work(&world, &inbox).await;
+        assert_eq!((world.count("payments"), reasons(&world).len()), (0, 2));
+        let line = world.rows("SELECT delivery_id FROM deliveries WHERE topic = 'refund'")[0]["delivery_id"].take();
+        let path = format!("/v1/deliveries/{}/resolve", line.as_str().expect("a name"));
+        let desk = relay::shop_with(&world, &FakeErp::start(), "hold");
+        desk.post(&path, "d", &json!({"outcome": "done", "reason": "written"})).await.expect(200);
+        work(&world, &inbox).await;
+        assert_eq!((orders(&world), world.count("refunds"), reasons(&world)), (vec![json!(["1001", "accepted", "7.5"])], 0, Vec::new()));
+    }
 }
