@@ -108,8 +108,14 @@ sed -i '/^ORDERS_POOLSIZE/d; /^DATABASE_URL/d' /etc/order-service/env
 # Without PostgreSQL: a file, and a copy of it.
 systemctl restart order-service
 eventually sh /root/healthy.sh
+
+# Neither systemd nor one backup takes all copies that look old, and the link leads to the new one whatever the names say.
+copies=/var/backups/order-service
+for year in 2001 2002 2003 2004 2999; do touch -d "$year-01-01" "$copies/${year}0101T000000Z.db"; done
+systemd-tmpfiles --clean
 systemctl start order-service-backup
-ls /var/backups/order-service/*.db
+[ "$(echo "$copies"/200*)" = "$copies/20040101T000000Z.db" ]
+head -c 15 "$copies/latest" | grep 'SQLite format 3'
 
 systemctl stop order-service
 apt-get purge -y order-service
