@@ -24,7 +24,7 @@ pub use again::{
     ASKED_AGAIN, PAYMENT_FOLLOWS, PAYMENT_UNDATED, WAS_IT_BOUGHT, forget_untaken, is_unanswered, let_payment_follow,
     outdated, reopen, retry_stuck, revisit, revisit_saying, unanswered,
 };
-pub use newest::{earlier, last_done, last_name, line_up, newest, newest_dated, newest_kept, receive};
+pub use newest::{earlier, follows_date, last_done, last_name, line_up, newest, newest_dated, newest_kept, receive};
 pub use stuck::{About, Stuck, TAKE_IT, decide, left_to_people, only_refunds, stuck, stuck_since, take};
 pub use told::{ID_GIVEN_AGAIN, is_given_again, reasons};
 use told::{MOST_STUCK, Told};

@@ -311,6 +311,10 @@ async fn fetch(pools: &Pools, asker: &Asker, shop: &Shop, ids: Vec<String>) -> R
             }
             Err(error) => return Err(error),
         };
+        if is_old_copy(pools, shop, &body).await? {
+            log::warn!("{}: it shows an old copy of its order {id}; does a cache answer for its API?", shop.name());
+            continue;
+        }
         let of_shop = shop.clone();
         // A webhook that has come since the question may be newer than the answer, which would count whatever its date is.
         let write =
@@ -318,6 +322,27 @@ async fn fetch(pools: &Pools, asker: &Asker, shop: &Shop, ids: Vec<String>) -> R
         pools.writes.run_for(&shop.tenant_id, write).await?;
     }
     fetched
+}
+
+/// Whether an answer shows an order as it was before, as a cache or a replica does. An earlier date alone may be a clock that was put
+/// back. But a payment stays, and of two deliveries whose dates and arrivals agree, the first one is over.
+async fn is_old_copy(pools: &Pools, shop: &Shop, body: &str) -> Result<bool, Fault> {
+    let mut answer = Delivery::new(shop, delivery::PRESENT, body.to_owned(), pools.reads.run(Db::now).await?);
+    woocommerce::label(&mut answer);
+    let of = answer.clone();
+    let read = move |db: &mut Db| {
+        let newer = delivery::newest_dated(db, &of)?.filter(|newest| newest.modified_at > of.modified_at);
+        newer.map(|newer| Ok((delivery::follows_date(db, &newer, of.modified_at)?, newer))).transpose()
+    };
+    let Some((is_over, newer)) = pools.reads.run_in(Lane::Reads, &shop.tenant_id, read).await? else {
+        return Ok(false);
+    };
+    let settings = Settings::read(&shop.settings).unwrap_or_default();
+    let read = |delivery| Snapshot::read(delivery, &settings).ok().flatten();
+    Ok(read(&answer).zip(read(&newer)).is_some_and(|(answer, newer)| {
+        let is_comparable = answer.stage != Stage::Deleted && !answer.is_another_order_than(&newer);
+        is_comparable && (is_over || (newer.is_paid() && !answer.is_paid()))
+    }))
 }
 
 /// Keeps what the shop has answered. It arrives now: behind a webhook, an earlier time would look like a clock that was put back.

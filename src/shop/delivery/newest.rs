@@ -193,6 +193,12 @@ pub fn newest_dated(db: &mut Db, delivery: &Delivery) -> Result<Option<Delivery>
     whole(db, &delivery.tenant_id, newest_of(known.into_iter().map(|(arrival, _)| arrival).filter(Arrival::is_dated)))
 }
 
+/// Whether a delivery about the same order with this date came before this one.
+pub fn follows_date(db: &mut Db, delivery: &Delivery, date: db::Instant) -> Result<bool, Fault> {
+    let others = others(db, delivery)?;
+    Ok(others.iter().any(|(other, _)| other.modified_at == date && other.delivery_id < delivery.delivery_id))
+}
+
 /// The last `most` deliveries about the order that this one outdates, in the order of their arrival.
 pub fn earlier(db: &mut Db, delivery: &Delivery, most: usize) -> Result<Vec<Delivery>, Fault> {
     let this = Arrival::of(delivery);

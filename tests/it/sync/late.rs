@@ -303,4 +303,23 @@ on_both_databases! {
         work(&world, &inbox).await;
         assert_eq!((orders(&world), world.count("refunds"), reasons(&world)), (vec![json!(["1001", "accepted", "7.5"])], 0, Vec::new()));
     }
+
+    async fn an_old_copy_from_a_cache_cancels_nothing(world: World) {
+        let api = Scripted::<Api>::start();
+        let shop = connect(&world, &api).await;
+        let of = |id: u32, mut order: Value| {
+            order["id"] = id.into();
+            order
+        };
+        // Of the first order the failure was never told. The second one is paid by transfer. The third one has really failed since.
+        let failed = [of(1001, at(7, "failed", false)), of(1002, at(7, "failed", false)), of(1003, at(7, "failed", false))];
+        for told in [&at(8, "processing", true), &failed[1], &of(1002, at(8, "on-hold", false)), &of(1003, at(8, "on-hold", false))] {
+            shop.send_order(told).await;
+            work(&world, &inbox(&world, &[])).await;
+        }
+        api.with(|api| api.orders = failed.to_vec());
+        look(&world).await;
+        let open = world.rows("SELECT external_order_id FROM orders WHERE status = 'accepted' ORDER BY 1");
+        assert_eq!((json!(open), reasons(&world)), (json!([{"external_order_id": "1001"}, {"external_order_id": "1002"}]), Vec::new()));
+    }
 }
