@@ -237,6 +237,13 @@ impl Snapshot {
         text(&self.body, "date_paid_gmt").is_some()
     }
 
+    /// Whether it is paid, and not all of that has gone back.
+    #[must_use]
+    pub fn keeps_money(&self) -> bool {
+        let refunded: Decimal = self.refunds().into_iter().flatten().map(|refund| refund.amount).sum();
+        self.is_paid() && Totals::read(&self.body).is_ok_and(|totals| totals.gross > refunded)
+    }
+
     /// Whether the shop has ever called it completed.
     #[must_use]
     pub fn was_completed(&self) -> bool {

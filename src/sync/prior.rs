@@ -236,7 +236,12 @@ impl Task<'_> {
             return self.create(snapshot).await;
         }
         if counts && !is_sale && matches!(snapshot.stage, Stage::Cancelled | Stage::Refunded | Stage::Deleted) {
-            return self.lost_in_a_restore(snapshot, prior).await;
+            // In the trash, only its money shows that an order was bought.
+            let was_bought = snapshot.stage == Stage::Deleted
+                && snapshot.keeps_money()
+                && snapshot.is_from_before(self.delivery, prior.before.as_ref(), self.settings) == Some(false);
+            let lost = self.lost_in_a_restore(snapshot, prior).await?;
+            return Ok(lost.or_else(|| was_bought.then(|| DELETED_BEFORE.to_owned())));
         }
         if is_sale && self.is_dated_back(snapshot, prior).await? {
             return Ok(Some(format!("{DATED_BACK} {TAKE_IT}")));

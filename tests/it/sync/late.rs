@@ -322,4 +322,17 @@ on_both_databases! {
         let open = world.rows("SELECT external_order_id FROM orders WHERE status = 'accepted' ORDER BY 1");
         assert_eq!((json!(open), reasons(&world)), (json!([{"external_order_id": "1001"}, {"external_order_id": "1002"}]), Vec::new()));
     }
+
+    async fn an_unknown_order_in_the_trash_is_a_line_where_the_shop_has_kept_its_money(world: World) {
+        let api = Scripted::<Api>::start();
+        let shop = connect(&world, &api).await;
+        let (mut unpaid, mut refunded) = (at(7, "trash", false), at(7, "trash", true));
+        (unpaid["id"], refunded["id"], refunded["refunds"]) = (1002.into(), 1003.into(), json!([{"id": 9, "total": "-12.50"}]));
+        api.with(|api| api.orders = vec![at(7, "trash", true), unpaid, refunded]);
+        look(&world).await;
+        assert!(says(&world, "deleted it before it was taken here") && world.count("orders") == 0);
+        shop.try_send(&Capture::signed("order.restored", &at(7, "processing", true))).await.expect(200);
+        work(&world, &inbox(&world, &[])).await;
+        assert_eq!((world.count("payments"), reasons(&world)), (1, Vec::new()));
+    }
 }
