@@ -280,7 +280,7 @@ impl Task<'_> {
         let is_told = prior.left.iter().chain(&self.delivery.reason).any(|left| left.starts_with(NOT_STOPPED));
         let is_unsent = snapshot.stage == Stage::Refunded
             && !snapshot.was_completed()
-            && (row.fulfilment == Fulfilment::Open || is_told || !self.came_after_goods(row, refunds).await?);
+            && (row.fulfilment == Fulfilment::Open || is_told || !self.came_after_goods(row, &refunds.new).await?);
         match snapshot.stage {
             Stage::Bought if !is_open && !was_bought && row.erased_at.is_none() => Ok(Some(
                 "The shop has opened the order again, and it is cancelled here. If it is to be delivered, make a new order of it in the shop."

@@ -24,9 +24,10 @@ impl Task<'_> {
         let money = &self.with_most_money(snapshot, prior).await?;
         let refunds = self.refunds(money, row).await?;
         let reason = if is_open(row) {
-            // Shops tidy up what is shipped. But a line that stands does not end because the goods left all the same.
+            // Shops tidy up what is shipped. But goods that have left since the deletion end no line, and spare none.
             let is_told = self.delivery.reason.is_some() || prior.has_told(DELETED);
-            let matters = is_newest && (row.fulfilment != Fulfilment::Shipped || is_told);
+            let matters = is_newest
+                && (row.fulfilment != Fulfilment::Shipped || is_told || !self.came_after_goods(row, &[]).await?);
             let unpaid =
                 if self.is_payment_new(money, row, prior) { self.pay(money, row, &refunds).await? } else { None };
             both(matters.then(|| DELETED.to_owned()), unpaid)

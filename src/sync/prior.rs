@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use super::refunds::Refunds;
 use super::{Reason, Task, asked, changes};
 use crate::body::Body;
 use crate::command::create_order::CreateOrder;
@@ -12,7 +11,7 @@ use crate::order::Order;
 use crate::order::rows::OrderRow;
 use crate::problem::Problem;
 use crate::shop::delivery::{self, ASKED_AGAIN, Delivery, ID_GIVEN_AGAIN, TAKE_IT, WAS_IT_BOUGHT};
-use crate::shop::woocommerce::{self, Snapshot, Stage};
+use crate::shop::woocommerce::{self, ShopRefund, Snapshot, Stage};
 use crate::{shipment, shop};
 
 /// What people are told of a purchase that the shop deleted before it was taken here.
@@ -186,16 +185,23 @@ impl Task<'_> {
         Ok(prior.left.is_empty() && stages.rfind(|stage| *stage != Stage::Unknown) == Some(Stage::Bought))
     }
 
-    /// Whether goods of the order were known to have left when the shop made its last refund. What has left since is no reason to keep quiet.
-    pub(super) async fn came_after_goods(&self, row: &OrderRow, refunds: &Refunds) -> Result<bool, Problem> {
+    /// Whether goods of the order were known to have left when the shop made the last of these refunds; without one, when it made this
+    /// change. What has left since is no reason to keep quiet.
+    pub(super) async fn came_after_goods(&self, row: &OrderRow, refunds: &[ShopRefund]) -> Result<bool, Problem> {
         let (tenant_id, order_id) = (self.shop.tenant_id.clone(), row.order_id.clone());
-        let read = move |db: &mut Db| Ok((shipment::of_orders(db, &tenant_id, &[&order_id])?, db.now()?));
-        let (shipments, now) = self.inbox.read(self.shop, read).await?;
+        let read = move |db: &mut Db| {
+            let rows = shipment::of_orders(db, &tenant_id, &[&order_id])?;
+            Ok((shipment::read(&rows)?, rows, db.now()?))
+        };
+        let (shipments, rows, now) = self.inbox.read(self.shop, read).await?;
         // The order may have been saved again since, such as for the parcel.
-        let refunded_at = refunds.new.iter().filter_map(|refund| refund.refunded_at).max();
+        let refunded_at = refunds.iter().filter_map(|refund| refund.refunded_at).max();
         let changed_at = refunded_at.unwrap_or(self.delivery.modified_at).min(self.delivery.received_at);
-        // A time in the future is from a clock that was ahead, some time ago.
-        Ok(shipments.iter().any(|shipment| shipment.created_at <= changed_at || shipment.created_at > now))
+        Ok(shipments.iter().zip(rows).any(|(shipment, row)| {
+            // Our clock may have been behind, so the ERP's counts, too. A time in the future is from a clock that was ahead, some time ago.
+            let by_the_erp = shipment.shipped_at.filter(|at| *at <= now).unwrap_or(row.created_at);
+            by_the_erp.max(row.created_at) <= changed_at || row.created_at > now
+        }))
     }
 
     /// What the last deliveries say that this one outdates, in the order of their arrival.

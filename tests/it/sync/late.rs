@@ -25,6 +25,13 @@ async fn delete(shop: &Woo) {
     shop.try_send(&Capture::signed("order.deleted", &json!({"id": 1001}))).await.expect(200);
 }
 
+/// The one order leaves, at nine by the clock of the ERP.
+async fn ship(world: &World) {
+    let order_id = &world.rows("SELECT order_id FROM orders")[0]["order_id"];
+    let parcel = json!({"orderId": order_id, "externalShipmentId": "1", "shippedAt": "2026-12-17T09:00:00Z"});
+    world.caller(TENANT, "warehouse", &["shipments:write"]).post("/v1/shipments", "parcel", &parcel).await.expect(201);
+}
+
 /// Whether one line waits for people, and it holds these words.
 fn says(world: &World, words: &str) -> bool {
     println!("{:?}", reasons(world));
@@ -245,9 +252,9 @@ on_both_databases! {
         let (shop, inbox) = (connect(&world, &api).await, inbox(&world, &[SECRET, KEY]));
         shop.send_order(&at(7, "processing", true)).await;
         work(&world, &inbox).await;
-        let parcel = json!({"orderId": world.rows("SELECT order_id FROM orders")[0]["order_id"], "externalShipmentId": "1"});
-        world.caller(TENANT, "warehouse", &["shipments:write"]).post("/v1/shipments", "parcel", &parcel).await.expect(201);
-        world.database().execute("UPDATE shipments SET created_at = '2026-12-17 09:00:00'");
+        ship(&world).await;
+        // Our clock was behind.
+        world.database().execute("UPDATE shipments SET created_at = '2026-12-17 07:45:00'");
         let whole = json!({"id": 9, "total": "-12.50", "date_created_gmt": "2026-12-17T08:00:00"});
         let mut refunded = at(10, "refunded", true);
         (refunded["refunds"], refunded["date_completed_gmt"]) = (json!([{"id": 9, "total": "-12.50"}]), Value::Null);
@@ -334,5 +341,17 @@ on_both_databases! {
         shop.try_send(&Capture::signed("order.restored", &at(7, "processing", true))).await.expect(200);
         work(&world, &inbox(&world, &[])).await;
         assert_eq!((world.count("payments"), reasons(&world)), (1, Vec::new()));
+    }
+
+    async fn a_deletion_is_told_though_its_goods_have_left_while_it_waited(world: World) {
+        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
+        shop.send_order(&at(7, "processing", true)).await;
+        work(&world, &inbox).await;
+        delete(&shop).await;
+        ship(&world).await;
+        world.database().execute("UPDATE shipments SET created_at = '2026-12-17 09:00:00'");
+        world.database().execute("UPDATE deliveries SET received_at = '2026-12-17 08:00:00', modified_at = '2026-12-17 08:00:00' WHERE state = 'waiting'");
+        work(&world, &inbox).await;
+        assert!(says(&world, "has deleted the order"));
     }
 }
