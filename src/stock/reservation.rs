@@ -187,7 +187,8 @@ pub fn release(db: &mut Db, tenant_id: &str, reservation_id: &str, now: db::Inst
         rows.first::<(Option<String>, Option<db::Instant>, Option<db::Instant>)>(conn).optional())?;
     let Some((order_id, expires_at, released_at)) = row else { return Ok(None) };
     let state = ReservationState::at(now, expires_at, released_at);
-    if state == ReservationState::Reserved {
+    // What has expired stays expired, and is freed all the same: the clock may be ahead.
+    if released_at.is_none() {
         on_db!(&mut *db, conn => diesel::update(reservations::table.find((tenant_id, reservation_id)))
             .set(reservations::released_at.eq(now))
             .execute(conn))?;
@@ -197,7 +198,7 @@ pub fn release(db: &mut Db, tenant_id: &str, reservation_id: &str, now: db::Inst
 }
 
 /// Gives the stock of all reservations of an order back, and tells how many there were. The order's row must be locked, so
-/// that no reservation comes in between. What has expired stays expired, and is freed all the same: the clock may be ahead.
+/// that no reservation comes in between. As in [`release`], what has expired is freed, too.
 pub fn release_of_order(db: &mut Db, tenant_id: &str, order_id: &str, now: db::Instant) -> Result<usize, Fault> {
     // A rival that releases one of them holds only its row and waits for no other, so the order of these rows is free.
     let released: Vec<String> = on_db!(&mut *db, conn => diesel::update(reservations::table

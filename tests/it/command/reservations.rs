@@ -163,6 +163,7 @@ on_both_databases! {
         assert_eq!(refused.error(), "ReservationAlreadyReleased");
         assert_eq!(refused.json()["detail"], "The reservation expired at 2020-01-01T00:00:00.000Z.");
         assert_eq!(level(&warehouse, "ABC").await, ["1", "1", "0"]);
+        assert_eq!(world.count("reservation_lines WHERE held_until IS NOT NULL"), 1, "no clock brings the first one back");
     }
 
     async fn a_cancel_under_a_clock_that_is_ahead_frees_the_goods(world: World) {
