@@ -251,7 +251,7 @@ impl Task<'_> {
             return Ok(Processed { reason, is_newest: counts, about, ..Processed::default() });
         };
         if is_deleted {
-            return Ok(Processed { about, ..self.deleted(snapshot, row, &prior, counts).await? });
+            return Ok(Processed { about, ..self.deleted(snapshot, (row, order), &prior, counts).await? });
         }
         // The payment and the cancel go first: they depend on which refunds are new, also after a crash.
         let mut refunds = self.refunds(snapshot, row).await?;

@@ -24,6 +24,7 @@ pub mod parcel;
 mod read;
 mod refund;
 mod totals;
+mod trash;
 mod webhook;
 
 pub use read::plain;
@@ -54,7 +55,7 @@ fn parse(delivery: &Delivery) -> Result<Json, json::Malformed> {
 pub fn label(delivery: &mut Delivery) {
     let Ok(body) = parse(delivery) else { return };
     delivery.external_order_id = id(&body);
-    // An order in the trash has the date from before.
+    // An order in the trash may have the date from before.
     let is_deletion = delivery.topic == PRESENT && body.text("status") == Some(TRASH);
     delivery.modified_at = instant(&body, "date_modified_gmt").filter(|_| !is_deletion).unwrap_or(delivery.received_at);
 }
@@ -107,6 +108,17 @@ impl Settings {
     #[must_use]
     pub fn is_before(&self, moment: db::Instant) -> bool {
         self.since.is_some_and(|since| moment.date() < since)
+    }
+
+    fn stage_of(&self, status: Option<&str>) -> Stage {
+        match status {
+            None | Some(TRASH) => Stage::Deleted,
+            Some("refunded") => Stage::Refunded,
+            Some(status) if self.bought.iter().any(|bought| bought == status) => Stage::Bought,
+            Some(status) if CANCELLED.contains(&status) => Stage::Cancelled,
+            Some(status) if OPEN.contains(&status) => Stage::Open,
+            Some(_) => Stage::Unknown,
+        }
     }
 }
 
@@ -174,15 +186,7 @@ impl Snapshot {
         if let Some(name) = lists.into_iter().find(|name| read::list(&body, name).len() > MAX_ENTRIES) {
             return Err(format!("The order has more than {MAX_ENTRIES} entries in '{name}'. Make it by hand."));
         }
-        let stage = match text(&body, "status").as_deref() {
-            None | Some(TRASH) => Stage::Deleted,
-            Some("refunded") => Stage::Refunded,
-            Some(status) if settings.bought.iter().any(|bought| bought == status) => Stage::Bought,
-            Some(status) if CANCELLED.contains(&status) => Stage::Cancelled,
-            Some(status) if OPEN.contains(&status) => Stage::Open,
-            Some(_) => Stage::Unknown,
-        };
-        Ok(Some(Snapshot { stage, body }))
+        Ok(Some(Snapshot { stage: settings.stage_of(text(&body, "status").as_deref()), body }))
     }
 
     /// Its status, in the shop's words.
@@ -235,13 +239,6 @@ impl Snapshot {
     #[must_use]
     pub fn is_paid(&self) -> bool {
         text(&self.body, "date_paid_gmt").is_some()
-    }
-
-    /// Whether it is paid, and not all of that has gone back.
-    #[must_use]
-    pub fn keeps_money(&self) -> bool {
-        let refunded: Decimal = self.refunds().into_iter().flatten().map(|refund| refund.amount).sum();
-        self.is_paid() && Totals::read(&self.body).is_ok_and(|totals| totals.gross > refunded)
     }
 
     /// Whether the shop has ever called it completed.

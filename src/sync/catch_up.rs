@@ -233,7 +233,7 @@ fn is_news(delivery: &Delivery, known: &Delivery, settings: &Settings) -> bool {
 }
 
 /// Compares the orders that are on their way here with those in the shop, some in each look. An order that is deleted, or comes back
-/// from the trash, has no date of change; and a clock that was put back gives a change an old date.
+/// from the trash, may get no new date; and a clock that was put back gives a change an old date.
 async fn compare(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnswer> {
     let of_shop = shop.clone();
     let read = move |db: &mut Db| {

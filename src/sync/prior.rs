@@ -236,15 +236,13 @@ impl Task<'_> {
             return Ok(Some(DELETED_BEFORE.to_owned()));
         }
         // What came back after it was completed was sold all the same: the ERP needs the sale, the payment and the credit note.
-        let is_sale = matches!(snapshot.stage, Stage::Bought | Stage::Unknown)
-            || (snapshot.stage == Stage::Refunded && snapshot.was_completed());
+        let is_sale_at = |stage| stage == Stage::Bought || (stage == Stage::Refunded && snapshot.was_completed());
+        let is_sale = is_sale_at(snapshot.stage) || snapshot.stage == Stage::Unknown;
         if self.delivery.topic == delivery::TAKEN && is_sale {
             return self.create(snapshot).await;
         }
         if counts && !is_sale && matches!(snapshot.stage, Stage::Cancelled | Stage::Refunded | Stage::Deleted) {
-            // In the trash, only its money shows that an order was bought.
-            let was_bought = snapshot.stage == Stage::Deleted
-                && snapshot.keeps_money()
+            let was_bought = is_sale_at(snapshot.stage_before_trash(self.settings))
                 && snapshot.is_from_before(self.delivery, prior.before.as_ref(), self.settings) == Some(false);
             let lost = self.lost_in_a_restore(snapshot, prior).await?;
             return Ok(lost.or_else(|| was_bought.then(|| DELETED_BEFORE.to_owned())));

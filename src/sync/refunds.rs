@@ -32,6 +32,13 @@ pub(super) struct Refunds {
     pub(super) is_unanswered: bool,
 }
 
+impl Refunds {
+    /// Adds a line for people under a name that no refund has.
+    pub(super) fn tell(&mut self, name: &str, words: &str) {
+        self.others.push((name.to_owned(), Some(words.to_owned())));
+    }
+}
+
 impl Task<'_> {
     /// Finds the new refunds of an order, and asks the shop for their lines.
     pub(super) async fn refunds(&self, snapshot: &Snapshot, row: &OrderRow) -> Result<Refunds, Problem> {
@@ -56,13 +63,13 @@ impl Task<'_> {
         let mut refunds = Refunds { has_commands: !recorded.is_empty(), ..Refunds::default() };
         if is_payment_refused {
             let words = "The order is paid in the shop. The ERP refuses the payment. Book it there by hand.";
-            refunds.others.push(("payment/refused".to_owned(), Some(words.to_owned())));
+            refunds.tell("payment/refused", words);
         }
         // A refund of nothing only puts goods back into the shop's stock.
         for refund in in_shop.into_iter().rev().filter(|refund| !refund.amount.is_zero()) {
             if refused.contains(&refund.id) {
                 let words = format!("{} The ERP refuses it. Write the credit note by hand.", snapshot.tell_of(&refund));
-                refunds.others.push((format!("{}/refused", refund.id), Some(words)));
+                refunds.tell(&format!("{}/refused", refund.id), &words);
             }
             let name = delivery::refund::name(self.delivery, &refund.id);
             let is_recorded = recorded.iter().any(|recorded| recorded.external_refund_id.as_ref() == Some(&refund.id));
@@ -98,14 +105,14 @@ impl Task<'_> {
                     let words = format!(
                         "The order shows one of its refunds no more. Nobody knows whether it is deleted: {error}. {ASKED_AGAIN}"
                     );
-                    refunds.others.push(("missing".to_owned(), Some(words)));
+                    refunds.tell("missing", &words);
                     return true;
                 }
             }
         }
-        for id in &refunds.missing {
+        for id in std::mem::take(&mut refunds.missing) {
             let words = format!("The shop has deleted its refund {id}. Delete the credit note for it in the ERP.");
-            refunds.others.push((format!("{id}/deleted"), Some(words)));
+            refunds.tell(&format!("{id}/deleted"), &words);
         }
         false
     }
@@ -120,7 +127,8 @@ impl Task<'_> {
                     refunds.new.push(with_lines);
                     continue;
                 }
-                Ok(None) => "its answer has no such refund that can be read".to_owned(),
+                Ok(None) => "its answer has no such refund that can be read; if the order is in the trash, restore it"
+                    .to_owned(),
                 Err(error) => error.to_string(),
             };
             let words = format!(

@@ -14,6 +14,7 @@ mod one_line;
 mod outage;
 mod people;
 mod refunds;
+mod trash;
 mod way_in;
 
 use serde_json::{Value, json};

@@ -15,7 +15,7 @@ use crate::harness::woocommerce::{Capture, SECRET, Woo, inbox, work};
 use crate::harness::world::{TENANT, World, on_both_databases};
 
 /// Order 1001 as it is at this hour.
-fn at(hour: u8, status: &str, is_paid: bool) -> Value {
+pub(super) fn at(hour: u8, status: &str, is_paid: bool) -> Value {
     let mut order = order(1, &format!("2026-12-17T{hour:02}:00:00"));
     (order["status"], order["date_paid_gmt"]) = (status.into(), is_paid.then_some("2026-12-17T07:30:00").into());
     order
@@ -33,7 +33,7 @@ async fn ship(world: &World) {
 }
 
 /// Whether one line waits for people, and it holds these words.
-fn says(world: &World, words: &str) -> bool {
+pub(super) fn says(world: &World, words: &str) -> bool {
     println!("{:?}", reasons(world));
     matches!(&reasons(world)[..], [one] if one.contains(words))
 }
@@ -328,19 +328,6 @@ on_both_databases! {
         look(&world).await;
         let open = world.rows("SELECT external_order_id FROM orders WHERE status = 'accepted' ORDER BY 1");
         assert_eq!((json!(open), reasons(&world)), (json!([{"external_order_id": "1001"}, {"external_order_id": "1002"}]), Vec::new()));
-    }
-
-    async fn an_unknown_order_in_the_trash_is_a_line_where_the_shop_has_kept_its_money(world: World) {
-        let api = Scripted::<Api>::start();
-        let shop = connect(&world, &api).await;
-        let (mut unpaid, mut refunded) = (at(7, "trash", false), at(7, "trash", true));
-        (unpaid["id"], refunded["id"], refunded["refunds"]) = (1002.into(), 1003.into(), json!([{"id": 9, "total": "-12.50"}]));
-        api.with(|api| api.orders = vec![at(7, "trash", true), unpaid, refunded]);
-        look(&world).await;
-        assert!(says(&world, "deleted it before it was taken here") && world.count("orders") == 0);
-        shop.try_send(&Capture::signed("order.restored", &at(7, "processing", true))).await.expect(200);
-        work(&world, &inbox(&world, &[])).await;
-        assert_eq!((world.count("payments"), reasons(&world)), (1, Vec::new()));
     }
 
     async fn a_deletion_is_told_though_its_goods_have_left_while_it_waited(world: World) {
