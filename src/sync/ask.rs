@@ -183,7 +183,7 @@ fn read(asked: &Url, answer: Answer) -> Result<String, NoAnswer> {
     match answer.status {
         200 => Ok(answer.body),
         300..=399 => Err(NoAnswer::Redirect(shortened(header("location").split('?').next().unwrap_or_default()))),
-        404 if answer.body.contains("order_invalid_id") => Err(NoAnswer::NoOrder),
+        404 if answer.body.contains(api::NO_ORDER) => Err(NoAnswer::NoOrder),
         401 if is_unseen => Err(NoAnswer::UnseenTls),
         403 if api::read(&answer.body).is_none() => Err(NoAnswer::Blocked(api::words(&answer.body))),
         status => Err(NoAnswer::Status { status, words: api::words(&answer.body) }),

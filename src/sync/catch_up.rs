@@ -304,7 +304,8 @@ async fn fetch(pools: &Pools, asker: &Asker, shop: &Shop, ids: Vec<String>) -> R
         let answer = asker.ask(shop, &api::one(&id)).await;
         let body = match answer.and_then(|answer| api::order(&answer).ok_or_else(|| unreadable(&answer))) {
             Ok(body) => body,
-            Err(NoAnswer::NoOrder) => json!({ "id": id }).to_string(),
+            Err(NoAnswer::NoOrder) if shows_orders(asker, shop).await? => json!({ "id": id }).to_string(),
+            Err(NoAnswer::NoOrder) => continue,
             Err(error @ (NoAnswer::Status { status: 404 | 500, .. } | NoAnswer::Unreadable(_))) => {
                 fetched = Err(error);
                 continue;
@@ -322,6 +323,12 @@ async fn fetch(pools: &Pools, asker: &Asker, shop: &Shop, ids: Vec<String>) -> R
         pools.writes.run_for(&shop.tenant_id, write).await?;
     }
     fetched
+}
+
+/// Whether the shop's "no such order" can be believed.
+async fn shows_orders(asker: &Asker, shop: &Shop) -> Result<bool, NoAnswer> {
+    let answer = asker.ask(shop, api::ANY).await?;
+    Ok(!api::statuses(&answer).ok_or_else(|| unreadable(&answer))?.is_empty())
 }
 
 /// Whether an answer shows an order as it was before, as a cache or a replica does. An earlier date alone may be a clock that was put

@@ -262,6 +262,17 @@ impl Woocommerce {
             (200..=299, Some(said)) => Ok(Some(said)),
             (404, Some(said)) if said.text("code") == Some("rest_no_route") => Ok(None),
             (300..=399, _) | (404, None) => Err(no_woocommerce()),
+            (400 | 404, Some(said))
+                if said.text("code").is_some_and(|code| code.ends_with(api::NO_ORDER)) && path != api::ANY =>
+            {
+                if Box::pin(self.get(api::ANY, now)).await?.as_array().is_some_and(|orders| !orders.is_empty()) {
+                    return Err(Failure::Refused(detail()));
+                }
+                Err(Failure::Unavailable {
+                    detail: format!("{}, and shows no order at all", detail()),
+                    retry_after: None,
+                })
+            }
             (401, _) | (403, Some(_)) => {
                 Err(Failure::Unauthorized(format!("{}; the key needs the permission Read/Write", detail())))
             }

@@ -67,6 +67,12 @@ pub fn notes(order_id: &str) -> String {
     format!("{ORDERS}/{order_id}/notes")
 }
 
+/// The question for any one order. A shop whose database fails says of each order that there is none; then it has no answer to this, either.
+pub const ANY: &str = "/wp-json/wc/v3/orders?per_page=1&_fields=id,status";
+
+/// How the code of that error ends.
+pub const NO_ORDER: &str = "order_invalid_id";
+
 /// The question for the webhooks of the shop.
 pub const WEBHOOKS: &str = "/wp-json/wc/v3/webhooks?per_page=100";
 

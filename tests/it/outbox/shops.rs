@@ -213,6 +213,17 @@ on_both_databases! {
         assert_eq!(sold.listed("notes", "note").len(), 1);
     }
 
+    async fn a_parcel_waits_for_a_shop_that_has_no_order_while_its_database_fails(world: World) {
+        let sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
+        sold.shop.with(|shop| shop.is_ill = true);
+        sold.ship("OUT/1", json!({})).await;
+        sold.step().await;
+        assert_eq!(world.count("outbox WHERE last_outcome = 'unavailable' AND state = 'waiting'"), 1);
+        sold.shop.with(|shop| shop.is_ill = false);
+        sold.relay.drain(&world).await;
+        assert_eq!(sold.listed("notes", "note"), ["Shipped: OUT/1"]);
+    }
+
     async fn what_a_shop_refuses_waits_for_a_person_and_holds_up_what_follows(world: World) {
         let sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
         sold.shop.script("POST notes", &[Say::Error(404, "a gateway has no route"), Say::Refusal, Say::Refusal]);

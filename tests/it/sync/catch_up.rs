@@ -32,6 +32,8 @@ pub(super) struct Api {
     pub(super) headers: &'static str,
     /// The order for which a proxy answers 404.
     unrouted: &'static str,
+    /// It does not even show the old order that it has beside `orders`.
+    pub(super) is_ill: bool,
     /// It gives its first page, whatever it is asked for.
     repeats: bool,
     /// It waits here twice: when it has its first question, and before it answers that.
@@ -60,6 +62,9 @@ impl Behaviour for Api {
         }
         if path.ends_with("/refunds") {
             return answer(200, "", &json!(self.refunds).to_string());
+        }
+        if query.starts_with("per_page=1&") {
+            return answer(200, "", if self.is_ill { "[]" } else { r#"[{"id":1,"status":"completed"}]"# });
         }
         if let Some(after) = query.split('&').find_map(|part| part.strip_prefix("after=")) {
             let found = self.orders.iter().filter(|order| order["date_created_gmt"].as_str() > Some(after));

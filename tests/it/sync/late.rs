@@ -341,4 +341,15 @@ on_both_databases! {
         work(&world, &inbox).await;
         assert!(says(&world, "has deleted the order"));
     }
+
+    async fn a_shop_that_shows_no_order_at_all_has_deleted_none(world: World) {
+        let api = Scripted::<Api>::start();
+        connect(&world, &api).await.send_order(&at(7, "on-hold", false)).await;
+        work(&world, &inbox(&world, &[])).await;
+        for is_ill in [true, false] {
+            api.with(|api| api.is_ill = is_ill);
+            look(&world).await;
+            assert_eq!(says(&world, "has deleted the order"), !is_ill);
+        }
+    }
 }

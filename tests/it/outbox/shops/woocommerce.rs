@@ -14,13 +14,15 @@ pub struct Woocommerce {
     pub order: Value,
     /// The lists of the order that this shop has, by the last part of their paths.
     pub lists: BTreeMap<&'static str, Vec<Value>>,
+    /// Whether its table of orders cannot be read.
+    pub is_ill: bool,
     made: u32,
 }
 
 /// The parts of the path behind `/orders/`: the order, a list, an entry.
 fn parts(request: &Request) -> Vec<&str> {
     let path = request.path.split('?').next().unwrap_or_default();
-    path.split_once("/orders/").expect("all is about an order").1.split('/').collect()
+    path.split_once("/orders/").map(|(_, rest)| rest.split('/').collect()).unwrap_or_default()
 }
 
 impl Behaviour for Woocommerce {
@@ -30,6 +32,12 @@ impl Behaviour for Woocommerce {
 
     fn truth(&mut self, request: &Request) -> String {
         let (parts, mut body) = (parts(request), serde_json::from_str::<Value>(&request.body).unwrap_or_default());
+        match (parts.is_empty(), self.is_ill) {
+            (true, true) => return Self::nothing(),
+            (true, false) => return answer(200, "", &json!([self.order]).to_string()),
+            (false, true) => return Self::refusal(""),
+            (false, false) => {}
+        }
         assert_eq!(
             (parts[0].parse().ok(), request.header("authorization")),
             (self.order["id"].as_u64(), "Basic Y2s6Y3M=")
