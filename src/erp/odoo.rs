@@ -183,10 +183,11 @@ impl Session<'_> {
         let mut words = String::new();
         if target == Target::Confirmed && is_draft(&sale) {
             // Somebody else may confirm it in this moment, and then Odoo refuses: the order itself is asked.
-            if let Said::Refused(text) = self.api.call((SALE, "action_confirm"), &json!({"ids": [id]})).await? {
-                words = text;
-            }
+            let said = self.api.call((SALE, "action_confirm"), &json!({"ids": [id]})).await?;
             sale = read().await?;
+            if is_draft(&sale) {
+                words = why_not(said)?;
+            }
         }
         let name = sale::name(&sale);
         match state(&sale) {
@@ -270,6 +271,15 @@ fn not_shown() -> Failure {
     Failure::Unknown("the ERP does not show the record that it has taken".to_owned())
 }
 
+/// Why a button has changed nothing. After `true` it has: Odoo may answer reads from a replica, which is behind.
+fn why_not(said: Said) -> Result<String, Failure> {
+    match said {
+        Said::Done(Json::Bool(true)) => Err(Failure::Unknown("the ERP does not show yet what it has done".to_owned())),
+        Said::Done(_) => Ok("it gave no reason".to_owned()),
+        Said::Refused(text) => Ok(text),
+    }
+}
+
 fn state(sale: &Json) -> &str {
     sale.text("state").unwrap_or_default()
 }
@@ -334,10 +344,7 @@ impl Gateway for Odoo {
                 }
                 Notice::PaymentReceived => session.find_payment(delivery).await,
                 Notice::RefundCreated => session.find_refund(delivery).await,
-                Notice::OrderCancelled => {
-                    let sale = session.find(&delivery.reference, FIELDS).await?;
-                    Ok(sale.filter(|sale| state(sale) == "cancel").map(|_| Receipt::CANCELLED_BEFORE))
-                }
+                Notice::OrderCancelled => session.find_cancel(&delivery.reference).await,
             }
         })
     }

@@ -3,6 +3,7 @@
 mod conformance;
 mod connection;
 mod gateways;
+mod not_shown;
 mod odoo;
 mod pages;
 mod reconcile;

@@ -90,6 +90,8 @@ pub struct Odoo {
     pub pages_left: Option<u8>,
     /// Further header lines of its good answers.
     pub headers: String,
+    /// The one sales order as a replica shows it that is behind.
+    pub replica: Option<Value>,
     /// Its credit notes, with their totals.
     pub credit_notes: Vec<Value>,
     /// Its payments.
@@ -217,6 +219,7 @@ impl Odoo {
                 let id = sent["ids"][0].clone();
                 Ok(self.credit_notes.iter().filter(|note| note["id"] == id).cloned().collect())
             }
+            "read" if self.replica.is_some() => Ok(json!([self.replica])),
             "read" => Ok(self.order(sent).map_or(json!([]), |order| json!([order]))),
             "action_confirm" | "action_cancel" => self.press(method, sent),
             "message_post" => {

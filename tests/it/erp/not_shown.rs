@@ -1,0 +1,27 @@
+//! For a while an ERP shows less than it has, and reports no error. Nothing final follows from that.
+
+use order_service::erp::{Failure, Notice};
+use serde_json::{Value, json};
+
+use super::sales::{connection, delivery, gateway, name_of, small};
+use crate::harness::odoo::{self, FakeOdoo};
+
+#[actix_web::test]
+async fn an_odoo_whose_replica_is_behind_is_asked_again() {
+    let erp = FakeOdoo::start();
+    let gateway = gateway(&connection("odoo", &erp.url(), odoo::OPTIONS));
+    let (order, cancel) =
+        (delivery(Notice::OrderCreated, "web/1", &small(1)), delivery(Notice::OrderCancelled, "web/1", &Value::Null));
+    gateway.tell(&order).await.expect("it is taken");
+    erp.with(|erp| erp.replica = Some(erp.orders[0].clone()));
+    assert_eq!(gateway.advance(&order).await.map_err(|failure| name_of(&failure)), Err("unknown"));
+    erp.with(|erp| erp.replica = None);
+    gateway.advance(&order).await.expect("it shows the confirmation");
+
+    erp.with(|erp| (erp.replica, erp.orders[0]["delivery_status"]) = (Some(erp.orders[0].clone()), json!("full")));
+    assert_eq!(gateway.tell(&cancel).await.map_err(|failure| name_of(&failure)), Err("unknown"));
+    erp.with(|erp| erp.replica = None);
+    let said = "the sale S00001 was cancelled, but it is on its way to the customer in the ERP";
+    assert_eq!(gateway.find(&cancel).await, Err(Failure::Conflict(said.to_owned())));
+    assert_eq!(gateway.tell(&cancel).await, Err(Failure::Conflict(said.to_owned())));
+}
