@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use clap::{ArgMatches, Args, Command};
+use futures_util::{FutureExt, TryFutureExt};
 
 use super::options::GatewayOptions;
 use super::payment::{Entry, entry};
@@ -143,6 +144,16 @@ impl Tryton {
         };
         self.shelf.put(SHOP, &id.to_string(), &row, now);
         Ok(row)
+    }
+
+    /// Lets a "no" count only while Tryton shows the web shop. It hides the sales of a company that the user lacks, and reports no error.
+    /// People who mend the cause add a tax or a price, so what is remembered goes.
+    async fn believe(&self, failure: Failure) -> Failure {
+        if !matches!(failure, Failure::Refused(_) | Failure::Conflict(_)) {
+            return failure;
+        }
+        self.shelf.forget();
+        self.session(None).await.err().unwrap_or(failure)
     }
 
     /// Says who answers, and whether the user of the key may do what the gateway does.
@@ -348,13 +359,17 @@ impl Gateway for Tryton {
                 return Ok(Receipt::created(None));
             }
             let session = self.session(Some(delivery.now)).await?;
-            match delivery.notice {
+            let told = match delivery.notice {
                 Notice::OrderCreated | Notice::OrderReplaced => session.create(delivery).await,
                 Notice::OrderCancelled => session.cancel(&delivery.reference).await,
                 Notice::PaymentReceived => session.pay(delivery).await,
                 Notice::RefundCreated => session.refund(delivery).await,
+            };
+            match told {
+                Ok(taken) if taken == Receipt::NOTHING_TO_CANCEL => self.session(None).await.and(Ok(taken)),
+                Ok(taken) => Ok(taken),
+                Err(failure) => Err(self.believe(failure).await),
             }
-            .inspect_err(|failure| self.shelf.forget_after(failure))
         })
     }
 
@@ -365,11 +380,8 @@ impl Gateway for Tryton {
     fn advance<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<String>> {
         Box::pin(async {
             let order = delivery.order()?;
-            self.session(Some(delivery.now))
-                .await?
-                .advance(&delivery.reference, &order)
-                .await
-                .inspect_err(|failure| self.shelf.forget_after(failure))
+            let session = self.session(Some(delivery.now)).await?;
+            session.advance(&delivery.reference, &order).or_else(|failure| self.believe(failure).map(Err)).await
         })
     }
 

@@ -59,11 +59,8 @@ impl Shelf {
         (age < REMEMBERED).then(|| json::parse_answer(answer).ok())?
     }
 
-    /// Forgets all after a failure that goes to people: they add the missing tax or price, and try again.
-    pub(super) fn forget_after(&self, failure: &Failure) {
-        if matches!(failure, Failure::Refused(_) | Failure::Conflict(_)) {
-            *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Default::default();
-        }
+    pub(super) fn forget(&self) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Default::default();
     }
 
     pub(super) fn put(&self, model: &'static str, key: &str, answer: &Json, now: Option<db::Instant>) {

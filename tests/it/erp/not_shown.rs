@@ -1,10 +1,11 @@
 //! For a while an ERP shows less than it has, and reports no error. Nothing final follows from that.
 
-use order_service::erp::{Failure, Notice};
+use order_service::erp::{Failure, Notice, Receipt};
 use serde_json::{Value, json};
 
-use super::sales::{connection, delivery, gateway, name_of, small};
+use super::sales::{connection, delivery, gateway, name_of, refund, small};
 use crate::harness::odoo::{self, FakeOdoo};
+use crate::harness::tryton::{self, FakeTryton};
 
 #[actix_web::test]
 async fn an_odoo_whose_replica_is_behind_is_asked_again() {
@@ -24,4 +25,20 @@ async fn an_odoo_whose_replica_is_behind_is_asked_again() {
     let said = "the sale S00001 was cancelled, but it is on its way to the customer in the ERP";
     assert_eq!(gateway.find(&cancel).await, Err(Failure::Conflict(said.to_owned())));
     assert_eq!(gateway.tell(&cancel).await, Err(Failure::Conflict(said.to_owned())));
+}
+
+#[actix_web::test]
+async fn a_tryton_that_hides_the_company_has_lost_no_sale() {
+    let erp = FakeTryton::start();
+    let gateway = gateway(&connection("tryton", &erp.url(), tryton::OPTIONS));
+    gateway.tell(&delivery(Notice::OrderCreated, "web/1", &small(1))).await.expect("it is taken");
+    erp.with(|erp| erp.lacks_company = true);
+    let cancel = delivery(Notice::OrderCancelled, "web/1", &Value::Null);
+    let money = json!({"orderId": "ord_1", "amount": "1", "currency": "EUR"});
+    let sold = json!({"customerId": "c", "currency": "EUR", "items": [{"sku": "ABC", "qty": 1, "total": "10"}]});
+    for message in [&cancel, &refund("web/1", &sold, &money)] {
+        assert_eq!(gateway.tell(message).await.map_err(|failure| name_of(&failure)), Err("unreachable"));
+    }
+    erp.with(|erp| erp.lacks_company = false);
+    assert_eq!(gateway.tell(&cancel).await, Ok(Receipt::CANCELLED));
 }

@@ -23,6 +23,8 @@ pub struct Tryton {
     parties: Vec<Value>,
     notes: Vec<Value>,
     may_not_create: bool,
+    /// Whether the user of the key lacks the company. Then Tryton shows none of its records.
+    pub lacks_company: bool,
 }
 
 impl FakeTryton {
@@ -102,6 +104,8 @@ impl Tryton {
             serde_json::from_slice(&URL_SAFE.decode(text.as_bytes()).expect("base64")).expect("JSON")
         });
         match (request.method.as_str(), path) {
+            ("GET", ["web.shop", "1"]) if self.lacks_company => Err(404),
+            ("GET", ["web.shop" | "sale.sale"]) if self.lacks_company => Ok(json!([])),
             ("GET", ["web.shop", "1"]) => Ok(json!({"id": 1, "name": "Shop", "company":
                 {"id": 1, "party": {"id": 9, "name": "Acme"}, "currency": {"id": 1, "code": "EUR"}}})),
             ("POST", ["ir.model.access", "get_access"]) => {
