@@ -78,10 +78,15 @@ impl Visit {
         let (who, [here, q, done]) = (self.who.clone(), [here, self.field("q"), self.field("done")].map(str::to_owned));
         let read = move |db: &mut Db, of: &str| {
             let frame = Frame::new(&who, &here, [&q, &done], db.now()?, stuck::tally(db, of, MOST_COUNTED)?.count);
-            // The query keeps the turn: it goes on when the browser has left.
-            Ok((query(db, of, frame)?, turn))
+            query(db, of, frame)
         };
-        Ok(self.read(read).await?.0)
+        // A task keeps the turn. The request would give it back too early, when the browser leaves; a query that hangs would never.
+        let (state, tenant_id) = (self.state.clone(), self.who.tenant_id.clone());
+        let made = actix_web::rt::spawn(async move {
+            let _turn = turn;
+            state.read(&tenant_id, read).await
+        });
+        made.await.unwrap_or(Err(Fault::Busy)).map_err(|fault| fault.problem(&self.trace_id()))
     }
 
     /// What knows the kinds of ERPs.

@@ -1,6 +1,8 @@
 //! The door of the desk: who gets in, for how long, and what no other page can make a browser do there. How people use the pages is
 //! tested in a browser (`tests/desk`).
 
+use std::time::Duration;
+
 use futures_util::future::join_all;
 use reqwest::{Method, RequestBuilder};
 use serde_json::json;
@@ -8,8 +10,11 @@ use serde_json::json;
 use crate::harness::erp::{FakeErp, Step};
 use crate::harness::http::{Answer, Caller, send};
 use crate::harness::orders::{smallest, with};
+use crate::harness::proxy::{Mode, Proxy};
 use crate::harness::relay::{HandRelay, connect, create, shop_with};
-use crate::harness::world::{CLIENT, TENANT, World, on_both_databases};
+use crate::harness::rival::{Rival, until_waiting};
+use crate::harness::wait::eventually;
+use crate::harness::world::{CLIENT, TENANT, World, on_both_databases, on_postgres};
 
 const LOOK: &[&str] = &["orders:read", "operations:read"];
 
@@ -332,5 +337,24 @@ on_both_databases! {
             let text = ask(&browser, Method::GET, page, &cookie, &[]).await.expect(200).text();
             assert!(!text.contains("cus_123") && !text.contains("ord_"), "{page}: {text}");
         }
+    }
+}
+
+on_postgres! {
+    async fn pages_that_hang_in_connections_which_were_given_up_keep_nobody_from_the_desk(world: World) {
+        let (proxy, url) = Proxy::to(world.database().url());
+        world.restart(&[("DATABASE_URL", &url)]).await;
+        let (browser, cookie) = signed_in(&world, LOOK).await;
+        let rival = Rival::begin(world.database(), "LOCK TABLE outbox");
+        let hang = async {
+            until_waiting(world.database(), 2).await;
+            proxy.set(Mode::Hang);
+            rival.roll_back();
+        };
+        let (one, other, ()) = tokio::join!(status(&browser, &cookie), status(&browser, &cookie), hang);
+        assert_eq!((one, other), (503, 503));
+        eventually(Duration::from_mins(1), "the desk is back", async || (status(&browser, &cookie).await == 200).then_some(())).await;
+        drop(proxy);
+        world.restart(&[]).await;
     }
 }
