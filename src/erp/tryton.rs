@@ -20,6 +20,7 @@ use crate::json::Json;
 use crate::order::Order;
 
 mod advance;
+mod cancel;
 mod catalogue;
 mod changes;
 mod listing;
@@ -212,7 +213,7 @@ impl Session<'_> {
     /// Finds the sale of an order, and makes sure that it is the same, but for the rounding of a draft.
     async fn find_order(&self, reference: &str, order: &Order) -> Result<Option<Receipt>, Failure> {
         let Some(sale) = self.find(reference).await? else { return Ok(None) };
-        if state(&sale) == "cancelled" {
+        if self.is_cancelled(&sale).await? {
             return Err(cancelled(&sale));
         }
         sale::rounding(&sale, order)?;
@@ -257,33 +258,6 @@ impl Session<'_> {
 
     fn asking(&self) -> Asking<'_> {
         Asking { rest: &self.rest, options: self.options, shop: &self.shop, shelf: self.shelf, now: self.now }
-    }
-
-    async fn cancel(&self, reference: &str) -> Result<Receipt, Failure> {
-        let Some(sale) = self.find(reference).await? else { return Ok(Receipt::NOTHING_TO_CANCEL) };
-        let id = value::id(&sale, &["id"]).ok_or_else(no_id)?;
-        let too_late = |sale: &Json, text: &str| {
-            let name = sale::name(sale).unwrap_or_default();
-            Err(Failure::Refused(format!("the sale {name} is {} in the ERP{text}", state(sale))))
-        };
-        match state(&sale) {
-            "cancelled" => return Ok(Receipt::CANCELLED_BEFORE),
-            "draft" | "quotation" => {}
-            _ => return too_late(&sale, ""),
-        }
-        match self.rest.press((SALE, id), "cancel", FIELDS).await? {
-            Said::Done(_) => Ok(Receipt::CANCELLED),
-            Said::Refused(text) => match self.find(reference).await? {
-                Some(sale) if state(&sale) == "cancelled" => Ok(Receipt::CANCELLED),
-                Some(sale) => too_late(&sale, &format!(": {text}")),
-                None => Ok(Receipt::NOTHING_TO_CANCEL),
-            },
-            // It has just been deleted, or a page before the ERP says "not found".
-            Said::Missing => match self.find(reference).await? {
-                Some(_) => Err(Failure::NotDelivered("the ERP shows the sale and does not find it".to_owned())),
-                None => Ok(Receipt::NOTHING_TO_CANCEL),
-            },
-        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! The sales of the web shop that were shipped or cancelled since a moment, each with its lines and shipments in one answer.
 
+use super::cancel::is_given_up;
 use super::value::{self, condition, id, list, quantity, records, text};
 use super::{SALE, Session, state};
 use crate::db;
@@ -60,12 +61,9 @@ impl Session<'_> {
 
 fn changed_sale(sale: &Json) -> Option<ChangedSale> {
     let lines = records(sale, "lines");
-    // A confirmed sale has no button to cancel it. The staff cancel all its shipments, and tell Tryton not to make them again.
-    let is_given_up = sale.text("shipment_state") == Some("none")
-        && lines.iter().any(|line| !records(line, "moves_ignored").is_empty());
     Some(ChangedSale {
         reference: sale.text("web_id")?.to_owned(),
-        cancelled: state(sale) == "cancelled" || is_given_up,
+        cancelled: state(sale) == "cancelled" || is_given_up(sale),
         is_shipped: sale.text("shipment_state") == Some("sent"),
         lines: lines.iter().filter_map(sold_line).collect(),
         parcels: records(sale, "shipments")

@@ -1,6 +1,6 @@
 //! The sales of the web shop, page by page, for the comparison with our orders.
 
-use super::{SALE, Session, state, value};
+use super::{SALE, Session, value};
 use crate::db;
 use crate::erp::{Failure, Listed, Listing, refund};
 use crate::json::Json;
@@ -24,17 +24,21 @@ impl Session<'_> {
         let (rows, _) = self.rest.page(SALE, domain, super::FIELDS, Some(PAGE)).await?;
         let last = rows.last().and_then(|row| value::id(row, &["id"]));
         let next = last.filter(|_| rows.len() == PAGE).map(|id| id.to_string());
-        Ok(Listing::Page { orders: rows.iter().filter_map(listed).collect(), next })
+        let mut orders = Vec::new();
+        for row in &rows {
+            orders.extend(listed(row, self.is_cancelled(row).await?));
+        }
+        Ok(Listing::Page { orders, next })
     }
 }
 
-fn listed(sale: &Json) -> Option<Listed> {
+fn listed(sale: &Json, cancelled: bool) -> Option<Listed> {
     Some(Listed {
         reference: sale.text("web_id")?.to_owned(),
         erp_reference: super::sale::name(sale),
         currency: value::at(sale, &["currency", "code"]).and_then(Json::as_text).map(str::to_owned),
         total: value::decimal(sale, &["total_amount"]),
         lines: value::at(sale, &["lines"]).and_then(Json::as_array).map(<[Json]>::len),
-        cancelled: state(sale) == "cancelled",
+        cancelled,
     })
 }

@@ -19,7 +19,7 @@ use crate::order::{LineKind, Order, OrderLine};
 
 /// What is asked of a sale.
 pub(super) const FIELDS: &[&str] =
-    &["web_id", "number", "state", "currency.code", "untaxed_amount", "total_amount", "lines"];
+    &["web_id", "number", "state", "shipment_state", "currency.code", "untaxed_amount", "total_amount", "lines"];
 
 /// Who buys, as Tryton's ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

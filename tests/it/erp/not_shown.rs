@@ -1,6 +1,6 @@
-//! For a while an ERP shows less than it has, and reports no error. Nothing final follows from that.
+//! An ERP reports no error, and yet a record does not show how things stand. Nothing wrong and final follows from that.
 
-use order_service::erp::{Failure, Notice, Receipt};
+use order_service::erp::{Failure, Listing, Notice, Receipt};
 use serde_json::{Value, json};
 
 use super::sales::{connection, delivery, gateway, name_of, refund, small};
@@ -41,4 +41,25 @@ async fn a_tryton_that_hides_the_company_has_lost_no_sale() {
     }
     erp.with(|erp| erp.lacks_company = false);
     assert_eq!(gateway.tell(&cancel).await, Ok(Receipt::CANCELLED));
+}
+
+#[actix_web::test]
+async fn a_confirmed_sale_that_the_staff_have_given_up_is_cancelled_for_all_that_waited_meanwhile() {
+    let erp = FakeTryton::start();
+    let gateway = gateway(&connection("tryton", &erp.url(), tryton::OPTIONS));
+    let (order, cancel) =
+        (delivery(Notice::OrderCreated, "web/1", &small(1)), delivery(Notice::OrderCancelled, "web/1", &Value::Null));
+    gateway.tell(&order).await.expect("it is taken");
+    erp.change(0, "state", json!("processing"));
+    erp.change(0, "shipment_state", json!("none"));
+    assert_eq!(
+        gateway.tell(&cancel).await.map_err(|failure| name_of(&failure)),
+        Err("refused"),
+        "it has only services"
+    );
+    erp.change(0, "lines", json!([{"id": 1, "moves_ignored": [7]}]));
+    assert_eq!(gateway.tell(&cancel).await, Ok(Receipt::CANCELLED_BEFORE));
+    assert_eq!(gateway.find(&order).await.map_err(|failure| name_of(&failure)), Err("conflict"));
+    let Ok(Listing::Page { orders, .. }) = gateway.list(order.now, None).await else { panic!("it lists its sales") };
+    assert!(orders[0].cancelled);
 }
