@@ -17,6 +17,9 @@ use crate::shop::woocommerce::{ShopRefund, Snapshot, Stage};
 /// The most refunds of an order that are dealt with one by one.
 const MAX_REFUNDS: usize = 20;
 
+/// The advice about a refund that the service still wants to send.
+const OR_WAIT: &str = "Choose Done only if you write the credit note yourself.";
+
 /// The refunds of an order, compared with those that are known here.
 #[derive(Default)]
 pub(super) struct Refunds {
@@ -44,6 +47,9 @@ impl Task<'_> {
     pub(super) async fn refunds(&self, snapshot: &Snapshot, row: &OrderRow) -> Result<Refunds, Problem> {
         let ids = snapshot.refund_ids();
         let Some(in_shop) = snapshot.refunds().filter(|refunds| refunds.len() <= MAX_REFUNDS) else {
+            if self.shop.url.is_some() && ids.len() <= MAX_REFUNDS {
+                return self.unreadable_refunds(ids).await;
+            }
             let words = format!(
                 "The shop has {} refunds of this order: too many, or one that nobody can read. Look at them there, and see that the ERP \
                  has a credit note for each.",
@@ -93,6 +99,19 @@ impl Task<'_> {
         Ok(refunds)
     }
 
+    /// A shop whose database fails shows refunds without their amounts. The new ones wait until it is asked again.
+    async fn unreadable_refunds(&self, ids: Vec<String>) -> Result<Refunds, Problem> {
+        let delivery = self.delivery.clone();
+        let names: Vec<String> = ids.iter().map(|id| delivery::refund::name(&delivery, id)).collect();
+        let told = self.inbox.read(self.shop, move |db| delivery::refund::rows(db, &delivery, &names)).await?;
+        let line = |id: String| {
+            let known = told.iter().find(|told| told.delivery_id == delivery::refund::name(self.delivery, &id));
+            let words = format!("The shop has a refund {id}, and nobody can read its refunds. {OR_WAIT} {ASKED_AGAIN}");
+            (id, known.map_or(Some(words), |known| known.reason.clone()))
+        };
+        Ok(Refunds { others: ids.into_iter().map(line).collect(), is_unanswered: true, ..Refunds::default() })
+    }
+
     /// Tells people of the refunds that the shop has deleted. Says whether it may have one that its order does not show: an order can come
     /// without a part.
     pub(super) async fn tell_of_missing(&self, snapshot: &Snapshot, refunds: &mut Refunds) -> bool {
@@ -123,6 +142,12 @@ impl Task<'_> {
         let answer = self.inbox.asker.refunds(self.shop, order_id).await;
         for refund in std::mem::take(&mut refunds.new) {
             let why = match answer.as_ref().map(|answer| snapshot.refund_in(answer, &refund.id)) {
+                // A database that has lost the lines of the order for a moment has lost those of the refund, too.
+                Ok(Some(it))
+                    if it.lines.is_empty() && snapshot.order(&self.delivery.channel, self.settings).is_err() =>
+                {
+                    "the order cannot be read either".to_owned()
+                }
                 Ok(Some(with_lines)) => {
                     refunds.new.push(with_lines);
                     continue;
@@ -132,7 +157,7 @@ impl Task<'_> {
                 Err(error) => error.to_string(),
             };
             let words = format!(
-                "{} It does not say for which lines: {why}. Choose Done only if you write the credit note yourself. {ASKED_AGAIN}",
+                "{} It does not say for which lines: {why}. {OR_WAIT} {ASKED_AGAIN}",
                 snapshot.tell_of(&refund)
             );
             refunds.others.push((refund.id, Some(words)));

@@ -6,6 +6,7 @@ mod catch_up;
 mod docs;
 mod erp;
 mod first_day;
+mod in_part;
 mod late;
 mod life;
 mod mapping;

@@ -1,0 +1,37 @@
+//! A table of the shop's database fails for a moment. A real WooCommerce 10.9 then answers 200, without what that table holds.
+
+use serde_json::{Value, json};
+
+use super::catch_up::{Api, KEY, connect, look};
+use super::late::at;
+use super::reasons;
+use crate::harness::scripted::Scripted;
+use crate::harness::woocommerce::{SECRET, inbox, work};
+use crate::harness::world::{World, on_both_databases};
+
+/// The shop tells of a refund in an order that `spoil` has changed. It is whole at the next look.
+async fn a_refund_waits(world: &World, spoil: fn(&mut Value)) {
+    let api = Scripted::<Api>::start();
+    let (shop, inbox) = (connect(world, &api).await, inbox(world, &[SECRET, KEY]));
+    let mut refunded = at(8, "processing", true);
+    refunded["refunds"] = json!([{"id": 9, "total": "-5"}]);
+    api.with(|api| (api.refunds, api.orders) = (vec![refunded["refunds"][0].clone()], vec![refunded.clone()]));
+    spoil(&mut refunded);
+    for order in [at(7, "processing", true), refunded] {
+        shop.send_order(&order).await;
+        work(world, &inbox).await;
+    }
+    assert!(world.count("refunds") == 0 && reasons(world).concat().contains("asked again"), "{:?}", reasons(world));
+    look(world).await;
+    assert_eq!((world.count("refunds"), reasons(world)), (1, Vec::new()));
+}
+
+on_both_databases! {
+    async fn a_refund_waits_while_it_has_no_amount(world: World) {
+        a_refund_waits(&world, |order| order["refunds"][0]["total"] = "-".into()).await;
+    }
+
+    async fn a_refund_without_lines_waits_while_its_order_has_none(world: World) {
+        a_refund_waits(&world, |order| (order["line_items"], order["shipping_lines"]) = (json!([]), json!([]))).await;
+    }
+}
