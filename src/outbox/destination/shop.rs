@@ -29,6 +29,9 @@ const MAX_PARCELS: usize = 256 * 1024;
 /// What WordPress asks for during every update, also one of three seconds. It says nothing about this one.
 const DURING_AN_UPDATE: Duration = Duration::from_mins(10);
 
+/// The attempt at which a status that the shop does not save goes to a person, and the pause after those before.
+const NOT_SAVED: (i32, Duration) = (5, Duration::from_mins(1));
+
 const TAKEN: Receipt = Receipt { erp_reference: None, before: false, detail: "the shop has taken it" };
 const TAKEN_BEFORE: Receipt = Receipt { erp_reference: None, before: true, detail: "the shop had it already" };
 
@@ -227,7 +230,11 @@ impl Woocommerce {
         let (path, writes) = self.missing(message).await?;
         let taken = if writes.is_empty() { TAKEN_BEFORE } else { TAKEN };
         for (method, rest, body) in writes {
-            self.ask(method, &format!("{path}{rest}"), body, message.now).await?.ok_or_else(no_woocommerce)?;
+            let now =
+                self.ask(method, &format!("{path}{rest}"), body, message.now).await?.ok_or_else(no_woocommerce)?;
+            if message.notice == Notice::OrderCancelled && now.text("status") != Some("cancelled") {
+                return Err(not_saved(message));
+            }
         }
         Ok(taken)
     }
@@ -235,9 +242,11 @@ impl Woocommerce {
     async fn complete(&self, message: &Outgoing) -> Result<(), Failure> {
         let path = api::one(order_id(message)?);
         if parcel::may_be_completed(&self.get(&path, message.now).await?) {
-            self.ask("PUT", &path, Some(json!({ "status": "completed" })), message.now)
-                .await?
-                .ok_or_else(no_woocommerce)?;
+            let now = self.ask("PUT", &path, Some(json!({ "status": "completed" })), message.now).await?;
+            // A plugin may put a status of its own in the place of ours.
+            if parcel::may_be_completed(&now.ok_or_else(no_woocommerce)?) {
+                return Err(not_saved(message));
+            }
         }
         Ok(())
     }
@@ -294,6 +303,17 @@ impl Woocommerce {
 fn order_id(message: &Outgoing) -> Result<&str, Failure> {
     let id = message.document.text("externalOrderId").filter(|id| id.bytes().all(|byte| byte.is_ascii_digit()));
     id.ok_or_else(|| Failure::Refused("the externalOrderId of the order is no id of WooCommerce's".to_owned()))
+}
+
+/// A shop whose database only reads answers 200, with the old status. It may mail the customer all the same, so the tries are few.
+fn not_saved(message: &Outgoing) -> Failure {
+    let detail = "the shop answered 200, and has not saved the new status of the order".to_owned();
+    let (tries, pause) = NOT_SAVED;
+    if message.number < tries {
+        Failure::Unavailable { detail, retry_after: Some(pause) }
+    } else {
+        Failure::Refused(detail)
+    }
 }
 
 fn no_woocommerce() -> Failure {

@@ -224,6 +224,18 @@ on_both_databases! {
         assert_eq!(sold.listed("notes", "note"), ["Shipped: OUT/1"]);
     }
 
+    async fn a_status_that_the_shop_has_not_saved_is_set_again_a_few_times(world: World) {
+        let sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
+        sold.shop.with(|shop| shop.only_reads = true);
+        let operation = text(&sold.ship("OUT/1", json!({})).await, "operationId");
+        sold.relay.drain(&world).await;
+        assert_eq!((sold.shop.requests("PUT order"), world.count("outbox WHERE state = 'parked'")), (5, 1));
+        sold.shop.with(|shop| shop.only_reads = false);
+        sold.erp.post(&format!("/v1/operations/{operation}/retry"), "again", &json!({})).await.expect(200);
+        sold.relay.drain(&world).await;
+        assert_eq!((sold.shop.with(|shop| text(&shop.order, "status")), sold.listed("notes", "note").len()), ("completed".to_owned(), 1));
+    }
+
     async fn what_a_shop_refuses_waits_for_a_person_and_holds_up_what_follows(world: World) {
         let sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
         sold.shop.script("POST notes", &[Say::Error(404, "a gateway has no route"), Say::Refusal, Say::Refusal]);

@@ -16,6 +16,8 @@ pub struct Woocommerce {
     pub lists: BTreeMap<&'static str, Vec<Value>>,
     /// Whether its table of orders cannot be read.
     pub is_ill: bool,
+    /// Whether it cannot save an order.
+    pub only_reads: bool,
     made: u32,
 }
 
@@ -43,7 +45,7 @@ impl Behaviour for Woocommerce {
             (self.order["id"].as_u64(), "Basic Y2s6Y3M=")
         );
         let Some(name) = parts.get(1) else {
-            if request.method == "PUT" {
+            if request.method == "PUT" && !self.only_reads {
                 self.order["status"] = body["status"].take();
                 self.order["date_modified_gmt"] = "2026-12-18T10:00:00".into();
                 if self.order["status"] == "completed" && self.order["date_paid_gmt"].is_null() {
