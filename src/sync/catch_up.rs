@@ -18,6 +18,9 @@ use crate::shop::{self, Shop, Way};
 /// How far back a look begins: an order can show in the shop some time after others that have a later date.
 const OVERLAP: TimeDelta = TimeDelta::minutes(5);
 
+/// The same for the trash. The look before may have failed over it, after it had read the changes of a long outage.
+const TRASH_OVERLAP: TimeDelta = TimeDelta::days(3);
+
 /// The shop counts in whole seconds and leaves out those of the bound: a page begins with what changed just before it.
 const BOUND: TimeDelta = TimeDelta::seconds(2);
 
@@ -255,7 +258,7 @@ async fn compare(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnsw
     let mut there =
         if ids.is_empty() { Vec::new() } else { statuses(api::these(&Vec::from_iter(ids.clone()))).await? };
     // A busy shop has too many orders to compare them all soon. What it has put into the trash is seen at once.
-    there.extend(statuses(api::trashed(shop.seen_until - OVERLAP)).await?);
+    there.extend(statuses(api::trashed(shop.seen_until - TRASH_OVERLAP)).await?);
     ids.extend(there.iter().map(|(id, _)| id.clone()));
     let mut differ = Vec::new();
     // One job for each: an order may have a megabyte, and hundreds of these would look like a database that hangs.

@@ -16,9 +16,13 @@ const ORDERS: &str = "/wp-json/wc/v3/orders";
 /// The question for the orders that have changed since a moment, those first that changed first.
 #[must_use]
 pub fn changes(since: db::Instant, page_size: i32, page: u32) -> String {
+    by_date("asc", since, page_size, page)
+}
+
+fn by_date(order: &str, since: db::Instant, page_size: i32, page: u32) -> String {
     let since = since.format("%Y-%m-%dT%H:%M:%S");
     format!(
-        "{ORDERS}?orderby=modified&order=asc&modified_after={since}&dates_are_gmt=true&per_page={page_size}&page={page}"
+        "{ORDERS}?orderby=modified&order={order}&modified_after={since}&dates_are_gmt=true&per_page={page_size}&page={page}"
     )
 }
 
@@ -34,10 +38,10 @@ pub fn these(ids: &[String]) -> String {
     format!("{}&_fields=id,status", whole(ids))
 }
 
-/// The question for the orders that were put into the trash since a moment.
+/// The question for the orders that were put into the trash since a moment: the last page of them.
 #[must_use]
 pub fn trashed(since: db::Instant) -> String {
-    format!("{}&status=trash&_fields=id,status", changes(since, crate::shop::MAX_PAGE, 1))
+    format!("{}&status=trash&_fields=id,status", by_date("desc", since, crate::shop::MAX_PAGE, 1))
 }
 
 /// The question for the refunds of an order, with their lines.

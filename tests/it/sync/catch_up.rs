@@ -111,7 +111,7 @@ impl Api {
             |name: &str| url.query_pairs().find(|(known, _)| known == name).expect("it is asked for").1.into_owned();
         assert_eq!(
             (asked("orderby"), asked("order"), asked("dates_are_gmt")),
-            ("modified".into(), "asc".into(), "true".into())
+            ("modified".into(), if path.contains("status=trash") { "desc" } else { "asc" }.into(), "true".into())
         );
         let number = |name: &str| asked(name).parse::<usize>().expect("it is a number");
         let (since, size, page) = (asked("modified_after"), number("per_page"), number("page"));

@@ -44,6 +44,15 @@ on_both_databases! {
         assert_eq!((world.count("orders"), reasons(&world)), (1, Vec::new()));
     }
 
+    async fn the_trash_is_read_though_the_changes_after_it_were_read_before(world: World) {
+        let api = Scripted::<Api>::start();
+        connect(&world, &api).await;
+        world.database().execute("UPDATE shops SET seen_until = '2026-12-19 06:00:00'");
+        api.with(|api| api.orders = vec![trashed(1001, "processing")]);
+        look(&world).await;
+        assert!(says(&world, "deleted it before it was taken here"));
+    }
+
     async fn a_cancel_before_the_trash_counts(world: World) {
         sold(&world, &Scripted::start(), trashed(1001, "cancelled")).await;
         assert_eq!((orders(&world)[0][1].as_str(), reasons(&world)), (Some("cancelled"), Vec::new()));
