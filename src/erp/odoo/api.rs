@@ -170,7 +170,7 @@ impl Api {
                 wrong(format!("the ERP has no {model}; is the app that brings it installed?"))
             }
             // Odoo names its errors; a gateway before it does not.
-            (404, "") => Err(Failure::NotDelivered(format!("the ERP answered 404: {words}"))),
+            (400 | 404 | 422, "") => Err(Failure::NotDelivered(format!("the ERP answered {status}: {words}"))),
             // These errors are about what we sent; any other is about Odoo, its machine or its database.
             (400 | 404 | 422, _) | (500, "builtins.ValueError" | "builtins.TypeError" | "builtins.KeyError") => {
                 Ok(Said::Refused(words))

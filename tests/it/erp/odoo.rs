@@ -43,8 +43,8 @@ async fn each_answer_means_one_thing_and_a_step_before_the_order_leaves_no_doubt
         (Say::Error(500, "builtins.ValueError"), "misconfigured", "not delivered"),
         (Say::Error(500, "psycopg2.InterfaceError"), "not delivered", "unknown"),
         (Say::Error(500, "builtins.OSError"), "not delivered", "unknown"),
-        // A gateway without a route.
-        (Say::Error(404, ""), "not delivered", "not delivered"),
+        (Say::Error(404, ""), "not delivered", "not delivered"), // A gateway speaks.
+        (Say::Error(400, ""), "not delivered", "not delivered"),
         // The database is down, or has another name.
         (Say::Page(404), "not delivered", "unknown"),
         (Say::Page(301), "not delivered", "unknown"),
