@@ -45,6 +45,9 @@ const SALE: &str = "sale.order";
 /// What says that it is too late to cancel an order.
 const IS_TOO_LATE: &[&str] = &["name", "state", "locked", "delivery_status", "invoice_status", "invoice_ids"];
 
+/// The attempts in which Odoo may refuse to confirm because an earlier one has, and its replica still shows the draft.
+const MAY_BE_CONFIRMED: std::ops::Range<i32> = 2..8;
+
 /// The attempt from which on Odoo's "no" is the last word. It says no in the same way when another request was only faster.
 const LAST_WORD: i32 = 3;
 
@@ -187,6 +190,9 @@ impl Session<'_> {
             sale = read().await?;
             if is_draft(&sale) {
                 words = why_not(said)?;
+                if MAY_BE_CONFIRMED.contains(&delivery.number) {
+                    return Err(Failure::Unknown(format!("the ERP shows a draft, and does not confirm it: {words}")));
+                }
             }
         }
         let name = sale::name(&sale);

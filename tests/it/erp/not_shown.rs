@@ -1,6 +1,6 @@
 //! An ERP reports no error, and yet a record does not show how things stand. Nothing wrong and final follows from that.
 
-use order_service::erp::{Failure, Listing, Notice, Receipt};
+use order_service::erp::{Failure, Listing, Notice, Outgoing, Receipt};
 use serde_json::{Value, json};
 
 use super::sales::{connection, delivery, gateway, name_of, refund, small};
@@ -16,6 +16,10 @@ async fn an_odoo_whose_replica_is_behind_is_asked_again() {
     gateway.tell(&order).await.expect("it is taken");
     erp.with(|erp| erp.replica = Some(erp.orders[0].clone()));
     assert_eq!(gateway.advance(&order).await.map_err(|failure| name_of(&failure)), Err("unknown"));
+    for (number, meaning) in [(2, "unknown"), (8, "conflict")] {
+        let again = Outgoing { number, ..delivery(Notice::OrderCreated, "web/1", &small(1)) };
+        assert_eq!(gateway.advance(&again).await.map_err(|failure| name_of(&failure)), Err(meaning));
+    }
     erp.with(|erp| erp.replica = None);
     gateway.advance(&order).await.expect("it shows the confirmation");
 
