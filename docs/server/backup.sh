@@ -7,6 +7,11 @@ set -eu
 copies=/var/backups/order-service
 copy=$copies/$(date -u +%Y%m%dT%H%M%SZ)
 
+# Old copies go first, to make room. But only three at a time, and never the last good one: under a clock that is ahead, all look old.
+find "$copies" -maxdepth 1 -name '[0-9]*Z.*' -mtime +29 ! -name "$(readlink "$copies/latest")" | sort | head -n 3 | xargs -r rm --
+# Half a copy may have taken the last room of the disk.
+trap 'rm -f "$copies"/*.part' EXIT
+
 case ${DATABASE_URL:-} in
 postgres*)
     copy=$copy.dump
@@ -19,7 +24,4 @@ postgres*)
     ;;
 esac
 ln -sf "${copy##*/}" "$copies/latest"
-
-# Old copies go only after a good one, and three at a time: under a clock that is ahead, all of them look old.
-find "$copies" -maxdepth 1 -type f -name '[0-9]*Z.*' -mtime +29 | sort | head -n 3 | xargs -r rm --
 echo "$copy"
