@@ -285,7 +285,13 @@ async fn advance<T: Transport>(
             let erp_reference = named.or(taken.erp_reference).map(|name| name.chars().take(MAX_REFERENCE).collect());
             Report::new(Ok(Receipt { erp_reference, ..taken }), None)
         }
-        Err(failure) => Report::new(Err(failure), Some(time.now())),
+        Err(failure) => {
+            // Where a second request can have a second effect, this step waits as the message itself would.
+            let waits =
+                matches!(failure, Failure::Unknown(_)) && transport.verification(message) == Verification::LookAndWait;
+            let not_before = waits.then(|| time.now() + time.policy.settle_window);
+            Report { not_before, ..Report::new(Err(failure), Some(time.now())) }
+        }
     }
 }
 

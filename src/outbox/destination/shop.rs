@@ -29,9 +29,6 @@ const MAX_PARCELS: usize = 256 * 1024;
 /// What WordPress asks for during every update, also one of three seconds. It says nothing about this one.
 const DURING_AN_UPDATE: Duration = Duration::from_mins(10);
 
-/// The attempt at which a status that the shop does not save goes to a person, and the pause after those before.
-const NOT_SAVED: (i32, Duration) = (5, Duration::from_mins(1));
-
 const TAKEN: Receipt = Receipt { erp_reference: None, before: false, detail: "the shop has taken it" };
 const TAKEN_BEFORE: Receipt = Receipt { erp_reference: None, before: true, detail: "the shop had it already" };
 
@@ -233,7 +230,7 @@ impl Woocommerce {
             let now =
                 self.ask(method, &format!("{path}{rest}"), body, message.now).await?.ok_or_else(no_woocommerce)?;
             if message.notice == Notice::OrderCancelled && now.text("status") != Some("cancelled") {
-                return Err(not_saved(message));
+                return Err(not_saved());
             }
         }
         Ok(taken)
@@ -245,7 +242,7 @@ impl Woocommerce {
             let now = self.ask("PUT", &path, Some(json!({ "status": "completed" })), message.now).await?;
             // A plugin may put a status of its own in the place of ours.
             if parcel::may_be_completed(&now.ok_or_else(no_woocommerce)?) {
-                return Err(not_saved(message));
+                return Err(not_saved());
             }
         }
         Ok(())
@@ -305,15 +302,10 @@ fn order_id(message: &Outgoing) -> Result<&str, Failure> {
     id.ok_or_else(|| Failure::Refused("the externalOrderId of the order is no id of WooCommerce's".to_owned()))
 }
 
-/// A shop whose database only reads answers 200, with the old status. It may mail the customer all the same, so the tries are few.
-fn not_saved(message: &Outgoing) -> Failure {
-    let detail = "the shop answered 200, and has not saved the new status of the order".to_owned();
-    let (tries, pause) = NOT_SAVED;
-    if message.number < tries {
-        Failure::Unavailable { detail, retry_after: Some(pause) }
-    } else {
-        Failure::Refused(detail)
-    }
+/// A shop whose database only reads answers 200, with the old status. It may have mailed the customer all the same, so the next try
+/// waits as after a lost answer.
+fn not_saved() -> Failure {
+    Failure::Unknown("the shop answered 200, and has not saved the new status of the order".to_owned())
 }
 
 fn no_woocommerce() -> Failure {

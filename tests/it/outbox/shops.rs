@@ -224,15 +224,18 @@ on_both_databases! {
         assert_eq!(sold.listed("notes", "note"), ["Shipped: OUT/1"]);
     }
 
-    async fn a_status_that_the_shop_has_not_saved_is_set_again_a_few_times(world: World) {
-        let sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
+    async fn a_status_that_the_shop_has_not_saved_is_set_again_and_holds_up_no_other(world: World) {
+        let mut sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
+        let secrets = Secrets::from_iter([(KEY.0.to_owned(), KEY.1.to_owned())]);
+        let patient = HandRelay::of(&Config { secrets, ..relay_config(world.database(), &[("ORDERS_ERP_SETTLE", "2m")]) });
+        let usual = std::mem::replace(&mut sold.relay, patient);
         sold.shop.with(|shop| shop.only_reads = true);
-        let operation = text(&sold.ship("OUT/1", json!({})).await, "operationId");
-        sold.relay.drain(&world).await;
-        assert_eq!((sold.shop.requests("PUT order"), world.count("outbox WHERE state = 'parked'")), (5, 1));
+        sold.ship("OUT/1", json!({})).await;
+        sold.step().await;
+        let later = format!("outbox WHERE state = 'waiting' AND next_attempt_at > {}", crate::retention::clock_plus(world.database(), 60));
+        assert_eq!((world.count(&later), world.count("connections WHERE paused_until IS NOT NULL")), (1, 0));
         sold.shop.with(|shop| shop.only_reads = false);
-        sold.erp.post(&format!("/v1/operations/{operation}/retry"), "again", &json!({})).await.expect(200);
-        sold.relay.drain(&world).await;
+        usual.drain(&world).await;
         assert_eq!((sold.shop.with(|shop| text(&shop.order, "status")), sold.listed("notes", "note").len()), ("completed".to_owned(), 1));
     }
 
