@@ -1,6 +1,8 @@
 //! A refund in the shop becomes `refunds.create`, once. A refund that people were asked to book stays theirs: they may have written
 //! its credit note already.
 
+use std::time::Duration;
+
 use serde_json::json;
 
 use super::{Reason, Task, asked};
@@ -16,6 +18,9 @@ use crate::shop::woocommerce::{ShopRefund, Snapshot, Stage};
 
 /// The most refunds of an order that are dealt with one by one.
 const MAX_REFUNDS: usize = 20;
+
+/// For how long a refund without lines waits while its order cannot be read.
+const LINES_ARE_AWAITED: Duration = Duration::from_mins(15);
 
 /// The advice about a refund that the service still wants to send.
 const OR_WAIT: &str = "Choose Done only if you write the credit note yourself.";
@@ -142,12 +147,7 @@ impl Task<'_> {
         let answer = self.inbox.asker.refunds(self.shop, order_id).await;
         for refund in std::mem::take(&mut refunds.new) {
             let why = match answer.as_ref().map(|answer| snapshot.refund_in(answer, &refund.id)) {
-                // A database that has lost the lines of the order for a moment has lost those of the refund, too.
-                Ok(Some(it))
-                    if it.lines.is_empty() && snapshot.order(&self.delivery.channel, self.settings).is_err() =>
-                {
-                    "the order cannot be read either".to_owned()
-                }
+                Ok(Some(it)) if self.may_lack_lines(snapshot, &it) => "the order cannot be read either".to_owned(),
                 Ok(Some(with_lines)) => {
                     refunds.new.push(with_lines);
                     continue;
@@ -163,6 +163,13 @@ impl Task<'_> {
             refunds.others.push((refund.id, Some(words)));
             refunds.is_unanswered = true;
         }
+    }
+
+    /// A database that has lost the lines of the order for a moment has lost those of its refund, too. But people can remove lines for good.
+    fn may_lack_lines(&self, snapshot: &Snapshot, refund: &ShopRefund) -> bool {
+        refund.lines.is_empty()
+            && refund.refunded_at.is_some_and(|at| self.delivery.received_at < at + LINES_ARE_AWAITED)
+            && snapshot.order(&self.delivery.channel, self.settings).is_err()
     }
 
     /// Makes a command of each new refund. Returns all refunds: the id of each, and why a person has to look. `None`: the `reason`

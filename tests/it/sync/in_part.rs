@@ -9,12 +9,16 @@ use crate::harness::scripted::Scripted;
 use crate::harness::woocommerce::{SECRET, inbox, work};
 use crate::harness::world::{World, on_both_databases};
 
-/// The shop tells of a refund in an order that `spoil` has changed. It is whole at the next look.
-async fn a_refund_waits(world: &World, spoil: fn(&mut Value)) {
+fn without_lines(order: &mut Value) {
+    (order["line_items"], order["shipping_lines"]) = (json!([]), json!([]));
+}
+
+/// The shop tells of a new refund in an order that `spoil` has changed. The refund goes on at the next look, after `meanwhile`.
+async fn a_refund_waits(world: &World, spoil: fn(&mut Value), meanwhile: fn(&mut Api)) {
     let api = Scripted::<Api>::start();
     let (shop, inbox) = (connect(world, &api).await, inbox(world, &[SECRET, KEY]));
     let mut refunded = at(8, "processing", true);
-    refunded["refunds"] = json!([{"id": 9, "total": "-5"}]);
+    refunded["refunds"] = json!([{"id": 9, "total": "-5", "date_created_gmt": "2999-01-01T00:00:00"}]);
     api.with(|api| (api.refunds, api.orders) = (vec![refunded["refunds"][0].clone()], vec![refunded.clone()]));
     spoil(&mut refunded);
     for order in [at(7, "processing", true), refunded] {
@@ -22,16 +26,25 @@ async fn a_refund_waits(world: &World, spoil: fn(&mut Value)) {
         work(world, &inbox).await;
     }
     assert!(world.count("refunds") == 0 && reasons(world).concat().contains("asked again"), "{:?}", reasons(world));
+    api.with(meanwhile);
     look(world).await;
-    assert_eq!((world.count("refunds"), reasons(world)), (1, Vec::new()));
+    assert!(world.count("refunds") == 1 && !reasons(world).concat().contains("asked again"), "{:?}", reasons(world));
 }
 
 on_both_databases! {
     async fn a_refund_waits_while_it_has_no_amount(world: World) {
-        a_refund_waits(&world, |order| order["refunds"][0]["total"] = "-".into()).await;
+        a_refund_waits(&world, |order| order["refunds"][0]["total"] = "-".into(), |_| {}).await;
     }
 
     async fn a_refund_without_lines_waits_while_its_order_has_none(world: World) {
-        a_refund_waits(&world, |order| (order["line_items"], order["shipping_lines"]) = (json!([]), json!([]))).await;
+        a_refund_waits(&world, without_lines, |_| {}).await;
+    }
+
+    async fn it_does_not_wait_for_ever(world: World) {
+        a_refund_waits(&world, without_lines, |api| {
+            without_lines(&mut api.orders[0]);
+            api.refunds[0]["date_created_gmt"] = "2026-12-17T08:00:00".into();
+        })
+        .await;
     }
 }
