@@ -371,7 +371,10 @@ fn differs(db: &mut Db, shop: &Shop, body: String) -> Result<bool, Fault> {
     let stage = |delivery: &Delivery| Snapshot::read(delivery, &settings).ok().flatten().map(|order| order.stage);
     // What the shop said is forgotten after a while; the order was bought then.
     let newest = delivery::newest(db, &delivery, false)?;
-    let said = newest.as_ref().map_or(Some(Stage::Bought), stage);
+    // A deletion has no date. So it is known also after its customer was erased, and is not fetched again.
+    let said = newest.as_ref().map_or(Some(Stage::Bought), |it| {
+        if it.is_dated() || !it.body.is_empty() { stage(it) } else { Some(Stage::Deleted) }
+    });
     // The webhook of a deletion has only the id. The one before it may have been lost, with a payment or a refund.
     let is_unread = said == Some(Stage::Deleted) && newest.is_some_and(|newest| newest.topic != delivery::PRESENT);
     Ok(is_unread || stage(&delivery) != said)

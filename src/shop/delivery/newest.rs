@@ -82,6 +82,12 @@ impl Delivery {
     pub fn outdates(&self, other: &Delivery) -> bool {
         Arrival::of(self).outdates(&Arrival::of(other))
     }
+
+    /// Whether the shop has dated it. It dates no deletion.
+    #[must_use]
+    pub fn is_dated(&self) -> bool {
+        Arrival::of(self).is_dated()
+    }
 }
 
 /// The newest of these.

@@ -53,6 +53,14 @@ on_both_databases! {
         assert!(says(&world, "deleted it before it was taken here"));
     }
 
+    async fn what_was_erased_is_not_fetched_from_the_trash_again(world: World) {
+        let api = Scripted::<Api>::start();
+        sold(&world, &api, trashed(1001, "cancelled")).await;
+        world.database().execute("UPDATE deliveries SET body = ''");
+        look(&world).await;
+        assert_eq!(world.count("deliveries WHERE body <> ''"), 0);
+    }
+
     async fn a_cancel_before_the_trash_counts(world: World) {
         sold(&world, &Scripted::start(), trashed(1001, "cancelled")).await;
         assert_eq!((orders(&world)[0][1].as_str(), reasons(&world)), (Some("cancelled"), Vec::new()));
