@@ -60,6 +60,11 @@ impl Task<'_> {
         let deletion = Some(snapshot).filter(|snapshot| snapshot.stage == Stage::Deleted);
         let said = [deletion, prior.last_named(), dated.as_ref()].into_iter().flatten();
         let said = said.filter(|said| prior.mix_up(said).is_none());
-        Ok(said.max_by_key(|said| (said.refund_ids().len(), said.is_paid())).unwrap_or(snapshot).clone())
+        let is_whole =
+            |said: &Snapshot| said.refunds().is_some() && said.order(&self.delivery.channel, self.settings).is_ok();
+        Ok(said
+            .max_by_key(|said| (said.refund_ids().len(), said.is_paid(), is_whole(said)))
+            .unwrap_or(snapshot)
+            .clone())
     }
 }

@@ -68,8 +68,8 @@ impl Task<'_> {
         }
         let has_refunds = |snapshot: &Snapshot| !snapshot.refund_ids().is_empty();
         // A delivery that was outdated before its turn may have told of the payment. The refunds that it lacks came later.
-        let first =
-            if has_refunds(snapshot) { self.earlier().await?.into_iter().find(Snapshot::is_paid) } else { None };
+        let tells_amount = |earlier: &Snapshot| earlier.is_paid() && earlier.refunds().is_some();
+        let first = if has_refunds(snapshot) { self.earlier().await?.into_iter().find(tells_amount) } else { None };
         let snapshot = first.as_ref().unwrap_or(snapshot);
         if refunds.is_unanswered && has_refunds(snapshot) && snapshot.is_paid_later() {
             return Ok(Some(format!("{} {}", delivery::PAYMENT_UNDATED, delivery::ASKED_AGAIN)));

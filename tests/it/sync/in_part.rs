@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::catch_up::{Api, KEY, connect, look};
 use super::late::at;
-use super::reasons;
+use super::{orders, reasons};
 use crate::harness::scripted::Scripted;
 use crate::harness::woocommerce::{SECRET, inbox, work};
 use crate::harness::world::{World, on_both_databases};
@@ -46,5 +46,18 @@ on_both_databases! {
             api.refunds[0]["date_created_gmt"] = "2026-12-17T08:00:00".into();
         })
         .await;
+    }
+
+    async fn a_transfer_gets_its_amount_from_the_whole_order_also_in_the_trash(world: World) {
+        let api = Scripted::<Api>::start();
+        let (shop, inbox) = (connect(&world, &api).await, inbox(&world, &[SECRET, KEY]));
+        let mut paid = at(8, "processing", true);
+        (paid["refunds"], paid["payment_method"]) = (json!([{"id": 9, "total": "-"}]), "bacs".into());
+        shop.send_order(&paid).await;
+        work(&world, &inbox).await;
+        (paid["refunds"][0]["total"], paid["status"]) = ("-5".into(), "trash".into());
+        api.with(|api| (api.refunds, api.orders) = (vec![paid["refunds"][0].clone()], vec![paid]));
+        look(&world).await;
+        assert_eq!((orders(&world), world.count("refunds")), (vec![json!(["1001", "accepted", "7.5"])], 1));
     }
 }
