@@ -25,6 +25,12 @@ pub(super) fn body(shop: &Json, channel: &str, settings: &Settings) -> Result<Va
     lines.extend(totals.difference(shop, &lines));
     let customer = id_in(shop, "customer_id").filter(|id| id != "0");
     let billing = shop.get("billing").unwrap_or(&Json::Null);
+    if shop.text("order_key") == Some("")
+        && ["last_name", "email"].into_iter().all(|name| text(billing, name).is_none())
+    {
+        let words = "The shop shows the order without its key and its customer, as it does while its database fails. If that stays, save the order there.";
+        return Err(words.to_owned());
+    }
     let shipping = shop.get("shipping").unwrap_or(&Json::Null);
     let pickup_point =
         [shop].into_iter().chain(list(shop, "shipping_lines")).find_map(|of| number(of, &[], PICKUP_POINT));

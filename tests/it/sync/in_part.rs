@@ -60,4 +60,16 @@ on_both_databases! {
         look(&world).await;
         assert_eq!((orders(&world), world.count("refunds")), (vec![json!(["1001", "accepted", "7.5"])], 1));
     }
+
+    async fn a_purchase_without_its_key_and_its_customer_is_read_again(world: World) {
+        let api = Scripted::<Api>::start();
+        let mut bare = at(7, "on-hold", false);
+        (bare["order_key"], bare["billing"]) = ("".into(), json!({"last_name": "", "email": ""}));
+        connect(&world, &api).await.send_order(&bare).await;
+        work(&world, &inbox(&world, &[])).await;
+        assert_eq!((world.count("orders"), reasons(&world).len()), (0, 1));
+        api.with(|api| api.orders = vec![at(7, "on-hold", false)]);
+        look(&world).await;
+        assert_eq!((world.count("orders WHERE document LIKE '%jan@%'"), reasons(&world)), (1, Vec::new()));
+    }
 }
