@@ -304,11 +304,17 @@ async fn fetch(pools: &Pools, asker: &Asker, shop: &Shop, ids: Vec<String>) -> R
         let (of_shop, of_order) = (shop.clone(), id.clone());
         let last = move |db: &mut Db| delivery::last_name(db, &of_shop.tenant_id, (&of_shop.channel, Some(&of_order)));
         let before = pools.reads.run_in(Lane::Reads, &shop.tenant_id, last.clone()).await?;
-        let answer = asker.ask(shop, &api::one(&id)).await;
+        let mut answer = asker.ask(shop, &api::one(&id)).await;
+        if matches!(answer, Err(NoAnswer::NoOrder)) {
+            if !shows_orders(asker, shop).await? {
+                continue;
+            }
+            // It may have recovered just now.
+            answer = asker.ask(shop, &api::one(&id)).await;
+        }
         let body = match answer.and_then(|answer| api::order(&answer).ok_or_else(|| unreadable(&answer))) {
             Ok(body) => body,
-            Err(NoAnswer::NoOrder) if shows_orders(asker, shop).await? => json!({ "id": id }).to_string(),
-            Err(NoAnswer::NoOrder) => continue,
+            Err(NoAnswer::NoOrder) => json!({ "id": id }).to_string(),
             Err(error @ (NoAnswer::Status { status: 404 | 500, .. } | NoAnswer::Unreadable(_))) => {
                 fetched = Err(error);
                 continue;

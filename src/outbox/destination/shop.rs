@@ -262,23 +262,23 @@ impl Woocommerce {
     ) -> Result<Option<Json>, Failure> {
         let request =
             (method, self.client.check(&format!("{}{path}", self.home))?, body.as_ref().map(Value::to_string));
-        let answer = self.client.send_with_consumer_key(request, (&self.key.0, &self.key.1), MAX_ANSWER).await?;
+        let send = || self.client.send_with_consumer_key(request.clone(), (&self.key.0, &self.key.1), MAX_ANSWER);
+        let mut answer = send().await?;
+        if matches!(answer.status, 400 | 404) && answer.body.contains(api::NO_ORDER) && path != api::ANY {
+            if Box::pin(self.get(api::ANY, now)).await?.as_array().is_none_or(<[Json]>::is_empty) {
+                return Err(Failure::Unavailable {
+                    detail: "the shop shows no order at all".to_owned(),
+                    retry_after: None,
+                });
+            }
+            // It may have recovered just now.
+            answer = send().await?;
+        }
         let detail = || format!("the shop answered {} '{}'", answer.status, shortened(&api::words(&answer.body)));
         match (answer.status, api::read(&answer.body)) {
             (200..=299, Some(said)) => Ok(Some(said)),
             (404, Some(said)) if said.text("code") == Some("rest_no_route") => Ok(None),
             (300..=399, _) | (404, None) => Err(no_woocommerce()),
-            (400 | 404, Some(said))
-                if said.text("code").is_some_and(|code| code.ends_with(api::NO_ORDER)) && path != api::ANY =>
-            {
-                if Box::pin(self.get(api::ANY, now)).await?.as_array().is_some_and(|orders| !orders.is_empty()) {
-                    return Err(Failure::Refused(detail()));
-                }
-                Err(Failure::Unavailable {
-                    detail: format!("{}, and shows no order at all", detail()),
-                    retry_after: None,
-                })
-            }
             (401, _) | (403, Some(_)) => {
                 Err(Failure::Unauthorized(format!("{}; the key needs the permission Read/Write", detail())))
             }

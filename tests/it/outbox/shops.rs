@@ -220,6 +220,8 @@ on_both_databases! {
         sold.step().await;
         assert_eq!(world.count("outbox WHERE last_outcome = 'unavailable' AND state = 'waiting'"), 1);
         sold.shop.with(|shop| shop.is_ill = false);
+        // It recovers between two questions.
+        sold.shop.script("GET notes", &[Say::Refusal]);
         sold.relay.drain(&world).await;
         assert_eq!(sold.listed("notes", "note"), ["Shipped: OUT/1"]);
     }
@@ -241,7 +243,8 @@ on_both_databases! {
 
     async fn what_a_shop_refuses_waits_for_a_person_and_holds_up_what_follows(world: World) {
         let sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
-        sold.shop.script("POST notes", &[Say::Error(404, "a gateway has no route"), Say::Refusal, Say::Refusal]);
+        sold.shop.script("POST notes", &[Say::Error(404, "a gateway has no route")]);
+        sold.shop.script("POST notes", &[Say::Refusal; 4]);
         let first = text(&sold.ship("OUT/1", json!({"items": [{"lineId": "108", "qty": 1}]})).await, "operationId");
         let second = text(&sold.ship("OUT/2", json!({})).await, "operationId");
         sold.relay.drain(&world).await;
