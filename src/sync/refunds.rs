@@ -53,7 +53,7 @@ impl Task<'_> {
         let ids = snapshot.refund_ids();
         let Some(in_shop) = snapshot.refunds().filter(|refunds| refunds.len() <= MAX_REFUNDS) else {
             if self.shop.url.is_some() && ids.len() <= MAX_REFUNDS {
-                return self.unreadable_refunds(ids).await;
+                return self.unreadable_refunds(ids, row).await;
             }
             let words = format!(
                 "The shop has {} refunds of this order: too many, or one that nobody can read. Look at them there, and see that the ERP \
@@ -105,7 +105,7 @@ impl Task<'_> {
     }
 
     /// A shop whose database fails shows refunds without their amounts. The new ones wait until it is asked again.
-    async fn unreadable_refunds(&self, ids: Vec<String>) -> Result<Refunds, Problem> {
+    async fn unreadable_refunds(&self, ids: Vec<String>, row: &OrderRow) -> Result<Refunds, Problem> {
         let delivery = self.delivery.clone();
         let names: Vec<String> = ids.iter().map(|id| delivery::refund::name(&delivery, id)).collect();
         let told = self.inbox.read(self.shop, move |db| delivery::refund::rows(db, &delivery, &names)).await?;
@@ -114,7 +114,13 @@ impl Task<'_> {
             let words = format!("The shop has a refund {id}, and nobody can read its refunds. {OR_WAIT} {ASKED_AGAIN}");
             (id, known.map_or(Some(words), |known| known.reason.clone()))
         };
-        Ok(Refunds { others: ids.into_iter().map(line).collect(), is_unanswered: true, ..Refunds::default() })
+        let others: Vec<(String, Reason)> = ids.into_iter().map(line).collect();
+        // A whole refund stops the goods now. People who take it over are asked for the credit note alone.
+        let is_new =
+            |(_, reason): &(String, Reason)| reason.as_ref().is_some_and(|reason| reason.ends_with(ASKED_AGAIN));
+        let has_commands =
+            others.iter().any(is_new) && self.delivery.received_at <= row.created_at + self.inbox.key_memory;
+        Ok(Refunds { others, has_commands, is_unanswered: true, ..Refunds::default() })
     }
 
     /// Tells people of the refunds that the shop has deleted. Says whether it may have one that its order does not show: an order can come

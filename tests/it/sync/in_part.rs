@@ -72,4 +72,16 @@ on_both_databases! {
         look(&world).await;
         assert_eq!((world.count("orders WHERE document LIKE '%jan@%'"), reasons(&world)), (1, Vec::new()));
     }
+
+    async fn a_whole_refund_without_its_amount_stops_the_goods(world: World) {
+        let api = Scripted::<Api>::start();
+        let (shop, inbox) = (connect(&world, &api).await, inbox(&world, &[SECRET, KEY]));
+        let mut refunded = at(8, "refunded", true);
+        (refunded["refunds"], refunded["date_completed_gmt"]) = (json!([{"id": 9, "total": "-"}]), Value::Null);
+        for order in [at(7, "processing", true), refunded] {
+            shop.send_order(&order).await;
+            work(&world, &inbox).await;
+        }
+        assert_eq!((orders(&world)[0][1].as_str(), reasons(&world).len()), (Some("cancelled"), 1));
+    }
 }
