@@ -13,8 +13,11 @@ impl Snapshot {
         if self.stage != Stage::Deleted {
             return self.stage;
         }
-        let kept = list(&self.body, "meta_data").into_iter().find(|it| it.text("key") == Some("_wp_trash_meta_status"));
-        settings.stage_of(kept.and_then(|it| it.text("value")).map(|status| status.trim_start_matches("wc-")))
+        let entries = list(&self.body, "meta_data").into_iter();
+        let kept: Vec<_> = entries.filter(|it| it.text("key") == Some("_wp_trash_meta_status")).collect();
+        // An entry stays when its order leaves the trash by a new status. Of several, nothing says which is the last.
+        let [kept] = kept[..] else { return Stage::Deleted };
+        settings.stage_of(kept.text("value").map(|status| status.trim_start_matches("wc-")))
     }
 
     /// The same order at another stage.

@@ -66,6 +66,13 @@ on_both_databases! {
         assert_eq!((orders(&world)[0][1].as_str(), reasons(&world)), (Some("cancelled"), Vec::new()));
     }
 
+    async fn a_status_from_an_earlier_time_in_the_trash_cancels_nothing(world: World) {
+        let mut twice = trashed(1001, "failed");
+        twice["meta_data"] = json!([twice["meta_data"][0], trashed(1001, "completed")["meta_data"][0]]);
+        sold(&world, &Scripted::start(), twice).await;
+        assert!(orders(&world)[0][1] == "accepted" && says(&world, "has deleted the order"));
+    }
+
     async fn a_whole_refund_before_the_trash_calls_the_order_off(world: World) {
         let (api, mut refunded) = (Scripted::<Api>::start(), trashed(1001, "refunded"));
         refunded["refunds"] = json!([whole_refund()]);
