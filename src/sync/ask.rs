@@ -1,13 +1,15 @@
 //! Asks a shop by its own API, and says in words for people why it does not answer.
 
+use std::time::Duration;
+
 use chrono::NaiveDate;
 use url::Url;
 
 use crate::config::{Config, Secrets};
 use crate::connection::outcome::shortened;
 use crate::db::{self, Fault};
-use crate::erp::Failure;
 use crate::erp::http::{Answer, Client};
+use crate::erp::{Failure, retry_after};
 use crate::json::Json;
 use crate::quota::Quota;
 use crate::shop::woocommerce::api;
@@ -21,6 +23,9 @@ const MAX_DETAILS: usize = 1024 * 1024;
 
 /// The most pages of orders that are counted for people.
 const MAX_PAGES: u32 = 100;
+
+/// The longest `Retry-After` that counts. A shop can name one that no date can hold.
+const MAX_WISH: Duration = Duration::from_hours(24);
 
 /// Asks shops.
 pub(super) struct Asker {
@@ -56,6 +61,9 @@ pub enum NoAnswer {
         quoted(_0)
     )]
     Blocked(String),
+    /// It is asked too often, and may say for how long to wait (RFC 6585, section 4).
+    #[error("the shop answers with the status 429: it has too many requests; it is asked again by itself")]
+    TooOften(Option<Duration>),
     /// It does not let us in, or has a fault.
     #[error("the shop answers with the status {status}{}; {}", quoted(words), advice(*status))]
     Status {
@@ -88,15 +96,24 @@ fn advice(status: u16) -> &'static str {
     match status {
         401 | 403 => "the key may not read: make one in WooCommerce > Settings > Advanced > REST API",
         404 => "there is no WooCommerce at this --url, or its permalinks are 'plain'",
-        429 | 500.. => "it is asked again by itself",
+        500.. => "it is asked again by itself",
         _ => "look at the shop",
     }
 }
 
 impl NoAnswer {
-    /// Whether it is worth asking again within seconds. A refused key is not: the tries may lock us out.
-    pub(super) fn may_pass_soon(&self) -> bool {
-        !matches!(self, NoAnswer::NoKey(_) | NoAnswer::OverQuota | NoAnswer::Status { status: 401 | 403 | 429, .. })
+    /// How long to wait before the next look at a shop that has been failing for this long. `None`: the whole interval.
+    pub(super) fn pause(&self, failing_for: Duration) -> Option<Duration> {
+        match self {
+            NoAnswer::NoKey(_) | NoAnswer::OverQuota => None,
+            // The outage is ours, and the webhooks of its time are lost.
+            NoAnswer::Fault(_) => Some(Duration::ZERO),
+            // These pass, too, such as with the end of a deploy. But many tries may lock us out, so the pause doubles.
+            NoAnswer::Status { status: 401 | 403, .. } => Some(failing_for),
+            NoAnswer::TooOften(wish) => Some(failing_for.max(wish.unwrap_or_default().min(MAX_WISH))),
+            // So a short outage costs seconds, and a shop that is gone is asked as seldom as a good one.
+            _ => Some(failing_for / 8),
+        }
     }
 
     /// Whether fewer orders at once may help.
@@ -186,6 +203,7 @@ fn read(asked: &Url, answer: Answer) -> Result<String, NoAnswer> {
         404 if answer.body.contains(api::NO_ORDER) => Err(NoAnswer::NoOrder),
         401 if is_unseen => Err(NoAnswer::UnseenTls),
         403 if api::read(&answer.body).is_none() => Err(NoAnswer::Blocked(api::words(&answer.body))),
+        429 => Err(NoAnswer::TooOften(retry_after(&answer.headers, answer.date().unwrap_or_default()))),
         status => Err(NoAnswer::Status { status, words: api::words(&answer.body) }),
     }
 }
@@ -269,6 +287,24 @@ mod tests {
             let url = Url::parse("https://shop.example/wp-json/wc/v3/orders").expect("it is an address");
             let said = read(&url, answer).expect_err("it is no list").to_string();
             assert!(said.contains(words), "{said}");
+        }
+    }
+
+    #[test]
+    fn pauses_grow_from_seconds_and_faster_where_tries_may_lock_us_out() {
+        let wish = ("retry-after", "30");
+        for (status, header, pauses) in [
+            (502, wish, [0, 10]),
+            (401, wish, [0, 80]),
+            (429, ("server", "nginx"), [0, 80]),
+            (429, wish, [30, 80]),
+            (429, ("retry-after", "18446744073709551615"), [86_400; 2]),
+        ] {
+            let headers = [(header.0.parse().unwrap(), header.1.parse().unwrap())].into_iter().collect();
+            let answer = Answer { status, headers, body: String::new() };
+            let error = read(&"https://shop.example".parse().unwrap(), answer).unwrap_err();
+            let after = |seconds| error.pause(Duration::from_secs(seconds)).unwrap().as_secs();
+            assert_eq!([after(0), after(80)], pauses, "{status}");
         }
     }
 

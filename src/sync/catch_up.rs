@@ -51,13 +51,10 @@ async fn look_once(pools: &Pools, asker: &Asker, shop: Shop) -> Result<(), Fault
     if let Err(error) = &found {
         log::warn!("{}: it cannot be asked what has changed: {error}", shop.name());
     }
-    // An eighth of the outage: so a short one costs seconds, and a shop that is gone is asked as seldom as a good one.
     let failing_for = shop.catch_up_fault_since.and_then(|since| (now - since).to_std().ok()).unwrap_or_default();
     let pause = match &found {
         Ok(has_more) => has_more.then_some(Duration::ZERO),
-        // The outage is ours, and the webhooks of its time are lost.
-        Err(NoAnswer::Fault(_)) => Some(Duration::ZERO),
-        Err(error) => error.may_pass_soon().then_some(failing_for / 8),
+        Err(error) => error.pause(failing_for),
     };
     let fault = found.err().map(|error| format!("Nobody knows what has changed in the shop: {error}."));
     let write = move |db: &mut Db| {

@@ -301,7 +301,7 @@ on_both_databases! {
         api.script("/wp-json/wc/v3/orders", &[Say::Refusal, Say::Refusal, Say::Page(200), Say::Page(403), Say::Page(503), Say::Cut]);
         for words in ["the status 401", "is it in maintenance", "a firewall", "the status 503", "the shop's answer was complete"] {
             look(&world).await;
-            assert_eq!((world.count("deliveries"), is_asked_soon(&world)), (0, words != "the status 401"), "{words}");
+            assert_eq!((world.count("deliveries"), is_asked_soon(&world)), (0, true), "{words}");
             let shops = desk.get("/v1/connections").await.expect(200).json()["shops"].clone();
             assert_eq!((&shops[0]["channel"], &shops[0]["faults"][0]["way"]), (&json!(CHANNEL), &json!("catch_up")));
             assert!(shops[0]["faults"][0]["reason"].as_str().is_some_and(|reason| reason.contains(words)), "{shops}");
