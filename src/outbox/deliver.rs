@@ -289,8 +289,8 @@ async fn advance<T: Transport>(
             // Where a second request can have a second effect, this step waits as the message itself would.
             let waits =
                 matches!(failure, Failure::Unknown(_)) && transport.verification(message) == Verification::LookAndWait;
-            let not_before = waits.then(|| time.now() + time.policy.settle_window);
-            Report { not_before, ..Report::new(Err(failure), Some(time.now())) }
+            let least_pause = if waits { time.policy.settle_window } else { Duration::ZERO };
+            Report { least_pause, ..Report::new(Err(failure), Some(time.now())) }
         }
     }
 }

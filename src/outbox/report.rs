@@ -1,5 +1,7 @@
 //! What an attempt came to: the answer, and what is still in doubt after it.
 
+use std::time::Duration;
+
 use super::lease::Leased;
 use crate::connection::outcome::{Failure, Receipt};
 use crate::db;
@@ -11,8 +13,10 @@ pub(super) struct Report {
     pub(super) answer: Result<Receipt, Failure>,
     /// Since when the outcome is unknown. `None`: the outcome is certain.
     pub(super) unknown_since: Option<db::Instant>,
-    /// The end of the settle window: do not retry earlier.
+    /// The end of the settle window, after a look-up that has found nothing: do not retry earlier.
     pub(super) not_before: Option<db::Instant>,
+    /// The shortest pause after this failure.
+    pub(super) least_pause: Duration,
     /// Nobody but a person can find out.
     pub(super) ask_a_person: bool,
     /// Whether its outcome is certain, and no later attempt could find it out.
@@ -27,6 +31,7 @@ impl Report {
             answer,
             unknown_since,
             not_before: None,
+            least_pause: Duration::ZERO,
             ask_a_person: false,
             is_only_proof: false,
             has_stalled: false,

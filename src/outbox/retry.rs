@@ -102,7 +102,7 @@ fn next_attempt(report: &Report, retry: &RetryPolicy, mut pause: Duration, now: 
     if let Some(wished) = wished_pause(&report.answer, retry) {
         pause = pause.max(wished);
     }
-    report.not_before.map_or(now + pause, |not_before| not_before.max(now))
+    report.not_before.map_or(now + pause.max(report.least_pause), |not_before| not_before.max(now))
 }
 
 /// The pause that the other side asks for, within the cap.

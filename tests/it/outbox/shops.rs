@@ -241,6 +241,18 @@ on_both_databases! {
         assert_eq!((sold.shop.with(|shop| text(&shop.order, "status")), sold.listed("notes", "note").len()), ("completed".to_owned(), 1));
     }
 
+    async fn a_shop_that_saves_no_status_for_long_uses_up_no_attempts(world: World) {
+        let sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
+        sold.shop.with(|shop| shop.only_reads = true);
+        sold.ship("OUT/1", json!({})).await;
+        // As if the parcels of other orders had just failed.
+        world.database().execute("UPDATE shop_connections SET failures = 4");
+        for _ in 0..3 {
+            sold.step().await;
+        }
+        assert_eq!((sold.shop.requests("PUT order"), world.count("outbox WHERE state = 'waiting' AND spent = 1")), (3, 1));
+    }
+
     async fn what_a_shop_refuses_waits_for_a_person_and_holds_up_what_follows(world: World) {
         let sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
         sold.shop.script("POST notes", &[Say::Error(404, "a gateway has no route")]);
