@@ -24,7 +24,7 @@ use crate::order::rows::OrderRow;
 use crate::order::{Fulfilment, LineKind, Order, Status};
 use crate::problem::Problem;
 use crate::shop::delivery::{self, Delivery, Processed};
-use crate::shop::woocommerce::{Settings, Snapshot, Stage};
+use crate::shop::woocommerce::{BLANK, Settings, Snapshot, Stage};
 use crate::shop::{self, Shop};
 
 mod ask;
@@ -250,6 +250,9 @@ impl Task<'_> {
         let Some((row, order)) = prior.order.as_ref().filter(|_| (counts || is_deleted) && reason.is_none()) else {
             return Ok(Processed { reason, is_newest: counts, about, ..Processed::default() });
         };
+        if counts && snapshot.is_blank() {
+            return Ok(Processed { reason: self.blank(snapshot, row).await?, about, ..Processed::default() });
+        }
         if is_deleted {
             return Ok(Processed { about, ..self.deleted(snapshot, (row, order), &prior, counts).await? });
         }
@@ -259,6 +262,14 @@ impl Task<'_> {
         let reason = self.go_on(snapshot, (row, order), &prior, &refunds).await?;
         let refunds = self.refund(snapshot, refunds, reason.as_deref()).await?;
         Ok(Processed { reason, is_newest: true, refunds, may_lack_refunds, about })
+    }
+
+    /// Waits for the whole order. Only a cancel does not wait: the goods may leave meanwhile.
+    async fn blank(&self, snapshot: &Snapshot, row: &OrderRow) -> Result<Reason, Problem> {
+        let is_cancel = snapshot.stage == Stage::Cancelled && is_open(row);
+        let refusal = if is_cancel { self.cancel(snapshot, row, &Refunds::default()).await? } else { None };
+        let asked = self.shop.url.as_ref().map(|_| delivery::ASKED_AGAIN.to_owned());
+        Ok(both(both(refusal, Some(BLANK.to_owned())), asked))
     }
 
     /// Brings an order that is here to where it is in the shop.

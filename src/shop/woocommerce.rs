@@ -27,6 +27,7 @@ mod totals;
 mod trash;
 mod webhook;
 
+pub use order::{BLANK, is_blank};
 pub use read::plain;
 use read::{id, instant, list, text};
 pub use refund::ShopRefund;
@@ -255,6 +256,12 @@ impl Snapshot {
             && self.payment("", &[]) == other.payment("", &[])
             && self.refunds() == other.refunds()
             && self.order(channel, settings) == other.order(channel, settings)
+    }
+
+    /// See [`is_blank`].
+    #[must_use]
+    pub fn is_blank(&self) -> bool {
+        is_blank(&self.body)
     }
 
     /// Whether a part is empty that the other one has. Under one date, that is a shop whose database has failed over this part.

@@ -17,8 +17,8 @@ use crate::order::Fulfilment;
 use crate::outbox::Kind;
 use crate::outbox::lease::Leased;
 use crate::shipment::Shipment;
-use crate::shop::woocommerce::api;
 use crate::shop::woocommerce::parcel::{self, ShownIn, Write};
+use crate::shop::woocommerce::{api, is_blank};
 
 /// The most bytes of an answer: a large order, or all its notes.
 const MAX_ANSWER: usize = 4 * 1024 * 1024;
@@ -238,7 +238,12 @@ impl Woocommerce {
 
     async fn complete(&self, message: &Outgoing) -> Result<(), Failure> {
         let path = api::one(order_id(message)?);
-        if parcel::may_be_completed(&self.get(&path, message.now).await?) {
+        let order = self.get(&path, message.now).await?;
+        if is_blank(&order) {
+            let detail = "the shop shows the order without its key and its customer".to_owned();
+            return Err(Failure::Unavailable { detail, retry_after: None });
+        }
+        if parcel::may_be_completed(&order) {
             let now = self.ask("PUT", &path, Some(json!({ "status": "completed" })), message.now).await?;
             // A plugin may put a status of its own in the place of ours.
             if parcel::may_be_completed(&now.ok_or_else(no_woocommerce)?) {

@@ -12,6 +12,16 @@ use crate::body::{Body, Kind, is_country};
 use crate::json::Json;
 use crate::order::Order;
 
+/// What people are told of an order that [is blank](is_blank).
+pub const BLANK: &str = "The shop shows the order without its key and its customer, as it does while its database fails. If that stays, save the order there.";
+
+/// Whether the shop could not read what it keeps beside an order. Only status and lines are right then: it seems unpaid, and never completed.
+#[must_use]
+pub fn is_blank(order: &Json) -> bool {
+    let billing = order.get("billing").unwrap_or(&Json::Null);
+    order.text("order_key") == Some("") && ["last_name", "email"].into_iter().all(|name| text(billing, name).is_none())
+}
+
 /// The body of `orders.create` for an order of the shop.
 ///
 /// # Errors
@@ -25,11 +35,8 @@ pub(super) fn body(shop: &Json, channel: &str, settings: &Settings) -> Result<Va
     lines.extend(totals.difference(shop, &lines));
     let customer = id_in(shop, "customer_id").filter(|id| id != "0");
     let billing = shop.get("billing").unwrap_or(&Json::Null);
-    if shop.text("order_key") == Some("")
-        && ["last_name", "email"].into_iter().all(|name| text(billing, name).is_none())
-    {
-        let words = "The shop shows the order without its key and its customer, as it does while its database fails. If that stays, save the order there.";
-        return Err(words.to_owned());
+    if is_blank(shop) {
+        return Err(BLANK.to_owned());
     }
     let shipping = shop.get("shipping").unwrap_or(&Json::Null);
     let pickup_point =

@@ -253,6 +253,17 @@ on_both_databases! {
         assert_eq!((sold.shop.requests("PUT order"), world.count("outbox WHERE state = 'waiting' AND spent = 1")), (3, 1));
     }
 
+    async fn a_blank_order_is_not_taken_for_an_unpaid_one(world: World) {
+        let sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
+        let blank = json!({"id": 1, "status": "processing", "order_key": ""});
+        let whole = sold.shop.with(|shop| std::mem::replace(&mut shop.order, blank));
+        sold.ship("OUT/1", json!({})).await;
+        sold.step().await;
+        sold.shop.with(|shop| shop.order = whole);
+        sold.relay.drain(&world).await;
+        assert_eq!((sold.status().as_str(), sold.listed("notes", "note").len()), ("completed", 1));
+    }
+
     async fn what_a_shop_refuses_waits_for_a_person_and_holds_up_what_follows(world: World) {
         let sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
         sold.shop.script("POST notes", &[Say::Error(404, "a gateway has no route")]);

@@ -13,6 +13,15 @@ fn without_lines(order: &mut Value) {
     (order["line_items"], order["shipping_lines"]) = (json!([]), json!([]));
 }
 
+/// The order as the shop shows it without `wp_postmeta`.
+fn blank(whole: &Value) -> Value {
+    let mut order = whole.clone();
+    (order["order_key"], order["billing"]) = ("".into(), json!({"last_name": "", "email": ""}));
+    (order["date_paid_gmt"], order["date_completed_gmt"]) = (Value::Null, Value::Null);
+    order["refunds"].as_array_mut().into_iter().flatten().for_each(|refund| refund["total"] = "-0.00".into());
+    order
+}
+
 /// The shop tells of a new refund in an order that `spoil` has changed. The refund goes on at the next look, after `meanwhile`.
 async fn a_refund_waits(world: &World, spoil: fn(&mut Value), meanwhile: fn(&mut Api)) {
     let api = Scripted::<Api>::start();
@@ -63,14 +72,44 @@ on_both_databases! {
 
     async fn a_purchase_without_its_key_and_its_customer_is_read_again(world: World) {
         let api = Scripted::<Api>::start();
-        let mut bare = at(7, "on-hold", false);
-        (bare["order_key"], bare["billing"]) = ("".into(), json!({"last_name": "", "email": ""}));
-        connect(&world, &api).await.send_order(&bare).await;
+        connect(&world, &api).await.send_order(&blank(&at(7, "on-hold", false))).await;
         work(&world, &inbox(&world, &[])).await;
         assert_eq!((world.count("orders"), reasons(&world).len()), (0, 1));
         api.with(|api| api.orders = vec![at(7, "on-hold", false)]);
         look(&world).await;
         assert_eq!((world.count("orders WHERE document LIKE '%jan@%'"), reasons(&world)), (1, Vec::new()));
+    }
+
+    async fn a_blank_order_is_cancelled_at_once_and_its_refund_follows(world: World) {
+        let api = Scripted::<Api>::start();
+        let (shop, inbox) = (connect(&world, &api).await, inbox(&world, &[SECRET, KEY]));
+        let mut whole = at(8, "cancelled", true);
+        whole["refunds"] = json!([{"id": 9, "total": "-5"}]);
+        for order in [at(7, "processing", true), blank(&whole)] {
+            shop.send_order(&order).await;
+            work(&world, &inbox).await;
+        }
+        assert_eq!((orders(&world)[0][1].as_str(), reasons(&world).len()), (Some("cancelled"), 1));
+        // The list of changes has gone past it.
+        world.database().execute("UPDATE shops SET seen_until = '2026-12-18 06:00:00'");
+        api.with(|api| (api.refunds, api.orders) = (vec![whole["refunds"][0].clone()], vec![whole]));
+        look(&world).await;
+        assert_eq!((world.count("refunds"), reasons(&world)), (1, Vec::new()));
+    }
+
+    async fn a_return_that_comes_blank_cancels_nothing(world: World) {
+        let api = Scripted::<Api>::start();
+        let (shop, inbox) = (connect(&world, &api).await, inbox(&world, &[SECRET, KEY]));
+        let (mut part, mut whole) = (at(7, "completed", true), at(8, "refunded", true));
+        let refunds = vec![json!({"id": 10, "total": "-7.50"}), json!({"id": 9, "total": "-5"})];
+        (part["refunds"], whole["refunds"]) = (json!([refunds[1]]), json!(refunds));
+        whole["date_completed_gmt"] = "2026-12-17T07:00:00".into();
+        api.with(|api| api.refunds = refunds);
+        for order in [part, blank(&whole), whole] {
+            shop.send_order(&order).await;
+            work(&world, &inbox).await;
+        }
+        assert_eq!((orders(&world)[0][1].as_str(), world.count("refunds"), reasons(&world)), (Some("accepted"), 2, Vec::new()));
     }
 
     async fn a_whole_refund_without_its_amount_stops_the_goods(world: World) {
