@@ -13,7 +13,7 @@ use crate::order::Status;
 use crate::order::rows::OrderRow;
 use crate::problem::Problem;
 use crate::refund::{self, RefundedLine};
-use crate::shop::delivery::{self, ASKED_AGAIN, DeliveryState};
+use crate::shop::delivery::{self, ASKED_AGAIN, Delivery, DeliveryState};
 use crate::shop::woocommerce::{ShopRefund, Snapshot, Stage};
 
 /// The most refunds of an order that are dealt with one by one.
@@ -21,6 +21,9 @@ const MAX_REFUNDS: usize = 20;
 
 /// For how long a refund without lines waits while its order cannot be read.
 const LINES_ARE_AWAITED: Duration = Duration::from_mins(15);
+
+/// What its line says meanwhile.
+const NO_LINES: &str = "the order cannot be read either";
 
 /// The advice about a refund that the service still wants to send.
 const OR_WAIT: &str = "Choose Done only if you write the credit note yourself.";
@@ -97,7 +100,7 @@ impl Task<'_> {
         let has_commands = |new: &[ShopRefund]| new.iter().any(|refund| !self.is_forgotten(refund, row));
         refunds.has_commands |= has_commands(&refunds.new);
         if !refunds.new.is_empty() && self.shop.url.is_some() {
-            self.ask_for_lines(snapshot, &mut refunds).await;
+            self.ask_for_lines(snapshot, &mut refunds, &told).await;
             // Only now a refund has a date of its own: its order may be much older.
             refunds.has_commands |= has_commands(&refunds.new);
         }
@@ -148,12 +151,12 @@ impl Task<'_> {
     }
 
     /// Without its lines a credit note could have the wrong tax: so a refund waits until the shop answers.
-    async fn ask_for_lines(&self, snapshot: &Snapshot, refunds: &mut Refunds) {
+    async fn ask_for_lines(&self, snapshot: &Snapshot, refunds: &mut Refunds, told: &[Delivery]) {
         let order_id = self.delivery.external_order_id.as_deref().unwrap_or_default();
         let answer = self.inbox.asker.refunds(self.shop, order_id).await;
         for refund in std::mem::take(&mut refunds.new) {
             let why = match answer.as_ref().map(|answer| snapshot.refund_in(answer, &refund.id)) {
-                Ok(Some(it)) if self.may_lack_lines(snapshot, &it) => "the order cannot be read either".to_owned(),
+                Ok(Some(it)) if self.may_lack_lines(snapshot, &it, told) => NO_LINES.to_owned(),
                 Ok(Some(with_lines)) => {
                     refunds.new.push(with_lines);
                     continue;
@@ -172,9 +175,13 @@ impl Task<'_> {
     }
 
     /// A database that has lost the lines of the order for a moment has lost those of its refund, too. But people can remove lines for good.
-    fn may_lack_lines(&self, snapshot: &Snapshot, refund: &ShopRefund) -> bool {
+    fn may_lack_lines(&self, snapshot: &Snapshot, refund: &ShopRefund, told: &[Delivery]) -> bool {
+        let name = delivery::refund::name(self.delivery, &refund.id);
+        // Other words make a new row, so an outage before does not count.
+        let waiting =
+            told.iter().find(|row| row.delivery_id == name && row.reason.iter().any(|it| it.contains(NO_LINES)));
         refund.lines.is_empty()
-            && refund.refunded_at.is_some_and(|at| self.delivery.received_at < at + LINES_ARE_AWAITED)
+            && waiting.is_none_or(|row| self.delivery.received_at < row.received_at + LINES_ARE_AWAITED)
             && snapshot.order(&self.delivery.channel, self.settings).is_err()
     }
 

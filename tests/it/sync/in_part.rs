@@ -23,11 +23,11 @@ fn blank(whole: &Value) -> Value {
 }
 
 /// The shop tells of a new refund in an order that `spoil` has changed. The refund goes on at the next look, after `meanwhile`.
-async fn a_refund_waits(world: &World, spoil: fn(&mut Value), meanwhile: fn(&mut Api)) {
+async fn a_refund_waits(world: &World, spoil: fn(&mut Value), meanwhile: impl FnOnce(&mut Api)) {
     let api = Scripted::<Api>::start();
     let (shop, inbox) = (connect(world, &api).await, inbox(world, &[SECRET, KEY]));
     let mut refunded = at(8, "processing", true);
-    refunded["refunds"] = json!([{"id": 9, "total": "-5", "date_created_gmt": "2999-01-01T00:00:00"}]);
+    refunded["refunds"] = json!([{"id": 9, "total": "-5", "date_created_gmt": "2026-12-17T08:00:00"}]);
     api.with(|api| (api.refunds, api.orders) = (vec![refunded["refunds"][0].clone()], vec![refunded.clone()]));
     spoil(&mut refunded);
     for order in [at(7, "processing", true), refunded] {
@@ -52,7 +52,7 @@ on_both_databases! {
     async fn it_does_not_wait_for_ever(world: World) {
         a_refund_waits(&world, without_lines, |api| {
             without_lines(&mut api.orders[0]);
-            api.refunds[0]["date_created_gmt"] = "2026-12-17T08:00:00".into();
+            world.database().execute("UPDATE deliveries SET received_at = '2026-12-17 08:00:00' WHERE body = ''");
         })
         .await;
     }
