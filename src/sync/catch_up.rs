@@ -128,7 +128,7 @@ async fn check_webhooks(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(),
 
 /// Keeps what has changed in the shop since the last look. Says whether there is more.
 async fn catch_up(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<bool, NoAnswer> {
-    let (mut since, mut page, mut before) = (shop.seen_until - OVERLAP, 1, None);
+    let (mut since, mut page, mut before) = (api::askable(shop.seen_until - OVERLAP), 1, None);
     let mut moments = 0;
     while moments < MAX_MOMENTS && page <= MAX_PAGES {
         let answer = asker.ask(shop, &api::changes(since, shop.page_size, page)).await;
@@ -159,7 +159,7 @@ async fn catch_up(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<bool, NoA
             return Ok(false);
         }
         // A page that is full of one moment has another behind it.
-        let next = newest - BOUND;
+        let next = api::askable(newest - BOUND);
         (since, page) = if next > since { (next, 1) } else { (since, page + 1) };
         moments += usize::from(page == 1);
         before = digest;

@@ -1,6 +1,7 @@
 //! What WooCommerce is asked by its REST API, and how its answers are read.
 
-use chrono::NaiveDate;
+use chrono::{NaiveDate, TimeDelta, TimeZone, Timelike};
+use chrono_tz::{TZ_VARIANTS, Tz};
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
@@ -12,6 +13,20 @@ use crate::json::{self, Json};
 pub const CHANGED: &str = "order.changed";
 
 const ORDERS: &str = "/wp-json/wc/v3/orders";
+
+/// The last moment up to this one from which a shop can be asked for its changes. It lies outside the hours in which any time zone
+/// sets its clocks, because the shop's zone is unknown here. WordPress reads even a time in UTC as a local one: where summer time skips that hour,
+/// it takes the next one. And the older order store sorts by local time, which mixes the two hours at the end of summer time.
+#[must_use]
+pub fn askable(mut moment: db::Instant) -> db::Instant {
+    let is_skipped = |zone: &Tz, moment| zone.from_local_datetime(&moment).earliest().is_none();
+    let is_twice =
+        |zone: &Tz, moment| zone.from_local_datetime(&zone.from_utc_datetime(&moment).naive_local()).single().is_none();
+    while TZ_VARIANTS.iter().any(|zone| is_skipped(zone, moment) || is_twice(zone, moment)) {
+        moment -= TimeDelta::seconds(i64::from(moment.num_seconds_from_midnight() % 3600 + 1));
+    }
+    moment
+}
 
 /// The question for the orders that have changed since a moment, those first that changed first.
 #[must_use]
@@ -193,6 +208,20 @@ mod tests {
         );
         // It takes hours where each bracket looks at all blanks.
         assert!(read(&format!("{}x{}", " ".repeat(500_000), "[".repeat(500_000))).is_none());
+    }
+
+    #[test]
+    fn no_question_begins_where_a_clock_is_set() {
+        for (moment, asked) in [
+            ("2026-03-20T02:05:00", "2026-03-20T02:05:00"),
+            // From Helsinki back to Nuuk, one zone after the other skips an hour.
+            ("2026-03-29T03:05:00", "2026-03-28T22:59:59"),
+            // From Europe back to Beirut, one zone after the other has an hour twice.
+            ("2026-10-25T01:15:00", "2026-10-24T19:59:59"),
+            ("2026-10-25T03:00:00", "2026-10-25T03:00:00"),
+        ] {
+            assert_eq!(Ok(askable(moment.parse().unwrap())), asked.parse());
+        }
     }
 
     #[test]

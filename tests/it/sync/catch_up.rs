@@ -115,6 +115,8 @@ impl Api {
         );
         let number = |name: &str| asked(name).parse::<usize>().expect("it is a number");
         let (since, size, page) = (asked("modified_after"), number("per_page"), number("page"));
+        // It stands in Bratislava, where this hour is skipped.
+        let since = since.replace("2026-03-29T02", "2026-03-29T03");
         let modified = |order: &Value| order["date_modified_gmt"].as_str().expect("it has a date").to_owned();
         self.orders.sort_by_key(modified);
         if self.repeats {

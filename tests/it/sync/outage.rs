@@ -44,6 +44,18 @@ on_both_databases! {
         }
     }
 
+    async fn the_hour_that_summer_time_skips_hides_no_order(world: World) {
+        let api = Scripted::<Api>::start();
+        connect(&world, &api).await;
+        // A page ends in that hour, and a later look begins in it.
+        for (seen_until, numbers) in [("03-28 12:00", 10..16), ("03-29 02:15", 16..17)] {
+            world.database().execute(&format!("UPDATE shops SET seen_until = '2026-{seen_until}:00', page_size = 5"));
+            api.with(|api| api.orders.extend(numbers.clone().map(|minute| order(minute, &format!("2026-03-29T02:{minute}:00")))));
+            look(&world).await;
+            assert_eq!(world.count("deliveries"), i64::try_from(numbers.end - 10).unwrap());
+        }
+    }
+
     async fn a_change_and_a_cancel_that_look_older_than_their_order_are_asked_about(world: World) {
         let api = Scripted::<Api>::start();
         let shop = connect(&world, &api).await;
