@@ -22,7 +22,7 @@ use crate::idempotency::answer::Answer;
 use crate::idempotency::key::IdempotencyKey;
 use crate::order::rows::OrderRow;
 use crate::order::{Fulfilment, LineKind, Order, Status};
-use crate::problem::Problem;
+use crate::problem::{Code, Problem};
 use crate::shop::delivery::{self, Delivery, Processed};
 use crate::shop::woocommerce::{BLANK, Settings, Snapshot, Stage};
 use crate::shop::{self, Shop};
@@ -125,10 +125,11 @@ impl Inbox {
         self.pools.reads.across("what waits for people", shop::with_stuck).await
     }
 
-    /// Looks whether lines for people have lost their cause here.
+    /// Looks whether lines for people have lost their cause here: their order has changed, or a fault of ours has passed.
     async fn revisit(&self, shop: Shop) -> Result<(), Fault> {
         let tenant_id = shop.tenant_id.clone();
-        for id in self.pools.reads.run_for(&tenant_id, move |db| delivery::outdated(db, &shop)).await? {
+        let due = move |db: &mut Db| Ok([delivery::outdated(db, &shop)?, delivery::failed(db, &shop)?].concat());
+        for id in self.pools.reads.run_for(&tenant_id, due).await? {
             let of = tenant_id.clone();
             self.pools.writes.run_for(&tenant_id, move |db| delivery::revisit(db, &of, &id)).await?;
         }
@@ -174,7 +175,7 @@ impl Inbox {
             let trace_id = uuid::Uuid::new_v4().simple().to_string();
             let task = Task { inbox: self, shop, who: &who, settings: &settings, delivery: &delivery, trace_id };
             self.service.quota.check(client)?;
-            let processed = Box::pin(contained(task.process())).await?;
+            let processed = Box::pin(contained(task.process(), &task.trace_id)).await?;
             self.service.quota.charge(client, processed.bytes());
             let record = move |db: &mut Db| catch_up::record(db, &delivery, &processed, keep_for);
             let is_to_be_asked = self.pools.writes.run_for(&shop.tenant_id, record).await;
@@ -195,11 +196,19 @@ impl Inbox {
 }
 
 /// Lets a person look where the program itself fails, so that one delivery holds up no other.
-async fn contained(work: impl Future<Output = Result<Processed, Problem>>) -> Result<Processed, Problem> {
-    AssertUnwindSafe(work).catch_unwind().await.unwrap_or_else(|_| {
-        let reason = "This service has a fault and cannot deal with it; its log says more. If it is to be delivered, make the order by hand.";
-        Ok(Processed { reason: Some(reason.to_owned()), ..Processed::default() })
-    })
+async fn contained(
+    work: impl Future<Output = Result<Processed, Problem>>,
+    trace_id: &str,
+) -> Result<Processed, Problem> {
+    match AssertUnwindSafe(work).catch_unwind().await {
+        Ok(result) if !matches!(&result, Err(problem) if problem.code == Code::InternalError) => result,
+        _ => {
+            // Each has words of its own, so that an older line about its order does not stand for it.
+            let advice = "Choose Done only if you do by hand what the shop has of this order.";
+            let reason = format!("{} Its log says more (trace {trace_id}). {advice}", delivery::FAILED);
+            Ok(Processed { reason: Some(reason), ..Processed::default() })
+        }
+    }
 }
 
 /// One delivery at work.
@@ -347,8 +356,10 @@ impl Task<'_> {
                 ));
             };
             let answer = match self.inbox.service.submit::<C>(self.who, &key, asked.clone()).await {
-                // Only what passes by itself is waited for.
-                Err(problem) if problem.after_seconds.is_none() => return Ok(Some(problem.detail)),
+                // Only what may pass by itself is tried again.
+                Err(problem) if problem.after_seconds.is_none() && problem.code != Code::InternalError => {
+                    return Ok(Some(problem.detail));
+                }
                 answer => answer?,
             };
             match answer {
@@ -367,7 +378,7 @@ mod tests {
 
     #[actix_web::test]
     async fn a_fault_of_the_program_leaves_the_delivery_to_a_person() {
-        let processed = contained(async { panic!("as arithmetic does that overflows") }).await.unwrap();
+        let processed = contained(async { panic!("as arithmetic does that overflows") }, "trace").await.unwrap();
         assert!(processed.reason.is_some_and(|reason| reason.contains("by hand")));
     }
 }

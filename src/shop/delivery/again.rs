@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use chrono::TimeDelta;
 use diesel::dsl::{exists, not, sql};
 use diesel::expression::SqlLiteral;
 use diesel::prelude::*;
@@ -25,6 +26,12 @@ pub const PAYMENT_FOLLOWS: &str = "Decide about the order; the payment follows."
 
 /// What people are told of a payment whose amount depends on the date of a refund.
 pub const PAYMENT_UNDATED: &str = "The order is paid in the shop, before its refund or after it.";
+
+/// How the reason begins where the service itself has failed.
+pub const FAILED: &str = "This service has failed over it, and tries again by itself.";
+
+/// The longest pause before it tries again.
+const MAX_PAUSE: TimeDelta = TimeDelta::minutes(5);
 
 /// What people are told where no delivery is left that could say more.
 const REFUSED_LATE: &str = "The ERP refuses a payment, a cancel or a refund of the shop. Look at the order here: book the payment, stop the goods, or write the credit note by hand.";
@@ -74,6 +81,24 @@ pub fn outdated(db: &mut Db, shop: &Shop) -> Result<Vec<String>, Fault> {
         .select(deliveries::delivery_id)
         .limit(1_000)
         .load(conn))?)
+}
+
+/// The deliveries that have [`FAILED`], and whose pause is over: an eighth of the time for which they have failed.
+pub fn failed(db: &mut Db, shop: &Shop) -> Result<Vec<String>, Fault> {
+    let now = db.now()?;
+    let found: Vec<(String, db::Instant, db::Instant)> = on_db!(db, conn => deliveries::table
+        .filter(deliveries::tenant_id.eq(&shop.tenant_id))
+        .filter(deliveries::channel.eq(&shop.channel))
+        .filter(is_stuck())
+        .filter(deliveries::reason.like(format!("{FAILED}%")))
+        .select((deliveries::delivery_id, deliveries::received_at, deliveries::updated_at))
+        .order(deliveries::updated_at)
+        .limit(100)
+        .load(conn))?;
+    // A try in the future had a wrong clock.
+    let due =
+        found.into_iter().filter(|(_, came, tried)| (now - *tried).abs() >= ((*tried - *came) / 8).min(MAX_PAUSE));
+    Ok(due.map(|(delivery_id, ..)| delivery_id).collect())
 }
 
 /// Has a stuck delivery dealt with again.

@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use super::late::at;
 use super::{orders, reasons};
 use crate::harness::erp::{FakeErp, Step};
 use crate::harness::process;
@@ -12,6 +13,24 @@ use crate::harness::world::{TENANT, World, on_both_databases};
 const DESK: &[&str] = &["orders:read", "operations:read", "operations:manage"];
 
 on_both_databases! {
+    async fn what_the_service_has_failed_over_is_tried_again_without_a_person(world: World) {
+        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
+        shop.send_order(&at(7, "on-hold", false)).await;
+        work(&world, &inbox).await;
+        // As a bad migration does, until it is taken back.
+        world.database().execute("CREATE UNIQUE INDEX only_one ON operations (tenant_id)");
+        for (hour, status) in [(8, "processing"), (9, "cancelled")] {
+            shop.send_order(&at(hour, status, true)).await;
+            work(&world, &inbox).await;
+        }
+        assert!(reasons(&world).len() == 2 && reasons(&world)[0].contains("tries again"), "{:?}", reasons(&world));
+        world.database().execute("DROP INDEX only_one");
+        world.database().execute("UPDATE deliveries SET updated_at = '2026-12-17 09:00:00' WHERE state = 'stuck'");
+        inbox.look().await.expect("the database works");
+        work(&world, &inbox).await;
+        assert_eq!((orders(&world), reasons(&world)), (vec![json!(["1001", "cancelled", "12.5"])], Vec::new()));
+    }
+
     async fn an_error_instead_of_an_order_waits_and_the_next_order_does_not(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         // No order costs so much.
