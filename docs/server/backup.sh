@@ -8,7 +8,8 @@ copies=/var/backups/order-service
 copy=$copies/$(date -u +%Y%m%dT%H%M%SZ)
 
 # Old copies go first, to make room. But only three at a time, and never the last good one: under a clock that is ahead, all look old.
-find "$copies" -maxdepth 1 -name '[0-9]*Z.*' -mtime +29 ! -name "$(readlink "$copies/latest")" | sort | head -n 3 | xargs -r rm --
+# One that cannot be removed must not stop the backup.
+find "$copies" -maxdepth 1 -type f -name '[0-9]*Z.*' -mtime +29 ! -name "$(readlink "$copies/latest")" | sort | head -n 3 | xargs -r rm -- || true
 # Half a copy may have taken the last room of the disk.
 trap 'rm -f "$copies"/*.part' EXIT
 
