@@ -286,10 +286,13 @@ async fn advance<T: Transport>(
             Report::new(Ok(Receipt { erp_reference, ..taken }), None)
         }
         Err(failure) => {
-            // Where a second request can have a second effect, this step waits as the message itself would.
+            // Where a second request can have a second effect, this step waits as the message itself would, and twice as long
+            // each time: a shop may mail its customer at every try.
             let waits =
                 matches!(failure, Failure::Unknown(_)) && transport.verification(message) == Verification::LookAndWait;
-            let least_pause = if waits { time.policy.settle_window } else { Duration::ZERO };
+            let failing_for = time.leased.spent_since.and_then(|since| (time.now() - since).to_std().ok());
+            let grown = failing_for.unwrap_or_default().min(time.policy.retry.cap);
+            let least_pause = if waits { grown.max(time.policy.settle_window) } else { Duration::ZERO };
             Report { least_pause, ..Report::new(Err(failure), Some(time.now())) }
         }
     }

@@ -229,13 +229,17 @@ on_both_databases! {
     async fn a_status_that_the_shop_has_not_saved_is_set_again_and_holds_up_no_other(world: World) {
         let mut sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
         let secrets = Secrets::from_iter([(KEY.0.to_owned(), KEY.1.to_owned())]);
-        let patient = HandRelay::of(&Config { secrets, ..relay_config(world.database(), &[("ORDERS_ERP_SETTLE", "2m")]) });
+        let patient = HandRelay::of(&Config { secrets, ..relay_config(world.database(), &[("ORDERS_ERP_SETTLE", "2m"), ("ORDERS_RETRY_CAP", "15m")]) });
         let usual = std::mem::replace(&mut sold.relay, patient);
         sold.shop.with(|shop| shop.only_reads = true);
         sold.ship("OUT/1", json!({})).await;
         sold.step().await;
         let later = format!("outbox WHERE state = 'waiting' AND next_attempt_at > {}", crate::retention::clock_plus(world.database(), 60));
         assert_eq!((world.count(&later), world.count("connections WHERE paused_until IS NOT NULL")), (1, 0));
+        world.database().execute("UPDATE outbox SET spent_since = '2026-12-17 06:00:00' WHERE state = 'waiting'");
+        sold.step().await;
+        let later = format!("outbox WHERE next_attempt_at > {}", crate::retention::clock_plus(world.database(), 600));
+        assert_eq!(world.count(&later), 1, "each try may mail the customer");
         sold.shop.with(|shop| shop.only_reads = false);
         usual.drain(&world).await;
         assert_eq!((sold.shop.with(|shop| text(&shop.order, "status")), sold.listed("notes", "note").len()), ("completed".to_owned(), 1));
