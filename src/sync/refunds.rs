@@ -156,6 +156,7 @@ impl Task<'_> {
         let answer = self.inbox.asker.refunds(self.shop, order_id).await;
         for refund in std::mem::take(&mut refunds.new) {
             let why = match answer.as_ref().map(|answer| snapshot.refund_in(answer, &refund.id)) {
+                Ok(Some(it)) if it.amount.is_zero() => "its answer has the refund without its amount".to_owned(),
                 Ok(Some(it)) if self.may_lack_lines(snapshot, &it, told) => NO_LINES.to_owned(),
                 Ok(Some(with_lines)) => {
                     refunds.new.push(with_lines);

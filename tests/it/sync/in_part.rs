@@ -49,6 +49,18 @@ on_both_databases! {
         a_refund_waits(&world, without_lines, |_| {}).await;
     }
 
+    async fn a_refund_waits_while_the_answer_about_it_has_no_amount(world: World) {
+        let api = Scripted::<Api>::start();
+        let mut refunded = at(8, "processing", true);
+        refunded["refunds"] = json!([{"id": 9, "total": "-5"}]);
+        connect(&world, &api).await;
+        for (amount, refunds) in [("0.000000", 0), ("5.000000", 1)] {
+            api.with(|api| (api.refunds, api.orders) = (vec![json!({"id": 9, "amount": amount})], vec![refunded.clone()]));
+            look(&world).await;
+            assert_eq!((world.count("refunds"), reasons(&world).is_empty()), (refunds, refunds == 1));
+        }
+    }
+
     async fn it_does_not_wait_for_ever(world: World) {
         a_refund_waits(&world, without_lines, |api| {
             without_lines(&mut api.orders[0]);
