@@ -255,13 +255,16 @@ impl Task<'_> {
             drop(prior);
             prior = self.prior().await?;
         }
+        // The first blank delivery holds the line for all later ones.
+        let holds_line = self.delivery.reason.as_ref().is_some_and(|own| own.contains(BLANK));
+        let newest = if counts { Some(snapshot) } else { prior.before.as_ref().filter(|_| holds_line) };
+        if let (Some(blank), Some((row, _)), None) = (newest.filter(|it| it.is_blank()), &prior.order, &reason) {
+            return Ok(Processed { reason: self.blank(blank, row).await?, about, ..Processed::default() });
+        }
         let is_deleted = if counts { snapshot.stage == Stage::Deleted } else { before == Some(Stage::Deleted) };
         let Some((row, order)) = prior.order.as_ref().filter(|_| (counts || is_deleted) && reason.is_none()) else {
             return Ok(Processed { reason, is_newest: counts, about, ..Processed::default() });
         };
-        if counts && snapshot.is_blank() {
-            return Ok(Processed { reason: self.blank(snapshot, row).await?, about, ..Processed::default() });
-        }
         if is_deleted {
             return Ok(Processed { about, ..self.deleted(snapshot, (row, order), &prior, counts).await? });
         }

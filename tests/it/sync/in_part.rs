@@ -101,6 +101,11 @@ on_both_databases! {
             shop.send_order(&order).await;
             work(&world, &inbox).await;
         }
+        // The shop is asked while it still fails, and then the line is looked at again.
+        api.with(|api| api.orders = vec![blank(&whole)]);
+        look(&world).await;
+        world.database().execute("UPDATE deliveries SET state = 'waiting' WHERE state = 'stuck'");
+        work(&world, &inbox).await;
         assert_eq!((orders(&world)[0][1].as_str(), reasons(&world).len()), (Some("cancelled"), 1));
         // The list of changes has gone past it.
         world.database().execute("UPDATE shops SET seen_until = '2026-12-18 06:00:00'");
