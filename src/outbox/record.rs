@@ -269,29 +269,15 @@ pub(super) fn give_back(
     })
 }
 
-/// Whether a record that failed so is tried again. A locked row may hold up this message alone, so the relay's patience has an end. With a
-/// full disk or without a database nothing else could go on either, and an answer that is given up may be work for a person.
+/// Whether a record that failed so is tried again. A locked row or a constraint may hold up this message alone, so the relay's
+/// patience has an end. With a full disk or without a database nothing else could go on either, and an answer that is given up may be work for a person.
 /// So such tries take nothing from `tries_left`: whoever mends the disk may lock a table, too.
 pub(super) fn is_tried_again(fault: &Fault, tries_left: &mut u128) -> bool {
     if fault.is_disk_full() || matches!(fault, Fault::Unreachable(_)) {
         return true;
     }
     *tries_left = tries_left.saturating_sub(1);
-    is_transient(fault) && *tries_left > 0
-}
-
-/// Whether a transaction that failed so may pass later.
-fn is_transient(fault: &Fault) -> bool {
-    match fault {
-        Fault::Busy
-        | Fault::Unreachable(_)
-        | Fault::NoRoom
-        | Fault::Unanswered
-        | Fault::Database(_)
-        | Fault::Serialization(_)
-        | Fault::CommitUnknown(_) => true,
-        Fault::Denied(_) | Fault::ClaimHeld | Fault::AlreadyExists(_) | Fault::Bug(_) => false,
-    }
+    *tries_left > 0
 }
 
 #[cfg(test)]
@@ -303,6 +289,6 @@ mod tests {
         let mut tries_left = 2;
         let faults = [Fault::NoRoom, Fault::Unreachable(String::new()), Fault::NoRoom, Fault::Busy, Fault::Busy];
         assert_eq!(faults.map(|fault| is_tried_again(&fault, &mut tries_left)), [true, true, true, true, false]);
-        assert!(!is_tried_again(&Fault::Bug(String::new()), &mut 9));
+        assert!(is_tried_again(&Fault::Bug(String::new()), &mut 9), "a bad migration is taken back");
     }
 }
