@@ -143,6 +143,15 @@ impl Asker {
         Ok(self.ask_dated(shop, question, bytes).await?.0)
     }
 
+    /// See [`api::askable`]. The shop is asked for its time zone only while some zone sets its clock.
+    pub(super) async fn askable(&self, shop: &Shop, moment: db::Instant) -> db::Instant {
+        if api::askable(moment, None) == moment {
+            return moment;
+        }
+        let zone = self.ask(shop, api::ZONE).await.ok().and_then(|answer| api::zone(&answer));
+        api::askable(moment, zone.as_ref())
+    }
+
     /// The time by the shop's clock, where its answers tell it.
     pub(super) async fn time(&self, shop: &Shop) -> Result<Option<db::Instant>, NoAnswer> {
         Ok(self.ask_dated(shop, &api::these(&["0".to_owned()]), MAX_DETAILS).await?.1)

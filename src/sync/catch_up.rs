@@ -128,7 +128,7 @@ async fn check_webhooks(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(),
 
 /// Keeps what has changed in the shop since the last look. Says whether there is more.
 async fn catch_up(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<bool, NoAnswer> {
-    let (mut since, mut page, mut before) = (api::askable(shop.seen_until - OVERLAP), 1, None);
+    let (mut since, mut page, mut before) = (asker.askable(shop, shop.seen_until - OVERLAP).await, 1, None);
     let mut moments = 0;
     while moments < MAX_MOMENTS && page <= MAX_PAGES {
         let answer = asker.ask(shop, &api::changes(since, shop.page_size, page)).await;
@@ -159,7 +159,7 @@ async fn catch_up(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<bool, NoA
             return Ok(false);
         }
         // A page that is full of one moment has another behind it.
-        let next = api::askable(newest - BOUND);
+        let next = asker.askable(shop, newest - BOUND).await;
         (since, page) = if next > since { (next, 1) } else { (since, page + 1) };
         moments += usize::from(page == 1);
         before = digest;
@@ -173,7 +173,7 @@ async fn catch_up(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<bool, NoA
 async fn go_on_from(pools: &Pools, shop: &Shop, since: Instant, page_size: i32) -> Result<(), NoAnswer> {
     let shop = shop.clone();
     let write = move |db: &mut Db| {
-        shop::seen(db, &shop, since + OVERLAP)?;
+        shop::seen(db, &shop, (since + OVERLAP).max(shop.seen_until))?;
         shop::ask_for(db, &shop, page_size)
     };
     Ok(pools.writes.run(write).await?)

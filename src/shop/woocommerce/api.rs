@@ -14,15 +14,26 @@ pub const CHANGED: &str = "order.changed";
 
 const ORDERS: &str = "/wp-json/wc/v3/orders";
 
-/// The last moment up to this one from which a shop can be asked for its changes. It lies outside the hours in which any time zone
-/// sets its clocks, because the shop's zone is unknown here. WordPress reads even a time in UTC as a local one: where summer time skips that hour,
-/// it takes the next one. And the older order store sorts by local time, which mixes the two hours at the end of summer time.
+/// The question for the time zone of the shop.
+pub const ZONE: &str = "/wp-json/?_fields=timezone_string";
+
+/// The time zone in its answer. A shop with a fixed offset names none, and sets its clock as seldom as UTC.
 #[must_use]
-pub fn askable(mut moment: db::Instant) -> db::Instant {
+pub fn zone(answer: &str) -> Option<Tz> {
+    let answer = read(answer)?;
+    answer.text("timezone_string").and_then(|name| if name.is_empty() { Some(Tz::UTC) } else { name.parse().ok() })
+}
+
+/// The last moment up to this one from which a shop can be asked for its changes: outside the hours in which its `zone` sets the clock, or
+/// without one, any zone. WordPress reads even a time in UTC as a local one: where summer time skips that hour, it takes the next one.
+/// And the older order store sorts by local time, which mixes the two hours at the end of summer time.
+#[must_use]
+pub fn askable(mut moment: db::Instant, zone: Option<&Tz>) -> db::Instant {
+    let zones = zone.map_or(&TZ_VARIANTS[..], std::slice::from_ref);
     let is_skipped = |zone: &Tz, moment| zone.from_local_datetime(&moment).earliest().is_none();
     let is_twice =
         |zone: &Tz, moment| zone.from_local_datetime(&zone.from_utc_datetime(&moment).naive_local()).single().is_none();
-    while TZ_VARIANTS.iter().any(|zone| is_skipped(zone, moment) || is_twice(zone, moment)) {
+    while zones.iter().any(|zone| is_skipped(zone, moment) || is_twice(zone, moment)) {
         moment -= TimeDelta::seconds(i64::from(moment.num_seconds_from_midnight() % 3600 + 1));
     }
     moment
@@ -220,7 +231,11 @@ mod tests {
             ("2026-10-25T01:15:00", "2026-10-24T19:59:59"),
             ("2026-10-25T03:00:00", "2026-10-25T03:00:00"),
         ] {
-            assert_eq!(Ok(askable(moment.parse().unwrap())), asked.parse());
+            assert_eq!(Ok(askable(moment.parse().unwrap(), None)), asked.parse());
+        }
+        for (name, asked) in [("Europe/Bratislava", "2026-10-24T23:59:59"), ("", "2026-10-25T01:15:00")] {
+            let zone = zone(&serde_json::json!({ "timezone_string": name }).to_string());
+            assert_eq!(Ok(askable("2026-10-25T01:15:00".parse().unwrap(), zone.as_ref())), asked.parse());
         }
     }
 

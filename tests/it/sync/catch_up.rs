@@ -89,6 +89,8 @@ impl Behaviour for Api {
         }
         let found = if request.path.contains("/webhooks") {
             vec![json!({"topic": "order.created", "status": self.hook_status, "delivery_url": self.hook})]
+        } else if path == "/wp-json/" {
+            return answer(200, "", r#"{"timezone_string":"Europe/Bratislava"}"#);
         } else {
             self.changed(&request.path)
         };
@@ -115,8 +117,7 @@ impl Api {
         );
         let number = |name: &str| asked(name).parse::<usize>().expect("it is a number");
         let (since, size, page) = (asked("modified_after"), number("per_page"), number("page"));
-        // It stands in Bratislava, where this hour is skipped.
-        let since = since.replace("2026-03-29T02", "2026-03-29T03");
+        let since = since.replace("2026-03-29T02", "2026-03-29T03"); // Its clock skips this hour.
         let modified = |order: &Value| order["date_modified_gmt"].as_str().expect("it has a date").to_owned();
         self.orders.sort_by_key(modified);
         if self.repeats {
