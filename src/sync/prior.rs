@@ -182,7 +182,8 @@ impl Task<'_> {
     /// Whether the last status with a known meaning was a purchase, whose delivery has waited until a newer one outdated it.
     async fn was_bought(&self, prior: &Prior) -> Result<bool, Problem> {
         let mut stages = self.earlier().await?.into_iter().map(|earlier| earlier.stage);
-        Ok(prior.left.is_empty() && stages.rfind(|stage| *stage != Stage::Unknown) == Some(Stage::Bought))
+        let is_untold = prior.left.iter().all(|left| left.starts_with(delivery::FAILED));
+        Ok(is_untold && stages.rfind(|stage| *stage != Stage::Unknown) == Some(Stage::Bought))
     }
 
     /// Whether goods of the order were known to have left when the shop made the last of these refunds; without one, when it made this

@@ -83,7 +83,7 @@ pub fn outdated(db: &mut Db, shop: &Shop) -> Result<Vec<String>, Fault> {
         .load(conn))?)
 }
 
-/// The deliveries that have [`FAILED`], and whose pause is over: an eighth of the time for which they have failed.
+/// The deliveries that have [`FAILED`], and whose pause is over: an eighth of their age.
 pub fn failed(db: &mut Db, shop: &Shop) -> Result<Vec<String>, Fault> {
     let now = db.now()?;
     let found: Vec<(String, db::Instant, db::Instant)> = on_db!(db, conn => deliveries::table

@@ -13,6 +13,18 @@ use crate::harness::world::{TENANT, World, on_both_databases};
 const DESK: &[&str] = &["orders:read", "operations:read", "operations:manage"];
 
 on_both_databases! {
+    async fn a_purchase_that_the_service_has_failed_over_is_a_purchase_all_the_same(world: World) {
+        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
+        create(&world.caller(TENANT, "other", &["orders:write"]), "first").await;
+        let steps = [(7, "on-hold", "CREATE UNIQUE INDEX only_one ON operations (tenant_id)"), (8, "packing", "DROP INDEX only_one")];
+        for (hour, status, change) in steps {
+            world.database().execute(change);
+            shop.send_order(&at(hour, status, false)).await;
+            work(&world, &inbox).await;
+        }
+        assert_eq!((world.count("orders"), reasons(&world)), (2, Vec::new()));
+    }
+
     async fn what_the_service_has_failed_over_is_tried_again_without_a_person(world: World) {
         let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
         shop.send_order(&at(7, "on-hold", false)).await;
