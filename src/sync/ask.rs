@@ -109,8 +109,8 @@ impl NoAnswer {
             // The outage is ours, and the webhooks of its time are lost.
             NoAnswer::Fault(_) => Some(Duration::ZERO),
             // These pass, too, such as with the end of a deploy. But many tries may lock us out, so the pause doubles.
-            NoAnswer::Status { status: 401 | 403, .. } => Some(failing_for),
-            NoAnswer::TooOften(wish) => Some(failing_for.max(wish.unwrap_or_default().min(MAX_WISH))),
+            NoAnswer::Status { status: 401 | 403, .. } | NoAnswer::TooOften(None) => Some(failing_for),
+            NoAnswer::TooOften(Some(wish)) => Some((failing_for / 8).max(MAX_WISH.min(*wish))),
             // So a short outage costs seconds, and a shop that is gone is asked as seldom as a good one.
             _ => Some(failing_for / 8),
         }
@@ -306,7 +306,7 @@ mod tests {
             (502, wish, [0, 10]),
             (401, wish, [0, 80]),
             (429, ("server", "nginx"), [0, 80]),
-            (429, wish, [30, 80]),
+            (429, wish, [30, 30]),
             (429, ("retry-after", "18446744073709551615"), [86_400; 2]),
         ] {
             let headers = [(header.0.parse().unwrap(), header.1.parse().unwrap())].into_iter().collect();
