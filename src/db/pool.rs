@@ -4,14 +4,14 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, Weak};
 use std::time::{Duration, Instant};
 
 use diesel::connection::{Connection, InstrumentationEvent};
 use tokio::sync::oneshot;
 
 use super::connect::{new_name, one_line, with_name};
-use super::pooled::{Log, Manager};
+use super::pooled::{Log, Manager, Usage};
 use super::queue::{Lane, Queue, Ticket};
 use super::stall::Stall;
 use super::threads::{Threads, computed};
@@ -77,8 +77,9 @@ pub(super) struct Generation {
     /// Whether it took the place of another one.
     is_renewed: bool,
     pub(super) stall: Arc<Stall>,
-    /// See [`Manager`].
+    /// See [`Manager`], for both.
     is_left: Arc<AtomicBool>,
+    home: Arc<OnceLock<i64>>,
 }
 
 type Job = Box<dyn FnOnce(&Ticket) + Send>;
@@ -86,7 +87,8 @@ type Job = Box<dyn FnOnce(&Ticket) + Send>;
 impl Generation {
     fn new(url: &DatabaseUrl, size: u32, before: Option<&Generation>) -> Arc<Generation> {
         let (name, given_up) = (new_name(), before.map(Generation::names_to_end).unwrap_or_default());
-        let (url, is_left) = (with_name(url, &name), Arc::default());
+        let (url, is_left, home) =
+            (with_name(url, &name), Arc::default(), before.map(|it| Arc::clone(&it.home)).unwrap_or_default());
         let connections = r2d2::Pool::builder()
             .max_size(size)
             .min_idle(Some(1))
@@ -98,6 +100,7 @@ impl Generation {
                 given_up: given_up.clone(),
                 is_left: Arc::clone(&is_left),
                 was_slow: Arc::default(),
+                home: Arc::clone(&home),
             });
         let left_behind = before.map_or_else(Weak::new, |before| Arc::downgrade(&before.at_work));
         let renewed_at = before.filter(|before| before.is_renewed).map(|before| before.made_at);
@@ -112,6 +115,7 @@ impl Generation {
             is_renewed: before.is_some(),
             stall: Stall::new(url, before.map(|before| &*before.stall), renewed_at),
             is_left,
+            home,
         })
     }
 
@@ -380,17 +384,6 @@ fn connect(connections: &r2d2::Pool<Manager>, deadline: Instant) -> Result<r2d2:
         let all_are_open = connections.state().connections == connections.max_size();
         if all_are_open { Fault::Busy } else { Fault::Unreachable(one_line(&error.to_string())) }
     })
-}
-
-/// How many connections there are.
-#[derive(Clone, Copy, Debug)]
-pub struct Usage {
-    /// The most there may be.
-    pub max: u32,
-    /// Those that are open.
-    pub open: u32,
-    /// Those of the open ones that nobody uses.
-    pub idle: u32,
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! What r2d2 needs to know: how a connection of the pool is made, and when it is given up.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Once, OnceLock};
 use std::time::{Duration, Instant};
 
 use rustix::fs::{Access, AtFlags, CWD, accessat};
@@ -20,13 +20,31 @@ pub(super) struct Manager {
     pub(super) is_left: Arc<AtomicBool>,
     /// Whether the last connection that was made took [`QUICK`] or longer, also if it came too late.
     pub(super) was_slow: Arc<AtomicBool>,
+    /// The cluster of PostgreSQL that the pool met first.
+    pub(super) home: Arc<OnceLock<i64>>,
 }
 
 impl Manager {
     fn require_use(&self) -> Result<(), ManageError> {
         if self.is_left.load(Ordering::Relaxed) { Err(ManageError::Left) } else { Ok(()) }
     }
+
+    /// Whether a connection leads to another cluster than the first one did. The database may have moved, or its name may be wrong for a moment.
+    fn is_elsewhere(&self, Timeline { cluster, .. }: &Timeline) -> bool {
+        static WARNING: Once = Once::new();
+        let is_elsewhere = self.home.get() != Some(cluster);
+        if is_elsewhere {
+            WARNING.call_once(|| log::error!("{ELSEWHERE}"));
+        }
+        is_elsewhere
+    }
 }
+
+const ELSEWHERE: &str = "DATABASE_URL leads to another cluster of PostgreSQL than at the start. If the database has not moved, put its \
+                         name right at once: orders are written there. If it has, start the service again when it suits you";
+
+/// How long a connection to another cluster is used. The next one shows whether the name leads back.
+const ELSEWHERE_FOR: Duration = Duration::from_secs(5);
 
 /// SQLite opens a file for reading where it may not write. All later connections would share that, also when the rights are back.
 fn require_rights(url: &DatabaseUrl) -> Result<(), ManageError> {
@@ -45,10 +63,21 @@ pub(super) struct Log;
 
 impl r2d2::HandleError<ManageError> for Log {
     fn handle_error(&self, error: ManageError) {
-        if !matches!(error, ManageError::Left) {
+        if !matches!(error, ManageError::Left | ManageError::Elsewhere) {
             log::error!(target: "r2d2", "{error}");
         }
     }
+}
+
+/// How many connections there are.
+#[derive(Clone, Copy, Debug)]
+pub struct Usage {
+    /// The most there may be.
+    pub max: u32,
+    /// Those that are open.
+    pub open: u32,
+    /// Those of the open ones that nobody uses.
+    pub idle: u32,
 }
 
 /// A connection, and how it did its last work.
@@ -94,6 +123,7 @@ impl r2d2::ManageConnection for Manager {
         };
         let (timeline, db) = within(if is_quick { QUICK } else { CONNECT_TIMEOUT }, connect)??;
         self.require_use()?;
+        timeline.as_ref().inspect(|timeline| _ = self.home.set(timeline.cluster));
         Ok(Pooled { db, timeline, sound_at: None, has_failed: false, made_at: Instant::now() })
     }
 
@@ -102,6 +132,10 @@ impl r2d2::ManageConnection for Manager {
         // Without a question: an old primary may hang, or take orders that the new one never gets.
         if pooled.timeline.as_ref().is_some_and(Timeline::is_old) {
             return Err(ManageError::Superseded);
+        }
+        if pooled.timeline.as_ref().is_some_and(|it| self.is_elsewhere(it)) && pooled.made_at.elapsed() > ELSEWHERE_FOR
+        {
+            return Err(ManageError::Elsewhere);
         }
         if pooled.sound_at.is_some_and(|at| at.elapsed() < SOUND_FOR) {
             return Ok(());
@@ -151,6 +185,8 @@ pub(super) enum ManageError {
     NoRights,
     #[error("another server has taken over, so this connection is given up")]
     Superseded,
+    #[error("this connection leads to another cluster, so it is made anew")]
+    Elsewhere,
     #[error("these connections were given up")]
     Left,
 }

@@ -15,7 +15,7 @@ use super::pool::lock;
 pub(super) struct Timeline {
     /// The same on a primary and all its copies. A database that was moved by a dump or an upgrade has another, and begins at 1.
     #[diesel(sql_type = BigInt)]
-    cluster: i64,
+    pub(super) cluster: i64,
     #[diesel(sql_type = Integer)]
     number: i32,
 }

@@ -108,6 +108,28 @@ async fn an_old_primary_that_has_started_again_is_refused() {
 }
 
 #[actix_web::test]
+async fn a_pool_comes_back_from_another_cluster_to_which_its_name_has_led() {
+    let servers = [Cluster::alone(), Cluster::alone()];
+    let [right, wrong] = servers.each_ref().map(prepare);
+    let (proxy, url) = Proxy::to(&format!("postgres://shop:first@{right}/orders"));
+    let pool = Pool::single(&config(&url, &[]).database, RECOVERY);
+    let run = async |sql: &'static str| pool.run(move |db| Ok(on_db!(db, conn => conn.batch_execute(sql))?)).await.ok();
+    run("CREATE TABLE only_here ()").await.expect("it is the right one");
+    proxy.lead_to(&wrong);
+    proxy.set(Mode::Cut);
+    proxy.set(Mode::Whole);
+    eventually(RECOVERY, "it is at the wrong one", async || run("CREATE TABLE only_here ()").await).await;
+    proxy.lead_to(&right);
+    // No statement fails: that alone would end the connection.
+    let port = |db: &mut Db| {
+        let port = diesel::select(diesel::dsl::sql::<diesel::sql_types::Text>("current_setting('port')"));
+        Ok(on_db!(db, conn => port.get_result::<String>(conn))?)
+    };
+    let is_back = async || pool.run(port).await.ok().filter(|port| right.ends_with(port));
+    eventually(RECOVERY, "it is back", is_back).await;
+}
+
+#[actix_web::test]
 async fn a_primary_that_waits_for_its_promoted_standby_is_left() {
     let (old, new) = (Cluster::alone(), Cluster::alone());
     let addresses = [&old, &new].map(prepare).join(",");

@@ -26,11 +26,11 @@ pub enum Mode {
 pub struct Proxy(Arc<Shared>);
 
 struct Shared {
-    server: SocketAddr,
     state: Mutex<State>,
 }
 
 struct State {
+    server: SocketAddr,
     mode: Mode,
     /// Both ends of every connection, to be shut from outside.
     ends: Vec<TcpStream>,
@@ -47,11 +47,16 @@ impl Proxy {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free");
         let address = listener.local_addr().expect("a bound listener has an address");
         let shared =
-            Arc::new(Shared { server, state: Mutex::new(State { mode: Mode::Whole, ends: Vec::new(), hanging: 0 }) });
+            Arc::new(Shared { state: Mutex::new(State { server, mode: Mode::Whole, ends: Vec::new(), hanging: 0 }) });
         let accepting = Arc::clone(&shared);
         // It ends with the process: its listener takes no harm from standing open.
         thread::spawn(move || accepting.accept(&listener));
         (Self(shared), database_url.replace(place, &address.to_string()))
+    }
+
+    /// Leads new connections to the server at this address.
+    pub fn lead_to(&self, server: &str) {
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner).server = server.parse().expect("it is an address");
     }
 
     /// Makes the wire behave otherwise from now on.
@@ -82,7 +87,7 @@ impl Shared {
             if state.mode == Mode::Cut {
                 continue;
             }
-            let server = TcpStream::connect(self.server).expect("the server of the tests runs");
+            let server = TcpStream::connect(state.server).expect("the server of the tests runs");
             let place = state.ends.len();
             state.ends.extend([copy_of(&client), copy_of(&server)]);
             drop(state);
