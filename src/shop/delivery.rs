@@ -243,6 +243,7 @@ fn outcome<'a>(
         // A delivery that was outdated when it came has decided nothing.
         None => (DeliveryState::Done, (!is_newest).then_some(ENDED)),
         Some(_) if delivery.external_order_id.is_some() && says_it(&decided) => (DeliveryState::Done, reason),
+        Some(own) if own.starts_with(FAILED) => (DeliveryState::Stuck, reason),
         // People have yet to look at the order. Only the newest delivery takes the place of those that tell them so.
         Some(_) if !is_newest && (says_it(&stuck) || stuck.len() >= MOST_STUCK) => (DeliveryState::Done, Some(ENDED)),
         Some(_) => (DeliveryState::Stuck, reason),
@@ -258,6 +259,8 @@ fn end_older(
     forget_at: db::Instant,
 ) -> Result<(), Fault> {
     let older = told.iter().filter(|told| told.is_stuck() || told.reason.as_deref() != reason);
+    // What the service has failed over may hold what no later delivery has, such as a cancel. Its next try ends it.
+    let older = older.filter(|told| !(told.is_stuck() && told.begins_with(FAILED)));
     // SQLite writes each anew with its body.
     let older: Vec<&str> = older.take(MOST_STUCK).map(|told| told.delivery_id.as_str()).collect();
     if older.is_empty() {

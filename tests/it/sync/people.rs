@@ -22,7 +22,7 @@ on_both_databases! {
             shop.send_order(&at(hour, status, false)).await;
             work(&world, &inbox).await;
         }
-        assert_eq!((world.count("orders"), reasons(&world)), (2, Vec::new()));
+        assert!(world.count("orders") == 2 && !reasons(&world).concat().contains("bought"), "{:?}", reasons(&world));
     }
 
     async fn what_the_service_has_failed_over_is_tried_again_without_a_person(world: World) {
@@ -31,11 +31,16 @@ on_both_databases! {
         work(&world, &inbox).await;
         // As a bad migration does, until it is taken back.
         world.database().execute("CREATE UNIQUE INDEX only_one ON operations (tenant_id)");
-        for (hour, status) in [(8, "processing"), (9, "cancelled")] {
-            shop.send_order(&at(hour, status, true)).await;
+        // More than an order has lines otherwise, and a deletion that outdates them all.
+        for number in 0..22 {
+            let mut order = if number < 21 { at(8, "processing", true) } else { at(9, "cancelled", true) };
+            order["version"] = number.into();
+            shop.send_order(&order).await;
             work(&world, &inbox).await;
         }
-        assert!(reasons(&world).len() == 2 && reasons(&world)[0].contains("tries again"), "{:?}", reasons(&world));
+        shop.try_send(&Capture::signed("order.deleted", &json!({"id": 1001}))).await.expect(200);
+        work(&world, &inbox).await;
+        assert!(reasons(&world).iter().filter(|it| it.contains("tries again")).count() >= 22, "{:?}", reasons(&world));
         world.database().execute("DROP INDEX only_one");
         world.database().execute("UPDATE deliveries SET updated_at = '2026-12-17 09:00:00' WHERE state = 'stuck'");
         inbox.look().await.expect("the database works");
