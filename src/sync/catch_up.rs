@@ -138,8 +138,12 @@ async fn catch_up(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<bool, NoA
         let (orders, digest) = match answer.and_then(read) {
             Ok(read) => read,
             Err(error) => {
-                let page_size =
-                    if error.is_of_a_slow_shop() { (shop.page_size / 4).max(MIN_PAGE) } else { shop.page_size };
+                let page_size = match error {
+                    _ if error.is_of_a_slow_shop() => (shop.page_size / 4).max(MIN_PAGE),
+                    // Small pages use up a rate limit.
+                    NoAnswer::TooOften(_) => (shop.page_size * 4).min(shop::MAX_PAGE),
+                    _ => shop.page_size,
+                };
                 go_on_from(pools, shop, since, page_size).await?;
                 return Err(error);
             }

@@ -10,7 +10,7 @@ use super::{orders, reasons};
 use crate::harness::erp::{FakeErp, Step};
 use crate::harness::process::{Process, signal};
 use crate::harness::relay::{self, FAST, HandRelay};
-use crate::harness::scripted::Scripted;
+use crate::harness::scripted::{Say, Scripted};
 use crate::harness::wait::eventually;
 use crate::harness::woocommerce::{Capture, SECRET, Woo, inbox, work};
 use crate::harness::world::{TENANT, World, on_both_databases, on_postgres};
@@ -54,6 +54,15 @@ on_both_databases! {
             look(&world).await;
             assert_eq!(world.count("deliveries"), i64::try_from(numbers.end - 10).unwrap());
         }
+    }
+
+    async fn a_shop_with_a_rate_limit_is_asked_for_larger_pages(world: World) {
+        let api = Scripted::<Api>::start();
+        connect(&world, &api).await;
+        world.database().execute("UPDATE shops SET page_size = 5");
+        api.script("/wp-json/wc/v3/orders", &[Say::Page(429)]);
+        look(&world).await;
+        assert_eq!((world.count("shops WHERE page_size = 20"), is_asked_soon(&world)), (1, true));
     }
 
     async fn a_change_and_a_cancel_that_look_older_than_their_order_are_asked_about(world: World) {
