@@ -32,12 +32,12 @@ const FAILOVER: [(&str, &str); 7] = [
 /// The settings of a session. A client that hangs inside a transaction gives its locks back as soon as one that is gone. A statement that
 /// runs away ends, after more than the longest wait for a key (60 s), and takes one core meanwhile. None gains by being compiled, which
 /// takes up to seconds where the rows of another tenant make it seem large. After a cut of the network the
-/// server gives a session up as soon as we do, or it would count against `max_connections` for hours. The last setting is of no use to
-/// PostgreSQL: it shows whether the others have arrived.
+/// server gives a session up as soon as we do, or it would count against `max_connections` for hours. A policy that hides rows makes
+/// a statement fail: else a known order would look new. The last setting is of no use to PostgreSQL: it shows whether the others have arrived.
 const SESSION: &str = "-c idle_in_transaction_session_timeout=8s -c statement_timeout=90s -c lock_timeout=1s \
                        -c tcp_keepalives_idle=5 -c tcp_keepalives_interval=2 -c tcp_keepalives_count=2 \
                        -c tcp_user_timeout=8000 -c max_parallel_workers_per_gather=0 -c jit=off \
-                       -c client_min_messages=warning -c orders.session=on";
+                       -c row_security=off -c client_min_messages=warning -c orders.session=on";
 
 /// What a new connection says of the database.
 #[derive(QueryableByName)]

@@ -254,6 +254,16 @@ on_postgres! {
         eventually(RECOVERY, "the service ends it", async || (rows.count(sessions) == 0).then_some(())).await;
     }
 
+    /// Else a known order would look new, and its refund would be lost.
+    async fn a_policy_that_hides_orders_is_an_outage_and_no_empty_table(world: World) {
+        let scene = Scene::set(&world, Cluster::alone(), "/orders?password=first").await;
+        let rows = Database::guest(&scene.server.url("orders"));
+        rows.execute("ALTER TABLE orders ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY");
+        assert_eq!((scene.shop.get("/v1/orders").await.status.as_u16(), scene.is_ready().await), (503, false));
+        rows.execute("ALTER TABLE orders NO FORCE ROW LEVEL SECURITY");
+        scene.comes_back("the policy is for other roles").await;
+    }
+
     async fn what_one_pool_has_found_out_the_others_need_not(world: World) {
         let (proxy, url) = Proxy::to(world.database().url());
         let url = config(&url, &[]).database;
