@@ -172,10 +172,9 @@ impl Inbox {
         let is_full = waiting.len() == usize::from(BATCH);
         let (client, keep_for) = ((&*who.tenant_id, &*who.client_id), (self.keep_for, self.key_memory));
         for delivery in waiting {
-            let trace_id = uuid::Uuid::new_v4().simple().to_string();
-            let task = Task { inbox: self, shop, who: &who, settings: &settings, delivery: &delivery, trace_id };
+            let task = Task { inbox: self, shop, who: &who, settings: &settings, delivery: &delivery };
             self.service.quota.check(client)?;
-            let processed = Box::pin(contained(task.process(), &task.trace_id)).await?;
+            let processed = Box::pin(contained(task.process(), delivery.trace_id())).await?;
             self.service.quota.charge(client, processed.bytes());
             let record = move |db: &mut Db| catch_up::record(db, &delivery, &processed, keep_for);
             let is_to_be_asked = self.pools.writes.run_for(&shop.tenant_id, record).await;
@@ -218,7 +217,6 @@ struct Task<'a> {
     who: &'a Principal,
     settings: &'a Settings,
     delivery: &'a Delivery,
-    trace_id: String,
 }
 
 /// Why a person has to look, where one has to.
@@ -350,7 +348,7 @@ impl Task<'_> {
     /// has changed something.
     async fn submit<C: Command + Clone>(&self, what: &str, asked: CommandRequest) -> Result<Reason, Problem> {
         let Delivery { channel, external_order_id, .. } = self.delivery;
-        let asked = CommandRequest { trace_id: self.trace_id.clone(), ..asked };
+        let asked = CommandRequest { trace_id: self.delivery.trace_id().to_owned(), ..asked };
         for attempt in 1..=TRIES {
             let key = format!("{channel}:{}:{what}:{attempt}", external_order_id.as_deref().unwrap_or_default());
             let Ok(key) = IdempotencyKey::from_headers(&[key.as_bytes()]) else {

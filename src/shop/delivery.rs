@@ -24,7 +24,9 @@ pub use again::{
     ASKED_AGAIN, FAILED, PAYMENT_FOLLOWS, PAYMENT_UNDATED, WAS_IT_BOUGHT, failed, forget_untaken, is_unanswered,
     let_payment_follow, outdated, reopen, retry_stuck, revisit, revisit_saying, unanswered,
 };
-pub use newest::{earlier, follows_date, last_done, last_name, line_up, newest, newest_dated, newest_kept, receive};
+pub use newest::{
+    earlier, follows_date, last_done, last_name, last_taken, line_up, newest, newest_dated, newest_kept, receive,
+};
 pub use stuck::{About, Stuck, TAKE_IT, decide, left_to_people, only_refunds, stuck, stuck_since, take};
 pub use told::{ID_GIVEN_AGAIN, is_given_again, reasons};
 use told::{MOST_STUCK, Told};
@@ -120,6 +122,12 @@ impl Delivery {
             forget_at: None,
             about: None,
         }
+    }
+
+    /// The trace of its commands. It is a part of its name, so that each operation leads back to its delivery.
+    #[must_use]
+    pub fn trace_id(&self) -> &str {
+        self.delivery_id.trim_start_matches("dlv_")
     }
 }
 
@@ -242,8 +250,8 @@ fn outcome<'a>(
     match reason {
         // A delivery that was outdated when it came has decided nothing.
         None => (DeliveryState::Done, (!is_newest).then_some(ENDED)),
-        Some(_) if delivery.external_order_id.is_some() && says_it(&decided) => (DeliveryState::Done, reason),
         Some(own) if own.starts_with(FAILED) => (DeliveryState::Stuck, reason),
+        Some(_) if delivery.external_order_id.is_some() && says_it(&decided) => (DeliveryState::Done, reason),
         // People have yet to look at the order. Only the newest delivery takes the place of those that tell them so.
         Some(_) if !is_newest && (says_it(&stuck) || stuck.len() >= MOST_STUCK) => (DeliveryState::Done, Some(ENDED)),
         Some(_) => (DeliveryState::Stuck, reason),

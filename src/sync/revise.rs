@@ -2,11 +2,13 @@
 
 use super::{Reason, Task, about, changes};
 use crate::body::Body;
-use crate::command::CommandRequest;
+use crate::command::create_order::CreateOrder;
 use crate::command::put_order::PutOrder;
+use crate::command::{Command, CommandRequest};
 use crate::order::rows::OrderRow;
 use crate::order::{Order, Status};
 use crate::problem::Problem;
+use crate::shop::delivery;
 use crate::shop::woocommerce::{Snapshot, Stage};
 
 impl Task<'_> {
@@ -23,8 +25,12 @@ impl Task<'_> {
             Ok(now) => now,
             Err(reason) => return Ok(Some(reason)),
         };
+        if changes::between(order, &now, true).is_empty() {
+            return Ok(None);
+        }
+        let taken = self.last_taken(row).await?;
         // Nobody has looked at a change that came with a cancel.
-        let last_done = match last_done {
+        let last_done = match taken.as_ref().or(last_done) {
             Some(cancel) if cancel.stage == Stage::Cancelled => self.done_before_cancels().await?.as_ref().map(read),
             last_done => last_done.map(read),
         };
@@ -45,5 +51,13 @@ impl Task<'_> {
                 "The shop has changed the order: {changes}. {refusal} Change it in the ERP by hand, or cancel it here."
             )
         }))
+    }
+
+    /// What the shop said when it last wrote the order here, where no delivery since then is done.
+    async fn last_taken(&self, row: &OrderRow) -> Result<Option<Snapshot>, Problem> {
+        let (of, order_id) = (self.delivery.clone(), row.order_id.clone());
+        let commands = [CreateOrder::SPEC.name, PutOrder::SPEC.name];
+        let taken = self.inbox.read(self.shop, move |db| delivery::last_taken(db, &of, &order_id, commands)).await?;
+        Ok(taken.and_then(|taken| Snapshot::read(&taken, self.settings).ok()?))
     }
 }

@@ -8,7 +8,7 @@ use diesel::sql_types::Integer;
 use uuid::Uuid;
 
 use super::{Delivery, DeliveryState, ENDED, PRESENT, REFUND, RESTORED, TAKEN, keep};
-use crate::db::schema::deliveries;
+use crate::db::schema::{deliveries, operations};
 use crate::db::{self, Db, Fault, PlannedAnew};
 use crate::on_db;
 use crate::shop::woocommerce::api::CHANGED;
@@ -185,6 +185,33 @@ pub fn last_done(db: &mut Db, delivery: &Delivery, least: i32, but: &[String]) -
         .limit(MOST_COMPARED))
         .load(conn))?;
     whole(db, &delivery.tenant_id, newest_of(done.into_iter().filter(|one| !but.contains(&one.delivery_id))))
+}
+
+/// The delivery from which the shop's last one of these `commands` for an order was made, unless a later one is done. That may be this
+/// one: it has failed after that command, or is dealt with again.
+pub fn last_taken(
+    db: &mut Db,
+    delivery: &Delivery,
+    order_id: &str,
+    commands: [&str; 2],
+) -> Result<Option<Delivery>, Fault> {
+    let last: Vec<(String, String, i32, String)> = on_db!(&mut *db, conn => PlannedAnew(operations::table
+        .filter(operations::tenant_id.eq(&delivery.tenant_id))
+        .filter(operations::order_id.eq(order_id))
+        .order(operations::created_at.desc())
+        .limit(MOST_COMPARED)
+        .select((operations::client_id, operations::command, operations::reply_status, operations::trace_id)))
+        .load(conn))?;
+    let mut last = last.into_iter().filter(|(client, _, status, _)| *client == delivery.channel && *status < 300);
+    let Some((.., trace_id)) = last.find(|(_, command, ..)| commands.contains(&command.as_str())) else {
+        return Ok(None);
+    };
+    let name = format!("dlv_{trace_id}");
+    if last_done(db, delivery, 0, &[])?.is_some_and(|done| done.delivery_id >= name) {
+        return Ok(None);
+    }
+    let row = deliveries::table.find((&delivery.tenant_id, name));
+    Ok(on_db!(db, conn => row.select(Delivery::as_select()).first(conn).optional())?)
 }
 
 /// The newest of all other deliveries about the same order, also of those that wait.

@@ -21,13 +21,13 @@ pub(super) fn at(hour: u8, status: &str, is_paid: bool) -> Value {
     order
 }
 
-async fn delete(shop: &Woo) {
+pub(super) async fn delete(shop: &Woo) {
     shop.try_send(&Capture::signed("order.deleted", &json!({"id": 1001}))).await.expect(200);
 }
 
-/// The one order leaves, at nine by the clock of the ERP.
-async fn ship(world: &World) {
-    let order_id = &world.rows("SELECT order_id FROM orders")[0]["order_id"];
+/// Order 1001 leaves, at nine by the clock of the ERP.
+pub(super) async fn ship(world: &World) {
+    let order_id = &world.rows("SELECT order_id FROM orders WHERE external_order_id = '1001'")[0]["order_id"];
     let parcel = json!({"orderId": order_id, "externalShipmentId": "1", "shippedAt": "2026-12-17T09:00:00Z"});
     world.caller(TENANT, "warehouse", &["shipments:write"]).post("/v1/shipments", "parcel", &parcel).await.expect(201);
 }
