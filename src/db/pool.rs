@@ -4,14 +4,14 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
 use std::time::{Duration, Instant};
 
 use diesel::connection::{Connection, InstrumentationEvent};
 use tokio::sync::oneshot;
 
 use super::connect::{new_name, one_line, with_name};
-use super::pooled::{Log, Manager, Usage};
+use super::pooled::{Log, Manager, Met, Usage};
 use super::queue::{Lane, Queue, Ticket};
 use super::stall::Stall;
 use super::threads::{Threads, computed};
@@ -79,7 +79,7 @@ pub(super) struct Generation {
     pub(super) stall: Arc<Stall>,
     /// See [`Manager`], for both.
     is_left: Arc<AtomicBool>,
-    home: Arc<OnceLock<i64>>,
+    met: Arc<Mutex<Met>>,
 }
 
 type Job = Box<dyn FnOnce(&Ticket) + Send>;
@@ -87,8 +87,8 @@ type Job = Box<dyn FnOnce(&Ticket) + Send>;
 impl Generation {
     fn new(url: &DatabaseUrl, size: u32, before: Option<&Generation>) -> Arc<Generation> {
         let (name, given_up) = (new_name(), before.map(Generation::names_to_end).unwrap_or_default());
-        let (url, is_left, home) =
-            (with_name(url, &name), Arc::default(), before.map(|it| Arc::clone(&it.home)).unwrap_or_default());
+        let (url, is_left, met) =
+            (with_name(url, &name), Arc::default(), before.map(|it| Arc::clone(&it.met)).unwrap_or_default());
         let connections = r2d2::Pool::builder()
             .max_size(size)
             .min_idle(Some(1))
@@ -100,7 +100,7 @@ impl Generation {
                 given_up: given_up.clone(),
                 is_left: Arc::clone(&is_left),
                 was_slow: Arc::default(),
-                home: Arc::clone(&home),
+                met: Arc::clone(&met),
             });
         let left_behind = before.map_or_else(Weak::new, |before| Arc::downgrade(&before.at_work));
         let renewed_at = before.filter(|before| before.is_renewed).map(|before| before.made_at);
@@ -115,7 +115,7 @@ impl Generation {
             is_renewed: before.is_some(),
             stall: Stall::new(url, before.map(|before| &*before.stall), renewed_at),
             is_left,
-            home,
+            met,
         })
     }
 

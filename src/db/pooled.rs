@@ -1,12 +1,13 @@
 //! What r2d2 needs to know: how a connection of the pool is made, and when it is given up.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Once, OnceLock};
+use std::sync::{Arc, Mutex, Once};
 use std::time::{Duration, Instant};
 
 use rustix::fs::{Access, AtFlags, CWD, accessat};
 use rustix::io::Errno;
 
+use super::pool::lock;
 use super::timeline::Timeline;
 use super::{Db, copy, stall};
 use crate::config::DatabaseUrl;
@@ -20,31 +21,47 @@ pub(super) struct Manager {
     pub(super) is_left: Arc<AtomicBool>,
     /// Whether the last connection that was made took [`QUICK`] or longer, also if it came too late.
     pub(super) was_slow: Arc<AtomicBool>,
-    /// The cluster of PostgreSQL that the pool met first.
-    pub(super) home: Arc<OnceLock<i64>>,
+    pub(super) met: Arc<Mutex<Met>>,
 }
 
 impl Manager {
     fn require_use(&self) -> Result<(), ManageError> {
         if self.is_left.load(Ordering::Relaxed) { Err(ManageError::Left) } else { Ok(()) }
     }
+}
 
-    /// Whether a connection leads to another cluster than the first one did. The database may have moved, or its name may be wrong for a moment.
-    fn is_elsewhere(&self, Timeline { cluster, .. }: &Timeline) -> bool {
+/// The servers of PostgreSQL that a pool has met. Another one may have its name only by mistake, and for a moment. So connections to it
+/// are made anew soon: the next one shows whether the name leads back.
+#[derive(Default)]
+pub(super) struct Met {
+    first_cluster: Option<i64>,
+    last_started: Option<i64>,
+    /// When a connection last led to another server than the one before.
+    changed_at: Option<Instant>,
+}
+
+impl Met {
+    /// How long a new connection to this server is used; `None`: as long as r2d2 keeps it. A server that has started again looks like a
+    /// copy, so trust in it grows with time.
+    fn life(&mut self, server: &Timeline, now: Instant) -> Option<Duration> {
         static WARNING: Once = Once::new();
-        let is_elsewhere = self.home.get() != Some(cluster);
-        if is_elsewhere {
-            WARNING.call_once(|| log::error!("{ELSEWHERE}"));
+        if self.last_started.replace(server.started).is_some_and(|last| last != server.started) {
+            log::warn!("PostgreSQL has started again, or DATABASE_URL leads to another server now");
+            self.changed_at = Some(now);
         }
-        is_elsewhere
+        if *self.first_cluster.get_or_insert(server.cluster) != server.cluster {
+            WARNING.call_once(|| log::error!("{ELSEWHERE}"));
+            return Some(SHORTEST_LIFE);
+        }
+        self.changed_at.map(|at| ((now - at) / 8).max(SHORTEST_LIFE))
     }
 }
 
 const ELSEWHERE: &str = "DATABASE_URL leads to another cluster of PostgreSQL than at the start. If the database has not moved, put its \
                          name right at once: orders are written there. If it has, start the service again when it suits you";
 
-/// How long a connection to another cluster is used. The next one shows whether the name leads back.
-const ELSEWHERE_FOR: Duration = Duration::from_secs(5);
+/// How long a connection to a server that was just met is used.
+const SHORTEST_LIFE: Duration = Duration::from_secs(5);
 
 /// SQLite opens a file for reading where it may not write. All later connections would share that, also when the rights are back.
 fn require_rights(url: &DatabaseUrl) -> Result<(), ManageError> {
@@ -90,6 +107,8 @@ pub(super) struct Pooled {
     /// The database failed on it. What is wrong may last as long as the connection, and a new one costs little.
     pub(super) has_failed: bool,
     made_at: Instant,
+    /// See [`Met::life`].
+    life: Option<Duration>,
 }
 
 /// A connection that worked within this time is used without a test. Under load that saves one round trip for every
@@ -123,8 +142,10 @@ impl r2d2::ManageConnection for Manager {
         };
         let (timeline, db) = within(if is_quick { QUICK } else { CONNECT_TIMEOUT }, connect)??;
         self.require_use()?;
-        timeline.as_ref().inspect(|timeline| _ = self.home.set(timeline.cluster));
-        Ok(Pooled { db, timeline, sound_at: None, has_failed: false, made_at: Instant::now() })
+        let life = timeline.as_ref().and_then(|server| lock(&self.met).life(server, Instant::now()));
+        // Where connections are slow to make, the pool must not spend its time on that.
+        let life = life.map(|life| life.max(10 * began.elapsed()));
+        Ok(Pooled { db, timeline, sound_at: None, has_failed: false, made_at: Instant::now(), life })
     }
 
     fn is_valid(&self, pooled: &mut Pooled) -> Result<(), ManageError> {
@@ -133,8 +154,7 @@ impl r2d2::ManageConnection for Manager {
         if pooled.timeline.as_ref().is_some_and(Timeline::is_old) {
             return Err(ManageError::Superseded);
         }
-        if pooled.timeline.as_ref().is_some_and(|it| self.is_elsewhere(it)) && pooled.made_at.elapsed() > ELSEWHERE_FOR
-        {
+        if pooled.life.is_some_and(|life| pooled.made_at.elapsed() > life) {
             return Err(ManageError::Elsewhere);
         }
         if pooled.sound_at.is_some_and(|at| at.elapsed() < SOUND_FOR) {
@@ -185,7 +205,7 @@ pub(super) enum ManageError {
     NoRights,
     #[error("another server has taken over, so this connection is given up")]
     Superseded,
-    #[error("this connection leads to another cluster, so it is made anew")]
+    #[error("this connection may lead to a wrong server, so it is made anew")]
     Elsewhere,
     #[error("these connections were given up")]
     Left,

@@ -18,10 +18,14 @@ pub(super) struct Timeline {
     pub(super) cluster: i64,
     #[diesel(sql_type = Integer)]
     number: i32,
+    /// When the server has started. Only this tells it from a copy of its files.
+    #[diesel(sql_type = BigInt)]
+    pub(super) started: i64,
 }
 
 /// The name of a WAL file begins with the timeline.
 const TIMELINE: &str = "SELECT system_identifier AS cluster, \
+    (extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint AS started, \
     ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int AS number FROM pg_control_system()";
 
 /// The highest timeline of each cluster that this process has met, whichever pool it was.
@@ -41,7 +45,7 @@ impl Timeline {
 
 /// Refuses a server whose successor this process has met. One that does not tell its timeline passes.
 pub(super) fn require_newest(conn: &mut PgConnection) -> ConnectionResult<()> {
-    let Some(Timeline { cluster, number }) = Timeline::of(conn) else { return Ok(()) };
+    let Some(Timeline { cluster, number, .. }) = Timeline::of(conn) else { return Ok(()) };
     let highest =
         *lock(&HIGHEST).entry(cluster).and_modify(|highest| *highest = number.max(*highest)).or_insert(number);
     if number == highest {

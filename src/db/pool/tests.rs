@@ -10,7 +10,7 @@ fn a_new_connection_that_hangs_is_left_behind_soon_unless_the_last_one_was_slow(
     let url =
         DatabaseUrl::Postgres(format!("postgres://shop@{}/orders?connect_timeout=15", silent.local_addr().unwrap()));
     let manager =
-        Manager { url, given_up: Vec::new(), is_left: Arc::default(), was_slow: Arc::default(), home: Arc::default() };
+        Manager { url, given_up: Vec::new(), is_left: Arc::default(), was_slow: Arc::default(), met: Arc::default() };
     assert!(matches!(manager.connect(), Err(ManageError::Silent)));
     assert!(!manager.was_slow.swap(true, Ordering::Relaxed), "one that hangs is not slow");
     assert!(matches!(manager.connect(), Err(ManageError::Connect(_))), "libpq has come to its own end");

@@ -42,6 +42,19 @@ fn address_of(server: &Cluster) -> String {
     server.url("").split_once('@').expect("a URL of the harness").1.trim_end_matches('/').to_owned()
 }
 
+/// Starts `copy` on the files of `server`, after this script. It keeps its own address.
+fn copy_files(server: &Cluster, copy: &Cluster, script: &str) {
+    for each in [server, copy] {
+        each.control("stop");
+    }
+    let script = format!("mv data own; cp -a \"$0/data\" .; cp own/post*.conf own/postmaster.opts data; {script}");
+    let copied = Command::new("sh").args(["-ec", &script]).arg(server.home()).current_dir(copy.home()).status();
+    assert!(copied.is_ok_and(|status| status.success()));
+    for each in [server, copy] {
+        each.control("restart");
+    }
+}
+
 impl Scene {
     /// `end` is the URL of the database after the address of `server`.
     async fn set(world: &World, server: Cluster, end: &str) -> Self {
@@ -110,7 +123,18 @@ async fn an_old_primary_that_has_started_again_is_refused() {
 #[actix_web::test]
 async fn a_pool_comes_back_from_another_cluster_to_which_its_name_has_led() {
     let servers = [Cluster::alone(), Cluster::alone()];
-    let [right, wrong] = servers.each_ref().map(prepare);
+    comes_back_from(servers.each_ref().map(prepare)).await;
+}
+
+#[actix_web::test]
+async fn a_pool_comes_back_from_a_copy_of_its_servers_files() {
+    let (right, copy) = (Cluster::alone(), Cluster::alone());
+    let addresses = [prepare(&right), address_of(&copy)];
+    copy_files(&right, &copy, "");
+    comes_back_from(addresses).await;
+}
+
+async fn comes_back_from([right, wrong]: [String; 2]) {
     let (proxy, url) = Proxy::to(&format!("postgres://shop:first@{right}/orders"));
     let pool = Pool::single(&config(&url, &[]).database, RECOVERY);
     let run = async |sql: &'static str| pool.run(move |db| Ok(on_db!(db, conn => conn.batch_execute(sql))?)).await.ok();
@@ -133,17 +157,7 @@ async fn a_pool_comes_back_from_another_cluster_to_which_its_name_has_led() {
 async fn a_primary_that_waits_for_its_promoted_standby_is_left() {
     let (old, new) = (Cluster::alone(), Cluster::alone());
     let addresses = [&old, &new].map(prepare).join(",");
-    for server in [&old, &new] {
-        server.control("stop");
-    }
-    // The copy keeps its own address.
-    let script = "mv data own; cp -a \"$0/data\" .; cp own/post*.conf own/postmaster.opts data; \
-                  touch data/standby.signal; chmod a+rw data/standby.signal";
-    let copied = Command::new("sh").args(["-ec", script]).arg(old.home()).current_dir(new.home()).status();
-    assert!(copied.is_ok_and(|status| status.success()));
-    for server in [&old, &new] {
-        server.control("restart");
-    }
+    copy_files(&old, &new, "touch data/standby.signal; chmod a+rw data/standby.signal");
     let url = format!("postgres://shop:first@{addresses}/orders?options=-csynchronous_commit%3Don");
     let pool = Pool::single(&config(&url, &[]).database, Duration::from_secs(3));
     let mut admin = Db::open(&config(&old.url("postgres"), &[]).database).expect("it has started");
