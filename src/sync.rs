@@ -5,6 +5,7 @@
 //! A delivery is done when its row says so. If the process dies before that, or another process does the same work, all
 //! commands come again: their keys are made of shop, order and try, and have one effect.
 
+use std::collections::VecDeque;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
@@ -171,11 +172,15 @@ impl Inbox {
         let settings = Settings::read(&shop.settings).map_err(|error| Problem::unavailable(error, 1))?;
         let is_full = waiting.len() == usize::from(BATCH);
         let (client, keep_for) = ((&*who.tenant_id, &*who.client_id), (self.keep_for, self.key_memory));
-        for delivery in waiting {
+        let mut waiting = VecDeque::from(waiting);
+        while let Some(delivery) = waiting.pop_front() {
             let task = Task { inbox: self, shop, who: &who, settings: &settings, delivery: &delivery };
             self.service.quota.check(client)?;
             let processed = Box::pin(contained(task.process(), delivery.trace_id())).await?;
             self.service.quota.charge(client, processed.bytes());
+            if processed.has_failed() {
+                waiting.retain(|later| later.external_order_id != delivery.external_order_id);
+            }
             let record = move |db: &mut Db| catch_up::record(db, &delivery, &processed, keep_for);
             let is_to_be_asked = self.pools.writes.run_for(&shop.tenant_id, record).await;
             if is_to_be_asked.map_err(|fault| fault.problem(""))? {
@@ -194,7 +199,7 @@ impl Inbox {
     }
 }
 
-/// Lets a person look where the program itself fails, so that one delivery holds up no other.
+/// Lets a person look where the program itself fails, so that one order holds up no other.
 async fn contained(
     work: impl Future<Output = Result<Processed, Problem>>,
     trace_id: &str,
@@ -202,7 +207,6 @@ async fn contained(
     match AssertUnwindSafe(work).catch_unwind().await {
         Ok(result) if !matches!(&result, Err(problem) if problem.code == Code::InternalError) => result,
         _ => {
-            // Each has words of its own, so that an older line about its order does not stand for it.
             let advice = "Choose Done only if you do by hand what the shop has of this order.";
             let reason = format!("{} Its log says more (trace {trace_id}). {advice}", delivery::FAILED);
             Ok(Processed { reason: Some(reason), ..Processed::default() })
@@ -295,9 +299,8 @@ impl Task<'_> {
         let last_done = last_done.or(self.is_read_again(row).then_some(snapshot));
         let is_open = is_open(row);
         // An order that was cancelled only here is no news, nor is the delivery that made it.
-        let was_bought = last_done.map_or(self.delivery.received_at < row.created_at, |last_done| {
-            matches!(last_done.stage, Stage::Bought | Stage::Unknown)
-        });
+        let is_known = self.delivery.received_at < row.created_at || self.was_paid_in_vain(prior);
+        let was_bought = last_done.map_or(is_known, |it| matches!(it.stage, Stage::Bought | Stage::Unknown));
         let is_told = prior.left.iter().chain(&self.delivery.reason).any(|left| left.starts_with(NOT_STOPPED));
         let is_unsent = snapshot.stage == Stage::Refunded
             && !snapshot.was_completed()

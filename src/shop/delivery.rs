@@ -140,12 +140,23 @@ fn keep(db: &mut Db, delivery: &Delivery) -> Result<(), Fault> {
     Ok(())
 }
 
-/// What is still to be done of a shop, in the order in which it came.
+/// Whether no delivery about the same order has [`FAILED`]. That one keeps its place: it may be half done.
+/// The `OFFSET` keeps PostgreSQL from a join, for which it would read the whole backlog.
+fn has_its_turn() -> SqlLiteral<Bool> {
+    sql(&format!(
+        "NOT EXISTS (SELECT 1 FROM deliveries AS failed WHERE failed.tenant_id = deliveries.tenant_id \
+         AND failed.channel = deliveries.channel AND failed.external_order_id = deliveries.external_order_id \
+         AND failed.state = 'stuck' AND failed.reason <> '' AND failed.reason LIKE '{FAILED}%' LIMIT 1 OFFSET 0)"
+    ))
+}
+
+/// What can be done now of a shop, in the order in which it came.
 pub fn waiting(db: &mut Db, shop: &Shop, limit: i64) -> Result<Vec<Delivery>, Fault> {
     let found = on_db!(db, conn => deliveries::table
         .filter(deliveries::tenant_id.eq(&shop.tenant_id))
         .filter(deliveries::channel.eq(&shop.channel))
         .filter(is_waiting())
+        .filter(has_its_turn())
         .order(deliveries::delivery_id)
         .limit(limit)
         .select(Delivery::as_select())
@@ -179,6 +190,12 @@ pub struct Processed {
 }
 
 impl Processed {
+    /// Whether the service has [`FAILED`] over it.
+    #[must_use]
+    pub fn has_failed(&self) -> bool {
+        self.reason.as_ref().is_some_and(|reason| reason.starts_with(FAILED))
+    }
+
     /// About how many bytes [`record`] writes for refunds and for people. A reason stands in the row and in two indexes.
     #[must_use]
     pub fn bytes(&self) -> usize {
@@ -267,8 +284,6 @@ fn end_older(
     forget_at: db::Instant,
 ) -> Result<(), Fault> {
     let older = told.iter().filter(|told| told.is_stuck() || told.reason.as_deref() != reason);
-    // What the service has failed over may hold what no later delivery has, such as a cancel. Its next try ends it.
-    let older = older.filter(|told| !(told.is_stuck() && told.begins_with(FAILED)));
     // SQLite writes each anew with its body.
     let older: Vec<&str> = older.take(MOST_STUCK).map(|told| told.delivery_id.as_str()).collect();
     if older.is_empty() {

@@ -377,7 +377,7 @@ fn differs(db: &mut Db, shop: &Shop, body: String) -> Result<bool, Fault> {
     delivery::line_up(db, &mut delivery)?;
     let stage = |delivery: &Delivery| Snapshot::read(delivery, &settings).ok().flatten().map(|order| order.stage);
     // What the shop said is forgotten after a while; the order was bought then.
-    let newest = delivery::newest(db, &delivery, false)?;
+    let newest = delivery::newest(db, &delivery, true)?;
     // A deletion has no date. So it is known also after its customer was erased, and is not fetched again.
     let said = newest.as_ref().map_or(Some(Stage::Bought), |it| {
         if it.is_dated() || !it.body.is_empty() { stage(it) } else { Some(Stage::Deleted) }

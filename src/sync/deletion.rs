@@ -40,7 +40,8 @@ impl Task<'_> {
             self.go_on(&money.at(former), (row, order), prior, &refunds).await?
         } else {
             // Shops tidy up what is shipped. But goods that have left since the deletion end no line, and spare none.
-            let is_told = self.delivery.reason.is_some() || prior.has_told(DELETED) || prior.has_told(delivery::FAILED);
+            let is_told =
+                self.delivery.reason.iter().any(|own| !own.starts_with(delivery::FAILED)) || prior.has_told(DELETED);
             let matters = is_newest
                 && (row.fulfilment != Fulfilment::Shipped || is_told || !self.came_after_goods(row, &[]).await?);
             let unpaid =

@@ -16,12 +16,15 @@ const PAID: &str = "The order is paid in the shop.";
 /// How the line begins of a payment that came too late: a cancelled order takes none.
 const NOT_BOOKED: &str = "The order was paid";
 
+/// How it goes on where the shop still has the order as bought.
+const IN_VAIN: &str = "in the shop, and it is cancelled here. The customer may want the money back";
+
 /// That line.
 pub(super) fn not_booked(snapshot: &Snapshot) -> String {
     let story = match snapshot.stage {
         Stage::Refunded => "and then refunded in the shop",
         Stage::Cancelled => "and then cancelled in the shop",
-        _ => "in the shop, and it is cancelled here. The customer may want the money back",
+        _ => IN_VAIN,
     };
     format!("{NOT_BOOKED} {story}. Book the payment in the ERP by hand.")
 }
@@ -33,6 +36,11 @@ impl Task<'_> {
             .reason
             .as_ref()
             .is_some_and(|own| own.starts_with(PAID) && own.ends_with(delivery::PAYMENT_FOLLOWS))
+    }
+
+    /// Whether people were told that the order is paid in the shop, and cancelled only here.
+    pub(super) fn was_paid_in_vain(&self, prior: &Prior) -> bool {
+        prior.left.iter().chain(&self.delivery.reason).any(|left| left.contains(IN_VAIN))
     }
 
     /// Whether the shop has a payment that neither a command nor a person has dealt with.

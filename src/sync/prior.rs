@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Reason, Task, asked, changes};
+use super::{Reason, Task, asked, changes, is_open};
 use crate::body::Body;
 use crate::command::create_order::CreateOrder;
 use crate::connection;
@@ -10,7 +10,7 @@ use crate::db::Db;
 use crate::order::Order;
 use crate::order::rows::OrderRow;
 use crate::problem::Problem;
-use crate::shop::delivery::{self, ASKED_AGAIN, Delivery, ID_GIVEN_AGAIN, TAKE_IT, WAS_IT_BOUGHT};
+use crate::shop::delivery::{self, ASKED_AGAIN, Delivery, DeliveryState, ID_GIVEN_AGAIN, TAKE_IT, WAS_IT_BOUGHT};
 use crate::shop::woocommerce::{self, ShopRefund, Snapshot, Stage};
 use crate::{shipment, shop};
 
@@ -87,11 +87,15 @@ impl Task<'_> {
         let read = move |db: &mut Db| {
             let name = (delivery.channel.as_str(), delivery.external_order_id.as_deref().unwrap_or_default());
             let order = shop::order(db, &delivery.tenant_id, name)?;
-            let before = delivery::newest(db, &delivery, order.is_some())?;
+            let before = delivery::newest(db, &delivery, true)?;
             let left = delivery::reasons(db, &delivery.tenant_id, (name.0, Some(name.1)))?;
             Ok((before, delivery::last_done(db, &delivery, 0, &[])?, left, order))
         };
-        let (before, last_done, left, order) = self.inbox.read(self.shop, read).await?;
+        let (mut before, last_done, left, order) = self.inbox.read(self.shop, read).await?;
+        if before.as_ref().zip(order.as_ref()).is_some_and(|(later, (row, _))| self.goes_before(later, row)) {
+            let delivery = self.delivery.clone();
+            before = self.inbox.read(self.shop, move |db| delivery::newest(db, &delivery, false)).await?;
+        }
         let is_outdated = before.as_ref().is_some_and(|before| before.outdates(self.delivery));
         let is_as_old = before.as_ref().is_some_and(|before| before.modified_at == self.delivery.modified_at);
         // What was erased, or was no order, says nothing.
@@ -104,6 +108,13 @@ impl Task<'_> {
             );
         }
         Ok(Prior { before: snapshot(before), left, is_outdated, is_as_old, last_done, last_named, order })
+    }
+
+    /// Whether this delivery is dealt with in full, though a later one waits behind it: then an outage changes nothing. It gives way only
+    /// where the shop still wants an open order delivered, so that no cancel is carried out that was taken back.
+    fn goes_before(&self, later: &Delivery, row: &OrderRow) -> bool {
+        let is_bought = || matches!(Snapshot::read(later, self.settings), Ok(Some(it)) if it.stage == Stage::Bought);
+        later.state == DeliveryState::Waiting && !(is_open(row) && is_bought())
     }
 
     /// The last delivery that is done and is no cancel.
@@ -174,16 +185,15 @@ impl Task<'_> {
         if is_told || !is_odd || !self.settings.is_before(self.delivery.modified_at) {
             return Ok(is_told);
         }
-        let is_open = |snapshot: &Snapshot| snapshot.stage == Stage::Open;
-        let is_new = self.delivery.topic == woocommerce::CREATED || prior.before.as_ref().is_some_and(is_open);
-        Ok(is_new || self.earlier().await?.iter().any(is_open))
+        let is_checkout = |snapshot: &Snapshot| snapshot.stage == Stage::Open;
+        let is_new = self.delivery.topic == woocommerce::CREATED || prior.before.as_ref().is_some_and(is_checkout);
+        Ok(is_new || self.earlier().await?.iter().any(is_checkout))
     }
 
     /// Whether the last status with a known meaning was a purchase, whose delivery has waited until a newer one outdated it.
     async fn was_bought(&self, prior: &Prior) -> Result<bool, Problem> {
         let mut stages = self.earlier().await?.into_iter().map(|earlier| earlier.stage);
-        let is_untold = prior.left.iter().all(|left| left.starts_with(delivery::FAILED));
-        Ok(is_untold && stages.rfind(|stage| *stage != Stage::Unknown) == Some(Stage::Bought))
+        Ok(prior.left.is_empty() && stages.rfind(|stage| *stage != Stage::Unknown) == Some(Stage::Bought))
     }
 
     /// Whether goods of the order were known to have left when the shop made the last of these refunds; without one, when it made this

@@ -5,6 +5,7 @@ mod backlog;
 mod catch_up;
 mod docs;
 mod erp;
+mod failed;
 mod first_day;
 mod in_part;
 mod late;

@@ -93,7 +93,7 @@ pub fn failed(db: &mut Db, shop: &Shop) -> Result<Vec<String>, Fault> {
         .filter(deliveries::reason.like(format!("{FAILED}%")))
         .select((deliveries::delivery_id, deliveries::received_at, deliveries::updated_at))
         .order(deliveries::updated_at)
-        .limit(100)
+        .limit(1_000)
         .load(conn))?;
     // A try in the future had a wrong clock.
     let due =

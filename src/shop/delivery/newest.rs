@@ -158,11 +158,11 @@ pub fn receive(db: &mut Db, mut delivery: Delivery) -> Result<(), Fault> {
     keep(db, &delivery)
 }
 
-/// The newest other delivery about the same order, of those that were dealt with before and of those that outdate this one. Where the
-/// order `is_here`, a deletion waits for its turn: what came before it is dealt with in full.
-pub fn newest(db: &mut Db, delivery: &Delivery, is_here: bool) -> Result<Option<Delivery>, Fault> {
+/// The newest other delivery about the same order, of those that were dealt with before. `with_waiting`: also of those that wait, and
+/// outdate this one.
+pub fn newest(db: &mut Db, delivery: &Delivery, with_waiting: bool) -> Result<Option<Delivery>, Fault> {
     let this = Arrival::of(delivery);
-    let goes_first = |other: &Arrival| other.outdates(&this) && (other.is_dated() || !is_here);
+    let goes_first = |other: &Arrival| with_waiting && other.outdates(&this);
     let rivals = others(db, delivery)?.into_iter();
     let rivals = rivals.filter(|(other, state)| *state != DeliveryState::Waiting || goes_first(other));
     whole(db, &delivery.tenant_id, newest_of(rivals.map(|(other, _)| other)))

@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
 use order_service::config::Config;
 use order_service::db::Pools;
+use order_service::shop::delivery::FAILED;
 use order_service::sync::Inbox;
 use reqwest::{Method, RequestBuilder};
 use serde_json::Value;
@@ -136,9 +137,13 @@ pub fn inbox(world: &World, settings: &[(&str, &str)]) -> Inbox {
     Inbox::new(&config, &pools)
 }
 
-/// Has everything dealt with that the shop has sent.
+/// Has everything dealt with that the shop has sent, but for what waits behind a delivery that has failed.
 pub async fn work(world: &World, inbox: &Inbox) {
-    while !world.rows("SELECT 1 AS found FROM deliveries WHERE state = 'waiting'").is_empty() {
+    let failed = format!("SELECT external_order_id FROM deliveries WHERE state = 'stuck' AND reason LIKE '{FAILED}%'");
+    while world
+        .count(&format!("deliveries WHERE state = 'waiting' AND coalesce(external_order_id, '') NOT IN ({failed})"))
+        > 0
+    {
         inbox.run_once().await.expect("the database of the test works");
     }
 }

@@ -121,6 +121,15 @@ on_both_databases! {
         }
     }
 
+    async fn so_does_a_batch_of_it(world: World) {
+        fill(&world).await;
+        let shop = shop::find(&mut crate::retention::connect(world.database()), TENANT, CHANNEL).expect("it works").expect("it is there");
+        let asked = statements_of(world.database(), |db| assert_eq!(delivery::waiting(db, &shop, 10).expect("it works").len(), 10));
+        let plan = plan(world.database(), &asked[0]).concat();
+        let has = |steps: &[&str]| steps.iter().filter(|step| plan.contains(*step)).count();
+        assert_eq!((has(&["deliveries_told"]), has(&["Sort", "TEMP B-TREE", "Seq Scan", "Join"])), (1, 0), "{plan}");
+    }
+
     async fn each_order_that_a_shops_api_names_counts_against_its_quota(world: World) {
         let api = Scripted::<Api>::start();
         connect(&world, &api).await;

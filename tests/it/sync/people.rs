@@ -2,8 +2,6 @@
 
 use serde_json::json;
 
-use super::catch_up::order;
-use super::late::{at, delete, says, ship};
 use super::{orders, reasons};
 use crate::harness::erp::{FakeErp, Step};
 use crate::harness::process;
@@ -13,110 +11,7 @@ use crate::harness::world::{TENANT, World, on_both_databases};
 
 const DESK: &[&str] = &["orders:read", "operations:read", "operations:manage"];
 
-/// A shop with one paid order, and a database that refuses a second payment, as after a bad migration.
-async fn with_failing_payments(world: &World) -> Woo {
-    let (shop, mut other) = (Woo::connect(world, &[]).await, order(2, "2026-12-17T07:00:00"));
-    other["date_paid_gmt"] = "2026-12-17T07:00:00".into();
-    shop.send_order(&other).await;
-    work(world, &inbox(world, &[])).await;
-    world
-        .database()
-        .execute("CREATE UNIQUE INDEX only_one ON operations (tenant_id) WHERE command = 'payments.create'");
-    shop
-}
-
-/// Ends the pause of what has failed, and has it tried again.
-async fn try_again(world: &World) {
-    world.database().execute("UPDATE deliveries SET updated_at = '2026-12-17 09:00:00' WHERE state = 'stuck'");
-    let inbox = inbox(world, &[]);
-    inbox.look().await.expect("the database works");
-    work(world, &inbox).await;
-}
-
 on_both_databases! {
-    async fn a_delivery_that_has_failed_after_its_order_undoes_no_correction(world: World) {
-        let shop = with_failing_payments(&world).await;
-        let is_corrected = || world.count("orders WHERE document LIKE '%new@%'") == 1;
-        // The first one makes the order, and the second one changes it.
-        for (hour, city) in [(7, "First"), (8, "Second")] {
-            let mut sold = at(hour, "processing", true);
-            sold["billing"]["city"] = city.into();
-            shop.send_order(&sold).await;
-            work(&world, &inbox(&world, &[])).await;
-            assert_eq!(world.count(&format!("orders WHERE document LIKE '%{city}%'")), 1);
-            world.database().execute("UPDATE orders SET document = replace(document, 'jan@', 'new@') WHERE external_order_id = '1001'");
-            try_again(&world).await;
-            assert!(is_corrected() && reasons(&world).concat().contains("tries again"), "{city}");
-            sold["date_modified_gmt"] = format!("2026-12-17T0{hour}:30:00").into();
-            shop.send_order(&sold).await;
-            work(&world, &inbox(&world, &[])).await;
-            assert!(is_corrected(), "a later delivery that says the same as the {city}");
-        }
-        world.database().execute("DROP INDEX only_one");
-        try_again(&world).await;
-        assert_eq!((is_corrected(), world.count("payments"), reasons(&world)), (true, 2, Vec::new()));
-    }
-
-    async fn a_change_that_the_shop_takes_back_counts_though_its_delivery_has_failed(world: World) {
-        let (shop, mut changed) = (with_failing_payments(&world).await, at(8, "processing", true));
-        changed["billing"]["city"] = "Elsewhere".into();
-        for (sent, elsewhere) in [(at(7, "on-hold", false), 0), (changed, 1), (at(9, "processing", true), 0)] {
-            shop.send_order(&sent).await;
-            work(&world, &inbox(&world, &[])).await;
-            assert_eq!(world.count("orders WHERE document LIKE '%Elsewhere%'"), elsewhere);
-        }
-    }
-
-    async fn people_hear_of_goods_that_leave_after_a_deletion_that_has_failed(world: World) {
-        let shop = with_failing_payments(&world).await;
-        for (hour, status, is_paid) in [(7, "on-hold", false), (8, "processing", true)] {
-            shop.send_order(&at(hour, status, is_paid)).await;
-            work(&world, &inbox(&world, &[])).await;
-        }
-        delete(&shop).await;
-        work(&world, &inbox(&world, &[])).await;
-        ship(&world).await;
-        world.database().execute("DROP INDEX only_one");
-        // What a look finds in the trash.
-        shop.try_send(&Capture::signed("order.present", &at(8, "trash", true))).await.expect(200);
-        work(&world, &inbox(&world, &[])).await;
-        try_again(&world).await;
-        assert!(world.count("payments") == 2 && says(&world, "has deleted the order"));
-    }
-
-    async fn a_purchase_that_the_service_has_failed_over_is_a_purchase_all_the_same(world: World) {
-        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
-        create(&world.caller(TENANT, "other", &["orders:write"]), "first").await;
-        let steps = [(7, "on-hold", "CREATE UNIQUE INDEX only_one ON operations (tenant_id)"), (8, "packing", "DROP INDEX only_one")];
-        for (hour, status, change) in steps {
-            world.database().execute(change);
-            shop.send_order(&at(hour, status, false)).await;
-            work(&world, &inbox).await;
-        }
-        assert!(world.count("orders") == 2 && !reasons(&world).concat().contains("bought"), "{:?}", reasons(&world));
-    }
-
-    async fn what_the_service_has_failed_over_is_tried_again_without_a_person(world: World) {
-        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
-        shop.send_order(&at(7, "on-hold", false)).await;
-        work(&world, &inbox).await;
-        // As a bad migration does, until it is taken back.
-        world.database().execute("CREATE UNIQUE INDEX only_one ON operations (tenant_id)");
-        // More than an order has lines otherwise, and a deletion that outdates them all.
-        for number in 0..22 {
-            let mut order = if number < 21 { at(8, "processing", true) } else { at(9, "cancelled", true) };
-            order["version"] = number.into();
-            shop.send_order(&order).await;
-            work(&world, &inbox).await;
-        }
-        delete(&shop).await;
-        work(&world, &inbox).await;
-        assert!(reasons(&world).iter().filter(|it| it.contains("tries again")).count() >= 22, "{:?}", reasons(&world));
-        world.database().execute("DROP INDEX only_one");
-        try_again(&world).await;
-        assert_eq!((orders(&world), reasons(&world)), (vec![json!(["1001", "cancelled", "12.5"])], Vec::new()));
-    }
-
     async fn an_error_instead_of_an_order_waits_and_the_next_order_does_not(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         // No order costs so much.

@@ -1,0 +1,175 @@
+//! The service fails over a delivery, perhaps between two of its commands. The delivery keeps its place, and is tried again.
+
+use serde_json::json;
+
+use super::catch_up::order;
+use super::late::{at, delete, says, ship};
+use super::{orders, reasons};
+use crate::harness::relay::create;
+use crate::harness::woocommerce::{Capture, Woo, inbox, work};
+use crate::harness::world::{TENANT, World, on_both_databases};
+
+/// A shop with one paid order, and a database that refuses a second payment, as after a bad migration.
+async fn with_failing_payments(world: &World) -> Woo {
+    let (shop, mut other) = (Woo::connect(world, &[]).await, order(2, "2026-12-17T07:00:00"));
+    other["date_paid_gmt"] = "2026-12-17T07:00:00".into();
+    shop.send_order(&other).await;
+    work(world, &inbox(world, &[])).await;
+    world
+        .database()
+        .execute("CREATE UNIQUE INDEX only_one ON operations (tenant_id) WHERE command = 'payments.create'");
+    shop
+}
+
+/// Ends the pause of what has failed, and has it tried again.
+async fn try_again(world: &World) {
+    world.database().execute("UPDATE deliveries SET updated_at = '2026-12-17 09:00:00' WHERE state = 'stuck'");
+    let inbox = inbox(world, &[]);
+    inbox.look().await.expect("the database works");
+    work(world, &inbox).await;
+}
+
+/// Ends the cause, too.
+async fn recover(world: &World) {
+    world.database().execute("DROP INDEX only_one");
+    try_again(world).await;
+}
+
+/// Order 1001 is paid at this hour, and goes to this city.
+async fn send_paid(world: &World, shop: &Woo, hour: u8, city: &str) {
+    let mut sold = at(hour, "processing", true);
+    sold["billing"]["city"] = city.into();
+    shop.send_order(&sold).await;
+    work(world, &inbox(world, &[])).await;
+}
+
+/// Order 1001 is here, and not paid.
+async fn send_unpaid(world: &World, shop: &Woo) {
+    shop.send_order(&at(7, "on-hold", false)).await;
+    work(world, &inbox(world, &[])).await;
+}
+
+fn holds(world: &World, words: &str) -> bool {
+    world.count(&format!("orders WHERE external_order_id = '1001' AND document LIKE '%{words}%'")) == 1
+}
+
+/// The shop says the same before and after a correction by people.
+async fn keeps_a_correction(world: &World, shop: &Woo) {
+    send_paid(world, shop, 8, "Elsewhere").await;
+    assert!(holds(world, "Elsewhere"));
+    world.database().execute("UPDATE orders SET document = replace(document, 'jan@', 'new@')");
+    try_again(world).await;
+    assert!(holds(world, "new@") && says(world, "tries again"));
+    send_paid(world, shop, 9, "Elsewhere").await;
+    recover(world).await;
+    assert_eq!((holds(world, "new@"), world.count("payments"), reasons(world)), (true, 2, Vec::new()));
+}
+
+on_both_databases! {
+    async fn it_holds_up_its_own_order_and_no_other(world: World) {
+        let shop = with_failing_payments(&world).await;
+        send_unpaid(&world, &shop).await;
+        // More than a batch.
+        for number in 0..22 {
+            let mut order = if number < 21 { at(8, "processing", true) } else { at(9, "cancelled", true) };
+            order["version"] = number.into();
+            shop.send_order(&order).await;
+        }
+        delete(&shop).await;
+        let mut other = at(9, "on-hold", false);
+        other["id"] = 1003.into();
+        shop.send_order(&other).await;
+        work(&world, &inbox(&world, &[])).await;
+        assert!(says(&world, "tries again") && world.count("orders") == 3);
+        recover(&world).await;
+        assert!(orders(&world).contains(&json!(["1001", "cancelled", "12.5"])), "{:?}", orders(&world));
+        assert_eq!(reasons(&world), Vec::<String>::new());
+    }
+
+    async fn a_purchase_is_a_purchase_all_the_same(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        create(&world.caller(TENANT, "other", &["orders:write"]), "first").await;
+        world.database().execute("CREATE UNIQUE INDEX only_one ON operations (tenant_id)");
+        send_unpaid(&world, &shop).await;
+        shop.send_order(&at(8, "packing", false)).await;
+        recover(&world).await;
+        assert_eq!((world.count("orders"), reasons(&world)), (2, Vec::new()));
+    }
+
+    async fn one_that_has_made_its_order_undoes_no_correction(world: World) {
+        keeps_a_correction(&world, &with_failing_payments(&world).await).await;
+    }
+
+    async fn nor_does_one_that_has_changed_it(world: World) {
+        let shop = with_failing_payments(&world).await;
+        send_unpaid(&world, &shop).await;
+        keeps_a_correction(&world, &shop).await;
+    }
+
+    async fn a_later_one_counts_that_takes_its_change_back_or_has_its_date(world: World) {
+        let shop = with_failing_payments(&world).await;
+        send_unpaid(&world, &shop).await;
+        send_paid(&world, &shop, 8, "Elsewhere").await;
+        shop.send_order(&at(8, "processing", true)).await;
+        work(&world, &inbox(&world, &[])).await;
+        recover(&world).await;
+        assert_eq!((holds(&world, "Elsewhere"), reasons(&world)), (false, Vec::new()));
+    }
+
+    async fn people_hear_of_its_payment_if_they_cancel_the_order_meanwhile(world: World) {
+        let shop = with_failing_payments(&world).await;
+        for hour in [8, 9] {
+            send_paid(&world, &shop, hour, "Here").await;
+        }
+        world.database().execute("UPDATE orders SET status = 'cancelled' WHERE external_order_id = '1001'");
+        recover(&world).await;
+        assert!(says(&world, "paid in the shop, and it is cancelled here"));
+    }
+
+    async fn people_hear_of_goods_that_leave_after_a_deletion_behind_it(world: World) {
+        let shop = with_failing_payments(&world).await;
+        send_unpaid(&world, &shop).await;
+        send_paid(&world, &shop, 8, "Here").await;
+        delete(&shop).await;
+        work(&world, &inbox(&world, &[])).await;
+        ship(&world).await;
+        // What a look finds in the trash.
+        shop.try_send(&Capture::signed("order.present", &at(8, "trash", true))).await.expect(200);
+        recover(&world).await;
+        assert!(world.count("payments") == 2 && says(&world, "has deleted the order"));
+    }
+
+    async fn but_not_of_goods_that_have_left_before(world: World) {
+        let shop = with_failing_payments(&world).await;
+        send_unpaid(&world, &shop).await;
+        ship(&world).await;
+        shop.try_send(&Capture::signed("order.present", &at(10, "trash", true))).await.expect(200);
+        work(&world, &inbox(&world, &[])).await;
+        assert!(says(&world, "tries again"));
+        recover(&world).await;
+        assert_eq!((world.count("payments"), reasons(&world)), (2, Vec::new()));
+    }
+
+    async fn people_hear_that_an_order_is_opened_again_whose_cancel_was_half_done(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        send_unpaid(&world, &shop).await;
+        for (hour, status) in [(8, "cancelled"), (9, "on-hold")] {
+            shop.send_order(&at(hour, status, false)).await;
+        }
+        // The process has died after this command.
+        world.database().execute("UPDATE orders SET status = 'cancelled'");
+        work(&world, &inbox(&world, &[])).await;
+        assert!(says(&world, "has opened the order again"));
+    }
+
+    async fn a_cancel_that_has_not_begun_counts_unless_the_shop_has_taken_it_back(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        send_unpaid(&world, &shop).await;
+        for (hour, later, status) in [(8, "on-hold", "accepted"), (10, "pending", "cancelled")] {
+            shop.send_order(&at(hour, "cancelled", false)).await;
+            shop.send_order(&at(hour + 1, later, false)).await;
+            work(&world, &inbox(&world, &[])).await;
+            assert_eq!((orders(&world)[0][1].as_str(), reasons(&world)), (Some(status), Vec::new()));
+        }
+    }
+}
