@@ -23,6 +23,13 @@ const LAST_WAIT: Duration = Duration::from_secs(5);
 static HOST: Mutex<String> = Mutex::new(String::new());
 static ADDRESS: Mutex<String> = Mutex::new(String::new());
 
+/// Has the next connection try the servers in their order, because the one that worked last may be a wrong one.
+pub(super) fn forget_last() {
+    for last in [&HOST, &ADDRESS] {
+        lock(last).clear();
+    }
+}
+
 /// The first connection that `connect` makes to a server of `url`, which has parameters.
 pub(super) fn connect<T: Send + 'static>(url: &str, connect: fn(&str) -> ConnectionResult<T>) -> ConnectionResult<T> {
     let (url, place) = (url.to_owned(), place_of_hosts(url));

@@ -134,23 +134,37 @@ async fn a_pool_comes_back_from_a_copy_of_its_servers_files() {
     comes_back_from(addresses).await;
 }
 
+#[actix_web::test]
+async fn a_pool_comes_back_from_another_cluster_that_its_url_names_second() {
+    let servers = [Cluster::alone(), Cluster::alone()];
+    let [right, wrong] = servers.each_ref().map(prepare);
+    let pool = Pool::single(&config(&format!("postgres://shop:first@{right},{wrong}/orders"), &[]).database, RECOVERY);
+    arrives_at(&pool, &right).await;
+    for (task, address) in [("stop", &wrong), ("restart", &right)] {
+        servers[0].control(task);
+        arrives_at(&pool, address).await;
+    }
+}
+
 async fn comes_back_from([right, wrong]: [String; 2]) {
     let (proxy, url) = Proxy::to(&format!("postgres://shop:first@{right}/orders"));
     let pool = Pool::single(&config(&url, &[]).database, RECOVERY);
-    let run = async |sql: &'static str| pool.run(move |db| Ok(on_db!(db, conn => conn.batch_execute(sql))?)).await.ok();
-    run("CREATE TABLE only_here ()").await.expect("it is the right one");
+    arrives_at(&pool, &right).await;
     proxy.lead_to(&wrong);
     proxy.set(Mode::Cut);
     proxy.set(Mode::Whole);
-    eventually(RECOVERY, "it is at the wrong one", async || run("CREATE TABLE only_here ()").await).await;
+    arrives_at(&pool, &wrong).await;
     proxy.lead_to(&right);
-    // No statement fails: that alone would end the connection.
+    arrives_at(&pool, &right).await;
+}
+
+/// Waits until the pool works at this server. No statement fails there: that alone would end the connection.
+async fn arrives_at(pool: &Pool, address: &str) {
     let port = |db: &mut Db| {
         let port = diesel::select(diesel::dsl::sql::<diesel::sql_types::Text>("current_setting('port')"));
         Ok(on_db!(db, conn => port.get_result::<String>(conn))?)
     };
-    let is_back = async || pool.run(port).await.ok().filter(|port| right.ends_with(port));
-    eventually(RECOVERY, "it is back", is_back).await;
+    eventually(RECOVERY, address, async || pool.run(port).await.ok().filter(|port| address.ends_with(port))).await;
 }
 
 #[actix_web::test]
