@@ -140,8 +140,8 @@ async fn catch_up(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<bool, NoA
             Err(error) => {
                 let page_size = match error {
                     _ if error.is_of_a_slow_shop() => (shop.page_size / 4).max(MIN_PAGE),
-                    // Small pages use up a rate limit.
-                    NoAnswer::TooOften(_) => (shop.page_size * 4).min(shop::MAX_PAGE),
+                    // Small pages use up a rate limit. But a large one that failed may have, too.
+                    NoAnswer::TooOften(_) if before.is_some() => (shop.page_size * 4).min(shop::MAX_PAGE),
                     _ => shop.page_size,
                 };
                 go_on_from(pools, shop, since, page_size).await?;

@@ -60,9 +60,13 @@ on_both_databases! {
         let api = Scripted::<Api>::start();
         connect(&world, &api).await;
         world.database().execute("UPDATE shops SET page_size = 5");
-        api.script("/wp-json/wc/v3/orders", &[Say::Page(429)]);
-        look(&world).await;
-        assert_eq!((world.count("shops WHERE page_size = 20"), is_asked_soon(&world)), (1, true));
+        api.with(|api| api.orders = (10..16).map(|minute| order(minute, &format!("2026-12-17T07:{minute}:00"))).collect());
+        // Only after a page that it has answered.
+        for (script, size) in [(&[Say::Page(429)][..], 5), (&[Say::Truth, Say::Page(429)], 20)] {
+            api.script("/wp-json/wc/v3/orders", script);
+            look(&world).await;
+            assert_eq!((world.count(&format!("shops WHERE page_size = {size}")), is_asked_soon(&world)), (1, true));
+        }
     }
 
     async fn a_change_and_a_cancel_that_look_older_than_their_order_are_asked_about(world: World) {
