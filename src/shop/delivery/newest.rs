@@ -202,11 +202,11 @@ pub fn last_taken(
         .limit(MOST_COMPARED)
         .select((operations::client_id, operations::command, operations::reply_status, operations::trace_id)))
         .load(conn))?;
-    let mut last = last.into_iter().filter(|(client, _, status, _)| *client == delivery.channel && *status < 300);
-    let Some((.., trace_id)) = last.find(|(_, command, ..)| commands.contains(&command.as_str())) else {
-        return Ok(None);
-    };
-    let name = format!("dlv_{trace_id}");
+    let last = last.into_iter().filter(|(client, command, status, _)| {
+        *client == delivery.channel && commands.contains(&command.as_str()) && *status < 300
+    });
+    // Names tell which was the last, whatever a clock said.
+    let Some(name) = last.map(|(.., trace_id)| format!("dlv_{trace_id}")).max() else { return Ok(None) };
     if last_done(db, delivery, 0, &[])?.is_some_and(|done| done.delivery_id >= name) {
         return Ok(None);
     }

@@ -103,6 +103,8 @@ on_both_databases! {
     async fn nor_does_one_that_has_changed_it(world: World) {
         let shop = with_failing_payments(&world).await;
         send_unpaid(&world, &shop).await;
+        // Also where the order was made under a clock that was ahead.
+        world.database().execute("UPDATE operations SET created_at = '2999-01-01 00:00:00'");
         keeps_a_correction(&world, &shop).await;
     }
 
