@@ -304,7 +304,7 @@ impl Task<'_> {
         let is_told = prior.left.iter().chain(&self.delivery.reason).any(|left| left.starts_with(NOT_STOPPED));
         let is_unsent = snapshot.stage == Stage::Refunded
             && !snapshot.was_completed()
-            && (row.fulfilment == Fulfilment::Open || is_told || !self.came_after_goods(row, &refunds.new).await?);
+            && (row.fulfilment != Fulfilment::Shipped || is_told || !self.came_after_goods(row, &refunds.new).await?);
         match snapshot.stage {
             Stage::Bought if !is_open && !was_bought && row.erased_at.is_none() => Ok(Some(
                 "The shop has opened the order again, and it is cancelled here. If it is to be delivered, make a new order of it in the shop."
@@ -320,7 +320,8 @@ impl Task<'_> {
                 }
                 // It may be a return all the same, and a clock may be wrong. So it is for a person to call off what has left.
                 if row.fulfilment != Fulfilment::Open {
-                    let words = format!("{NOT_STOPPED} Its goods have left. {STOP_THE_GOODS}");
+                    let part = if row.fulfilment == Fulfilment::Shipped { "Its" } else { "Some of its" };
+                    let words = format!("{NOT_STOPPED} {part} goods have left. {STOP_THE_GOODS}");
                     return Ok(both(Some(words), self.pay(snapshot, row, refunds).await?));
                 }
                 self.cancel(snapshot, row, refunds).await

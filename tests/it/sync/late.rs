@@ -264,6 +264,19 @@ on_both_databases! {
         assert!(says(&world, "Its goods have left"));
     }
 
+    async fn so_is_the_rest_of_an_order_that_is_refunded_whole_after_its_first_parcel(world: World) {
+        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
+        shop.send_order(&at(7, "processing", true)).await;
+        work(&world, &inbox).await;
+        ship(&world).await;
+        world.database().execute("UPDATE shipments SET created_at = '2026-12-17 09:00:00'; UPDATE orders SET fulfilment = 'partly'");
+        let mut refunded = at(10, "refunded", true);
+        (refunded["refunds"], refunded["date_completed_gmt"]) = (json!([{"id": 9, "total": "-12.50"}]), Value::Null);
+        shop.send_order(&refunded).await;
+        work(&world, &inbox).await;
+        assert!(says(&world, "Some of its goods have left") && world.count("refunds") == 1);
+    }
+
     async fn a_payment_waits_for_an_order_that_the_erp_refuses_while_the_shop_is_asked(world: World) {
         let (api, gate) = (Scripted::<Api>::start(), Arc::new(Barrier::new(2)));
         let (shop, inbox) = (connect(&world, &api).await, inbox(&world, &[SECRET, KEY]));
