@@ -64,6 +64,8 @@ const REVISIT: Duration = Duration::from_secs(10);
 /// How the line begins of a whole refund that did not stop the goods.
 const NOT_STOPPED: &str = "The order is refunded in the shop.";
 
+const OPENED_AGAIN: &str = "The shop has opened the order again, and it is cancelled here. If it is to be delivered, make a new order of it in the shop.";
+
 const STOP_THE_GOODS: &str = "Stop the goods in the ERP, or ask the customer to send them back.";
 
 /// Turns what shops have sent into commands.
@@ -207,7 +209,7 @@ async fn contained(
     match AssertUnwindSafe(work).catch_unwind().await {
         Ok(result) if !matches!(&result, Err(problem) if problem.code == Code::InternalError) => result,
         _ => {
-            let advice = "Choose Done only if you do by hand what the shop has of this order.";
+            let advice = "Have the cause mended. Enter nothing in the ERP by hand: it would come twice.";
             let reason = format!("{} Its log says more (trace {trace_id}). {advice}", delivery::FAILED);
             Ok(Processed { reason: Some(reason), ..Processed::default() })
         }
@@ -301,15 +303,16 @@ impl Task<'_> {
         // An order that was cancelled only here is no news, nor is the delivery that made it.
         let is_known = self.delivery.received_at < row.created_at || self.was_paid_in_vain(prior);
         let was_bought = last_done.map_or(is_known, |it| matches!(it.stage, Stage::Bought | Stage::Unknown));
-        let is_told = prior.left.iter().chain(&self.delivery.reason).any(|left| left.starts_with(NOT_STOPPED));
+        let has_told = |words| prior.left.iter().chain(&self.delivery.reason).any(|left| left.starts_with(words));
+        // A status of the shop's own does not say that the order is called off again.
+        let is_opened_again = (snapshot.stage == Stage::Bought && !was_bought)
+            || (snapshot.stage == Stage::Unknown && has_told(OPENED_AGAIN));
+        let is_told = has_told(NOT_STOPPED);
         let is_unsent = snapshot.stage == Stage::Refunded
             && !snapshot.was_completed()
             && (row.fulfilment != Fulfilment::Shipped || is_told || !self.came_after_goods(row, &refunds.new).await?);
         match snapshot.stage {
-            Stage::Bought if !is_open && !was_bought && row.erased_at.is_none() => Ok(Some(
-                "The shop has opened the order again, and it is cancelled here. If it is to be delivered, make a new order of it in the shop."
-                    .to_owned(),
-            )),
+            _ if !is_open && is_opened_again && row.erased_at.is_none() => Ok(Some(OPENED_AGAIN.to_owned())),
             _ if !is_open => self.pay_late(snapshot, row, prior, refunds).await,
             Stage::Cancelled => self.cancel(snapshot, row, refunds).await,
             // To give all the money back is how a shop calls off an order that is paid.
@@ -327,7 +330,9 @@ impl Task<'_> {
                 self.cancel(snapshot, row, refunds).await
             }
             // Also what is not bought any more: people set an order back to 'pending' to edit it.
-            _ => Ok(both(self.revise(snapshot, (row, order), last_done).await?, self.pay(snapshot, row, refunds).await?)),
+            _ => {
+                Ok(both(self.revise(snapshot, (row, order), last_done).await?, self.pay(snapshot, row, refunds).await?))
+            }
         }
     }
 

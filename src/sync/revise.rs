@@ -8,7 +8,7 @@ use crate::command::{Command, CommandRequest};
 use crate::order::rows::OrderRow;
 use crate::order::{Order, Status};
 use crate::problem::Problem;
-use crate::shop::delivery;
+use crate::shop::delivery::{self, Delivery};
 use crate::shop::woocommerce::{Snapshot, Stage};
 
 impl Task<'_> {
@@ -29,6 +29,11 @@ impl Task<'_> {
             return Ok(None);
         }
         let taken = self.last_taken(row).await?;
+        // A later one has written the order, and is not done yet.
+        if taken.as_ref().is_some_and(|taken| taken.delivery_id > self.delivery.delivery_id) {
+            return Ok(None);
+        }
+        let taken = taken.and_then(|taken| Snapshot::read(&taken, self.settings).ok()?);
         // Nobody has looked at a change that came with a cancel.
         let last_done = match taken.as_ref().or(last_done) {
             Some(cancel) if cancel.stage == Stage::Cancelled => self.done_before_cancels().await?.as_ref().map(read),
@@ -53,11 +58,10 @@ impl Task<'_> {
         }))
     }
 
-    /// What the shop said when it last wrote the order here, where no delivery since then is done.
-    async fn last_taken(&self, row: &OrderRow) -> Result<Option<Snapshot>, Problem> {
+    /// The delivery that has last written the order here, where no later one is done.
+    async fn last_taken(&self, row: &OrderRow) -> Result<Option<Delivery>, Problem> {
         let (of, order_id) = (self.delivery.clone(), row.order_id.clone());
         let commands = [CreateOrder::SPEC.name, PutOrder::SPEC.name];
-        let taken = self.inbox.read(self.shop, move |db| delivery::last_taken(db, &of, &order_id, commands)).await?;
-        Ok(taken.and_then(|taken| Snapshot::read(&taken, self.settings).ok()?))
+        self.inbox.read(self.shop, move |db| delivery::last_taken(db, &of, &order_id, commands)).await
     }
 }

@@ -118,6 +118,17 @@ on_both_databases! {
         assert_eq!((holds(&world, "Elsewhere"), reasons(&world)), (false, Vec::new()));
     }
 
+    async fn an_earlier_one_that_is_dealt_with_again_does_not_undo_its_change(world: World) {
+        let (shop, mut edited) = (with_failing_payments(&world).await, at(8, "pending", true));
+        send_unpaid(&world, &shop).await;
+        edited["billing"]["city"] = "Elsewhere".into();
+        shop.send_order(&edited).await;
+        work(&world, &inbox(&world, &[])).await;
+        world.database().execute("UPDATE deliveries SET state = 'waiting' WHERE external_order_id = '1001' AND state = 'done'");
+        recover(&world).await;
+        assert_eq!((holds(&world, "Elsewhere"), reasons(&world)), (true, Vec::new()));
+    }
+
     async fn people_hear_of_its_payment_if_they_cancel_the_order_meanwhile(world: World) {
         let shop = with_failing_payments(&world).await;
         for hour in [8, 9] {
@@ -161,7 +172,11 @@ on_both_databases! {
         // The process has died after this command.
         world.database().execute("UPDATE orders SET status = 'cancelled'");
         work(&world, &inbox(&world, &[])).await;
-        assert!(says(&world, "has opened the order again"));
+        for (hour, status) in [(10, "packing"), (11, "on-hold")] {
+            shop.send_order(&at(hour, status, false)).await;
+            work(&world, &inbox(&world, &[])).await;
+            assert!(says(&world, "has opened the order again"), "{status}");
+        }
     }
 
     async fn a_cancel_that_has_not_begun_counts_unless_the_shop_has_taken_it_back(world: World) {
