@@ -220,10 +220,12 @@ pub fn newest_kept(db: &mut Db, delivery: &Delivery) -> Result<Option<Delivery>,
     whole(db, &delivery.tenant_id, newest)
 }
 
-/// The newest of all deliveries about the same order that have a date, this one too.
+/// The newest delivery about the same order that has a date, perhaps this one. None that waits behind it: that has its own turn.
 pub fn newest_dated(db: &mut Db, delivery: &Delivery) -> Result<Option<Delivery>, Fault> {
     let known = of_order(db, &delivery.tenant_id, (&delivery.channel, delivery.external_order_id.as_deref()))?;
-    whole(db, &delivery.tenant_id, newest_of(known.into_iter().map(|(arrival, _)| arrival).filter(Arrival::is_dated)))
+    let is_due = |(other, state): &Known| *state != DeliveryState::Waiting || other.delivery_id <= delivery.delivery_id;
+    let dated = known.into_iter().filter(is_due).map(|(arrival, _)| arrival).filter(Arrival::is_dated);
+    whole(db, &delivery.tenant_id, newest_of(dated))
 }
 
 /// Whether a delivery about the same order with this date came before this one.

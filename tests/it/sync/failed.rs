@@ -86,6 +86,32 @@ on_both_databases! {
         assert_eq!(reasons(&world), Vec::<String>::new());
     }
 
+    async fn news_about_its_order_ends_its_pause(world: World) {
+        let (shop, inbox) = (with_failing_payments(&world).await, inbox(&world, &[]));
+        send_paid(&world, &shop, 8, "Here").await;
+        world.database().execute("DROP INDEX only_one");
+        // It is old, and nothing has changed here since.
+        world.database().execute("UPDATE deliveries SET received_at = '2026-12-17 08:00:01'");
+        for payments in [1, 2] {
+            inbox.look().await.expect("the database works");
+            work(&world, &inbox).await;
+            assert_eq!(world.count("payments"), payments);
+            shop.send_order(&at(9, "cancelled", true)).await;
+        }
+    }
+
+    async fn a_deletion_takes_no_money_from_what_waits_behind_it(world: World) {
+        let (shop, mut sold) = (Woo::connect(&world, &[]).await, at(8, "packing", true));
+        send_unpaid(&world, &shop).await;
+        delete(&shop).await;
+        sold["payment_method"] = "bacs".into();
+        shop.try_send(&Capture::signed("order.restored", &sold)).await.expect(200);
+        (sold["refunds"], sold["date_modified_gmt"]) = (json!([{"id": 9, "total": "-5"}]), "2026-12-17T09:00:00".into());
+        shop.send_order(&sold).await;
+        work(&world, &inbox(&world, &[])).await;
+        assert_eq!((orders(&world), world.count("refunds")), (vec![json!(["1001", "accepted", "12.5"])], 1));
+    }
+
     async fn a_purchase_is_a_purchase_all_the_same(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         create(&world.caller(TENANT, "other", &["orders:write"]), "first").await;
