@@ -45,6 +45,7 @@ use ask::Asker;
 pub use ask::{NoAnswer, check, from_day, webhooks};
 pub use erp::ErpPoller;
 use looks::{Look, Looks};
+use payment::OPENED_AGAIN;
 use prior::Prior;
 use refunds::Refunds;
 use request::{about, asked};
@@ -63,8 +64,6 @@ const REVISIT: Duration = Duration::from_secs(10);
 
 /// How the line begins of a whole refund that did not stop the goods.
 const NOT_STOPPED: &str = "The order is refunded in the shop.";
-
-const OPENED_AGAIN: &str = "The shop has opened the order again, and it is cancelled here. If it is to be delivered, make a new order of it in the shop.";
 
 const STOP_THE_GOODS: &str = "Stop the goods in the ERP, or ask the customer to send them back.";
 
@@ -312,7 +311,9 @@ impl Task<'_> {
             && !snapshot.was_completed()
             && (row.fulfilment != Fulfilment::Shipped || is_told || !self.came_after_goods(row, &refunds.new).await?);
         match snapshot.stage {
-            _ if !is_open && is_opened_again && row.erased_at.is_none() => Ok(Some(OPENED_AGAIN.to_owned())),
+            _ if !is_open && is_opened_again && row.erased_at.is_none() => {
+                self.opened_again(snapshot, row, prior, refunds).await
+            }
             _ if !is_open => self.pay_late(snapshot, row, prior, refunds).await,
             Stage::Cancelled => self.cancel(snapshot, row, refunds).await,
             // To give all the money back is how a shop calls off an order that is paid.

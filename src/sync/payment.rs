@@ -19,7 +19,10 @@ const NOT_BOOKED: &str = "The order was paid";
 /// How it goes on where the shop still has the order as bought.
 const IN_VAIN: &str = "in the shop, and it is cancelled here. The customer may want the money back";
 
-/// That line.
+/// The line about a purchase after a cancel.
+pub(super) const OPENED_AGAIN: &str = "The shop has opened the order again, and it is cancelled here. If it is to be delivered, make a new order of it in the shop.";
+
+/// The line about a payment that came too late.
 pub(super) fn not_booked(snapshot: &Snapshot) -> String {
     let story = match snapshot.stage {
         Stage::Refunded => "and then refunded in the shop",
@@ -67,6 +70,20 @@ impl Task<'_> {
             && self.is_payment_new(snapshot, row, prior)
             && (refunds.is_unanswered || snapshot.payment(&row.order_id, &refunds.new).is_some());
         Ok(told.cloned().or_else(|| is_missing.then(|| not_booked(snapshot))))
+    }
+
+    /// The line about an order that is bought once more. One that has only waited for its payment may be cancelled here alone.
+    pub(super) async fn opened_again(
+        &self,
+        snapshot: &Snapshot,
+        row: &OrderRow,
+        prior: &Prior,
+        refunds: &Refunds,
+    ) -> Result<Reason, Problem> {
+        let has_waited = prior.last_done.as_ref().is_some_and(|last| last.stage == Stage::Open);
+        let is_paid_now = has_waited && self.is_payment_new(snapshot, row, prior);
+        let unpaid = if is_paid_now { self.pay_late(snapshot, row, prior, refunds).await? } else { None };
+        Ok(unpaid.or_else(|| Some(OPENED_AGAIN.to_owned())))
     }
 
     /// Tells of the payment, once: a shop order is paid as a whole.

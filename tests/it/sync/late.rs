@@ -162,6 +162,18 @@ on_both_databases! {
         assert_eq!((orders(&world), reasons(&world)), (vec![json!(["1001", "cancelling", "12.5"])], Vec::new()));
     }
 
+    async fn an_order_that_has_waited_for_its_payment_and_is_cancelled_here_is_not_opened_again(world: World) {
+        let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
+        for (hour, status) in [(7, "on-hold"), (8, "pending")] {
+            shop.send_order(&at(hour, status, false)).await;
+            work(&world, &inbox).await;
+        }
+        shop.send_order(&at(9, "processing", true)).await;
+        world.database().execute("UPDATE orders SET status = 'cancelled'");
+        work(&world, &inbox).await;
+        assert!(says(&world, "Book the payment"));
+    }
+
     async fn a_correction_by_people_is_no_change_of_the_shop_after_such_a_cancel(world: World) {
         let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
         for (hour, status) in [(7, "on-hold"), (8, "cancelled"), (9, "cancelled")] {
