@@ -125,8 +125,9 @@ pub(crate) fn run(config: &Config, task: Task) -> Result<(), Failure> {
             shop::save(&mut db, Shop { paused_at: known.paused_at.or(Some(now)), ..known })?;
         }
         Task::Resume(name_of_shop) => {
-            let known = find(&mut db, &name_of_shop)?;
-            shop::save(&mut db, Shop { paused_at: None, ..known })?;
+            // The looks after an outage have passed it over.
+            let (known, next_look_at) = (find(&mut db, &name_of_shop)?, db.now()?);
+            shop::save(&mut db, Shop { paused_at: None, next_look_at, ..known })?;
         }
     }
     Ok(())

@@ -3,6 +3,7 @@
 use order_service::shop;
 use serde_json::json;
 
+use super::catch_up::is_asked_soon;
 use crate::harness::database::Dialect;
 use crate::harness::http::send;
 use crate::harness::process;
@@ -105,7 +106,8 @@ on_both_databases! {
         assert!(list.contains(&format!("{TENANT}\t{CHANNEL}\twoocommerce\t{}\tpaused ", shop.path)), "{list}");
         shop.send("01b").await;
         assert_eq!(world.count("deliveries"), 1, "a paused shop does not notice");
-        assert!(run(&[&["shop", "resume"], &place[..]].concat()).0);
+        world.database().execute("UPDATE shops SET next_look_at = '2999-01-01 00:00:00'");
+        assert!(run(&[&["shop", "resume"], &place[..]].concat()).0 && is_asked_soon(&world));
         assert!(run(&["shop", "list"]).1.ends_with("\tworking\n"));
         assert!(!world.database().everything().values().flatten().any(|row| row.contains("heslo")));
 
