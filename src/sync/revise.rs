@@ -5,6 +5,7 @@ use crate::body::Body;
 use crate::command::create_order::CreateOrder;
 use crate::command::put_order::PutOrder;
 use crate::command::{Command, CommandRequest};
+use crate::db::Db;
 use crate::order::rows::OrderRow;
 use crate::order::{Order, Status};
 use crate::problem::Problem;
@@ -48,7 +49,14 @@ impl Task<'_> {
         }
         let if_match = Some(format!("\"{}\"", row.version));
         let asked = CommandRequest { if_match, ..about(row, &now.to_json()) };
-        let refused = self.submit::<PutOrder>(&format!("change-{}", row.version), asked).await?;
+        let (of, here) = (self.delivery.clone(), row.clone());
+        let is_overtaken = move |db: &mut Db| delivery::is_overtaken_here(db, &of, &here, PutOrder::SPEC.name);
+        // Who corrected the order has not seen this change, and the shop does not know the correction.
+        let refused = if self.inbox.read(self.shop, is_overtaken).await? {
+            Some("People have corrected it here while that change waited.".to_owned())
+        } else {
+            self.submit::<PutOrder>(&format!("change-{}", row.version), asked).await?
+        };
         Ok(refused.map(|refusal| {
             let changes = changes.join("; ");
             let refusal = if row.status == Status::Confirmed { "The ERP has it as it was before." } else { &refusal };

@@ -107,6 +107,16 @@ pub fn failed(db: &mut Db, shop: &Shop) -> Result<Vec<String>, Fault> {
     Ok(due.map(|(delivery_id, ..)| delivery_id).collect())
 }
 
+/// Whether another client has written the order by this command since the delivery came.
+pub fn is_overtaken_here(db: &mut Db, delivery: &Delivery, order: &OrderRow, command: &str) -> Result<bool, Fault> {
+    let by_another = operations::table
+        .find((&delivery.tenant_id, &order.operation_id))
+        .filter(operations::client_id.ne(&delivery.channel))
+        .filter(operations::command.eq(command))
+        .filter(operations::created_at.between(delivery.received_at, db.now()?));
+    Ok(on_db!(db, conn => diesel::select(exists(by_another)).get_result(conn))?)
+}
+
 /// Has a stuck delivery dealt with again.
 pub fn revisit(db: &mut Db, tenant_id: &str, delivery_id: &str) -> Result<(), Fault> {
     on_db!(db, conn => diesel::update(deliveries::table.find((tenant_id, delivery_id)).filter(is_stuck()))

@@ -1,12 +1,16 @@
 //! The service fails over a delivery, perhaps between two of its commands. The delivery keeps its place, and is tried again.
 
+use reqwest::Method;
 use serde_json::json;
 
 use super::catch_up::order;
 use super::late::{at, delete, says, ship};
 use super::{orders, reasons};
-use crate::harness::relay::create;
-use crate::harness::woocommerce::{Capture, Woo, inbox, work};
+use crate::harness::erp::FakeErp;
+use crate::harness::http::send;
+use crate::harness::orders::smallest;
+use crate::harness::relay::{create, shop_with};
+use crate::harness::woocommerce::{CHANNEL, Capture, Woo, inbox, work};
 use crate::harness::world::{TENANT, World, on_both_databases};
 
 /// A shop with one paid order, and a database that refuses a second payment, as after a bad migration.
@@ -153,6 +157,24 @@ on_both_databases! {
         world.database().execute("UPDATE deliveries SET state = 'waiting' WHERE external_order_id = '1001' AND state = 'done'");
         recover(&world).await;
         assert_eq!((holds(&world, "Elsewhere"), reasons(&world)), (true, Vec::new()));
+    }
+
+    async fn a_change_that_has_waited_replaces_no_later_correction(world: World) {
+        let (shop, mut edited) = (Woo::connect(&world, &[]).await, at(8, "pending", false));
+        let staff = shop_with(&world, &FakeErp::start(), "hold");
+        send_unpaid(&world, &shop).await;
+        edited["billing"]["city"] = "Elsewhere".into();
+        shop.send_order(&edited).await;
+        let mut corrected = smallest();
+        (corrected["channel"], corrected["externalOrderId"], corrected["note"]) = (CHANNEL.into(), "1001".into(), "Corrected".into());
+        let path = format!("/v1/orders/{}", world.rows("SELECT order_id FROM orders")[0]["order_id"].as_str().expect("an id"));
+        let put = staff.request(Method::PUT, &path).header("If-Match", "*").header("Idempotency-Key", "fix");
+        send(put.json(&corrected)).await.expect(200);
+        work(&world, &inbox(&world, &[])).await;
+        assert!(holds(&world, "Corrected") && says(&world, "while that change waited"));
+        shop.send_order(&at(9, "on-hold", false)).await;
+        work(&world, &inbox(&world, &[])).await;
+        assert_eq!((holds(&world, "Corrected"), reasons(&world)), (true, Vec::new()), "the shop has taken it back");
     }
 
     async fn people_hear_of_its_payment_if_they_cancel_the_order_meanwhile(world: World) {
