@@ -14,7 +14,8 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::pooled::{CONNECT_TIMEOUT, within};
 use super::pools::require_directory;
-use super::{Db, OpenError, Postgres, citus, copy, hosts, timeline};
+use super::timeline::{self, Timeline};
+use super::{Db, OpenError, Postgres, citus, copy, hosts};
 use crate::config::DatabaseUrl;
 
 /// How libpq finds the server that writes, and finds out that one is gone which says nothing more: in ten seconds, instead of the
@@ -142,7 +143,7 @@ fn establish(url: &str) -> Result<PgConnection, ConnectionError> {
 }
 
 /// Connects to one host, if it is the one to write at.
-fn establish_writing(url: &str) -> Result<PgConnection, ConnectionError> {
+fn establish_writing(url: &str) -> Result<(PgConnection, Option<Timeline>), ConnectionError> {
     let writing = |url: &str| {
         let mut conn = establish(url)?;
         if !may_write(&mut conn).map_err(ConnectionError::CouldntSetupConfiguration)? {
@@ -150,7 +151,7 @@ fn establish_writing(url: &str) -> Result<PgConnection, ConnectionError> {
                 "the server is read-only, or `search_path` names no schema that this user has".to_owned(),
             ));
         }
-        timeline::require_newest(&mut conn).map(|()| conn)
+        timeline::require_newest(&mut conn).map(|met| (conn, met))
     };
     writing(url).or_else(|error| {
         // libpq judges a server by its greeting. But a pooler repeats the first one that it heard, whatever has become of that server.
@@ -163,7 +164,8 @@ fn establish_writing(url: &str) -> Result<PgConnection, ConnectionError> {
 /// Connects to each server of the URL once, so that `timeline` hears of one that has taken over.
 pub(super) fn meet_all_servers(url: &DatabaseUrl) {
     let DatabaseUrl::Postgres(url) = url else { return };
-    let go_on = |url: &str| establish_writing(url).and(Err::<(), _>(ConnectionError::BadConnection(String::new())));
+    let go_on =
+        |url: &str| establish_writing(url).and(Err::<((), _), _>(ConnectionError::BadConnection(String::new())));
     drop(hosts::connect(&with_failover(url), go_on));
 }
 

@@ -2,6 +2,7 @@
 //! five seconds at each dead one, and for ever at a pooler that lets it in and then hangs. Here each has a head start on the next one, as in
 //! RFC 8305.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, ToSocketAddrs};
 use std::ops::Range;
 use std::sync::{Mutex, mpsc};
@@ -12,6 +13,7 @@ use diesel::{ConnectionError, ConnectionResult};
 
 use super::pool::lock;
 use super::pooled::CONNECT_TIMEOUT;
+use super::timeline::Timeline;
 
 /// How long one is tried alone.
 const HEAD_START: Duration = Duration::from_secs(1);
@@ -19,41 +21,52 @@ const HEAD_START: Duration = Duration::from_secs(1);
 /// How long the others are waited for, once all were tried and one has refused. Before that, slow name servers may hold up all of them.
 const LAST_WAIT: Duration = Duration::from_secs(5);
 
-/// The host that worked last, and the address. They go first, so that one that hangs does not slow each new connection down.
-static HOST: Mutex<String> = Mutex::new(String::new());
-static ADDRESS: Mutex<String> = Mutex::new(String::new());
+/// A connection, and where its server stands, if it tells that.
+type Made<T> = ConnectionResult<(T, Option<Timeline>)>;
 
-/// Has the next connection try the servers in their order, because the one that worked last may be a wrong one.
-pub(super) fn forget_last() {
-    for last in [&HOST, &ADDRESS] {
-        lock(last).clear();
-    }
-}
+/// For each list of servers, the one that goes first, and what was met there. So one that hangs does not slow each new connection down.
+static FIRST: Mutex<BTreeMap<String, (String, Option<Timeline>)>> = Mutex::new(BTreeMap::new());
 
 /// The first connection that `connect` makes to a server of `url`, which has parameters.
-pub(super) fn connect<T: Send + 'static>(url: &str, connect: fn(&str) -> ConnectionResult<T>) -> ConnectionResult<T> {
-    let (url, place) = (url.to_owned(), place_of_hosts(url));
-    race(url[place.clone()].split(',').map(str::to_owned).collect(), &HOST, move |host| {
+pub(super) fn connect<T: Send + 'static>(url: &str, connect: fn(&str) -> Made<T>) -> ConnectionResult<T> {
+    let (hosts, url, place) = (&url[place_of_hosts(url)], url.to_owned(), place_of_hosts(url));
+    let made = race(hosts, hosts.split(',').map(str::to_owned).collect(), move |host| {
         let url = [&url[..place.start], host, &url[place.end..]].concat();
         let Some(name) = name_of(host).filter(|_| !url.contains("host=") && !url.contains("hostaddr=")) else {
             return connect(&url);
         };
         // TLS and the file of passwords still go by the name.
-        race(addresses(name)?, &ADDRESS, move |address| connect(&format!("{url}&hostaddr={address}")))
-    })
+        race(host, addresses(name)?, move |address| connect(&format!("{url}&hostaddr={address}")))
+    });
+    made.map(|(made, _)| made)
 }
 
-/// The first connection that `connect` makes to one of `servers`.
+/// Lets a server that has worked go first, unless it may be a copy that only stands in. From there the service has to come back.
+fn remember(list: &str, server: String, met: Option<Timeline>) {
+    let mut all = lock(&FIRST);
+    let is_trusted = match (all.get(list), met) {
+        (Some((first, Some(before))), Some(met)) => {
+            met.cluster == before.cluster && (*first == server || met.continues(before))
+        }
+        _ => true,
+    };
+    if is_trusted {
+        all.insert(list.to_owned(), (server, met));
+    }
+}
+
+/// The first connection that `connect` makes to one of `servers`, whose name is `list`.
 fn race<T: Send + 'static>(
+    list: &str,
     mut servers: Vec<String>,
-    worked: &Mutex<String>,
-    connect: impl Fn(&str) -> ConnectionResult<T> + Clone + Send + 'static,
-) -> ConnectionResult<T> {
+    connect: impl Fn(&str) -> Made<T> + Clone + Send + 'static,
+) -> Made<T> {
     if let [only] = &servers[..] {
         return connect(only);
     }
-    let first = lock(worked).clone();
-    servers.sort_by_key(|server| *server != first);
+    if let Some((first, _)) = lock(&FIRST).get(list) {
+        servers.sort_by_key(|server| server != first);
+    }
     let (tell, told) = mpsc::channel();
     let (mut silent, mut refusals) = (servers.len(), Vec::new());
     let mut servers = servers.into_iter();
@@ -65,7 +78,7 @@ fn race<T: Send + 'static>(
         let last_wait = if refusals.is_empty() { CONNECT_TIMEOUT } else { LAST_WAIT };
         match told.recv_timeout(if begun.is_some() { HEAD_START } else { last_wait }) {
             Ok((Ok(made), server)) => {
-                *lock(worked) = server;
+                remember(list, server, made.1);
                 return Ok(made);
             }
             Ok((Err(refusal), _)) => refusals.push(refusal.to_string()),
@@ -122,9 +135,9 @@ mod tests {
     fn servers_that_are_all_slow_are_waited_for() {
         let slow = |server: &str| {
             let (_never, told) = mpsc::channel::<()>();
-            Ok(told.recv_timeout(LAST_WAIT + 3 * HEAD_START).map_or_else(|_| server.to_owned(), |()| String::new()))
+            Ok((told.recv_timeout(LAST_WAIT + 3 * HEAD_START).map_err(|_| server.to_owned()), None))
         };
-        assert!(race(vec!["one".to_owned(), "two".to_owned()], &Mutex::default(), slow).is_ok());
+        assert!(race("slow", vec!["one".to_owned(), "two".to_owned()], slow).is_ok());
     }
 
     #[test]
@@ -134,12 +147,28 @@ mod tests {
                 thread::park();
             },
             "refuses" => Err(ConnectionError::BadConnection("full".to_owned())),
-            _ => Ok(server.to_owned()),
+            _ => Ok((server.to_owned(), None)),
         };
-        let worked = Mutex::default();
-        let race = |servers: &[&str]| race(servers.iter().map(ToString::to_string).collect(), &worked, by_name);
+        let race = |servers: &[&str]| {
+            race("mixed", servers.iter().map(ToString::to_string).collect(), by_name).map(|made| made.0)
+        };
         assert_eq!(race(&["hangs", "refuses", "second"]), Ok("second".to_owned()));
         assert_eq!(race(&["first", "second"]), Ok("second".to_owned()), "it worked last");
         assert_eq!(race(&["hangs", "refuses"]).unwrap_err().to_string(), "full; no answer from 1 of the servers");
+    }
+
+    #[test]
+    fn only_the_same_server_or_its_successor_takes_the_first_place() {
+        for (server, (cluster, number, started), first, why) in [
+            ("two", (7, 1, 100), "two", "it was met first"),
+            ("one", (8, 5, 200), "two", "another cluster"),
+            ("one", (7, 1, 200), "two", "a copy of the files"),
+            ("two", (7, 1, 300), "two", "it has started again"),
+            ("pooler", (7, 1, 300), "pooler", "another way to the same server"),
+            ("one", (7, 2, 200), "one", "a promoted standby"),
+        ] {
+            remember("history", server.to_owned(), Some(Timeline { cluster, number, started }));
+            assert_eq!(lock(&FIRST)["history"].0, first, "{why}");
+        }
     }
 }

@@ -9,7 +9,7 @@ use rustix::io::Errno;
 
 use super::pool::lock;
 use super::timeline::Timeline;
-use super::{Db, copy, hosts, stall};
+use super::{Db, copy, stall};
 use crate::config::DatabaseUrl;
 
 /// Makes and checks the connections of one database.
@@ -51,7 +51,6 @@ impl Met {
         }
         if *self.first_cluster.get_or_insert(server.cluster) != server.cluster {
             WARNING.call_once(|| log::error!("{ELSEWHERE}"));
-            hosts::forget_last();
             return Some(SHORTEST_LIFE);
         }
         self.changed_at.map(|at| ((now - at) / 8).max(SHORTEST_LIFE))

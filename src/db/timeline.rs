@@ -11,13 +11,13 @@ use diesel::sql_types::{BigInt, Integer};
 use super::pool::lock;
 
 /// Where a server stands in the history of its cluster.
-#[derive(QueryableByName)]
+#[derive(Clone, Copy, QueryableByName)]
 pub(super) struct Timeline {
     /// The same on a primary and all its copies. A database that was moved by a dump or an upgrade has another, and begins at 1.
     #[diesel(sql_type = BigInt)]
     pub(super) cluster: i64,
     #[diesel(sql_type = Integer)]
-    number: i32,
+    pub(super) number: i32,
     /// When the server has started. Only this tells it from a copy of its files.
     #[diesel(sql_type = BigInt)]
     pub(super) started: i64,
@@ -37,6 +37,11 @@ impl Timeline {
         diesel::sql_query(TIMELINE).get_result(conn).ok()
     }
 
+    /// Whether this server of the same cluster is that one, or has taken over from it.
+    pub(super) fn continues(&self, earlier: &Timeline) -> bool {
+        self.started == earlier.started || self.number > earlier.number
+    }
+
     /// Whether this process has met a successor of the server.
     pub(super) fn is_old(&self) -> bool {
         lock(&HIGHEST).get(&self.cluster).is_some_and(|highest| *highest > self.number)
@@ -44,12 +49,13 @@ impl Timeline {
 }
 
 /// Refuses a server whose successor this process has met. One that does not tell its timeline passes.
-pub(super) fn require_newest(conn: &mut PgConnection) -> ConnectionResult<()> {
-    let Some(Timeline { cluster, number, .. }) = Timeline::of(conn) else { return Ok(()) };
+pub(super) fn require_newest(conn: &mut PgConnection) -> ConnectionResult<Option<Timeline>> {
+    let met = Timeline::of(conn);
+    let Some(Timeline { cluster, number, .. }) = met else { return Ok(None) };
     let highest =
         *lock(&HIGHEST).entry(cluster).and_modify(|highest| *highest = number.max(*highest)).or_insert(number);
     if number == highest {
-        return Ok(());
+        return Ok(met);
     }
     Err(ConnectionError::BadConnection(format!(
         "the server is an old primary (timeline {number}, and {highest} was seen); to go back to it, restore as docs/running.md says"

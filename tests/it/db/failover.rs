@@ -135,11 +135,25 @@ async fn a_pool_comes_back_from_a_copy_of_its_servers_files() {
 }
 
 #[actix_web::test]
-async fn a_pool_comes_back_from_another_cluster_that_its_url_names_second() {
+async fn a_pool_comes_back_from_another_cluster_that_its_url_names_too() {
     let servers = [Cluster::alone(), Cluster::alone()];
-    let [right, wrong] = servers.each_ref().map(prepare);
-    let pool = Pool::single(&config(&format!("postgres://shop:first@{right},{wrong}/orders"), &[]).database, RECOVERY);
+    comes_back_after_a_restart(&servers, servers.each_ref().map(prepare)).await;
+}
+
+#[actix_web::test]
+async fn a_pool_comes_back_from_a_copy_that_its_url_names_too() {
+    let servers = [Cluster::alone(), Cluster::alone()];
+    let addresses = [prepare(&servers[0]), address_of(&servers[1])];
+    copy_files(&servers[0], &servers[1], "");
+    comes_back_after_a_restart(&servers, addresses).await;
+}
+
+/// The wrong server stands first in the URL, and starts later than the pool: so it is after a failover.
+async fn comes_back_after_a_restart(servers: &[Cluster; 2], [right, wrong]: [String; 2]) {
+    servers[1].control("stop");
+    let pool = Pool::single(&config(&format!("postgres://shop:first@{wrong},{right}/orders"), &[]).database, RECOVERY);
     arrives_at(&pool, &right).await;
+    servers[1].control("restart");
     for (task, address) in [("stop", &wrong), ("restart", &right)] {
         servers[0].control(task);
         arrives_at(&pool, address).await;
