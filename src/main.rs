@@ -215,7 +215,7 @@ fn print_first_steps(address: std::net::SocketAddr, DemoKeys { shop: key, desk }
 
 fn clean(config: &Config, dry_run: bool) -> Result<(), Failure> {
     let mut db = Db::open(&config.database)?;
-    if db::migrations_pending(&mut db)? {
+    if db::migrations_pending(&mut db).map_err(|fault| format!("{fault}; has 'order-service migrate' run?"))? {
         return Err("the database lacks migrations; run 'order-service migrate' first".into());
     }
     if dry_run {

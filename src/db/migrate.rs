@@ -1,13 +1,15 @@
 //! The embedded migrations of both databases, up and down.
 
-use diesel::Connection;
 use diesel::connection::SimpleConnection;
-use diesel::migration::{MigrationConnection, MigrationVersion};
-use diesel::pg::PgConnection;
+use diesel::dsl::sql;
+use diesel::migration::{MigrationConnection, MigrationSource, MigrationVersion};
+use diesel::pg::Pg;
+use diesel::prelude::*;
+use diesel::sql_types::{Array, Bool, Text};
 use diesel_migrations::{EmbeddedMigrations, MigrationHarness, embed_migrations};
 
 use super::pooled::{CONNECT_TIMEOUT, within};
-use super::{Db, OpenError, citus};
+use super::{Db, Fault, OpenError, citus};
 use crate::config::DatabaseUrl;
 
 const POSTGRES: EmbeddedMigrations = embed_migrations!("migrations/postgres");
@@ -71,7 +73,7 @@ fn is_up_to_date(db: &mut Db) -> Result<bool, MigrateError> {
     let (Db::Postgres(postgres) | Db::Citus(postgres)) = db else { return Ok(false) };
     let conn = postgres.connection();
     make_bookkeeping_table(conn)?;
-    Ok(!is_pending(conn.has_pending_migration(POSTGRES))? && (!is_citus || citus::is_spread(conn)?))
+    Ok(!have_been_applied(conn)?.contains(&false) && (!is_citus || citus::is_spread(conn)?))
 }
 
 fn migrate_postgres(conn: &mut PgConnection) -> Result<Vec<String>, MigrateError> {
@@ -91,6 +93,10 @@ fn migrate_postgres(conn: &mut PgConnection) -> Result<Vec<String>, MigrateError
 const END_WITH_THE_CLIENT: &str = "DO $$ BEGIN SET LOCAL client_connection_check_interval = '1s'; \
     EXCEPTION WHEN undefined_object OR invalid_parameter_value THEN END $$";
 
+/// PostgreSQL makes new tables in the first schema of the search path. That may be a newer one than ours, such as that of the role.
+const OUR_SCHEMA_FIRST: &str = "SELECT set_config('search_path', relnamespace::regnamespace || ',' || current_setting('search_path'), true) \
+    FROM pg_class WHERE oid = '__diesel_schema_migrations'::regclass";
+
 /// Changes the schema in one transaction, while every other process that wants to waits. A new index on a large table takes longer than
 /// any request may.
 fn in_turn<T>(
@@ -101,6 +107,7 @@ fn in_turn<T>(
         conn.batch_execute("SET LOCAL statement_timeout = 0")?;
         conn.batch_execute("SET LOCAL lock_timeout = 0")?;
         conn.batch_execute(END_WITH_THE_CLIENT)?;
+        conn.batch_execute(OUR_SCHEMA_FIRST)?;
         conn.batch_execute("LOCK TABLE __diesel_schema_migrations IN SHARE ROW EXCLUSIVE MODE")?;
         conn.batch_execute(citus::ONE_AFTER_THE_OTHER)?;
         change(conn)
@@ -110,6 +117,11 @@ fn in_turn<T>(
 /// Makes the table that remembers which migrations are applied. Two processes that start together on an empty PostgreSQL
 /// may collide here in spite of IF NOT EXISTS; the loser finds the table at its next try.
 fn make_bookkeeping_table(conn: &mut PgConnection) -> Result<(), MigrateError> {
+    let is_there = diesel::select(sql::<Bool>("to_regclass('__diesel_schema_migrations') IS NOT NULL"));
+    // IF NOT EXISTS looks only into the first schema. New tables there would hide ours in a later one.
+    if is_there.get_result(conn)? && have_been_applied(conn)?.contains(&true) {
+        return Ok(());
+    }
     let mut result = conn.setup();
     for _ in 0..5 {
         if result.is_ok() {
@@ -145,13 +157,17 @@ pub fn revert(url: &DatabaseUrl) -> Result<Vec<String>, MigrateError> {
 }
 
 /// Whether this program knows migrations that the database has not seen.
-pub fn migrations_pending(db: &mut Db) -> Result<bool, MigrateError> {
-    is_pending(match db {
-        Db::Postgres(postgres) | Db::Citus(postgres) => postgres.connection().has_pending_migration(POSTGRES),
-        Db::Sqlite(conn) => conn.has_pending_migration(SQLITE),
-    })
+pub fn migrations_pending(db: &mut Db) -> Result<bool, Fault> {
+    match db {
+        Db::Postgres(postgres) | Db::Citus(postgres) => Ok(have_been_applied(postgres.connection())?.contains(&false)),
+        Db::Sqlite(conn) => conn.has_pending_migration(SQLITE).map_err(|error| Fault::Bug(error.to_string())),
+    }
 }
 
-fn is_pending(found: diesel::migration::Result<bool>) -> Result<bool, MigrateError> {
-    found.map_err(|error| MigrateError::Failed(error.to_string()))
+/// For each migration, whether it is applied. Diesel's own question makes the bookkeeping table first, in whatever schema.
+fn have_been_applied(conn: &mut PgConnection) -> QueryResult<Vec<bool>> {
+    let applied = sql::<Array<Text>>("ARRAY(SELECT version::text FROM __diesel_schema_migrations)");
+    let applied: Vec<String> = diesel::select(applied).get_result(conn)?;
+    let known = MigrationSource::<Pg>::migrations(&POSTGRES).expect("they are a part of the program");
+    Ok(known.iter().map(|migration| applied.contains(&migration.name().version().to_string())).collect())
 }

@@ -110,7 +110,7 @@ async fn check(
 /// Whether the database has every migration, and commits a write. Only a COMMIT waits for a synchronous standby, and only there SQLite
 /// meets a full disk.
 fn look(db: &mut Db) -> Result<bool, Fault> {
-    if db::migrations_pending(db).map_err(|error| Fault::Bug(error.to_string()))? {
+    if db::migrations_pending(db)? {
         return Ok(false);
     }
     // Each server of Citus has other tenants: one that is away does not speak for all.

@@ -306,6 +306,22 @@ on_postgres! {
         scene.comes_back("the policy is for other roles").await;
     }
 
+    /// PostgreSQL looks first into a schema with the name of the role.
+    async fn a_new_schema_before_ours_hides_no_order(world: World) {
+        let scene = Scene::set(&world, Cluster::alone(), "/orders?password=first").await;
+        let rows = Database::guest(&scene.server.url("orders"));
+        let own = config(&format!("postgres://shop:first@{}/orders", address_of(&scene.server)), &[]).database;
+        rows.execute("CREATE SCHEMA AUTHORIZATION shop");
+        scene.comes_back("the role has a schema").await;
+        rows.execute("DELETE FROM __diesel_schema_migrations WHERE version = '20261226000010'; DROP INDEX deliveries_told");
+        assert_eq!(migrate(&own).expect("it finds its tables"), ["20261226000010"]);
+        assert_eq!(rows.count("pg_class WHERE relnamespace = 'shop'::regnamespace"), 0);
+        rows.execute("ALTER ROLE shop SET search_path = shop");
+        scene.end_connections("the path lacks our schema").await;
+        rows.execute("ALTER ROLE shop RESET search_path");
+        scene.comes_back("the path is as before").await;
+    }
+
     async fn what_one_pool_has_found_out_the_others_need_not(world: World) {
         let (proxy, url) = Proxy::to(world.database().url());
         let url = config(&url, &[]).database;
