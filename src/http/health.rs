@@ -128,5 +128,7 @@ fn touch_tables(db: &mut Db) -> Result<(), Fault> {
     let reads = ["api_keys", "connections"].map(|table| format!("SELECT * FROM {table} WHERE 1 = 0;"));
     let writes = ["orders", "order_lines", "order_names", "outbox", "operations"]
         .map(|table| format!("INSERT INTO {table} SELECT * FROM {table} WHERE 1 = 0;"));
-    Ok(on_db!(db, conn => conn.batch_execute(&(reads.concat() + &writes.concat())))?)
+    // As an order does, it fills a packet of Ethernet. A tunnel with a wrong MTU loses only those (RFC 2923).
+    let statements = format!("{:<1500}", reads.concat() + &writes.concat());
+    Ok(on_db!(db, conn => conn.batch_execute(&statements))?)
 }

@@ -322,6 +322,16 @@ on_postgres! {
         scene.comes_back("the path is as before").await;
     }
 
+    async fn the_service_is_not_ready_while_full_packets_get_lost(world: World) {
+        let (proxy, url) = Proxy::to(world.database().url());
+        world.restart(&[("DATABASE_URL", &url)]).await;
+        let anybody = Caller::new(world.address(), None);
+        for (mode, status) in [(Mode::Whole, 200), (Mode::BreakAbove(1400), 503), (Mode::Whole, 200)] {
+            proxy.set(mode);
+            eventually(RECOVERY, "/readyz follows", async || (anybody.get("/readyz").await.status == status).then_some(())).await;
+        }
+    }
+
     async fn what_one_pool_has_found_out_the_others_need_not(world: World) {
         let (proxy, url) = Proxy::to(world.database().url());
         let url = config(&url, &[]).database;

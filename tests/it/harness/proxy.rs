@@ -16,6 +16,8 @@ pub enum Mode {
     Hang,
     /// The next statement with this text arrives without its last bytes, and then nothing more of that client.
     HangIn(&'static str),
+    /// It breaks when a client sends more than so many bytes at once.
+    BreakAbove(usize),
     /// It breaks when the next COMMIT comes, before the server hears of it.
     BreakBeforeCommit,
     /// It breaks when the next COMMIT is answered, before the client hears of it.
@@ -117,6 +119,9 @@ impl Shared {
                     loop {
                         thread::park();
                     }
+                }
+                if let Mode::BreakAbove(most) = state.mode {
+                    return bytes.len() <= most;
                 }
                 // With its end: BEGIN speaks of READ COMMITTED.
                 if !has(bytes, "COMMIT\0") || !matches!(state.mode, Mode::BreakBeforeCommit | Mode::BreakAfterCommit) {
