@@ -12,6 +12,9 @@ use crate::problem::Problem;
 use crate::shop::delivery::{self, Delivery};
 use crate::shop::woocommerce::{Snapshot, Stage};
 
+/// Why a change of the shop is left to people.
+const CORRECTED_MEANWHILE: &str = "People have corrected it here while that change waited.";
+
 impl Task<'_> {
     /// Replaces the order, if the shop has changed it so that the ERP would do something else. What people have corrected here stays,
     /// as long as the shop says the same as when it was last dealt with.
@@ -52,8 +55,10 @@ impl Task<'_> {
         let (of, here) = (self.delivery.clone(), row.clone());
         let is_overtaken = move |db: &mut Db| delivery::is_overtaken_here(db, &of, &here, PutOrder::SPEC.name);
         // Who corrected the order has not seen this change, and the shop does not know the correction.
-        let refused = if self.inbox.read(self.shop, is_overtaken).await? {
-            Some("People have corrected it here while that change waited.".to_owned())
+        let is_told =
+            self.prior().await?.left.iter().chain(&self.delivery.reason).any(|it| it.contains(CORRECTED_MEANWHILE));
+        let refused = if is_told || self.inbox.read(self.shop, is_overtaken).await? {
+            Some(CORRECTED_MEANWHILE.to_owned())
         } else {
             self.submit::<PutOrder>(&format!("change-{}", row.version), asked).await?
         };

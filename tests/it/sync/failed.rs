@@ -172,7 +172,12 @@ on_both_databases! {
         send(put.json(&corrected)).await.expect(200);
         work(&world, &inbox(&world, &[])).await;
         assert!(holds(&world, "Corrected") && says(&world, "while that change waited"));
-        shop.send_order(&at(9, "on-hold", false)).await;
+        let mut saved_again = at(9, "pending", false);
+        saved_again["billing"] = edited["billing"].clone();
+        shop.send_order(&saved_again).await;
+        work(&world, &inbox(&world, &[])).await;
+        assert!(holds(&world, "Corrected") && says(&world, "while that change waited"), "it is the same change");
+        shop.send_order(&at(10, "on-hold", false)).await;
         work(&world, &inbox(&world, &[])).await;
         assert_eq!((holds(&world, "Corrected"), reasons(&world)), (true, Vec::new()), "the shop has taken it back");
     }
