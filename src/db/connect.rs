@@ -128,10 +128,15 @@ fn may_write(conn: &mut PgConnection) -> QueryResult<bool> {
     let may_write = "current_setting('transaction_read_only') = 'off' AND current_schema() IS NOT NULL";
     let may_write: bool = diesel::select(sql::<Bool>(may_write)).get_result(conn)?;
     if !may_write {
-        // A pooler keeps its own connection to the server, unless its client leaves inside a transaction.
-        conn.batch_execute("BEGIN")?;
+        prepare_to_leave(conn);
     }
     Ok(may_write)
+}
+
+/// A pooler keeps its own connection to the server, with all that is wrong there, unless its client leaves inside a transaction.
+pub(super) fn prepare_to_leave(conn: &mut PgConnection) {
+    // Where this fails, the connection is gone already.
+    drop(conn.batch_execute("BEGIN"));
 }
 
 fn establish(url: &str) -> Result<PgConnection, ConnectionError> {

@@ -9,7 +9,7 @@ use rustix::io::Errno;
 
 use super::pool::lock;
 use super::timeline::Timeline;
-use super::{Db, copy, stall};
+use super::{Db, connect, copy, stall};
 use crate::config::DatabaseUrl;
 
 /// Makes and checks the connections of one database.
@@ -165,9 +165,14 @@ impl r2d2::ManageConnection for Manager {
 
     /// A connection that is still inside a transaction (a panic, a failed rollback) is dropped: the database undoes it.
     fn has_broken(&self, pooled: &mut Pooled) -> bool {
-        (pooled.has_failed && pooled.made_at.elapsed() > KEPT_FOR)
-            || self.require_use().is_err()
-            || !pooled.db.is_idle()
+        if self.require_use().is_err() || !pooled.db.is_idle() {
+            return true;
+        }
+        let has_broken = pooled.has_failed && pooled.made_at.elapsed() > KEPT_FOR;
+        if has_broken && let Db::Postgres(postgres) | Db::Citus(postgres) = &mut pooled.db {
+            connect::prepare_to_leave(postgres.connection());
+        }
+        has_broken
     }
 }
 

@@ -75,14 +75,15 @@ on_postgres! {
         let pooler = Pooler::start(world.database().url());
         world.restart(&[("DATABASE_URL", &pooler.url)]).await;
         let (shop, through) = (world.shop(), Database::guest(&pooler.url));
-        // The second is what `pg_dump` sets.
-        for (key, setting) in [("one", "SET default_transaction_read_only = on"), ("two", "SET search_path = ''")] {
+        // The second is what `pg_dump` sets. Only a statement that fails shows the third.
+        let settings = ["SET default_transaction_read_only = on", "SET search_path = ''", "SET search_path = pg_catalog"];
+        for (key, setting) in ["one", "two", "three"].into_iter().zip(settings) {
             // The setting stays with each of the pooler's three connections.
             [(); 3].map(|()| Rival::begin(&through, setting)).into_iter().for_each(Rival::commit);
             let is_taken = async || (shop.post("/v1/orders", key, &smallest()).await.status == 201).then_some(());
             eventually(Duration::from_mins(1), "an order is taken", is_taken).await;
         }
-        assert_eq!(Tally::of(&Database::guest(world.database().url())), Tally::orders(2));
+        assert_eq!(Tally::of(&Database::guest(world.database().url())), Tally::orders(3));
         world.restart(&[]).await;
     }
 
