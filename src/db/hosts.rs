@@ -44,10 +44,8 @@ pub(super) fn connect<T: Send + 'static>(url: &str, connect: fn(&str) -> Made<T>
 /// Lets a server that has worked go first, unless it may be a copy that only stands in. From there the service has to come back.
 fn remember(list: &str, server: String, met: Option<Timeline>) {
     let mut all = lock(&FIRST);
-    let is_trusted = match (all.get(list), met) {
-        (Some((first, Some(before))), Some(met)) => {
-            met.cluster == before.cluster && (*first == server || met.continues(before))
-        }
+    let is_trusted = match (all.get(list), &met) {
+        (Some((first, Some(before))), Some(met)) => met.is_akin(before) && (*first == server || met.continues(before)),
         _ => true,
     };
     if is_trusted {
@@ -78,7 +76,7 @@ fn race<T: Send + 'static>(
         let last_wait = if refusals.is_empty() { CONNECT_TIMEOUT } else { LAST_WAIT };
         match told.recv_timeout(if begun.is_some() { HEAD_START } else { last_wait }) {
             Ok((Ok(made), server)) => {
-                remember(list, server, made.1);
+                remember(list, server, made.1.clone());
                 return Ok(made);
             }
             Ok((Err(refusal), _)) => refusals.push(refusal.to_string()),
@@ -167,7 +165,11 @@ mod tests {
             ("pooler", (7, 1, 300), "pooler", "another way to the same server"),
             ("one", (7, 2, 200), "one", "a promoted standby"),
         ] {
-            remember("history", server.to_owned(), Some(Timeline { cluster, number, started }));
+            remember(
+                "history",
+                server.to_owned(),
+                Some(Timeline { cluster, number, started, database: "orders".to_owned() }),
+            );
             assert_eq!(lock(&FIRST)["history"].0, first, "{why}");
         }
     }

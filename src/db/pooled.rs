@@ -34,7 +34,7 @@ impl Manager {
 /// are made anew soon: the next one shows whether the name leads back.
 #[derive(Default)]
 pub(super) struct Met {
-    first_cluster: Option<i64>,
+    first: Option<Timeline>,
     last_started: Option<i64>,
     /// When a connection last led to another server than the one before.
     changed_at: Option<Instant>,
@@ -49,7 +49,7 @@ impl Met {
             log::warn!("PostgreSQL has started again, or DATABASE_URL leads to another server now");
             self.changed_at = Some(now);
         }
-        if *self.first_cluster.get_or_insert(server.cluster) != server.cluster {
+        if !self.first.get_or_insert_with(|| server.clone()).is_akin(server) {
             WARNING.call_once(|| log::error!("{ELSEWHERE}"));
             return Some(SHORTEST_LIFE);
         }
@@ -57,7 +57,7 @@ impl Met {
     }
 }
 
-const ELSEWHERE: &str = "DATABASE_URL leads to another cluster of PostgreSQL than at the start. If the database has not moved, put its \
+const ELSEWHERE: &str = "DATABASE_URL leads to another cluster or database than at the start. If the database has not moved, put its \
                          name right at once: orders are written there. If it has, start the service again when it suits you";
 
 /// How long a connection to a server that was just met is used.

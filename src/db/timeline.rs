@@ -6,12 +6,12 @@ use std::sync::Mutex;
 
 use diesel::pg::PgConnection;
 use diesel::prelude::*;
-use diesel::sql_types::{BigInt, Integer};
+use diesel::sql_types::{BigInt, Integer, Text};
 
 use super::pool::lock;
 
 /// Where a server stands in the history of its cluster.
-#[derive(Clone, Copy, QueryableByName)]
+#[derive(Clone, QueryableByName)]
 pub(super) struct Timeline {
     /// The same on a primary and all its copies. A database that was moved by a dump or an upgrade has another, and begins at 1.
     #[diesel(sql_type = BigInt)]
@@ -21,10 +21,13 @@ pub(super) struct Timeline {
     /// When the server has started. Only this tells it from a copy of its files.
     #[diesel(sql_type = BigInt)]
     pub(super) started: i64,
+    /// A pooler may lead to another database than the URL names.
+    #[diesel(sql_type = Text)]
+    pub(super) database: String,
 }
 
 /// The name of a WAL file begins with the timeline.
-const TIMELINE: &str = "SELECT system_identifier AS cluster, \
+const TIMELINE: &str = "SELECT system_identifier AS cluster, current_database()::text AS database, \
     (extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint AS started, \
     ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int AS number FROM pg_control_system()";
 
@@ -35,6 +38,11 @@ impl Timeline {
     /// Some hosted servers do not tell it.
     pub(super) fn of(conn: &mut PgConnection) -> Option<Timeline> {
         diesel::sql_query(TIMELINE).get_result(conn).ok()
+    }
+
+    /// Whether both have the same database, or copies of its files.
+    pub(super) fn is_akin(&self, other: &Timeline) -> bool {
+        (self.cluster, &self.database) == (other.cluster, &other.database)
     }
 
     /// Whether this server of the same cluster is that one, or has taken over from it.

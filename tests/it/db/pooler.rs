@@ -5,9 +5,13 @@ use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use diesel::RunQueryDsl;
+use diesel::dsl::sql;
+use diesel::sql_types::Text;
 use futures_util::future::join_all;
 use order_service::api_key;
-use order_service::db::Db;
+use order_service::db::{Db, Pool};
+use order_service::on_db;
 use tempfile::TempDir;
 use url::Url;
 
@@ -15,6 +19,7 @@ use crate::harness::cluster::{Cluster, unprivileged_user};
 use crate::harness::database::{Database, Dialect};
 use crate::harness::orders::{Tally, smallest};
 use crate::harness::ports::free_port;
+use crate::harness::proxy::{Mode, Proxy};
 use crate::harness::rival::Rival;
 use crate::harness::settings::config;
 use crate::harness::wait::{eventually, until};
@@ -116,6 +121,24 @@ on_postgres! {
         let mut db = Db::open(&url).expect("the second pooler lets us in");
         api_key::issue(&mut db, "found", "shop", &["orders:read"]).expect("the connection writes");
         assert_eq!(world.rows("SELECT tenant_id FROM tenants WHERE tenant_id = 'found'").len(), 1);
+    }
+
+    async fn a_pool_comes_back_from_another_database_to_which_its_pooler_has_led(world: World) {
+        let right = world.database().url();
+        let poolers = [Pooler::start(right), Pooler::to(right, "dbname=postgres")];
+        let (proxy, url) = Proxy::to(&poolers[0].url);
+        let pool = Pool::single(&config(&url, &[]).database, Duration::from_mins(1));
+        let name = |db: &mut Db| Ok(on_db!(db, conn => diesel::select(sql::<Text>("current_database()::text")).get_result::<String>(conn))?);
+        for (pooler, is_right) in [(&poolers[0], true), (&poolers[1], false), (&poolers[0], true)] {
+            proxy.lead_to(Url::parse(&pooler.url).expect("a URL").authority().rsplit('@').next().expect("it has a host"));
+            // Only the way there ends the connection that the pool has.
+            if !is_right {
+                proxy.set(Mode::Cut);
+                proxy.set(Mode::Whole);
+            }
+            let has_arrived = async || pool.run(name).await.ok().filter(|name| right.ends_with(name) == is_right);
+            eventually(Duration::from_mins(1), "the pool follows", has_arrived).await;
+        }
     }
 
     async fn a_pooler_may_give_each_transaction_another_connection(world: World) {
