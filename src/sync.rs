@@ -200,19 +200,20 @@ impl Inbox {
     }
 }
 
-/// Lets a person look where the program itself fails, so that one order holds up no other.
+/// Lets a person look where the program itself fails or has lost its rights, so that one order holds up no other.
 async fn contained(
     work: impl Future<Output = Result<Processed, Problem>>,
     trace_id: &str,
 ) -> Result<Processed, Problem> {
-    match AssertUnwindSafe(work).catch_unwind().await {
-        Ok(result) if !matches!(&result, Err(problem) if problem.code == Code::InternalError) => result,
-        _ => {
-            let advice = "Have the cause mended. Enter nothing in the ERP by hand: it would come twice.";
-            let reason = format!("{} Its log says more (trace {trace_id}). {advice}", delivery::FAILED);
-            Ok(Processed { reason: Some(reason), ..Processed::default() })
+    let cause = match AssertUnwindSafe(work).catch_unwind().await {
+        Ok(Err(problem)) if problem.code == Code::Unauthenticated => {
+            "The shop's key was revoked: 'shop set' makes a new one.".to_owned()
         }
-    }
+        Ok(result) if !matches!(&result, Err(problem) if problem.code == Code::InternalError) => return result,
+        _ => format!("Its log says more (trace {trace_id}). Have the cause mended."),
+    };
+    let reason = format!("{} {cause} Enter nothing in the ERP by hand: it would come twice.", delivery::FAILED);
+    Ok(Processed { reason: Some(reason), ..Processed::default() })
 }
 
 /// One delivery at work.
@@ -367,10 +368,11 @@ impl Task<'_> {
                 ));
             };
             let answer = match self.inbox.service.submit::<C>(self.who, &key, asked.clone()).await {
-                // Only what may pass by itself is tried again.
-                Err(problem) if problem.after_seconds.is_none() && problem.code != Code::InternalError => {
-                    return Ok(Some(problem.detail));
+                // These say nothing about the command.
+                Err(problem) if matches!(problem.code, Code::InternalError | Code::Unauthenticated) => {
+                    return Err(problem);
                 }
+                Err(problem) if problem.after_seconds.is_none() => return Ok(Some(problem.detail)),
                 answer => answer?,
             };
             match answer {

@@ -232,6 +232,20 @@ on_both_databases! {
         }
     }
 
+    async fn a_revoked_key_loses_no_refund_and_no_cancel(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        send_paid(&world, &shop, 8, "Here").await;
+        world.database().execute("UPDATE api_keys SET revoked_at = created_at");
+        let mut refunded = at(9, "refunded", true);
+        refunded["refunds"] = json!([{ "id": 7, "total": format!("-{}", refunded["total"].as_str().expect("an amount")) }]);
+        shop.send_order(&refunded).await;
+        work(&world, &inbox(&world, &[])).await;
+        assert!(says(&world, "key was revoked"));
+        Woo::connect(&world, &[]).await;
+        work(&world, &inbox(&world, &[])).await;
+        assert_eq!((orders(&world)[0][1].as_str(), world.count("refunds"), reasons(&world)), (Some("cancelled"), 1, Vec::new()));
+    }
+
     async fn a_cancel_that_has_not_begun_counts_unless_the_shop_has_taken_it_back(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         send_unpaid(&world, &shop).await;
