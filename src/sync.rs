@@ -45,7 +45,6 @@ use ask::Asker;
 pub use ask::{NoAnswer, check, from_day, webhooks};
 pub use erp::ErpPoller;
 use looks::{Look, Looks};
-use payment::OPENED_AGAIN;
 use prior::Prior;
 use refunds::Refunds;
 use request::{about, asked};
@@ -300,19 +299,15 @@ impl Task<'_> {
         let last_done = self.has_only_to_pay().then_some(snapshot).or(prior.last_done.as_ref());
         let last_done = last_done.or(self.is_read_again(row).then_some(snapshot));
         let is_open = is_open(row);
-        // An order that was cancelled only here is no news, nor is the delivery that made it.
-        let is_known = self.delivery.received_at < row.created_at || self.was_paid_in_vain(prior);
-        let was_bought = last_done.map_or(is_known, |it| matches!(it.stage, Stage::Bought | Stage::Unknown));
-        let has_told = |words| prior.left.iter().chain(&self.delivery.reason).any(|left| left.starts_with(words));
-        // A status of the shop's own does not say that the order is called off again.
-        let is_opened_again = (snapshot.stage == Stage::Bought && !was_bought)
-            || (snapshot.stage == Stage::Unknown && has_told(OPENED_AGAIN));
-        let is_told = has_told(NOT_STOPPED);
+        let is_told = self.has_told(prior, NOT_STOPPED);
         let is_unsent = snapshot.stage == Stage::Refunded
             && !snapshot.was_completed()
             && (row.fulfilment != Fulfilment::Shipped || is_told || !self.came_after_goods(row, &refunds.new).await?);
         match snapshot.stage {
-            _ if !is_open && is_opened_again && row.erased_at.is_none() => {
+            _ if !is_open
+                && row.erased_at.is_none()
+                && self.is_opened_again(snapshot, row, prior, last_done).await? =>
+            {
                 self.opened_again(snapshot, row, prior, refunds).await
             }
             _ if !is_open => self.pay_late(snapshot, row, prior, refunds).await,

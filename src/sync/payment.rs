@@ -20,7 +20,7 @@ const NOT_BOOKED: &str = "The order was paid";
 const IN_VAIN: &str = "in the shop, and it is cancelled here. The customer may want the money back";
 
 /// The line about a purchase after a cancel.
-pub(super) const OPENED_AGAIN: &str = "The shop has opened the order again, and it is cancelled here. If it is to be delivered, make a new order of it in the shop.";
+const OPENED_AGAIN: &str = "The shop has opened the order again, and it is cancelled here. If it is to be delivered, make a new order of it in the shop.";
 
 /// The line about a payment that came too late.
 pub(super) fn not_booked(snapshot: &Snapshot) -> String {
@@ -70,6 +70,27 @@ impl Task<'_> {
             && self.is_payment_new(snapshot, row, prior)
             && (refunds.is_unanswered || snapshot.payment(&row.order_id, &refunds.new).is_some());
         Ok(told.cloned().or_else(|| is_missing.then(|| not_booked(snapshot))))
+    }
+
+    /// Whether the shop has an order as bought once more, after `last_done`. A status of the shop's own says neither that nor the opposite.
+    pub(super) async fn is_opened_again(
+        &self,
+        snapshot: &Snapshot,
+        row: &OrderRow,
+        prior: &Prior,
+        last_done: Option<&Snapshot>,
+    ) -> Result<bool, Problem> {
+        Ok(match (snapshot.stage, last_done.map(|last| last.stage)) {
+            (Stage::Unknown, _) => self.has_told(prior, OPENED_AGAIN),
+            // An order that was cancelled only here is no news, nor is the delivery that made it.
+            (Stage::Bought, None) => self.delivery.received_at >= row.created_at && !self.was_paid_in_vain(prior),
+            (Stage::Bought, Some(Stage::Unknown)) => {
+                let last_known = self.done_before(Stage::Unknown).await?;
+                last_known.is_some_and(|last| matches!(last.stage, Stage::Cancelled | Stage::Refunded))
+            }
+            (Stage::Bought, Some(last)) => last != Stage::Bought,
+            _ => false,
+        })
     }
 
     /// The line about an order that is bought once more. One that has only waited for its payment may be cancelled here alone.

@@ -117,15 +117,20 @@ impl Task<'_> {
         later.state == DeliveryState::Waiting && !(is_open(row) && is_bought())
     }
 
-    /// The last delivery that is done and is no cancel.
-    pub(super) async fn done_before_cancels(&self) -> Result<Option<Snapshot>, Problem> {
-        let mut cancels = Vec::new();
-        while cancels.len() < MOST_EARLIER {
-            let (of, but) = (self.delivery.clone(), cancels.clone());
+    /// Whether a line of this order begins with these words, also that of this delivery.
+    pub(super) fn has_told(&self, prior: &Prior, words: &str) -> bool {
+        prior.has_told(words) || self.delivery.reason.iter().any(|own| own.starts_with(words))
+    }
+
+    /// The last delivery that is done and is not at this stage.
+    pub(super) async fn done_before(&self, stage: Stage) -> Result<Option<Snapshot>, Problem> {
+        let mut passed = Vec::new();
+        while passed.len() < MOST_EARLIER {
+            let (of, but) = (self.delivery.clone(), passed.clone());
             let read = move |db: &mut Db| delivery::last_done(db, &of, MORE_THAN_AN_ID, &but);
             let Some(done) = self.inbox.read(self.shop, read).await? else { break };
             match Snapshot::read(&done, self.settings).ok().flatten() {
-                Some(cancel) if cancel.stage == Stage::Cancelled => cancels.push(done.delivery_id),
+                Some(snapshot) if snapshot.stage == stage => passed.push(done.delivery_id),
                 other => return Ok(other),
             }
         }
@@ -178,7 +183,7 @@ impl Task<'_> {
         // Before the first day that is as it should be, unless our clock has fallen back, too.
         let came_at = self.delivery.received_at;
         let is_odd = !self.settings.is_before(came_at - Duration::from_hours(1)) || came_at < self.shop.created_at;
-        let is_told = prior.has_told(DATED_BACK) || self.delivery.reason.iter().any(|own| own.starts_with(DATED_BACK));
+        let is_told = self.has_told(prior, DATED_BACK);
         if !self.settings.is_before(snapshot.begun_at(self.delivery)) {
             return Ok(false);
         }

@@ -40,7 +40,9 @@ impl Task<'_> {
         let taken = taken.and_then(|taken| Snapshot::read(&taken, self.settings).ok()?);
         // Nobody has looked at a change that came with a cancel.
         let last_done = match taken.as_ref().or(last_done) {
-            Some(cancel) if cancel.stage == Stage::Cancelled => self.done_before_cancels().await?.as_ref().map(read),
+            Some(cancel) if cancel.stage == Stage::Cancelled => {
+                self.done_before(Stage::Cancelled).await?.as_ref().map(read)
+            }
             last_done => last_done.map(read),
         };
         let last_done = last_done.and_then(Result::ok);

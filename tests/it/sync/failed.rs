@@ -232,6 +232,17 @@ on_both_databases! {
         }
     }
 
+    /// The webhook that opened it is lost.
+    async fn a_status_of_the_shops_own_does_not_hide_that_an_order_is_opened_again(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        send_unpaid(&world, &shop).await;
+        for (hour, status) in [(8, "cancelled"), (10, "packing"), (11, "on-hold")] {
+            shop.send_order(&at(hour, status, false)).await;
+            work(&world, &inbox(&world, &[])).await;
+        }
+        assert!(says(&world, "has opened the order again"));
+    }
+
     async fn a_revoked_key_loses_no_refund_and_no_cancel(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         send_paid(&world, &shop, 8, "Here").await;
