@@ -101,10 +101,13 @@ impl Task<'_> {
         prior: &Prior,
         refunds: &Refunds,
     ) -> Result<Reason, Problem> {
-        let has_waited = prior.last_done.as_ref().is_some_and(|last| last.stage == Stage::Open);
-        let is_paid_now = has_waited && self.is_payment_new(snapshot, row, prior);
-        let unpaid = if is_paid_now { self.pay_late(snapshot, row, prior, refunds).await? } else { None };
-        Ok(unpaid.or_else(|| Some(OPENED_AGAIN.to_owned())))
+        let has_waited = prior.last_done.as_ref().is_some_and(|last| last.stage == Stage::Open && !last.is_paid());
+        if !has_waited || !snapshot.is_paid() {
+            return Ok(Some(OPENED_AGAIN.to_owned()));
+        }
+        // A payment that was in time for the ERP needs no booking, and still lies on a cancelled order.
+        let unpaid = self.pay_late(snapshot, row, prior, refunds).await?;
+        Ok(unpaid.or_else(|| Some(format!("{NOT_BOOKED} {IN_VAIN}."))))
     }
 
     /// Tells of the payment, once: a shop order is paid as a whole.

@@ -232,6 +232,20 @@ on_both_databases! {
         }
     }
 
+    /// The ERP is away, so the cancel is not final, and the payment still goes there.
+    async fn people_hear_of_money_for_a_pending_order_that_is_being_cancelled_here(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        send_unpaid(&world, &shop).await;
+        shop.send_order(&at(8, "pending", false)).await;
+        work(&world, &inbox(&world, &[])).await;
+        for (hour, status) in [(9, "cancelling"), (10, "cancelled")] {
+            world.database().execute(&format!("UPDATE orders SET status = '{status}'"));
+            send_paid(&world, &shop, hour, "Here").await;
+            assert!(says(&world, "may want the money back") && !says(&world, "Book the payment"), "{status}");
+        }
+        assert_eq!(world.count("payments"), 1);
+    }
+
     /// The webhook that opened it is lost.
     async fn a_status_of_the_shops_own_does_not_hide_that_an_order_is_opened_again(world: World) {
         let shop = Woo::connect(&world, &[]).await;
