@@ -6,7 +6,7 @@ use chrono::TimeDelta;
 use diesel::dsl::{exists, not, sql};
 use diesel::expression::SqlLiteral;
 use diesel::prelude::*;
-use diesel::sql_types::{Bool, Integer};
+use diesel::sql_types::{Integer, Nullable, Timestamp};
 
 use super::{Delivery, DeliveryState, REFUND, is_stuck, keep, newest, told};
 use crate::db::schema::{deliveries, operations, orders};
@@ -83,26 +83,28 @@ pub fn outdated(db: &mut Db, shop: &Shop) -> Result<Vec<String>, Fault> {
         .load(conn))?)
 }
 
-/// The deliveries that have [`FAILED`], and whose pause is over: an eighth of their age. News about the order ends it, for that waits too.
+/// The deliveries that have [`FAILED`], and whose pause is over: an eighth of their age. News about the order waits too: it ends the pause,
+/// and the age counts from there.
 pub fn failed(db: &mut Db, shop: &Shop) -> Result<Vec<String>, Fault> {
     let now = db.now()?;
-    let has_news = sql::<Bool>(
-        "EXISTS (SELECT 1 FROM deliveries AS later WHERE later.tenant_id = deliveries.tenant_id \
+    let news_at = sql::<Nullable<Timestamp>>(
+        "(SELECT max(later.received_at) FROM deliveries AS later WHERE later.tenant_id = deliveries.tenant_id \
          AND later.channel = deliveries.channel AND later.external_order_id = deliveries.external_order_id \
-         AND later.received_at > deliveries.updated_at AND later.state = 'waiting')",
+         AND later.state = 'waiting')",
     );
-    let found: Vec<(String, db::Instant, db::Instant, bool)> = on_db!(db, conn => deliveries::table
+    let found: Vec<(String, db::Instant, db::Instant, Option<db::Instant>)> = on_db!(db, conn => deliveries::table
         .filter(deliveries::tenant_id.eq(&shop.tenant_id))
         .filter(deliveries::channel.eq(&shop.channel))
         .filter(is_stuck())
         .filter(deliveries::reason.like(format!("{FAILED}%")))
-        .select((deliveries::delivery_id, deliveries::received_at, deliveries::updated_at, has_news))
+        .select((deliveries::delivery_id, deliveries::received_at, deliveries::updated_at, news_at))
         .order(deliveries::updated_at)
         .limit(1_000)
         .load(conn))?;
     // A try in the future had a wrong clock.
-    let due = found.into_iter().filter(|(_, came, tried, has_news)| {
-        *has_news || (now - *tried).abs() >= ((*tried - *came) / 8).min(MAX_PAUSE)
+    let due = found.into_iter().filter(|&(_, came, tried, news_at)| {
+        let age = tried - came.max(news_at.unwrap_or(came));
+        (now - tried).abs() >= (age / 8).min(MAX_PAUSE)
     });
     Ok(due.map(|(delivery_id, ..)| delivery_id).collect())
 }

@@ -1,5 +1,7 @@
 //! The service fails over a delivery, perhaps between two of its commands. The delivery keeps its place, and is tried again.
 
+use std::time::Duration;
+
 use reqwest::Method;
 use serde_json::json;
 
@@ -10,6 +12,7 @@ use crate::harness::erp::FakeErp;
 use crate::harness::http::send;
 use crate::harness::orders::smallest;
 use crate::harness::relay::{create, shop_with};
+use crate::harness::wait::eventually;
 use crate::harness::woocommerce::{CHANNEL, Capture, Woo, inbox, work};
 use crate::harness::world::{TENANT, World, on_both_databases};
 
@@ -102,6 +105,21 @@ on_both_databases! {
             assert_eq!(world.count("payments"), payments);
             shop.send_order(&at(9, "cancelled", true)).await;
         }
+    }
+
+    async fn news_that_came_during_the_fault_keeps_the_pause_short(world: World) {
+        let (shop, inbox) = (with_failing_payments(&world).await, inbox(&world, &[]));
+        send_paid(&world, &shop, 8, "Here").await;
+        world.database().execute("UPDATE deliveries SET received_at = '2026-12-17 08:00:01'");
+        shop.send_order(&at(9, "cancelled", true)).await;
+        let look_and_work = async || {
+            inbox.look().await.expect("the database works");
+            work(&world, &inbox).await;
+            (world.count("payments") == 2).then_some(())
+        };
+        assert_eq!(look_and_work().await, None);
+        world.database().execute("DROP INDEX only_one");
+        eventually(Duration::from_mins(1), "it is tried again", look_and_work).await;
     }
 
     async fn a_deletion_takes_no_money_from_what_waits_behind_it(world: World) {
