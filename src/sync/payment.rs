@@ -116,9 +116,12 @@ impl Task<'_> {
             return Ok(None);
         }
         let has_refunds = |snapshot: &Snapshot| !snapshot.refund_ids().is_empty();
-        // A delivery that was outdated before its turn may have told of the payment. The refunds that it lacks came later.
-        let tells_amount = |earlier: &Snapshot| earlier.is_paid() && earlier.refunds().is_some();
-        let first = if has_refunds(snapshot) { self.earlier().await?.into_iter().find(tells_amount) } else { None };
+        // A delivery that was outdated before its turn may have told of the payment. The refunds and the edits that it lacks came later.
+        let tells_amount = |earlier: &Snapshot| {
+            let is_whole = earlier.refunds().is_some() && earlier.order(&self.delivery.channel, self.settings).is_ok();
+            is_whole && earlier.is_paid() && (has_refunds(earlier) || earlier.payment(&row.order_id, &[]).is_some())
+        };
+        let first = self.earlier().await?.into_iter().find(tells_amount);
         let snapshot = first.as_ref().unwrap_or(snapshot);
         if refunds.is_unanswered && has_refunds(snapshot) && snapshot.is_paid_later() {
             return Ok(Some(format!("{} {}", delivery::PAYMENT_UNDATED, delivery::ASKED_AGAIN)));

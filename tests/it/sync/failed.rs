@@ -250,6 +250,16 @@ on_both_databases! {
         }
     }
 
+    async fn an_edit_in_the_same_backlog_does_not_change_what_was_paid(world: World) {
+        let (shop, paid, mut edited) = (Woo::connect(&world, &[]).await, at(8, "processing", true), at(9, "processing", true));
+        (edited["total"], edited["fee_lines"]) = ("17.50".into(), json!([{ "id": 9, "name": "Wrapping", "total": "5.00", "total_tax": "0.00" }]));
+        for order in [&paid, &edited] {
+            shop.send_order(order).await;
+        }
+        work(&world, &inbox(&world, &[])).await;
+        assert_eq!((orders(&world), holds(&world, "Wrapping")), (vec![json!(["1001", "accepted", "12.5"])], true));
+    }
+
     /// The ERP is away, so the cancel is not final, and the payment still goes there.
     async fn people_hear_of_money_for_a_pending_order_that_is_being_cancelled_here(world: World) {
         let shop = Woo::connect(&world, &[]).await;
