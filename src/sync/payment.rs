@@ -103,7 +103,12 @@ impl Task<'_> {
     ) -> Result<Reason, Problem> {
         let has_waited = prior.last_done.as_ref().is_some_and(|last| last.stage == Stage::Open && !last.is_paid());
         if !has_waited || !snapshot.is_paid() {
-            return Ok(Some(OPENED_AGAIN.to_owned()));
+            let money = if self.is_payment_new(snapshot, row, prior) {
+                " It is paid there, and the ERP lacks that payment."
+            } else {
+                ""
+            };
+            return Ok(Some(format!("{OPENED_AGAIN}{money}")));
         }
         // A payment that was in time for the ERP needs no booking, and still lies on a cancelled order.
         let unpaid = self.pay_late(snapshot, row, prior, refunds).await?;

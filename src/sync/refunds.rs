@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::{Reason, Task, asked};
+use super::{NoAnswer, Reason, Task, asked};
 use crate::command::create_refund::CreateRefund;
 use crate::db::{self, Db};
 use crate::money::Currency;
@@ -164,6 +164,7 @@ impl Task<'_> {
                 }
                 Ok(None) => "its answer has no such refund that can be read; if the order is in the trash, restore it"
                     .to_owned(),
+                Err(error @ NoAnswer::NoOrder) => format!("{error}; if it is deleted for good, no answer will come"),
                 Err(error) => error.to_string(),
             };
             let words = format!(

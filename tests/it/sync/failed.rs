@@ -257,7 +257,7 @@ on_both_databases! {
             shop.send_order(order).await;
         }
         work(&world, &inbox(&world, &[])).await;
-        assert_eq!((orders(&world), holds(&world, "Wrapping")), (vec![json!(["1001", "accepted", "12.5"])], true));
+        assert_eq!((orders(&world), holds(&world, "17.5")), (vec![json!(["1001", "accepted", "12.5"])], true));
     }
 
     /// The ERP is away, so the cancel is not final, and the payment still goes there.
@@ -282,7 +282,9 @@ on_both_databases! {
             shop.send_order(&at(hour, status, false)).await;
             work(&world, &inbox(&world, &[])).await;
         }
-        assert!(says(&world, "has opened the order again"));
+        assert!(says(&world, "has opened the order again") && !says(&world, "lacks that payment"));
+        send_paid(&world, &shop, 12, "Here").await;
+        assert!(says(&world, "lacks that payment"));
     }
 
     async fn a_revoked_key_loses_no_refund_and_no_cancel(world: World) {
