@@ -40,6 +40,10 @@ const COMPARED_FOR: TimeDelta = TimeDelta::days(14);
 const COMPARED: i64 = 80;
 const LEFT_TO_PEOPLE: i64 = 20;
 
+/// How often a shop is asked while it has a webhook off. A few purchases during our outage make it switch them off, and only a person
+/// switches them on.
+const WITHOUT_WEBHOOKS: Duration = Duration::from_secs(10);
+
 /// Asks a shop, and writes down whether it answered. Where the database fails over that, the shop is due again once it is back.
 pub(super) async fn look(pools: &Pools, asker: &Asker, look: Look) -> Result<(), Fault> {
     look_once(pools, asker, look.shop.clone()).await.map(|()| look.end())
@@ -121,7 +125,11 @@ async fn check_webhooks(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(),
         )
     });
     if fault.is_some() || known.is_some_and(|known| known.starts_with(shop::WEBHOOK_OFF)) {
-        pools.writes.run(move |db| shop::set_fault(db, &of_shop, Way::Webhook, fault.as_deref())).await?;
+        let write = move |db: &mut Db| {
+            shop::set_fault(db, &of_shop, Way::Webhook, fault.as_deref())?;
+            if fault.is_some() { shop::look_after(db, &of_shop, WITHOUT_WEBHOOKS) } else { Ok(()) }
+        };
+        pools.writes.run(write).await?;
     }
     Ok(())
 }

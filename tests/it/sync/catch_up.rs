@@ -23,7 +23,7 @@ pub(super) struct Api {
     pub(super) orders: Vec<Value>,
     pub(super) refunds: Vec<Value>,
     hook: String,
-    hook_status: String,
+    hook_status: &'static str,
     /// When the first note of each order was written.
     noted: String,
     /// What PHP writes before its answers.
@@ -135,10 +135,7 @@ impl Api {
 pub(super) async fn connect(world: &World, api: &Scripted<Api>) -> Woo {
     let url = format!("http://{}", api.address());
     let shop = Woo::connect_with(world, &["--url", &url, "--api-key-env", KEY.0], &[KEY, FAST[0]]).await;
-    api.with(|api| {
-        api.hook = format!("https://orders.example{}", shop.path);
-        "disabled".clone_into(&mut api.hook_status);
-    });
+    api.with(|api| (api.hook, api.hook_status) = (format!("https://orders.example{}", shop.path), "active"));
     world.database().execute("UPDATE shops SET seen_until = '2026-12-17 06:00:00'");
     shop
 }
@@ -310,8 +307,9 @@ on_both_databases! {
             assert!(shops[0]["faults"][0]["reason"].as_str().is_some_and(|reason| reason.contains(words)), "{shops}");
         }
         assert_eq!(world.rows("SELECT page_size FROM shops"), [json!({"page_size": 6})], "a slow shop is asked for less");
+        api.with(|api| api.hook_status = "disabled");
         look(&world).await;
-        assert_eq!(world.count("orders"), 1);
+        assert_eq!((world.count("orders"), is_asked_soon(&world)), (1, true), "nothing else brings its news");
         assert_eq!(world.rows("SELECT page_size FROM shops"), [json!({"page_size": 100})], "until all is read");
         let shops = desk.get("/v1/connections").await.expect(200).json()["shops"].clone();
         let faults = shops[0]["faults"].as_array().expect("a list").iter().map(|fault| fault["way"].clone());
