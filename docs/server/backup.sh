@@ -16,7 +16,8 @@ trap 'rm -f "$copies"/*.part' EXIT
 case ${DATABASE_URL:-} in
 postgres*)
     copy=$copy.dump
-    pg_dump --format=custom --file="$copy.part" "$DATABASE_URL"
+    # The URL may name a standby first, and that may be behind.
+    PGTARGETSESSIONATTRS=read-write pg_dump --format=custom --file="$copy.part" "$DATABASE_URL"
     mv "$copy.part" "$copy"
     ;;
 *)
