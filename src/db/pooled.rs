@@ -57,7 +57,7 @@ impl Met {
     }
 }
 
-const ELSEWHERE: &str = "DATABASE_URL leads to another cluster or database than at the start. If the database has not moved, put its \
+const ELSEWHERE: &str = "DATABASE_URL leads to another cluster, database or schema than at the start. If the database has not moved, put its \
                          name right at once: orders are written there. If it has, start the service again when it suits you";
 
 /// How long a connection to a server that was just met is used.

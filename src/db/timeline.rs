@@ -21,13 +21,15 @@ pub(super) struct Timeline {
     /// When the server has started. Only this tells it from a copy of its files.
     #[diesel(sql_type = BigInt)]
     pub(super) started: i64,
-    /// A pooler may lead to another database than the URL names.
+    /// The database and the schema of our tables. A pooler or a search path may lead to others than before.
     #[diesel(sql_type = Text)]
     pub(super) database: String,
 }
 
 /// The name of a WAL file begins with the timeline.
-const TIMELINE: &str = "SELECT system_identifier AS cluster, current_database()::text AS database, \
+const TIMELINE: &str = "SELECT system_identifier AS cluster, concat(current_database(), '.', coalesce( \
+    (SELECT nspname FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace WHERE pg_class.oid = to_regclass('order_names')), \
+    current_schema())) AS database, \
     (extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint AS started, \
     ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int AS number FROM pg_control_system()";
 
@@ -40,7 +42,7 @@ impl Timeline {
         diesel::sql_query(TIMELINE).get_result(conn).ok()
     }
 
-    /// Whether both have the same database, or copies of its files.
+    /// Whether both have the same tables, or copies of its files.
     pub(super) fn is_akin(&self, other: &Timeline) -> bool {
         (self.cluster, &self.database) == (other.cluster, &other.database)
     }

@@ -141,6 +141,23 @@ on_postgres! {
         }
     }
 
+    async fn a_pool_comes_back_from_a_copy_to_which_its_search_path_has_led(world: World) {
+        let name = world.database().url().rsplit('/').next().expect("a URL has a path");
+        let (proxy, url) = Proxy::to(world.database().url());
+        let pool = Pool::single(&config(&url, &[]).database, Duration::from_mins(1));
+        let schema = |db: &mut Db| Ok(on_db!(db, conn => diesel::select(sql::<Text>("current_schema()::text")).get_result::<String>(conn))?);
+        let arrives_at = async |wanted: &str| {
+            eventually(Duration::from_mins(1), wanted, async || pool.run(schema).await.ok().filter(|found| found == wanted)).await;
+        };
+        arrives_at("public").await;
+        world.database().execute(&format!("CREATE SCHEMA copy; CREATE TABLE copy.order_names (); ALTER DATABASE {name} SET search_path = copy"));
+        proxy.set(Mode::Cut);
+        proxy.set(Mode::Whole);
+        arrives_at("copy").await;
+        world.database().execute(&format!("ALTER DATABASE {name} RESET search_path"));
+        arrives_at("public").await;
+    }
+
     async fn a_pooler_may_give_each_transaction_another_connection(world: World) {
         let pooler = Pooler::start(world.database().url());
         world.restart(&[("DATABASE_URL", &pooler.url), ("ORDERS_POOL_SIZE", "8")]).await;
