@@ -37,6 +37,8 @@ pub(super) struct Prior {
     pub(super) left: Vec<String>,
     /// Whether `before` is newer than this one.
     pub(super) is_outdated: bool,
+    /// Whether it came later, too. Then no clock is needed to explain that it says something else.
+    came_later: bool,
     /// Whether it is of the same second, so that nobody can tell which was first.
     is_as_old: bool,
     /// What the shop said when the order was last taken here, or dealt with by a person.
@@ -98,6 +100,7 @@ impl Task<'_> {
         }
         let is_outdated = before.as_ref().is_some_and(|before| before.outdates(self.delivery));
         let is_as_old = before.as_ref().is_some_and(|before| before.modified_at == self.delivery.modified_at);
+        let came_later = before.as_ref().is_some_and(|before| before.delivery_id > self.delivery.delivery_id);
         // What was erased, or was no order, says nothing.
         let snapshot = |delivery: Option<Delivery>| Snapshot::read(&delivery?, self.settings).ok()?;
         let (last_done, mut last_named) = (snapshot(last_done), None);
@@ -107,7 +110,7 @@ impl Task<'_> {
                 self.inbox.read(self.shop, move |db| delivery::last_done(db, &delivery, MORE_THAN_AN_ID, &[])).await?,
             );
         }
-        Ok(Prior { before: snapshot(before), left, is_outdated, is_as_old, last_done, last_named, order })
+        Ok(Prior { before: snapshot(before), left, is_outdated, came_later, is_as_old, last_done, last_named, order })
     }
 
     /// Whether this delivery is dealt with in full, though a later one waits behind it: then an outage changes nothing. It gives way only
@@ -156,7 +159,7 @@ impl Task<'_> {
         let is_suspect = self.shop.url.is_some() || self.delivery.modified_at < snapshot.begun_at(self.delivery);
         let what = if has_more {
             "a payment or a refund"
-        } else if is_suspect && self.says_otherwise(snapshot, newer) {
+        } else if is_suspect && !prior.came_later && self.says_otherwise(snapshot, newer) {
             "a cancel or a change"
         } else {
             return None;

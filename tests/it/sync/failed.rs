@@ -5,15 +5,16 @@ use std::time::Duration;
 use reqwest::Method;
 use serde_json::json;
 
-use super::catch_up::order;
+use super::catch_up::{Api, KEY, connect, look, order};
 use super::late::{at, delete, says, ship};
 use super::{orders, reasons};
 use crate::harness::erp::FakeErp;
 use crate::harness::http::send;
 use crate::harness::orders::smallest;
 use crate::harness::relay::{create, shop_with};
+use crate::harness::scripted::Scripted;
 use crate::harness::wait::eventually;
-use crate::harness::woocommerce::{CHANNEL, Capture, Woo, inbox, work};
+use crate::harness::woocommerce::{CHANNEL, Capture, SECRET, Woo, inbox, work};
 use crate::harness::world::{TENANT, World, on_both_databases};
 
 /// A shop with one paid order, and a database that refuses a second payment, as after a bad migration.
@@ -248,6 +249,23 @@ on_both_databases! {
             work(&world, &inbox(&world, &[])).await;
             assert!(says(&world, "has opened the order again"), "{status}");
         }
+    }
+
+    async fn two_edits_in_a_backlog_raise_no_doubt_about_the_clock(world: World) {
+        let api = Scripted::<Api>::start();
+        let (shop, mut edited) = (connect(&world, &api).await, at(8, "on-hold", false));
+        look(&world).await;
+        send_unpaid(&world, &shop).await;
+        edited["billing"]["city"] = "First".into();
+        shop.send_order(&edited).await;
+        (edited["billing"]["city"], edited["date_modified_gmt"]) = ("Second".into(), "2026-12-17T09:00:00".into());
+        shop.send_order(&edited).await;
+        // The line would end with the second edit. But it would have the shop asked, which brings this order.
+        api.with(|api| api.orders = vec![order(2, "2026-12-17T07:00:00")]);
+        let inbox = inbox(&world, &[SECRET, KEY]);
+        work(&world, &inbox).await;
+        inbox.look().await.expect("the database works");
+        assert_eq!((holds(&world, "Second"), world.count("deliveries")), (true, 3));
     }
 
     async fn an_edit_in_the_same_backlog_does_not_change_what_was_paid(world: World) {
