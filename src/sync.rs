@@ -40,6 +40,7 @@ mod refunds;
 mod request;
 mod revise;
 mod side_by_side;
+mod switched_off;
 
 use ask::Asker;
 pub use ask::{NoAnswer, check, from_day, webhooks};

@@ -8,8 +8,9 @@ use chrono::TimeDelta;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
-use super::ask::{Asker, NoAnswer, hooks, unreadable};
+use super::ask::{Asker, NoAnswer, unreadable};
 use super::looks::Look;
+use super::switched_off;
 use crate::db::{Db, Fault, Instant, Lane, Pools};
 use crate::shop::delivery::{self, Delivery, Processed};
 use crate::shop::woocommerce::{self, Settings, Snapshot, Stage, api};
@@ -39,10 +40,6 @@ const COMPARED_FOR: TimeDelta = TimeDelta::days(14);
 /// The most orders on their way, and the most that wait for people, that are compared in one look: together a page of the shop's.
 const COMPARED: i64 = 80;
 const LEFT_TO_PEOPLE: i64 = 20;
-
-/// How often a shop is asked while it has a webhook off. A few purchases during our outage make it switch them off, and only a person
-/// switches them on.
-const WITHOUT_WEBHOOKS: Duration = Duration::from_secs(10);
 
 /// Asks a shop, and writes down whether it answered. Where the database fails over that, the shop is due again once it is back.
 pub(super) async fn look(pools: &Pools, asker: &Asker, look: Look) -> Result<(), Fault> {
@@ -99,7 +96,7 @@ async fn look_at(pools: &Pools, asker: &Asker, shop: &Shop, now: Instant) -> Res
     let unanswered =
         pools.reads.run_for(&shop.tenant_id, move |db| delivery::unanswered(db, &of_shop, LEFT_TO_PEOPLE)).await?;
     let fetched = fetch(pools, asker, shop, unanswered).await;
-    compared.and(fetched).and(check_webhooks(pools, asker, shop).await).and(Ok(has_more))
+    compared.and(fetched).and(switched_off::check(pools, asker, shop).await).and(Ok(has_more))
 }
 
 /// Where a look goes on. Behind a time that a clock ahead has written, the shop would never have anything newer. But it may be our clock
@@ -109,29 +106,6 @@ async fn seen_until(asker: &Asker, shop: &Shop, mut now: Instant) -> Result<Inst
         now = asker.time(shop).await?.unwrap_or(now);
     }
     Ok(if shop.seen_until > now + OVERLAP { now - COMPARED_FOR } else { shop.seen_until })
-}
-
-/// Writes down whether the shop has switched a webhook off.
-async fn check_webhooks(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnswer> {
-    // A key that may read orders need not see webhooks.
-    let Ok(hooks) = hooks(asker, shop).await else { return Ok(()) };
-    let off: Vec<String> = hooks.into_iter().filter(|(_, status)| status != "active").map(|(topic, _)| topic).collect();
-    let (of_shop, known) = (shop.clone(), shop.webhook_fault.as_deref());
-    let fault = (!off.is_empty()).then(|| {
-        format!(
-            "{} for {}. Switch it on in WooCommerce > Settings > Advanced > Webhooks.",
-            shop::WEBHOOK_OFF,
-            off.join(", ")
-        )
-    });
-    if fault.is_some() || known.is_some_and(|known| known.starts_with(shop::WEBHOOK_OFF)) {
-        let write = move |db: &mut Db| {
-            shop::set_fault(db, &of_shop, Way::Webhook, fault.as_deref())?;
-            if fault.is_some() { shop::look_after(db, &of_shop, WITHOUT_WEBHOOKS) } else { Ok(()) }
-        };
-        pools.writes.run(write).await?;
-    }
-    Ok(())
 }
 
 /// Keeps what has changed in the shop since the last look. Says whether there is more.
@@ -336,8 +310,10 @@ async fn fetch(pools: &Pools, asker: &Asker, shop: &Shop, ids: Vec<String>) -> R
         }
         let of_shop = shop.clone();
         // A webhook that has come since the question may be newer than the answer, which would count whatever its date is.
-        let write =
-            move |db: &mut Db| if last(db)? == before { keep(db, &of_shop, delivery::PRESENT, body) } else { Ok(()) };
+        let write = move |db: &mut Db| {
+            let is_wanted = last(db)? == before && !switched_off::is_repeated(db, &of_shop, &id, &body)?;
+            if is_wanted { keep(db, &of_shop, delivery::PRESENT, body) } else { Ok(()) }
+        };
         pools.writes.run_for(&shop.tenant_id, write).await?;
     }
     fetched

@@ -23,7 +23,7 @@ pub(super) struct Api {
     pub(super) orders: Vec<Value>,
     pub(super) refunds: Vec<Value>,
     hook: String,
-    hook_status: &'static str,
+    pub(super) hook_status: &'static str,
     /// When the first note of each order was written.
     noted: String,
     /// What PHP writes before its answers.

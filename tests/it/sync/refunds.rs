@@ -99,6 +99,20 @@ on_both_databases! {
         assert_eq!(rounds(2).await, at_rest, "the next look is after the interval");
     }
 
+    async fn frequent_looks_keep_no_copies_of_an_order_whose_question_stays_open(world: World) {
+        let api = Scripted::<Api>::start();
+        catch_up::connect(&world, &api).await;
+        api.with(|api| (api.orders, api.hook_status) = (vec![Capture::read("05d").json()], "disabled"));
+        for _ in 0..4 {
+            look(&world).await;
+        }
+        let copies = || world.count(&format!("deliveries WHERE topic = '{}'", delivery::PRESENT));
+        assert_eq!((copies(), world.count("refunds")), (1, 0));
+        world.database().execute("UPDATE deliveries SET received_at = '2026-12-24 00:00:00'");
+        look(&world).await;
+        assert_eq!(copies(), 2);
+    }
+
     async fn each_question_that_a_shop_leaves_open_gets_its_turn(world: World) {
         let api = Scripted::<Api>::start();
         let woo = catch_up::connect(&world, &api).await;

@@ -1,0 +1,58 @@
+//! A shop that has switched its webhooks off. A few purchases during our outage make it do so, and only a person switches them on.
+
+use std::time::Duration;
+
+use super::ask::{Asker, NoAnswer, hooks};
+use crate::db::{Db, Fault, Pools};
+use crate::shop::delivery::{self, Delivery};
+use crate::shop::{self, Shop, Way};
+
+/// How often such a shop is asked. Each look costs it five questions or more, and it may go on for days.
+const INTERVAL: Duration = Duration::from_secs(30);
+
+/// How often the same answer about an order is kept meanwhile: as often as [`delivery::ASKED_AGAIN`] says.
+const KEPT_AGAIN_AFTER: Duration = Duration::from_mins(5);
+
+fn is_off(shop: &Shop) -> bool {
+    shop.webhook_fault.as_ref().is_some_and(|known| known.starts_with(shop::WEBHOOK_OFF))
+}
+
+/// Writes down whether the shop has switched a webhook off.
+pub(super) async fn check(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnswer> {
+    // A key that may read orders need not see webhooks.
+    let Ok(hooks) = hooks(asker, shop).await else { return Ok(()) };
+    let off: Vec<String> = hooks.into_iter().filter(|(_, status)| status != "active").map(|(topic, _)| topic).collect();
+    let of_shop = shop.clone();
+    let fault = (!off.is_empty()).then(|| {
+        format!(
+            "{} for {}. Switch it on in WooCommerce > Settings > Advanced > Webhooks.",
+            shop::WEBHOOK_OFF,
+            off.join(", ")
+        )
+    });
+    if fault.is_some() || is_off(shop) {
+        let write = move |db: &mut Db| {
+            shop::set_fault(db, &of_shop, Way::Webhook, fault.as_deref())?;
+            if fault.is_some() { shop::look_after(db, &of_shop, INTERVAL) } else { Ok(()) }
+        };
+        pools.writes.run(write).await?;
+    }
+    Ok(())
+}
+
+/// Whether one of these frequent looks has fetched an order as it was just before. To keep each copy would use up the shop's quota.
+pub(super) fn is_repeated(db: &mut Db, shop: &Shop, id: &str, body: &str) -> Result<bool, Fault> {
+    if !is_off(shop) {
+        return Ok(false);
+    }
+    let now = db.now()?;
+    let of = Delivery {
+        external_order_id: Some(id.to_owned()),
+        ..Delivery::new(shop, delivery::PRESENT, String::new(), now)
+    };
+    Ok(delivery::newest_kept(db, &of)?.is_some_and(|last| {
+        last.topic == delivery::PRESENT
+            && last.body == body
+            && (now - KEPT_AGAIN_AFTER..=now).contains(&last.received_at)
+    }))
+}
