@@ -3,7 +3,9 @@
 use super::prior::Prior;
 use super::refunds::Refunds;
 use super::{Reason, Task, asked};
+use crate::command::Command;
 use crate::command::create_payment::CreatePayment;
+use crate::db::Db;
 use crate::order::Status;
 use crate::order::rows::OrderRow;
 use crate::problem::Problem;
@@ -12,6 +14,9 @@ use crate::shop::woocommerce::{Snapshot, Stage};
 
 /// How the line begins of a payment that was refused here.
 const PAID: &str = "The order is paid in the shop.";
+
+/// The line about a payment that the order here cannot take. It names no amount, so that it stays the same after *Done*.
+const MISFIT: &str = "The order is paid in the shop, with more than its total here or in another currency. Look up what was paid. Book the payment in the ERP by hand, unless somebody has.";
 
 /// How the line begins of a payment that came too late: a cancelled order takes none.
 const NOT_BOOKED: &str = "The order was paid";
@@ -132,10 +137,24 @@ impl Task<'_> {
             return Ok(Some(format!("{} {}", delivery::PAYMENT_UNDATED, delivery::ASKED_AGAIN)));
         }
         let Some(payment) = snapshot.payment(&row.order_id, &refunds.new) else { return Ok(None) };
+        // It stays with people, also when a later amount would fit: they may have booked it.
+        if self.has_misfit(row).await? {
+            return Ok(Some(MISFIT.to_owned()));
+        }
         let Some(refusal) = self.submit::<CreatePayment>("paid", asked(&payment)).await? else { return Ok(None) };
+        if self.has_misfit(row).await? {
+            return Ok(Some(MISFIT.to_owned()));
+        }
         // The ERP may have refused the order while the shop was asked for the refunds.
         let is_refused = row.is_refused() || self.prior().await?.order.is_some_and(|(row, _)| row.is_refused());
         let advice = if is_refused { delivery::PAYMENT_FOLLOWS } else { "Book the payment in the ERP by hand." };
         Ok(Some(format!("{PAID} {refusal} {advice}")))
+    }
+
+    async fn has_misfit(&self, row: &OrderRow) -> Result<bool, Problem> {
+        let (of, order_id) = (self.delivery.clone(), row.order_id.clone());
+        let read =
+            move |db: &mut Db| delivery::refund::has_payment_misfit(db, &of, &order_id, CreatePayment::SPEC.name);
+        self.inbox.read(self.shop, read).await
     }
 }

@@ -58,6 +58,17 @@ pub fn is_payment_refused(db: &mut Db, delivery: &Delivery, order_id: &str) -> R
     operation_id.map_or(Ok(false), |operation_id| is_refused(db, &delivery.tenant_id, &operation_id))
 }
 
+/// Whether the shop of this delivery has tried a payment that did not fit its order. That is known for as long as its key.
+pub fn has_payment_misfit(db: &mut Db, delivery: &Delivery, order_id: &str, command: &str) -> Result<bool, Fault> {
+    let refused = operations::table
+        .filter(operations::tenant_id.eq(&delivery.tenant_id))
+        .filter(operations::order_id.eq(order_id))
+        .filter(operations::client_id.eq(&delivery.channel))
+        .filter(operations::command.eq(command))
+        .filter(operations::error.eq_any([Code::Overpayment, Code::CurrencyMismatch].map(|code| code.entry().name)));
+    Ok(on_db!(db, conn => PlannedAnew(diesel::select(exists(refused))).get_result(conn))?)
+}
+
 fn is_refused(db: &mut Db, tenant_id: &str, operation_id: &str) -> Result<bool, Fault> {
     let failed =
         operations::table.find((tenant_id, operation_id)).filter(operations::error.eq(Code::RefusedByErp.entry().name));

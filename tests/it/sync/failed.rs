@@ -278,6 +278,18 @@ on_both_databases! {
         assert_eq!((orders(&world), holds(&world, "17.5")), (vec![json!(["1001", "accepted", "12.5"])], true));
     }
 
+    async fn a_payment_that_did_not_fit_stays_with_people_when_its_delivery_is_forgotten(world: World) {
+        let (shop, mut paid) = (Woo::connect(&world, &[]).await, at(8, "processing", true));
+        paid["total"] = "17.50".into();
+        shop.send_order(&paid).await;
+        send_paid(&world, &shop, 9, "Here").await;
+        assert!(says(&world, "with more than its total here"));
+        world.database().execute("UPDATE deliveries SET state = 'done'");
+        world.database().execute("DELETE FROM deliveries WHERE body LIKE '%17.50%'");
+        send_paid(&world, &shop, 10, "Here").await;
+        assert_eq!((world.count("payments"), reasons(&world)), (0, Vec::new()));
+    }
+
     /// The ERP is away, so the cancel is not final, and the payment still goes there.
     async fn people_hear_of_money_for_a_pending_order_that_is_being_cancelled_here(world: World) {
         let shop = Woo::connect(&world, &[]).await;
