@@ -22,7 +22,7 @@ mod told;
 
 pub use again::{
     ASKED_AGAIN, FAILED, PAYMENT_FOLLOWS, PAYMENT_UNDATED, WAS_IT_BOUGHT, failed, forget_untaken, is_overtaken_here,
-    is_unanswered, let_payment_follow, outdated, reopen, retry_stuck, revisit, revisit_saying, unanswered,
+    is_unanswered, let_payment_follow, outdated, reopen, retry_stuck, revisit, revisit_saying, unanswered, wake,
 };
 pub use newest::{
     earlier, follows_date, last_done, last_name, last_taken, line_up, newest, newest_dated, newest_kept, receive,

@@ -311,7 +311,7 @@ async fn fetch(pools: &Pools, asker: &Asker, shop: &Shop, ids: Vec<String>) -> R
         let of_shop = shop.clone();
         // A webhook that has come since the question may be newer than the answer, which would count whatever its date is.
         let write = move |db: &mut Db| {
-            let is_wanted = last(db)? == before && !switched_off::is_repeated(db, &of_shop, &id, &body)?;
+            let is_wanted = last(db)? == before && !switched_off::use_last_copy(db, &of_shop, &id, &body)?;
             if is_wanted { keep(db, &of_shop, delivery::PRESENT, body) } else { Ok(()) }
         };
         pools.writes.run_for(&shop.tenant_id, write).await?;

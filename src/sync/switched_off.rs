@@ -10,7 +10,7 @@ use crate::shop::{self, Shop, Way};
 /// How often such a shop is asked. Each look costs it five questions or more, and it may go on for days.
 const INTERVAL: Duration = Duration::from_secs(30);
 
-/// How often the same answer about an order is kept meanwhile: as often as [`delivery::ASKED_AGAIN`] says.
+/// How often the same answer about an order is kept meanwhile.
 const KEPT_AGAIN_AFTER: Duration = Duration::from_mins(5);
 
 fn is_off(shop: &Shop) -> bool {
@@ -40,8 +40,9 @@ pub(super) async fn check(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(
     Ok(())
 }
 
-/// Whether one of these frequent looks has fetched an order as it was just before. To keep each copy would use up the shop's quota.
-pub(super) fn is_repeated(db: &mut Db, shop: &Shop, id: &str, body: &str) -> Result<bool, Fault> {
+/// Says whether one of these frequent looks has fetched an order as it was just before: to keep each copy would use up the shop's quota.
+/// The last copy then asks its open question again.
+pub(super) fn use_last_copy(db: &mut Db, shop: &Shop, id: &str, body: &str) -> Result<bool, Fault> {
     if !is_off(shop) {
         return Ok(false);
     }
@@ -50,9 +51,12 @@ pub(super) fn is_repeated(db: &mut Db, shop: &Shop, id: &str, body: &str) -> Res
         external_order_id: Some(id.to_owned()),
         ..Delivery::new(shop, delivery::PRESENT, String::new(), now)
     };
-    Ok(delivery::newest_kept(db, &of)?.is_some_and(|last| {
-        last.topic == delivery::PRESENT
-            && last.body == body
-            && (now - KEPT_AGAIN_AFTER..=now).contains(&last.received_at)
-    }))
+    let is_young = |last: &Delivery| (now - KEPT_AGAIN_AFTER..=now).contains(&last.received_at);
+    let last =
+        delivery::newest_kept(db, &of)?.filter(|last| last.topic == of.topic && last.body == body && is_young(last));
+    let Some(last) = last else { return Ok(false) };
+    if delivery::is_unanswered(db, &last)? {
+        delivery::wake(db, &last.tenant_id, &last.delivery_id, now)?;
+    }
+    Ok(true)
 }

@@ -189,7 +189,7 @@ pub fn let_payment_follow(db: &mut Db, tenant_id: &str, order: &OrderRow, now: d
 }
 
 /// Makes a delivery wait, whatever has become of it.
-pub(super) fn wake(db: &mut Db, tenant_id: &str, delivery_id: &str, now: db::Instant) -> Result<(), Fault> {
+pub fn wake(db: &mut Db, tenant_id: &str, delivery_id: &str, now: db::Instant) -> Result<(), Fault> {
     on_db!(db, conn => diesel::update(deliveries::table.find((tenant_id, delivery_id)).filter(size().gt(0)))
         .set((
             deliveries::state.eq(DeliveryState::Waiting),

@@ -111,6 +111,9 @@ on_both_databases! {
         world.database().execute("UPDATE deliveries SET received_at = '2026-12-24 00:00:00'");
         look(&world).await;
         assert_eq!(copies(), 2);
+        api.with(|api| api.refunds = vec![json!({"id": 31, "amount": "5.00"})]);
+        look(&world).await;
+        assert_eq!((copies(), world.count("refunds")), (2, 1), "the question is asked all the same");
     }
 
     async fn each_question_that_a_shop_leaves_open_gets_its_turn(world: World) {
