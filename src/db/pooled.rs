@@ -111,6 +111,14 @@ pub(super) struct Pooled {
     life: Option<Duration>,
 }
 
+impl Pooled {
+    fn prepare_to_leave(&mut self) {
+        if let Db::Postgres(postgres) | Db::Citus(postgres) = &mut self.db {
+            connect::prepare_to_leave(postgres.connection());
+        }
+    }
+}
+
 /// A connection that worked within this time is used without a test. Under load that saves one round trip for every
 /// request.
 const SOUND_FOR: Duration = Duration::from_millis(100);
@@ -155,6 +163,7 @@ impl r2d2::ManageConnection for Manager {
             return Err(ManageError::Superseded);
         }
         if pooled.life.is_some_and(|life| pooled.made_at.elapsed() > life) {
+            pooled.prepare_to_leave();
             return Err(ManageError::Elsewhere);
         }
         if pooled.sound_at.is_some_and(|at| at.elapsed() < SOUND_FOR) {
@@ -169,8 +178,8 @@ impl r2d2::ManageConnection for Manager {
             return true;
         }
         let has_broken = pooled.has_failed && pooled.made_at.elapsed() > KEPT_FOR;
-        if has_broken && let Db::Postgres(postgres) | Db::Citus(postgres) = &mut pooled.db {
-            connect::prepare_to_leave(postgres.connection());
+        if has_broken {
+            pooled.prepare_to_leave();
         }
         has_broken
     }
