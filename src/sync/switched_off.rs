@@ -19,10 +19,16 @@ fn is_off(shop: &Shop) -> bool {
 
 /// Writes down whether the shop has switched a webhook off.
 pub(super) async fn check(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnswer> {
-    // A key that may read orders need not see webhooks.
-    let Ok(hooks) = hooks(asker, shop).await else { return Ok(()) };
-    let off: Vec<String> = hooks.into_iter().filter(|(_, status)| status != "active").map(|(topic, _)| topic).collect();
     let of_shop = shop.clone();
+    let hooks = match hooks(asker, shop).await {
+        Ok(hooks) => hooks,
+        Err(_) if is_off(shop) => {
+            return Ok(pools.writes.run(move |db| shop::look_after(db, &of_shop, INTERVAL)).await?);
+        }
+        // A key that may read orders need not see webhooks.
+        Err(_) => return Ok(()),
+    };
+    let off: Vec<String> = hooks.into_iter().filter(|(_, status)| status != "active").map(|(topic, _)| topic).collect();
     let fault = (!off.is_empty()).then(|| {
         format!(
             "{} for {}. Switch it on in WooCommerce > Settings > Advanced > Webhooks.",

@@ -114,6 +114,9 @@ on_both_databases! {
         api.with(|api| api.refunds = vec![json!({"id": 31, "amount": "5.00"})]);
         look(&world).await;
         assert_eq!((copies(), world.count("refunds")), (2, 1), "the question is asked all the same");
+        api.script("/wp-json/wc/v3/webhooks", &[Say::Page(502)]);
+        look(&world).await;
+        assert!(catch_up::is_asked_soon(&world), "they are off as far as anybody knows");
     }
 
     async fn each_question_that_a_shop_leaves_open_gets_its_turn(world: World) {
