@@ -129,7 +129,10 @@ impl Task<'_> {
         // A delivery that was outdated before its turn may have told of the payment. The refunds and the edits that it lacks came later.
         let tells_amount = |earlier: &Snapshot| {
             let is_whole = earlier.refunds().is_some() && earlier.order(&self.delivery.channel, self.settings).is_ok();
-            is_whole && earlier.is_paid() && (has_refunds(earlier) || earlier.payment(&row.order_id, &[]).is_some())
+            is_whole
+                && !earlier.is_another_order_than(snapshot)
+                && earlier.is_paid()
+                && (has_refunds(earlier) || earlier.payment(&row.order_id, &[]).is_some())
         };
         let first = self.earlier().await?.into_iter().find(tells_amount);
         let snapshot = first.as_ref().unwrap_or(snapshot);

@@ -278,6 +278,15 @@ on_both_databases! {
         assert_eq!((orders(&world), holds(&world, "17.5")), (vec![json!(["1001", "accepted", "12.5"])], true));
     }
 
+    async fn an_order_does_not_get_the_payment_of_another_that_had_its_id(world: World) {
+        let (shop, mut other) = (Woo::connect(&world, &[]).await, at(8, "cancelled", true));
+        (other["total"], other["order_key"]) = ("10.00".into(), "wc_order_before".into());
+        shop.send_order(&other).await;
+        work(&world, &inbox(&world, &[])).await;
+        send_paid(&world, &shop, 9, "Here").await;
+        assert_eq!(orders(&world), [json!(["1001", "accepted", "12.5"])]);
+    }
+
     async fn a_payment_that_did_not_fit_stays_with_people_when_its_delivery_is_forgotten(world: World) {
         let (shop, mut paid) = (Woo::connect(&world, &[]).await, at(8, "processing", true));
         paid["total"] = "17.50".into();
