@@ -28,7 +28,7 @@ pub use newest::{
     earlier, follows_date, last_done, last_name, last_taken, line_up, newest, newest_dated, newest_kept, receive,
 };
 pub use stuck::{About, Stuck, TAKE_IT, decide, left_to_people, only_refunds, stuck, stuck_since, take};
-pub use told::{ID_GIVEN_AGAIN, is_given_again, reasons};
+pub use told::{ID_GIVEN_AGAIN, is_given_again, reasons, stuck_and_decided};
 use told::{MOST_STUCK, Told};
 
 text_enum! {

@@ -5,7 +5,7 @@ use crate::body::Body;
 use crate::command::create_order::CreateOrder;
 use crate::command::put_order::PutOrder;
 use crate::command::{Command, CommandRequest};
-use crate::db::Db;
+use crate::db::{self, Db};
 use crate::order::rows::OrderRow;
 use crate::order::{Order, Status};
 use crate::problem::Problem;
@@ -47,19 +47,24 @@ impl Task<'_> {
         };
         let last_done = last_done.and_then(Result::ok);
         let changes = changes::between(order, &now, last_done.is_some());
-        let is_unchanged = last_done.is_some_and(|last_done| changes::between(&last_done, &now, true).is_empty());
+        let is_news = last_done.map(|last_done| !changes::between(&last_done, &now, true).is_empty());
         // What was erased for a customer does not come back.
-        if changes.is_empty() || is_unchanged || row.erased_at.is_some() {
+        if changes.is_empty() || is_news == Some(false) || row.erased_at.is_some() {
             return Ok(None);
         }
         let if_match = Some(format!("\"{}\"", row.version));
         let asked = CommandRequest { if_match, ..about(row, &now.to_json()) };
         let (of, here) = (self.delivery.clone(), row.clone());
-        let is_overtaken = move |db: &mut Db| delivery::is_overtaken_here(db, &of, &here, PutOrder::SPEC.name);
+        let read = move |db: &mut Db| {
+            Ok((
+                delivery::is_overtaken_here(db, &of, &here, PutOrder::SPEC.name)?,
+                delivery::stuck_and_decided(db, &of)?,
+            ))
+        };
+        let (is_overtaken, [stuck, decided]) = self.inbox.read(self.shop, read).await?;
         // Who corrected the order has not seen this change, and the shop does not know the correction.
-        let is_told =
-            self.prior().await?.left.iter().chain(&self.delivery.reason).any(|it| it.contains(CORRECTED_MEANWHILE));
-        let refused = if is_told || self.inbox.read(self.shop, is_overtaken).await? {
+        let is_told = stuck.iter().chain(&self.delivery.reason).any(|it| it.contains(CORRECTED_MEANWHILE));
+        let refused = if is_overtaken || is_told {
             Some(CORRECTED_MEANWHILE.to_owned())
         } else {
             self.submit::<PutOrder>(&format!("change-{}", row.version), asked).await?
@@ -67,9 +72,14 @@ impl Task<'_> {
         Ok(refused.map(|refusal| {
             let changes = changes.join("; ");
             let refusal = if row.status == Status::Confirmed { "The ERP has it as it was before." } else { &refusal };
-            format!(
+            let words = format!(
                 "The shop has changed the order: {changes}. {refusal} Change it in the ERP by hand, or cancel it here."
-            )
+            );
+            // The words name no values, and the same ones would count as decided.
+            if is_news == Some(true) && decided.iter().any(|decided| decided.contains(&words)) {
+                return format!("{words} This is a further change, of {}.", db::rfc3339(self.delivery.modified_at));
+            }
+            words
         }))
     }
 

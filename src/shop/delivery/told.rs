@@ -7,7 +7,7 @@ use diesel::dsl::sql;
 use diesel::prelude::*;
 use diesel::sql_types::Bool;
 
-use super::{DeliveryState, REFUND};
+use super::{Delivery, DeliveryState, REFUND};
 use crate::db::schema::deliveries;
 use crate::db::{Db, Fault, PlannedAnew};
 use crate::on_db;
@@ -30,6 +30,13 @@ pub fn is_given_again(db: &mut Db, tenant_id: &str, name: (&str, Option<&str>)) 
 pub fn reasons(db: &mut Db, tenant_id: &str, name: (&str, Option<&str>)) -> Result<Vec<String>, Fault> {
     let told = of_order(db, tenant_id, name)?.into_iter();
     Ok(told.filter(|told| !told.is_refund()).filter_map(|told| told.reason).collect())
+}
+
+/// The [`reasons`] about the order of this delivery that wait for people, and those that they have decided.
+pub fn stuck_and_decided(db: &mut Db, of: &Delivery) -> Result<[Vec<String>; 2], Fault> {
+    let told = of_order(db, &of.tenant_id, (&of.channel, of.external_order_id.as_deref()))?;
+    let (stuck, decided): (Vec<Told>, _) = told.into_iter().filter(|told| !told.is_refund()).partition(Told::is_stuck);
+    Ok([stuck, decided].map(|told| told.into_iter().filter_map(|told| told.reason).collect()))
 }
 
 /// A delivery, or the row of a refund, that has a reason.

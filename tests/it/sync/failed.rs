@@ -199,6 +199,12 @@ on_both_databases! {
         shop.send_order(&at(10, "on-hold", false)).await;
         work(&world, &inbox(&world, &[])).await;
         assert_eq!((holds(&world, "Corrected"), reasons(&world)), (true, Vec::new()), "the shop has taken it back");
+        let decided = "People have corrected it here while that change waited.";
+        world.database().execute(&format!("UPDATE deliveries SET reason = '{decided}' WHERE state = 'done' AND reason IS NULL"));
+        saved_again["date_modified_gmt"] = "2026-12-17T11:00:00".into();
+        shop.send_order(&saved_again).await;
+        work(&world, &inbox(&world, &[])).await;
+        assert!(holds(&world, "Elsewhere"), "a line that is decided holds no later change");
     }
 
     async fn people_hear_of_its_payment_if_they_cancel_the_order_meanwhile(world: World) {
@@ -276,6 +282,17 @@ on_both_databases! {
         }
         work(&world, &inbox(&world, &[])).await;
         assert_eq!((orders(&world), holds(&world, "17.5")), (vec![json!(["1001", "accepted", "12.5"])], true));
+    }
+
+    async fn each_further_change_of_the_same_member_is_a_line(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        send_paid(&world, &shop, 7, "Here").await;
+        world.database().execute("UPDATE orders SET status = 'confirmed'");
+        for (hour, city, lines) in [(8, "Second", 1), (9, "Second", 0), (10, "Third", 1), (11, "Fourth", 1), (12, "Fifth", 1)] {
+            send_paid(&world, &shop, hour, city).await;
+            assert_eq!(reasons(&world).len(), lines, "{hour}");
+            world.database().execute("UPDATE deliveries SET state = 'done'");
+        }
     }
 
     async fn an_order_does_not_get_the_payment_of_another_that_had_its_id(world: World) {
