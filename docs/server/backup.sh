@@ -16,7 +16,7 @@ trap 'rm -f "$copies"/*.part' EXIT
 case ${DATABASE_URL:-} in
 postgres*)
     copy=$copy.dump
-    # The URL may name a standby first, and that may be behind.
+    # The URL may name a standby first, and that may be behind. A pooler may call a primary read-only: give this script PostgreSQL itself.
     PGTARGETSESSIONATTRS=read-write pg_dump --format=custom --file="$copy.part" "$DATABASE_URL"
     mv "$copy.part" "$copy"
     ;;
