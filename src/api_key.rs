@@ -200,10 +200,12 @@ fn hash(key: &str) -> String {
     hex::encode(Sha256::digest(key))
 }
 
-/// A key that expires has the moment of its end in `revoked_at` from the beginning: one comparison finds out about both.
+/// A key that expires has the moment of its end in `revoked_at` from the beginning. One that was revoked stays so, whatever a clock
+/// says or said.
 #[diesel::dsl::auto_type]
 pub(crate) fn valid() -> _ {
-    api_keys::revoked_at.is_null().or(api_keys::revoked_at.gt(Clock.nullable()))
+    diesel::dsl::not(api_keys::is_revoked)
+        .and(api_keys::revoked_at.is_null().or(api_keys::revoked_at.gt(Clock.nullable())))
 }
 
 /// Finds the owner of `key`; nobody when it is unknown, revoked or expired. Asked on every call, so that a revocation holds at once.
@@ -315,6 +317,8 @@ pub struct Listed {
     pub ends_at: Option<db::Instant>,
     /// The day (UTC) of its last use, if there was any.
     pub last_used_on: Option<chrono::NaiveDate>,
+    /// Whether somebody has revoked it. `ends_at` may be from a clock that was ahead.
+    pub is_revoked: bool,
 }
 
 /// All keys, revoked ones too, by tenant, client and age.
@@ -329,6 +333,7 @@ pub fn list(db: &mut Db) -> Result<Vec<Listed>, Fault> {
             api_keys::created_at,
             api_keys::revoked_at,
             api_keys::last_used_on,
+            api_keys::is_revoked,
         ))
         .load::<Listed>(conn));
     Ok(keys?)
@@ -343,7 +348,7 @@ pub fn revoke(db: &mut Db, key_id: &str) -> Result<(), KeyError> {
     let revoked = on_db!(db, conn => diesel::update(api_keys::table
         .filter(api_keys::key_id.eq(key_id))
         .filter(valid()))
-        .set(api_keys::revoked_at.eq(now))
+        .set((api_keys::revoked_at.eq(now), api_keys::is_revoked.eq(true)))
         .execute(conn))
     .map_err(Fault::from)?;
     if revoked == 0 { Err(KeyError::UnknownKey(key_id.to_owned())) } else { Ok(()) }

@@ -32,11 +32,13 @@ pub fn of_client(
     scopes: &[&str],
     renewed_at: Instant,
 ) -> Result<Principal, Fault> {
+    // A time to come is from a clock that was ahead, and must not outlast every renewal.
+    let revoked_since = api_keys::revoked_at.gt(renewed_at).and(api_keys::revoked_at.le(db.now()?));
     let found: Option<String> = on_db!(&mut *db, conn => api_keys::table
         .filter(api_keys::tenant_id.eq(tenant_id))
         .filter(api_keys::client_id.eq(client_id))
         .filter(api_keys::scopes.eq(scopes.join(",")))
-        .filter(api_keys::revoked_at.is_null().or(api_keys::revoked_at.gt(renewed_at)))
+        .filter(api_keys::revoked_at.is_null().or(revoked_since))
         .select(api_keys::key_hash)
         .first(conn)
         .optional())?;

@@ -72,10 +72,10 @@ fn absolute(url: &DatabaseUrl) -> DatabaseUrl {
 fn list(db: &mut Db) -> Result<(), Failure> {
     let now = db.now()?;
     for key in api_key::list(db)? {
-        let Listed { key_id, tenant_id, client_id, scopes, created_at, ends_at, last_used_on } = key;
+        let Listed { key_id, tenant_id, client_id, scopes, created_at, ends_at, last_used_on, is_revoked } = key;
         let validity = match ends_at {
             None => "valid".to_owned(),
-            Some(end) if end > now => format!("valid until {}", db::rfc3339(end)),
+            Some(end) if end > now && !is_revoked => format!("valid until {}", db::rfc3339(end)),
             Some(end) => format!("ended {}", db::rfc3339(end)),
         };
         let used = last_used_on.map_or_else(|| "never used".to_owned(), |day| format!("used {day}"));

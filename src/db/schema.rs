@@ -27,6 +27,7 @@ diesel::table! {
         created_at -> Timestamp,
         revoked_at -> Nullable<Timestamp>,
         last_used_on -> Nullable<Date>,
+        is_revoked -> Bool,
     }
 }
 

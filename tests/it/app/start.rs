@@ -245,6 +245,8 @@ on_both_databases! {
         let revoke = |id: &str| process::run(database.url(), &["key", "revoke", id], &[]);
         let said = format!("{} is revoked; calls that begin from now on are refused\n", fields[0]);
         assert_eq!(printed(&revoke(fields[0])), said);
+        // As if the clock had been ahead.
+        database.execute("UPDATE api_keys SET revoked_at = '2999-01-01 00:00:00' WHERE revoked_at IS NOT NULL");
         writer.post("/v1/orders", "one", &smallest()).await.expect(401);
         reader.get("/v1/orders").await.expect(200);
         assert!(list().lines().any(|line| line.starts_with(fields[0]) && line.contains("\tended ")));
