@@ -5,7 +5,7 @@ use diesel::dsl::sql;
 use diesel::migration::{MigrationConnection, MigrationSource, MigrationVersion};
 use diesel::pg::Pg;
 use diesel::prelude::*;
-use diesel::sql_types::{Array, Bool, Text};
+use diesel::sql_types::{Array, Bool, Nullable, Text};
 use diesel_migrations::{EmbeddedMigrations, MigrationHarness, embed_migrations};
 
 use super::pooled::{CONNECT_TIMEOUT, within};
@@ -26,6 +26,11 @@ pub enum MigrateError {
         "a migration needs a table that a backup, a vacuum or a long transaction holds; nothing was changed: start again later"
     )]
     TableInUse,
+    /// The search path lacks the schema of our tables. New ones would hide them for good.
+    #[error(
+        "the tables of this role are in the schema {0}, which its search_path lacks; put that right, or name the search_path of a second installation in DATABASE_URL"
+    )]
+    OutOfSight(String),
     /// A migration failed; the ones before it stay applied.
     #[error("migration failed: {0}")]
     Failed(String),
@@ -114,6 +119,11 @@ fn in_turn<T>(
     })
 }
 
+/// The schema of tables of ours that this role owns and does not find, unless the URL or a pooler has chosen the search path.
+const OUT_OF_SIGHT: &str = "(SELECT min(relnamespace::regnamespace::text) FROM pg_class WHERE relname = 'order_names' \
+    AND pg_get_userbyid(relowner) = current_user AND NOT pg_table_is_visible(oid) \
+    AND (SELECT source FROM pg_settings WHERE name = 'search_path') NOT IN ('client', 'session'))";
+
 /// Makes the table that remembers which migrations are applied. Two processes that start together on an empty PostgreSQL
 /// may collide here in spite of IF NOT EXISTS; the loser finds the table at its next try.
 fn make_bookkeeping_table(conn: &mut PgConnection) -> Result<(), MigrateError> {
@@ -121,6 +131,9 @@ fn make_bookkeeping_table(conn: &mut PgConnection) -> Result<(), MigrateError> {
     // IF NOT EXISTS looks only into the first schema. New tables there would hide ours in a later one.
     if is_there.get_result(conn)? && have_been_applied(conn)?.contains(&true) {
         return Ok(());
+    }
+    if let Some(schema) = diesel::select(sql::<Nullable<Text>>(OUT_OF_SIGHT)).get_result(conn)? {
+        return Err(MigrateError::OutOfSight(schema));
     }
     let mut result = conn.setup();
     for _ in 0..5 {

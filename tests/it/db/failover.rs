@@ -310,15 +310,17 @@ on_postgres! {
     async fn a_new_schema_before_ours_hides_no_order(world: World) {
         let scene = Scene::set(&world, Cluster::alone(), "/orders?password=first").await;
         let rows = Database::guest(&scene.server.url("orders"));
-        let own = config(&format!("postgres://shop:first@{}/orders", address_of(&scene.server)), &[]).database;
+        let migrate = |end: &str| migrate(&config(&format!("postgres://shop:first@{}/orders{end}", address_of(&scene.server)), &[]).database);
         rows.execute("CREATE SCHEMA AUTHORIZATION shop");
         scene.comes_back("the role has a schema").await;
         rows.execute("DELETE FROM __diesel_schema_migrations WHERE version = '20261226000010'; DROP INDEX deliveries_told");
-        assert_eq!(migrate(&own).expect("it finds its tables"), ["20261226000010"]);
+        assert_eq!(migrate("").expect("it finds its tables"), ["20261226000010"]);
         assert_eq!(rows.count("pg_class WHERE relnamespace = 'shop'::regnamespace"), 0);
         rows.execute("ALTER ROLE shop SET search_path = shop");
         scene.end_connections("the path lacks our schema").await;
-        rows.execute("ALTER ROLE shop RESET search_path");
+        assert!(migrate("").expect_err("new tables would hide ours").to_string().contains("schema public"));
+        rows.execute("ALTER ROLE shop RESET search_path; CREATE SCHEMA second AUTHORIZATION shop");
+        assert!(!migrate("?options=-csearch_path%3Dsecond").expect("it is wanted").is_empty());
         scene.comes_back("the path is as before").await;
     }
 
