@@ -22,8 +22,10 @@ pub(super) async fn check(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(
     let of_shop = shop.clone();
     let hooks = match hooks(asker, shop).await {
         Ok(hooks) => hooks,
-        Err(_) if is_off(shop) => {
-            return Ok(pools.writes.run(move |db| shop::look_after(db, &of_shop, INTERVAL)).await?);
+        Err(error) if is_off(shop) => {
+            // A shop that says how long to wait gets that time.
+            let Some(pause) = error.pause(Duration::ZERO) else { return Ok(()) };
+            return Ok(pools.writes.run(move |db| shop::look_after(db, &of_shop, pause.max(INTERVAL))).await?);
         }
         // A key that may read orders need not see webhooks.
         Err(_) => return Ok(()),
