@@ -96,7 +96,8 @@ fn main() -> ExitCode {
         // The reader of the output has closed it.
         Err(error) if is_broken_pipe(error.as_ref()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("order-service: {error}");
+            // `eprintln` would panic on a full disk.
+            let _ = writeln!(io::stderr(), "order-service: {error}");
             ExitCode::FAILURE
         }
     }
