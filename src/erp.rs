@@ -198,6 +198,8 @@ pub struct Outgoing {
     pub number: i32,
     /// The time of this attempt.
     pub now: db::Instant,
+    /// When our database was last restored from a backup. It may have forgotten what the ERP was told before.
+    pub restored_at: Option<db::Instant>,
 }
 
 impl Outgoing {
@@ -223,6 +225,7 @@ impl Outgoing {
             trace_id: trace_id.to_owned(),
             number,
             now,
+            restored_at: None,
         })
     }
 

@@ -51,6 +51,21 @@ pub(super) fn entry(delivery: &Outgoing, options: &SaleOptions) -> Result<Entry,
     }))
 }
 
+/// Whether the ERP may have this payment under another `reference`: it was paid before a restore, so a shop tells it once more, and may
+/// have changed its transaction id since.
+pub(super) fn may_be_renamed(delivery: &Outgoing) -> Result<bool, Failure> {
+    Ok(read(delivery)?.paid_at.zip(delivery.restored_at).is_some_and(|(paid_at, restored_at)| paid_at <= restored_at))
+}
+
+/// Such a payment has met another one at its sale. Only a person can tell whether both are the same.
+pub(super) fn perhaps_there() -> Failure {
+    Failure::Conflict(
+        "the payment is older than the restore of the database, and the sale has one with another reference already: \
+         if that is another payment, enter this one in the ERP by hand"
+            .to_owned(),
+    )
+}
+
 /// The ERP's "no" to a booking. The money has come all the same, so a person decides.
 pub(super) fn not_booked(why: &str) -> Failure {
     Failure::Conflict(format!("the ERP does not book the payment: {why}"))

@@ -83,6 +83,14 @@ on_both_databases! {
         pay(&order_id, "wrong", "b").await;
         assert_eq!((tryton.count("account_payment"), tryton.count("ir_note")), (2, 1));
         assert_eq!((world.count("outbox WHERE state = 'parked'"), world.count("connections WHERE failures > 0")), (1, 0));
+
+        let (order_id, _) = create(&shop, &order("3")).await;
+        world.database().execute("UPDATE connections SET restored_at = created_at");
+        for reference in ["held", "captured"] {
+            pay(&order_id, "card", reference).await;
+        }
+        let doubted = world.count("attempts WHERE detail LIKE '%older than the restore%'");
+        assert_eq!((tryton.count("account_payment"), doubted), (3, 1), "it may be the first under another name");
     }
 }
 

@@ -10,7 +10,9 @@ use order_service::erp::{Failure, Gateway, Gateways, Notice, Receipt};
 use serde_json::json;
 
 use crate::bench::{KEY, connection};
-use crate::it::conformance::{Trial, keeps_the_promises, notes_each_payment_once};
+use crate::it::conformance::{
+    Trial, doubts_a_payment_from_before_a_restore, keeps_the_promises, notes_each_payment_once,
+};
 use crate::tryton::Tryton;
 
 /// As many as are under way at most on one connection.
@@ -43,6 +45,8 @@ async fn the_gateway_keeps_what_every_gateway_keeps() {
     assert_eq!(tryton.count("ir_note"), 2);
     notes_each_payment_once(&*gateway(&tryton, Target::Draft), &trial("restored")).await;
     assert_eq!(tryton.count("ir_note"), 6);
+    doubts_a_payment_from_before_a_restore(&*gateway(&tryton, Target::Draft), &trial("renamed"), "cod").await;
+    assert_eq!(tryton.count("ir_note"), 10);
 }
 
 /// What the ERP itself keeps unique, and not our look before it, decides between rivals.

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::api::Said;
 use super::external_id::{ExternalId, MODULE};
 use super::{SALE, Session, html, is_passing, linked_id, not_shown, state};
-use crate::erp::payment::{Booking, Entry, entry, not_booked};
+use crate::erp::payment::{Booking, Entry, entry, may_be_renamed, not_booked, perhaps_there};
 use crate::erp::{Failure, Outgoing, Receipt, value, words};
 use crate::json::Json;
 
@@ -30,7 +30,15 @@ impl Session<'_> {
         match entry(delivery, &self.options.sales)? {
             Entry::Booking(booking) => {
                 let sale = self.find(&delivery.reference, &["name", "partner_id", "currency_id"]).await?;
-                self.book(&sale.ok_or_else(gone)?, &self.payment_id(delivery, &booking), &booking).await
+                let (sale, id) = (sale.ok_or_else(gone)?, self.payment_id(delivery, &booking));
+                self.check_accounting_right(PAYMENT, "payments").await?;
+                if may_be_renamed(delivery)?
+                    && self.payment(&id).await?.is_none()
+                    && self.has_payments(&sale, &booking).await?
+                {
+                    return Err(perhaps_there());
+                }
+                self.book(&sale, &id, &booking).await
             }
             Entry::Note => self.note(self.id_of(&delivery.reference).await?.ok_or_else(gone)?, delivery).await,
             Entry::Nothing => Ok(Receipt::created(None)),
@@ -46,9 +54,15 @@ impl Session<'_> {
         self.api.read(PAYMENT, id, &["state"]).await
     }
 
+    /// Only its memo ties a payment to the sale. Another company may have a sale of that name, but not this journal.
+    async fn has_payments(&self, sale: &Json, booking: &Booking) -> Result<bool, Failure> {
+        let domain = json!([["journal_id", "=", booking.journal], ["memo", "=like", memo(sale, "%")]]);
+        let payments = self.api.search(PAYMENT, domain, &["state"]).await?;
+        Ok(payments.iter().any(|payment| !matches!(state(payment), "canceled" | "rejected")))
+    }
+
     /// Makes the payment unless it is there, and posts it unless it is posted.
     async fn book(&self, sale: &Json, id: &ExternalId, booking: &Booking) -> Result<Receipt, Failure> {
-        self.check_accounting_right(PAYMENT, "payments").await?;
         let done = |said| match said {
             Said::Done(_) => Ok(Receipt::created(None)),
             Said::Refused(text) if is_passing(&text) => Err(super::not_now(text)),
@@ -63,7 +77,7 @@ impl Session<'_> {
             ("currency_id/.id", linked("currency_id")),
             ("amount", booking.amount.to_string()),
             ("date", booking.day.to_string()),
-            ("memo", format!("{} {}", sale.text("name").unwrap_or_default(), booking.name)),
+            ("memo", memo(sale, &booking.name)),
         ];
         done(self.api.load(PAYMENT, &[row]).await?)?;
         let payment =
@@ -78,6 +92,9 @@ impl Session<'_> {
         if let Some(taken) = self.note_of(sale, delivery).await? {
             return Ok(taken);
         }
+        if may_be_renamed(delivery)? && !self.payment_notes(sale).await?.is_empty() {
+            return Err(perhaps_there());
+        }
         let note = json!({"ids": [sale], "body": html(&words::payment(delivery)?), "body_is_html": true});
         match self.api.call((SALE, "message_post"), &note).await? {
             Said::Done(_) => Ok(Receipt::created(None)),
@@ -85,12 +102,19 @@ impl Session<'_> {
         }
     }
 
-    async fn note_of(&self, sale: i64, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
-        let marks = words::marks(delivery)?;
+    async fn payment_notes(&self, sale: i64) -> Result<Vec<Json>, Failure> {
         let domain = json!([["model", "=", SALE], ["res_id", "=", sale], ["body", "like", words::PAYMENT]]);
-        let notes = self.api.search("mail.message", domain, &["body"]).await?;
+        self.api.search("mail.message", domain, &["body"]).await
+    }
+
+    async fn note_of(&self, sale: i64, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
+        let (notes, marks) = (self.payment_notes(sale).await?, words::marks(delivery)?);
         let is_it =
             |note: &Json| note.text("body").is_some_and(|text| marks.iter().any(|mark| text.contains(&html(mark))));
         Ok(notes.iter().any(is_it).then(|| Receipt::already_there(None)))
     }
+}
+
+fn memo(sale: &Json, payment: &str) -> String {
+    format!("{} {payment}", sale.text("name").unwrap_or_default())
 }

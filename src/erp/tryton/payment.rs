@@ -3,7 +3,7 @@
 
 use super::rest::Said;
 use super::{SALE, Session, no_id, state, value};
-use crate::erp::payment::{Booking, Entry, entry, not_booked};
+use crate::erp::payment::{Booking, Entry, entry, may_be_renamed, not_booked, perhaps_there};
 use crate::erp::{Failure, Outgoing, Receipt, words};
 use crate::json::Json;
 
@@ -30,6 +30,7 @@ impl Session<'_> {
         };
         let payment = match self.payment(sale, &booking).await? {
             Some(payment) => payment,
+            None if may_be_renamed(delivery)? && self.has_payments(sale).await? => return Err(perhaps_there()),
             None => self.make_payment(sale, &booking).await?,
         };
         match state(&payment) {
@@ -68,6 +69,11 @@ impl Session<'_> {
         Ok(self.rest.search(PAYMENT, domain, &["state"]).await?.into_iter().next())
     }
 
+    async fn has_payments(&self, sale: i64) -> Result<bool, Failure> {
+        let domain = value::list([value::condition("origin", "=", Json::from(resource(sale)))]);
+        Ok(self.rest.search(PAYMENT, domain, &["state"]).await?.iter().any(|payment| state(payment) != "failed"))
+    }
+
     /// Makes a group with this payment in it, as the wizard "Process Payments" leaves them: the REST API has no wizards.
     async fn make_payment(&self, sale: i64, booking: &Booking) -> Result<Json, Failure> {
         let sold = self.rest.record(SALE, sale, &["party"]).await?.ok_or_else(super::not_shown)?;
@@ -91,6 +97,9 @@ impl Session<'_> {
         if let Some(taken) = self.note_of(sale, delivery).await? {
             return Ok(taken);
         }
+        if may_be_renamed(delivery)? && !self.payment_notes(sale).await?.is_empty() {
+            return Err(perhaps_there());
+        }
         let note = Json::object([
             ("resource", Json::from(resource(sale))),
             ("message", Json::from(words::payment(delivery)?)),
@@ -106,13 +115,16 @@ impl Session<'_> {
         Ok(self.find(&delivery.reference).await?.and_then(|sale| value::id(&sale, &["id"])))
     }
 
-    async fn note_of(&self, sale: i64, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
+    async fn payment_notes(&self, sale: i64) -> Result<Vec<Json>, Failure> {
         let domain = value::list([
             value::condition("resource", "=", Json::from(resource(sale))),
             value::condition("message", "like", Json::from(format!("%{}%", words::PAYMENT))),
         ]);
-        let notes = self.rest.search(NOTE, domain, &["message"]).await?;
-        let marks = words::marks(delivery)?;
+        self.rest.search(NOTE, domain, &["message"]).await
+    }
+
+    async fn note_of(&self, sale: i64, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
+        let (notes, marks) = (self.payment_notes(sale).await?, words::marks(delivery)?);
         let found = notes
             .iter()
             .any(|note| note.text("message").is_some_and(|text| marks.iter().any(|mark| text.contains(mark))));

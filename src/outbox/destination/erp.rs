@@ -21,7 +21,8 @@ impl Transport for ToErp {
 
     fn read(leased: &Leased) -> Result<Outgoing, Failure> {
         let attempt = (leased.number, leased.leased_at);
-        Outgoing::new(&leased.message_id, &leased.payload, &leased.trace_id, attempt)
+        let message = Outgoing::new(&leased.message_id, &leased.payload, &leased.trace_id, attempt)?;
+        Ok(Outgoing { restored_at: leased.restored_at, ..message })
     }
 
     fn verification(&self, message: &Outgoing) -> Verification {

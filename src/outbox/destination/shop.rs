@@ -93,6 +93,7 @@ impl Transport for ToShop {
             trace_id: leased.trace_id.clone(),
             number: leased.number,
             now: leased.leased_at,
+            restored_at: leased.restored_at,
         })
     }
 

@@ -1,7 +1,9 @@
 //! What every gateway keeps, whatever ERP is behind it. It knows nothing of the harness, so that it also runs beside a real ERP.
 
+use chrono::TimeDelta;
 use order_service::db;
-use order_service::erp::{Gateway, Listed, Listing, Notice, Outgoing, Receipt};
+use order_service::erp::{Failure, Gateway, Listed, Listing, Notice, Outgoing, Receipt};
+use serde_json::json;
 
 /// What an ERP needs to be tried.
 #[derive(Clone, Copy, Debug)]
@@ -110,5 +112,33 @@ pub async fn notes_each_payment_once(gateway: &dyn Gateway, trial: &Trial<'_>) {
         let payload = payload.replace(r#""pay_1""#, &format!(r#""pay_{id}"{reference}"#));
         let payment = Outgoing::new(&format!("msg_{id}"), &payload, "trace", (1, trial.now)).expect("it can be read");
         assert_eq!(gateway.tell(&payment).await.expect(trial.kind).before, id == 4, "{}: {id}", trial.kind);
+    }
+}
+
+/// Tells of payments by `method` for two orders. One that is older than a restore may be one that the ERP has under another reference:
+/// it is left to a person. The ERP gets four.
+pub async fn doubts_a_payment_from_before_a_restore(gateway: &dyn Gateway, trial: &Trial<'_>, method: &str) {
+    let (before, after) = (trial.now - TimeDelta::days(1), trial.now + TimeDelta::days(1));
+    for order in [1, 2] {
+        gateway.tell(&trial.delivery(Notice::OrderCreated, order)).await.expect(trial.kind);
+    }
+    let told = [
+        // The last: whether the ERP had it before. `None` for a person.
+        (1, "held", before, None, Some(false)),
+        (1, "captured", before, Some(trial.now), None),
+        (1, "held", before, Some(trial.now), Some(true)),
+        (1, "later", after, Some(trial.now), Some(false)),
+        (1, "second", before, None, Some(false)),
+        (2, "captured", before, Some(trial.now), Some(false)),
+    ];
+    for (id, (order, reference, paid_at, restored_at, was_there)) in told.into_iter().enumerate() {
+        let payment = json!({"paymentId": format!("pay_{id}"), "amount": "1", "currency": "EUR", "method": method,
+            "reference": reference, "paidAt": db::rfc3339(paid_at)});
+        let payload = json!({"type": "payment.received", "reference": trial.reference(order), "payment": payment});
+        let message = Outgoing::new(&format!("msg_{id}"), &payload.to_string(), "trace", (1, trial.now));
+        match gateway.tell(&Outgoing { restored_at, ..message.expect("it can be read") }).await {
+            Err(Failure::Conflict(why)) if was_there.is_none() => assert!(why.contains("restore"), "{why}"),
+            said => assert_eq!(Some(said.expect(trial.kind).before), was_there, "{}: {id}", trial.kind),
+        }
     }
 }

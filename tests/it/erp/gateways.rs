@@ -7,7 +7,7 @@ use order_service::connection::{Connection, Destination, NO_ERP};
 use order_service::erp::{Failure, Gateway, Gateways, Notice, drivers};
 use serde_json::json;
 
-use super::conformance::{Trial, keeps_the_promises, notes_each_payment_once};
+use super::conformance::{Trial, doubts_a_payment_from_before_a_restore, keeps_the_promises, notes_each_payment_once};
 use crate::harness::erp::{FakeErp, Step};
 use crate::harness::odoo::{self, FakeOdoo};
 use crate::harness::process;
@@ -52,6 +52,17 @@ async fn a_payment_that_comes_again_after_a_restore_gets_no_second_note() {
         }
     }
     assert_eq!((tryton.notes().len(), odoo.with(|odoo| odoo.notes.len())), (4, 4));
+}
+
+#[actix_web::test]
+async fn a_payment_from_before_a_restore_does_not_join_another_one_at_odoo() {
+    for (method, documents) in [("card", (4, 0)), ("cod", (0, 4))] {
+        let odoo = FakeOdoo::start();
+        let options = r#"{"database":"shop","journals":{"card":6}}"#.to_owned();
+        let gateway = gateways().open(&Connection { options, ..connection("odoo", &odoo.url()) }).unwrap();
+        doubts_a_payment_from_before_a_restore(&*gateway, &trial("odoo"), method).await;
+        assert_eq!(odoo.with(|odoo| (odoo.payments.len(), odoo.notes.len())), documents);
+    }
 }
 
 #[actix_web::test]

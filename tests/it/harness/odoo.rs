@@ -255,11 +255,13 @@ impl Odoo {
             "product.pricelist" => json!([{"id": 2, "name": "Default", "currency_id": [126, "EUR"]}]),
             "res.company" => json!([{"id": 1, "name": "Acme", "currency_id": [126, "EUR"]}]),
             "mail.message" => json!(self.notes),
+            "account.payment" => json!(self.payments),
             _ => json!([]),
         };
         let holds = |row: &Value, condition: &Value| match (text(&condition[0]), &condition[2]) {
             ("default_code", codes) => codes.as_array().is_some_and(|codes| codes.contains(&row["default_code"])),
             ("res_id", id) => row["res_id"] == *id,
+            ("memo", start) => text(&row["sent"]["memo"]).starts_with(text(start).trim_end_matches('%')),
             ("body", part) => text(&row["body"]).contains(text(part)),
             _ => true,
         };
