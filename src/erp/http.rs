@@ -65,14 +65,17 @@ impl Answer {
     }
 
     /// Whether it is an HTML page. No ERP answers a program with one: it comes from a login, a maintenance notice or a firewall
-    /// before the ERP. The type alone proves nothing, because PHP sends `text/html` with every text.
+    /// before the ERP. The type alone proves nothing, because PHP sends `text/html` with every text. To a program, Cloudflare sends its
+    /// error pages as one line, such as `error code: 1001`.
     pub(super) fn is_page(&self) -> bool {
         let body = self.body.trim_start_matches(|char: char| char == '\u{feff}' || char.is_ascii_whitespace());
         let begins_with = |tag: &str| body.get(..tag.len()).is_some_and(|begin| begin.eq_ignore_ascii_case(tag));
         let named = self.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let named = named.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
         let says_html = ["text/html", "application/xhtml+xml"].contains(&named.as_str());
-        (says_html && begins_with("<")) || begins_with("<!doctype html") || begins_with("<html")
+        let is_of_cloudflare = (body.trim_end().strip_prefix("error code: 1"))
+            .is_some_and(|rest| rest.len() == 3 && rest.bytes().all(|digit| digit.is_ascii_digit()));
+        is_of_cloudflare || (says_html && begins_with("<")) || begins_with("<!doctype html") || begins_with("<html")
     }
 }
 
@@ -232,6 +235,7 @@ mod tests {
             (Some("application/xhtml+xml"), "<?xml version=\"1.0\"?><html/>"),
             (None, "\n<!DOCTYPE HTML><title>Back soon</title>"),
             (Some("application/json"), "<HTML lang=sk>"),
+            (Some("text/plain"), "error code: 1001"),
         ] {
             assert!(is_page(kind, body), "{kind:?} {body:?}");
         }
@@ -241,6 +245,7 @@ mod tests {
             (html, r#"{"erpReference":"SO-1"}"#),
             (None, "OK"),
             (None, "<"),
+            (None, "error code: 1062, duplicate entry"),
             (Some("application/xml"), "<order><number>SO-1</number></order>"),
             (Some("text/plain"), "Ľ<html>"),
         ] {

@@ -136,14 +136,16 @@ impl Webhook {
         }
     }
 
-    /// The ERP's number of an order that it already had: from the answer, or else from a look-up.
-    async fn known_as(&self, answer: &Answer, delivery: &Outgoing) -> Option<String> {
+    /// What a 409 means. A proxy says it too, and so does a receiver that has met a lock. So an order has to be shown: by its number in the
+    /// answer, or by a look-up where one is promised.
+    async fn had_it(&self, answer: &Answer, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let told = erp_reference(answer);
         if told.is_some() || self.verification(delivery.notice) != Verification::LookAndWait {
-            return told;
+            return Ok(Receipt::already_there(told));
         }
-        // That it is there is known already, whatever comes of the look.
-        self.look(delivery).await.ok()??.erp_reference
+        let not_shown =
+            || format!("the ERP answered 409{}, but its look-up does not show that it has this", said(answer));
+        self.look(delivery).await.ok().flatten().ok_or_else(|| Failure::Unknown(not_shown()))
     }
 
     async fn tell_once(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
@@ -154,7 +156,7 @@ impl Webhook {
             200..=299 if is_cancel => Ok(Receipt::CANCELLED),
             200..=299 => Ok(Receipt::created(erp_reference(&answer))),
             409 if is_cancel => Ok(Receipt::CANCELLED_BEFORE),
-            409 => Ok(Receipt::already_there(self.known_as(&answer, delivery).await)),
+            409 => self.had_it(&answer, delivery).await,
             _ => Err(failure_of(&answer, delivery.now)),
         }
     }

@@ -59,6 +59,19 @@ on_both_databases! {
         }
     }
 
+    async fn a_409_does_not_confirm_an_order_that_the_look_up_does_not_show(world: World) {
+        for look_up in [404, 409] {
+            let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[WINDOW_IS_OVER]));
+            let shop = shop_with(&world, &erp, "lookup");
+            erp.script(&[Step::Status(409)]);
+            erp.script_look_ups(&[Step::Status(look_up)]);
+            let (_, operation_id) = create(&shop, &look_up.to_string()).await;
+            relay.drain(&world).await;
+            assert_eq!(outcomes(&operation(&shop, &operation_id).await), ["unknown", "delivered"]);
+            assert_eq!(erp.orders(), [format!("web/{look_up}")]);
+        }
+    }
+
     async fn an_order_that_is_there_already_gets_the_name_that_the_erp_has_for_it(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[WINDOW_IS_OVER]));
         let shop = shop_with(&world, &erp, "lookup");

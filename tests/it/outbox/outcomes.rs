@@ -285,6 +285,7 @@ on_both_databases! {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         erp.script(&[Step::Status(409); 3]);
+        erp.script_look_ups(&[Step::Status(200)]);
         let (order_id, operation_id) = create(&shop, "1").await;
         let payment = json!({"orderId": order_id, "amount": 5, "currency": "EUR", "method": "card"});
         let paid = shop.post("/v1/payments", "pay", &payment).await.expect(201).json();
