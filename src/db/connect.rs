@@ -143,6 +143,9 @@ pub(super) fn prepare_to_leave(conn: &mut PgConnection) {
 }
 
 fn establish(url: &str) -> Result<PgConnection, ConnectionError> {
+    // Begun by libpq, OpenSSL frees its locks at the end of the process: a thread that is still connecting then dies by SIGSEGV.
+    #[cfg(feature = "postgres-tls")]
+    openssl_sys::init();
     match PgConnection::establish(&with_session(url)) {
         // A pooler that knows no options says so: "unsupported startup parameter: options" (PgBouncer).
         Err(ConnectionError::BadConnection(words)) if words.contains("options") => PgConnection::establish(url),
