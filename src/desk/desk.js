@@ -31,19 +31,34 @@ function essence(part) {
   return part?.innerHTML.replaceAll(/desk-[0-9a-f-]{36}/g, "");
 }
 
+let renewedAt = new Date();
+
+// A page that stands still must not say that all is well. It stays, because somebody may be typing.
+function sayStale(advice) {
+  const since = renewedAt.toLocaleString([], { weekday: "short", hour: "2-digit", minute: "2-digit", hour12: false });
+  const [line, words] = [document.getElementById("stale"), `⚠ This page is as of ${since}. ${advice}`];
+  // A screen reader reads each change aloud.
+  if (line.textContent !== words) line.textContent = words;
+}
+
 async function renew() {
   if (document.hidden || !document.querySelector("[data-live]")) return;
-  const address = new URL(location.href);
+  const [address, renewedBefore] = [new URL(location.href), renewedAt];
   address.searchParams.delete("done");
-  let answer;
+  let text;
   try {
-    answer = await fetch(address, { headers: { accept: "text/html" } });
+    const answer = await fetch(address, { headers: { accept: "text/html" }, signal: AbortSignal.timeout(3 * RENEW_EVERY) });
+    if (answer.redirected) return sayStale("You are signed out: load it again, and sign in.");
+    if (!answer.ok) throw new Error(answer.status);
+    text = await answer.text();
   } catch {
-    return; // The next time will do.
+    // A later question may have got its answer meanwhile.
+    if (renewedAt === renewedBefore) sayStale("The service does not renew it. It is asked again by itself.");
+    return;
   }
-  // Without a session the page stays as it is; the next click leads to the sign-in.
-  if (!answer.ok || answer.redirected) return;
-  const fresh = new DOMParser().parseFromString(await answer.text(), "text/html");
+  renewedAt = new Date();
+  document.getElementById("stale").textContent = "";
+  const fresh = new DOMParser().parseFromString(text, "text/html");
   localise(fresh);
   for (const part of document.querySelectorAll("[data-live]")) {
     const next = fresh.getElementById(part.id);

@@ -65,6 +65,27 @@ fn a_page_renews_itself_and_leaves_alone_what_is_in_use() {
 }
 
 #[test]
+fn a_page_that_cannot_renew_itself_says_so() {
+    prove(Dialect::Sqlite, |world| async move {
+        let erp = FakeErp::start();
+        let shop = shop_with(&world, &erp, "hold");
+        browse(world.address(), async |browser: &Browser| {
+            browser.sign_in(shop.api_key().expect("it has one")).await;
+            browser.reads("Orders by channel").await;
+            let line =
+                async || browser.run("return renew().then(() => document.getElementById('stale').innerText)").await;
+            world.database().execute("ALTER TABLE desk_sessions RENAME TO away");
+            browser.reads("The service does not renew it").await;
+            world.database().execute("ALTER TABLE away RENAME TO desk_sessions");
+            assert_eq!(line().await, "");
+            world.database().execute("DELETE FROM desk_sessions");
+            assert!(line().await.as_str().is_some_and(|line| line.ends_with("and sign in.")));
+        })
+        .await;
+    });
+}
+
+#[test]
 fn the_keyboard_is_enough() {
     prove(Dialect::Sqlite, |world| async move {
         let erp = FakeErp::start();
