@@ -111,7 +111,7 @@ async fn each_answer_of_a_webhook_means_one_thing() {
         (Step::Status(404), "refused"),
         (Step::NoRoute(r#"{"message":"no Route matched with those values","request_id":"1"}"#), "unavailable"),
         (Step::NoRoute(r#"{"status":404,"error":"Not Found","message":""}"#), "unavailable"),
-        (Step::NoRoute(r#"{"error":"Not Found","message":"Product ABC not found"}"#), "refused"),
+        (Step::NoRoute(r#"{"error":"Not Found","message":"Product ROUTER-AX3 not found"}"#), "refused"),
         (Step::NoRoute(r#"{"detail":"Not found."}"#), "unavailable"),
         (Step::NoRoute("{}"), "unavailable"),
         (Step::Status(405), "refused"),
