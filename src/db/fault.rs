@@ -81,11 +81,13 @@ impl Fault {
     }
 
     /// Whether the disk of the database is full. Diesel has no kind for that, so this reads the words: those of SQLite, and the English ones
-    /// of PostgreSQL.
+    /// of PostgreSQL. To SQLite, a spent quota is an I/O error.
     pub(crate) fn is_disk_full(&self) -> bool {
         let (Fault::Database(error) | Fault::CommitUnknown(error)) = self else { return matches!(self, Fault::NoRoom) };
         let words = error.to_string();
-        ["could not extend file", "database or disk is full"].iter().any(|full| words.starts_with(full))
+        ["could not extend file", "database or disk is full", "disk I/O error"]
+            .iter()
+            .any(|full| words.starts_with(full))
     }
 
     /// What a client is told of it, which shows nothing internal. The fault itself is logged here, once, with the trace of the
@@ -113,5 +115,22 @@ impl Fault {
                 Problem::new(Code::InternalError, "The service failed in a way that it did not expect.")
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use diesel::result::{DatabaseErrorKind, Error};
+
+    use super::Fault;
+
+    #[test]
+    fn a_spent_quota_is_a_full_disk() {
+        let is_full = |words: &str| {
+            Fault::Database(Error::DatabaseError(DatabaseErrorKind::Unknown, Box::new(words.to_owned()))).is_disk_full()
+        };
+        let said =
+            ["disk I/O error", "could not extend file \"base/1/2\": Disk quota exceeded", "no such table: orders"];
+        assert_eq!(said.map(is_full), [true, true, false]);
     }
 }
