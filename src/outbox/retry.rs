@@ -3,13 +3,14 @@
 
 use std::time::Duration;
 
-use super::State;
 use super::lease::Leased;
 use super::report::Report;
+use super::{Kind, State};
 use crate::config::RetryPolicy;
 use crate::connection::Destination;
 use crate::connection::outcome::{Failure, Receipt};
 use crate::db::{self, Fault};
+use crate::erp::Notice;
 
 /// While a connection is down, a message is tried this many times as often: its pause is at most this part of the time since it first
 /// failed.
@@ -44,6 +45,12 @@ pub(super) fn plan(
         Ok(_) => in_state(State::Delivered),
         // What happened in the ERP stays true whatever the shop says, and no client is there to hear of a refusal.
         Err(Failure::Refused(_)) if leased.destination.is_shop() => in_state(State::DeadLetter),
+        // The money has moved all the same, and no command can tell of it a second time.
+        Err(Failure::Refused(_))
+            if matches!(leased.kind, Kind::Erp(Notice::PaymentReceived | Notice::RefundCreated)) =>
+        {
+            in_state(State::DeadLetter)
+        }
         Err(Failure::Refused(_)) => in_state(State::Refused),
         Err(Failure::Conflict(_)) => in_state(State::DeadLetter),
         Err(Failure::NoDestination) => in_state(State::Withdrawn),

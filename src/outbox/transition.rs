@@ -124,13 +124,13 @@ fn of_operation(kind: Kind, state: State) -> (Status, Option<Code>) {
             Status::Failed,
             Some(match kind {
                 Kind::Mail => Code::RefusedByMailServer,
-                // What a shop refuses is a dead letter: only a person makes it fail.
-                Kind::Shipped | Kind::CancelledAtErp => Code::Abandoned,
+                // What a shop refuses is a dead letter, and so is refused money: only a person makes it fail.
+                Kind::Shipped | Kind::CancelledAtErp | Kind::Erp(Notice::PaymentReceived | Notice::RefundCreated) => {
+                    Code::Abandoned
+                }
                 // An ERP that refuses to cancel says that it is too late.
                 Kind::Erp(Notice::OrderCancelled) => Code::OrderNotCancellable,
-                Kind::Erp(
-                    Notice::OrderCreated | Notice::OrderReplaced | Notice::PaymentReceived | Notice::RefundCreated,
-                ) => Code::RefusedByErp,
+                Kind::Erp(Notice::OrderCreated | Notice::OrderReplaced) => Code::RefusedByErp,
             }),
         ),
     }
@@ -158,9 +158,7 @@ struct Context<'a> {
 impl Context<'_> {
     /// What the order becomes when the ERP has heard this, or will not. A hand-over that arrived is left to [`confirm_orders`].
     fn update_order(&mut self, notice: Notice, state: State, operation_id: &str) -> Result<(), Fault> {
-        if state == State::Refused
-            && matches!(notice, Notice::OrderCancelled | Notice::RefundCreated | Notice::PaymentReceived)
-        {
+        if (notice, state) == (Notice::OrderCancelled, State::Refused) {
             crate::shop::delivery::reopen(self.db, self.tenant_id, self.order, operation_id, self.now)?;
         }
         match (notice, state) {

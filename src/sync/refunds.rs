@@ -69,22 +69,12 @@ impl Task<'_> {
         let names: Vec<String> = in_shop.iter().map(|refund| delivery::refund::name(&delivery, &refund.id)).collect();
         let read = move |db: &mut Db| {
             let recorded = refund::of_order(db, &delivery.tenant_id, &order_id)?;
-            let is_payment_refused = delivery::refund::is_payment_refused(db, &delivery, &order_id)?;
-            let refused = delivery::refund::refused(db, &recorded)?;
-            Ok((delivery::refund::rows(db, &delivery, &names)?, refused, recorded, is_payment_refused))
+            Ok((delivery::refund::rows(db, &delivery, &names)?, recorded))
         };
-        let (told, refused, recorded, is_payment_refused) = self.inbox.read(self.shop, read).await?;
+        let (told, recorded) = self.inbox.read(self.shop, read).await?;
         let mut refunds = Refunds { has_commands: !recorded.is_empty(), ..Refunds::default() };
-        if is_payment_refused {
-            let words = "The order is paid in the shop. The ERP refuses the payment. Book it there by hand.";
-            refunds.tell("payment/refused", words);
-        }
         // A refund of nothing only puts goods back into the shop's stock.
         for refund in in_shop.into_iter().rev().filter(|refund| !refund.amount.is_zero()) {
-            if refused.contains(&refund.id) {
-                let words = format!("{} The ERP refuses it. Write the credit note by hand.", snapshot.tell_of(&refund));
-                refunds.tell(&format!("{}/refused", refund.id), &words);
-            }
             let name = delivery::refund::name(self.delivery, &refund.id);
             let is_recorded = recorded.iter().any(|recorded| recorded.external_refund_id.as_ref() == Some(&refund.id));
             match told.iter().find(|told| told.delivery_id == name).map(|told| (told.state, &told.reason)) {

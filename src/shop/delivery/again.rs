@@ -34,7 +34,7 @@ pub const FAILED: &str = "This service has failed over it, and tries again by it
 const MAX_PAUSE: TimeDelta = TimeDelta::minutes(5);
 
 /// What people are told where no delivery is left that could say more.
-const REFUSED_LATE: &str = "The ERP refuses a payment, a cancel or a refund of the shop. Look at the order here: book the payment, stop the goods, or write the credit note by hand.";
+const REFUSED_LATE: &str = "The ERP refuses a cancel of the shop. Look at the order here, and stop the goods by hand.";
 
 /// At most `limit` of the shop's orders about which it did not answer a question, by the shop's ids. They are drawn by lot:
 /// else those that never get an answer would keep all others from their turn.
@@ -165,7 +165,7 @@ pub fn retry_stuck(db: &mut Db, shop: &Shop) -> Result<(), Fault> {
     Ok(())
 }
 
-/// Has the last delivery about an order dealt with again, because the ERP has refused this operation. A shop reads no operation.
+/// Has the last delivery about an order dealt with again, because the ERP has refused the cancel of this operation. A shop reads no operation.
 /// A line that a person has ended comes back with the refusal, of which nobody would hear otherwise.
 pub fn reopen(
     db: &mut Db,

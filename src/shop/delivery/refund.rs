@@ -2,16 +2,14 @@
 //! and done when a person or a command has dealt with it. Version 0.1.0 leaves every refund without such a row to people: so the ERP
 //! gets one credit note, whichever version sees the refund first.
 
-use diesel::dsl::exists;
 use diesel::prelude::*;
 use sha2::{Digest, Sha256};
 
 use super::{Delivery, DeliveryState, REFUND, Told, is_stuck, keep};
-use crate::db::schema::{deliveries, operations, payments};
+use crate::db::schema::{deliveries, operations};
 use crate::db::{self, Db, Fault, PlannedAnew};
 use crate::on_db;
 use crate::problem::Code;
-use crate::refund::RefundRow;
 
 /// The `delivery_id` of the row of a refund that this delivery tells of.
 #[must_use]
@@ -32,30 +30,6 @@ pub fn rows(db: &mut Db, delivery: &Delivery, names: &[String]) -> Result<Vec<De
         .select(Delivery::as_select())
         .load(conn));
     Ok(found?)
-}
-
-/// The shop's ids of those of these refunds that the ERP has refused.
-pub fn refused(db: &mut Db, refunds: &[RefundRow]) -> Result<Vec<String>, Fault> {
-    let mut refused = Vec::new();
-    for refund in refunds {
-        if is_refused(db, &refund.tenant_id, &refund.operation_id)? {
-            refused.extend(refund.external_refund_id.clone());
-        }
-    }
-    Ok(refused)
-}
-
-/// Whether the ERP has refused the payment that the shop of this delivery has made of an order. People hear of it as of a refund.
-pub fn is_payment_refused(db: &mut Db, delivery: &Delivery, order_id: &str) -> Result<bool, Fault> {
-    let operation_id: Option<String> = on_db!(&mut *db, conn => PlannedAnew(payments::table
-        .filter(payments::tenant_id.eq(&delivery.tenant_id))
-        .filter(payments::order_id.eq(order_id))
-        .filter(payments::client_id.eq(&delivery.channel))
-        .select(payments::operation_id)
-        .limit(1))
-        .get_result(conn)
-        .optional())?;
-    operation_id.map_or(Ok(false), |operation_id| is_refused(db, &delivery.tenant_id, &operation_id))
 }
 
 /// Whether the shop of this delivery has tried a `payment` that did not fit its order, and has not had that order `replaced` since. Both
@@ -82,12 +56,6 @@ pub fn has_payment_misfit(
         .get_result(conn)
         .optional())?;
     Ok(last.is_some_and(|last| last == payment))
-}
-
-fn is_refused(db: &mut Db, tenant_id: &str, operation_id: &str) -> Result<bool, Fault> {
-    let failed =
-        operations::table.find((tenant_id, operation_id)).filter(operations::error.eq(Code::RefusedByErp.entry().name));
-    Ok(on_db!(db, conn => diesel::select(exists(failed)).get_result(conn))?)
 }
 
 /// Ends the line of a refund that has become a command.

@@ -83,6 +83,23 @@ on_both_databases! {
         assert_eq!(erp.refunds(), ["web/one 5"], "so does a restart");
     }
 
+    async fn a_person_can_send_money_again_that_was_refused(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "lookup");
+        erp.script(&[Step::Accept, Step::Status(421), Step::Status(400)]);
+        let (order_id, _) = create(&shop, "one").await;
+        pay(&shop, "p", &order_id).await;
+        give_back(&world, &shop, "r1", &order_id).await;
+        relay.drain(&world).await;
+        let waiting = shop.get("/v1/stuck").await.expect(200).json();
+        for entry in waiting["stuck"].as_array().expect("it is a list") {
+            let id = entry["operationId"].as_str().expect("each has one");
+            shop.post(&format!("/v1/operations/{id}/retry"), id, &json!({})).await.expect(200);
+        }
+        relay.drain(&world).await;
+        assert_eq!((erp.payments(), erp.refunds()), (vec!["web/one".to_owned()], vec!["web/one 5".to_owned()]));
+    }
+
     async fn a_refund_of_an_order_that_the_erp_never_gets_asks_nobody(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");

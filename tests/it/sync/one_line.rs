@@ -224,50 +224,35 @@ on_both_databases! {
         assert_eq!(reasons(&world), Vec::<String>::new());
     }
 
-    async fn a_refund_or_a_cancel_that_the_erp_refuses_is_a_line(world: World) {
+    async fn a_cancel_that_the_erp_refuses_is_a_line_though_a_person_has_ended_that_of_its_order(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
         connect(&world, TENANT, &erp, "hold");
         send(&world, &shop, &order("05a", json!({}))).await;
         relay.drain(&world).await;
-        let refunds = json!([{"id": 31, "total": "-5.00"}]);
-        for (status, words) in [("processing", "5.00 EUR. The ERP refuses it."), ("cancelled", "The ERP does not cancel it.")] {
-            send(&world, &shop, &order("05a", json!({"status": status, "refunds": refunds}))).await;
-            erp.script(&[Step::Refuse("no")]);
-            relay.drain(&world).await;
-            work(&world, &inbox(&world, &[])).await;
-            assert!(reasons(&world)[0].contains(words), "{:?}", reasons(&world));
-        }
-        assert_eq!(["orders_stuck", "orders_stuck_refunds"].map(|name| crate::sync::figure(&world, name)), [Some(1), Some(0)]);
-    }
-
-    async fn so_is_a_payment_that_it_refuses_until_a_person_has_booked_it(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
-        connect(&world, TENANT, &erp, "hold");
-        erp.always("payment.received", Step::Refuse("no"));
-        send(&world, &shop, &order("12c", json!({}))).await;
-        relay.drain(&world).await;
-        work(&world, &inbox(&world, &[])).await;
-        assert!(matches!(&reasons(&world)[..], [one] if one.contains("refuses the payment")), "{:?}", reasons(&world));
-        world.database().execute("UPDATE deliveries SET state = 'done'");
-        send(&world, &shop, &order("12c", json!({}))).await;
-        assert_eq!(reasons(&world), Vec::<String>::new());
-    }
-
-    async fn so_is_a_refusal_that_comes_after_a_person_has_ended_the_line_of_its_order(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
-        connect(&world, TENANT, &erp, "hold");
-        send(&world, &shop, &order("05a", json!({}))).await;
-        relay.drain(&world).await;
-        send(&world, &shop, &order("05b", json!({"refunds": [{"id": 31, "total": "-5.00"}]}))).await;
+        send(&world, &shop, &order("05b", json!({}))).await;
         assert!(reasons(&world).concat().contains("has changed the order"), "{:?}", reasons(&world));
+        send(&world, &shop, &order("05b", json!({"status": "cancelled"}))).await;
         world.database().execute("UPDATE deliveries SET state = 'done'");
         erp.script(&[Step::Refuse("no")]);
         relay.drain(&world).await;
         work(&world, &inbox(&world, &[])).await;
-        assert!(reasons(&world).concat().contains("The ERP refuses it."), "{:?}", reasons(&world));
+        assert!(reasons(&world).concat().contains("The ERP does not cancel it."), "{:?}", reasons(&world));
+        assert_eq!(["orders_stuck", "orders_stuck_refunds"].map(|name| crate::sync::figure(&world, name)), [Some(1), Some(0)]);
+    }
+
+    async fn money_that_the_erp_refuses_waits_for_a_person_once(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        connect(&world, TENANT, &erp, "hold");
+        erp.script(&[Step::Accept, Step::Refuse("no"), Step::Refuse("no")]);
+        for changes in [json!({}), json!({"refunds": [{"id": 31, "total": "-5.00"}]})] {
+            send(&world, &shop, &order("12c", changes)).await;
+            relay.drain(&world).await;
+        }
+        work(&world, &inbox(&world, &[])).await;
+        assert_eq!(reasons(&world), Vec::<String>::new());
+        assert_eq!(["orders_stuck", "orders_stuck_refunds"].map(|name| crate::sync::figure(&world, name)), [Some(2), Some(1)]);
     }
 
     /// The shop lets people edit an order, and customers pay a second time, while it is 'pending'.

@@ -148,10 +148,16 @@ on_both_databases! {
         tokio::join!(work(&world, &inbox), meanwhile);
         assert!(reasons(&world).concat().contains("Stop the goods"), "{:?}", reasons(&world));
 
+        let mut late = order(2, "2026-12-17T07:00:00");
+        for status in ["processing", "cancelled"] {
+            relay.drain(&world).await;
+            late["status"] = status.into();
+            shop.send_order(&late).await;
+            work(&world, &inbox).await;
+        }
         world.database().execute("DELETE FROM deliveries");
-        erp.always("refund.created", Step::Refuse("no"));
         relay.drain(&world).await;
-        assert!(matches!(&reasons(&world)[..], [one] if one.contains("a cancel or a refund of the shop")), "{:?}", reasons(&world));
+        assert!(matches!(&reasons(&world)[..], [one] if one.contains("refuses a cancel of the shop")), "{:?}", reasons(&world));
     }
 
     async fn a_purchase_that_was_deleted_during_an_outage_stays_a_line(world: World) {
@@ -200,8 +206,7 @@ on_both_databases! {
 
         erp.always("refund.created", Step::Refuse("no"));
         relay.drain(&world).await;
-        work(&world, &inbox).await;
-        assert!(reasons(&world).concat().contains("write the credit note"), "{:?}", reasons(&world));
+        assert_eq!(world.count("operations WHERE status = 'unresolved' AND command = 'refunds.create'"), 1);
     }
 
     async fn a_shops_clock_that_falls_before_the_first_day_loses_no_purchase(world: World) {
