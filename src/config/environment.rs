@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::env;
 use std::ffi::OsString;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::settings::{RETIRED, settings};
 use super::{BadSetting, SECRET_PREFIX};
@@ -12,17 +12,17 @@ use super::{BadSetting, SECRET_PREFIX};
 /// All variables that concern the service. The file is read into a map and not into the environment, because changing
 /// the environment of a running process is not safe when other threads read it.
 pub(super) fn variables() -> Result<BTreeMap<String, String>, BadSetting> {
-    let from_file = match find_file() {
+    let from_file = match env::current_dir().ok().and_then(|directory| find_file(&directory)) {
         Some(file) => parse(&fs::read_to_string(file).map_err(|error| unusable(&dotenvy::Error::Io(error)))?)?,
         None => BTreeMap::new(),
     };
     merge(from_file, env::vars_os())
 }
 
-/// `.env` in the working directory, or the nearest one above it.
-fn find_file() -> Option<PathBuf> {
-    let directory = env::current_dir().ok()?;
-    directory.ancestors().map(|directory| directory.join(".env")).find(|file| file.exists())
+/// `.env` in the working directory, or the nearest one above it. Also a link that leads nowhere just now: with the defaults in its place,
+/// the service would serve a new, empty database.
+fn find_file(directory: &Path) -> Option<PathBuf> {
+    directory.ancestors().map(|directory| directory.join(".env")).find(|file| file.symlink_metadata().is_ok())
 }
 
 /// The variables of the file, and over them those of the environment.
@@ -101,7 +101,7 @@ mod tests {
     use std::ffi::OsString;
     use std::os::unix::ffi::OsStringExt;
 
-    use super::{BadSetting, merge, parse};
+    use super::{BadSetting, find_file, merge, parse};
 
     fn refusal(file: &str) -> String {
         let bad = parse(file).expect_err("this file is not allowed");
@@ -117,6 +117,14 @@ mod tests {
         let variables = merge(file, environment.into_iter()).expect("all is text");
         let found: Vec<_> = variables.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
         assert_eq!(found, [("ORDERS_BIND", "127.0.0.1:2"), ("ORDERS_SECRET_A", "a b"), ("RUST_LOG", "warn")]);
+    }
+
+    #[test]
+    fn a_link_whose_file_is_away_is_not_taken_for_no_settings() {
+        let home = tempfile::tempdir().unwrap();
+        let link = home.path().join(".env");
+        std::os::unix::fs::symlink("not-mounted-yet", &link).unwrap();
+        assert_eq!(find_file(home.path()), Some(link));
     }
 
     #[test]
