@@ -91,10 +91,12 @@ fn is_up_to_date(db: &mut Db) -> Result<bool, MigrateError> {
 }
 
 /// `pg_dump` puts the foreign keys last, and `api_keys` has always had one. A parallel restore gets there early: but it gives each table its
-/// primary key only after its rows.
+/// primary key only after its rows, and its unique key after that.
 const HAS_CONSTRAINTS: &str = "EXISTS (SELECT FROM pg_constraint WHERE conrelid = to_regclass('api_keys') AND contype = 'f') \
     AND NOT EXISTS (SELECT FROM unnest('{claims,orders,order_lines,order_names,operations,outbox,payments,refunds,deliveries}'::text[]) AS name \
-    WHERE to_regclass(name) NOT IN (SELECT conrelid FROM pg_constraint WHERE contype = 'p'))";
+    WHERE to_regclass(name) NOT IN (SELECT conrelid FROM pg_constraint WHERE contype = 'p')) \
+    AND NOT EXISTS (SELECT FROM unnest('{orders,payments,refunds,shipments}'::text[]) AS name \
+    WHERE to_regclass(name) NOT IN (SELECT conrelid FROM pg_constraint WHERE contype = 'u'))";
 
 fn migrate_postgres(conn: &mut PgConnection) -> Result<Vec<String>, MigrateError> {
     let applied = in_turn(conn, |conn| {
