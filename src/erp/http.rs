@@ -52,10 +52,13 @@ pub(crate) struct Client {
 }
 
 /// An answer, read to its end.
+#[derive(Default)]
 pub(crate) struct Answer {
     pub(crate) status: u16,
     pub(crate) headers: HeaderMap,
     pub(crate) body: String,
+    /// How long it took, once the connection stood.
+    pub(crate) took: Duration,
 }
 
 impl Answer {
@@ -154,7 +157,8 @@ impl Client {
             if began.elapsed() >= timeout {
                 return Err(exchange::no_connection());
             }
-            exchange::exchange(stream, request, most).await
+            let sent = Instant::now();
+            exchange::exchange(stream, request, most).await.map(|answer| Answer { took: sent.elapsed(), ..answer })
         });
         let answer = tokio::time::timeout(timeout, work).await;
         answer.unwrap_or_else(|_| Err(Failure::Unknown("the ERP did not answer in time".to_owned())))
@@ -226,7 +230,8 @@ mod tests {
     fn a_page_is_known_by_how_it_begins_and_never_by_its_type_alone() {
         let is_page = |kind: Option<&'static str>, body: &str| {
             let headers = kind.map(|kind| (CONTENT_TYPE, HeaderValue::from_static(kind)));
-            Answer { status: 200, headers: headers.into_iter().collect(), body: body.to_owned() }.is_page()
+            Answer { status: 200, headers: headers.into_iter().collect(), body: body.to_owned(), ..Answer::default() }
+                .is_page()
         };
         let html = Some("Text/HTML; charset=utf-8");
         for (kind, body) in [

@@ -292,7 +292,12 @@ mod tests {
             ),
         ] {
             let (name, value) = (header.0.parse().expect("it is a name"), header.1.parse().expect("it is a value"));
-            let answer = Answer { status, headers: [(name, value)].into_iter().collect(), body: body.to_owned() };
+            let answer = Answer {
+                status,
+                headers: [(name, value)].into_iter().collect(),
+                body: body.to_owned(),
+                ..Answer::default()
+            };
             let url = Url::parse("https://shop.example/wp-json/wc/v3/orders").expect("it is an address");
             let said = read(&url, answer).expect_err("it is no list").to_string();
             assert!(said.contains(words), "{said}");
@@ -310,7 +315,7 @@ mod tests {
             (429, ("retry-after", "18446744073709551615"), [86_400; 2]),
         ] {
             let headers = [(header.0.parse().unwrap(), header.1.parse().unwrap())].into_iter().collect();
-            let answer = Answer { status, headers, body: String::new() };
+            let answer = Answer { status, headers, ..Answer::default() };
             let error = read(&"https://shop.example".parse().unwrap(), answer).unwrap_err();
             let after = |seconds| error.pause(Duration::from_secs(seconds)).unwrap().as_secs();
             assert_eq!([after(0), after(80)], pauses, "{status}");
@@ -320,7 +325,7 @@ mod tests {
     #[test]
     fn a_long_redirect_is_a_short_reason() {
         let headers = [("location".parse().unwrap(), "x".repeat(100_000).parse().unwrap())].into_iter().collect();
-        let answer = Answer { status: 302, headers, body: String::new() };
+        let answer = Answer { status: 302, headers, ..Answer::default() };
         assert!(read(&"https://shop.example".parse().unwrap(), answer).unwrap_err().to_string().len() < 500);
     }
 }

@@ -183,7 +183,7 @@ async fn read(response: hyper::Response<Incoming>, most: usize) -> Result<Answer
     // Each byte that is no UTF-8 becomes three.
     let lossy = |bytes: &[u8]| String::from_utf8_lossy(&bytes[..bytes.len().min(MAX_ERROR.max(most / 3))]).into_owned();
     let body = String::from_utf8(body).unwrap_or_else(|error| lossy(error.as_bytes()));
-    Ok(Answer { status: head.status.as_u16(), headers: head.headers, body })
+    Ok(Answer { status: head.status.as_u16(), headers: head.headers, body, ..Answer::default() })
 }
 
 #[cfg(test)]
