@@ -1,8 +1,10 @@
 //! `operations.retry`: a person wants an unresolved operation tried again, with a new budget. Who asked
 //! and why is written down.
 
+use chrono::SubsecRound;
+
 use super::{Command, Method, Spec, Success, require_room};
-use crate::body::{Body, Text};
+use crate::body::{Body, Instant, Text};
 use crate::idempotency::Tx;
 use crate::idempotency::answer::{Done, Stop};
 use crate::idempotency::fingerprint::Intent;
@@ -21,6 +23,9 @@ crate::body! {
     struct Retry {
         /// Why it is tried again, for those who ask later.
         reason: Option<Text<1, 500>>,
+        /// The `since` of the entry in `GET /v1/stuck` by which you have decided. Where somebody has tried it again meanwhile, it may have
+        /// arrived: then this retry is refused.
+        since: Option<Instant>,
     }
 }
 
@@ -55,6 +60,10 @@ impl Command for RetryOperation {
         let target = resolution::lock_undecided(tx, &self.operation_id)?;
         if let Some(order) = target.refused_order() {
             require_room(tx, order)?;
+        } else if self.why.since.is_some_and(|seen| seen != target.since.trunc_subsecs(3)) {
+            let detail =
+                "Somebody has tried it again since you looked. It waits anew, and may have arrived: read it again.";
+            return Err(Problem::new(Code::OperationNotUnresolved, detail).into());
         }
         Ok(target.decide(tx, Decision::Retry, self.why.reason.as_deref())?)
     }

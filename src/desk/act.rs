@@ -18,32 +18,40 @@ use crate::problem::Problem;
 
 /// `POST /desk/operations/{operationId}/retry`.
 pub async fn retry(visit: Visit) -> Result<HttpResponse, Problem> {
-    submit_retry(&visit, visit.parameter(), visit.field("key")).await?;
+    submit_retry(&visit, (visit.parameter(), visit.field("since")), visit.field("key")).await?;
     Ok(back(&visit, "retry"))
 }
 
-/// Tries an operation again, for the reason in the form.
-pub async fn submit_retry(visit: &Visit, operation_id: &str, key: &str) -> Result<(), Problem> {
-    submit::<RetryOperation>(visit, (OPERATION_ID, operation_id), key, &["reason"]).await
+/// Tries an operation again, for the reason in the form, if it has waited `since` then: the verdict on a retry is that of this wait.
+pub async fn submit_retry(visit: &Visit, (operation_id, since): (&str, &str), key: &str) -> Result<(), Problem> {
+    let members = [("reason", visit.field("reason")), ("since", since)];
+    submit::<RetryOperation>(visit, (OPERATION_ID, operation_id), key, &members).await
 }
 
 /// `POST /desk/operations/{operationId}/resolve`.
 pub async fn resolve(visit: Visit) -> Result<HttpResponse, Problem> {
     let operation = (OPERATION_ID, visit.parameter());
-    submit::<ResolveOperation>(&visit, operation, visit.field("key"), &["outcome", "erpReference", "reason"]).await?;
+    submit::<ResolveOperation>(
+        &visit,
+        operation,
+        visit.field("key"),
+        &fields(&visit, ["outcome", "erpReference", "reason"]),
+    )
+    .await?;
     Ok(back(&visit, "resolve"))
 }
 
 /// `POST /desk/deliveries/{deliveryId}/resolve`.
 pub async fn resolve_delivery(visit: Visit) -> Result<HttpResponse, Problem> {
     let delivery = (DELIVERY_ID, visit.parameter());
-    submit::<ResolveDelivery>(&visit, delivery, visit.field("key"), &["outcome", "reason"]).await?;
+    submit::<ResolveDelivery>(&visit, delivery, visit.field("key"), &fields(&visit, ["outcome", "reason"])).await?;
     Ok(back(&visit, "resolve"))
 }
 
 /// `POST /desk/orders/{orderId}/cancel`.
 pub async fn cancel(visit: Visit) -> Result<HttpResponse, Problem> {
-    submit::<CancelOrder>(&visit, (ORDER_ID, visit.parameter()), visit.field("key"), &["reason"]).await?;
+    submit::<CancelOrder>(&visit, (ORDER_ID, visit.parameter()), visit.field("key"), &fields(&visit, ["reason"]))
+        .await?;
     Ok(back(&visit, "cancel"))
 }
 
@@ -51,15 +59,19 @@ fn back(visit: &Visit, done: &str) -> HttpResponse {
     go_to(&with_done(own_path(visit.field("back")), done))
 }
 
-/// Submits a command. Its body is made of those fields of the form that were filled in.
+fn fields<'a, const N: usize>(visit: &'a Visit, names: [&'a str; N]) -> [(&'a str, &'a str); N] {
+    names.map(|name| (name, visit.field(name)))
+}
+
+/// Submits a command. Its body is made of those members that were filled in.
 async fn submit<C: Command + Clone>(
     visit: &Visit,
     (name, value): (&str, &str),
     key: &str,
-    members: &[&str],
+    members: &[(&str, &str)],
 ) -> Result<(), Problem> {
     let key = IdempotencyKey::from_headers(&[key.as_bytes()])?;
-    let filled = members.iter().map(|name| (*name, visit.field(name))).filter(|(_, value)| !value.is_empty());
+    let filled = members.iter().copied().filter(|(_, value)| !value.is_empty());
     let body: Map<String, Value> = filled.map(|(name, value)| (name.to_owned(), Value::from(value))).collect();
     let asked = CommandRequest {
         parameters: vec![(name.to_owned(), value.to_owned())],

@@ -9,7 +9,7 @@ use super::cases::{Case, Found};
 use super::door::{Visit, go_to, ok, own_path, written};
 use super::frame::{Frame, with_done};
 use super::words::{Moment, span};
-use crate::db::{Db, Fault};
+use crate::db::{self, Db, Fault};
 use crate::erp::Gateways;
 use crate::order::excerpt;
 use crate::outbox::stuck;
@@ -166,11 +166,11 @@ pub async fn retry(visit: Visit) -> Result<HttpResponse, Problem> {
     let (cause, gateways) = (visit.field("cause").to_owned(), visit.gateways());
     let safe = visit.make(move |db, tenant_id, _| {
         let safe = find(db, tenant_id, &cause, &gateways)?.into_iter().filter(|case| case.verdict.is_safe());
-        Ok(safe.map(|case| case.stuck.operation_id).collect::<Vec<_>>())
+        Ok(safe.map(|case| (case.stuck.operation_id, db::rfc3339(case.stuck.since))).collect::<Vec<_>>())
     });
-    for operation_id in &safe.await? {
+    for (operation_id, since) in &safe.await? {
         let key = format!("{}.{operation_id}", visit.field("key"));
-        let tried = act::submit_retry(&visit, operation_id, &key).await;
+        let tried = act::submit_retry(&visit, (operation_id, since), &key).await;
         // Somebody else may have decided meanwhile.
         if let Err(problem) = tried
             && (problem.status() >= 500 || problem.status() == 403)

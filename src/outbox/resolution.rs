@@ -31,6 +31,8 @@ pub struct Target {
     order: OrderRow,
     /// The message that was not delivered.
     pub message: Undelivered,
+    /// Since when the operation has its status.
+    pub since: db::Instant,
     /// Whether the ERP refused the order. The operation is final then, and what is decided is what becomes of the order.
     is_refused: bool,
 }
@@ -41,7 +43,7 @@ pub struct Target {
 /// `OperationNotFound` or `OperationNotUnresolved`, or a [`Fault`].
 pub fn lock_undecided(tx: &mut Tx<'_>, operation_id: &str) -> Result<Target, Stop> {
     let not_found = || Problem::new(Code::OperationNotFound, "There is no operation with this id.");
-    let (_, order_id) = read(tx, operation_id)?.ok_or_else(not_found)?;
+    let (.., order_id) = read(tx, operation_id)?.ok_or_else(not_found)?;
     let order = match &order_id {
         Some(order_id) => {
             tx.extend_lock_timeout()?;
@@ -50,7 +52,7 @@ pub fn lock_undecided(tx: &mut Tx<'_>, operation_id: &str) -> Result<Target, Sto
         None => None,
     };
     // Read again, now under the lock.
-    let (status, _) = read(tx, operation_id)?.ok_or_else(not_found)?;
+    let (status, since, _) = read(tx, operation_id)?.ok_or_else(not_found)?;
     let is_refused = order.as_ref().is_some_and(|order| order.is_refused() && order.operation_id == operation_id);
     let Some(order) = order.filter(|_| is_refused || status == Status::Unresolved) else {
         let links = Links::default().with("target", operation_path(operation_id));
@@ -60,14 +62,14 @@ pub fn lock_undecided(tx: &mut Tx<'_>, operation_id: &str) -> Result<Target, Sto
     let message = undelivered(tx.db, &tx.call.tenant_id, operation_id)?;
     let no_message = || Fault::Bug(format!("nothing of the operation {operation_id} waits for a person"));
     let message = message.ok_or_else(no_message)?;
-    Ok(Target { operation_id: operation_id.to_owned(), order, message, is_refused })
+    Ok(Target { operation_id: operation_id.to_owned(), order, message, since, is_refused })
 }
 
-/// How far an operation is, and the order that it is about.
-fn read(tx: &mut Tx<'_>, operation_id: &str) -> Result<Option<(Status, Option<String>)>, Fault> {
+/// How far an operation is, since when, and the order that it is about.
+fn read(tx: &mut Tx<'_>, operation_id: &str) -> Result<Option<(Status, db::Instant, Option<String>)>, Fault> {
     let found = on_db!(&mut *tx.db, conn => operations::table
         .find((&tx.call.tenant_id, operation_id))
-        .select((operations::status, operations::order_id))
+        .select((operations::status, operations::updated_at, operations::order_id))
         .first(conn)
         .optional());
     Ok(found?)

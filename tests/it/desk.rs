@@ -209,6 +209,23 @@ on_both_databases! {
         }
     }
 
+    async fn a_retry_on_a_page_from_before_another_retry_sends_nothing(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_ATTEMPTS", "1")]));
+        let shop = shop_with(&world, &erp, "hold");
+        erp.script(&[Step::Status(503), Step::AcceptThenCut]);
+        let (order_id, operation_id) = create(&shop, "1").await;
+        relay.drain(&world).await;
+        let (browser, cookie) = signed_in(&world, &["orders:read", "operations:read", "operations:manage"]).await;
+        let page = ask(&browser, Method::GET, &format!("/desk/orders/{order_id}"), &cookie, &[]).await.expect(200).text();
+        let since = page.split(r#"name="since" value=""#).nth(1).and_then(|rest| rest.split('"').next()).expect("the form has it");
+        let retry = format!("/desk/operations/{operation_id}/retry");
+        for (key, status) in [("anna", 303), ("ben", 409)] {
+            ask(&browser, Method::POST, &retry, &cookie, &[("key", key), ("since", since)]).await.expect(status);
+            relay.drain(&world).await;
+        }
+        assert_eq!(erp.requests("POST").len(), 2);
+    }
+
     async fn a_payment_stands_below_the_order_that_it_waits_for(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
