@@ -22,6 +22,9 @@ pub(super) use exchange::Request;
 /// The most time until a connection stands, name and TLS included. A resolver asks its second server only after five seconds.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(7);
 
+/// A 503 that takes so long may be the time-out of a proxy, behind which the receiver goes on.
+const GIVES_UP_AFTER: Duration = Duration::from_secs(5);
+
 /// The most bytes of an answer that are read. An ERP's answer is a name and perhaps a sentence.
 const MAX_ANSWER: usize = 64 * 1024;
 
@@ -65,6 +68,19 @@ impl Answer {
     /// When it was made, by the clock of the other side (RFC 9110, section 6.6.1).
     pub(crate) fn date(&self) -> Option<db::Instant> {
         read_date(self.headers.get(DATE)?.to_str().ok()?)
+    }
+
+    /// Whether a 503 may be that of a proxy that has passed the request on, and got no answer. Most proxies say 502 or 504 then.
+    pub(crate) fn may_have_got_through(&self) -> bool {
+        // Of Envoy, and so of Istio; of Varnish; of Fastly; of Heroku.
+        const LOST: [&str; 4] =
+            ["reset before headers", "backend fetch failed", "backend read error", "application-error.html"];
+        // Envoy says why. With these it has sent nothing.
+        const UNSENT: [&str; 3] = ["connection failure", "connection timeout", "overflow"];
+        let body = self.body.to_lowercase();
+        let says = |words: &[&str]| words.iter().any(|words| body.contains(words));
+        let has_waited = self.took >= GIVES_UP_AFTER && !self.headers.contains_key(RETRY_AFTER);
+        (has_waited || says(&LOST)) && !(says(&["reset reason"]) && says(&UNSENT))
     }
 
     /// Whether it is an HTML page. No ERP answers a program with one: it comes from a login, a maintenance notice or a firewall
@@ -223,6 +239,26 @@ mod tests {
         assert_eq!(read("Mon, 02 Mar 2026 07:00:00 GMT"), Some(0));
         for rubbish in ["", "soon", "-5", "1.5", "Mon, 99 Mar 2026 08:01:30 GMT"] {
             assert_eq!(read(rubbish), None, "{rubbish}");
+        }
+    }
+
+    #[test]
+    fn a_503_proves_nothing_where_a_proxy_has_waited_or_lost_the_answer() {
+        let envoy =
+            |reason| format!("upstream connect error or disconnect/reset before headers. reset reason: {reason}");
+        for (body, seconds, wish, is_unknown) in [
+            (String::new(), 4, None, false),
+            (String::new(), 30, None, true),
+            (String::new(), 30, Some("9"), false),
+            ("no healthy upstream".to_owned(), 0, None, false),
+            (envoy("connection termination"), 0, None, true),
+            (envoy("remote connection failure"), 0, None, false),
+            (envoy("connection timeout"), 10, None, false),
+            ("<title>503 Backend fetch failed</title>".to_owned(), 0, Some("5"), true),
+        ] {
+            let headers = wish.map(|wish| (RETRY_AFTER, wish.parse().unwrap())).into_iter().collect();
+            let answer = Answer { status: 503, headers, body, took: Duration::from_secs(seconds) };
+            assert_eq!(answer.may_have_got_through(), is_unknown, "{} after {seconds} s", answer.body);
         }
     }
 

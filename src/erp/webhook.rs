@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use clap::{ArgMatches, Args, Command, ValueEnum};
-use hyper::header::RETRY_AFTER;
 use serde::{Deserialize, Serialize};
 use url::Url;
 
@@ -20,9 +19,6 @@ use crate::json;
 /// The likely causes of a 401.
 const WHAT_401_MAY_MEAN: &str =
     "that both sides hold the same secret, and that the clocks agree: the signature covers the time";
-
-/// A 503 that takes so long may be the time-out of a proxy, behind which the receiver goes on.
-const GIVES_UP_AFTER: Duration = Duration::from_secs(5);
 
 /// The reference that a check asks for. Both 200 and 404 pass the check.
 const PING: &str = "ping";
@@ -156,7 +152,7 @@ impl Webhook {
         let answer = self.post(delivery).await?;
         let is_cancel = delivery.notice == Notice::OrderCancelled;
         match answer.status {
-            503 if may_have_got_through(&answer) => {
+            503 if answer.may_have_got_through() => {
                 Err(Failure::Unknown("a proxy answered 503, perhaps after the ERP had taken the request".to_owned()))
             }
             _ if answer.is_page() => Err(failure_of(&answer, delivery.now)),
@@ -195,19 +191,6 @@ fn failure_of(answer: &Answer, now: db::Instant) -> Failure {
         400..=499 => Failure::Refused(detail),
         _ => Failure::Unknown(detail),
     }
-}
-
-/// Whether a 503 may be that of a proxy that has passed the request on, and got no answer. Most proxies say 502 or 504 then.
-fn may_have_got_through(answer: &Answer) -> bool {
-    // Of Envoy, and so of Istio; of Varnish; of Fastly; of Heroku.
-    const LOST: [&str; 4] =
-        ["reset before headers", "backend fetch failed", "backend read error", "application-error.html"];
-    // Envoy says why. With these it has sent nothing.
-    const UNSENT: [&str; 3] = ["connection failure", "connection timeout", "overflow"];
-    let body = answer.body.to_lowercase();
-    let says = |words: &[&str]| words.iter().any(|words| body.contains(words));
-    let has_waited = answer.took >= GIVES_UP_AFTER && !answer.headers.contains_key(RETRY_AFTER);
-    (has_waited || says(&LOST)) && !(says(&["reset reason"]) && says(&UNSENT))
 }
 
 /// Whether an answer gives no reason of its own. So API gateways and web frameworks answer for a route that they lack.
@@ -288,30 +271,5 @@ impl Gateway for Webhook {
 
     fn tell<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Receipt> {
         Box::pin(self.tell_once(delivery))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_503_proves_nothing_where_a_proxy_has_waited_or_lost_the_answer() {
-        let envoy =
-            |reason| format!("upstream connect error or disconnect/reset before headers. reset reason: {reason}");
-        for (body, seconds, wish, is_unknown) in [
-            (String::new(), 4, None, false),
-            (String::new(), 30, None, true),
-            (String::new(), 30, Some("9"), false),
-            ("no healthy upstream".to_owned(), 0, None, false),
-            (envoy("connection termination"), 0, None, true),
-            (envoy("remote connection failure"), 0, None, false),
-            (envoy("connection timeout"), 10, None, false),
-            ("<title>503 Backend fetch failed</title>".to_owned(), 0, Some("5"), true),
-        ] {
-            let headers = wish.map(|wish| (RETRY_AFTER, wish.parse().unwrap())).into_iter().collect();
-            let answer = Answer { status: 503, headers, body, took: Duration::from_secs(seconds) };
-            assert_eq!(may_have_got_through(&answer), is_unknown, "{} after {seconds} s", answer.body);
-        }
     }
 }

@@ -291,6 +291,7 @@ impl Woocommerce {
             (400..=407 | 409..=428 | 430..=499, Some(said)) if said.text("code").is_some() => {
                 Err(Failure::Refused(detail()))
             }
+            (503, _) if method != "GET" && answer.may_have_got_through() => Err(Failure::Unknown(detail())),
             // A 4xx without a code of WordPress comes from a firewall or a gateway.
             (400..=499 | 503, _) => {
                 let is_meant = |wish: &Duration| (answer.status, *wish) != (503, DURING_AN_UPDATE);
