@@ -70,6 +70,7 @@ class Receiver(BaseHTTPRequestHandler):
         body = json.dumps({"erpReference": f"SO-{number[0]}"} if number else {}).encode()
         self.send_response(status)
         self.send_header("Content-Type", "application/json")
+        self.send_header("Cache-Control", "no-store")
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)

@@ -116,6 +116,9 @@ impl Webhook {
         let timestamp = now.and_utc().timestamp();
         let request = Request::new("GET", self.look_up_url(reference)?);
         Ok(request
+            // RFC 9111, section 5.2.1.4. Varnish ignores that, but passes on what has a cookie.
+            .header("cache-control", "no-cache")
+            .header("cookie", "no-cache=1")
             .header("webhook-id", id)
             .header("webhook-timestamp", timestamp)
             .header("webhook-signature", self.key.sign(id, timestamp, "")))
@@ -131,6 +134,11 @@ impl Webhook {
             }
             _ if answer.is_page() => Err(failure_of(&answer, delivery.now)),
             200 => Ok(Some(Receipt::already_there(erp_reference(&answer)))),
+            // It may be the answer to an earlier look-up, from before the order arrived (RFC 9111, section 5.1).
+            404 if answer.headers.get("age").is_some_and(|age| age != "0") => Err(Failure::Unavailable {
+                detail: "a cache answers the look-up; let the receiver say 'Cache-Control: no-store'".to_owned(),
+                retry_after: None,
+            }),
             404 => Ok(None),
             _ => Err(failure_of(&answer, delivery.now)),
         }
