@@ -125,10 +125,11 @@ pub fn make_next_due(
 }
 
 /// The messages of one order that may be sent: the first one, even if it is under way or a dead letter. Only a cancel overtakes
-/// payments that wait for a person: the ERP must not send goods because of a doubt about money.
+/// a payment that waits for a person, and the payments behind it: the ERP must not send goods because of a doubt about money.
 fn deliverable(order: &[OpenMessage]) -> impl Iterator<Item = &OpenMessage> {
-    let doubtful = order.iter().take_while(|message| is_doubtful_payment(message)).count();
-    let cancel = order.get(doubtful).filter(|message| doubtful > 0 && message.kind == Notice::OrderCancelled.as_str());
+    let is_held = order.first().is_some_and(is_doubtful_payment);
+    let other = order.iter().find(|message| message.kind != Notice::PaymentReceived.as_str());
+    let cancel = other.filter(|message| is_held && message.kind == Notice::OrderCancelled.as_str());
     order.first().into_iter().chain(cancel)
 }
 

@@ -192,8 +192,9 @@ on_both_databases! {
         relay.drain(&world).await;
         let paid = paid["operationId"].as_str().expect("an id");
         assert_eq!(operation(&shop, paid).await["status"], "unresolved");
+        shop.post("/v1/payments", "behind", &payment).await.expect(201);
         shop.post(&format!("/v1/orders/{order_id}/cancel"), "c", &json!({})).await.expect(200);
-        relay.drain(&world).await;
+        relay.step().await;
         assert_eq!((&order(&shop, &order_id).await["status"], erp.cancelled().len()), (&json!("cancelled"), 1));
         assert_eq!(operation(&shop, paid).await["status"], "unresolved", "the payment still is a matter for a person");
     }
