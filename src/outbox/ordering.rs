@@ -11,6 +11,7 @@ use diesel::prelude::*;
 
 use super::State;
 use crate::connection::Destination;
+use crate::connection::outcome::Outcome;
 use crate::db::schema::{orders, outbox};
 use crate::db::{self, Db, Fault, PlannedAnew};
 use crate::erp::Notice;
@@ -29,6 +30,15 @@ struct OpenMessage {
     /// As text: a newer version of the program may have kinds of its own, and only that version can deliver them.
     kind: String,
     state: State,
+    last_outcome: Option<Outcome>,
+}
+
+impl OpenMessage {
+    /// Money that the ERP has refused waits for a person. The ERP surely lacks it, so it holds up nothing.
+    fn is_refused_money(&self) -> bool {
+        matches!(Notice::from_text(&self.kind), Some(Notice::PaymentReceived | Notice::RefundCreated))
+            && (self.state, self.last_outcome) == (State::DeadLetter, Some(Outcome::Refused))
+    }
 }
 
 /// The messages of these orders to this destination that may be sent now.
@@ -45,21 +55,22 @@ pub(super) fn next(
     Ok(by_order(&open).flat_map(deliverable).map(|message| message.message_id.clone()).collect())
 }
 
-/// The messages of these orders that are not final: order after order, each by its position.
+/// The messages of these orders that have a place in the line: order after order, each by its position.
 fn open_messages(
     db: &mut Db,
     (tenant_id, destination): (&str, Destination),
     order_ids: &[&str],
 ) -> Result<Vec<OpenMessage>, Fault> {
     let open = State::open();
-    Ok(on_db!(db, conn => PlannedAnew(outbox::table
+    let found: Vec<OpenMessage> = on_db!(db, conn => PlannedAnew(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq_any(order_ids))
         .filter(outbox::state.eq_any(open))
         .filter(outbox::destination.eq(destination))
         .order((outbox::order_id, outbox::position, outbox::message_id))
         .select(OpenMessage::as_select()))
-        .load(conn))?)
+        .load(conn))?;
+    Ok(found.into_iter().filter(|message| !message.is_refused_money()).collect())
 }
 
 fn by_order(open: &[OpenMessage]) -> impl Iterator<Item = &[OpenMessage]> {

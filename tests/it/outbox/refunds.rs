@@ -91,13 +91,17 @@ on_both_databases! {
         pay(&shop, "p", &order_id).await;
         give_back(&world, &shop, "r1", &order_id).await;
         relay.drain(&world).await;
+        pay(&shop, "p2", &order_id).await;
+        give_back(&world, &shop, "r2", &order_id).await;
+        relay.drain(&world).await;
+        assert_eq!((erp.payments().len(), erp.refunds().len()), (1, 1), "it holds up nothing");
         let waiting = shop.get("/v1/stuck").await.expect(200).json();
         for entry in waiting["stuck"].as_array().expect("it is a list") {
             let id = entry["operationId"].as_str().expect("each has one");
             shop.post(&format!("/v1/operations/{id}/retry"), id, &json!({})).await.expect(200);
         }
         relay.drain(&world).await;
-        assert_eq!((erp.payments(), erp.refunds()), (vec!["web/one".to_owned()], vec!["web/one 5".to_owned()]));
+        assert_eq!((erp.payments().len(), erp.refunds().len()), (2, 2));
     }
 
     async fn a_refund_of_an_order_that_the_erp_never_gets_asks_nobody(world: World) {
