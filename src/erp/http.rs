@@ -72,15 +72,23 @@ impl Answer {
 
     /// Whether a 503 may be that of a proxy that has passed the request on, and got no answer. Most proxies say 502 or 504 then.
     pub(crate) fn may_have_got_through(&self) -> bool {
-        // Of Envoy, and so of Istio; of Varnish; of Fastly; of Heroku.
-        const LOST: [&str; 4] =
-            ["reset before headers", "backend fetch failed", "backend read error", "application-error.html"];
-        // Envoy says why. With these it has sent nothing.
-        const UNSENT: [&str; 3] = ["connection failure", "connection timeout", "overflow"];
+        // Of Envoy, and so of Istio; of Apache; of Varnish; of Fastly, twice; of Heroku.
+        const LOST: [&str; 6] = [
+            "reset before headers",
+            "maintenance downtime or capacity",
+            "backend fetch failed",
+            "backend read error",
+            "first byte timeout",
+            "application-error.html",
+        ];
+        // Of Envoy, three times; of HAProxy.
+        const UNSENT: [&str; 4] = ["connection failure", "connection timeout", "overflow", "no server is available"];
         let body = self.body.to_lowercase();
         let says = |words: &[&str]| words.iter().any(|words| body.contains(words));
-        let has_waited = self.took >= GIVES_UP_AFTER && !self.headers.contains_key(RETRY_AFTER);
-        (has_waited || says(&LOST)) && !(says(&["reset reason"]) && says(&UNSENT))
+        // Envoy tells only of its last try. Another Envoy before it adds this header, and may have tried before.
+        let may_be_repeated = says(&["retried"]) || self.headers.contains_key("x-envoy-upstream-service-time");
+        let has_waited = self.took >= GIVES_UP_AFTER && self.headers.get(RETRY_AFTER).is_none_or(|wish| wish == "0");
+        (has_waited || says(&LOST)) && (may_be_repeated || !says(&UNSENT))
     }
 
     /// Whether it is an HTML page. No ERP answers a program with one: it comes from a login, a maintenance notice or a firewall
@@ -250,6 +258,15 @@ mod tests {
             (String::new(), 4, None, false),
             (String::new(), 30, None, true),
             (String::new(), 30, Some("9"), false),
+            (String::new(), 30, Some("0"), true),
+            ("No server is available to handle this request.".to_owned(), 20, None, false),
+            ("unable to service your request due to maintenance downtime or capacity".to_owned(), 0, None, true),
+            (
+                envoy("remote connection failure").replace("reset reason", "retried and the latest reset reason"),
+                0,
+                None,
+                true,
+            ),
             ("no healthy upstream".to_owned(), 0, None, false),
             (envoy("connection termination"), 0, None, true),
             (envoy("remote connection failure"), 0, None, false),
@@ -260,6 +277,9 @@ mod tests {
             let answer = Answer { status: 503, headers, body, took: Duration::from_secs(seconds) };
             assert_eq!(answer.may_have_got_through(), is_unknown, "{} after {seconds} s", answer.body);
         }
+        let headers = [("x-envoy-upstream-service-time".parse().unwrap(), 3.into())].into_iter().collect();
+        let of_two = Answer { status: 503, headers, body: envoy("connection failure"), took: Duration::ZERO };
+        assert!(of_two.may_have_got_through());
     }
 
     #[test]
