@@ -134,8 +134,8 @@ impl Webhook {
             }
             _ if answer.is_page() => Err(failure_of(&answer, delivery.now)),
             200 => Ok(Some(Receipt::already_there(erp_reference(&answer)))),
-            // It may be the answer to an earlier look-up, from before the order arrived (RFC 9111, section 5.1).
-            404 if answer.headers.get("age").is_some_and(|age| age != "0") => Err(Failure::Unavailable {
+            // It may be the answer to an earlier look-up, from before the order arrived.
+            404 if is_from_a_cache(&answer) => Err(Failure::Unavailable {
                 detail: "a cache answers the look-up; let the receiver say 'Cache-Control: no-store'".to_owned(),
                 retry_after: None,
             }),
@@ -175,6 +175,13 @@ impl Webhook {
 
 fn answers(status: u16) -> String {
     format!("the ERP answers (status {status} for an order that is not there)")
+}
+
+/// A fresh answer has an `Age`, too, where it was slow or the receiver's clock is behind (RFC 9111, section 4.2.3).
+fn is_from_a_cache(answer: &Answer) -> bool {
+    const FRESH_SECONDS: u64 = 30;
+    let header = |name: &str| answer.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    header("age").parse().is_ok_and(|age: u64| age > FRESH_SECONDS) && !header("cache-control").contains("no-store")
 }
 
 /// The member `erpReference` of an answer, where there is one.

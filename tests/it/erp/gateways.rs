@@ -157,18 +157,22 @@ async fn the_404_and_the_503_of_a_cache_prove_nothing() {
     let cache = TcpListener::bind("127.0.0.1:0").expect("there is a port");
     let url = format!("http://{}/orders", cache.local_addr().expect("it is bound"));
     let answering = std::thread::spawn(move || {
-        [(404, "age: 0\r\n", ""), (404, "age: 121\r\n", ""), (503, "", "Backend fetch failed")].map(
-            |(status, headers, body)| {
-                let (mut stream, _) = cache.accept().expect("the gateway comes");
-                let request = read(&mut stream).expect("it asks");
-                stream.write_all(answer(status, headers, body).as_bytes()).expect("it waits");
-                request
-            },
-        )
+        [
+            (404, "age: 3\r\n", ""),
+            (404, "age: 99\r\ncache-control: no-store\r\n", ""),
+            (404, "age: 121\r\n", ""),
+            (503, "", "Backend fetch failed"),
+        ]
+        .map(|(status, headers, body)| {
+            let (mut stream, _) = cache.accept().expect("the gateway comes");
+            let request = read(&mut stream).expect("it asks");
+            stream.write_all(answer(status, headers, body).as_bytes()).expect("it waits");
+            request
+        })
     });
     let gateway = gateways().open(&connection("webhook", &url)).expect("it is well configured");
     let order = trial("webhook").delivery(Notice::OrderCreated, 1);
-    assert_eq!(gateway.find(&order).await, Ok(None));
+    assert_eq!([gateway.find(&order).await, gateway.find(&order).await], [Ok(None), Ok(None)]);
     assert!(matches!(gateway.find(&order).await, Err(Failure::Unavailable { .. })));
     assert!(matches!(gateway.tell(&order).await, Err(Failure::Unknown(_))));
     assert_eq!(answering.join().expect("it has answered")[0].header("cache-control"), "no-cache");
