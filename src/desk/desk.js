@@ -45,12 +45,13 @@ async function renew() {
   if (document.hidden || !document.querySelector("[data-live]")) return;
   const [address, renewedBefore] = [new URL(location.href), renewedAt];
   address.searchParams.delete("done");
-  let text;
+  let fresh;
   try {
     const answer = await fetch(address, { headers: { accept: "text/html" }, signal: AbortSignal.timeout(3 * RENEW_EVERY) });
     if (answer.redirected) return sayStale("You are signed out: load it again, and sign in.");
-    if (!answer.ok) throw new Error(answer.status);
-    text = await answer.text();
+    fresh = new DOMParser().parseFromString(await answer.text(), "text/html");
+    // The page of a proxy may come with 200.
+    if (!answer.ok || !fresh.getElementById("stale")) throw new Error("no page of the desk");
   } catch {
     // A later question may have got its answer meanwhile.
     if (renewedAt === renewedBefore) sayStale("The service does not renew it. It is asked again by itself.");
@@ -58,7 +59,6 @@ async function renew() {
   }
   renewedAt = new Date();
   document.getElementById("stale").textContent = "";
-  const fresh = new DOMParser().parseFromString(text, "text/html");
   localise(fresh);
   for (const part of document.querySelectorAll("[data-live]")) {
     const next = fresh.getElementById(part.id);

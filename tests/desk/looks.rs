@@ -78,6 +78,10 @@ fn a_page_that_cannot_renew_itself_says_so() {
             browser.reads("The service does not renew it").await;
             world.database().execute("ALTER TABLE away RENAME TO desk_sessions");
             assert_eq!(line().await, "");
+            let of_a_proxy = "const own = fetch; fetch = async () => new Response('Back soon'); \
+                return renew().then(() => { fetch = own; return document.querySelector('main').innerText })";
+            let shown = browser.run(of_a_proxy).await.to_string();
+            assert!(shown.contains("does not renew it") && shown.contains("Orders by channel"), "{shown}");
             world.database().execute("DELETE FROM desk_sessions");
             assert!(line().await.as_str().is_some_and(|line| line.ends_with("and sign in.")));
         })
