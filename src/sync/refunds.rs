@@ -134,7 +134,9 @@ impl Task<'_> {
             }
         }
         for id in std::mem::take(&mut refunds.missing) {
-            let words = format!("The shop has deleted its refund {id}. Delete the credit note for it in the ERP.");
+            let words = format!(
+                "The shop has deleted its refund {id}. Delete the credit note for it in the ERP. If the refund still waits at the desk, give it up there."
+            );
             refunds.tell(&format!("{id}/deleted"), &words);
         }
         false
