@@ -211,21 +211,16 @@ fn failure_of(answer: &Answer, now: db::Instant) -> Failure {
 /// Whether an answer gives no reason of its own. So API gateways and web frameworks answer for a route that they lack.
 fn has_no_route(answer: &Answer) -> bool {
     const BARE: [&str; 4] = ["forbidden", "not found", "resource not found", "method not allowed"];
-    // Of Kong and WordPress; of APISIX; of Fastify; of Laravel, twice; of NestJS; of Spring; of Amazon.
-    const PARTS: [&str; 8] = [
-        "no route ",
-        "route not found",
-        "route post:",
-        "the route ",
-        "for route ",
-        "cannot post",
-        "no static resource",
-        "missing authentication token",
-    ];
+    // Of NestJS; of Spring; of Amazon.
+    const PARTS: [&str; 3] = ["cannot post", "no static resource", "missing authentication token"];
+    // Most others have this word.
+    let names_a_route = |said: &str| said.split([' ', ':']).any(|word| word == "route");
     let Ok(body) = json::parse(answer.body.as_bytes()) else { return true };
     let mut said = ["message", "detail", "error"].into_iter().filter_map(|name| body.text(name));
     let said = said.find(|text| !text.is_empty()).map(|text| text.trim_end_matches('.').to_lowercase());
-    said.is_none_or(|said| BARE.contains(&said.as_str()) || PARTS.iter().any(|part| said.contains(part)))
+    said.is_none_or(|said| {
+        BARE.contains(&said.as_str()) || names_a_route(&said) || PARTS.iter().any(|part| said.contains(part))
+    })
 }
 
 /// What the ERP said for people: the member `message` or `detail` of a JSON answer.

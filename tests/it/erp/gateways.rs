@@ -115,6 +115,7 @@ async fn each_answer_of_a_webhook_means_one_thing() {
         (Step::NoRoute(r#"{"status":404,"error":"Not Found","message":""}"#), "unavailable"),
         (Step::NoRoute(r#"{"error":"Not Found","message":"Product ROUTER-AX3 not found"}"#), "refused"),
         (Step::NoRoute(r#"{"detail":"Not found."}"#), "unavailable"),
+        (Step::NoRoute(r#"{"message":"Request does not match any route."}"#), "unavailable"),
         (Step::NoRoute("{}"), "unavailable"),
         (Step::Status(405), "refused"),
         (Step::Status(410), "refused"),
@@ -144,7 +145,7 @@ async fn each_answer_of_a_webhook_means_one_thing() {
         assert_eq!(said, meaning, "{step:?}");
     }
     // Each was one request: nothing below the relay tries again.
-    assert_eq!(erp.requests("POST").len(), 37);
+    assert_eq!(erp.requests("POST").len(), 38);
     let gone = erp.url();
     drop(erp);
     let gateway = gateways().open(&connection("webhook", &gone)).expect("it is well configured");
