@@ -20,8 +20,8 @@ use crate::json;
 const WHAT_401_MAY_MEAN: &str =
     "that both sides hold the same secret, and that the clocks agree: the signature covers the time";
 
-/// The reference that a check asks for. Both 200 and 404 pass the check.
-const PING: &str = "ping";
+/// The reference that a check asks for. Both 200 and 404 pass the check. It has a slash as real ones have: Apache refuses `%2F`.
+const PING: &str = "check/ping";
 
 /// The `webhook-id` of a check.
 const PING_ID: &str = "msg_check";
@@ -264,7 +264,8 @@ impl Gateway for Webhook {
                 500..=599 => wrong("it fails itself; look into its log"),
                 // Who promises no look-up may answer it with a page of its own for "not found".
                 _ if answer.is_page() && (looks_up || status < 300) => wrong(
-                    "it is an HTML page, and no answer to a program; look for a login or a firewall before the ERP",
+                    "it is an HTML page, and no answer to a program; look for a login or a firewall before the ERP. \
+                     Apache needs 'AllowEncodedSlashes NoDecode'",
                 ),
                 200 | 404 | 408 | 425 | 429 => Ok(answers(status)),
                 _ if looks_up => {

@@ -192,7 +192,7 @@ async fn a_check_of_a_webhook_is_signed_and_says_what_its_answer_means() {
     let well = "the ERP answers (status 404 for an order that is not there)".to_owned();
     assert_eq!(lookup.ping(now).await, Ok(well), "the ERP verifies, and lets us in");
     let asked = &erp.requests("GET")[0];
-    assert_eq!((asked.header("webhook-id"), asked.path.as_str()), ("msg_check", "/hooks/orders/ping"));
+    assert_eq!((asked.header("webhook-id"), asked.path.as_str()), ("msg_check", "/hooks/orders/check%2Fping"));
     for (step, for_lookup, for_resend) in [
         (Step::Status(200), Ok("status 200"), Ok("status 200")),
         (Step::Status(429), Ok("status 429"), Ok("status 429")),
