@@ -44,6 +44,7 @@ pub use http::require_root_certificates;
 pub use http::{Access, retry_after};
 pub use listing::{Listed, Listing};
 pub use sale_options::Target;
+pub(crate) use webhook::FROM_A_CACHE;
 
 /// Every kind of ERP. A new one is its file, its module above, and its line here.
 #[must_use]

@@ -20,6 +20,9 @@ use crate::json;
 const WHAT_401_MAY_MEAN: &str =
     "that both sides hold the same secret, and that the clocks agree: the signature covers the time";
 
+/// What is said of a look-up that never reached the receiver.
+pub(crate) const FROM_A_CACHE: &str = "a cache answers the look-up; let the receiver say 'Cache-Control: no-store'";
+
 /// The reference that a check asks for. Both 200 and 404 pass the check. It has a slash as real ones have: Apache refuses `%2F`.
 const PING: &str = "check/ping";
 
@@ -135,10 +138,9 @@ impl Webhook {
             _ if answer.is_page() => Err(failure_of(&answer, delivery.now)),
             200 => Ok(Some(Receipt::already_there(erp_reference(&answer)))),
             // It may be the answer to an earlier look-up, from before the order arrived.
-            404 if is_from_a_cache(&answer) => Err(Failure::Unavailable {
-                detail: "a cache answers the look-up; let the receiver say 'Cache-Control: no-store'".to_owned(),
-                retry_after: None,
-            }),
+            404 if is_from_a_cache(&answer) => {
+                Err(Failure::Unavailable { detail: FROM_A_CACHE.to_owned(), retry_after: None })
+            }
             404 => Ok(None),
             _ => Err(failure_of(&answer, delivery.now)),
         }

@@ -10,8 +10,8 @@ use super::report::Report;
 use crate::config::RetryPolicy;
 use crate::connection::outcome::{Failure, Receipt};
 use crate::db;
-use crate::erp::Verification;
 use crate::erp::http::nothing_changed;
+use crate::erp::{FROM_A_CACHE, Verification};
 use crate::idempotency::Retention;
 
 /// Looks up and sends messages at one destination. Only the relay retries. Each request ends by `until`.
@@ -261,6 +261,10 @@ async fn look_first<T: Transport>(
             // The window begins when the first such answer is written down, in a moment.
             let first_ends = leased.not_found_since.is_none().then(|| time.now() + MOMENT + time.policy.settle_window);
             Err(Box::new(Report { not_before: first_ends.max(Some(window_ends)), ..report }))
+        }
+        // It is no sign of a frozen ERP. A new window would meet the next such answer at its end, for ever.
+        Err(Failure::Unavailable { detail, .. }) if detail == FROM_A_CACHE => {
+            Err(Box::new(Report::still_unknown(leased, detail)))
         }
         // The other side's time for the first request begins anew. A balancer may say anything for an ERP that is frozen.
         Err(failure) => {

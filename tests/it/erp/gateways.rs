@@ -1,7 +1,5 @@
 //! What every gateway keeps, and how a connection is administered. A new gateway needs its line in [`each_gateway`].
 
-use std::io::Write;
-use std::net::TcpListener;
 use std::time::Duration;
 
 use order_service::config::Secrets;
@@ -10,7 +8,7 @@ use order_service::erp::{Failure, Gateway, Gateways, Notice, drivers};
 use serde_json::json;
 
 use super::conformance::{Trial, doubts_a_payment_from_before_a_restore, keeps_the_promises, notes_each_payment_once};
-use crate::harness::erp::{FakeErp, Step, answer, read};
+use crate::harness::erp::{FakeErp, Step};
 use crate::harness::odoo::{self, FakeOdoo};
 use crate::harness::process;
 use crate::harness::relay::{SECRET, remote};
@@ -151,32 +149,6 @@ async fn each_answer_of_a_webhook_means_one_thing() {
     let gateway = gateways().open(&connection("webhook", &gone)).expect("it is well configured");
     let failure = gateway.tell(&trial("webhook").delivery(Notice::OrderCreated, 99)).await;
     assert!(matches!(failure, Err(Failure::NotDelivered(_))), "{failure:?}");
-}
-
-#[actix_web::test]
-async fn the_404_and_the_503_of_a_cache_prove_nothing() {
-    let cache = TcpListener::bind("127.0.0.1:0").expect("there is a port");
-    let url = format!("http://{}/orders", cache.local_addr().expect("it is bound"));
-    let answering = std::thread::spawn(move || {
-        [
-            (404, "age: 3\r\n", ""),
-            (404, "age: 99\r\ncache-control: no-store\r\n", ""),
-            (404, "age: 121\r\n", ""),
-            (503, "", "Backend fetch failed"),
-        ]
-        .map(|(status, headers, body)| {
-            let (mut stream, _) = cache.accept().expect("the gateway comes");
-            let request = read(&mut stream).expect("it asks");
-            stream.write_all(answer(status, headers, body).as_bytes()).expect("it waits");
-            request
-        })
-    });
-    let gateway = gateways().open(&connection("webhook", &url)).expect("it is well configured");
-    let order = trial("webhook").delivery(Notice::OrderCreated, 1);
-    assert_eq!([gateway.find(&order).await, gateway.find(&order).await], [Ok(None), Ok(None)]);
-    assert!(matches!(gateway.find(&order).await, Err(Failure::Unavailable { .. })));
-    assert!(matches!(gateway.tell(&order).await, Err(Failure::Unknown(_))));
-    assert_eq!(answering.join().expect("it has answered")[0].header("cache-control"), "no-cache");
 }
 
 #[actix_web::test]

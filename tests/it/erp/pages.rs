@@ -1,14 +1,49 @@
 //! What stands before an ERP answers with HTML pages: a login, a maintenance notice, a firewall. None of them is the ERP's word.
 
+use std::io::Write;
+use std::net::TcpListener;
+use std::thread::JoinHandle;
+
+use order_service::connection::Destination;
 use serde_json::json;
 
-use crate::harness::erp::{FakeErp, Step};
-use crate::harness::relay::{HandRelay, create, operation, order, outcomes, shop_with};
-use crate::harness::world::{World, on_both_databases};
+use crate::harness::erp::{FakeErp, Request, Step, answer, read};
+use crate::harness::relay::{HandRelay, create, make_due, operation, order, outcomes, remote, set, shop_with};
+use crate::harness::world::{TENANT, World, on_both_databases};
 
 const WINDOW_IS_OVER: (&str, &str) = ("ORDERS_ERP_SETTLE", "0s");
 
+/// A cache that answers each request with the next status, headers and body. It returns the requests.
+fn cache(answers: Vec<(u16, &'static str, &'static str)>) -> (String, JoinHandle<Vec<Request>>) {
+    let cache = TcpListener::bind("127.0.0.1:0").expect("there is a port");
+    let url = format!("http://{}/orders", cache.local_addr().expect("it is bound"));
+    let serve = move |(status, headers, body)| {
+        let (mut stream, _) = cache.accept().expect("the relay comes");
+        let request = read(&mut stream).expect("it asks");
+        stream.write_all(answer(status, headers, body).as_bytes()).expect("it waits");
+        request
+    };
+    (url, std::thread::spawn(move || answers.into_iter().map(serve).collect()))
+}
+
 on_both_databases! {
+    async fn the_503_and_the_old_404_of_a_cache_prove_nothing(world: World) {
+        let (shop, relay) = (world.shop(), HandRelay::new(&world, &[WINDOW_IS_OVER]));
+        for (number, fresh) in ["age: 3\r\n", "age: 99\r\ncache-control: no-store\r\n"].into_iter().enumerate() {
+            let (url, asked) = cache(vec![(503, "", "Backend fetch failed"), (404, "age: 121\r\n", ""), (404, fresh, ""), (200, "", "")]);
+            set(&world, &remote((TENANT, Destination::Erp), "webhook", &url));
+            let (_, operation_id) = create(&shop, &number.to_string()).await;
+            let doubts = || world.rows("SELECT unknown_since FROM outbox WHERE state = 'waiting'");
+            relay.step().await;
+            let first = doubts();
+            make_due(&world);
+            assert_eq!((relay.step().await, doubts()), (1, first), "the settle window does not begin anew");
+            relay.drain(&world).await;
+            assert_eq!(outcomes(&operation(&shop, &operation_id).await), ["unknown", "unknown", "delivered"]);
+            assert_eq!(asked.join().expect("it has answered")[1].header("cache-control"), "no-cache");
+        }
+    }
+
     async fn a_page_is_neither_the_order_taken_nor_the_order_found(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[WINDOW_IS_OVER]));
         let shop = shop_with(&world, &erp, "lookup");
