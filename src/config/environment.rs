@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::env;
 use std::ffi::OsString;
 use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use super::settings::{RETIRED, settings};
@@ -19,10 +20,14 @@ pub(super) fn variables() -> Result<BTreeMap<String, String>, BadSetting> {
     merge(from_file, env::vars_os())
 }
 
-/// `.env` in the working directory, or the nearest one above it. Also a link that leads nowhere just now: with the defaults in its place,
+/// `.env` in the working directory, or the nearest one above it. Also one that is out of reach just now: with the defaults in its place,
 /// the service would serve a new, empty database.
 fn find_file(directory: &Path) -> Option<PathBuf> {
-    directory.ancestors().map(|directory| directory.join(".env")).find(|file| file.symlink_metadata().is_ok())
+    let is_none = |error: io::Error| matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied);
+    directory
+        .ancestors()
+        .map(|directory| directory.join(".env"))
+        .find(|file| !file.symlink_metadata().is_err_and(is_none))
 }
 
 /// The variables of the file, and over them those of the environment.
@@ -125,6 +130,9 @@ mod tests {
         let link = home.path().join(".env");
         std::os::unix::fs::symlink("not-mounted-yet", &link).unwrap();
         assert_eq!(find_file(home.path()), Some(link));
+        let broken = home.path().join("loop");
+        std::os::unix::fs::symlink("loop", &broken).unwrap();
+        assert_eq!(find_file(&broken), Some(broken.join(".env")), "an error does not say that there is none");
     }
 
     #[test]
