@@ -14,7 +14,7 @@ use super::{BadSetting, SECRET_PREFIX};
 /// the environment of a running process is not safe when other threads read it.
 pub(super) fn variables() -> Result<BTreeMap<String, String>, BadSetting> {
     let from_file = match env::current_dir().ok().and_then(|directory| find_file(&directory)) {
-        Some(file) => parse(&fs::read_to_string(file).map_err(|error| unusable(&dotenvy::Error::Io(error)))?)?,
+        Some(file) => parse(&read(&file)?)?,
         None => BTreeMap::new(),
     };
     merge(from_file, env::vars_os())
@@ -28,6 +28,15 @@ fn find_file(directory: &Path) -> Option<PathBuf> {
         .ancestors()
         .map(|directory| directory.join(".env"))
         .find(|file| !file.symlink_metadata().is_err_and(is_none))
+}
+
+/// The text of the file. A program that writes it anew empties it first, and a start in that moment must not go on with the defaults.
+fn read(file: &Path) -> Result<String, BadSetting> {
+    let text = fs::read_to_string(file).map_err(|error| unusable(&dotenvy::Error::Io(error)))?;
+    if text.is_empty() {
+        return Err(BadSetting::DotEnv { problem: "is empty (remove it, or write a comment into it)".to_owned() });
+    }
+    Ok(text)
 }
 
 /// The variables of the file, and over them those of the environment.
@@ -106,7 +115,7 @@ mod tests {
     use std::ffi::OsString;
     use std::os::unix::ffi::OsStringExt;
 
-    use super::{BadSetting, find_file, merge, parse};
+    use super::{BadSetting, find_file, merge, parse, read};
 
     fn refusal(file: &str) -> String {
         let bad = parse(file).expect_err("this file is not allowed");
@@ -133,6 +142,14 @@ mod tests {
         let broken = home.path().join("loop");
         std::os::unix::fs::symlink("loop", &broken).unwrap();
         assert_eq!(find_file(&broken), Some(broken.join(".env")), "an error does not say that there is none");
+    }
+
+    #[test]
+    fn a_file_that_is_being_written_is_not_taken_for_no_settings() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        assert!(read(file.path()).unwrap_err().to_string().starts_with(".env is empty"));
+        std::fs::write(&file, "# all are the defaults\n").unwrap();
+        assert!(parse(&read(file.path()).unwrap()).unwrap().is_empty());
     }
 
     #[test]
