@@ -81,8 +81,15 @@ impl Answer {
             "first byte timeout",
             "application-error.html",
         ];
-        // Of Envoy, three times; of HAProxy.
-        const UNSENT: [&str; 4] = ["connection failure", "connection timeout", "overflow", "no server is available"];
+        // Of Envoy; the last one is of HAProxy. They are whole phrases: the style sheet of any page may have "overflow".
+        const UNSENT: [&str; 6] = [
+            "reset reason: connection failure",
+            "reset reason: local connection failure",
+            "reset reason: remote connection failure",
+            "reset reason: connection timeout",
+            "reset reason: overflow",
+            "no server is available to handle this request",
+        ];
         let body = self.body.to_lowercase();
         let says = |words: &[&str]| words.iter().any(|words| body.contains(words));
         // Envoy tells only of its last try. Another Envoy before it adds this header, and may have tried before.
@@ -271,6 +278,9 @@ mod tests {
             (envoy("connection termination"), 0, None, true),
             (envoy("remote connection failure"), 0, None, false),
             (envoy("connection timeout"), 10, None, false),
+            (envoy("overflow"), 0, None, false),
+            ("<style>html { overflow: hidden }</style><iframe src=application-error.html>".to_owned(), 0, None, true),
+            ("connection timeout".to_owned(), 30, None, true),
             ("<title>503 Backend fetch failed</title>".to_owned(), 0, Some("5"), true),
         ] {
             let headers = wish.map(|wish| (RETRY_AFTER, wish.parse().unwrap())).into_iter().collect();
