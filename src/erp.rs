@@ -201,6 +201,8 @@ pub struct Outgoing {
     pub now: db::Instant,
     /// When our database was last restored from a backup. It may have forgotten what the ERP was told before.
     pub restored_at: Option<db::Instant>,
+    /// From when on no request that was sent before is expected to arrive. A "not found" from before that proves nothing.
+    pub settled_at: Option<db::Instant>,
 }
 
 impl Outgoing {
@@ -227,6 +229,7 @@ impl Outgoing {
             number,
             now,
             restored_at: None,
+            settled_at: None,
         })
     }
 

@@ -20,8 +20,9 @@ use crate::json;
 const WHAT_401_MAY_MEAN: &str =
     "that both sides hold the same secret, and that the clocks agree: the signature covers the time";
 
-/// What is said of a look-up that never reached the receiver.
-pub(crate) const FROM_A_CACHE: &str = "a cache answers the look-up; let the receiver say 'Cache-Control: no-store'";
+/// What is said of a look-up that may not have reached the receiver.
+pub(crate) const FROM_A_CACHE: &str =
+    "the look-up's 404 is too old by its Age; if this repeats, let no cache keep look-ups";
 
 /// The reference that a check asks for. Both 200 and 404 pass the check. It has a slash as real ones have: Apache refuses `%2F`.
 const PING: &str = "check/ping";
@@ -138,7 +139,7 @@ impl Webhook {
             _ if answer.is_page() => Err(failure_of(&answer, delivery.now)),
             200 => Ok(Some(Receipt::already_there(erp_reference(&answer)))),
             // It may be the answer to an earlier look-up, from before the order arrived.
-            404 if is_from_a_cache(&answer) => {
+            404 if is_too_old(&answer, delivery) => {
                 Err(Failure::Unavailable { detail: FROM_A_CACHE.to_owned(), retry_after: None })
             }
             404 => Ok(None),
@@ -179,11 +180,12 @@ fn answers(status: u16) -> String {
     format!("the ERP answers (status {status} for an order that is not there)")
 }
 
-/// A fresh answer has an `Age`, too, where it was slow or the receiver's clock is behind (RFC 9111, section 4.2.3).
-fn is_from_a_cache(answer: &Answer) -> bool {
-    const FRESH_SECONDS: u64 = 30;
-    let header = |name: &str| answer.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    header("age").parse().is_ok_and(|age: u64| age > FRESH_SECONDS) && !header("cache-control").contains("no-store")
+/// Whether the settle window is over, and an answer was made before its end (RFC 9111, section 5.1). An `Age` alone proves no copy: a fresh
+/// answer has one, too, where it was slow or the receiver's clock is behind.
+fn is_too_old(answer: &Answer, delivery: &Outgoing) -> bool {
+    let age = answer.headers.get("age").and_then(|value| value.to_str().ok()?.parse().ok()).map(Duration::from_secs);
+    let settled_for = delivery.settled_at.and_then(|at| (delivery.now - at).to_std().ok());
+    age.zip(settled_for).is_some_and(|(age, settled_for)| age > settled_for)
 }
 
 /// The member `erpReference` of an answer, where there is one.

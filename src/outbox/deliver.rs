@@ -23,7 +23,7 @@ pub(super) trait Transport: Sync {
     ///
     /// # Errors
     /// [`Failure::Conflict`] for one that cannot be read: a person has to look.
-    fn read(leased: &Leased) -> Result<Self::Message, Failure>;
+    fn read(leased: &Leased, policy: &DeliveryPolicy) -> Result<Self::Message, Failure>;
 
     /// What follows when nobody knows whether an earlier attempt arrived.
     fn verification(&self, message: &Self::Message) -> Verification;
@@ -130,7 +130,7 @@ pub(super) async fn deliver<T: Transport>(
     cut_off: impl Future<Output = ()>,
 ) -> Report {
     let time = Time { leased, leased_at, policy };
-    let message = match T::read(leased) {
+    let message = match T::read(leased, policy) {
         Ok(message) => message,
         Err(failure) => return Report::of(Err(failure), leased.unknown_since, time.now()),
     };

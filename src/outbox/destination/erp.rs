@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use super::Transport;
+use super::{DeliveryPolicy, Transport};
 use crate::connection::Connection;
 use crate::connection::outcome::{Failure, Receipt};
 use crate::erp::{Gateway, Gateways, Notice, Outgoing, Pending, Verification};
@@ -19,10 +19,11 @@ impl ToErp {
 impl Transport for ToErp {
     type Message = Outgoing;
 
-    fn read(leased: &Leased) -> Result<Outgoing, Failure> {
+    fn read(leased: &Leased, policy: &DeliveryPolicy) -> Result<Outgoing, Failure> {
         let attempt = (leased.number, leased.leased_at);
         let message = Outgoing::new(&leased.message_id, &leased.payload, &leased.trace_id, attempt)?;
-        Ok(Outgoing { restored_at: leased.restored_at, ..message })
+        let settled_at = leased.settled_at(policy.settle_window);
+        Ok(Outgoing { restored_at: leased.restored_at, settled_at, ..message })
     }
 
     fn verification(&self, message: &Outgoing) -> Verification {

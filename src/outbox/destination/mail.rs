@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-use super::Transport;
+use super::{DeliveryPolicy, Transport};
 use crate::connection::Connection;
 use crate::connection::outcome::{Failure, Receipt};
 use crate::erp::Verification;
@@ -29,7 +29,7 @@ pub(in crate::outbox) struct Mail {
 impl Transport for ToMail {
     type Message = Mail;
 
-    fn read(leased: &Leased) -> Result<Mail, Failure> {
+    fn read(leased: &Leased, _: &DeliveryPolicy) -> Result<Mail, Failure> {
         Ok(Mail { letter: Letter::read(&leased.message_id, &leased.payload)?, is_on_its_way: AtomicBool::new(false) })
     }
 

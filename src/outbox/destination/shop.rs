@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use super::Transport;
+use super::{DeliveryPolicy, Transport};
 use crate::body::Body;
 use crate::connection::outcome::{Failure, Receipt, shortened};
 use crate::connection::{Connection, NO_ERP};
@@ -83,7 +83,7 @@ fn notice(kind: Kind) -> Notice {
 impl Transport for ToShop {
     type Message = Outgoing;
 
-    fn read(leased: &Leased) -> Result<Outgoing, Failure> {
+    fn read(leased: &Leased, policy: &DeliveryPolicy) -> Result<Outgoing, Failure> {
         Ok(Outgoing {
             message_id: leased.message_id.clone(),
             notice: notice(leased.kind),
@@ -94,6 +94,7 @@ impl Transport for ToShop {
             number: leased.number,
             now: leased.leased_at,
             restored_at: leased.restored_at,
+            settled_at: leased.settled_at(policy.settle_window),
         })
     }
 

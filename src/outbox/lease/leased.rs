@@ -1,5 +1,7 @@
 //! What an attempt knows of its message and its connection. It needs the database no more.
 
+use std::time::Duration;
+
 #[cfg(doc)]
 use crate::connection::Connection;
 use crate::connection::Destination;
@@ -53,4 +55,13 @@ pub struct Leased {
     /// [`Connection::created_at`] of the connection that it goes by.
     pub connection_made_at: db::Instant,
     pub(in crate::outbox) token: String,
+}
+
+impl Leased {
+    /// From when on no earlier request is expected to arrive. Without a doubt, only a restore can have hidden one.
+    pub(in crate::outbox) fn settled_at(&self, settle_window: Duration) -> Option<db::Instant> {
+        let Some(unknown_since) = self.unknown_since else { return self.restored_at };
+        let begins = self.not_found_since.unwrap_or(unknown_since);
+        Some(begins.max(self.stalled_at.unwrap_or(begins)) + settle_window)
+    }
 }

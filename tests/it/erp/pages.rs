@@ -8,7 +8,9 @@ use order_service::connection::Destination;
 use serde_json::json;
 
 use crate::harness::erp::{FakeErp, Request, Step, answer, read};
-use crate::harness::relay::{HandRelay, create, make_due, operation, order, outcomes, remote, set, shop_with};
+use crate::harness::relay::{
+    HandRelay, create, end_settle_window, make_due, operation, order, outcomes, remote, set, shop_with,
+};
 use crate::harness::world::{TENANT, World, on_both_databases};
 
 const WINDOW_IS_OVER: (&str, &str) = ("ORDERS_ERP_SETTLE", "0s");
@@ -29,19 +31,20 @@ fn cache(answers: Vec<(u16, &'static str, &'static str)>) -> (String, JoinHandle
 on_both_databases! {
     async fn the_503_and_the_old_404_of_a_cache_prove_nothing(world: World) {
         let (shop, relay) = (world.shop(), HandRelay::new(&world, &[WINDOW_IS_OVER]));
-        for (number, fresh) in ["age: 3\r\n", "age: 99\r\ncache-control: no-store\r\n"].into_iter().enumerate() {
-            let (url, asked) = cache(vec![(503, "", "Backend fetch failed"), (404, "age: 121\r\n", ""), (404, fresh, ""), (200, "", "")]);
-            set(&world, &remote((TENANT, Destination::Erp), "webhook", &url));
-            let (_, operation_id) = create(&shop, &number.to_string()).await;
-            let doubts = || world.rows("SELECT unknown_since FROM outbox WHERE state = 'waiting'");
-            relay.step().await;
-            let first = doubts();
-            make_due(&world);
-            assert_eq!((relay.step().await, doubts()), (1, first), "the settle window does not begin anew");
-            relay.drain(&world).await;
-            assert_eq!(outcomes(&operation(&shop, &operation_id).await), ["unknown", "unknown", "delivered"]);
-            assert_eq!(asked.join().expect("it has answered")[1].header("cache-control"), "no-cache");
-        }
+        let (forced, late) = ("age: 3600\r\ncache-control: no-store\r\n", "age: 3600\r\n");
+        let (url, asked) = cache(vec![(503, "", "Backend fetch failed"), (404, forced, ""), (404, late, ""), (200, "", "")]);
+        set(&world, &remote((TENANT, Destination::Erp), "webhook", &url));
+        let (_, operation_id) = create(&shop, "1").await;
+        let doubts = || world.rows("SELECT unknown_since FROM outbox WHERE state = 'waiting'");
+        relay.step().await;
+        let first = doubts();
+        make_due(&world);
+        assert_eq!((relay.step().await, doubts()), (1, first), "the settle window does not begin anew");
+        // The same age, as behind a clock that is an hour late, is of an answer from after the window by now.
+        end_settle_window(&world);
+        relay.drain(&world).await;
+        assert_eq!(outcomes(&operation(&shop, &operation_id).await), ["unknown", "unknown", "delivered"]);
+        assert_eq!(asked.join().expect("it has answered")[1].header("cache-control"), "no-cache");
     }
 
     async fn a_page_is_neither_the_order_taken_nor_the_order_found(world: World) {
