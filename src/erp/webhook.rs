@@ -132,8 +132,8 @@ impl Webhook {
         let request = self.look_up_request(&delivery.reference, &delivery.message_id, delivery.now)?;
         let answer = self.client.send(request.header("traceparent", traceparent(&delivery.trace_id))).await?;
         match answer.status {
-            // A proxy says that the ERP is down (RFC 9110, sections 15.6.3 and 15.6.5), and a look-up changes nothing.
-            502 | 504 => {
+            // A proxy says that the ERP is down (RFC 9110, sections 15.6.3 and 15.6.5; the others are Cloudflare's), and a look-up changes nothing.
+            502 | 504 | 520..=530 => {
                 Err(Failure::Unavailable { detail: failure_of(&answer, delivery.now).to_string(), retry_after: None })
             }
             _ if answer.is_page() => Err(failure_of(&answer, delivery.now)),

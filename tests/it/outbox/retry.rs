@@ -108,7 +108,7 @@ on_both_databases! {
     }
 
     async fn a_night_behind_a_proxy_leaves_no_order_to_a_person(world: World) {
-        for (name, step, posts) in [("proxy", Step::Status(502), 1), ("busy", Step::Status(503), 15), ("planned", Step::Busy("600"), 15)] {
+        for (name, step, posts) in [("proxy", Step::Status(502), 1), ("cdn", Step::Status(521), 1), ("busy", Step::Status(503), 15), ("planned", Step::Busy("600"), 15)] {
             let settings = [("ORDERS_RETRY_ATTEMPTS", "8"), ("ORDERS_ERP_SETTLE", "0s")];
             let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &settings));
             let shop = shop_with(&world, &erp, "lookup");
