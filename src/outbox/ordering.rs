@@ -140,11 +140,13 @@ pub fn make_next_due(
 
 /// The messages of one order that may be sent: the first one, even if it is under way or a dead letter. Only a cancel overtakes
 /// a payment that waits for a person, and the payments behind it: the ERP must not send goods because of a doubt about money.
+/// One that is under way goes on, also where a person has put refused money back before it: else nobody would take over its lease.
 fn deliverable(order: &[OpenMessage]) -> impl Iterator<Item = &OpenMessage> {
     let is_held = order.first().is_some_and(is_doubtful_payment);
     let other = order.iter().find(|message| message.kind != Notice::PaymentReceived.as_str());
     let cancel = other.filter(|message| is_held && message.kind == Notice::OrderCancelled.as_str());
-    order.first().into_iter().chain(cancel)
+    let leased = order.iter().filter(|message| message.state == State::Leased);
+    order.first().into_iter().chain(cancel).chain(leased)
 }
 
 /// The size of the messages about an order's refunds, in any state.

@@ -97,6 +97,21 @@ on_both_databases! {
         }
     }
 
+    /// A person has sent the first payment again while the second was under way, and then the relay was killed.
+    async fn a_lease_is_taken_over_also_behind_a_payment_that_waits_for_a_person(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "resend");
+        let (order_id, _) = create(&shop, "1").await;
+        relay.drain(&world).await;
+        let (first, second) = (pay(&shop, &order_id, "p1").await, pay(&shop, &order_id, "p2").await);
+        world.database().execute(&format!(
+            "UPDATE outbox SET state = 'parked' WHERE operation_id = '{first}'; \
+             UPDATE outbox SET state = 'leased', lease_token = 'lost' WHERE operation_id = '{second}'"
+        ));
+        relay.drain(&world).await;
+        assert_eq!((&operation(&shop, &second).await["status"], erp.payments().len()), (&json!("succeeded"), 1));
+    }
+
     /// While two versions run side by side, the other one ends a hand-over and knows nothing of who was put off behind it.
     async fn what_nobody_calls_comes_up_by_itself(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_BASE", "1h"), ("ORDERS_RETRY_CAP", "1h")]));
