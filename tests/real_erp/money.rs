@@ -91,6 +91,17 @@ on_both_databases! {
         }
         let doubted = world.count("attempts WHERE detail LIKE '%older than the restore%'");
         assert_eq!((tryton.count("account_payment"), doubted), (3, 1), "it may be the first under another name");
+
+        let (order_id, _) = create(&shop, &order("4")).await;
+        wire.hold("/succeed");
+        let is_faster = async {
+            wire.until_held().await;
+            let id = tryton.rows("SELECT id FROM account_payment WHERE state = 'processing'")[0]["id"].clone();
+            tryton.staff(&format!("POST account.payment/{id}/succeed?f=id"), &json!({}));
+            wire.let_go();
+        };
+        tokio::join!(pay(&order_id, "card", "raced"), is_faster);
+        assert_eq!(world.count("outbox WHERE state = 'delivered' AND payload LIKE '%raced%'"), 1, "it is booked");
     }
 }
 

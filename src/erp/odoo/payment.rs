@@ -85,7 +85,12 @@ impl Session<'_> {
         if state(&payment) != "draft" {
             return Ok(Receipt::already_there(None));
         }
-        done(self.api.call((PAYMENT, "action_post"), &json!({"ids": [value::id(&payment, &["id"])]})).await?)
+        let said = self.api.call((PAYMENT, "action_post"), &json!({"ids": [value::id(&payment, &["id"])]})).await?;
+        // An earlier request of ours may have been faster.
+        if matches!(said, Said::Refused(_)) && self.payment(id).await?.is_some_and(|now| state(&now) != "draft") {
+            return Ok(Receipt::already_there(None));
+        }
+        done(said)
     }
 
     async fn note(&self, sale: i64, delivery: &Outgoing) -> Result<Receipt, Failure> {

@@ -39,7 +39,14 @@ impl Session<'_> {
                 // Else Tryton books it on the day of the request.
                 let rest = self.rest.with("clearing_date", value::date(booking.day));
                 let id = value::id(&payment, &["id"]).ok_or_else(no_id)?;
-                done(rest.press((PAYMENT, id), "succeed", &["state"]).await?).map(|_| Receipt::created(None))
+                let said = rest.press((PAYMENT, id), "succeed", &["state"]).await?;
+                // An earlier request of ours may have been faster.
+                if matches!(said, Said::Refused(_))
+                    && let Some(booked) = self.find_payment(delivery).await?
+                {
+                    return Ok(booked);
+                }
+                done(said).map(|_| Receipt::created(None))
             }
             other => Err(not_booked(&format!("its state there is '{other}'"))),
         }
