@@ -3,6 +3,7 @@
 
 use super::rest::Said;
 use super::{SALE, Session, no_id, state, value};
+use crate::erp::http::nothing_changed;
 use crate::erp::payment::{Booking, Entry, entry, may_be_renamed, not_booked, perhaps_there};
 use crate::erp::{Failure, Outgoing, Receipt, words};
 use crate::json::Json;
@@ -25,6 +26,9 @@ impl Session<'_> {
     pub(super) async fn pay(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let sale = self.sale_id(delivery).await?;
         let sale = sale.ok_or_else(|| Failure::Refused("the ERP has no sale of this order any more".to_owned()))?;
+        if delivery.number > 1 {
+            self.await_earlier_commits(sale).await?;
+        }
         let Entry::Booking(booking) = entry(delivery, &self.options.sales)? else {
             return self.note(sale, delivery).await;
         };
@@ -50,6 +54,12 @@ impl Session<'_> {
             }
             other => Err(not_booked(&format!("its state there is '{other}'"))),
         }
+    }
+
+    /// Writes the sale without a change. A database that has lost its synchronous standby still reads, and its commits wait for any time:
+    /// "not found" then says nothing of an earlier request. This commit waits behind that one. A refusal of it holds up no payment.
+    async fn await_earlier_commits(&self, sale: i64) -> Result<(), Failure> {
+        self.rest.update((SALE, sale), &Json::Object(Vec::new()), &["id"]).await.map(drop).map_err(nothing_changed)
     }
 
     /// Looks for a payment. Without the module or the right this message waits for a person, and orders go on.

@@ -230,6 +230,15 @@ async fn a_cancel_says_when_it_is_too_late_and_a_payment_is_noted_once() {
     assert!(matches!(gateway.tell(&payment).await, Err(Failure::Unknown(_))));
     assert!(gateway.find(&payment).await.is_ok_and(|found| found.is_some_and(|taken| taken.before)));
     assert!(gateway.tell(&payment).await.is_ok_and(|taken| taken.before));
+    // It reads, and its commits hang: the first request for another payment may be among them.
+    tryton.script("PUT 1", &[Say::Cut]);
+    let mut again = delivery(
+        Notice::PaymentReceived,
+        "web/1",
+        &json!({"paymentId": "pay_2", "amount": "1", "currency": "EUR", "method": "card"}),
+    );
+    (again.number, again.message_id) = (2, "msg_2".to_owned());
+    assert!(matches!(gateway.tell(&again).await, Err(Failure::NotDelivered(_))));
     assert_eq!(tryton.notes().len(), 1);
     gateway.advance(&sent).await.expect("it is confirmed");
     let too_late = gateway.tell(&cancel("web/1")).await;
