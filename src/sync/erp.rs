@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use chrono::Timelike;
 use sha2::{Digest, Sha256};
 
 use crate::api_key::inner;
@@ -30,6 +31,9 @@ const TICK: Duration = Duration::from_secs(1);
 /// How far back a poll begins. An ERP dates a change by the begin of its transaction.
 const OVERLAP: Duration = Duration::from_mins(10);
 
+/// How far back the ERP is asked once an hour. A change shows late where its commit has hung, or a replica has answered.
+const LATE: Duration = Duration::from_hours(6);
+
 /// The most pages of one poll: an ERP that never comes to an end has a fault.
 const MAX_PAGES: usize = 20_000;
 
@@ -51,6 +55,7 @@ pub struct ErpPoller {
 }
 
 /// How far a list of changed sales is read.
+#[derive(Clone, Copy)]
 struct Progress {
     /// Which list: when the connection was made, and since when the sales have changed.
     list: (Instant, Instant),
@@ -60,6 +65,8 @@ struct Progress {
     after: i64,
     /// How often the next page has failed.
     failures: u8,
+    /// Whether it is the hourly look for what the polls have missed. That leaves known parcels alone: a client may have corrected them.
+    only_missed: bool,
 }
 
 impl ErpPoller {
@@ -110,7 +117,8 @@ impl ErpPoller {
             (|| self.unfinished.lock().unwrap_or_else(PoisonError::into_inner), (erp.created_at, since));
         let known =
             unfinished().remove(&erp.tenant_id).filter(|known| known.list == list && known.failures < PAGE_TRIES);
-        let mut progress = known.unwrap_or(Progress { list, began: now, after: 0, failures: 0 });
+        let top = Progress { list, began: now, after: 0, failures: 0, only_missed: false };
+        let mut progress = known.unwrap_or(top);
         let fault = Box::pin(self.follow_changes(&erp, since - OVERLAP, &mut progress)).await.err();
         let fault = fault.map(|why| format!("Shipments and cancelled sales do not come back from the ERP: {why}"));
         if let (Some(fault), None) = (&fault, &erp.poll_fault) {
@@ -120,10 +128,21 @@ impl ErpPoller {
         if fault.is_some() && progress.after > 0 {
             unfinished().insert(erp.tenant_id.clone(), Progress { failures: progress.failures + 1, ..progress });
         }
+        let polled = erp.clone();
         self.pools
             .writes
-            .run_for(&erp.tenant_id.clone(), move |db| poll::end(db, &erp, (since, until), fault.as_deref()))
-            .await
+            .run_for(&erp.tenant_id, move |db| poll::end(db, &polled, (since, until), fault.as_deref()))
+            .await?;
+        let late = (since - LATE).max(erp.created_at);
+        if since.hour() != until.hour() && late < since - OVERLAP {
+            // The looks of the next hours cover this time, too.
+            if let Err(why) =
+                Box::pin(self.follow_changes(&erp, late, &mut Progress { only_missed: true, ..top })).await
+            {
+                log::warn!("tenant={} the hourly look for missed parcels has failed: {why:?}", erp.tenant_id);
+            }
+        }
+        Ok(())
     }
 
     async fn follow_changes(&self, erp: &Connection, since: Instant, progress: &mut Progress) -> Result<(), String> {
@@ -133,7 +152,9 @@ impl ErpPoller {
             let page = gateway.changes(since, progress.after).await.map_err(|failure| failure.to_string())?;
             progress.began = page.erp_time.map_or(progress.began, |erp_time| erp_time.min(progress.began));
             for sale in page.sales {
-                self.follow(erp, sale, &mut has_warned).await.map_err(|problem| problem.detail)?;
+                self.follow(erp, sale, progress.only_missed, &mut has_warned)
+                    .await
+                    .map_err(|problem| problem.detail)?;
             }
             match page.next {
                 Some(next) if next > progress.after => (progress.after, progress.failures) = (next, 0),
@@ -145,7 +166,13 @@ impl ErpPoller {
     }
 
     /// Brings an order to where its sale is. A poll warns of one empty parcel: an ERP must not fill the disk by the log.
-    async fn follow(&self, erp: &Connection, sale: ChangedSale, has_warned: &mut bool) -> Result<(), Problem> {
+    async fn follow(
+        &self,
+        erp: &Connection,
+        sale: ChangedSale,
+        only_missed: bool,
+        has_warned: &mut bool,
+    ) -> Result<(), Problem> {
         let (tenant_id, reference, cancelled) = (erp.tenant_id.clone(), sale.reference.clone(), sale.cancelled);
         let read = move |db: &mut Db| {
             let Some(row) = rows::by_reference(db, &tenant_id, &reference)? else { return Ok(None) };
@@ -166,6 +193,7 @@ impl ErpPoller {
                 (tracking.tracking_number, tracking.tracking_url) = (None, None);
             }
             match known.iter().find(|known| known.external_shipment_id == number) {
+                Some(_) if only_missed => {}
                 Some(known) => self.track(erp, known, tracking).await?,
                 None if matches!(&contents, Contents::Lines(items) if items.is_empty()) => {
                     if !std::mem::replace(has_warned, true) {

@@ -139,6 +139,19 @@ on_both_databases! {
         assert_eq!(poll(&world, &odoo, &[shipped_days_ago(&world)]).await.len(), 1);
     }
 
+    async fn a_parcel_whose_commit_hung_is_found_within_the_hour(world: World) {
+        let odoo = FakeOdoo::start();
+        sell(&world, &connect(&world, &odoo), 1).await;
+        let hours_ago = |hours| (days_ago(&world, 0) - chrono::TimeDelta::hours(hours)).format("%F %T").to_string();
+        for number in ["JD1", "JD2"] {
+            let mut shipped = sale(1, "sale", &[("customer", number, [1.0, 0.0, 0.0])]);
+            shipped["write_date"] = json!(hours_ago(3));
+            world.database().execute(&format!("UPDATE connections SET created_at = '{}', polled_until = '{}'", hours_ago(9), hours_ago(1)));
+            poll(&world, &odoo, &[shipped]).await;
+            assert_eq!((world.count("shipments"), world.count("shipments WHERE document LIKE '%JD1%'")), (1, 1), "{number}");
+        }
+    }
+
     async fn a_parcel_is_found_while_the_clock_of_the_erp_is_behind_ours(world: World) {
         let odoo = FakeOdoo::start();
         sell(&world, &connect(&world, &odoo), 1).await;
