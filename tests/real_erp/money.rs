@@ -102,6 +102,20 @@ on_both_databases! {
         };
         tokio::join!(pay(&order_id, "card", "raced"), is_faster);
         assert_eq!(world.count("outbox WHERE state = 'delivered' AND payload LIKE '%raced%'"), 1, "it is booked");
+
+        let (order_id, _) = create(&shop, &order("5")).await;
+        let payment = json!({"orderId": order_id, "amount": "1", "currency": "EUR", "method": "card", "reference": "twin"});
+        shop.post("/v1/payments", "twin", &payment).await.expect(201);
+        wire.lose_the_answer_to("/account.payment.group");
+        while tryton.count("account_payment WHERE reference = 'twin'") == 0 {
+            assert_eq!(relay.step().await, 1);
+        }
+        // An earlier request commits at last.
+        let columns = "company, journal, kind, party, origin, reference, state, amount, date, [group]";
+        tryton.execute(&format!("INSERT INTO account_payment ({columns}) SELECT {columns} FROM account_payment WHERE reference = 'twin'"));
+        relay.drain(&world).await;
+        let states = tryton.rows("SELECT state FROM account_payment WHERE reference = 'twin' ORDER BY state");
+        assert_eq!(states, [json!({"state": "failed"}), json!({"state": "succeeded"})]);
     }
 }
 

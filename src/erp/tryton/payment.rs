@@ -19,8 +19,8 @@ impl Session<'_> {
         let Entry::Booking(booking) = entry(delivery, &self.options.sales)? else {
             return self.note_of(sale, delivery).await;
         };
-        let payment = self.payment(sale, &booking).await?;
-        Ok(payment.filter(|payment| state(payment) == "succeeded").map(|_| Receipt::already_there(None)))
+        let payments = self.payments(sale, &booking).await?;
+        Ok(payments.iter().any(|payment| state(payment) == "succeeded").then(|| Receipt::already_there(None)))
     }
 
     pub(super) async fn pay(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
@@ -32,7 +32,7 @@ impl Session<'_> {
         let Entry::Booking(booking) = entry(delivery, &self.options.sales)? else {
             return self.note(sale, delivery).await;
         };
-        let payment = match self.payment(sale, &booking).await? {
+        let payment = match self.payments(sale, &booking).await?.into_iter().max_by_key(progress) {
             Some(payment) => payment,
             None if may_be_renamed(delivery)? && self.has_payments(sale).await? => return Err(perhaps_there()),
             None => self.make_payment(sale, &booking).await?,
@@ -43,6 +43,9 @@ impl Session<'_> {
                 // Else Tryton books it on the day of the request.
                 let rest = self.rest.with("clearing_date", value::date(booking.day));
                 let id = value::id(&payment, &["id"]).ok_or_else(no_id)?;
+                if delivery.number > 1 {
+                    self.fail_twins(id, sale, &booking).await?;
+                }
                 let said = rest.press((PAYMENT, id), "succeed", &["state"]).await?;
                 // An earlier request of ours may have been faster.
                 if matches!(said, Said::Refused(_))
@@ -62,8 +65,18 @@ impl Session<'_> {
         self.rest.update((SALE, sale), &Json::Object(Vec::new()), &["id"]).await.map(drop).map_err(nothing_changed)
     }
 
-    /// Looks for a payment. Without the module or the right this message waits for a person, and orders go on.
-    async fn payment(&self, sale: i64, booking: &Booking) -> Result<Option<Json>, Failure> {
+    /// Sets each unbooked payment of this name but one to failed. A lock may have held our first request for longer than the settle window.
+    async fn fail_twins(&self, kept: i64, sale: i64, booking: &Booking) -> Result<(), Failure> {
+        let payments = self.payments(sale, booking).await.map_err(|failure| Failure::Unknown(failure.to_string()))?;
+        let unbooked = payments.iter().filter(|payment| state(payment) == "processing");
+        for twin in unbooked.filter_map(|payment| value::id(payment, &["id"])).filter(|id| *id != kept) {
+            done(self.rest.press((PAYMENT, twin), "fail", &["state"]).await?)?;
+        }
+        Ok(())
+    }
+
+    /// The payments of this name. Without the module or the right this message waits for a person, and orders go on.
+    async fn payments(&self, sale: i64, booking: &Booking) -> Result<Vec<Json>, Failure> {
         if !self.rest.has_field(SALE, "payments").await? {
             return Err(not_booked(
                 "activate its module sale_payment, and add the group Payment to the user of the key",
@@ -83,7 +96,7 @@ impl Session<'_> {
             // Tryton stores a text without the blanks at its ends.
             value::condition("reference", "=", Json::from(booking.name.trim())),
         ]);
-        Ok(self.rest.search(PAYMENT, domain, &["state"]).await?.into_iter().next())
+        self.rest.search(PAYMENT, domain, &["state"]).await
     }
 
     async fn has_payments(&self, sale: i64) -> Result<bool, Failure> {
@@ -156,6 +169,11 @@ fn done(said: Said) -> Result<Json, Failure> {
         // A proxy says the same during a deploy. The next attempt looks for the sale and the payment.
         Said::Missing => Err(Failure::Unknown("the ERP answered 404 while the payment was booked".to_owned())),
     }
+}
+
+/// Of several payments with one name, the one that has come furthest is the greatest.
+fn progress(payment: &Json) -> (bool, bool) {
+    (state(payment) == "succeeded", state(payment) == "processing")
 }
 
 fn resource(sale: i64) -> String {
