@@ -26,7 +26,8 @@ impl Session<'_> {
     pub(super) async fn pay(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let sale = self.sale_id(delivery).await?;
         let sale = sale.ok_or_else(|| Failure::Refused("the ERP has no sale of this order any more".to_owned()))?;
-        if delivery.number > 1 {
+        let was_sent = delivery.number > 1 && delivery.settled_at.is_some();
+        if was_sent {
             self.await_earlier_commits(sale).await?;
         }
         let Entry::Booking(booking) = entry(delivery, &self.options.sales)? else {
@@ -43,7 +44,7 @@ impl Session<'_> {
                 // Else Tryton books it on the day of the request.
                 let rest = self.rest.with("clearing_date", value::date(booking.day));
                 let id = value::id(&payment, &["id"]).ok_or_else(no_id)?;
-                if delivery.number > 1 {
+                if was_sent {
                     self.fail_twins(id, sale, &booking).await?;
                 }
                 let said = rest.press((PAYMENT, id), "succeed", &["state"]).await?;
@@ -62,7 +63,10 @@ impl Session<'_> {
     /// Writes the sale without a change. A database that has lost its synchronous standby still reads, and its commits wait for any time:
     /// "not found" then says nothing of an earlier request. This commit waits behind that one. A refusal of it holds up no payment.
     async fn await_earlier_commits(&self, sale: i64) -> Result<(), Failure> {
-        self.rest.update((SALE, sale), &Json::Object(Vec::new()), &["id"]).await.map(drop).map_err(nothing_changed)
+        match self.rest.update((SALE, sale), &Json::Object(Vec::new()), &["id"]).await.map_err(nothing_changed) {
+            Err(failure @ (Failure::NotDelivered(_) | Failure::Unavailable { .. })) => Err(failure),
+            _ => Ok(()),
+        }
     }
 
     /// Sets each unbooked payment of this name but one to failed. A lock may have held our first request for longer than the settle window.

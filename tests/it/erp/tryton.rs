@@ -231,15 +231,16 @@ async fn a_cancel_says_when_it_is_too_late_and_a_payment_is_noted_once() {
     assert!(gateway.find(&payment).await.is_ok_and(|found| found.is_some_and(|taken| taken.before)));
     assert!(gateway.tell(&payment).await.is_ok_and(|taken| taken.before));
     // It reads, and its commits hang: the first request for another payment may be among them.
-    tryton.script("PUT 1", &[Say::Cut]);
+    tryton.script("PUT 1", &[Say::Cut, Say::Page(403)]);
     let mut again = delivery(
         Notice::PaymentReceived,
         "web/1",
         &json!({"paymentId": "pay_2", "amount": "1", "currency": "EUR", "method": "card"}),
     );
-    (again.number, again.message_id) = (2, "msg_2".to_owned());
+    (again.number, again.message_id, again.settled_at) = (2, "msg_2".to_owned(), Some(again.now));
     assert!(matches!(gateway.tell(&again).await, Err(Failure::NotDelivered(_))));
     assert_eq!(tryton.notes().len(), 1);
+    assert_eq!((gateway.tell(&again).await.is_ok(), tryton.notes().len()), (true, 2), "a proxy may forbid PUT");
     gateway.advance(&sent).await.expect("it is confirmed");
     let too_late = gateway.tell(&cancel("web/1")).await;
     assert_eq!(too_late, Err(Failure::Refused("the sale S1 is processing in the ERP".to_owned())));
