@@ -65,7 +65,7 @@ struct Progress {
     after: i64,
     /// How often the next page has failed.
     failures: u8,
-    /// Whether it is the hourly look for what the polls have missed. That leaves known parcels alone: a client may have corrected them.
+    /// Whether it is the hourly look for what the polls have missed. That leaves known tracking numbers alone: a client may have corrected them.
     only_missed: bool,
 }
 
@@ -133,11 +133,10 @@ impl ErpPoller {
             .writes
             .run_for(&erp.tenant_id, move |db| poll::end(db, &polled, (since, until), fault.as_deref()))
             .await?;
-        let late = (since - LATE).max(erp.created_at);
-        if since.hour() != until.hour() && late < since - OVERLAP {
+        if since.hour() != until.hour() {
             // The looks of the next hours cover this time, too.
             if let Err(why) =
-                Box::pin(self.follow_changes(&erp, late, &mut Progress { only_missed: true, ..top })).await
+                Box::pin(self.follow_changes(&erp, since - LATE, &mut Progress { only_missed: true, ..top })).await
             {
                 log::warn!("tenant={} the hourly look for missed parcels has failed: {why:?}", erp.tenant_id);
             }
@@ -193,8 +192,7 @@ impl ErpPoller {
                 (tracking.tracking_number, tracking.tracking_url) = (None, None);
             }
             match known.iter().find(|known| known.external_shipment_id == number) {
-                Some(_) if only_missed => {}
-                Some(known) => self.track(erp, known, tracking).await?,
+                Some(known) => self.track(erp, known, tracking, only_missed).await?,
                 None if matches!(&contents, Contents::Lines(items) if items.is_empty()) => {
                     if !std::mem::replace(has_warned, true) {
                         let (tenant, order) = (&erp.tenant_id, &row.order_id);
@@ -241,11 +239,17 @@ impl ErpPoller {
         self.submit::<CreateShipment>(erp, &name, super::asked(&shipment.to_json())).await
     }
 
-    async fn track(&self, erp: &Connection, known: &ShipmentRow, tracking: Tracking) -> Result<(), Problem> {
+    async fn track(
+        &self,
+        erp: &Connection,
+        known: &ShipmentRow,
+        tracking: Tracking,
+        only_missed: bool,
+    ) -> Result<(), Problem> {
         let before: Shipment = rows::read(&known.document).map_err(|fault| fault.problem(""))?;
         let parameters = vec![(SHIPMENT_ID.to_owned(), known.shipment_id.clone())];
         let asked = CommandRequest { parameters, ..super::asked(&tracking.to_json()) };
-        if before.clone().followed_by(tracking) == before {
+        if (only_missed && before.tracking_number.is_some()) || before.clone().followed_by(tracking) == before {
             return Ok(());
         }
         // The time of the last change makes a new key for a number that the staff put back.

@@ -143,12 +143,12 @@ on_both_databases! {
         let odoo = FakeOdoo::start();
         sell(&world, &connect(&world, &odoo), 1).await;
         let hours_ago = |hours| (days_ago(&world, 0) - chrono::TimeDelta::hours(hours)).format("%F %T").to_string();
-        for number in ["JD1", "JD2"] {
+        for (number, numbered) in [("", 0), ("JD1", 1), ("JD2", 1)] {
             let mut shipped = sale(1, "sale", &[("customer", number, [1.0, 0.0, 0.0])]);
             shipped["write_date"] = json!(hours_ago(3));
-            world.database().execute(&format!("UPDATE connections SET created_at = '{}', polled_until = '{}'", hours_ago(9), hours_ago(1)));
+            world.database().execute(&format!("UPDATE connections SET polled_until = '{}'", hours_ago(1)));
             poll(&world, &odoo, &[shipped]).await;
-            assert_eq!((world.count("shipments"), world.count("shipments WHERE document LIKE '%JD1%'")), (1, 1), "{number}");
+            assert_eq!((world.count("shipments"), world.count("shipments WHERE document LIKE '%JD1%'")), (1, numbered), "{number}");
         }
     }
 
