@@ -355,7 +355,10 @@ impl Gateway for Tryton {
         Box::pin(async {
             let order = delivery.order()?;
             let session = self.session(Some(delivery.now)).await?;
-            session.advance(&delivery.reference, &order).or_else(|failure| self.believe(failure).map(Err)).await
+            session
+                .advance(&delivery.reference, &order, delivery.number)
+                .or_else(|failure| self.believe(failure).map(Err))
+                .await
         })
     }
 

@@ -86,6 +86,27 @@ on_both_databases! {
         assert_eq!(wire.posts(SALE), 2);
     }
 
+    async fn a_sale_whose_processing_was_cut_off_is_processed_or_waits_for_a_person(world: World) {
+        for may_process in [false, true] {
+            let tryton = Tryton::start();
+            if !may_process {
+                tryton.execute("DELETE FROM [ir_model_button-res_group] WHERE id = (SELECT max(id) FROM [ir_model_button-res_group])");
+            }
+            let (wire, relay) = (Wire::to(tryton.address()), relay(&world, &tryton, &[]));
+            let shop = shop_at(&world, &tryton, wire.address(), Target::Confirmed);
+            tryton.execute("CREATE TRIGGER stop_here BEFORE INSERT ON stock_move BEGIN SELECT RAISE(ABORT, 'stopped'); END");
+            wire.lose_the_answer_to(CONFIRM);
+            let (_, operation_id) = create(&shop, &order(&may_process.to_string())).await;
+            assert_eq!((relay.step().await, tryton.count("sale_sale WHERE state = 'confirmed'")), (1, 1));
+            tryton.execute("DROP TRIGGER stop_here");
+            relay.drain(&world).await;
+            let done = operation(&shop, &operation_id).await;
+            let asks = done["erp"]["attempts"].to_string().contains("press Process");
+            let seen = (done["status"].as_str(), asks, tryton.count("stock_shipment_out"));
+            assert_eq!(seen, if may_process { (Some("succeeded"), false, 1) } else { (Some("unresolved"), true, 0) }, "{done}");
+        }
+    }
+
     /// The case that was measured: a look says "absent", and the first request commits after it.
     async fn a_lock_that_outlasts_our_timeout_makes_no_second_sale(world: World) {
         let tryton = Tryton::start();

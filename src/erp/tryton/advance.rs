@@ -9,6 +9,9 @@ use crate::erp::{Failure, comparison};
 use crate::json::Json;
 use crate::order::Order;
 
+/// From this attempt on a sale that stays unprocessed is work for a person. Before, the request that confirmed it may still be at work.
+const PROCESSED_BY_ATTEMPT: i32 = 5;
+
 impl Session<'_> {
     /// Adds the only line of `rounding` to a draft, and returns what the sale is then. Nothing keeps a second one away: should an earlier
     /// request have added it, too, the sale is not the order, and a line the other way makes it right at the next attempt.
@@ -29,7 +32,12 @@ impl Session<'_> {
 
     /// Gives a draft its line for the rounding where it needs one, and drives it on, one step after the other. Returns its name at the
     /// end.
-    pub(super) async fn advance(&self, reference: &str, order: &Order) -> Result<Option<String>, Failure> {
+    pub(super) async fn advance(
+        &self,
+        reference: &str,
+        order: &Order,
+        attempt: i32,
+    ) -> Result<Option<String>, Failure> {
         let mut sale = self
             .find(reference)
             .await?
@@ -55,9 +63,16 @@ impl Session<'_> {
                     Said::Done(_) => "it gave no reason".to_owned(),
                     Said::Missing => return Err(super::not_shown()),
                 };
-                return Err(Failure::Conflict(format!(
-                    "the ERP has the sale ({name}, {before}) and does not {button} it: {text}"
-                )));
+                let detail = format!("the ERP has the sale ({name}, {before}) and does not {button} it: {text}");
+                return Err(match button {
+                    "process" if attempt < PROCESSED_BY_ATTEMPT => Failure::Unknown(detail),
+                    "process" => Failure::Conflict(format!("press Process there, or it is never shipped; {detail}")),
+                    _ => Failure::Conflict(detail),
+                });
+            }
+            // Tryton has answered, so it has processed the sale, or left that to its worker.
+            if button == "confirm" {
+                break;
             }
         }
         Ok(sale::name(&sale))
@@ -70,6 +85,8 @@ pub(super) fn next_step(sale: &Json, target: Target) -> Result<Option<&'static s
         ("cancelled", _) => Err(cancelled(sale)),
         ("draft", Target::Quotation | Target::Confirmed) => Ok(Some("quote")),
         ("quotation", Target::Confirmed) => Ok(Some("confirm")),
+        // Tryton makes the shipment and the invoice in a second transaction. If it is stopped between the two, only a worker makes up for it.
+        ("confirmed", Target::Confirmed) => Ok(Some("process")),
         _ => Ok(None),
     }
 }

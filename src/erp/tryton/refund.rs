@@ -27,7 +27,7 @@ impl Session<'_> {
         if !before {
             self.give_back(delivery, &reference, &order).await?;
         }
-        let name = self.advance(&reference, &order).await?;
+        let name = self.advance(&reference, &order, delivery.number).await?;
         Ok(if before { Receipt::already_there(name) } else { Receipt::created(name) })
     }
 

@@ -159,6 +159,12 @@ def make_payment_journal(euro):
     new("ir.model.access")(model="account.payment.group", group=group, perm_read=True, perm_create=True).save()
 
 
+def let_sales_process():
+    button = by_xml_id("ir.model.button", "sale.sale_process_button")
+    button.groups.append(by_xml_id("res.group", "sale.group_sale"))
+    button.save()
+
+
 def make_carrier():
     party = new("party.party")(name="DHL")
     party.save()
@@ -184,6 +190,7 @@ taxes = make_taxes()
 make_products(company, taxes)
 make_year(company)
 make_payment_journal(euro)
+let_sales_process()
 make_carrier()
 shop = make_web_shop(company, euro)
 answer = {
