@@ -93,9 +93,10 @@ fn verdict(differences: &[String]) -> Judgement {
 fn wrong_state(order: &Order) -> Option<String> {
     match (order.status, &order.hand_over) {
         (Status::Rejected, _) => Some("rejected here, and the ERP has it".to_owned()),
-        (Status::Accepted | Status::Confirmed, Standing::WithAPerson) => {
-            Some("the ERP has it; its operation is unresolved: resolve it as delivered".to_owned())
-        }
+        (Status::Accepted | Status::Confirmed, Standing::WithAPerson) => Some(
+            "the ERP has it; its operation is unresolved: do what its last attempt says, or resolve it as delivered"
+                .to_owned(),
+        ),
         (Status::Accepted, Standing::Gone) => {
             Some("the ERP has it, and nothing here says that it was handed over".to_owned())
         }

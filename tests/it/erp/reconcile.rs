@@ -205,7 +205,7 @@ on_both_databases! {
         assert_eq!((stuck.len(), &stuck[0]["orderId"]), (1, &json!(order_id)));
         let its_own = stuck[0]["operationId"].as_str().expect("an id");
         assert_ne!(its_own, operation_id, "a final state never changes");
-        let line = "the ERP has it; its operation is unresolved: resolve it as delivered; the ERP's name is SO-1 here, SO-2 there";
+        let line = "the ERP has it; its operation is unresolved: do what its last attempt says, or resolve it as delivered; the ERP's name is SO-1 here, SO-2 there";
         let (code, report, _) = reconcile(world.database(), &["--fix"]);
         assert!(code == 1 && report[0].starts_with("different\tweb/1\t") && report[0].ends_with(line), "{report:?}");
         shop.post(&format!("/v1/operations/{its_own}/retry"), "r", &json!({})).await.expect(200);
