@@ -14,7 +14,7 @@ const PROCESSED_BY_ATTEMPT: i32 = 5;
 
 impl Session<'_> {
     /// Adds the only line of `rounding` to a draft, and returns what the sale is then. Nothing keeps a second one away: should an earlier
-    /// request have added it, too, the sale is not the order, and a line the other way makes it right at the next attempt.
+    /// request have added it, too, the sale is not the order, and a line the other way makes it right at the next attempt or retry.
     async fn add_rounding(&self, sale: &Json, rounding: &Order) -> Result<Json, Failure> {
         let catalogue = catalogue::gather(&self.asking(), rounding).await?;
         let mapping = Mapping { order: rounding, catalogue: &catalogue, options: self.options, shop: &self.shop };
