@@ -66,11 +66,14 @@ impl Session<'_> {
                 let detail = format!("the ERP has the sale ({name}, {before}) and does not {button} it: {text}");
                 return Err(match button {
                     "process" if attempt < PROCESSED_BY_ATTEMPT => Failure::Unknown(detail),
-                    "process" => Failure::Conflict(format!("press Process there, or it is never shipped; {detail}")),
+                    "process" => {
+                        Failure::Conflict(format!("press Process there if it is still Confirmed, then retry; {detail}"))
+                    }
                     _ => Failure::Conflict(detail),
                 });
             }
-            // Tryton has answered, so it has processed the sale, or left that to its worker.
+            // A sale that is still confirmed now waits for Tryton's worker, or its processing has failed: the answer is the same.
+            // A press would run beside the worker for most orders, and cut a delay short.
             if button == "confirm" {
                 break;
             }
