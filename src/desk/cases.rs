@@ -95,7 +95,7 @@ impl Case {
     pub fn matter(&self) -> String {
         let what = subject(self.stuck.kind);
         match (self.stuck.reason, self.stuck.unknown_since) {
-            _ if self.verdict == Verdict::Conflict => "The ERP has something else under this name".to_owned(),
+            _ if self.verdict == Verdict::Conflict => format!("The ERP has a conflict with {what}"),
             (_, Some(_)) if self.stuck.kind.is_for_shop() => {
                 format!("Nobody knows whether the shop has heard of {what}")
             }

@@ -11,7 +11,7 @@ use crate::outbox::stuck::Stuck;
 pub enum Verdict {
     /// A payment waits for a decision about its order.
     OrderFirst,
-    /// The other side has something else under this name.
+    /// The other side has something else under this name, or does not take the next step.
     Conflict,
     /// It was refused, so it is surely not there.
     Refused,
@@ -52,7 +52,7 @@ impl Verdict {
     pub fn short(self) -> &'static str {
         match self {
             Verdict::OrderFirst => "Order first",
-            Verdict::Conflict => "No use",
+            Verdict::Conflict => "Mend first",
             Verdict::Refused | Verdict::Absent | Verdict::AskedFirst | Verdict::Dropped => "Safe",
             Verdict::LookFirst => "Look first",
         }
@@ -63,7 +63,9 @@ impl Verdict {
     pub fn words(self) -> &'static str {
         match self {
             Verdict::OrderFirst => "Decide about the order first. A retry would lose this payment.",
-            Verdict::Conflict => "The ERP has something else under this name. A retry will not help.",
+            Verdict::Conflict => {
+                "The ERP needs a person. Mend what the last attempt names; a retry helps only after that."
+            }
             Verdict::Refused => "It was refused. A retry is safe, and helps once the cause is gone.",
             Verdict::Absent => "It surely did not arrive. A retry is safe.",
             Verdict::AskedFirst => "It may have arrived. A retry is safe: the other side is asked first.",

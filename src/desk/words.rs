@@ -69,7 +69,7 @@ pub fn outcome(outcome: Option<Outcome>) -> &'static str {
         Some(Outcome::Delivered) => "arrived",
         Some(Outcome::AlreadyThere) => "was there already",
         Some(Outcome::Refused) => "was refused",
-        Some(Outcome::Conflict) => "met something else under its name",
+        Some(Outcome::Conflict) => "met a conflict",
         Some(Outcome::NotDelivered) => "did not arrive",
         Some(Outcome::Unavailable) => "has to come again later",
         Some(Outcome::Misconfigured) => "could not be sent",
