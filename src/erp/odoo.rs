@@ -26,6 +26,7 @@ mod changes;
 mod check;
 mod customer;
 mod external_id;
+mod look_up;
 mod options;
 mod passing;
 mod payment;
@@ -35,7 +36,7 @@ mod sale;
 
 use api::{Api, Said};
 use catalogue::{Catalogue, Units};
-use external_id::{ExternalId, MODULE};
+use external_id::ExternalId;
 use options::Options;
 use passing::is_passing;
 use sale::{FIELDS, Mapping};
@@ -101,25 +102,10 @@ impl Odoo {
 }
 
 impl Session<'_> {
-    fn external_id(&self, reference: &str) -> ExternalId {
-        ExternalId::of(&[self.tenant, "order", reference])
-    }
-
-    async fn id_of(&self, reference: &str) -> Result<Option<i64>, Failure> {
-        self.api.find((MODULE, self.external_id(reference).name())).await
-    }
-
-    /// The sales order of a reference, as far as Odoo shows it now.
-    async fn find(&self, reference: &str, fields: &[&str]) -> Result<Option<Json>, Failure> {
-        match self.id_of(reference).await? {
-            Some(id) => self.api.read(SALE, id, fields).await,
-            None => Ok(None),
-        }
-    }
-
     /// Finds the sales order of an order, and makes sure that it is the same, but for the rounding of a draft.
     async fn find_order(&self, reference: &str, order: &Order) -> Result<Option<Receipt>, Failure> {
-        let Some(sale) = self.find(reference, FIELDS).await? else { return Ok(None) };
+        let Some(id) = self.look_up_sale(reference).await?.shown() else { return Ok(None) };
+        let Some(sale) = self.api.read(SALE, id, FIELDS).await? else { return Ok(None) };
         if state(&sale) == "cancel" {
             return Err(cancelled(&sale));
         }

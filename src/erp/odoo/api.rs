@@ -43,6 +43,15 @@ pub(super) enum Said {
     Refused(String),
 }
 
+/// What Odoo remembers of an external id. Of a record of ours it may be wrong: see [`super::look_up`].
+#[derive(Clone, Copy)]
+pub(super) enum Cached {
+    Id(i64),
+    /// It knows the name, and shows no record.
+    OnlyTheName,
+    Nothing,
+}
+
 /// A row of an import: columns and their texts.
 pub(super) type Row = Vec<(&'static str, String)>;
 
@@ -98,17 +107,15 @@ impl Api {
         Ok(records(said, model)?.into_iter().next())
     }
 
-    /// The id of the record that has this external id: the name of a module, and its own.
-    pub(super) async fn find(&self, (module, name): (&str, &str)) -> Result<Option<i64>, Failure> {
+    /// Asks for an external id: the name of a module, and its own.
+    pub(super) async fn cached(&self, (module, name): (&str, &str)) -> Result<Cached, Failure> {
         let question = json!({"module": module, "xml_id": name});
         match self.ask(("ir.model.data", "check_object_reference"), &question).await? {
             Said::Done(found) => {
                 let id = found.as_array().and_then(|pair| value::id(pair.get(1)?, &[]));
-                // It knows the name of what another request is still writing, and does not show it yet.
-                let hidden = "the ERP is still writing it, or the user of the key may not read it";
-                id.map(Some).ok_or_else(|| Failure::NotDelivered(hidden.to_owned()))
+                Ok(id.map_or(Cached::OnlyTheName, Cached::Id))
             }
-            Said::Refused(text) if text.starts_with(NO_SUCH_ID) => Ok(None),
+            Said::Refused(text) if text.starts_with(NO_SUCH_ID) => Ok(Cached::Nothing),
             Said::Refused(text) => Err(Failure::Unreachable(format!("the ERP cannot be asked for an order: {text}"))),
         }
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use rust_decimal::Decimal;
 use serde_json::json;
 
-use super::api::Api;
+use super::api::{Api, Cached};
 use super::options::Options;
 use super::{decimal, linked_id, linked_name};
 use crate::connection::outcome::shortened;
@@ -143,7 +143,13 @@ impl Units {
             let named = options.sales.units.iter().find(|Named(known, _)| known == code).map(|Named(_, id)| *id);
             let id = match (named, odoo_name(code)) {
                 (Some(id), _) => Some(i64::from(id)),
-                (None, Some(name)) if !codes.contains_key(code) => api.find(("uom", name)).await?,
+                (None, Some(name)) if !codes.contains_key(code) => match api.cached(("uom", name)).await? {
+                    Cached::Id(id) => Some(id),
+                    Cached::OnlyTheName => {
+                        return Err(Failure::NotDelivered(format!("the ERP does not show its unit {name}")));
+                    }
+                    Cached::Nothing => None,
+                },
                 (None, _) => None,
             };
             codes.extend(id.map(|id| (code.clone(), id)));

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::api::Said;
+use super::look_up::{ids, is_named};
 use super::{SALE, Session, state};
 use crate::db;
 use crate::erp::changes::{self, PAGE, Parcel, SoldLine};
@@ -28,11 +29,12 @@ impl Session<'_> {
         let rows = answer.get("records").and_then(Json::as_array).filter(|rows| rows.len() <= PAGE);
         let rows =
             rows.ok_or_else(|| Failure::NotDelivered("the ERP did not answer with a list of sales".to_owned()))?;
+        let names = self.names_of(SALE, &ids(rows)).await?;
         let mut sales = Vec::new();
         for row in rows {
             let reference = row.text("origin").unwrap_or_default();
             // A copy of the sale has the same origin, and so may the sale of another tenant. The external id decides.
-            if self.id_of(reference).await? == id(row, &["id"]) {
+            if id(row, &["id"]).is_some_and(|id| is_named(&names, id, &self.external_id(reference))) {
                 sales.push(ChangedSale {
                     reference: reference.to_owned(),
                     cancelled: state(row) == "cancel",

@@ -4,7 +4,7 @@
 use serde_json::json;
 
 use super::api::Said;
-use super::external_id::{ExternalId, MODULE};
+use super::external_id::ExternalId;
 use super::{SALE, Session, html, is_passing, linked_id, not_shown, state};
 use crate::erp::payment::{Booking, Entry, entry, may_be_renamed, not_booked, perhaps_there};
 use crate::erp::{Failure, Outgoing, Receipt, value, words};
@@ -17,7 +17,7 @@ impl Session<'_> {
     pub(super) async fn find_payment(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
         match (entry(delivery, &self.options.sales)?, self.id_of(&delivery.reference).await?) {
             (Entry::Booking(booking), _) => {
-                let payment = self.payment(&self.payment_id(delivery, &booking)).await?;
+                let payment = self.payment(&self.payment_id(delivery, &booking), &booking).await?;
                 Ok(payment.filter(|payment| state(payment) != "draft").map(|_| Receipt::already_there(None)))
             }
             (Entry::Note, Some(sale)) => self.note_of(sale, delivery).await,
@@ -33,7 +33,7 @@ impl Session<'_> {
                 let (sale, id) = (sale.ok_or_else(gone)?, self.payment_id(delivery, &booking));
                 self.check_accounting_right(PAYMENT, "payments").await?;
                 if may_be_renamed(delivery)?
-                    && self.payment(&id).await?.is_none()
+                    && self.payment(&id, &booking).await?.is_none()
                     && self.has_payments(&sale, &booking).await?
                 {
                     return Err(perhaps_there());
@@ -49,8 +49,9 @@ impl Session<'_> {
         ExternalId::of(&[self.tenant, "payment", &delivery.reference, &booking.name])
     }
 
-    async fn payment(&self, id: &ExternalId) -> Result<Option<Json>, Failure> {
-        let Some(id) = self.api.find((MODULE, id.name())).await? else { return Ok(None) };
+    async fn payment(&self, id: &ExternalId, booking: &Booking) -> Result<Option<Json>, Failure> {
+        let likely = json!([["journal_id", "=", booking.journal], ["date", "=", booking.day.to_string()]]);
+        let Some(id) = self.look_up(PAYMENT, id, likely).await?.shown() else { return Ok(None) };
         self.api.read(PAYMENT, id, &["state"]).await
     }
 
@@ -80,14 +81,19 @@ impl Session<'_> {
             ("memo", memo(sale, &booking.name)),
         ];
         done(self.api.load(PAYMENT, &[row]).await?)?;
-        let payment =
-            self.payment(id).await.map_err(|failure| Failure::Unknown(failure.to_string()))?.ok_or_else(not_shown)?;
+        let payment = self
+            .payment(id, booking)
+            .await
+            .map_err(|failure| Failure::Unknown(failure.to_string()))?
+            .ok_or_else(not_shown)?;
         if state(&payment) != "draft" {
             return Ok(Receipt::already_there(None));
         }
         let said = self.api.call((PAYMENT, "action_post"), &json!({"ids": [value::id(&payment, &["id"])]})).await?;
         // An earlier request of ours may have been faster.
-        if matches!(said, Said::Refused(_)) && self.payment(id).await?.is_some_and(|now| state(&now) != "draft") {
+        if matches!(said, Said::Refused(_))
+            && self.payment(id, booking).await?.is_some_and(|now| state(&now) != "draft")
+        {
             return Ok(Receipt::already_there(None));
         }
         done(said)

@@ -4,10 +4,11 @@
 //! This user of Odoo's may have no right to it. That stops refunds, one by one, and never the orders.
 
 use rust_decimal::Decimal;
+use serde_json::json;
 
 use super::api::Row;
 use super::catalogue::{self, Catalogue, Units};
-use super::external_id::{ExternalId, MODULE};
+use super::external_id::ExternalId;
 use super::sale::{self, Mapping};
 use super::{Session, html, imported, linked_id, not_shown};
 use crate::erp::comparison;
@@ -66,7 +67,7 @@ impl Session<'_> {
             ("partner_id/.id", linked("partner_invoice_id")),
             ("currency_id/.id", linked("currency_id")),
             ("invoice_origin", text("name")),
-            ("ref", credit.refund.external_refund_id.clone().unwrap_or_else(|| credit.refund_id.clone())),
+            ("ref", shop_name(credit).to_owned()),
             ("narration", html(&format!("{warning}{}", order.note.as_deref().unwrap_or_default()))),
         ];
         // The first line stands in the row of the credit note.
@@ -81,7 +82,8 @@ impl Session<'_> {
 
     /// Finds the credit note of a refund, and makes sure that it is the same. Returns its id, too, and what a draft lacks by rounding.
     async fn credit_note(&self, credit: &CreditNote) -> Result<Option<(i64, Receipt, Option<Decimal>)>, Failure> {
-        let Some(id) = self.api.find((MODULE, self.refund_id(credit).name())).await? else { return Ok(None) };
+        let likely = json!([["ref", "=", shop_name(credit)]]);
+        let Some(id) = self.look_up(MODEL, &self.refund_id(credit), likely).await?.shown() else { return Ok(None) };
         let Some(note) = self.api.read(MODEL, id, FIELDS).await? else { return Ok(None) };
         let theirs = sale::totals(&note, "invoice_line_ids", &credit.order);
         // A draft has no number yet.
@@ -90,6 +92,11 @@ impl Session<'_> {
         let lacks = comparison::rounding(&theirs, &credit.order).map_err(differs)?;
         Ok(Some((id, Receipt::already_there(name), lacks)))
     }
+}
+
+/// What people know a refund by: the shop's name of it, else ours.
+fn shop_name(credit: &CreditNote) -> &str {
+    credit.refund.external_refund_id.as_deref().unwrap_or(&credit.refund_id)
 }
 
 /// The columns of a sales order's line as those of a credit note's.

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 mod customers;
 mod money;
 mod refunds;
+mod rollback;
 
 use super::sales::{self, delivery, hand_over, name_of, small};
 use crate::harness::odoo::{FakeOdoo, OPTIONS};
@@ -150,12 +151,6 @@ async fn a_lost_race_is_the_order_being_there() {
     let other = delivery(Notice::OrderCreated, "web/2", &small(2));
     odoo.script("sale.order/read", &[Say::Page(404)]);
     assert!(matches!(gateway.tell(&other).await, Err(Failure::Unknown(_))));
-    assert!(gateway.tell(&other).await.is_ok_and(|taken| taken.before));
-    // While the first request still writes, Odoo knows the name and shows no record.
-    odoo.with(|odoo| odoo.is_writing = true);
-    let hidden = "the ERP is still writing it, or the user of the key may not read it";
-    assert_eq!(gateway.tell(&other).await, Err(Failure::NotDelivered(hidden.to_owned())));
-    odoo.with(|odoo| odoo.is_writing = false);
     assert!(gateway.tell(&other).await.is_ok_and(|taken| taken.before));
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+mod external_ids;
 mod totals;
 
 use totals::TAXES;
@@ -102,8 +103,8 @@ pub struct Odoo {
     pub notes: Vec<Value>,
     /// The model or the field that the user of the key may not use.
     pub forbidden: Option<&'static str>,
-    /// Whether another request still writes what has an external id: it knows the name then, and shows no record.
-    pub is_writing: bool,
+    /// What its cache says of the external ids with this part in them, after an import that was rolled back: `false`, or an id.
+    pub stale: Option<(&'static str, Value)>,
     /// What its price list takes off in percent, where an import does not say otherwise.
     pub discount: u32,
     /// Whether it rounds once for the whole order, as a new company does, and not line by line.
@@ -187,18 +188,8 @@ impl Odoo {
                 Some(field) => Err(no(403, "odoo.exceptions.AccessError", &format!("No rights on the field {field}"))),
                 None => Ok(self.search(model, &sent["domain"])),
             },
-            "check_object_reference" => {
-                let id = format!("{}.{}", text(&sent["module"]), text(&sent["xml_id"]));
-                let words = format!("External ID not found in the system: {id}");
-                let units = [("uom.product_uom_kgm", 12), ("uom.product_uom_gram", 13), ("uom.product_uom_hour", 14)];
-                if let Some((_, unit)) = units.into_iter().find(|(name, _)| *name == id) {
-                    return Ok(json!(["uom.uom", unit]));
-                }
-                let shown = |(model, found): &(String, usize)| {
-                    json!([model, if self.is_writing { json!(false) } else { json!(found) }])
-                };
-                self.external.get(&id).map(shown).ok_or_else(|| no(500, "builtins.ValueError", &words))
-            }
+            "check_object_reference" => self.remembered(sent),
+            "get_external_id" => Ok(self.names_of(model, sent)),
             "fields_get" => Ok(json!({"carrier_id": {"type": "many2one"}})),
             "web_search_read" if self.pages_left == Some(0) => Ok(json!("too many requests")),
             "web_search_read" => {
@@ -256,10 +247,13 @@ impl Odoo {
             "res.company" => json!([{"id": 1, "name": "Acme", "currency_id": [126, "EUR"]}]),
             "mail.message" => json!(self.notes),
             "account.payment" => json!(self.payments),
+            "account.move" => json!(self.credit_notes),
+            "sale.order" => json!(self.orders),
             _ => json!([]),
         };
         let holds = |row: &Value, condition: &Value| match (text(&condition[0]), &condition[2]) {
             ("default_code", codes) => codes.as_array().is_some_and(|codes| codes.contains(&row["default_code"])),
+            (column @ ("origin" | "ref"), wanted) => row["sent"][0][column] == *wanted,
             ("res_id", id) => row["res_id"] == *id,
             ("memo", start) => text(&row["sent"]["memo"]).starts_with(text(start).trim_end_matches('%')),
             ("body", part) => text(&row["body"]).contains(text(part)),

@@ -1,0 +1,54 @@
+//! An import that was rolled back stays in the cache of external ids of one of Odoo's processes, as a real Odoo 19 showed.
+
+use order_service::erp::{Failure, Notice, Receipt};
+use serde_json::{Value, json};
+
+use super::{connection, created, gateway, orders};
+use crate::erp::sales::{self, delivery, refund, small};
+use crate::harness::odoo::FakeOdoo;
+
+/// The cache shows no record, or, after a crash of PostgreSQL, the record of another customer. It stays wrong after the import, as in a
+/// process that did not get that request.
+#[actix_web::test]
+async fn an_order_and_its_money_arrive_once_and_at_its_own_sale() {
+    let order = json!({"customerId": "c", "currency": "EUR", "totals": {"gross": "11.9"},
+        "items": [{"lineId": "1", "sku": "ABC", "qty": 1, "total": "10", "taxes": [{"rate": 19}]}]});
+    let messages = |reference: &str| {
+        let paid = json!({"paymentId": reference, "amount": "11.9", "currency": "EUR", "method": "card"});
+        let back = json!({"refundId": reference, "orderId": "o", "amount": "11.9", "currency": "EUR", "items": []});
+        [
+            delivery(Notice::OrderCreated, reference, &order),
+            delivery(Notice::PaymentReceived, reference, &paid),
+            refund(reference, &order, &back),
+        ]
+    };
+    for stale in [json!(false), json!(1)] {
+        let odoo = FakeOdoo::start();
+        let options = r#"{"database":"shop","taxes":{"19":14},"journals":{"card":6}}"#;
+        let gateway = sales::gateway(&connection(&odoo, options));
+        odoo.with(|odoo| odoo.stale = Some(("second", stale.clone())));
+        for sent in ["first", "second"].into_iter().flat_map(messages) {
+            assert_eq!(gateway.find(&sent).await, Ok(None), "{stale} {}", sent.message_id);
+            assert_eq!(gateway.tell(&sent).await.map(|taken| taken.before), Ok(false));
+            assert_eq!(gateway.find(&sent).await.map(|taken| taken.is_some()), Ok(true));
+        }
+        let told = |records: &[Value], at: &str| json!(records.iter().map(|one| one.pointer(at)).collect::<Vec<_>>());
+        odoo.with(|odoo| {
+            assert_eq!(told(&odoo.orders, "/sent/0/origin"), json!(["first", "second"]));
+            assert_eq!(told(&odoo.payments, "/sent/memo"), json!(["S00001 first", "S00002 second"]));
+            assert_eq!(told(&odoo.credit_notes, "/sent/0/invoice_origin"), json!(["S00001", "S00002"]));
+        });
+        assert_eq!(gateway.tell(&delivery(Notice::OrderCancelled, "second", &order)).await, Ok(Receipt::CANCELLED));
+        assert_eq!(told(&orders(&odoo), "/state"), json!(["draft", "cancel"]));
+    }
+}
+
+/// The same answer comes where the user of the key may not read a sale that is there.
+#[actix_web::test]
+async fn a_cancel_does_not_end_at_a_sale_that_is_not_shown() {
+    let odoo = FakeOdoo::start();
+    gateway(&odoo).tell(&created(&small(1))).await.expect("it is taken");
+    odoo.with(|odoo| (odoo.stale, odoo.orders[0]["sent"][0]["origin"]) = (Some(("order", json!(false))), json!("")));
+    let cancel = delivery(Notice::OrderCancelled, "web/1", &small(1));
+    assert!(matches!(gateway(&odoo).tell(&cancel).await, Err(Failure::NotDelivered(_))));
+}
