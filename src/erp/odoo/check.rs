@@ -4,12 +4,14 @@ use serde_json::json;
 
 use super::api::Said;
 use super::{IS_TOO_LATE, SALE, Session};
-use crate::erp::Failure;
+use crate::erp::{Failure, value};
 use crate::json::Json;
 
+/// Without this group Odoo hides the sales of customers who have a salesperson, and refuses their orders.
+const ALL_SALES: &str = "sales_team.group_sale_salesman_all_leads";
+
 /// What the user of the key has to be allowed to make, and the group of Odoo's that allows it.
-const RIGHTS: [(&str, &str); 2] =
-    [(SALE, "sales_team.group_sale_salesman_all_leads"), ("res.partner", "base.group_partner_manager")];
+const RIGHTS: [(&str, &str); 2] = [(SALE, ALL_SALES), ("res.partner", "base.group_partner_manager")];
 
 /// Fields that Odoo shows only where everything is there, and what to do where it does not.
 const SHOWN: [(&str, &[&str], &str); 2] = [
@@ -62,6 +64,16 @@ impl Session<'_> {
                 }
                 other => other?,
             };
+        }
+        self.check_sees_all_sales().await
+    }
+
+    pub(super) async fn check_sees_all_sales(&self) -> Result<(), Failure> {
+        let Said::Done(user) = self.api.ask(("res.users", "context_get"), &json!({})).await? else { return Ok(()) };
+        let question = json!({"ids": [value::id(&user, &["uid"])], "group_ext_id": ALL_SALES});
+        if self.api.ask(("res.users", "has_group"), &question).await? == Said::Done(Json::Bool(false)) {
+            let text = format!("the user of the key sees only its own sales; add the group {ALL_SALES} to it");
+            return Err(Failure::Misconfigured(text));
         }
         Ok(())
     }

@@ -66,14 +66,18 @@ impl Session<'_> {
     }
 
     pub(super) async fn look_up_sale(&self, reference: &str) -> Result<Found, Failure> {
-        self.look_up(SALE, &self.external_id(reference), json!([["origin", "=", reference]])).await
+        let found = self.look_up(SALE, &self.external_id(reference), json!([["origin", "=", reference]])).await?;
+        if matches!(found, Found::Hidden) {
+            self.check_sees_all_sales().await?;
+        }
+        Ok(found)
     }
 
     /// The id of the sales order that a message is about. `None` only where Odoo surely has none: a cancel ends with that.
     pub(super) async fn id_of(&self, reference: &str) -> Result<Option<i64>, Failure> {
         match self.look_up_sale(reference).await? {
             Found::Hidden => Err(Failure::NotDelivered(
-                "the ERP does not show the sale; may the user of the key read it?".to_owned(),
+                "the ERP does not show the sale; restart Odoo if its database has lost it".to_owned(),
             )),
             found => Ok(found.shown()),
         }

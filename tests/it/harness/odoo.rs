@@ -181,6 +181,7 @@ impl Odoo {
             name.split_once('/').ok_or_else(|| no(404, "werkzeug.exceptions.NotFound", "no route"))?;
         match method {
             "context_get" => Ok(json!({"lang": "en_US", "tz": false, "uid": 5})),
+            "has_group" => Ok(json!(self.forbidden != Some("sales of others"))),
             "has_access" => Ok(json!(self.forbidden != Some(model))),
             _ if self.forbidden == Some(model) => Err(no(403, "odoo.exceptions.AccessError", "You are not allowed.")),
             "search_read" => match self.forbidden.filter(|field| sent["fields"].to_string().contains(field)) {

@@ -1,11 +1,12 @@
 //! An import that was rolled back stays in the cache of external ids of one of Odoo's processes, as a real Odoo 19 showed.
 
-use order_service::erp::{Failure, Notice, Receipt};
+use order_service::erp::{Failure, Notice, Outgoing, Receipt};
 use serde_json::{Value, json};
 
 use super::{connection, created, gateway, orders};
 use crate::erp::sales::{self, delivery, refund, small};
 use crate::harness::odoo::FakeOdoo;
+use crate::harness::scripted::Say;
 
 /// The cache shows no record, or, after a crash of PostgreSQL, the record of another customer. It stays wrong after the import, as in a
 /// process that did not get that request.
@@ -51,4 +52,17 @@ async fn a_cancel_does_not_end_at_a_sale_that_is_not_shown() {
     odoo.with(|odoo| (odoo.stale, odoo.orders[0]["sent"][0]["origin"]) = (Some(("order", json!(false))), json!("")));
     let cancel = delivery(Notice::OrderCancelled, "web/1", &small(1));
     assert!(matches!(gateway(&odoo).tell(&cancel).await, Err(Failure::NotDelivered(_))));
+}
+
+#[actix_web::test]
+async fn a_user_who_sees_only_its_own_sales_loses_no_order_and_calls_none_missing() {
+    let odoo = FakeOdoo::start();
+    let (gateway, sent) = (gateway(&odoo), Outgoing { number: 3, ..created(&small(1)) });
+    let names_the_group = |failure| matches!(failure, Failure::Misconfigured(text) if text.contains("all_leads"));
+    odoo.with(|odoo| odoo.forbidden = Some("sales of others"));
+    odoo.script("sale.order/load", &[Say::Refusal]);
+    assert!(gateway.tell(&sent).await.is_err_and(names_the_group));
+    assert!(gateway.ping(sent.now).await.is_err_and(names_the_group));
+    odoo.with(|odoo| odoo.stale = Some(("order", json!(false))));
+    assert!(gateway.find(&sent).await.is_err_and(names_the_group));
 }
