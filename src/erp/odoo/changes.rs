@@ -16,6 +16,8 @@ const TIME: &str = "%Y-%m-%d %H:%M:%S";
 
 impl Session<'_> {
     pub(super) async fn changes(&self, since: db::Instant, after: i64) -> Result<Changes, Failure> {
+        // Else the list is shorter without a sign of it, and the next poll begins behind what it lacks.
+        self.check_sees_all_sales().await?;
         let changed = json!(["write_date", ">=", since.format(TIME).to_string()]);
         let shipped = json!(["picking_ids", "any", [["state", "=", "done"], changed]]);
         let domain =

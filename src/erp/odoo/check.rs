@@ -68,6 +68,7 @@ impl Session<'_> {
         self.check_sees_all_sales().await
     }
 
+    /// Makes sure that the user of the key has [`ALL_SALES`].
     pub(super) async fn check_sees_all_sales(&self) -> Result<(), Failure> {
         let Said::Done(user) = self.api.ask(("res.users", "context_get"), &json!({})).await? else { return Ok(()) };
         let question = json!({"ids": [value::id(&user, &["uid"])], "group_ext_id": ALL_SALES});

@@ -212,11 +212,13 @@ on_both_databases! {
         let odoo = FakeOdoo::start();
         let shop = connect(&world, &odoo);
         let health = async || shop.get("/v1/connections").await.expect(200).json()["connections"][0].clone();
-        odoo.with(|odoo| odoo.forbidden = Some("stock.picking"));
         world.database().execute("UPDATE connections SET polled_until = '2020-01-01 12:00:00'");
-        poll(&world, &odoo, &[]).await;
-        let erp = health().await;
-        assert!(erp["state"] == "working" && erp["pollFault"].to_string().contains("may not do this"), "{erp}");
+        for (forbidden, said) in [("sales of others", "only its own sales"), ("stock.picking", "may not do this")] {
+            odoo.with(|odoo| odoo.forbidden = Some(forbidden));
+            poll(&world, &odoo, &[]).await;
+            let erp = health().await;
+            assert!(erp["state"] == "working" && erp["pollFault"].to_string().contains(said), "{erp}");
+        }
         sell(&world, &shop, 1).await;
         assert_eq!(world.count("orders WHERE status = 'confirmed'"), 1);
 
