@@ -47,7 +47,7 @@ pub enum Failure {
     /// The other side said no, and will say no again.
     #[error("{0}")]
     Refused(String),
-    /// The ERP has something else under our name, or the stored message cannot be read. A person has to look.
+    /// The ERP has something else under our name or does not take the next step, or the stored message cannot be read. A person has to look.
     #[error("{0}")]
     Conflict(String),
     /// A setting or a permission is wrong, here or there. Surely nothing was done.

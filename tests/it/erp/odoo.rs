@@ -6,9 +6,9 @@ use order_service::erp::{Failure, Gateway, Notice, Outgoing, Receipt};
 use serde_json::{Value, json};
 
 mod customers;
+mod look_up;
 mod money;
 mod refunds;
-mod rollback;
 
 use super::sales::{self, delivery, hand_over, name_of, small};
 use crate::harness::odoo::{FakeOdoo, OPTIONS};

@@ -1,4 +1,5 @@
-//! An import that was rolled back stays in the cache of external ids of one of Odoo's processes, as a real Odoo 19 showed.
+//! Odoo knows an external id and shows no record, or another one: after an import that was rolled back, or to a user who lacks a right.
+//! A real Odoo 19 did both.
 
 use order_service::erp::{Failure, Notice, Outgoing, Receipt};
 use serde_json::{Value, json};
