@@ -4,7 +4,7 @@
 CARGO ?= cargo
 
 .DEFAULT_GOAL := help
-.PHONY: help run demo build test test-erp test-shop test-server package test-breaks test-clients test-desk bench bench-growth release bench-faults lint lint-format lint-code lint-scripts lint-alerts lint-docs lint-dependencies openapi check-licences check-contract fuzz fuzz-api fmt
+.PHONY: help run demo build test test-erp test-odoo test-shop test-server package test-breaks test-clients test-desk bench bench-growth release bench-faults lint lint-format lint-code lint-scripts lint-alerts lint-docs lint-dependencies openapi check-licences check-contract fuzz fuzz-api fmt
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -56,6 +56,11 @@ test-erp: ## run the tests against a real ERP, Tryton (sets it up below target; 
 	@sh tests/tools/need-tryton.sh
 	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test real_erp
 
+test-odoo: ## run the tests against a real Odoo 19 (unpacks Debian's package below target; needs Python 3.11); PACKAGE names a package
+	@sh tests/tools/need-postgres.sh
+	@sh tests/tools/need-odoo.sh $(PACKAGE)
+	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test real_odoo
+
 test-shop: ## sell in a real shop, Vendure, ship in a real ERP, and find each sale and each parcel once (needs Node.js 20 and Python 3.11)
 	@sh tests/tools/need-postgres.sh
 	@sh tests/tools/need-tryton.sh
@@ -88,7 +93,7 @@ lint-format: ## check that the code is formatted
 lint-code: ## check the code with clippy; a warning is an error
 	@sh tests/tools/need-component.sh clippy
 	$(CARGO) clippy --locked --all-targets -- --deny warnings
-	$(CARGO) clippy --locked --test real_erp --test shop --test demo --test clients --test desk -- --deny warnings
+	$(CARGO) clippy --locked --test real_erp --test real_odoo --test shop --test demo --test clients --test desk -- --deny warnings
 
 lint-scripts: ## check the Python of the tests (needs Python 3)
 	@sh tests/tools/check-scripts.sh
