@@ -14,6 +14,7 @@ use crate::db::{self, Clock, Db, Fault};
 use crate::{locked_on_db, on_db};
 
 pub(crate) mod address;
+pub(crate) mod deadline;
 mod destination;
 pub(crate) mod dial;
 pub mod outcome;

@@ -12,6 +12,7 @@ use url::Url;
 
 use super::Failure;
 use crate::config::Secrets;
+use crate::connection::deadline::answer_by;
 use crate::connection::{Connection, address, dial};
 use crate::db;
 
@@ -191,9 +192,13 @@ impl Client {
             let sent = Instant::now();
             exchange::exchange(stream, request, most).await.map(|answer| Answer { took: sent.elapsed(), ..answer })
         });
-        let answer = tokio::time::timeout(timeout, work).await;
-        answer.unwrap_or_else(|_| Err(Failure::Unknown("the ERP did not answer in time".to_owned())))
+        answer_by(began + timeout, work).await.unwrap_or_else(|_| Err(no_answer()))
     }
+}
+
+/// The time is over, and the request may have arrived.
+pub(crate) fn no_answer() -> Failure {
+    Failure::Unknown("the ERP did not answer in time".to_owned())
 }
 
 /// A step before the sale is sent, or a question, has made no sale, whatever became of it.

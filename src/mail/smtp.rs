@@ -23,6 +23,7 @@ use url::Url;
 use super::bounded::{Bounded, Encrypted};
 use super::{Letter, words};
 use crate::config::Secrets;
+use crate::connection::deadline::answer_by;
 use crate::connection::outcome::{Failure, shortened};
 use crate::connection::{Connection, address, dial};
 use crate::email;
@@ -129,7 +130,7 @@ impl Smtp {
         let mail = letter.compose(&self.from)?;
         let mut connection = in_time(until, self.ask(letter, &mail)).await?;
         before_content();
-        let taken = tokio::time::timeout_at(until.into(), connection.message(&mail.formatted())).await;
+        let taken = answer_by(until, connection.message(&mail.formatted())).await;
         let taken = match taken {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(self.failure(&error, Stage::Content, Some(letter.recipient()))),

@@ -3,6 +3,7 @@
 mod cancel;
 mod clocks;
 mod doubts;
+mod frozen;
 mod killed;
 mod leases;
 mod left_behind;

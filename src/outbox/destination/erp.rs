@@ -4,7 +4,9 @@ use std::time::Instant;
 
 use super::{DeliveryPolicy, Transport};
 use crate::connection::Connection;
+use crate::connection::deadline::answer_by;
 use crate::connection::outcome::{Failure, Receipt};
+use crate::erp::http::no_answer;
 use crate::erp::{Gateway, Gateways, Notice, Outgoing, Pending, Verification};
 use crate::outbox::lease::Leased;
 
@@ -40,6 +42,10 @@ impl Transport for ToErp {
     }
 
     async fn send(&self, message: &Outgoing, until: Instant) -> Result<Receipt, Failure> {
+        // Only a webhook asks a person, and it sends one request. Other gateways might begin their next one too late.
+        if self.verification(message) == Verification::AskAPerson {
+            return answer_by(until, self.0.tell(message)).await.unwrap_or_else(|_| Err(no_answer()));
+        }
         in_time(until, self.0.tell(message)).await
     }
 
@@ -53,6 +59,5 @@ impl Transport for ToErp {
 
 /// A gateway that hangs in spite of its own time-out must not outlive the lease.
 async fn in_time<T>(until: Instant, answer: Pending<'_, T>) -> Result<T, Failure> {
-    let answered = tokio::time::timeout_at(until.into(), answer).await;
-    answered.unwrap_or_else(|_| Err(Failure::Unknown("the ERP did not answer in time".to_owned())))
+    tokio::time::timeout_at(until.into(), answer).await.unwrap_or_else(|_| Err(no_answer()))
 }

@@ -7,10 +7,11 @@ use serde_json::{Value, json};
 
 use super::{DeliveryPolicy, Transport};
 use crate::body::Body;
+use crate::connection::deadline::answer_by;
 use crate::connection::outcome::{Failure, Receipt, shortened};
 use crate::connection::{Connection, NO_ERP};
 use crate::db;
-use crate::erp::http::{Client, nothing_changed};
+use crate::erp::http::{Client, no_answer, nothing_changed};
 use crate::erp::{Gateway, Gateways, Notice, Outgoing, Verification, retry_after};
 use crate::json::{self, Json};
 use crate::order::Fulfilment;
@@ -119,7 +120,10 @@ impl Transport for ToShop {
     async fn send(&self, message: &Outgoing, until: Instant) -> Result<Receipt, Failure> {
         let taken = match &self.0 {
             Program::Woocommerce(shop) => in_time(until, shop.tell(message)).await?,
-            Program::Webhook(webhook) => in_time(until, webhook.tell(message)).await?,
+            Program::Webhook(webhook) => answer_by(until, webhook.tell(message))
+                .await
+                .unwrap_or_else(|_| Err(no_answer()))
+                .map_err(of_the_shop)?,
         };
         Ok(if taken.before { TAKEN_BEFORE } else { TAKEN })
     }
@@ -136,10 +140,7 @@ impl Transport for ToShop {
 
 /// Several requests together must not outlive the lease.
 async fn in_time<T>(until: Instant, answer: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    let answered = tokio::time::timeout_at(until.into(), answer).await;
-    answered
-        .unwrap_or_else(|_| Err(Failure::Unknown("the shop did not answer in time".to_owned())))
-        .map_err(of_the_shop)
+    tokio::time::timeout_at(until.into(), answer).await.unwrap_or_else(|_| Err(no_answer())).map_err(of_the_shop)
 }
 
 /// The HTTP client and the webhook speak of an ERP.

@@ -41,6 +41,8 @@ pub enum Step {
     AcceptThenCut,
     /// Takes the mail, says nothing until [`FakeSmtp::release`], and cuts the connection.
     AcceptThenHang,
+    /// Takes the mail, and says so after [`FakeSmtp::release`].
+    AcceptAndAnswerLate,
 }
 
 /// A moment of a conversation: what the server is to answer to.
@@ -323,7 +325,8 @@ impl Talk<'_> {
 
     /// What becomes of a mail that has come to its dot.
     fn take(&mut self, mail: Mail) -> Option<()> {
-        let taken = matches!(self.step, Step::Accept | Step::AcceptThenCut | Step::AcceptThenHang);
+        let taken =
+            matches!(self.step, Step::Accept | Step::AcceptThenCut | Step::AcceptThenHang | Step::AcceptAndAnswerLate);
         if taken {
             self.state.lock().mails.push(mail);
         }
@@ -332,6 +335,10 @@ impl Talk<'_> {
             Step::AcceptThenHang => {
                 self.state.wait_for_release();
                 self.cut()
+            }
+            Step::AcceptAndAnswerLate => {
+                self.state.wait_for_release();
+                self.say("250 taken")
             }
             _ => self.answer(Moment::Content, "250 taken").map(|_| ()),
         }

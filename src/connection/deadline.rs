@@ -1,0 +1,24 @@
+//! The wait for the answer to one request.
+
+use std::pin::pin;
+use std::time::{Duration, Instant};
+
+use tokio::time::error::Elapsed;
+use tokio::time::{timeout, timeout_at};
+
+/// The most time to read an answer that has come while this process stood still.
+const LAST_LOOK: Duration = Duration::from_secs(1);
+
+/// Waits for `answer` until the deadline.
+///
+/// A process can stand still: it is paused, or nobody reads its log. When it goes on, its timers fire before it has read what came
+/// meanwhile. So a timer that fires late gives the answer as much more time as it was late, up to [`LAST_LOOK`].
+///
+/// `answer` must not begin to send a message in that time: another relay may have sent it by then.
+pub async fn answer_by<T>(until: Instant, answer: impl Future<Output = T>) -> Result<T, Elapsed> {
+    let mut answer = pin!(answer);
+    match timeout_at(until.into(), &mut answer).await {
+        Err(_) => timeout(until.elapsed().min(LAST_LOOK), answer).await,
+        in_time => in_time,
+    }
+}
