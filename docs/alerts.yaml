@@ -7,7 +7,10 @@ groups:
   - name: orders
     rules:
       - alert: OrdersConnectionRests
-        expr: time() - max by (tenant, destination, why) (orders_connection_resting_since_timestamp_seconds) > 300
+        # Only a message closes a circuit breaker. With none that waits, the other side may be back long since.
+        expr: >-
+          time() - max by (tenant, destination, why) (orders_connection_resting_since_timestamp_seconds) > 300
+          and on (tenant, destination) orders_messages_waiting > 0
         labels:
           severity: critical
         annotations:

@@ -40,6 +40,9 @@ tests:
     input_series:
       - { series: 'orders_figures_read_timestamp_seconds{instance="a"}', values: "0x1500" }
       - { series: 'orders_connection_resting_since_timestamp_seconds{instance="a",tenant="acme",destination="erp",why="misconfigured"}', values: "0x1500" }
+      - { series: 'orders_messages_waiting{instance="a",tenant="acme",destination="erp"}', values: "1x1500" }
+      # Nothing waits for this one.
+      - { series: 'orders_connection_resting_since_timestamp_seconds{instance="a",tenant="acme",destination="mail",why="unavailable"}', values: "0x1500" }
       - { series: 'orders_shop_fault_since_timestamp_seconds{instance="a",tenant="acme",channel="web",way="webhook"}', values: "0x1500" }
       - { series: 'orders_stuck{instance="a",tenant="acme"}', values: "3x1500" }
       - { series: 'orders_messages_oldest_timestamp_seconds{instance="a",tenant="acme",destination="erp"}', values: "0x1500" }
