@@ -114,8 +114,11 @@ impl Session<'_> {
     }
 
     async fn create(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
+        // A right may come back between Odoo's "no" and the question after it.
+        let rights_before = if delivery.number < LAST_WORD { Ok(()) } else { self.check_rights().await };
         let made = self.make(delivery).await;
         if let Err(Failure::Refused(_)) = made {
+            rights_before?;
             self.check_rights().await?;
         }
         made

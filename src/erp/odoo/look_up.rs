@@ -77,7 +77,9 @@ impl Session<'_> {
     pub(super) async fn id_of(&self, reference: &str) -> Result<Option<i64>, Failure> {
         match self.look_up_sale(reference).await? {
             Found::Hidden => Err(Failure::NotDelivered(
-                "the ERP does not show the sale; restart Odoo if its database has lost it".to_owned(),
+                "the ERP does not show the sale; give the user of the key that sale's company, or restart Odoo if its \
+                 database has lost it"
+                    .to_owned(),
             )),
             found => Ok(found.shown()),
         }

@@ -67,3 +67,17 @@ async fn a_user_who_sees_only_its_own_sales_loses_no_order_and_calls_none_missin
     odoo.with(|odoo| odoo.stale = Some(("order", json!(false))));
     assert!(gateway.find(&sent).await.is_err_and(names_the_group));
 }
+
+#[actix_web::test]
+async fn a_refusal_counts_only_where_the_rights_were_there_before_and_after_it() {
+    let lacks = Say::Error(403, "odoo.exceptions.AccessError");
+    for (rights, meaning) in
+        [([lacks, Say::Truth], "misconfigured"), ([Say::Truth, lacks], "misconfigured"), ([Say::Truth; 2], "refused")]
+    {
+        let odoo = FakeOdoo::start();
+        odoo.script("sale.order/load", &[Say::Refusal]);
+        odoo.script("sale.order/has_access", &rights);
+        let failure = gateway(&odoo).tell(&Outgoing { number: 3, ..created(&small(1)) }).await.expect_err("it says no");
+        assert_eq!(sales::name_of(&failure), meaning, "{rights:?}");
+    }
+}
