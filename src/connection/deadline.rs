@@ -14,7 +14,8 @@ const LAST_LOOK: Duration = Duration::from_secs(1);
 /// A process can stand still: it is paused, or nobody reads its log. When it goes on, its timers fire before it has read what came
 /// meanwhile. So a timer that fires late gives the answer as much more time as it was late, up to [`LAST_LOOK`].
 ///
-/// `answer` must not begin to send a message in that time: another relay may have sent it by then.
+/// `answer` must only read in that time, because another relay may have sent the message by then. So it is one request, on a socket
+/// that [writes until](super::socket::Socket::writes_until) its deadline.
 pub async fn answer_by<T>(until: Instant, answer: impl Future<Output = T>) -> Result<T, Elapsed> {
     let mut answer = pin!(answer);
     match timeout_at(until.into(), &mut answer).await {

@@ -5,7 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::event::{self, PollFd, PollFlags, Timespec};
 use socket2::{SockRef, TcpKeepalive};
@@ -27,6 +27,7 @@ pub struct Socket {
     stream: TcpStream,
     /// The bytes written since the last flush.
     unflushed: usize,
+    deadline: Option<Instant>,
 }
 
 impl Socket {
@@ -40,7 +41,13 @@ impl Socket {
         }
         socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))?;
         stream.set_nodelay(true)?;
-        Ok(Socket { stream, unflushed: 0 })
+        Ok(Socket { stream, unflushed: 0, deadline: None })
+    }
+
+    /// Writes nothing after this moment. A process that has stood still goes on where it was, and by then another one may have sent the message.
+    pub fn writes_until(mut self, deadline: Option<Instant>) -> Socket {
+        self.deadline = deadline;
+        self
     }
 
     pub fn peer_addr(&self) -> io::Result<SocketAddr> {
@@ -76,6 +83,9 @@ impl AsyncRead for Socket {
 
 impl AsyncWrite for Socket {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        if self.deadline.is_some_and(|deadline| !deadline.elapsed().is_zero()) {
+            return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+        }
         self.set_send_buffer(SEND_BUFFER)?;
         let written = ready!(Pin::new(&mut self.stream).poll_write(cx, bytes))?;
         self.unflushed += written;
@@ -139,6 +149,21 @@ mod tests {
         ours.write_all(&[0; GOODBYE]).await.unwrap();
         drop(ours);
         assert_eq!(server.accept().await.unwrap().0.read_to_end(&mut Vec::new()).await.unwrap(), GOODBYE);
+    }
+
+    #[tokio::test]
+    async fn after_its_deadline_it_only_reads() {
+        let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let ours = Socket::new(TcpStream::connect(server.local_addr().unwrap()).await.unwrap()).unwrap();
+        let mut ours = ours.writes_until(Instant::now().checked_sub(Duration::from_millis(1)));
+        let mut theirs = server.accept().await.unwrap().0;
+        theirs.write_u8(7).await.unwrap();
+        assert_eq!(
+            (ours.write_u8(1).await.unwrap_err().kind(), ours.read_u8().await.unwrap()),
+            (io::ErrorKind::TimedOut, 7)
+        );
+        drop(ours);
+        assert_eq!(theirs.read_to_end(&mut Vec::new()).await.unwrap(), 0);
     }
 
     #[tokio::test]

@@ -179,20 +179,26 @@ impl Client {
     /// As [`Client::send`], for answers of up to `most` bytes.
     pub(super) async fn send_up_to(&self, request: Request, most: usize) -> Result<Answer, Failure> {
         let (timeout, url) = (request.timeout.unwrap_or(self.timeout), request.url.clone());
-        let (request, began) = (request.build()?, Instant::now());
+        let (until, takes_a_late_answer) = (Instant::now() + timeout, request.takes_a_late_answer);
+        let request = request.build()?;
         let work = Box::pin(async {
             // A connection that does not come about must be known for that, before the whole time is over.
-            let connect = exchange::connect(&url, self.allow_private, &self.tls);
+            let connect = exchange::connect(&url, self.allow_private, &self.tls, until);
             let stream = tokio::time::timeout(CONNECT_TIMEOUT.min(self.timeout / 2), connect).await;
             let stream = stream.unwrap_or_else(|_| Err(exchange::no_connection()))?;
             // A timer fires only after what is ready. If this process was frozen, another one may have sent the message by now.
-            if began.elapsed() >= timeout {
+            if Instant::now() >= until {
                 return Err(exchange::no_connection());
             }
             let sent = Instant::now();
             exchange::exchange(stream, request, most).await.map(|answer| Answer { took: sent.elapsed(), ..answer })
         });
-        answer_by(began + timeout, work).await.unwrap_or_else(|_| Err(no_answer()))
+        let answer = if takes_a_late_answer {
+            answer_by(until, work).await
+        } else {
+            tokio::time::timeout_at(until.into(), work).await
+        };
+        answer.unwrap_or_else(|_| Err(no_answer()))
     }
 }
 

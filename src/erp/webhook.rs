@@ -111,7 +111,8 @@ impl Webhook {
             .header("webhook-signature", self.key.sign(id, timestamp, &delivery.payload))
             .header("idempotency-key", id)
             .header("traceparent", traceparent(&delivery.trace_id))
-            .body(delivery.payload.clone());
+            .body(delivery.payload.clone())
+            .with_a_late_answer();
         self.client.send(request).await
     }
 

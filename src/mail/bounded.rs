@@ -4,7 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use lettre::transport::smtp::client::AsyncTokioStream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -27,10 +27,10 @@ pub struct Bounded {
 }
 
 impl Bounded {
-    /// Connects to the first of these addresses that answers.
-    pub async fn connect(addresses: &[SocketAddr], timeout: Duration) -> Option<Bounded> {
+    /// Connects to the first of these addresses that answers. Nothing is written after `until`.
+    pub async fn connect(addresses: &[SocketAddr], timeout: Duration, until: Option<Instant>) -> Option<Bounded> {
         let stream = tokio::time::timeout(timeout, dial::connect(addresses)).await.ok()??;
-        Some(Bounded { stream, left: MOST })
+        Some(Bounded { stream: stream.writes_until(until), left: MOST })
     }
 
     /// Counts so many bytes, and the lines in `text`.

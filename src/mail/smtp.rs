@@ -128,7 +128,7 @@ impl Smtp {
         before_content: impl FnOnce(),
     ) -> Result<(), Failure> {
         let mail = letter.compose(&self.from)?;
-        let mut connection = in_time(until, self.ask(letter, &mail)).await?;
+        let mut connection = in_time(until, self.ask(letter, &mail, until)).await?;
         before_content();
         let taken = answer_by(until, connection.message(&mail.formatted())).await;
         let taken = match taken {
@@ -143,7 +143,7 @@ impl Smtp {
     }
 
     pub(super) async fn ping(&self, timeout: Duration) -> Result<String, Failure> {
-        let entered = tokio::time::timeout(timeout, self.enter()).await;
+        let entered = tokio::time::timeout(timeout, self.enter(None)).await;
         let connection =
             entered.map_err(|_| Failure::NotDelivered("the mail server did not answer in time".to_owned()))??;
         let is_encrypted = self.encryption == Encryption::Always || connection.is_encrypted();
@@ -153,8 +153,8 @@ impl Smtp {
     }
 
     /// All that comes before the mail itself. Whatever goes wrong here, the mail was not sent.
-    async fn ask(&self, letter: &Letter, mail: &Message) -> Result<AsyncSmtpConnection, Failure> {
-        let mut connection = self.enter().await?;
+    async fn ask(&self, letter: &Letter, mail: &Message, until: Instant) -> Result<AsyncSmtpConnection, Failure> {
+        let mut connection = self.enter(Some(until)).await?;
         let asked = self.ask_on(&mut connection, letter, mail).await;
         match asked {
             Ok(()) => Ok(connection),
@@ -197,11 +197,11 @@ impl Smtp {
     }
 
     /// A connection that is encrypted where it has to be, and logged in.
-    async fn enter(&self) -> Result<AsyncSmtpConnection, Failure> {
+    async fn enter(&self, until: Option<Instant>) -> Result<AsyncSmtpConnection, Failure> {
         let addresses = dial::resolve(&self.host, self.port, self.allow_private).await?;
         let fail = |error: Error| self.failure(&error, Stage::Entrance, None);
         let hello = ClientId::Domain(self.from.email.domain().to_owned());
-        let stream = self.connect(&addresses).await?;
+        let stream = self.connect(&addresses, until).await?;
         let mut connection = AsyncSmtpConnection::connect_with_transport(stream, &hello).await.map_err(fail)?;
         if self.encryption == Encryption::Always {
             // Nothing is left to do.
@@ -232,8 +232,12 @@ impl Smtp {
     }
 
     /// A connection on which the mail server can say only so much, encrypted where it has to be from its first byte.
-    async fn connect(&self, addresses: &[SocketAddr]) -> Result<Box<dyn AsyncTokioStream>, Failure> {
-        let stream = Bounded::connect(addresses, CONNECT_TIMEOUT).await.ok_or_else(|| self.broken_off())?;
+    async fn connect(
+        &self,
+        addresses: &[SocketAddr],
+        until: Option<Instant>,
+    ) -> Result<Box<dyn AsyncTokioStream>, Failure> {
+        let stream = Bounded::connect(addresses, CONNECT_TIMEOUT, until).await.ok_or_else(|| self.broken_off())?;
         if self.encryption == Encryption::Upgraded {
             return Ok(Box::new(stream));
         }
@@ -355,9 +359,11 @@ fn login(user: Option<&str>, secret_name: Option<&str>, secrets: &Secrets) -> Re
 
 /// What comes before the mail, bounded by the time that there is for all of it.
 async fn in_time<T>(until: Instant, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    let answered = tokio::time::timeout_at(until.into(), work).await;
-    let late = |_| Failure::NotDelivered("the mail server did not answer in time, before the mail was sent".to_owned());
-    answered.map_err(late)?
+    match tokio::time::timeout_at(until.into(), work).await {
+        // A timer fires only after what is ready. If this process was frozen, another one may have sent the mail by now.
+        Ok(answered) if until.elapsed().is_zero() => answered,
+        _ => Err(Failure::NotDelivered("the mail server did not answer in time, before the mail was sent".to_owned())),
+    }
 }
 
 /// Says goodbye, as one should (RFC 5321, section 4.1.1.10), and does not mind the answer.

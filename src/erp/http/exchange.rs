@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::io;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::{Either, FutureExt, select};
 use http_body_util::BodyExt;
@@ -31,6 +31,7 @@ const MAX_ERROR: usize = 1024 * 1024;
 pub(in crate::erp) struct Request {
     pub(super) url: Url,
     pub(super) timeout: Option<Duration>,
+    pub(super) takes_a_late_answer: bool,
     head: Builder,
     body: String,
 }
@@ -42,7 +43,7 @@ impl Request {
             .uri(&url[Position::BeforePath..Position::AfterQuery])
             .header(HOST, &url[Position::BeforeHost..Position::AfterPort])
             .header(USER_AGENT, concat!("order-service/", env!("CARGO_PKG_VERSION")));
-        Request { url, timeout: None, head, body: String::new() }
+        Request { url, timeout: None, takes_a_late_answer: false, head, body: String::new() }
     }
 
     pub(in crate::erp) fn header(self, name: &str, value: impl Display) -> Request {
@@ -56,6 +57,11 @@ impl Request {
     /// In the place of the client's.
     pub(in crate::erp) fn timeout(self, timeout: Duration) -> Request {
         Request { timeout: Some(timeout), ..self }
+    }
+
+    /// Its answer counts although it is read late: "taken" stays true. The answer to a question may be out of date by then.
+    pub(in crate::erp) fn with_a_late_answer(self) -> Request {
+        Request { takes_a_late_answer: true, ..self }
     }
 
     pub(super) fn build(self) -> Result<hyper::Request<String>, Failure> {
@@ -73,10 +79,15 @@ pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
 /// Connects to the host of a URL. Whatever fails here, nothing was sent.
-pub(super) async fn connect(url: &Url, allow_private: bool, tls: &TlsConnector) -> Result<Box<dyn Stream>, Failure> {
+pub(super) async fn connect(
+    url: &Url,
+    allow_private: bool,
+    tls: &TlsConnector,
+    until: Instant,
+) -> Result<Box<dyn Stream>, Failure> {
     let host = address::host(url, allow_private)?;
     let addresses = dial::resolve(&host, url.port_or_known_default().unwrap_or_default(), allow_private).await?;
-    let stream = dial::connect(&addresses).await.ok_or_else(no_connection)?;
+    let stream = dial::connect(&addresses).await.ok_or_else(no_connection)?.writes_until(Some(until));
     if url.scheme() == "http" {
         return Ok(Box::new(stream));
     }
