@@ -7,10 +7,13 @@ groups:
   - name: orders
     rules:
       - alert: OrdersConnectionRests
-        # Only a message closes a circuit breaker. With none that waits, the other side may be back long since.
+        # Only a message closes a circuit breaker. With none that waits, the other side may be back long since. Refunds go by the ERP's.
         expr: >-
           time() - max by (tenant, destination, why) (orders_connection_resting_since_timestamp_seconds) > 300
-          and on (tenant, destination) orders_messages_waiting > 0
+          and on (tenant, destination) (
+            orders_messages_waiting{destination!="erp.refund"}
+            or label_replace(orders_messages_waiting{destination="erp.refund"}, "destination", "erp", "", "")
+          ) > 0
         labels:
           severity: critical
         annotations:

@@ -41,6 +41,8 @@ tests:
       - { series: 'orders_figures_read_timestamp_seconds{instance="a"}', values: "0x1500" }
       - { series: 'orders_connection_resting_since_timestamp_seconds{instance="a",tenant="acme",destination="erp",why="misconfigured"}', values: "0x1500" }
       - { series: 'orders_messages_waiting{instance="a",tenant="acme",destination="erp"}', values: "1x1500" }
+      - { series: 'orders_connection_resting_since_timestamp_seconds{instance="a",tenant="beta",destination="erp",why="unavailable"}', values: "0x1500" }
+      - { series: 'orders_messages_waiting{instance="a",tenant="beta",destination="erp.refund"}', values: "1x1500" }
       # Nothing waits for this one.
       - { series: 'orders_connection_resting_since_timestamp_seconds{instance="a",tenant="acme",destination="mail",why="unavailable"}', values: "0x1500" }
       - { series: 'orders_shop_fault_since_timestamp_seconds{instance="a",tenant="acme",channel="web",way="webhook"}', values: "0x1500" }
@@ -58,7 +60,7 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 10m
         exp_samples:
-          - { labels: '{alertname="OrdersConnectionRests"}', value: 1 }
+          - { labels: '{alertname="OrdersConnectionRests"}', value: 2 }
           - { labels: '{alertname="OrdersFaults"}', value: 1 }
           - { labels: '{alertname="OrdersNeedAPerson"}', value: 1 }
           - { labels: '{alertname="OrdersPoolExhausted"}', value: 1 }
@@ -70,7 +72,7 @@ tests:
           - { labels: '{alertname="OrdersChannelSilent"}', value: 1 }
           - { labels: '{alertname="OrdersCleanerBehind"}', value: 1 }
           - { labels: '{alertname="OrdersErpNotPolled"}', value: 1 }
-          - { labels: '{alertname="OrdersConnectionRests"}', value: 1 }
+          - { labels: '{alertname="OrdersConnectionRests"}', value: 2 }
           - { labels: '{alertname="OrdersFaults"}', value: 1 }
           - { labels: '{alertname="OrdersNeedAPerson"}', value: 1 }
           - { labels: '{alertname="OrdersPoolExhausted"}', value: 1 }
