@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use super::{DeliveryPolicy, Transport};
 use crate::connection::Connection;
-use crate::connection::deadline::answer_by;
+use crate::connection::deadline::{answer_by, work_until};
 use crate::connection::outcome::{Failure, Receipt};
 use crate::erp::http::no_answer;
 use crate::erp::{Gateway, Gateways, Notice, Outgoing, Pending, Verification};
@@ -59,5 +59,5 @@ impl Transport for ToErp {
 
 /// A gateway that hangs in spite of its own time-out must not outlive the lease.
 async fn in_time<T>(until: Instant, answer: Pending<'_, T>) -> Result<T, Failure> {
-    tokio::time::timeout_at(until.into(), answer).await.unwrap_or_else(|_| Err(no_answer()))
+    work_until(until, answer).await.unwrap_or_else(|| Err(no_answer()))
 }

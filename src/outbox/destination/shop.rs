@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{DeliveryPolicy, Transport};
 use crate::body::Body;
-use crate::connection::deadline::answer_by;
+use crate::connection::deadline::{answer_by, work_until};
 use crate::connection::outcome::{Failure, Receipt, shortened};
 use crate::connection::{Connection, NO_ERP};
 use crate::db;
@@ -140,7 +140,7 @@ impl Transport for ToShop {
 
 /// Several requests together must not outlive the lease.
 async fn in_time<T>(until: Instant, answer: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    tokio::time::timeout_at(until.into(), answer).await.unwrap_or_else(|_| Err(no_answer())).map_err(of_the_shop)
+    work_until(until, answer).await.unwrap_or_else(|| Err(no_answer())).map_err(of_the_shop)
 }
 
 /// The HTTP client and the webhook speak of an ERP.
