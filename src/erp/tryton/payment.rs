@@ -1,6 +1,8 @@
 //! Payments. One that has a journal becomes a succeeded payment of the sale (module `sale_payment`). Any other is a note at the sale: a
 //! comment would be printed for the customer. Tryton keeps neither unique, so that each is looked for before it is made.
 
+use std::cmp::Reverse;
+
 use super::rest::Said;
 use super::{SALE, Session, no_id, state, value};
 use crate::erp::http::nothing_changed;
@@ -26,27 +28,30 @@ impl Session<'_> {
     pub(super) async fn pay(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let sale = self.sale_id(delivery).await?;
         let sale = sale.ok_or_else(|| Failure::Refused("the ERP has no sale of this order any more".to_owned()))?;
-        let was_sent = delivery.number > 1 && delivery.settled_at.is_some();
-        if was_sent {
+        if delivery.number > 1 && delivery.settled_at.is_some() {
             self.await_earlier_commits(sale).await?;
         }
         let Entry::Booking(booking) = entry(delivery, &self.options.sales)? else {
             return self.note(sale, delivery).await;
         };
-        let payment = match self.payments(sale, &booking).await?.into_iter().max_by_key(progress) {
-            Some(payment) => payment,
-            None if may_be_renamed(delivery)? && self.has_payments(sale).await? => return Err(perhaps_there()),
-            None => self.make_payment(sale, &booking).await?,
-        };
+        let mut payments = self.payments(sale, &booking).await?;
+        if payments.is_empty() {
+            if may_be_renamed(delivery)? && self.has_payments(sale).await? {
+                return Err(perhaps_there());
+            }
+            let made = self.make_payment(sale, &booking).await?;
+            // Since the look, a request that a lock held may have committed, or another relay may have done it all.
+            payments = self.named(sale, &booking).await.map_err(|failure| Failure::Unknown(failure.to_string()))?;
+            payments.retain(|payment| id_of(payment) != id_of(&made));
+            payments.push(made);
+        }
+        let payment = self.keep_one(payments).await?;
         match state(&payment) {
             "succeeded" => Ok(Receipt::already_there(None)),
             "processing" => {
                 // Else Tryton books it on the day of the request.
                 let rest = self.rest.with("clearing_date", value::date(booking.day));
-                let id = value::id(&payment, &["id"]).ok_or_else(no_id)?;
-                if was_sent {
-                    self.fail_twins(id, sale, &booking).await?;
-                }
+                let id = id_of(&payment).ok_or_else(no_id)?;
                 let said = rest.press((PAYMENT, id), "succeed", &["state"]).await?;
                 // An earlier request of ours may have been faster.
                 if matches!(said, Said::Refused(_))
@@ -69,14 +74,14 @@ impl Session<'_> {
         }
     }
 
-    /// Sets each unbooked payment of this name but one to failed. A lock may have held our first request for longer than the settle window.
-    async fn fail_twins(&self, kept: i64, sale: i64, booking: &Booking) -> Result<(), Failure> {
-        let payments = self.payments(sale, booking).await.map_err(|failure| Failure::Unknown(failure.to_string()))?;
-        let unbooked = payments.iter().filter(|payment| state(payment) == "processing");
-        for twin in unbooked.filter_map(|payment| value::id(payment, &["id"])).filter(|id| *id != kept) {
+    /// Keeps the payment that has come furthest, and sets its unbooked twins to failed. Of equals, every relay keeps the oldest.
+    async fn keep_one(&self, mut payments: Vec<Json>) -> Result<Json, Failure> {
+        payments.sort_by_key(|payment| (progress(payment), Reverse(id_of(payment))));
+        let kept = payments.pop().ok_or_else(no_id)?;
+        for twin in payments.iter().filter(|payment| state(payment) == "processing").filter_map(id_of) {
             done(self.rest.press((PAYMENT, twin), "fail", &["state"]).await?)?;
         }
-        Ok(())
+        Ok(kept)
     }
 
     /// The payments of this name. Without the module or the right this message waits for a person, and orders go on.
@@ -95,6 +100,10 @@ impl Session<'_> {
                 other => other,
             },
         )?;
+        self.named(sale, booking).await
+    }
+
+    async fn named(&self, sale: i64, booking: &Booking) -> Result<Vec<Json>, Failure> {
         let domain = value::list([
             value::condition("origin", "=", Json::from(resource(sale))),
             // Tryton stores a text without the blanks at its ends.
@@ -178,6 +187,10 @@ fn done(said: Said) -> Result<Json, Failure> {
 /// Of several payments with one name, the one that has come furthest is the greatest.
 fn progress(payment: &Json) -> (bool, bool) {
     (state(payment) == "succeeded", state(payment) == "processing")
+}
+
+fn id_of(payment: &Json) -> Option<i64> {
+    value::id(payment, &["id"])
 }
 
 fn resource(sale: i64) -> String {
