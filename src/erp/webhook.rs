@@ -204,7 +204,8 @@ fn failure_of(answer: &Answer, now: db::Instant) -> Failure {
         401 => Failure::Unauthorized(format!("{detail}; check {WHAT_401_MAY_MEAN}")),
         // "See other" shows elsewhere what came of the request: it may have been carried out.
         303 => Failure::Unknown(detail),
-        300..=399 | 408 | 425 | 429 | 503 => unavailable(detail),
+        // 407 and 421 tell of the way, such as a certificate that a CDN has yet to renew (RFC 9110, sections 15.5.8 and 15.5.20).
+        300..=399 | 407 | 408 | 421 | 425 | 429 | 503 => unavailable(detail),
         400..=499 if answer.is_page() => unavailable(detail),
         // So a proxy answers that has no route during a deploy. It says nothing about the message.
         403..=405 if has_no_route(answer) => unavailable(detail),

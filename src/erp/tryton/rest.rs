@@ -198,7 +198,7 @@ impl Rest {
                 "the ERP answered 403: the user of the key may not do this in the ERP".to_owned(),
             )),
             300..=399 | 405 => Err(Failure::Unreachable(status_of(answer))),
-            408 | 425 | 429 => {
+            407 | 408 | 421 | 425 | 429 => {
                 Err(Failure::Unavailable { detail: status_of(answer), retry_after: self.retry_after(answer) })
             }
             // The proxy before Tryton says it, too, and may be told to take more.

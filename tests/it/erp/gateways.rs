@@ -117,7 +117,9 @@ async fn each_answer_of_a_webhook_means_one_thing() {
         (Step::NoRoute("{}"), "unavailable"),
         (Step::Status(405), "refused"),
         (Step::Status(410), "refused"),
+        (Step::Status(407), "unavailable"),
         (Step::Status(408), "unavailable"),
+        (Step::Status(421), "unavailable"),
         (Step::Status(425), "unavailable"),
         (Step::Status(429), "unavailable"),
         (Step::Busy("1"), "unavailable"),
@@ -143,7 +145,7 @@ async fn each_answer_of_a_webhook_means_one_thing() {
         assert_eq!(said, meaning, "{step:?}");
     }
     // Each was one request: nothing below the relay tries again.
-    assert_eq!(erp.requests("POST").len(), 38);
+    assert_eq!(erp.requests("POST").len(), 40);
     let gone = erp.url();
     drop(erp);
     let gateway = gateways().open(&connection("webhook", &gone)).expect("it is well configured");

@@ -86,7 +86,7 @@ on_both_databases! {
     async fn a_person_can_send_money_again_that_was_refused(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
-        erp.script(&[Step::Accept, Step::Status(421), Step::Status(400)]);
+        erp.script(&[Step::Accept, Step::Status(422), Step::Status(400)]);
         let (order_id, _) = create(&shop, "one").await;
         pay(&shop, "p", &order_id).await;
         give_back(&world, &shop, "r1", &order_id).await;
