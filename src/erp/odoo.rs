@@ -243,7 +243,7 @@ fn imported(delivery: &Outgoing, said: Said, found: Result<Option<Receipt>, Fail
     }
 }
 
-/// Odoo's "no" to an import. What passes by itself in its database looks the same: where it is known it never counts, and else only the
+/// Odoo's "no" to an import. What passes by itself looks the same: where it is known it never counts, and else only the
 /// last one does.
 fn refused_at_last(delivery: &Outgoing, text: String) -> Failure {
     if delivery.number < LAST_WORD { Failure::NotDelivered(text) } else { refused_unless_passing(text) }

@@ -104,6 +104,21 @@ on_both_databases! {
         }
     }
 
+    async fn a_payment_waits_while_new_code_runs_before_the_upgrade_of_its_tables(world: World) {
+        let tenant = Tenant::of(&world);
+        let rename = |from: &str, to: &str| tenant.odoo.database.execute(&format!("ALTER TABLE account_payment RENAME {from} TO {to}"));
+        rename("memo", "not_yet");
+        buy_pay_and_refund(&tenant, "1").await;
+        for _ in 0..5 {
+            make_due(&world);
+            tenant.relay.step().await;
+        }
+        assert!(world.count("attempts WHERE detail LIKE '%does not exist%'") > 0);
+        rename("not_yet", "memo");
+        tenant.deliver().await;
+        assert_eq!(tenant.books(), books_of(&["1"]));
+    }
+
     async fn orders_and_parcels_wait_while_the_user_sees_only_its_own_sales(world: World) {
         let tenant = Tenant::of(&world);
         let odoo = &tenant.odoo;
