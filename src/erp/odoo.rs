@@ -114,12 +114,13 @@ impl Session<'_> {
     }
 
     async fn create(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
-        // A right may come back between Odoo's "no" and the question after it.
-        let rights_before = if delivery.number < LAST_WORD { Ok(()) } else { self.check_rights().await };
         let made = self.make(delivery).await;
         if let Err(Failure::Refused(_)) = made {
-            rights_before?;
             self.check_rights().await?;
+            // A right may have come back between Odoo's "no" and that question.
+            if delivery.number >= LAST_WORD {
+                return self.make(delivery).await;
+            }
         }
         made
     }

@@ -80,8 +80,11 @@ async fn a_failure_behind_200_is_not_delivered_and_refused_at_the_third_attempt(
     for request in ["sale.order/load", "res.partner/load"] {
         let odoo = FakeOdoo::start();
         let gateway = gateway(&odoo);
-        for (number, meaning) in [(1, "not delivered"), (2, "not delivered"), (3, "refused"), (4, "refused")] {
-            odoo.script(request, &[Say::Refusal]);
+        for (number, tries, meaning) in
+            [(1, 1, "not delivered"), (2, 1, "not delivered"), (3, 2, "refused"), (4, 2, "refused")]
+        {
+            let before = odoo.requests(request);
+            odoo.script(request, &vec![Say::Refusal; tries]);
             let sent = Outgoing { number, ..created(&small(2)) };
             let failure = gateway.tell(&sent).await.expect_err("nothing was taken");
             assert_eq!(
@@ -89,7 +92,7 @@ async fn a_failure_behind_200_is_not_delivered_and_refused_at_the_third_attempt(
                 (meaning, true),
                 "{request} {number}"
             );
-            assert_eq!(odoo.requests(request), usize::try_from(number).expect("it is small"), "one request an attempt");
+            assert_eq!(odoo.requests(request), before + tries);
         }
         assert_eq!(orders(&odoo), Vec::<Value>::new());
     }

@@ -69,15 +69,16 @@ async fn a_user_who_sees_only_its_own_sales_loses_no_order_and_calls_none_missin
 }
 
 #[actix_web::test]
-async fn a_refusal_counts_only_where_the_rights_were_there_before_and_after_it() {
+async fn a_refusal_counts_only_where_it_comes_again_after_the_rights_were_there() {
     let lacks = Say::Error(403, "odoo.exceptions.AccessError");
-    for (rights, meaning) in
-        [([lacks, Say::Truth], "misconfigured"), ([Say::Truth, lacks], "misconfigured"), ([Say::Truth; 2], "refused")]
+    for (refusals, right, meaning) in
+        [(1, lacks, Err("misconfigured")), (1, Say::Truth, Ok(())), (2, Say::Truth, Err("refused")), (0, lacks, Ok(()))]
     {
         let odoo = FakeOdoo::start();
-        odoo.script("sale.order/load", &[Say::Refusal]);
-        odoo.script("sale.order/has_access", &rights);
-        let failure = gateway(&odoo).tell(&Outgoing { number: 3, ..created(&small(1)) }).await.expect_err("it says no");
-        assert_eq!(sales::name_of(&failure), meaning, "{rights:?}");
+        odoo.script("sale.order/load", &vec![Say::Refusal; refusals]);
+        odoo.script("sale.order/has_access", &[right]);
+        let told = gateway(&odoo).tell(&Outgoing { number: 3, ..created(&small(1)) }).await;
+        assert_eq!(told.as_ref().map(drop).map_err(sales::name_of), meaning, "{refusals} {right:?}");
+        assert_eq!(odoo.requests("sale.order/has_access"), refusals.min(1), "only a refusal costs these questions");
     }
 }
