@@ -1,7 +1,8 @@
 //! The HTTP client of the gateways, and of the questions to shops: one request is one request. It follows no redirect, uses no
 //! proxy, keeps no connection, and tries nothing twice.
 
-use std::sync::Arc;
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use base64::Engine;
@@ -53,6 +54,8 @@ pub(crate) struct Client {
     tls: TlsConnector,
     timeout: Duration,
     allow_private: bool,
+    /// What the name has led to. `None`: each request asks.
+    addresses: Option<Arc<OnceLock<Vec<SocketAddr>>>>,
 }
 
 /// An answer, read to its end.
@@ -125,7 +128,13 @@ impl Client {
     pub(crate) fn new(timeout: Duration, allow_private: bool) -> Client {
         let mut tls = dial::encryption().expect("the system has root certificates; if not, install ca-certificates");
         tls.alpn_protocols = vec![b"http/1.1".to_vec()];
-        Client { tls: Arc::new(tls).into(), timeout, allow_private }
+        Client { tls: Arc::new(tls).into(), timeout, allow_private, addresses: None }
+    }
+
+    /// A client that resolves the name once, for the requests of one attempt to one host. While the first name server is silent, each
+    /// question takes five seconds, and an attempt has a dozen requests.
+    pub(crate) fn for_one_host(&self) -> Client {
+        Client { addresses: Some(Arc::default()), ..self.clone() }
     }
 
     /// Checks the address of a connection.
@@ -183,7 +192,7 @@ impl Client {
         let request = request.build()?;
         let work = Box::pin(async {
             // A connection that does not come about must be known for that, before the whole time is over.
-            let connect = exchange::connect(&url, self.allow_private, &self.tls, until);
+            let connect = exchange::connect(self, &url, until);
             let stream = tokio::time::timeout(CONNECT_TIMEOUT.min(self.timeout / 2), connect).await;
             let stream = stream.unwrap_or_else(|_| Err(exchange::no_connection()))?;
             // A timer fires only after what is ready. If this process was frozen, another one may have sent the message by now.

@@ -17,10 +17,9 @@ use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
-use tokio_rustls::TlsConnector;
 use url::{Position, Url};
 
-use super::Answer;
+use super::{Answer, Client};
 use crate::connection::outcome::Failure;
 use crate::connection::{address, dial};
 
@@ -79,15 +78,16 @@ pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
 /// Connects to the host of a URL. Whatever fails here, nothing was sent.
-pub(super) async fn connect(
-    url: &Url,
-    allow_private: bool,
-    tls: &TlsConnector,
-    until: Instant,
-) -> Result<Box<dyn Stream>, Failure> {
-    let host = address::host(url, allow_private)?;
-    let addresses = dial::resolve(&host, url.port_or_known_default().unwrap_or_default(), allow_private).await?;
-    let stream = dial::connect(&addresses).await.ok_or_else(no_connection)?.writes_until(Some(until));
+pub(super) async fn connect(client: &Client, url: &Url, until: Instant) -> Result<Box<dyn Stream>, Failure> {
+    let (host, port) = (address::host(url, client.allow_private)?, url.port_or_known_default().unwrap_or_default());
+    let known = client.addresses.clone().unwrap_or_default();
+    let addresses = if let Some(addresses) = known.get() {
+        addresses
+    } else {
+        let found = dial::resolve(&host, port, client.allow_private).await?;
+        known.get_or_init(|| found)
+    };
+    let stream = dial::connect(addresses).await.ok_or_else(no_connection)?.writes_until(Some(until));
     if url.scheme() == "http" {
         return Ok(Box::new(stream));
     }
@@ -95,7 +95,7 @@ pub(super) async fn connect(
         Failure::Unreachable(format!("the certificate or the TLS of the ERP is not accepted: {reason}"))
     };
     let name = ServerName::try_from(host).map_err(|reason| not_accepted(&reason))?;
-    let stream = tls.connect(name, stream).await.map_err(|error| {
+    let stream = client.tls.connect(name, stream).await.map_err(|error| {
         // A handshake that is only cut off has no such reason: that may pass by itself.
         let reason = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
         reason.map_or_else(no_connection, |reason| not_accepted(reason))
@@ -288,5 +288,21 @@ mod tests {
         let (mut erp, exchange) = answered_at_once(200).await;
         assert!(tokio::time::timeout(Duration::from_millis(10), exchange).await.is_err());
         assert!(bytes_of_the_message(&mut erp).await < MESSAGE);
+    }
+
+    #[tokio::test]
+    async fn a_client_for_one_host_asks_the_name_server_once_and_the_next_client_asks_anew() {
+        let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (port, until) = (server.local_addr().unwrap().port(), Instant::now() + Duration::from_mins(1));
+        let connects = async |client: &Client, host: &str| {
+            connect(client, &format!("http://{host}:{port}/").parse().unwrap(), until).await.is_ok()
+        };
+        let shared = Client::new(Duration::from_mins(1), true);
+        let attempt = shared.for_one_host();
+        // No name server knows the second name.
+        for (client, remembers) in [(&shared, false), (&attempt, true)] {
+            assert_eq!([connects(client, "localhost").await, connects(client, "erp.invalid").await], [true, remembers]);
+        }
+        assert!(!connects(&shared.for_one_host(), "erp.invalid").await);
     }
 }

@@ -60,7 +60,7 @@ impl Api {
     /// `base` is where a browser finds Odoo.
     pub(super) fn new(client: &Client, base: Url, database: &str, key: (&str, &str)) -> Result<Api, Failure> {
         let (database, key_name) = (database.to_owned(), key.0.to_owned());
-        Ok(Api { client: client.clone(), base, database, key: bearer_key(key, "Odoo")?, key_name, now: None })
+        Ok(Api { client: client.for_one_host(), base, database, key: bearer_key(key, "Odoo")?, key_name, now: None })
     }
 
     /// The same, at the time of an attempt.

@@ -54,7 +54,7 @@ impl Rest {
             ));
         }
         let (key, key_name) = (bearer_key((key_name, key), "Tryton")?, key_name.to_owned());
-        Ok(Rest { client: client.clone(), base: url, key, key_name, context: Vec::new(), now: None })
+        Ok(Rest { client: client.for_one_host(), base: url, key, key_name, context: Vec::new(), now: None })
     }
 
     /// The same, with one more member in the context of its requests, such as the company whose accounts and prices count.

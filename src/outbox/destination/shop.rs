@@ -178,7 +178,7 @@ impl Woocommerce {
         let (key, secret) = key.trim().split_once(':').ok_or_else(no_key)?;
         let options: Value = serde_json::from_str(&connection.options).unwrap_or_default();
         Ok(Woocommerce {
-            client: gateways.access.client.clone(),
+            client: gateways.access.client.for_one_host(),
             home: url.as_str().trim_end_matches('/').to_owned(),
             key: (key.to_owned(), secret.to_owned()),
             heading: options["note"].as_str().unwrap_or("Shipped").to_owned(),
