@@ -123,21 +123,29 @@ on_both_databases! {
         let (wire, relay, shop) = (Wire::to(tryton.address()), relay(&world, &tryton, SETTINGS), shop(&world, &tryton, Target::Confirmed));
         let options = json!({"webShop": tryton.web_shop(), "journals": {"card": 1}}).to_string();
         set(&world, &Connection { options, ..connection(&tryton, wire.address(), Target::Confirmed) });
-        let (order_id, _) = create(&shop, &order("1")).await;
-        let payment = json!({"orderId": order_id, "amount": "1", "currency": "EUR", "method": "card", "reference": "tx"});
-        shop.post("/v1/payments", "1", &payment).await.expect(201);
-        wire.hold("/account.payment.group");
-        // This relay's machine is paused, and another relay books the payment.
-        let is_faster = async {
-            wire.until_held().await;
-            tryton.execute("INSERT INTO account_payment (company, journal, kind, party, origin, reference, state, amount, date) \
-                SELECT company, 1, 'receivable', party, 'sale.sale,' || id, 'tx', 'succeeded', total_amount_cache, sale_date FROM sale_sale");
-            wire.let_go();
-        };
-        tokio::join!(relay.drain(&world), is_faster);
-        let states = tryton.rows("SELECT state FROM account_payment ORDER BY id");
-        assert_eq!(states, [json!({"state": "succeeded"}), json!({"state": "failed"})]);
-        assert_eq!(world.count("outbox WHERE state <> 'delivered'"), 0);
+        for (number, fails_the_twin) in [("1", false), ("2", true)] {
+            let (order_id, _) = create(&shop, &order(number)).await;
+            let payment = json!({"orderId": order_id, "amount": "1", "currency": "EUR", "method": "card", "reference": number});
+            shop.post("/v1/payments", number, &payment).await.expect(201);
+            wire.hold("/account.payment.group");
+            // This relay's machine is paused, and another relay books the payment.
+            let is_faster = async {
+                wire.until_held().await;
+                tryton.execute(&format!("INSERT INTO account_payment (company, journal, kind, party, origin, reference, state, amount, date) \
+                    SELECT company, 1, 'receivable', party, 'sale.sale,' || id, reference, 'succeeded', total_amount_cache, sale_date \
+                    FROM sale_sale WHERE reference = '{number}'"));
+                if fails_the_twin {
+                    wire.hold("/fail");
+                    wire.until_held().await;
+                    tryton.execute("UPDATE account_payment SET state = 'failed' WHERE state = 'processing'");
+                }
+                wire.let_go();
+            };
+            tokio::join!(relay.drain(&world), is_faster);
+            let states = tryton.rows(&format!("SELECT state FROM account_payment WHERE reference = '{number}' ORDER BY id"));
+            assert_eq!(states, [json!({"state": "succeeded"}), json!({"state": "failed"})]);
+            assert_eq!(world.count("outbox WHERE state <> 'delivered'"), 0);
+        }
     }
 }
 

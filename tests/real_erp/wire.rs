@@ -72,9 +72,11 @@ impl Wire {
         self.shared.lock().lost
     }
 
-    /// Every `POST` whose first line holds `mark` waits here until [`Wire::let_go`].
+    /// Every `POST` whose first line holds `mark` waits here until [`Wire::let_go`]. What another mark has held goes on.
     pub fn hold(&self, mark: &str) {
-        self.shared.lock().holds = Some(mark.to_owned());
+        let mut state = self.shared.lock();
+        (state.holds, state.held) = (Some(mark.to_owned()), 0);
+        self.shared.changed.notify_all();
     }
 
     /// Waits until a request is held. The other futures of the test go on.

@@ -79,7 +79,14 @@ impl Session<'_> {
         payments.sort_by_key(|payment| (progress(payment), Reverse(id_of(payment))));
         let kept = payments.pop().ok_or_else(no_id)?;
         for twin in payments.iter().filter(|payment| state(payment) == "processing").filter_map(id_of) {
-            done(self.rest.press((PAYMENT, twin), "fail", &["state"]).await?)?;
+            let said = self.rest.press((PAYMENT, twin), "fail", &["state"]).await?;
+            // Another relay may have been faster.
+            if matches!(said, Said::Refused(_))
+                && self.rest.record(PAYMENT, twin, &["state"]).await?.is_some_and(|now| state(&now) == "failed")
+            {
+                continue;
+            }
+            done(said)?;
         }
         Ok(kept)
     }
