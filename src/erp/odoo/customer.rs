@@ -6,8 +6,7 @@ use sha2::{Digest, Sha256};
 
 use super::api::{Api, Row, Said};
 use super::external_id::ExternalId;
-use super::passing::is_of_the_database;
-use super::{html, refused_at_last};
+use super::{html, is_passing, refused_at_last};
 use crate::erp::words::{customer_name, person, returning_customer, said, vat_number};
 use crate::erp::{Failure, Outgoing};
 use crate::order::{Address, Business, Customer, Order};
@@ -58,8 +57,8 @@ async fn load(api: &Api, mut rows: Vec<Row>, delivery: &Outgoing) -> Result<(), 
     let once = async |rows: &[Row]| api.load(MODEL, rows).await.map_err(crate::erp::http::nothing_changed);
     let mut said = once(&rows).await?;
     // Odoo refuses a customer whose VAT number fails its check, and no order must fail for that. The number is in the notes, too.
-    // A fault of the database says nothing against the number. A fault of the code may be one of that check.
-    let is_checked = matches!(&said, Said::Refused(text) if !is_of_the_database(text));
+    // What passes by itself says nothing against the number.
+    let is_checked = matches!(&said, Said::Refused(text) if !is_passing(text));
     if is_checked && rows[0].iter().any(|(column, _)| *column == "vat") {
         rows[0].retain(|(column, _)| *column != "vat");
         said = once(&rows).await?;

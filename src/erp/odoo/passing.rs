@@ -46,11 +46,7 @@ pub(super) const OF_THE_RECORD: [&str; 3] = ["ValueError", "TypeError", "KeyErro
 /// Whether these are the words of such a fault. An import names the class of an error that Odoo did not expect.
 pub(super) fn is_passing(words: &str) -> bool {
     let class = words.split_once(": <class '").and_then(|(_, rest)| rest.split_once("'>: "));
-    class.is_some_and(|(class, _)| !OF_THE_RECORD.contains(&class)) || is_of_the_database(words)
-}
-
-/// Whether PostgreSQL has failed.
-pub(super) fn is_of_the_database(words: &str) -> bool {
     let words = words.to_lowercase();
-    FAULTS.into_iter().flatten().any(|part| words.contains(part))
+    class.is_some_and(|(class, _)| !OF_THE_RECORD.contains(&class))
+        || FAULTS.into_iter().flatten().any(|part| words.contains(part))
 }

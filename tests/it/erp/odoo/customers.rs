@@ -64,13 +64,18 @@ async fn customers_and_their_addresses_are_made_once_and_never_changed() {
 }
 
 #[actix_web::test]
-async fn a_vat_number_is_not_lost_when_two_requests_meet() {
+async fn a_vat_number_is_not_lost_when_two_requests_meet_or_its_check_is_away() {
     let odoo = FakeOdoo::start();
     let order = json!({"customerId": "1", "currency": "EUR", "items": [{"sku": "ABC", "qty": 1}],
         "customer": {"business": {"name": "Acme", "vatNumber": "DE1"}}});
     let sent = delivery(Notice::OrderCreated, "web/1", &order);
-    odoo.script("res.partner/load", &[Say::Words("could not serialize access due to concurrent update")]);
-    assert!(matches!(gateway(&odoo).tell(&sent).await, Err(Failure::NotDelivered(_))));
+    for words in [
+        "could not serialize access due to concurrent update",
+        "Unknown error during import: <class 'TimeoutError'>: timed out",
+    ] {
+        odoo.script("res.partner/load", &[Say::Words(words)]);
+        assert!(matches!(gateway(&odoo).tell(&sent).await, Err(Failure::NotDelivered(_))), "{words}");
+    }
     gateway(&odoo).tell(&sent).await.expect("it is taken");
     assert_eq!(odoo.with(|odoo| odoo.partners[0]["vat"].clone()), "DE1");
 }
