@@ -4,7 +4,6 @@
 use serde_json::{Value, json};
 use url::Url;
 
-use super::passing::OF_THE_RECORD;
 use crate::connection::outcome::shortened;
 use crate::db;
 use crate::erp::http::{Answer, Client, Request, bearer_key, nothing_changed, retry_after};
@@ -179,13 +178,12 @@ impl Api {
             }
             // Odoo names its errors; a gateway before it does not.
             (400 | 404 | 422, "") => Err(Failure::NotDelivered(format!("the ERP answered {status}: {words}"))),
-            (400 | 404 | 422, _) => Ok(Said::Refused(words)),
+            // These errors are about what we sent; any other is about Odoo, its machine or its database.
+            (400 | 404 | 422, _) | (500, "builtins.ValueError" | "builtins.TypeError" | "builtins.KeyError") => {
+                Ok(Said::Refused(words))
+            }
             (500, name) if name.starts_with("builtins.") => {
-                if OF_THE_RECORD.contains(&name.trim_start_matches("builtins.")) {
-                    Ok(Said::Refused(words))
-                } else {
-                    Err(Failure::Unknown(format!("the ERP answered 500: {words}")))
-                }
+                Err(Failure::Unknown(format!("the ERP answered 500: {words}")))
             }
             _ => Err(Failure::Unknown(format!("the ERP answered {status}"))),
         }

@@ -1,7 +1,7 @@
-//! The faults of Odoo and its PostgreSQL that are not about the record. An import tells only their words, in the language of that server.
+//! The faults behind Odoo that are not about the record. An import tells only their words; those of PostgreSQL are in its language.
 
 /// For each fault, a part of its words in English, German, French, Spanish and Italian.
-const FAULTS: [&[&str]; 8] = [
+const FAULTS: [&[&str]; 9] = [
     // Two requests met.
     &["serialize access", "serialisieren", "sérialiser", "serializar", "serializzare", "deadlock"],
     // The disk is full. In every language the words name a file of the database.
@@ -36,17 +36,15 @@ const FAULTS: [&[&str]; 8] = [
     ],
     // The numbers of transactions have run out, until a vacuum.
     &["wraparound", "transaktionsnummernüberlauf", "n'accepte plus de requêtes", "reciclaje de transacciones"],
-    // New code runs before the upgrade of its module has made a column or a table.
-    &["\" does not exist", "« existiert nicht", "» n'existe pas", "no existe la columna", "\" non esiste"],
+    // New code runs before the upgrade of its module has made a column. The statement follows on the next line.
+    &["does not exist\n", "existiert nicht\n", "n'existe pas\n", "no existe la columna", "non esiste\n"],
+    // An add-on does not reach a service. These are the ends of Python's classes. No other error of an add-on is here: it may come for
+    // some orders only and for ever, and those would keep the circuit breaker open.
+    &["connectionerror'>", "connectionrefusederror'>", "connectionreseterror'>", "timeouterror'>", "timeout'>"],
 ];
 
-/// Python's errors that are about what we sent. Any other is about Odoo, its add-ons, its machine or its database.
-pub(super) const OF_THE_RECORD: [&str; 3] = ["ValueError", "TypeError", "KeyError"];
-
-/// Whether these are the words of such a fault. An import names the class of an error that Odoo did not expect.
+/// Whether these are the words of such a fault.
 pub(super) fn is_passing(words: &str) -> bool {
-    let class = words.split_once(": <class '").and_then(|(_, rest)| rest.split_once("'>: "));
     let words = words.to_lowercase();
-    class.is_some_and(|(class, _)| !OF_THE_RECORD.contains(&class))
-        || FAULTS.into_iter().flatten().any(|part| words.contains(part))
+    FAULTS.into_iter().flatten().any(|part| words.contains(part))
 }

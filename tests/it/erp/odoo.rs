@@ -99,7 +99,7 @@ async fn a_failure_behind_200_is_not_delivered_and_refused_at_the_third_attempt(
 }
 
 #[actix_web::test]
-async fn a_passing_fault_of_the_database_or_of_an_add_on_never_refuses_an_order() {
+async fn a_passing_fault_behind_odoo_never_refuses_an_order() {
     for words in [
         "could not serialize access due to concurrent update",
         "konnte Zugriff nicht serialisieren wegen gleichzeitiger Aktualisierung",
@@ -109,7 +109,7 @@ async fn a_passing_fault_of_the_database_or_of_an_add_on_never_refuses_an_order(
         "canceling statement due to lock timeout",
         "konnte Datei »base/16384/20511« nicht erweitern: Auf dem Gerät ist kein Speicherplatz mehr verfügbar",
         "database is not accepting commands to avoid wraparound data loss in database \"odoo\"",
-        "column \"gift\" of relation \"sale_order\" does not exist",
+        "column stock_warehouse.gift does not exist\nLINE 1: SELECT",
         "Unknown error during import: <class 'requests.exceptions.ConnectionError'>: Max retries exceeded",
     ] {
         let odoo = FakeOdoo::start();

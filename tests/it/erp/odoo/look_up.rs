@@ -82,3 +82,11 @@ async fn a_refusal_counts_only_where_it_comes_again_after_the_rights_were_there(
         assert_eq!(odoo.requests("sale.order/has_access"), refusals.min(1), "only a refusal costs these questions");
     }
 }
+
+#[actix_web::test]
+async fn an_order_that_always_crashes_an_add_on_is_refused_and_holds_up_no_other() {
+    let odoo = FakeOdoo::start();
+    odoo.script("sale.order/load", &[Say::Words("Unknown error during import: <class 'IndexError'>: out of range"); 2]);
+    let told = gateway(&odoo).tell(&Outgoing { number: 3, ..created(&small(2)) }).await;
+    assert!(matches!(told, Err(Failure::Refused(_))), "{told:?}");
+}
