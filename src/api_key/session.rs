@@ -33,10 +33,12 @@ pub fn begin(db: &mut Db, key_hash: &str) -> Result<String, Fault> {
 
 /// Whose session a token is; nobody's when it is unknown or over, or when the key is not valid any more.
 pub fn owner(db: &mut Db, token: &str) -> Result<Option<Principal>, Fault> {
+    // A later end was set by a clock that was ahead. A small step back signs nobody out.
+    let latest = db.now()? + 2 * LASTS;
     let found = on_db!(db, conn => desk_sessions::table
         .inner_join(api_keys::table.on(api_keys::key_hash.eq(desk_sessions::key_hash)))
         .filter(desk_sessions::token_hash.eq(hash(token)))
-        .filter(desk_sessions::expires_at.gt(Clock))
+        .filter(desk_sessions::expires_at.gt(Clock).and(desk_sessions::expires_at.lt(latest)))
         .filter(valid())
         .select((api_keys::key_hash, api_keys::tenant_id, api_keys::client_id, api_keys::scopes))
         .first(conn)

@@ -73,8 +73,11 @@ on_both_databases! {
         ask(&other, Method::POST, "/desk/sign-out", &other_cookie, &[("a", "b")]).await.expect(303);
         assert_eq!(status(&other, &other_cookie).await, 303);
         let (last, last_cookie) = signed_in(&world, LOOK).await;
-        world.database().execute("UPDATE desk_sessions SET expires_at = '2000-01-01 00:00:00'");
-        assert_eq!(status(&last, &last_cookie).await, 303);
+        // The second end is that of a clock that was ahead.
+        for year in [2000, 2999] {
+            world.database().execute(&format!("UPDATE desk_sessions SET expires_at = '{year}-01-01 00:00:00'"));
+            assert_eq!(status(&last, &last_cookie).await, 303, "{year}");
+        }
     }
 
     async fn a_long_query_is_not_repeated_in_the_forms(world: World) {
