@@ -84,7 +84,7 @@ async fn a_refusal_counts_only_where_it_comes_again_after_the_rights_were_there(
 }
 
 #[actix_web::test]
-async fn an_order_that_always_crashes_an_add_on_is_refused_and_holds_up_no_other() {
+async fn an_order_that_always_crashes_an_add_on_is_refused() {
     let odoo = FakeOdoo::start();
     odoo.script("sale.order/load", &[Say::Words("Unknown error during import: <class 'IndexError'>: out of range"); 2]);
     let told = gateway(&odoo).tell(&Outgoing { number: 3, ..created(&small(2)) }).await;
