@@ -63,6 +63,10 @@ pub enum Failure {
     /// Surely not arrived.
     #[error("{0}")]
     NotDelivered(String),
+    /// The other side is there, but its own code has failed at this message. Surely nothing was done. Other messages may get through, so
+    /// only this one pauses.
+    #[error("{0}")]
+    Crashed(String),
     /// The other side did nothing and asks us to come back.
     #[error("{detail}")]
     Unavailable {
@@ -90,7 +94,7 @@ text_enum! {
         Refused = "refused",
         /// [`Failure::Conflict`].
         Conflict = "conflict",
-        /// [`Failure::NotDelivered`] and [`Failure::NoDestination`].
+        /// [`Failure::NotDelivered`], [`Failure::Crashed`] and [`Failure::NoDestination`].
         NotDelivered = "not_delivered",
         /// [`Failure::Unavailable`].
         Unavailable = "unavailable",
@@ -113,7 +117,7 @@ impl Outcome {
             Err(Failure::Misconfigured(_) | Failure::Unauthorized(_) | Failure::Unreachable(_)) => {
                 Outcome::Misconfigured
             }
-            Err(Failure::NotDelivered(_) | Failure::NoDestination) => Outcome::NotDelivered,
+            Err(Failure::NotDelivered(_) | Failure::Crashed(_) | Failure::NoDestination) => Outcome::NotDelivered,
             Err(Failure::Unavailable { .. }) => Outcome::Unavailable,
             Err(Failure::Unknown(_)) => Outcome::Unknown,
         }

@@ -104,10 +104,11 @@ fn count(attempt: Attempt<'_>, before: Count, retry: &RetryPolicy, random: u64, 
     // A closed breaker pauses only because the ERP asked for it. What comes of earlier requests does not end that.
     let asked_for = before.paused_until.filter(|until| !was_open && *until > now);
     let wished = wished_pause(answer, retry);
+    let closed = if asked_for.is_some() { before } else { Count { failures: 0, paused_until: None } };
     let failures = match Outcome::of(answer) {
-        Outcome::Delivered | Outcome::AlreadyThere | Outcome::Refused | Outcome::Conflict => {
-            return if asked_for.is_some() { before } else { Count { failures: 0, paused_until: None } };
-        }
+        Outcome::Delivered | Outcome::AlreadyThere | Outcome::Refused | Outcome::Conflict => return closed,
+        // Some orders may crash the other side for ever, and must not hold up the others.
+        _ if matches!(answer, Err(Failure::Crashed(_))) => return closed,
         // It was under way when the breaker opened, and says nothing new.
         _ if was_open && !is_probe => {
             return Count { paused_until: before.paused_until.max(wished.map(|pause| now + pause)), ..before };
@@ -267,11 +268,12 @@ mod tests {
         for (before, then) in [(0, 0), (1, 1), (2, 3)] {
             assert_eq!(count(again, after(before), &RETRY, 700, noon()), after(then), "one alone says nothing new");
         }
-        let answers: [Answer; 4] = [
+        let answers: [Answer; 5] = [
             Ok(Receipt::created(None)),
             Ok(Receipt::already_there(None)),
             Err(Failure::Refused(String::new())),
             Err(Failure::Conflict(String::new())),
+            Err(Failure::Crashed(String::new())),
         ];
         for answer in answers {
             let open = Count { failures: 99, paused_until: Some(after_noon(900_000)) };

@@ -182,6 +182,7 @@ fn surely_did_not_arrive(answer: &Result<Receipt, Failure>) -> bool {
     match answer {
         Err(
             Failure::NotDelivered(_)
+            | Failure::Crashed(_)
             | Failure::Unavailable { .. }
             | Failure::Misconfigured(_)
             | Failure::Unauthorized(_)

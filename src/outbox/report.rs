@@ -50,6 +50,7 @@ impl Report {
                 | Failure::Unauthorized(_)
                 | Failure::Unreachable(_)
                 | Failure::NotDelivered(_)
+                | Failure::Crashed(_)
                 | Failure::Unavailable { .. }
                 | Failure::NoDestination,
             ) => before,
@@ -96,6 +97,7 @@ mod tests {
             (Failure::Conflict(text()), now, now),
             (Failure::Misconfigured(text()), None, before),
             (Failure::NotDelivered(text()), None, before),
+            (Failure::Crashed(text()), None, before),
             (unavailable, None, before),
             (Failure::Unknown(text()), now, now),
         ] {

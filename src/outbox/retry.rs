@@ -65,7 +65,12 @@ pub(super) fn plan(
             let pause = probe_after(retry, misconfigured / per_doubling + 1, random);
             Plan { next_attempt_at: now + pause, ..in_state(State::Waiting) }
         }
-        Err(failure @ (Failure::NotDelivered(_) | Failure::Unavailable { .. } | Failure::Unknown(_))) => {
+        Err(
+            failure @ (Failure::NotDelivered(_)
+            | Failure::Crashed(_)
+            | Failure::Unavailable { .. }
+            | Failure::Unknown(_)),
+        ) => {
             // The connection was known to be down, or says when it will be back. So this failure does not count as an attempt; only the
             // time of the budget runs on.
             let counts = !leased.is_probe && wished_pause(&report.answer, retry).is_none();

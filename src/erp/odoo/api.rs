@@ -4,6 +4,7 @@
 use serde_json::{Value, json};
 use url::Url;
 
+use super::passing::is_crash;
 use crate::connection::outcome::shortened;
 use crate::db;
 use crate::erp::http::{Answer, Client, Request, bearer_key, nothing_changed, retry_after};
@@ -141,7 +142,7 @@ impl Api {
         // A failure is answered by 200, too.
         match said.get("ids") {
             Some(Json::Array(_)) => Ok(Said::Done(said)),
-            Some(Json::Bool(false)) => Ok(Said::Refused(messages(&said))),
+            Some(Json::Bool(false)) => refusal(messages(&said)),
             _ => Err(Failure::Unknown("the ERP's answer does not say whether it was done".to_owned())),
         }
     }
@@ -180,7 +181,7 @@ impl Api {
             (400 | 404 | 422, "") => Err(Failure::NotDelivered(format!("the ERP answered {status}: {words}"))),
             // These errors are about what we sent; any other is about Odoo, its machine or its database.
             (400 | 404 | 422, _) | (500, "builtins.ValueError" | "builtins.TypeError" | "builtins.KeyError") => {
-                Ok(Said::Refused(words))
+                refusal(words)
             }
             (500, name) if name.starts_with("builtins.") => {
                 Err(Failure::Unknown(format!("the ERP answered 500: {words}")))
@@ -188,6 +189,11 @@ impl Api {
             _ => Err(Failure::Unknown(format!("the ERP answered {status}"))),
         }
     }
+}
+
+/// Odoo says "no" in the same way when its own code has failed. That says nothing against the record.
+fn refusal(words: String) -> Result<Said, Failure> {
+    if is_crash(&words) { Err(Failure::Crashed(words)) } else { Ok(Said::Refused(words)) }
 }
 
 fn records(said: Said, model: &str) -> Result<Vec<Json>, Failure> {

@@ -13,6 +13,9 @@ use crate::order::{Address, Business, Customer, Order};
 
 const MODEL: &str = "res.partner";
 
+/// The attempt from which on a crash is taken to come from an odd VAT number. With the default pauses it comes after some minutes.
+const CRASH_LASTS: i32 = 10;
+
 /// Who buys, by external ids.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Buyer {
@@ -55,15 +58,19 @@ pub(super) async fn buyer(api: &Api, order: &Order, tenant: &str, delivery: &Out
 
 async fn load(api: &Api, mut rows: Vec<Row>, delivery: &Outgoing) -> Result<(), Failure> {
     let once = async |rows: &[Row]| api.load(MODEL, rows).await.map_err(crate::erp::http::nothing_changed);
-    let mut said = once(&rows).await?;
+    let mut said = once(&rows).await;
     // Odoo refuses a customer whose VAT number fails its check, and no order must fail for that. The number is in the notes, too.
     // What passes by itself says nothing against the number.
-    let is_checked = matches!(&said, Said::Refused(text) if !is_passing(text));
+    let is_checked = match &said {
+        Ok(Said::Refused(text)) => !is_passing(text),
+        Err(Failure::Crashed(_)) => delivery.number >= CRASH_LASTS,
+        _ => false,
+    };
     if is_checked && rows[0].iter().any(|(column, _)| *column == "vat") {
         rows[0].retain(|(column, _)| *column != "vat");
-        said = once(&rows).await?;
+        said = once(&rows).await;
     }
-    match said {
+    match said? {
         Said::Done(_) => Ok(()),
         Said::Refused(text) => Err(refused_at_last(delivery, format!("the ERP does not take the customer: {text}"))),
     }

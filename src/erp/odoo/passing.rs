@@ -38,12 +38,20 @@ const FAULTS: [&[&str]; 9] = [
     &["wraparound", "transaktionsnummernüberlauf", "n'accepte plus de requêtes", "reciclaje de transacciones"],
     // New code runs before the upgrade of its module has made a column. The statement follows on the next line.
     &["does not exist\n", "existiert nicht\n", "n'existe pas\n", "no existe la columna", "non esiste\n"],
-    // An add-on does not reach a service. These are the ends of Python's classes. No other error of an add-on is here: it may come for
-    // some orders only and for ever, and those would keep the circuit breaker open.
+    // An add-on does not reach a service. These are the ends of Python's classes. Any other error of an add-on is a crash.
     &["connectionerror'>", "connectionrefusederror'>", "connectionreseterror'>", "timeouterror'>", "timeout'>"],
 ];
 
-/// Whether these are the words of such a fault.
+/// Odoo's own code fails: an error of Python's, or a new required column that the running code does not fill yet. Odoo 19 translates
+/// neither.
+const CRASHES: [&str; 2] = ["<class '", "Missing required value for the field"];
+
+/// Whether these are the words of a crash. A deploy ends most of them, but one may also come for some orders only and for ever.
+pub(super) fn is_crash(words: &str) -> bool {
+    CRASHES.iter().any(|part| words.contains(part)) && !is_passing(words)
+}
+
+/// Whether these are the words of a fault that passes by itself.
 pub(super) fn is_passing(words: &str) -> bool {
     let words = words.to_lowercase();
     FAULTS.into_iter().flatten().any(|part| words.contains(part))

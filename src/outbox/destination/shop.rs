@@ -152,6 +152,7 @@ fn of_the_shop(mut failure: Failure) -> Failure {
         | Failure::Unauthorized(detail)
         | Failure::Unreachable(detail)
         | Failure::NotDelivered(detail)
+        | Failure::Crashed(detail)
         | Failure::Unavailable { detail, .. }
         | Failure::Unknown(detail) => *detail = detail.replace("the ERP", "the shop"),
         Failure::NoDestination => {}

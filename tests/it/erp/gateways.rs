@@ -137,7 +137,7 @@ async fn each_answer_of_a_webhook_means_one_thing() {
             Err(Failure::Misconfigured(_)) => "misconfigured",
             Err(Failure::Unauthorized(_)) => "unauthorized",
             Err(Failure::Unreachable(_)) => "unreachable",
-            Err(Failure::NotDelivered(_)) => "not delivered",
+            Err(Failure::NotDelivered(_) | Failure::Crashed(_)) => "not delivered",
             Err(Failure::Unavailable { .. }) => "unavailable",
             Err(Failure::Unknown(_)) => "unknown",
             Err(Failure::NoDestination) => "nobody there",

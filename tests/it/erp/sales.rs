@@ -55,7 +55,7 @@ pub fn name_of(failure: &Failure) -> &'static str {
         Failure::Misconfigured(_) => "misconfigured",
         Failure::Unauthorized(_) => "unauthorized",
         Failure::Unreachable(_) => "unreachable",
-        Failure::NotDelivered(_) => "not delivered",
+        Failure::NotDelivered(_) | Failure::Crashed(_) => "not delivered",
         Failure::Unavailable { .. } => "unavailable",
         Failure::Unknown(_) => "unknown",
         Failure::NoDestination => "nobody there",

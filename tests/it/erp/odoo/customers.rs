@@ -1,7 +1,7 @@
 //! Who buys, as contacts of Odoo's.
 
 use order_service::connection::Connection;
-use order_service::erp::{Failure, Notice, Receipt};
+use order_service::erp::{Failure, Notice, Outgoing, Receipt};
 use serde_json::json;
 
 use super::{connection, gateway};
@@ -64,7 +64,7 @@ async fn customers_and_their_addresses_are_made_once_and_never_changed() {
 }
 
 #[actix_web::test]
-async fn a_vat_number_is_not_lost_when_two_requests_meet_or_its_check_is_away() {
+async fn a_vat_number_is_not_lost_when_two_requests_meet_or_its_check_fails() {
     let odoo = FakeOdoo::start();
     let order = json!({"customerId": "1", "currency": "EUR", "items": [{"sku": "ABC", "qty": 1}],
         "customer": {"business": {"name": "Acme", "vatNumber": "DE1"}}});
@@ -76,6 +76,14 @@ async fn a_vat_number_is_not_lost_when_two_requests_meet_or_its_check_is_away() 
         odoo.script("res.partner/load", &[Say::Words(words)]);
         assert!(matches!(gateway(&odoo).tell(&sent).await, Err(Failure::NotDelivered(_))), "{words}");
     }
+    let crash = [Say::Words("Unknown error during import: <class 'KeyError'>: 'valid'")];
+    odoo.script("res.partner/load", &crash);
+    assert!(matches!(gateway(&odoo).tell(&sent).await, Err(Failure::Crashed(_))));
     gateway(&odoo).tell(&sent).await.expect("it is taken");
     assert_eq!(odoo.with(|odoo| odoo.partners[0]["vat"].clone()), "DE1");
+
+    let odoo = FakeOdoo::start();
+    odoo.script("res.partner/load", &crash);
+    gateway(&odoo).tell(&Outgoing { number: 10, ..sent }).await.expect("a number that always crashes stops no order");
+    assert_eq!(odoo.with(|odoo| odoo.partners[0]["vat"].clone()), json!(null));
 }

@@ -84,9 +84,16 @@ async fn a_refusal_counts_only_where_it_comes_again_after_the_rights_were_there(
 }
 
 #[actix_web::test]
-async fn an_order_that_always_crashes_an_add_on_is_refused() {
-    let odoo = FakeOdoo::start();
-    odoo.script("sale.order/load", &[Say::Words("Unknown error during import: <class 'IndexError'>: out of range"); 2]);
-    let told = gateway(&odoo).tell(&Outgoing { number: 3, ..created(&small(2)) }).await;
-    assert!(matches!(told, Err(Failure::Refused(_))), "{told:?}");
+async fn a_crash_of_odoos_own_code_refuses_no_order() {
+    for words in [
+        "Unknown error during import: <class 'IndexError'>: out of range",
+        "Missing required value for the field 'group_rfq'.\nModel: 'Contact' (res.partner)",
+    ] {
+        for call in ["res.partner/load", "sale.order/load"] {
+            let (odoo, sent) = (FakeOdoo::start(), Outgoing { number: 9, ..created(&small(2)) });
+            odoo.script(call, &[Say::Words(words)]);
+            assert_eq!(gateway(&odoo).tell(&sent).await, Err(Failure::Crashed(words.to_owned())), "{call}");
+            assert!(!gateway(&odoo).tell(&sent).await.expect("the deploy is over").before);
+        }
+    }
 }
