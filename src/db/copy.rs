@@ -81,7 +81,7 @@ pub struct Restoring {
 }
 
 impl Restoring {
-    /// Copies the backup `from` beside the database, and checks that it is whole.
+    /// Copies the backup `from` beside the database, with its journal if it has one, and checks that it is whole.
     ///
     /// # Errors
     /// A [`CopyError`]; the database is as it was.
@@ -93,9 +93,12 @@ impl Restoring {
         let copy = beside(&place, RESTORING);
         let restoring = Restoring { place, copy, is_moving: false, _nobody_serves: nobody_serves };
         restoring.remove_copy();
-        let mut backup = File::open(from).map_err(|error| CopyError::File(from.to_owned(), error))?;
-        let copied = io::copy(&mut backup, &mut private_file(&restoring.copy)?);
-        copied.map_err(|error| CopyError::NotCopied(from.to_owned(), restoring.copy.clone(), error))?;
+        copy_file(from, &restoring.copy)?;
+        // A database that was not closed, or a snapshot of its disk, has its newest orders in the journal.
+        let journal = beside(&behind_links(from), "-wal");
+        if journal.exists() {
+            copy_file(&journal, &beside(&restoring.copy, "-wal"))?;
+        }
         restoring.check().map_err(|fault| CopyError::NotACopy(from.to_owned(), fault))?;
         Ok(restoring)
     }
@@ -172,6 +175,12 @@ pub(super) fn beside(path: &Path, end: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(end);
     PathBuf::from(name)
+}
+
+fn copy_file(from: &Path, to: &Path) -> Result<(), CopyError> {
+    let mut source = File::open(from).map_err(|error| CopyError::File(from.to_owned(), error))?;
+    let copied = io::copy(&mut source, &mut private_file(to)?);
+    copied.map(drop).map_err(|error| CopyError::NotCopied(from.to_owned(), to.to_owned(), error))
 }
 
 /// A new file that nobody else may read: it will hold the data of customers.

@@ -234,6 +234,21 @@ fn the_journal_of_a_lost_database_does_not_spoil_the_restored_one() {
 }
 
 #[test]
+fn a_database_that_was_not_closed_is_restored_with_its_journal() {
+    let (database, home) = (Database::migrated(Dialect::Sqlite), TempDir::new().expect("a directory"));
+    let _keeps_the_journal = process::Process::serve(database.url(), &[]);
+    database.execute("INSERT INTO tenants (tenant_id) VALUES ('late')");
+    let kept = home.path().join("kept").display().to_string();
+    for part in ["", "-wal"] {
+        let from = format!("{}{part}", database.url().trim_start_matches("sqlite://"));
+        std::fs::copy(from, format!("{kept}{part}")).expect("it is there");
+    }
+    let url = format!("sqlite://{}", home.path().join("orders.db").display());
+    text(&process::run(&url, &["restore", &kept], &[]));
+    assert_eq!(Database::guest(&url).count("tenants"), 1);
+}
+
+#[test]
 fn a_restore_that_is_not_whole_never_becomes_the_database() {
     let (database, home) = (Database::migrated(Dialect::Sqlite), TempDir::new().expect("a directory"));
     let (file, place) = (home.path().join("copy"), home.path().join("orders.db"));
