@@ -94,6 +94,11 @@ async fn keep(
         }
         return Err(problem.into());
     }
+    if let Some(source) = other_site(request, &shop) {
+        log::warn!("{}: a webhook names the site {source:?}, so the shop is asked in its place", shop.name());
+        state.missed.add(path, true);
+        return Ok(HttpResponse::Ok().finish());
+    }
     server::protect(request, state.connections.try_take(&shop.tenant_id));
     let share = tokio::time::timeout(state.config.pool_timeout, state.webhooks.take(&shop.path)).await;
     let _share = share.map_err(|_| problem_of(request, &Fault::Busy))?;
@@ -116,6 +121,13 @@ async fn keep(
         let _ = tokio::time::timeout(CLEARING, set_fault(state, shop, None)).await;
     }
     Ok(HttpResponse::Ok().finish())
+}
+
+/// The sender, where it is not the shop that can be asked. A copy of a shop keeps its webhooks and their secret, and would cancel real
+/// orders. The shop itself may have a second name, so it hears 200 all the same.
+fn other_site(request: &HttpRequest, shop: &Shop) -> Option<String> {
+    let (source, url) = header(request, woocommerce::SOURCE).zip(shop.url.as_deref())?;
+    woocommerce::is_another_site(source, url).then(|| shortened(source))
 }
 
 /// On Citus this waits for every worker, so it takes no connection that orders need.

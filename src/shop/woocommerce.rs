@@ -32,7 +32,7 @@ pub use read::plain;
 use read::{id, instant, list, text};
 pub use refund::ShopRefund;
 use totals::Totals;
-pub use webhook::{SIGNATURE, TOPIC, is_signed, is_test_call};
+pub use webhook::{SIGNATURE, SOURCE, TOPIC, is_another_site, is_signed, is_test_call};
 
 /// What a person does in the shop. `{secret}` stands for the name of the variable that holds the secret.
 pub const INSTRUCTIONS: &str = "\

@@ -4,12 +4,26 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
+use url::Url;
 
 /// The header with the signature.
 pub const SIGNATURE: &str = "x-wc-webhook-signature";
 
 /// The header that names the event, such as `order.created`.
 pub const TOPIC: &str = "x-wc-webhook-topic";
+
+/// The header with the home address of the site that sends.
+pub const SOURCE: &str = "x-wc-webhook-source";
+
+/// Whether two addresses name different sites. A copy of a shop has another host or directory; a proxy changes scheme and port.
+#[must_use]
+pub fn is_another_site(source: &str, shop: &str) -> bool {
+    let site = |address: &str| {
+        let url = Url::parse(address).ok()?;
+        Some((url.host_str()?.trim_start_matches("www.").to_owned(), url.path().trim_end_matches('/').to_owned()))
+    };
+    site(source).zip(site(shop)).is_some_and(|(source, shop)| source != shop)
+}
 
 /// Whether this is the unsigned call that a shop makes when its webhook is saved. It wants to hear 200, and says nothing else.
 #[must_use]
@@ -31,4 +45,14 @@ pub fn is_signed(secret: &str, body: &[u8], signature: &str) -> bool {
 fn without_markup(secret: &str) -> String {
     let entities = [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&#039;", "'"), ("&amp;", "&")];
     entities.into_iter().fold(secret.trim().to_owned(), |text, (entity, letter)| text.replace(entity, letter))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_copy_has_another_host_or_directory() {
+        let is_another = |source| super::is_another_site(source, "https://shop.example");
+        assert!(["https://staging.shop.example/", "https://shop.example/staging/7/"].into_iter().all(is_another));
+        assert!(!["https://shop.example/", "http://WWW.shop.example:8080/", "no address"].into_iter().any(is_another));
+    }
 }

@@ -1,12 +1,16 @@
 //! The way in: what is signed is kept before the shop hears 200, and nothing else leaves anything.
 
+use std::time::Duration;
+
 use order_service::shop;
 use serde_json::json;
 
-use super::catch_up::is_asked_soon;
+use super::catch_up::{Api, connect, is_asked_soon};
 use crate::harness::database::Dialect;
 use crate::harness::http::send;
 use crate::harness::process;
+use crate::harness::scripted::Scripted;
+use crate::harness::wait::eventually;
 use crate::harness::woocommerce::{CHANNEL, Capture, SECRET, Woo};
 use crate::harness::world::{TENANT, World, on_both_databases};
 use crate::outbox::plans::assert_by_index;
@@ -25,6 +29,18 @@ on_both_databases! {
         })]);
         let newness = world.rows("SELECT 1 AS found FROM deliveries WHERE modified_at = '2026-12-17 06:06:45'");
         assert_eq!(newness.len(), 1, "it is as new as the shop says");
+    }
+
+    async fn a_webhook_of_a_copy_of_the_shop_only_makes_the_shop_be_asked(world: World) {
+        let shop = connect(&world, &Scripted::<Api>::start()).await;
+        world.database().execute("UPDATE shops SET next_look_at = '2999-01-01 00:00:00'");
+        let mut cancel = Capture::signed("order.updated", &Capture::read("05e").json());
+        cancel.headers.push(("X-WC-Webhook-Source".to_owned(), "https://staging.shop.example/".to_owned()));
+        shop.try_send(&cancel).await.expect(200);
+        assert_eq!(world.count("deliveries"), 0);
+        eventually(Duration::from_mins(1), "a look", async || is_asked_soon(&world).then_some(())).await;
+        shop.send("05e").await;
+        assert_eq!(world.count("deliveries"), 1, "the shop itself is heard");
     }
 
     async fn only_what_a_shop_has_signed_uses_its_quota(world: World) {
