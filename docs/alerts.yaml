@@ -127,7 +127,7 @@ groups:
           summary: "The cleaner is behind by {{ $value | humanizeDuration }}"
           description: >-
             No client notices; the database grows. See that ORDERS_CLEANER_INTERVAL is not `off` everywhere, and look for warnings of
-            `order_service::retention`. `order-service retention run` cleans at once.
+            `order_service::retention`. If the clock is right, `order-service retention run --force` cleans at once.
 
       - alert: OrdersBlind
         expr: absent(orders_figures_read_timestamp_seconds) or time() - max(orders_figures_read_timestamp_seconds) > 600

@@ -85,6 +85,9 @@ enum Retention {
         /// Only count what is due, and change nothing.
         #[arg(long)]
         dry_run: bool,
+        /// Clean also when the work is days overdue, as it is under a clock that has jumped ahead.
+        #[arg(long)]
+        force: bool,
     },
 }
 
@@ -132,7 +135,7 @@ fn run(task: Task) -> Result<ExitCode, Failure> {
         Task::Erp(task) => return cli::erp::run(&config, task),
         Task::Mail(task) => cli::mail::run(&config, task)?,
         Task::Shop(task) => cli::shop::run(&config, task)?,
-        Task::Retention(Retention::Run { dry_run }) => clean(&config, dry_run)?,
+        Task::Retention(Retention::Run { dry_run, force }) => clean(&config, dry_run, force)?,
         Task::Erase(asked) => cli::erase::run(&config, &asked)?,
         Task::Key(task) => cli::key::run(&config.database, task)?,
         Task::Openapi => unreachable!("printed above, without any setting"),
@@ -214,7 +217,7 @@ fn print_first_steps(address: std::net::SocketAddr, DemoKeys { shop: key, desk }
     );
 }
 
-fn clean(config: &Config, dry_run: bool) -> Result<(), Failure> {
+fn clean(config: &Config, dry_run: bool, force: bool) -> Result<(), Failure> {
     let mut db = Db::open(&config.database)?;
     if db::migrations_pending(&mut db).map_err(|fault| format!("{fault}; has 'order-service migrate' run?"))? {
         return Err("the database lacks migrations; run 'order-service migrate' first".into());
@@ -228,6 +231,13 @@ fn clean(config: &Config, dry_run: bool) -> Result<(), Failure> {
             )?;
         }
         return Ok(());
+    }
+    if !force && retention::clock_may_have_jumped(&mut db)? {
+        let now = db::rfc3339(db.now()?);
+        return Err(format!(
+            "the work is days overdue, and the database says that it is {now}; if that is right, add --force"
+        )
+        .into());
     }
     let cleaner = Cleaner::new(Pool::single(&config.database, config.pool_timeout));
     let mut done: BTreeMap<String, [usize; 3]> = BTreeMap::new();

@@ -38,6 +38,20 @@ const JUMP: Duration = Duration::from_hours(48);
 /// How long the cleaner then waits for the clock to come back. What it removes is gone; to wait costs only space.
 const DOUBT: Duration = Duration::from_hours(24);
 
+/// Whether the clock may have jumped ahead, for a cleaner that works every `interval`.
+fn is_in_doubt(sweep: &Sweep, db: &mut Db, interval: Duration) -> Result<bool, Fault> {
+    // The rows end the doubt, too: a process may not live for a day.
+    Ok(sweep.is_overdue(db, interval + JUMP)? && !sweep.clock_has_run_for(db, DOUBT)?)
+}
+
+/// Whether a sweep now could remove what only a wrong clock has made due.
+///
+/// # Errors
+/// A [`Fault`] of the database.
+pub fn clock_may_have_jumped(db: &mut Db) -> Result<bool, Fault> {
+    is_in_doubt(&begin_sweep(db)?, db, Duration::ZERO)
+}
+
 impl Cleaner {
     /// A cleaner on this connection.
     #[must_use]
@@ -55,15 +69,14 @@ impl Cleaner {
             tokio::time::sleep(interval).await;
             let begin = move |db: &mut Db| {
                 let sweep = begin_sweep(db)?;
-                // The rows end the doubt, too: a process may not live for a day.
-                let is_overdue = sweep.is_overdue(db, interval + JUMP)? && !sweep.clock_has_run_for(db, DOUBT)?;
+                let is_overdue = is_in_doubt(&sweep, db, interval)?;
                 Ok((sweep, is_overdue))
             };
             let swept = match self.connection.run(begin).await {
                 Ok((_, true)) if sure_at.elapsed() < interval + DOUBT => {
                     log::warn!(
                         "the cleaner waits for a day: its work is days overdue, so the database's clock may have jumped; if the \
-                         clock is right, 'order-service retention run' cleans now"
+                         clock is right, 'order-service retention run --force' cleans now"
                     );
                     continue;
                 }

@@ -98,7 +98,7 @@ def cleaner(postgres, model, keys):
         alone = wrk(service.serve(ORDERS_CLEANER_INTERVAL="off"), 16, 20, "trickle", next(FIRSTS), PAUSE)
         yield ["alone", "", *page.cells([alone])]
         # By hand: the service would take keys that are months overdue for a jump of the clock, and wait for a day.
-        cleaning = start(service.home, PROGRAM, "retention", "run", env=service.settings)
+        cleaning = start(service.home, PROGRAM, "retention", "run", "--force", env=service.settings)
         begin, left, beside = time.monotonic(), keys, []
         while left and time.monotonic() < begin + WATCHED:
             beside.append(wrk(service, 16, 20, "trickle", next(FIRSTS), PAUSE))

@@ -171,6 +171,16 @@ on_both_databases! {
         assert_eq!(replay.header("idempotent-replayed"), Some("true"));
     }
 
+    async fn a_timer_cleans_nothing_under_a_clock_that_may_have_jumped(world: World) {
+        world.shop();
+        seed(world.database(), "fresh", 3, -358 * DAY, 35 * DAY);
+        let refused = process::run(world.database().url(), &["retention", "run"], &[]);
+        assert!(!refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("--force"), "{refused:?}");
+        assert_eq!(bodies_kept(&world), 3);
+        assert!(process::run(world.database().url(), &["retention", "run", "--force"], &[]).status.success());
+        assert_eq!(bodies_kept(&world), 0);
+    }
+
     async fn by_hand_it_says_what_is_missing(world: World) {
         let empty = Database::empty(world.dialect());
         let output = process::run(empty.url(), &["retention", "run", "--dry-run"], &[]);
