@@ -43,6 +43,13 @@ on_both_databases! {
         assert_eq!(world.count("deliveries"), 1, "the shop itself is heard");
     }
 
+    async fn shop_set_ends_the_faults_of_the_old_settings(world: World) {
+        Woo::connect(&world, &[]).await;
+        world.database().execute("UPDATE shops SET webhook_fault = 'no variable', catch_up_fault = 'no answer'");
+        Woo::connect(&world, &[]).await;
+        assert_eq!(world.count("shops WHERE webhook_fault IS NULL AND catch_up_fault IS NULL"), 1);
+    }
+
     async fn only_what_a_shop_has_signed_uses_its_quota(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         world.restart(&[SECRET, ("ORDERS_DAILY_QUOTA", "1")]).await;
