@@ -28,14 +28,14 @@ const IN_VAIN: &str = "in the shop, and it is cancelled here. The customer may w
 /// The line about a purchase after a cancel.
 const OPENED_AGAIN: &str = "The shop has opened the order again, and it is cancelled here. If it is to be delivered, make a new order of it in the shop.";
 
-/// The line about a payment that came too late.
+/// The line about a payment that came too late. After a restore, the ERP may have got it in time.
 pub(super) fn not_booked(snapshot: &Snapshot) -> String {
     let story = match snapshot.stage {
         Stage::Refunded => "and then refunded in the shop",
         Stage::Cancelled => "and then cancelled in the shop",
         _ => IN_VAIN,
     };
-    format!("{NOT_BOOKED} {story}. Book the payment in the ERP by hand.")
+    format!("{NOT_BOOKED} {story}. Book the payment in the ERP by hand, unless the ERP has it.")
 }
 
 impl Task<'_> {

@@ -171,7 +171,7 @@ on_both_databases! {
         shop.send_order(&at(9, "processing", true)).await;
         world.database().execute("UPDATE orders SET status = 'cancelled'");
         work(&world, &inbox).await;
-        assert!(says(&world, "Book the payment"));
+        assert!(says(&world, "Book the payment in the ERP by hand, unless the ERP has it"));
     }
 
     async fn a_correction_by_people_is_no_change_of_the_shop_after_such_a_cancel(world: World) {
