@@ -43,6 +43,9 @@ enum Task {
     Restore {
         /// The copy.
         file: PathBuf,
+        /// Read the journal beside it (FILE-wal), too. Both have to be of one moment.
+        #[arg(long)]
+        with_journal: bool,
     },
     /// After PostgreSQL was restored from a backup, and before the service starts: what waits for the ERP or a customer may
     /// have arrived since the backup, and is looked for before it is sent again.
@@ -129,7 +132,7 @@ fn run(task: Task) -> Result<ExitCode, Failure> {
             }
         }
         Task::Backup { file } => cli::backup::backup(&config.database, &file)?,
-        Task::Restore { file } => cli::backup::restore(&config.database, &file)?,
+        Task::Restore { file, with_journal } => cli::backup::restore(&config.database, &file, with_journal)?,
         Task::Restored => cli::backup::restored(&config.database)?,
         Task::Relay => relay(config)?,
         Task::Erp(task) => return cli::erp::run(&config, task),

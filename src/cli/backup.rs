@@ -19,8 +19,8 @@ pub(crate) fn backup(url: &DatabaseUrl, to: &Path) -> Result<(), Failure> {
 }
 
 /// Puts a copy into the place of the SQLite file, ready to be served.
-pub(crate) fn restore(url: &DatabaseUrl, from: &Path) -> Result<(), Failure> {
-    let restoring = Restoring::begin(url, from)?;
+pub(crate) fn restore(url: &DatabaseUrl, from: &Path, with_journal: bool) -> Result<(), Failure> {
+    let restoring = Restoring::begin(url, from, with_journal)?;
     let (open, now) = mark(&restoring.url())?;
     if let Some(old) = restoring.finish(now)? {
         writeln!(stdout(), "the database that was there is now {}", old.display())?;

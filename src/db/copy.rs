@@ -24,6 +24,12 @@ pub enum CopyError {
     /// The file is damaged, or something else.
     #[error("{0:?} is no whole copy of an order service's database: {1}")]
     NotACopy(PathBuf, String),
+    /// Nothing in the two files tells whether they belong together.
+    #[error(
+        "the journal {0:?} lies beside the copy. If both are of one moment, as after a crash or in a snapshot of the disk, it has the newest \
+         orders: add --with-journal. If it is left from an earlier copy, it would undo orders: move it away"
+    )]
+    HasJournal(PathBuf),
     /// A file cannot be read or written.
     #[error("{0:?}: {1}")]
     File(PathBuf, io::Error),
@@ -81,11 +87,11 @@ pub struct Restoring {
 }
 
 impl Restoring {
-    /// Copies the backup `from` beside the database, with its journal if it has one, and checks that it is whole.
+    /// Copies the backup `from` beside the database, `with_journal` if it has one, and checks that it is whole.
     ///
     /// # Errors
     /// A [`CopyError`]; the database is as it was.
-    pub fn begin(url: &DatabaseUrl, from: &Path) -> Result<Restoring, CopyError> {
+    pub fn begin(url: &DatabaseUrl, from: &Path, with_journal: bool) -> Result<Restoring, CopyError> {
         let place = sqlite_path(url, "bring it back with pg_restore or psql, then run 'order-service restored'")?;
         require_directory(url)?;
         let place = behind_links(place);
@@ -94,9 +100,11 @@ impl Restoring {
         let restoring = Restoring { place, copy, is_moving: false, _nobody_serves: nobody_serves };
         restoring.remove_copy();
         copy_file(from, &restoring.copy)?;
-        // A database that was not closed, or a snapshot of its disk, has its newest orders in the journal.
         let journal = beside(&behind_links(from), "-wal");
-        if journal.exists() {
+        if journal.metadata().is_ok_and(|journal| journal.len() > 0) {
+            if !with_journal {
+                return Err(CopyError::HasJournal(journal));
+            }
             copy_file(&journal, &beside(&restoring.copy, "-wal"))?;
         }
         restoring.check().map_err(|fault| CopyError::NotACopy(from.to_owned(), fault))?;

@@ -244,7 +244,10 @@ fn a_database_that_was_not_closed_is_restored_with_its_journal() {
         std::fs::copy(from, format!("{kept}{part}")).expect("it is there");
     }
     let url = format!("sqlite://{}", home.path().join("orders.db").display());
-    text(&process::run(&url, &["restore", &kept], &[]));
+    let asked = process::run(&url, &["restore", &kept], &[]);
+    assert!(String::from_utf8_lossy(&asked.stderr).contains("add --with-journal"), "{asked:?}");
+    assert!(!asked.status.success() && !home.path().join("orders.db").exists());
+    text(&process::run(&url, &["restore", "--with-journal", &kept], &[]));
     assert_eq!(Database::guest(&url).count("tenants"), 1);
 }
 
@@ -253,7 +256,7 @@ fn a_restore_that_is_not_whole_never_becomes_the_database() {
     let (database, home) = (Database::migrated(Dialect::Sqlite), TempDir::new().expect("a directory"));
     let (file, place) = (home.path().join("copy"), home.path().join("orders.db"));
     text(&process::run(database.url(), &["backup", file.to_str().expect("the name is ASCII")], &[]));
-    let restoring = Restoring::begin(&DatabaseUrl::Sqlite(place.clone()), &file).expect("it is a copy");
+    let restoring = Restoring::begin(&DatabaseUrl::Sqlite(place.clone()), &file, false).expect("it is a copy");
     let start = process::run(&format!("sqlite://{}", place.display()), &["migrate"], &[]);
     assert!(String::from_utf8_lossy(&start.stderr).contains("was cut off"), "{start:?}");
     // As on a full volume.
@@ -265,7 +268,7 @@ fn a_restore_that_is_not_whole_never_becomes_the_database() {
     for part in ["orders.db", "orders.db-shm"] {
         std::fs::write(home.path().join(part), "").expect("the directory is writable");
     }
-    let restoring = Restoring::begin(&DatabaseUrl::Sqlite(place.clone()), &file).expect("it is a copy");
+    let restoring = Restoring::begin(&DatabaseUrl::Sqlite(place.clone()), &file, false).expect("it is a copy");
     assert!(restoring.finish(chrono::NaiveDateTime::default()).is_err());
     let start = process::run(&format!("sqlite://{}", place.display()), &["migrate"], &[]);
     assert!(String::from_utf8_lossy(&start.stderr).contains("was cut off"), "{start:?}");
