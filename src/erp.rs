@@ -197,6 +197,8 @@ pub struct Outgoing {
     pub trace_id: String,
     /// The number of this attempt, from 1.
     pub number: i32,
+    /// How many earlier attempts have counted against its budget. The probes of an outage do not.
+    pub spent: i32,
     /// The time of this attempt.
     pub now: db::Instant,
     /// When our database was last restored from a backup. It may have forgotten what the ERP was told before.
@@ -227,6 +229,7 @@ impl Outgoing {
             document,
             trace_id: trace_id.to_owned(),
             number,
+            spent: 0,
             now,
             restored_at: None,
             settled_at: None,

@@ -13,7 +13,7 @@ use crate::order::{Address, Business, Customer, Order};
 
 const MODEL: &str = "res.partner";
 
-/// The attempt from which on a crash is taken to come from an odd VAT number. With the default pauses it comes after some minutes.
+/// After so many spent attempts a crash is taken to come from an odd VAT number. With the default pauses they take some minutes.
 const CRASH_LASTS: i32 = 10;
 
 /// Who buys, by external ids.
@@ -63,7 +63,7 @@ async fn load(api: &Api, mut rows: Vec<Row>, delivery: &Outgoing) -> Result<(), 
     // What passes by itself says nothing against the number.
     let is_checked = match &said {
         Ok(Said::Refused(text)) => !is_passing(text),
-        Err(Failure::Crashed(_)) => delivery.number >= CRASH_LASTS,
+        Err(Failure::Crashed(_)) => delivery.spent >= CRASH_LASTS,
         _ => false,
     };
     if is_checked && rows[0].iter().any(|(column, _)| *column == "vat") {

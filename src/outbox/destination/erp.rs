@@ -25,7 +25,7 @@ impl Transport for ToErp {
         let attempt = (leased.number, leased.leased_at);
         let message = Outgoing::new(&leased.message_id, &leased.payload, &leased.trace_id, attempt)?;
         let settled_at = leased.settled_at(policy.settle_window);
-        Ok(Outgoing { restored_at: leased.restored_at, settled_at, ..message })
+        Ok(Outgoing { spent: leased.spent, restored_at: leased.restored_at, settled_at, ..message })
     }
 
     fn verification(&self, message: &Outgoing) -> Verification {

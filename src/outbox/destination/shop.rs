@@ -93,6 +93,7 @@ impl Transport for ToShop {
             document: json::parse(leased.payload.as_bytes()).map_err(|_| unreadable())?,
             trace_id: leased.trace_id.clone(),
             number: leased.number,
+            spent: leased.spent,
             now: leased.leased_at,
             restored_at: leased.restored_at,
             settled_at: leased.settled_at(policy.settle_window),

@@ -78,12 +78,13 @@ async fn a_vat_number_is_not_lost_when_two_requests_meet_or_its_check_fails() {
     }
     let crash = [Say::Words("Unknown error during import: <class 'KeyError'>: 'valid'")];
     odoo.script("res.partner/load", &crash);
-    assert!(matches!(gateway(&odoo).tell(&sent).await, Err(Failure::Crashed(_))));
+    let after_an_outage = Outgoing { number: 50, ..sent.clone() };
+    assert!(matches!(gateway(&odoo).tell(&after_an_outage).await, Err(Failure::Crashed(_))));
     gateway(&odoo).tell(&sent).await.expect("it is taken");
     assert_eq!(odoo.with(|odoo| odoo.partners[0]["vat"].clone()), "DE1");
 
     let odoo = FakeOdoo::start();
     odoo.script("res.partner/load", &crash);
-    gateway(&odoo).tell(&Outgoing { number: 10, ..sent }).await.expect("a number that always crashes stops no order");
+    gateway(&odoo).tell(&Outgoing { spent: 10, ..sent }).await.expect("a number that always crashes stops no order");
     assert_eq!(odoo.with(|odoo| odoo.partners[0]["vat"].clone()), json!(null));
 }
