@@ -97,7 +97,7 @@ async fn keep(
     if let Some(source) = other_site(request, &shop) {
         log::warn!("{}: a webhook names the site {source:?}, so the shop is asked in its place", shop.name());
         state.missed.add(path, true);
-        return Ok(HttpResponse::Ok().finish());
+        return Ok(accept(state, shop).await);
     }
     server::protect(request, state.connections.try_take(&shop.tenant_id));
     let share = tokio::time::timeout(state.config.pool_timeout, state.webhooks.take(&shop.path)).await;
@@ -114,20 +114,25 @@ async fn keep(
         delivery::receive(db, delivery)
     });
     kept.await.map_err(|fault| problem_of(request, &fault))?;
+    Ok(accept(state, shop).await)
+}
+
+/// The answer to a good webhook, which ends a fault of the secret.
+async fn accept(state: &AppState, shop: Shop) -> HttpResponse {
     if shop.webhook_fault.as_deref().is_some_and(|fault| !fault.starts_with(shop::WEBHOOK_OFF)) {
         // The webhooks before this one were refused.
-        state.missed.add(path, true);
+        state.missed.add(&shop.path, true);
         // Where this fails, the next webhook does it.
         let _ = tokio::time::timeout(CLEARING, set_fault(state, shop, None)).await;
     }
-    Ok(HttpResponse::Ok().finish())
+    HttpResponse::Ok().finish()
 }
 
 /// The sender, where it is not the shop that can be asked. A copy of a shop keeps its webhooks and their secret, and would cancel real
-/// orders. The shop itself may have a second name, so it hears 200 all the same.
+/// orders. The shop itself may have a second name, so it hears 200 all the same, and its webhooks count while it gives no answers.
 fn other_site(request: &HttpRequest, shop: &Shop) -> Option<String> {
     let (source, url) = header(request, woocommerce::SOURCE).zip(shop.url.as_deref())?;
-    woocommerce::is_another_site(source, url).then(|| shortened(source))
+    (shop.catch_up_fault.is_none() && woocommerce::is_another_site(source, url)).then(|| shortened(source))
 }
 
 /// On Citus this waits for every worker, so it takes no connection that orders need.

@@ -15,14 +15,18 @@ pub const TOPIC: &str = "x-wc-webhook-topic";
 /// The header with the home address of the site that sends.
 pub const SOURCE: &str = "x-wc-webhook-source";
 
-/// Whether two addresses name different sites. A copy of a shop has another host or directory; a proxy changes scheme and port.
+/// Whether two addresses name different sites. A copy of a shop has another host or directory; a proxy changes scheme and port, and
+/// a plugin for languages adds a directory such as `/en` or `/pt-br`.
 #[must_use]
 pub fn is_another_site(source: &str, shop: &str) -> bool {
     let site = |address: &str| {
         let url = Url::parse(address).ok()?;
         Some((url.host_str()?.trim_start_matches("www.").to_owned(), url.path().trim_end_matches('/').to_owned()))
     };
-    site(source).zip(site(shop)).is_some_and(|(source, shop)| source != shop)
+    let (Some((host, path)), Some((own_host, own_path))) = (site(source), site(shop)) else { return false };
+    let is_language = |directory: &str| directory.split('-').all(|part| part.len() == 2);
+    let below = path.strip_prefix(&own_path);
+    host != own_host || !below.is_some_and(|below| below.is_empty() || below.strip_prefix('/').is_some_and(is_language))
 }
 
 /// Whether this is the unsigned call that a shop makes when its webhook is saved. It wants to hear 200, and says nothing else.
@@ -53,6 +57,10 @@ mod tests {
     fn a_copy_has_another_host_or_directory() {
         let is_another = |source| super::is_another_site(source, "https://shop.example");
         assert!(["https://staging.shop.example/", "https://shop.example/staging/7/"].into_iter().all(is_another));
-        assert!(!["https://shop.example/", "http://WWW.shop.example:8080/", "no address"].into_iter().any(is_another));
+        assert!(
+            !["https://shop.example/", "https://shop.example/pt-br/", "http://WWW.shop.example:8080/", "no address"]
+                .into_iter()
+                .any(is_another)
+        );
     }
 }
