@@ -50,7 +50,7 @@ pub use enqueue::{
     Backlog, Cause, backlog, cause, enqueue_mail, enqueue_notice, enqueue_order, enqueue_refund, forget,
     has_open_hand_over, payload, repeat, tell_shop, waiting, withdraw_hand_over, withdraw_rest,
 };
-pub use ordering::{bytes_of_refunds, count_of_order};
+pub use ordering::{bytes_of_refunds, count_of_order, make_next_due};
 pub use relay::Relay;
 pub use retry::Plan;
 

@@ -92,6 +92,15 @@ impl Command for CancelOrder {
         let content = reason.as_ref().map(|reason| ("reason", reason));
         let is_asked = !withdraw(tx, &order)?
             && outbox::enqueue_notice(tx.db, cause(tx), Notice::OrderCancelled, &order, content.as_slice())?;
+        if is_asked && order.paid_amount != "0" {
+            // A payment before the cancel may be in a long pause.
+            outbox::make_next_due(
+                tx.db,
+                (&tx.call.tenant_id, connection::Destination::Erp),
+                &[&order.order_id],
+                tx.now,
+            )?;
+        }
         let state = if is_asked { Status::Cancelling } else { Status::Cancelled };
         let change = Change { status: Some(state), ..Change::default() };
         rows::change(tx.db, &tx.call.tenant_id, &order, &change, tx.now)?;

@@ -2,6 +2,7 @@
 
 mod cancel;
 mod clocks;
+mod crashes;
 mod doubts;
 mod frozen;
 mod killed;

@@ -1,0 +1,52 @@
+//! The ERP is there, and its own code fails at some messages. The others go on.
+
+use order_service::connection::{Connection, Destination};
+use serde_json::json;
+
+use crate::harness::http::Caller;
+use crate::harness::odoo::{FakeOdoo, OPTIONS};
+use crate::harness::relay::{HandRelay, create, make_due, remote, set};
+use crate::harness::scripted::Say;
+use crate::harness::world::{TENANT, World, on_both_databases};
+
+const CRASH: Say = Say::Words("Unknown error during import: <class 'IndexError'>: out of range");
+
+fn shop_with(world: &World, odoo: &FakeOdoo) -> Caller {
+    let shop = world.caller(TENANT, "shop", &["orders:write", "payments:write"]);
+    set(world, &Connection { options: OPTIONS.to_owned(), ..remote((TENANT, Destination::Erp), "odoo", &odoo.url()) });
+    shop
+}
+
+on_both_databases! {
+    async fn an_order_outlasts_crashes_and_opens_no_circuit_breaker(world: World) {
+        let (odoo, relay) = (FakeOdoo::start(), HandRelay::new(&world, &[]));
+        create(&shop_with(&world, &odoo), "one").await;
+        odoo.script("sale.order/load", &[CRASH; 7]);
+        for _ in 0..7 {
+            assert_eq!((relay.step().await, world.count("connections WHERE failures > 0")), (1, 0));
+            make_due(&world);
+        }
+        relay.step().await;
+        assert_eq!((world.count("orders WHERE status = 'confirmed'"), odoo.with(|odoo| odoo.orders.len())), (1, 1));
+    }
+
+    async fn a_payment_that_crashes_holds_up_no_cancel(world: World) {
+        let odoo = FakeOdoo::start();
+        let relay = HandRelay::new(&world, &[("ORDERS_RETRY_CAP", "15m")]);
+        let shop = shop_with(&world, &odoo);
+        let (order_id, _) = create(&shop, "one").await;
+        relay.step().await;
+        odoo.script("sale.order/message_post", &[CRASH; 2]);
+        let payment = json!({"orderId": order_id, "amount": "1.00", "currency": "EUR", "method": "card"});
+        shop.post("/v1/payments", "pay", &payment).await.expect(201);
+        relay.step().await;
+        let later = crate::retention::clock_plus(world.database(), 600);
+        world.database().execute(&format!("UPDATE outbox SET next_attempt_at = {later} WHERE state = 'waiting'"));
+        assert_eq!(world.count("operations WHERE status = 'processing'"), 1);
+
+        shop.post(&format!("/v1/orders/{order_id}/cancel"), "cancel", &json!({})).await.expect(200);
+        assert_eq!((relay.step().await, relay.step().await), (1, 1));
+        assert_eq!(odoo.with(|odoo| odoo.orders[0]["state"].clone()), "cancel");
+        assert_eq!(world.count("operations WHERE status = 'unresolved' AND command = 'payments.create'"), 1);
+    }
+}
