@@ -47,7 +47,7 @@ pub fn connect(db: &mut Db, wanted: &Connection) -> Result<usize, Fault> {
             .filter(sql::<Bool>(PENDING))
             .filter(outbox::state.eq(State::Waiting))
             .filter(outbox::next_attempt_at.gt(now))
-            .filter(outbox::last_outcome.eq_any([Outcome::Unavailable, Outcome::Misconfigured])))
+            .filter(outbox::last_outcome.eq_any([Outcome::NotDelivered, Outcome::Unavailable, Outcome::Misconfigured])))
             .set(outbox::next_attempt_at.eq(now))
             .execute(conn))?;
         if !is_elsewhere {

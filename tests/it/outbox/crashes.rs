@@ -11,28 +11,42 @@ use crate::harness::world::{TENANT, World, on_both_databases};
 
 const CRASH: Say = Say::Words("Unknown error during import: <class 'IndexError'>: out of range");
 
+const LONG_PAUSES: (&str, &str) = ("ORDERS_RETRY_CAP", "15m");
+
+fn connect(world: &World, odoo: &FakeOdoo) {
+    set(world, &Connection { options: OPTIONS.to_owned(), ..remote((TENANT, Destination::Erp), "odoo", &odoo.url()) });
+}
+
 fn shop_with(world: &World, odoo: &FakeOdoo) -> Caller {
     let shop = world.caller(TENANT, "shop", &["orders:write", "payments:write"]);
-    set(world, &Connection { options: OPTIONS.to_owned(), ..remote((TENANT, Destination::Erp), "odoo", &odoo.url()) });
+    connect(world, odoo);
     shop
+}
+
+fn pause_for_long(world: &World) {
+    let later = crate::retention::clock_plus(world.database(), 600);
+    world.database().execute(&format!("UPDATE outbox SET next_attempt_at = {later} WHERE state = 'waiting'"));
 }
 
 on_both_databases! {
     async fn an_order_outlasts_crashes_and_opens_no_circuit_breaker(world: World) {
-        let (odoo, relay) = (FakeOdoo::start(), HandRelay::new(&world, &[]));
+        let (odoo, relay) = (FakeOdoo::start(), HandRelay::new(&world, &[LONG_PAUSES]));
         create(&shop_with(&world, &odoo), "one").await;
         odoo.script("sale.order/load", &[CRASH; 7]);
         for _ in 0..7 {
             assert_eq!((relay.step().await, world.count("connections WHERE failures > 0")), (1, 0));
             make_due(&world);
         }
+        pause_for_long(&world);
+        assert_eq!(relay.step().await, 0);
+        // A person has mended the add-on, and says so by `erp set`.
+        connect(&world, &odoo);
         relay.step().await;
         assert_eq!((world.count("orders WHERE status = 'confirmed'"), odoo.with(|odoo| odoo.orders.len())), (1, 1));
     }
 
     async fn a_payment_that_crashes_holds_up_no_cancel(world: World) {
-        let odoo = FakeOdoo::start();
-        let relay = HandRelay::new(&world, &[("ORDERS_RETRY_CAP", "15m")]);
+        let (odoo, relay) = (FakeOdoo::start(), HandRelay::new(&world, &[LONG_PAUSES]));
         let shop = shop_with(&world, &odoo);
         let (order_id, _) = create(&shop, "one").await;
         relay.step().await;
@@ -40,8 +54,7 @@ on_both_databases! {
         let payment = json!({"orderId": order_id, "amount": "1.00", "currency": "EUR", "method": "card"});
         shop.post("/v1/payments", "pay", &payment).await.expect(201);
         relay.step().await;
-        let later = crate::retention::clock_plus(world.database(), 600);
-        world.database().execute(&format!("UPDATE outbox SET next_attempt_at = {later} WHERE state = 'waiting'"));
+        pause_for_long(&world);
         assert_eq!(world.count("operations WHERE status = 'processing'"), 1);
 
         shop.post(&format!("/v1/orders/{order_id}/cancel"), "cancel", &json!({})).await.expect(200);
