@@ -189,14 +189,12 @@ fn set(config: &Config, db: &mut Db, asked: Set) -> Result<(), Failure> {
     let seen_until = asked.from.map_or(known.seen_until, |from| from.and_time(NaiveTime::MIN));
     let Set { secret_env: secret_name, url, api_key_env: api_key_name, .. } = asked;
     let (page_size, next_look_at) = (shop::MAX_PAGE, db.now()?);
-    // The faults were those of the old settings. One that is still there comes again.
-    let known = Shop {
-        webhook_fault: None,
-        webhook_fault_since: None,
-        catch_up_fault: None,
-        catch_up_fault_since: None,
-        ..known
-    };
+    // The next look finds a fault of the old settings again, if it is still there. Without a look, a fault of the webhooks is the only sign
+    // that the shop may have switched them off.
+    let mut known = Shop { catch_up_fault: None, catch_up_fault_since: None, ..known };
+    if url.is_some() {
+        (known.webhook_fault, known.webhook_fault_since) = (None, None);
+    }
     let shop = Shop { secret_name, url, api_key_name, settings, seen_until, page_size, next_look_at, ..known };
     if shop.url.is_some() {
         sync::check(config, &shop)?;

@@ -50,7 +50,9 @@ on_both_databases! {
         Woo::connect(&world, &[]).await;
         world.database().execute("UPDATE shops SET webhook_fault = 'no variable', catch_up_fault = 'no answer'");
         Woo::connect(&world, &[]).await;
-        assert_eq!(world.count("shops WHERE webhook_fault IS NULL AND catch_up_fault IS NULL"), 1);
+        assert_eq!(world.count("shops WHERE webhook_fault IS NOT NULL AND catch_up_fault IS NULL"), 1, "no look would find it again");
+        connect(&world, &Scripted::<Api>::start()).await;
+        assert_eq!(world.count("shops WHERE webhook_fault IS NULL"), 1);
     }
 
     async fn only_what_a_shop_has_signed_uses_its_quota(world: World) {
