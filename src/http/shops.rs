@@ -96,7 +96,10 @@ async fn keep(
     }
     if let Some(source) = other_site(request, &shop) {
         log::warn!("{}: a webhook names the site {source:?}, so the shop is asked in its place", shop.name());
-        state.missed.add(path, true);
+        // A shop that fails is asked again by itself, after the pause that it needs.
+        if shop.catch_up_fault.is_none() {
+            state.missed.add(path, true);
+        }
         return Ok(accept(state, shop).await);
     }
     server::protect(request, state.connections.try_take(&shop.tenant_id));
@@ -129,10 +132,10 @@ async fn accept(state: &AppState, shop: Shop) -> HttpResponse {
 }
 
 /// The sender, where it is not the shop that can be asked. A copy of a shop keeps its webhooks and their secret, and would cancel real
-/// orders. The shop itself may have a second name, so it hears 200 all the same, and its webhooks count while it gives no answers.
+/// orders. The shop itself may have a second name, so it hears 200 all the same.
 fn other_site(request: &HttpRequest, shop: &Shop) -> Option<String> {
     let (source, url) = header(request, woocommerce::SOURCE).zip(shop.url.as_deref())?;
-    (shop.catch_up_fault.is_none() && woocommerce::is_another_site(source, url)).then(|| shortened(source))
+    woocommerce::is_another_site(source, url).then(|| shortened(source))
 }
 
 /// On Citus this waits for every worker, so it takes no connection that orders need.

@@ -43,7 +43,7 @@ on_both_databases! {
         assert_eq!(world.count("deliveries"), 1, "the shop itself is heard");
         world.database().execute("UPDATE shops SET catch_up_fault = 'it answers 429'");
         shop.try_send(&cancel).await.expect(200);
-        assert_eq!(world.count("deliveries"), 2, "it may be the shop's second name, and no look would bring it");
+        assert_eq!(world.count("deliveries"), 1, "a failed look does not let the copy in");
     }
 
     async fn shop_set_ends_the_faults_of_the_old_settings(world: World) {
