@@ -1,6 +1,6 @@
 //! The circuit breaker of a connection. While it is **closed**, messages go out side by side. After failures in a row, or one that
 //! blames the connection itself, it **opens**: nothing is sent for a pause. When the pause is over it is **half-open**: one message
-//! tries. If the other side takes or refuses it, the breaker closes.
+//! tries. If the other side takes it, refuses it or crashes on it, the breaker closes.
 //!
 //! The pause stays at some seconds: the other side may be back at any moment, and the messages that failed may have a fault of their own.
 //! It grows to `ORDERS_RETRY_CAP` only while each try does harm: a wrong key may lock an account, and a doubt may be work for a person.
