@@ -17,6 +17,10 @@ const MAX_ANSWER: usize = 8 * 1024 * 1024;
 /// How Odoo begins to say that there is no such external id. It has no other sign for it, and does not translate it.
 const NO_SUCH_ID: &str = "External ID not found in the system";
 
+/// The methods that post a payment or write its note. A crash there must not hold up a cancel, as an unknown outcome would. Odoo may
+/// crash after its commit, so the caller reads what the call has left.
+const ENDS_OF_A_PAYMENT: [&str; 2] = ["action_post", "message_post"];
+
 /// What makes `load` "create once, else return what is there". Without it a second `load` of an order doubles its lines.
 fn create_once() -> Value {
     json!({"mode": "update", "noupdate": true, "tz": "UTC"})
@@ -88,7 +92,7 @@ impl Api {
             .header("x-odoo-database", &self.database)
             .body(arguments.to_string());
         let answer = self.client.send_up_to(request, MAX_ANSWER).await?;
-        Ok((self.meaning(&answer, model)?, answer.date()))
+        Ok((self.meaning(&answer, (model, method))?, answer.date()))
     }
 
     /// Calls a method that only tells something.
@@ -148,7 +152,7 @@ impl Api {
     }
 
     /// A page is never Odoo's answer to a call: its database is away or has another name, or a proxy speaks in its place.
-    fn meaning(&self, answer: &Answer, model: &str) -> Result<Said, Failure> {
+    fn meaning(&self, answer: &Answer, (model, method): (&str, &str)) -> Result<Said, Failure> {
         let status = answer.status;
         if status == 429 {
             let retry_after = self.now.and_then(|now| retry_after(&answer.headers, now));
@@ -182,6 +186,10 @@ impl Api {
             // These errors are about what we sent; any other is about Odoo, its machine or its database.
             (400 | 404 | 422, _) | (500, "builtins.ValueError" | "builtins.TypeError" | "builtins.KeyError") => {
                 refusal(words)
+            }
+            // The database's errors are an outage. A gateway names none.
+            (500, name) if ENDS_OF_A_PAYMENT.contains(&method) && !name.is_empty() && !name.starts_with("psycopg") => {
+                Err(Failure::Crashed(format!("the ERP answered 500: {words}")))
             }
             (500, name) if name.starts_with("builtins.") => {
                 Err(Failure::Unknown(format!("the ERP answered 500: {words}")))

@@ -81,22 +81,18 @@ impl Session<'_> {
             ("memo", memo(sale, &booking.name)),
         ];
         done(self.api.load(PAYMENT, &[row]).await?)?;
-        let payment = self
-            .payment(id, booking)
-            .await
-            .map_err(|failure| Failure::Unknown(failure.to_string()))?
-            .ok_or_else(not_shown)?;
+        let payment = self.payment(id, booking).await.map_err(in_doubt)?.ok_or_else(not_shown)?;
         if state(&payment) != "draft" {
             return Ok(Receipt::already_there(None));
         }
-        let said = self.api.call((PAYMENT, "action_post"), &json!({"ids": [value::id(&payment, &["id"])]})).await?;
-        // An earlier request of ours may have been faster.
-        if matches!(said, Said::Refused(_))
-            && self.payment(id, booking).await?.is_some_and(|now| state(&now) != "draft")
+        let said = self.api.call((PAYMENT, "action_post"), &json!({"ids": [value::id(&payment, &["id"])]})).await;
+        // An earlier request of ours may have been faster, and a crash may have come after the commit.
+        if matches!(said, Ok(Said::Refused(_)) | Err(Failure::Crashed(_)))
+            && self.payment(id, booking).await.map_err(in_doubt)?.is_some_and(|now| state(&now) != "draft")
         {
             return Ok(Receipt::already_there(None));
         }
-        done(said)
+        done(said?)
     }
 
     async fn note(&self, sale: i64, delivery: &Outgoing) -> Result<Receipt, Failure> {
@@ -107,9 +103,11 @@ impl Session<'_> {
             return Err(perhaps_there());
         }
         let note = json!({"ids": [sale], "body": html(&words::payment(delivery)?), "body_is_html": true});
-        match self.api.call((SALE, "message_post"), &note).await? {
-            Said::Done(_) => Ok(Receipt::created(None)),
-            Said::Refused(text) => Err(super::refused_unless_passing(text)),
+        match self.api.call((SALE, "message_post"), &note).await {
+            Ok(Said::Done(_)) => Ok(Receipt::created(None)),
+            Ok(Said::Refused(text)) => Err(super::refused_unless_passing(text)),
+            Err(crash @ Failure::Crashed(_)) => self.note_of(sale, delivery).await.map_err(in_doubt)?.ok_or(crash),
+            Err(failure) => Err(failure),
         }
     }
 
@@ -124,6 +122,12 @@ impl Session<'_> {
             |note: &Json| note.text("body").is_some_and(|text| marks.iter().any(|mark| text.contains(&html(mark))));
         Ok(notes.iter().any(is_it).then(|| Receipt::already_there(None)))
     }
+}
+
+/// A read has failed that was to show what a call has done.
+#[expect(clippy::needless_pass_by_value, reason = "it is for `map_err`")]
+fn in_doubt(failure: Failure) -> Failure {
+    Failure::Unknown(failure.to_string())
 }
 
 fn memo(sale: &Json, payment: &str) -> String {

@@ -25,6 +25,8 @@ pub enum Say {
     Words(&'static str),
     /// Does nothing, and answers this with an error of this name in JSON.
     Error(u16, &'static str),
+    /// Does it, and answers 500 with an error of this name in JSON.
+    TruthThenError(&'static str),
     /// Does nothing, and answers this with a page of markup.
     Page(u16),
     /// Does nothing, and answers 200 with a page of markup.
@@ -133,6 +135,7 @@ fn serve<B: Behaviour>(state: &State<B>, mut stream: TcpStream) {
     let mut inner = state.lock();
     inner.requests.push(name.clone());
     let step = inner.scripts.get_mut(&name).and_then(VecDeque::pop_front).unwrap_or(Say::Truth);
+    let error = |status, name| answer(status, "", &format!(r#"{{"name":"{name}","message":"Nein."}}"#));
     let said = match step {
         Say::Truth => Some(inner.erp.truth(&request)),
         Say::TruthThenCut => {
@@ -142,7 +145,11 @@ fn serve<B: Behaviour>(state: &State<B>, mut stream: TcpStream) {
         Say::Cut => None,
         Say::Refusal => Some(B::refusal(&name)),
         Say::Words(words) => Some(B::refusal_in(&name, words)),
-        Say::Error(status, name) => Some(answer(status, "", &format!(r#"{{"name":"{name}","message":"Nein."}}"#))),
+        Say::Error(status, name) => Some(error(status, name)),
+        Say::TruthThenError(name) => {
+            inner.erp.truth(&request);
+            Some(error(500, name))
+        }
         Say::Page(status) => Some(answer(status, "", "<title>Something else speaks</title>")),
         Say::TooOften(seconds) => Some(answer(429, &format!("retry-after: {seconds}\r\n"), "")),
         Say::Nothing => Some(B::nothing()),

@@ -160,3 +160,23 @@ async fn a_payment_is_booked_once_in_the_journal_of_its_method_and_else_is_a_not
         ["journal_id/.id", "partner_id/.id", "amount", "date", "memo"].map(|column| &payments[0]["sent"][column]);
     assert_eq!(sent, ["7", "1", "9.5", "2026-03-02", "S00001 pi_1"]);
 }
+
+#[actix_web::test]
+async fn a_crash_at_the_end_of_a_payment_leaves_no_doubt() {
+    const OF_AN_ADD_ON: &str = "requests.exceptions.HTTPError";
+    for (method, step) in [("card", "account.payment/action_post"), ("cod", "sale.order/message_post")] {
+        let odoo = FakeOdoo::start();
+        let gateway = sales::gateway(&connection(&odoo, r#"{"database":"shop","journals":{"card":6}}"#));
+        gateway.tell(&created(&sales::small(1))).await.expect("it is taken");
+        let payment = json!({"paymentId": "pay_1", "amount": "9.5", "currency": "EUR", "method": method});
+        let paid = delivery(Notice::PaymentReceived, "web/1", &payment);
+        for not_of_its_code in ["", "psycopg2.InterfaceError"] {
+            odoo.script(step, &[Say::Error(500, not_of_its_code)]);
+            assert!(matches!(gateway.tell(&paid).await, Err(Failure::Unknown(_))), "{step}");
+        }
+        odoo.script(step, &[Say::Error(500, OF_AN_ADD_ON), Say::TruthThenError(OF_AN_ADD_ON)]);
+        assert!(matches!(gateway.tell(&paid).await, Err(Failure::Crashed(_))), "{step}");
+        assert!(gateway.tell(&paid).await.is_ok_and(|taken| taken.before), "{step}: it crashed after its commit");
+        assert_eq!(odoo.with(|odoo| odoo.payments.len() + odoo.notes.len()), 1, "{step}");
+    }
+}
