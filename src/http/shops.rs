@@ -96,10 +96,7 @@ async fn keep(
     }
     if let Some(source) = other_site(request, &shop) {
         log::warn!("{}: a webhook names the site {source:?}, so the shop is asked in its place", shop.name());
-        // A shop that fails is asked again by itself, after the pause that it needs.
-        if shop.catch_up_fault.is_none() {
-            state.missed.add(path, true);
-        }
+        state.missed.add_once_well(path);
         return Ok(accept(state, shop).await);
     }
     server::protect(request, state.connections.try_take(&shop.tenant_id));

@@ -20,6 +20,7 @@ const MOST_UNKNOWN: usize = 100;
 pub struct Missed {
     all: AtomicBool,
     paths: Mutex<HashSet<String>>,
+    once_well: Mutex<HashSet<String>>,
 }
 
 impl Missed {
@@ -37,9 +38,22 @@ impl Missed {
         }
     }
 
+    /// Adds a known shop, but not while its looks fail: it keeps the pause that it needs. The look that ends the fault may have read its
+    /// list just before the webhook, so the wish stays until then.
+    pub fn add_once_well(&self, path: &str) {
+        lock(&self.once_well).insert(path.to_owned());
+    }
+
     /// Makes them due for a look, and forgets them then. It is one statement for all tenants: on Citus it waits for every worker, and must
     /// not take their connections.
     pub async fn write(&self, pool: &Pool) -> Result<(), Fault> {
+        let waiting = lock(&self.once_well).clone();
+        if !waiting.is_empty() {
+            for path in pool.run(move |db| without_failing(db, waiting)).await? {
+                lock(&self.once_well).remove(&path);
+                self.add(&path, true);
+            }
+        }
         let (all, paths) = (self.all.load(Ordering::Relaxed), self.paths().clone());
         if all || !paths.is_empty() {
             let only = (!all).then(|| paths.clone());
@@ -51,8 +65,19 @@ impl Missed {
     }
 
     fn paths(&self) -> MutexGuard<'_, HashSet<String>> {
-        self.paths.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.paths)
     }
+}
+
+fn lock(paths: &Mutex<HashSet<String>>) -> MutexGuard<'_, HashSet<String>> {
+    paths.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn without_failing(db: &mut Db, mut paths: HashSet<String>) -> Result<HashSet<String>, Fault> {
+    let failing = shops::table.filter(shops::path.eq_any(&paths)).filter(shops::catch_up_fault.is_not_null());
+    let failing: Vec<String> = on_db!(db, conn => failing.select(shops::path).load(conn))?;
+    paths.retain(|path| !failing.contains(path));
+    Ok(paths)
 }
 
 fn make_due(db: &mut Db, only: Option<&HashSet<String>>) -> Result<(), Fault> {

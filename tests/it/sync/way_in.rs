@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use order_service::db::Pool;
 use order_service::shop;
 use serde_json::json;
 
@@ -9,6 +10,7 @@ use super::catch_up::{Api, connect, is_asked_soon};
 use crate::harness::database::Dialect;
 use crate::harness::http::send;
 use crate::harness::process;
+use crate::harness::relay::relay_config;
 use crate::harness::scripted::Scripted;
 use crate::harness::wait::eventually;
 use crate::harness::woocommerce::{CHANNEL, Capture, SECRET, Woo};
@@ -41,9 +43,17 @@ on_both_databases! {
         eventually(Duration::from_mins(1), "a look", async || is_asked_soon(&world).then_some(())).await;
         shop.send("05e").await;
         assert_eq!(world.count("deliveries"), 1, "the shop itself is heard");
-        world.database().execute("UPDATE shops SET catch_up_fault = 'it answers 429'");
+        world.database().execute("UPDATE shops SET catch_up_fault = 'it answers 429', next_look_at = '2999-01-01 00:00:00'");
         shop.try_send(&cancel).await.expect(200);
         assert_eq!(world.count("deliveries"), 1, "a failed look does not let the copy in");
+        let pool = Pool::single(&relay_config(world.database(), &[]).database, Duration::from_secs(10));
+        let (missed, shops) = (shop::Missed::default(), world.rows("SELECT path FROM shops"));
+        missed.add_once_well(shops[0]["path"].as_str().expect("it has an address"));
+        missed.write(&pool).await.expect("the database answers");
+        assert!(!is_asked_soon(&world), "the shop keeps its pause");
+        // The look that ends the fault may have begun before the webhook.
+        world.database().execute("UPDATE shops SET catch_up_fault = NULL");
+        eventually(Duration::from_mins(1), "a further look", async || is_asked_soon(&world).then_some(())).await;
     }
 
     async fn shop_set_ends_the_faults_of_the_old_settings(world: World) {
