@@ -143,7 +143,9 @@ impl Tryton {
                 if shops.is_empty() { "none; check the name of the database in the URL".to_owned() } else { shops };
             return Err(Failure::Unreachable(format!("there is no web shop {id}; the user of the key sees {shops}")));
         };
-        self.shelf.put(SHOP, &id.to_string(), &row, now);
+        if value::id(&row, &["company", "id"]).is_some() {
+            self.shelf.put(SHOP, &id.to_string(), &row, now);
+        }
         Ok(row)
     }
 

@@ -17,8 +17,9 @@ const MAX_ANSWER: usize = 8 * 1024 * 1024;
 /// How Odoo begins to say that there is no such external id. It has no other sign for it, and does not translate it.
 const NO_SUCH_ID: &str = "External ID not found in the system";
 
-/// The methods that post a payment or write its note. A crash there must not hold up a cancel, as an unknown outcome would. Odoo may
-/// crash after its commit, so the caller reads what the call has left.
+const NOT_WHETHER_DONE: &str = "the ERP's answer does not say whether it was done";
+
+/// The methods that post a payment or write its note.
 const ENDS_OF_A_PAYMENT: [&str; 2] = ["action_post", "message_post"];
 
 /// What makes `load` "create once, else return what is there". Without it a second `load` of an order doubles its lines.
@@ -147,7 +148,7 @@ impl Api {
         match said.get("ids") {
             Some(Json::Array(_)) => Ok(Said::Done(said)),
             Some(Json::Bool(false)) => refusal(messages(&said)),
-            _ => Err(Failure::Unknown("the ERP's answer does not say whether it was done".to_owned())),
+            _ => Err(Failure::Unknown(NOT_WHETHER_DONE.to_owned())),
         }
     }
 
@@ -167,6 +168,10 @@ impl Api {
         let words = shortened(words);
         let wrong = |text: String| Err(Failure::Misconfigured(text));
         match (status, name) {
+            // These give back nothing, or ids. An object is a dialog for a person, or a gateway speaks in Odoo's place.
+            (200, _) if ENDS_OF_A_PAYMENT.contains(&method) && matches!(said, Json::Object(_)) => {
+                Err(Failure::Unknown(NOT_WHETHER_DONE.to_owned()))
+            }
             (200, _) => Ok(Said::Done(said)),
             (401, _) => Err(Failure::Unauthorized(format!(
                 "the ERP does not accept the key in {}; it may have expired, as a key of Odoo's lives for 90 days at most: \
@@ -187,7 +192,8 @@ impl Api {
             (400 | 404 | 422, _) | (500, "builtins.ValueError" | "builtins.TypeError" | "builtins.KeyError") => {
                 refusal(words)
             }
-            // The database's errors are an outage. A gateway names none.
+            // As an unknown outcome this would hold up a cancel. Odoo may crash after its commit, so the caller reads what is there.
+            // The errors of the database are an outage, and a gateway names none.
             (500, name) if ENDS_OF_A_PAYMENT.contains(&method) && !name.is_empty() && !name.starts_with("psycopg") => {
                 Err(Failure::Crashed(format!("the ERP answered 500: {words}")))
             }

@@ -101,7 +101,8 @@ impl Rest {
 
     /// The record of this id; `None` when there is none, or it is not shown to us.
     pub(super) async fn record(&self, model: &str, id: i64, fields: Fields<'_>) -> Result<Option<Json>, Failure> {
-        match self.ask(Request::new("GET", self.url(&[model, &id.to_string()], fields)?)).await?.0 {
+        let (said, _) = self.ask(Request::new("GET", self.url(&[model, &id.to_string()], fields)?)).await?;
+        match as_record(said).map_err(nothing_changed)? {
             Said::Done(record) => Ok(Some(record)),
             Said::Refused(text) => Err(Failure::Misconfigured(format!("the ERP does not show its {model}: {text}"))),
             Said::Missing => Ok(None),
@@ -110,7 +111,7 @@ impl Rest {
 
     /// Makes a record, in one transaction of the ERP's. [`Failure::Unknown`] when nobody knows whether it did.
     pub(super) async fn create(&self, model: &str, values: &Json, fields: Fields<'_>) -> Result<Said, Failure> {
-        self.send(Request::new("POST", self.url(&[model], fields)?), values).await
+        as_record(self.send(Request::new("POST", self.url(&[model], fields)?), values).await?)
     }
 
     /// Changes a record, likewise.
@@ -120,7 +121,7 @@ impl Rest {
         values: &Json,
         fields: Fields<'_>,
     ) -> Result<Said, Failure> {
-        self.send(Request::new("PUT", self.url(&[model, &id.to_string()], fields)?), values).await
+        as_record(self.send(Request::new("PUT", self.url(&[model, &id.to_string()], fields)?), values).await?)
     }
 
     /// Presses a button of a record, likewise.
@@ -131,7 +132,7 @@ impl Rest {
         fields: Fields<'_>,
     ) -> Result<Said, Failure> {
         let url = self.url(&[model, &id.to_string(), button], fields)?;
-        self.send(Request::new("POST", url), &Json::Object(Vec::new())).await
+        as_record(self.send(Request::new("POST", url), &Json::Object(Vec::new())).await?)
     }
 
     /// Asks a model something that belongs to no record.
@@ -216,6 +217,16 @@ impl Rest {
 
     fn retry_after(&self, answer: &Answer) -> Option<std::time::Duration> {
         retry_after(&answer.headers, self.now?)
+    }
+}
+
+/// Tryton gives each record its id. A gateway that answers 200 or 204 in its place has done nothing.
+fn as_record(said: Said) -> Result<Said, Failure> {
+    match &said {
+        Said::Done(record) if value::id(record, &["id"]).is_none() => {
+            Err(Failure::Unknown("the ERP's answer is no record".to_owned()))
+        }
+        _ => Ok(said),
     }
 }
 

@@ -37,6 +37,7 @@ async fn each_answer_means_one_thing_and_a_step_before_the_sale_leaves_no_doubt(
             (question, Say::Page(503), "unavailable"),
             (question, Say::Page(429), "unavailable"),
             (question, Say::Rubbish, "not delivered"),
+            (question, Say::Error(200, "a gateway"), "not delivered"),
             (question, Say::Cut, "not delivered"),
         ]
     });
@@ -59,6 +60,7 @@ async fn each_answer_means_one_thing_and_a_step_before_the_sale_leaves_no_doubt(
         ("POST sale.sale", Say::Page(500), "unknown"),
         ("POST sale.sale", Say::Page(503), "unknown"),
         ("POST sale.sale", Say::Rubbish, "unknown"),
+        ("POST sale.sale", Say::Error(200, "a gateway"), "unknown"),
         ("POST sale.sale", Say::Cut, "unknown"),
         ("POST sale.sale", Say::TruthThenCut, "unknown"),
     ];

@@ -119,8 +119,8 @@ impl Tryton {
             ("POST", ["sale.sale"]) if self.may_not_create => Err(0),
             ("POST", ["sale.sale"]) => self.make_sale(body),
             ("POST", ["ir.note"]) => {
-                self.notes.push(body.clone());
-                Ok(body)
+                self.notes.push(body);
+                Ok(json!({"id": self.notes.len()}))
             }
             ("PUT", ["sale.sale", id]) => {
                 let sale =

@@ -162,7 +162,7 @@ async fn a_payment_is_booked_once_in_the_journal_of_its_method_and_else_is_a_not
 }
 
 #[actix_web::test]
-async fn a_crash_at_the_end_of_a_payment_leaves_no_doubt() {
+async fn at_the_end_of_a_payment_a_crash_leaves_no_doubt_and_a_strange_answer_does() {
     const OF_AN_ADD_ON: &str = "requests.exceptions.HTTPError";
     for (method, step) in [("card", "account.payment/action_post"), ("cod", "sale.order/message_post")] {
         let odoo = FakeOdoo::start();
@@ -170,8 +170,9 @@ async fn a_crash_at_the_end_of_a_payment_leaves_no_doubt() {
         gateway.tell(&created(&sales::small(1))).await.expect("it is taken");
         let payment = json!({"paymentId": "pay_1", "amount": "9.5", "currency": "EUR", "method": method});
         let paid = delivery(Notice::PaymentReceived, "web/1", &payment);
-        for not_of_its_code in ["", "psycopg2.InterfaceError"] {
-            odoo.script(step, &[Say::Error(500, not_of_its_code)]);
+        for no_crash in [Say::Error(200, "a gateway"), Say::Error(500, ""), Say::Error(500, "psycopg2.InterfaceError")]
+        {
+            odoo.script(step, &[no_crash]);
             assert!(matches!(gateway.tell(&paid).await, Err(Failure::Unknown(_))), "{step}");
         }
         odoo.script(step, &[Say::Error(500, OF_AN_ADD_ON), Say::TruthThenError(OF_AN_ADD_ON)]);
