@@ -286,7 +286,7 @@ impl Woocommerce {
         }
         let detail = || format!("the shop answered {} '{}'", answer.status, shortened(&api::words(&answer.body)));
         match (answer.status, api::read(&answer.body)) {
-            (200..=299, Some(said)) => Ok(Some(said)),
+            (200..=299, Some(said)) if method == "DELETE" || is_of_the_shop(&said) => Ok(Some(said)),
             (404, Some(said)) if said.text("code") == Some("rest_no_route") => Ok(None),
             (300..=399, _) | (404, None) => Err(no_woocommerce()),
             (401, _) | (403, Some(_)) => {
@@ -305,6 +305,11 @@ impl Woocommerce {
             _ => Err(Failure::Unknown(detail())),
         }
     }
+}
+
+/// Whether this is a list or a record. A firewall may answer 200 with JSON of its own.
+fn is_of_the_shop(said: &Json) -> bool {
+    said.as_array().is_some() || ["id", "tracking_id", "fulfillment"].iter().any(|name| said.get(name).is_some())
 }
 
 /// The id becomes a part of a path, and any client may have chosen it.

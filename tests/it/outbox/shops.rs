@@ -257,6 +257,19 @@ on_both_databases! {
         assert_eq!((sold.shop.requests("PUT order"), world.count("outbox WHERE state = 'waiting' AND spent = 1")), (3, 1));
     }
 
+    async fn a_firewall_that_answers_200_loses_no_parcel(world: World) {
+        let sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
+        for request in ["POST notes", "GET order", "PUT order"] {
+            sold.shop.script(request, &[Say::Error(200, "a firewall")]);
+        }
+        sold.ship("OUT/1", json!({})).await;
+        for _ in 0..8 {
+            end_settle_window(&world);
+            sold.step().await;
+        }
+        assert_eq!((sold.status().as_str(), sold.listed("notes", "note").len()), ("completed", 1));
+    }
+
     async fn a_blank_order_is_not_taken_for_an_unpaid_one(world: World) {
         let sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
         let blank = json!({"id": 1, "status": "processing", "order_key": ""});

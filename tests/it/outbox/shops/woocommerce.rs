@@ -57,18 +57,22 @@ impl Behaviour for Woocommerce {
         let Some(list) = self.lists.get_mut(*name) else { return answer(404, "", r#"{"code":"rest_no_route"}"#) };
         let id = if *name == "shipment-trackings" { "tracking_id" } else { "id" };
         let place = list.iter().position(|entry| entry[id].as_u64() == parts.get(2).and_then(|id| id.parse().ok()));
-        match (request.method.as_str(), place) {
-            ("GET", None) => return answer(200, "", &json!(list).to_string()),
+        let said = match (request.method.as_str(), place) {
+            ("GET", None) => json!(list),
             ("POST", None) => {
                 self.made += 1;
                 body[id] = self.made.into();
-                list.push(body);
+                list.push(body.clone());
+                body
             }
-            ("PUT", Some(place)) => list[place]["meta_data"] = body["meta_data"].take(),
-            ("DELETE", Some(place)) => drop(list.remove(place)),
+            ("PUT", Some(place)) => {
+                list[place]["meta_data"] = body["meta_data"].take();
+                list[place].clone()
+            }
+            ("DELETE", Some(place)) => list.remove(place),
             _ => return Self::refusal(""),
-        }
-        answer(200, "", "{}")
+        };
+        answer(200, "", &said.to_string())
     }
 
     fn refusal(_: &str) -> String {
