@@ -126,8 +126,9 @@ fn look(db: &mut Db) -> Result<bool, Fault> {
 /// Needs the locks and the rights that a new order needs beside its claim, and changes no row.
 fn touch_tables(db: &mut Db) -> Result<(), Fault> {
     let reads = ["api_keys", "connections"].map(|table| format!("SELECT * FROM {table} WHERE 1 = 0;"));
+    // Not `*`: people may have added a generated column, which takes no value.
     let writes = ["orders", "order_lines", "order_names", "outbox", "operations"]
-        .map(|table| format!("INSERT INTO {table} SELECT * FROM {table} WHERE 1 = 0;"));
+        .map(|table| format!("INSERT INTO {table} (tenant_id) SELECT tenant_id FROM {table} WHERE 1 = 0;"));
     // As an order does, it fills a packet of Ethernet. A tunnel with a wrong MTU loses only those (RFC 2923).
     let statements = format!("{:<1500}", reads.concat() + &writes.concat());
     Ok(on_db!(db, conn => conn.batch_execute(&statements))?)

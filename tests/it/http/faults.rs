@@ -211,6 +211,12 @@ on_both_databases! {
         assert_eq!(Tally::of(world.database()), Tally::orders(1));
     }
 
+    async fn a_generated_column_for_reports_leaves_the_service_ready(world: World) {
+        let kind = if world.database().dialect() == Dialect::Sqlite { "VIRTUAL" } else { "STORED" };
+        world.database().execute(&format!("ALTER TABLE orders ADD COLUMN own text GENERATED ALWAYS AS (upper(channel)) {kind}"));
+        world.shop().get("/readyz").await.expect(200);
+    }
+
     async fn a_table_that_is_missing_tells_nothing(world: World) {
         let shop = world.shop();
         world.database().execute("ALTER TABLE outbox RENAME TO elsewhere");
