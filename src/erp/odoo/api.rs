@@ -193,8 +193,10 @@ impl Api {
                 refusal(words)
             }
             // As an unknown outcome this would hold up a cancel. Odoo may crash after its commit, so the caller reads what is there.
-            // The errors of the database are an outage, and a gateway names none.
-            (500, name) if ENDS_OF_A_PAYMENT.contains(&method) && !name.is_empty() && !name.starts_with("psycopg") => {
+            // The errors of the database are an outage, and a name without its module is a gateway's.
+            (500, name)
+                if ENDS_OF_A_PAYMENT.contains(&method) && name.contains('.') && !name.starts_with("psycopg") =>
+            {
                 Err(Failure::Crashed(format!("the ERP answered 500: {words}")))
             }
             (500, name) if name.starts_with("builtins.") => {

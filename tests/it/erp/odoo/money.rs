@@ -170,7 +170,8 @@ async fn at_the_end_of_a_payment_a_crash_leaves_no_doubt_and_a_strange_answer_do
         gateway.tell(&created(&sales::small(1))).await.expect("it is taken");
         let payment = json!({"paymentId": "pay_1", "amount": "9.5", "currency": "EUR", "method": method});
         let paid = delivery(Notice::PaymentReceived, "web/1", &payment);
-        for no_crash in [Say::Error(200, "a gateway"), Say::Error(500, ""), Say::Error(500, "psycopg2.InterfaceError")]
+        for no_crash in
+            [Say::Error(200, "a gateway"), Say::Error(500, "TimeoutError"), Say::Error(500, "psycopg2.InterfaceError")]
         {
             odoo.script(step, &[no_crash]);
             assert!(matches!(gateway.tell(&paid).await, Err(Failure::Unknown(_))), "{step}");
