@@ -74,6 +74,11 @@ pub trait Driver: Send + Sync {
         false
     }
 
+    /// Whether a cancel and a payment end the same, whichever comes first. Then a cancel waits for no payment.
+    fn cancels_beside_payments(&self) -> bool {
+        false
+    }
+
     /// Adds its own options to those of `erp set`: the arguments of a struct that derives [`clap::Args`].
     fn declare(&self, command: Command) -> Command {
         command

@@ -64,6 +64,10 @@ impl Driver for Odoos {
         true
     }
 
+    fn cancels_beside_payments(&self) -> bool {
+        true
+    }
+
     fn declare(&self, command: Command) -> Command {
         Options::augment_args(command)
     }

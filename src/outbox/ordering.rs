@@ -12,11 +12,11 @@ use diesel::prelude::*;
 use diesel::sql_types::Text;
 
 use super::{State, kind};
-use crate::connection::Destination;
 use crate::connection::outcome::Outcome;
+use crate::connection::{self, Destination};
 use crate::db::schema::{orders, outbox};
 use crate::db::{self, Db, Fault, PlannedAnew};
-use crate::erp::Notice;
+use crate::erp::{self, Notice};
 use crate::on_db;
 use crate::order::Status;
 
@@ -55,7 +55,15 @@ pub(super) fn next(
         let (going, busy) = (going_on(db, tenant_id, order_ids)?, under_way(db, tenant_id, order_ids)?);
         open.retain(|message| going.contains(&message.order_id) && !busy.contains(&message.order_id));
     }
-    Ok(by_order(&open).flat_map(deliverable).map(|message| message.message_id.clone()).collect())
+    let cancels_pass =
+        by_order(&open).any(|order| cancel_behind_payments(order).is_some()) && cancels_beside_payments(db, tenant_id)?;
+    let next = by_order(&open).flat_map(|order| deliverable(order, cancels_pass));
+    Ok(next.map(|message| message.message_id.clone()).collect())
+}
+
+fn cancels_beside_payments(db: &mut Db, tenant_id: &str) -> Result<bool, Fault> {
+    let Some(connection) = connection::find(db, tenant_id, Destination::Erp)? else { return Ok(false) };
+    Ok(erp::drivers().iter().any(|driver| driver.name() == connection.kind && driver.cancels_beside_payments()))
 }
 
 /// The messages of these orders that have a place in the line: order after order, each by its position.
@@ -138,15 +146,20 @@ pub fn make_next_due(
     Ok(())
 }
 
-/// The messages of one order that may be sent: the first one, even if it is under way or a dead letter. Only a cancel overtakes
-/// a payment that waits for a person, and the payments behind it: the ERP must not send goods because of a doubt about money.
+/// The messages of one order that may be sent: the first one, even if it is under way or a dead letter. Only a cancel overtakes, and only
+/// payments: the ERP must not send goods because of a doubt about money. Without `cancels_pass`, the first payment must wait for a person.
 /// One that is under way goes on, also where a person has put refused money back before it: else nobody would take over its lease.
-fn deliverable(order: &[OpenMessage]) -> impl Iterator<Item = &OpenMessage> {
-    let is_held = order.first().is_some_and(is_doubtful_payment);
-    let other = order.iter().find(|message| message.kind != Notice::PaymentReceived.as_str());
-    let cancel = other.filter(|message| is_held && message.kind == Notice::OrderCancelled.as_str());
+fn deliverable(order: &[OpenMessage], cancels_pass: bool) -> impl Iterator<Item = &OpenMessage> {
+    let cancel =
+        cancel_behind_payments(order).filter(|_| cancels_pass || order.first().is_some_and(is_doubtful_payment));
     let leased = order.iter().filter(|message| message.state == State::Leased);
     order.first().into_iter().chain(cancel).chain(leased)
+}
+
+/// The cancel of an order, if payments stand before it, and nothing else.
+fn cancel_behind_payments(order: &[OpenMessage]) -> Option<&OpenMessage> {
+    let payments = order.iter().take_while(|message| message.kind == Notice::PaymentReceived.as_str()).count();
+    order.get(payments).filter(|message| payments > 0 && message.kind == Notice::OrderCancelled.as_str())
 }
 
 /// The size of the messages about an order's refunds, in any state.

@@ -13,15 +13,13 @@ use super::lease::{self, LeasePolicy, Leased};
 use super::report::FinishedAttempt;
 use super::retry::{self, Plan, random};
 use super::transition::{self, Transition};
-use super::{Kind, MAY_BE_THERE, State, attempt, circuit_breaker};
+use super::{MAY_BE_THERE, State, attempt, circuit_breaker};
 use crate::connection::outcome::{self, Failure, Outcome, Receipt};
 use crate::connection::{self, Connection, Destination};
 use crate::db::schema::outbox;
 use crate::db::{self, Db, Fault};
-use crate::erp::Notice;
 use crate::on_db;
-use crate::order::Status;
-use crate::order::rows::{self, OrderRow};
+use crate::order::rows;
 use crate::shop::delivery;
 
 /// How long this waits for a rival that changes the same order.
@@ -107,10 +105,7 @@ fn record<'a>(
             }
             _ => 0,
         };
-        let mut plan = retry::plan(report, (leased, misconfigured), &policy.retry, random()?, now);
-        if holds_up_a_cancel(leased, &report.answer, &orders) {
-            plan.state = State::DeadLetter;
-        }
+        let plan = retry::plan(report, (leased, misconfigured), &policy.retry, random()?, now);
         plans.push((leased, &report.answer, plan));
     }
     let mut written = write(db, tenant_id, &plans, now)?;
@@ -146,13 +141,6 @@ fn record<'a>(
     }
     transition::apply(db, &transitions, policy.retention, now)?;
     Ok(ended.into_iter().partition(|ended| written.contains(&ended.leased.message_id)))
-}
-
-/// Whether a cancel waits behind a payment that crashes the ERP. Goods could leave meanwhile. So that payment goes to a person, which
-/// lets the cancel overtake it.
-fn holds_up_a_cancel(leased: &Leased, answer: &Result<Receipt, Failure>, orders: &[OrderRow]) -> bool {
-    matches!((leased.kind, answer), (Kind::Erp(Notice::PaymentReceived), Err(Failure::Crashed(_))))
-        && orders.iter().any(|order| order.order_id == leased.order_id && order.status == Status::Cancelling)
 }
 
 /// How an attempt changes the row of its message.

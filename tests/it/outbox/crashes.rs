@@ -28,6 +28,33 @@ fn pause_for_long(world: &World) {
     world.database().execute(&format!("UPDATE outbox SET next_attempt_at = {later} WHERE state = 'waiting'"));
 }
 
+async fn pay(shop: &Caller, order_id: &str) {
+    let payment = json!({"orderId": order_id, "amount": "1.00", "currency": "EUR", "method": "card"});
+    shop.post("/v1/payments", "pay", &payment).await.expect(201);
+}
+
+async fn cancel(shop: &Caller, order_id: &str) {
+    shop.post(&format!("/v1/orders/{order_id}/cancel"), "cancel", &json!({})).await.expect(200);
+}
+
+/// The cancel arrives while the payment still fails, and the payment arrives later without a person.
+async fn cancel_beside_a_payment(world: &World, fault: Say) {
+    let (odoo, relay) = (FakeOdoo::start(), HandRelay::new(world, &[LONG_PAUSES, ("ORDERS_ERP_SETTLE", "0s")]));
+    let shop = shop_with(world, &odoo);
+    let (order_id, _) = create(&shop, "one").await;
+    relay.step().await;
+    odoo.script("sale.order/message_post", &[fault; 2]);
+    pay(&shop, &order_id).await;
+    relay.step().await;
+    cancel(&shop, &order_id).await;
+    relay.step().await;
+    assert_eq!(odoo.with(|odoo| odoo.orders[0]["state"].clone()), "cancel");
+    assert_eq!(world.count("operations WHERE status = 'processing' AND command = 'payments.create'"), 1);
+
+    relay.drain(world).await;
+    assert_eq!((world.count("operations WHERE status = 'succeeded'"), odoo.with(|odoo| odoo.notes.len())), (3, 1));
+}
+
 on_both_databases! {
     async fn an_order_outlasts_crashes_and_opens_no_circuit_breaker(world: World) {
         let (odoo, relay) = (FakeOdoo::start(), HandRelay::new(&world, &[LONG_PAUSES]));
@@ -46,20 +73,25 @@ on_both_databases! {
     }
 
     async fn a_payment_that_crashes_holds_up_no_cancel(world: World) {
+        cancel_beside_a_payment(&world, CRASH).await;
+    }
+
+    async fn a_payment_in_doubt_holds_up_no_cancel(world: World) {
+        cancel_beside_a_payment(&world, Say::Page(502)).await;
+    }
+
+    async fn a_cancel_waits_for_its_order_and_then_for_no_payment(world: World) {
         let (odoo, relay) = (FakeOdoo::start(), HandRelay::new(&world, &[LONG_PAUSES]));
         let shop = shop_with(&world, &odoo);
         let (order_id, _) = create(&shop, "one").await;
-        relay.step().await;
-        odoo.script("sale.order/message_post", &[CRASH; 2]);
-        let payment = json!({"orderId": order_id, "amount": "1.00", "currency": "EUR", "method": "card"});
-        shop.post("/v1/payments", "pay", &payment).await.expect(201);
+        odoo.script("sale.order/action_confirm", &[Say::Page(502)]);
         relay.step().await;
         pause_for_long(&world);
-        assert_eq!(world.count("operations WHERE status = 'processing'"), 1);
-
-        shop.post(&format!("/v1/orders/{order_id}/cancel"), "cancel", &json!({})).await.expect(200);
-        assert_eq!((relay.step().await, relay.step().await), (1, 1));
+        pay(&shop, &order_id).await;
+        cancel(&shop, &order_id).await;
+        // The cancel has woken the order. That ends, and makes both due.
+        assert_eq!((relay.step().await, relay.step().await), (1, 2));
         assert_eq!(odoo.with(|odoo| odoo.orders[0]["state"].clone()), "cancel");
-        assert_eq!(world.count("operations WHERE status = 'unresolved' AND command = 'payments.create'"), 1);
+        assert_eq!(world.count("operations WHERE status = 'succeeded'"), 3);
     }
 }
