@@ -119,6 +119,21 @@ on_both_databases! {
         assert_eq!(tenant.books(), books_of(&["1"]));
     }
 
+    async fn a_cancel_passes_a_payment_that_fails_and_the_payment_is_booked_afterwards(world: World) {
+        let tenant = Tenant::of(&world);
+        let rename = |from: &str, to: &str| tenant.odoo.database.execute(&format!("ALTER TABLE account_payment RENAME {from} TO {to}"));
+        let order_id = tenant.buy("1").await;
+        tenant.deliver().await;
+        rename("memo", "not_yet");
+        tenant.pay(&order_id, "card").await;
+        tenant.cancel(&order_id).await;
+        tenant.relay.step().await;
+        assert_eq!((tenant.odoo.database.count("sale_order WHERE state = 'cancel'"), tenant.odoo.database.count("account_payment")), (1, 0));
+        rename("not_yet", "memo");
+        tenant.deliver().await;
+        assert_eq!(tenant.books()[2], ["web/1 47.36"]);
+    }
+
     async fn orders_and_parcels_wait_while_the_user_sees_only_its_own_sales(world: World) {
         let tenant = Tenant::of(&world);
         let odoo = &tenant.odoo;

@@ -62,6 +62,14 @@ impl<'a> Tenant<'a> {
         self.shop.post("/v1/refunds", &format!("refund-{order_id}"), &refund).await.expect(201);
     }
 
+    /// The shop does not want an order any more.
+    pub async fn cancel(&self, order_id: &str) {
+        self.shop
+            .post(&format!("/v1/orders/{order_id}/cancel"), &format!("cancel-{order_id}"), &json!({}))
+            .await
+            .expect(200);
+    }
+
     /// Lets the relay work until it finds nothing to do. Every message must be delivered then.
     pub async fn deliver(&self) {
         self.relay.drain(self.world).await;
