@@ -215,6 +215,7 @@ impl Woocommerce {
                     "{path} of the shop is too long; enter the parcel there by hand"
                 )));
             }
+            let listed = listed.get(WRAPPED_LIST).unwrap_or(&listed);
             let listed =
                 listed.as_array().ok_or_else(|| Failure::NotDelivered(format!("{path} of the shop is no list")))?;
             let writes = match list {
@@ -307,9 +308,14 @@ impl Woocommerce {
     }
 }
 
+/// The first versions of WooCommerce with fulfillments put them into an object, under these names. Later ones answer without it.
+const WRAPPED_LIST: &str = "fulfillments";
+const WRAPPED_RECORD: &str = "fulfillment";
+
 /// Whether this is a list or a record. A firewall may answer 200 with JSON of its own.
 fn is_of_the_shop(said: &Json) -> bool {
-    said.as_array().is_some() || ["id", "tracking_id", "fulfillment"].iter().any(|name| said.get(name).is_some())
+    said.as_array().is_some()
+        || ["id", "tracking_id", WRAPPED_LIST, WRAPPED_RECORD].iter().any(|name| said.get(name).is_some())
 }
 
 /// The id becomes a part of a path, and any client may have chosen it.

@@ -135,6 +135,13 @@ on_both_databases! {
         assert_eq!((world.count("connections"), world.count("outbox WHERE kind NOT IN ('order.created', 'payment.received')")), (1, 0));
     }
 
+    async fn an_older_shop_that_wraps_its_fulfillments_shows_each_parcel_once(world: World) {
+        let sold = Sold::by_a_shop_with(&world, &["fulfillments"], true).await;
+        sold.shop.with(|shop| shop.wraps = true);
+        sold.ships_in_two_parcels().await;
+        assert_eq!((sold.listed("fulfillments", "id").len(), sold.shop.requests("PUT fulfillments")), (2, 2));
+    }
+
     async fn a_shop_with_the_plugin_shows_each_number_once(world: World) {
         let sold = Sold::by_a_shop_with(&world, &["shipment-trackings", "notes"], true).await;
         sold.ships_in_two_parcels().await;

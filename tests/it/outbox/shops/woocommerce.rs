@@ -18,6 +18,8 @@ pub struct Woocommerce {
     pub is_ill: bool,
     /// Whether it cannot save an order.
     pub only_reads: bool,
+    /// Whether it puts its fulfillments into an object, as the first versions with them do.
+    pub wraps: bool,
     made: u32,
 }
 
@@ -72,7 +74,8 @@ impl Behaviour for Woocommerce {
             ("DELETE", Some(place)) => list.remove(place),
             _ => return Self::refusal(""),
         };
-        answer(200, "", &said.to_string())
+        let wrapper = if said.is_array() { "fulfillments" } else { "fulfillment" };
+        answer(200, "", &if self.wraps { json!({ wrapper: said }) } else { said }.to_string())
     }
 
     fn refusal(_: &str) -> String {
