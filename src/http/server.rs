@@ -80,6 +80,7 @@ impl Drop for Answering {
     fn drop(&mut self) {
         self.0.demand(Demand::Head);
         self.0.share.take();
+        self.0.outlives_client.set(false);
     }
 }
 
@@ -92,6 +93,13 @@ pub(super) fn control(request: &ServiceRequest) -> Rc<Control> {
 pub(super) fn protect(request: &HttpRequest, share: Option<Share>) {
     if let Some(control) = request.conn_data::<Rc<Control>>() {
         control.protect(share);
+    }
+}
+
+/// Lets a request go on after its client has given up. For a client that never repeats one.
+pub(super) fn outlive_client(request: &HttpRequest) {
+    if let Some(control) = request.conn_data::<Rc<Control>>() {
+        control.outlives_client.set(true);
     }
 }
 

@@ -30,6 +30,10 @@ pub(super) const MAX_HEAD: usize = 16 * 1024;
 /// How long a stop waits for a client that is slow to send or to read.
 const GRACE: Duration = Duration::from_secs(3);
 
+/// A client that ends its half of the connection within this time of its request may still listen (RFC 9112, section 9.6). One that does
+/// so later has given up.
+pub(super) const STILL_LISTENS: Duration = Duration::from_millis(200);
+
 /// What the server wants to read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Demand {
@@ -61,6 +65,8 @@ pub(super) struct Control {
     holds_back: Cell<bool>,
     /// The tenant's share of the connections, while a request of it is handled. Without one the socket may have to make room.
     pub(super) share: RefCell<Option<Share>>,
+    /// Whether the request goes on after its client has given up.
+    pub(super) outlives_client: Cell<bool>,
     is_closed: Cell<bool>,
     task: AtomicWaker,
     pub(super) turns: Turns,
@@ -106,6 +112,14 @@ impl Control {
     fn close(&self) {
         self.is_closed.set(true);
         self.task.wake();
+    }
+
+    /// The client has ended its half. If it has given up, its request leaves the lines. Else clients that time out and repeat would fill
+    /// them with work that nobody waits for, long after an outage. Work that has a connection to the database runs to its end.
+    fn close_if_given_up(&self) {
+        if !self.waits_for_client() && !self.outlives_client.get() && self.since.get().elapsed() > STILL_LISTENS {
+            self.close();
+        }
     }
 
     /// Takes [`Control::close`] back where the first bytes of a request have come: in a flood a socket gets old before the worker comes
@@ -167,6 +181,7 @@ impl Sockets {
             is_blocked: Cell::new(false),
             holds_back: Cell::new(false),
             share: RefCell::default(),
+            outlives_client: Cell::new(false),
             is_closed: Cell::new(false),
             task: AtomicWaker::new(),
             turns: self.turns.clone(),
@@ -269,7 +284,8 @@ impl AsyncRead for Socket {
         let bytes = ready!(Pin::new(&mut *stream).poll_fill_buf(cx))?;
         control.may_be_spared.set(false);
         if bytes.is_empty() {
-            return Poll::Ready(Ok(()));
+            control.close_if_given_up();
+            return Poll::Ready(control.require_open(cx));
         }
         if is_unparsed || !control.may_read() {
             control.holds_back.set(true);

@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::*;
-use crate::http::socket::{MAX_HEAD, Socket};
+use crate::http::socket::{MAX_HEAD, STILL_LISTENS, Socket};
 use crate::share::Shares;
 
 /// How long a test waits for what has to happen.
@@ -34,6 +34,9 @@ const LAST: &str = "GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
 /// A server whose answers all have a `!`.
 fn serve(patience: Patience) -> (SocketAddr, ServerHandle) {
     let slow = async |request: HttpRequest, _: Bytes| {
+        if request.query_string() == "webhook" {
+            outlive_client(&request);
+        }
         protect(&request, Shares::new(1).try_take("acme"));
         // The delay is the case under test: an answer that takes longer than the limit for a head.
         tokio::time::sleep(2 * SHORT).await;
@@ -91,6 +94,28 @@ async fn each_head_has_a_time_limit_and_a_slow_answer_has_none() {
     let (address, _) = serve(Patience { timeout: SHORT, ..PATIENT });
     assert_eq!(rest(TcpStream::connect(address).await.unwrap(), "GET / HT").await, "");
     assert_eq!(rest(begin(address, &get("/slow")).await, "GET / HT").await, "");
+}
+
+#[actix_web::test]
+async fn a_request_ends_when_its_client_gives_up_and_not_when_it_only_has_no_more_to_say() {
+    for waits in [Duration::ZERO, 2 * STILL_LISTENS] {
+        let ((mut client, mut socket), asked_at) = (socket_with("").await, std::time::Instant::now());
+        socket.control.demand(Demand::Nothing);
+        // The delay is the case under test: the client's time-out.
+        tokio::time::sleep(waits).await;
+        client.shutdown().await.unwrap();
+        let is_ended = socket.read(&mut [0]).await.is_err() && socket.control.closed().now_or_never().is_some();
+        assert!(if is_ended { asked_at.elapsed() > STILL_LISTENS } else { waits.is_zero() }, "{waits:?}");
+    }
+}
+
+#[actix_web::test]
+async fn a_request_that_nobody_would_repeat_outlives_its_client() {
+    let mut client = begin(serve(PATIENT).0, &(get("/") + &get("/slow?webhook"))).await;
+    // The delay is the case under test: the client's time-out.
+    tokio::time::sleep(SHORT).await;
+    client.shutdown().await.unwrap();
+    assert!(rest(client, "").await.ends_with('!'));
 }
 
 #[actix_web::test]
