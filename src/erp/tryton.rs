@@ -34,7 +34,7 @@ mod sale;
 mod tests;
 mod value;
 
-use catalogue::{Asking, Memory, Shelf};
+use catalogue::{Asking, Catalogue, Memory, Shelf};
 use options::Options;
 use rest::{Rest, Said};
 use sale::{FIELDS, Mapping};
@@ -236,11 +236,9 @@ impl Session<'_> {
         if let Some(taken) = self.find_order(&delivery.reference, &order).await? {
             return Ok(taken);
         }
-        let catalogue = catalogue::gather(&self.asking(), &order).await?;
-        let mapping = Mapping { order: &order, catalogue: &catalogue, options: self.options, shop: &self.shop };
         // What cannot become a sale leaves no customer behind.
-        mapping.currency()?;
-        mapping.lines()?;
+        let catalogue = self.catalogue_for(&order).await?;
+        let mapping = Mapping { order: &order, catalogue: &catalogue, options: self.options, shop: &self.shop };
         let code = party::code(&order, self.options.web_shop, &delivery.reference);
         let buyer = party::buyer(&self.rest, &order, &code, &catalogue.countries).await?;
         let sale = mapping.sale(&delivery.reference, delivery.document.text("occurredAt"), &buyer)?;
@@ -256,6 +254,20 @@ impl Session<'_> {
             },
             Said::Missing => Err(Failure::Unreachable("the ERP has no sales at this address".to_owned())),
         }
+    }
+
+    /// A catalogue with which the order can become a sale. That it cannot counts only by fresh answers: a remembered list may lack a
+    /// tax that is there by now.
+    async fn catalogue_for(&self, order: &Order) -> Result<Catalogue, Failure> {
+        let fitting = |catalogue: Catalogue| {
+            let mapping = Mapping { order, catalogue: &catalogue, options: self.options, shop: &self.shop };
+            mapping.currency().and_then(|_| mapping.lines()).map(|_| catalogue)
+        };
+        if let Ok(catalogue) = fitting(catalogue::gather(&self.asking(), order).await?) {
+            return Ok(catalogue);
+        }
+        self.shelf.forget();
+        fitting(catalogue::gather(&self.asking(), order).await?)
     }
 
     fn asking(&self) -> Asking<'_> {

@@ -4,7 +4,7 @@
 use super::advance::next_step;
 use super::rest::Said;
 use super::sale::{self, Buyer, Mapping};
-use super::{SALE, Session, catalogue, no_id, value};
+use super::{SALE, Session, no_id, value};
 use crate::erp::refund::{self, CreditNote};
 use crate::erp::{Failure, Outgoing, Receipt};
 use crate::json::Json;
@@ -44,7 +44,7 @@ impl Session<'_> {
             invoice_address: invoice_address.ok_or_else(no_id)?,
             shipment_address: shipment_address.or(invoice_address).ok_or_else(no_id)?,
         };
-        let catalogue = catalogue::gather(&self.asking(), order).await?;
+        let catalogue = self.catalogue_for(order).await?;
         let mapping = Mapping { order, catalogue: &catalogue, options: self.options, shop: &self.shop };
         let mut sale = mapping.sale(reference, delivery.document.text("occurredAt"), &buyer)?;
         if let Json::Object(members) = &mut sale {

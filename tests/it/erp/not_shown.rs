@@ -48,6 +48,19 @@ async fn a_tryton_that_hides_the_company_has_lost_no_sale() {
 }
 
 #[actix_web::test]
+async fn a_tax_that_tryton_has_got_since_the_last_order_refuses_no_order() {
+    let erp = FakeTryton::start();
+    let gateway = gateway(&connection("tryton", &erp.url(), tryton::OPTIONS));
+    for (rate, lacks_a_tax) in [(7, true), (19, false)] {
+        erp.with(|erp| erp.lacks_a_tax = lacks_a_tax);
+        let mut order = small(1);
+        order["items"][0]["taxes"] = json!([{"rate": rate}]);
+        gateway.tell(&delivery(Notice::OrderCreated, &format!("web/{rate}"), &order)).await.expect("it is taken");
+    }
+    assert_eq!((erp.sales().len(), erp.requests("GET account.tax")), (2, 2));
+}
+
+#[actix_web::test]
 async fn a_confirmed_sale_that_the_staff_have_given_up_is_cancelled_for_all_that_waited_meanwhile() {
     let erp = FakeTryton::start();
     let gateway = gateway(&connection("tryton", &erp.url(), tryton::OPTIONS));

@@ -25,6 +25,8 @@ pub struct Tryton {
     may_not_create: bool,
     /// Whether the user of the key lacks the company. Then Tryton shows none of its records.
     pub lacks_company: bool,
+    /// Whether the tax of 19 % is switched off.
+    pub lacks_a_tax: bool,
 }
 
 impl FakeTryton {
@@ -142,6 +144,7 @@ impl Tryton {
                 json!([product(1, "ABC"), product(2, "TEE"), product(3, "TWICE"), product(4, "TWICE")])
             }
             "product.uom" => json!([{"id": 2, "symbol": "kg", "digits": 3}]),
+            "account.tax" if self.lacks_a_tax => json!([tax(2, "0.07")]),
             "account.tax" => json!([tax(1, "0.19"), tax(2, "0.07"), tax(3, "0.07")]),
             "country.country" => json!([{"id": 1, "code": "DE"}, {"id": 2, "code": "SK"}]),
             "currency.currency" => json!([{"id": 1, "code": "EUR"}]),
