@@ -238,6 +238,12 @@ impl Woocommerce {
             if message.notice == Notice::OrderCancelled && now.text("status") != Some("cancelled") {
                 return Err(not_saved());
             }
+            // The plugins answer a DELETE each in its own way, and so does a firewall.
+            if !is_of_the_shop(&now) && self.missing(message).await?.1.iter().any(|write| write.0 == "DELETE") {
+                return Err(Failure::NotDelivered(
+                    "the shop answered 200, and still shows the wrong number".to_owned(),
+                ));
+            }
         }
         Ok(taken)
     }

@@ -277,6 +277,15 @@ on_both_databases! {
         assert_eq!((sold.status().as_str(), sold.listed("notes", "note").len()), ("completed", 1));
     }
 
+    async fn a_firewall_that_answers_200_leaves_no_wrong_number(world: World) {
+        let sold = Sold::by_a_shop_with(&world, &["shipment-trackings"], true).await;
+        sold.shop.script("DELETE shipment-trackings", &[Say::Error(200, "a firewall")]);
+        let path = text(&sold.ship("OUT/1", json!({"trackingNumber": "wrong"})).await["links"], "self");
+        send(sold.erp.command(Method::PUT, &path, "right", &json!({"trackingNumber": "N1"}))).await.expect(200);
+        sold.relay.drain(&world).await;
+        assert_eq!(sold.listed("shipment-trackings", "tracking_number"), ["N1"]);
+    }
+
     async fn a_blank_order_is_not_taken_for_an_unpaid_one(world: World) {
         let sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
         let blank = json!({"id": 1, "status": "processing", "order_key": ""});
