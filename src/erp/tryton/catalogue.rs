@@ -9,7 +9,7 @@ use rust_decimal::Decimal;
 
 use super::options::Options;
 use super::rest::{Fields, Rest};
-use super::{Shop, value};
+use super::{NO_RIGHT, Shop, value};
 use crate::connection::outcome::shortened;
 use crate::db;
 use crate::erp::Failure;
@@ -145,6 +145,11 @@ impl Asking<'_> {
     async fn products(&self, codes: BTreeSet<String>) -> Result<HashMap<String, Vec<Product>>, Failure> {
         let fields = ["code", "sale_price_uom", "sale_uom.digits", "template.account_category.customer_taxes_used"];
         let found = self.by_text(("product.product", "code"), codes, &fields).await?;
+        // Tryton leaves out what the user may not read. A product that is not for sale has the member, with null.
+        if found.values().flatten().any(|row| row.get("sale_uom").is_none()) {
+            self.shelf.forget();
+            return Err(Failure::Misconfigured(format!("{NO_RIGHT} read the units of products (product.uom)")));
+        }
         let product = |row: &Json| {
             let taxes = match value::at(row, &["template", "account_category"]) {
                 // A product without a category has no taxes, and one whose category is hidden has unknown ones.

@@ -61,6 +61,28 @@ async fn a_tax_that_tryton_has_got_since_the_last_order_refuses_no_order() {
 }
 
 #[actix_web::test]
+async fn what_tryton_hides_of_a_product_refuses_no_order_and_is_not_remembered() {
+    let (without_unit, without_taxes) = (
+        json!({"id": 1, "code": "ABC"}),
+        json!({"id": 1, "code": "ABC", "sale_uom": {"id": 1, "digits": 0}, "template": {"id": 1}}),
+    );
+    let not_for_sale = json!({"id": 1, "code": "ABC", "sale_uom": null});
+    for (product, meaning) in
+        [(without_unit, "misconfigured"), (without_taxes, "misconfigured"), (not_for_sale, "refused")]
+    {
+        let erp = FakeTryton::start();
+        let gateway = gateway(&connection("tryton", &erp.url(), tryton::OPTIONS));
+        let mut order = small(1);
+        order["items"][0]["unitPrice"] = "10".into();
+        let order = delivery(Notice::OrderCreated, "web/1", &order);
+        erp.with(|erp| erp.product = Some(product));
+        assert_eq!(gateway.tell(&order).await.map_err(|failure| name_of(&failure)), Err(meaning));
+        erp.with(|erp| erp.product = None);
+        gateway.tell(&order).await.expect("it is taken");
+    }
+}
+
+#[actix_web::test]
 async fn a_confirmed_sale_that_the_staff_have_given_up_is_cancelled_for_all_that_waited_meanwhile() {
     let erp = FakeTryton::start();
     let gateway = gateway(&connection("tryton", &erp.url(), tryton::OPTIONS));

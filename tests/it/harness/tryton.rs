@@ -27,6 +27,8 @@ pub struct Tryton {
     pub lacks_company: bool,
     /// Whether the tax of 19 % is switched off.
     pub lacks_a_tax: bool,
+    /// What a product shows in the place of all its fields, while the user of the key may not read some.
+    pub product: Option<Value>,
 }
 
 impl FakeTryton {
@@ -140,6 +142,7 @@ impl Tryton {
 
     fn search(&self, model: &str, domain: &Value) -> Value {
         let catalogue = match model {
+            "product.product" if self.product.is_some() => json!([self.product]),
             "product.product" => {
                 json!([product(1, "ABC"), product(2, "TEE"), product(3, "TWICE"), product(4, "TWICE")])
             }
