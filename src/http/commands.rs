@@ -12,7 +12,7 @@ use super::answer::ProblemError;
 use super::caller::{KeyOwner, refuse};
 use super::state::AppState;
 use super::trace_id::TraceId;
-use super::{body, path, prefer};
+use super::{body, path, prefer, server};
 use crate::command::{Command, CommandRequest};
 use crate::db;
 use crate::idempotency::answer::{Answer, Recorded, operation_path};
@@ -76,7 +76,14 @@ async fn submit<C: Command + Clone>(
     let trace_id = TraceId::of(request).as_str().to_owned();
     let parameters = path::params(request)?;
     let asked = CommandRequest { parameters, if_match, if_none_match, body: body.into(), wait, trace_id };
-    state.service.submit::<C>(&caller.0, key, asked).await
+    tokio::select! {
+        biased;
+        answer = state.service.submit::<C>(&caller.0, key, asked) => answer,
+        // Work that has a connection to the database runs to its end. A 503 counts in the metrics, also where nobody reads it.
+        () = server::given_up(request) => {
+            Err(Problem::unavailable("The client has ended the connection: the outcome is not known. The same key finds out.", 1))
+        }
+    }
 }
 
 /// A header as it was sent, several lines of it joined (RFC 9110, section 5.3).

@@ -12,6 +12,7 @@ use actix_server::ServerBuilder;
 use actix_service::{ServiceFactory, ServiceFactoryExt, fn_service, map_config};
 use actix_web::body::MessageBody;
 use actix_web::dev::{AppConfig, Server, ServiceRequest, ServiceResponse};
+use actix_web::http::Method;
 use actix_web::http::header::UPGRADE;
 use actix_web::middleware::{Next, from_fn};
 use actix_web::{App, Error, HttpRequest, HttpResponse};
@@ -80,7 +81,6 @@ impl Drop for Answering {
     fn drop(&mut self) {
         self.0.demand(Demand::Head);
         self.0.share.take();
-        self.0.outlives_client.set(false);
     }
 }
 
@@ -96,10 +96,12 @@ pub(super) fn protect(request: &HttpRequest, share: Option<Share>) {
     }
 }
 
-/// Lets a request go on after its client has given up. For a client that never repeats one.
-pub(super) fn outlive_client(request: &HttpRequest) {
-    if let Some(control) = request.conn_data::<Rc<Control>>() {
-        control.outlives_client.set(true);
+/// Ready when the client of a request has given up. Its work should then leave the lines. Else clients that time out and repeat fill them
+/// with work that nobody waits for, long after an outage.
+pub(super) async fn given_up(request: &HttpRequest) {
+    match request.conn_data::<Rc<Control>>() {
+        Some(control) => control.given_up.notified().await,
+        None => std::future::pending().await,
     }
 }
 
@@ -122,6 +124,8 @@ async fn answer(request: ServiceRequest, next: Next<impl MessageBody + 'static>)
         let advice = "This service has no WebSocket. Leave the header 'Upgrade' out.";
         return Ok(request.into_response(HttpResponse::BadRequest().force_close().body(advice)));
     }
+    // A command ends itself. What a person has asked for goes on, and so does a webhook: no shop repeats one.
+    let only_reads = request.method() == Method::GET;
     let in_turn = async {
         let response = on_its_own(async move { next.call(request).await }).await??;
         let turns = answering.0.share.borrow().is_none().then(|| answering.0.turns.clone());
@@ -133,6 +137,10 @@ async fn answer(request: ServiceRequest, next: Next<impl MessageBody + 'static>)
     let (response, turns) = tokio::select! {
         answered = in_turn => answered?,
         error = answering.0.closed() => return Err(error.into()),
+        () = answering.0.given_up.notified(), if only_reads => {
+            answering.0.close();
+            return Err(answering.0.closed().await.into());
+        }
     };
     Ok(response.map_body(|_, body| outgoing::held(outgoing::in_pieces(body.boxed(), turns), answering)))
 }

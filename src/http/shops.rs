@@ -32,7 +32,6 @@ pub async fn receive(
     state: web::Data<AppState>,
 ) -> Result<HttpResponse, ProblemError> {
     let path = path::param(&request)?;
-    server::outlive_client(&request);
     let mut webhook = Webhook { state: &state, path: &path, is_missed: true };
     let kept = keep(&request, payload, &state, &path).await;
     // The body broke off, came too slowly or was too large, or the fault is ours.

@@ -15,6 +15,7 @@ use futures_util::task::AtomicWaker;
 use socket2::SockRef;
 use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, BufReader, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use super::outgoing;
@@ -30,7 +31,7 @@ pub(super) const MAX_HEAD: usize = 16 * 1024;
 /// How long a stop waits for a client that is slow to send or to read.
 const GRACE: Duration = Duration::from_secs(3);
 
-/// A client that ends its half of the connection within this time of its request may still listen (RFC 9112, section 9.6). One that does
+/// A client that ends its half of the connection within this time of its last byte may still listen (RFC 9112, section 9.6). One that does
 /// so later has given up.
 pub(super) const STILL_LISTENS: Duration = Duration::from_millis(200);
 
@@ -65,8 +66,8 @@ pub(super) struct Control {
     holds_back: Cell<bool>,
     /// The tenant's share of the connections, while a request of it is handled. Without one the socket may have to make room.
     pub(super) share: RefCell<Option<Share>>,
-    /// Whether the request goes on after its client has given up.
-    pub(super) outlives_client: Cell<bool>,
+    /// Tells that the client has given up: see [`STILL_LISTENS`].
+    pub(super) given_up: Notify,
     is_closed: Cell<bool>,
     task: AtomicWaker,
     pub(super) turns: Turns,
@@ -109,17 +110,9 @@ impl Control {
         self.demand.get() != Demand::Nothing || self.is_blocked.get()
     }
 
-    fn close(&self) {
+    pub(super) fn close(&self) {
         self.is_closed.set(true);
         self.task.wake();
-    }
-
-    /// The client has ended its half. If it has given up, its request leaves the lines. Else clients that time out and repeat would fill
-    /// them with work that nobody waits for, long after an outage. Work that has a connection to the database runs to its end.
-    fn close_if_given_up(&self) {
-        if !self.waits_for_client() && !self.outlives_client.get() && self.since.get().elapsed() > STILL_LISTENS {
-            self.close();
-        }
     }
 
     /// Takes [`Control::close`] back where the first bytes of a request have come: in a flood a socket gets old before the worker comes
@@ -181,7 +174,7 @@ impl Sockets {
             is_blocked: Cell::new(false),
             holds_back: Cell::new(false),
             share: RefCell::default(),
-            outlives_client: Cell::new(false),
+            given_up: Notify::new(),
             is_closed: Cell::new(false),
             task: AtomicWaker::new(),
             turns: self.turns.clone(),
@@ -193,7 +186,13 @@ impl Sockets {
         {
             self.make_room();
         }
-        Socket { stream: BufReader::with_capacity(SLICE, stream), control, has_given: false, turn: None }
+        Socket {
+            stream: BufReader::with_capacity(SLICE, stream),
+            control,
+            has_given: false,
+            read_at: Instant::now(),
+            turn: None,
+        }
     }
 
     /// Keeps the limits, for ever. Soon after `stop` no client is waited for any more.
@@ -250,6 +249,8 @@ pub(super) struct Socket {
     pub(super) control: Rc<Control>,
     /// Whether the last read gave bytes of a head. actix parses them only when a read gives none.
     has_given: bool,
+    /// When a read last gave bytes.
+    read_at: Instant,
     turn: Option<Turn>,
 }
 
@@ -277,15 +278,17 @@ fn may_end_chunks(bytes: &[u8]) -> bool {
 
 impl AsyncRead for Socket {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let Socket { stream, control, has_given, turn } = self.get_mut();
+        let Socket { stream, control, has_given, read_at, turn } = self.get_mut();
         control.spare_if_asked(stream.get_ref());
         control.require_open(cx)?;
         let is_unparsed = std::mem::take(has_given);
         let bytes = ready!(Pin::new(&mut *stream).poll_fill_buf(cx))?;
         control.may_be_spared.set(false);
         if bytes.is_empty() {
-            control.close_if_given_up();
-            return Poll::Ready(control.require_open(cx));
+            if read_at.elapsed() > STILL_LISTENS {
+                control.given_up.notify_one();
+            }
+            return Poll::Ready(Ok(()));
         }
         if is_unparsed || !control.may_read() {
             control.holds_back.set(true);
@@ -315,7 +318,7 @@ impl AsyncRead for Socket {
             Demand::Body(_) | Demand::Chunks(_) | Demand::Nothing => control.demand.set(Demand::Nothing),
         }
         Pin::new(stream).consume(count);
-        *has_given = control.demand.get() == Demand::Head;
+        (*has_given, *read_at) = (control.demand.get() == Demand::Head, Instant::now());
         Poll::Ready(Ok(()))
     }
 }

@@ -34,9 +34,6 @@ const LAST: &str = "GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
 /// A server whose answers all have a `!`.
 fn serve(patience: Patience) -> (SocketAddr, ServerHandle) {
     let slow = async |request: HttpRequest, _: Bytes| {
-        if request.query_string() == "webhook" {
-            outlive_client(&request);
-        }
         protect(&request, Shares::new(1).try_take("acme"));
         // The delay is the case under test: an answer that takes longer than the limit for a head.
         tokio::time::sleep(2 * SHORT).await;
@@ -97,25 +94,32 @@ async fn each_head_has_a_time_limit_and_a_slow_answer_has_none() {
 }
 
 #[actix_web::test]
-async fn a_request_ends_when_its_client_gives_up_and_not_when_it_only_has_no_more_to_say() {
+async fn a_client_that_ends_its_half_with_its_last_byte_has_not_given_up() {
     for waits in [Duration::ZERO, 2 * STILL_LISTENS] {
-        let ((mut client, mut socket), asked_at) = (socket_with("").await, std::time::Instant::now());
-        socket.control.demand(Demand::Nothing);
-        // The delay is the case under test: the client's time-out.
+        let (mut client, mut socket) = socket_with("").await;
+        // The delays are the case under test: a late body, and the client's time-out.
+        tokio::time::sleep(2 * STILL_LISTENS).await;
+        let sent_at = std::time::Instant::now();
+        client.write_all(b"!").await.unwrap();
+        socket.read_u8().await.unwrap();
         tokio::time::sleep(waits).await;
         client.shutdown().await.unwrap();
-        let is_ended = socket.read(&mut [0]).await.is_err() && socket.control.closed().now_or_never().is_some();
-        assert!(if is_ended { asked_at.elapsed() > STILL_LISTENS } else { waits.is_zero() }, "{waits:?}");
+        assert_eq!(socket.read(&mut [0]).await.unwrap(), 0);
+        let has_given_up = socket.control.given_up.notified().now_or_never().is_some();
+        assert!(if has_given_up { sent_at.elapsed() > STILL_LISTENS } else { waits.is_zero() }, "{waits:?}");
     }
 }
 
 #[actix_web::test]
-async fn a_request_that_nobody_would_repeat_outlives_its_client() {
-    let mut client = begin(serve(PATIENT).0, &(get("/") + &get("/slow?webhook"))).await;
-    // The delay is the case under test: the client's time-out.
-    tokio::time::sleep(SHORT).await;
-    client.shutdown().await.unwrap();
-    assert!(rest(client, "").await.ends_with('!'));
+async fn a_read_ends_when_its_client_gives_up_and_a_webhook_does_not() {
+    let (address, _) = serve(PATIENT);
+    for (request, is_answered) in [(get("/never"), false), (post("body").replace("/ ", "/slow "), true)] {
+        let mut client = begin(address, &(get("/") + &request)).await;
+        // The delay is the case under test: the client's time-out.
+        tokio::time::sleep(SHORT).await;
+        client.shutdown().await.unwrap();
+        assert_eq!(rest(client, "").await.ends_with('!'), is_answered, "{request}");
+    }
 }
 
 #[actix_web::test]
