@@ -143,7 +143,8 @@ impl Tryton {
                 if shops.is_empty() { "none; check the name of the database in the URL".to_owned() } else { shops };
             return Err(Failure::Unreachable(format!("there is no web shop {id}; the user of the key sees {shops}")));
         };
-        if value::id(&row, &["company", "id"]).is_some() {
+        // Each company has a currency. What lacks it was read while a right was missing.
+        if value::at(&row, &["company", "currency", "code"]).is_some() {
             self.shelf.put(SHOP, &id.to_string(), &row, now);
         }
         Ok(row)
@@ -224,8 +225,12 @@ impl Session<'_> {
 
     async fn create(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let made = self.make(delivery).await;
-        if let Err(Failure::Refused(_)) = made {
+        if let Err(Failure::Refused(text)) = &made {
             self.check_rights().await?;
+            // Only some orders need further rights, such as that to make a telephone number.
+            if text.contains("You are not allowed to access") {
+                return Err(Failure::Misconfigured(text.clone()));
+            }
         }
         made
     }

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::sales::{connection, delivery, gateway, name_of, refund, small};
 use crate::harness::odoo::{self, FakeOdoo};
+use crate::harness::scripted::Say;
 use crate::harness::tryton::{self, FakeTryton};
 
 #[actix_web::test]
@@ -80,6 +81,20 @@ async fn what_tryton_hides_of_a_product_refuses_no_order_and_is_not_remembered()
         erp.with(|erp| erp.product = None);
         gateway.tell(&order).await.expect("it is taken");
     }
+}
+
+#[actix_web::test]
+async fn no_right_that_tryton_misses_for_a_moment_refuses_an_order() {
+    let erp = FakeTryton::start();
+    let gateway = gateway(&connection("tryton", &erp.url(), tryton::OPTIONS));
+    let order = delivery(Notice::OrderCreated, "web/1", &small(1));
+    erp.with(|erp| erp.hides_currency = true);
+    erp.script("GET currency.currency", &[Say::Page(503)]);
+    assert_eq!(gateway.tell(&order).await.map_err(|failure| name_of(&failure)), Err("unavailable"));
+    erp.with(|erp| erp.hides_currency = false);
+    erp.script("POST party.party", &[Say::Words("You are not allowed to access Party Contact Mechanism.")]);
+    assert_eq!(gateway.tell(&order).await.map_err(|failure| name_of(&failure)), Err("misconfigured"));
+    gateway.tell(&order).await.expect("it is taken");
 }
 
 #[actix_web::test]

@@ -27,6 +27,8 @@ pub struct Tryton {
     pub lacks_company: bool,
     /// Whether the tax of 19 % is switched off.
     pub lacks_a_tax: bool,
+    /// Whether the web shop is shown without the currency of its company.
+    pub hides_currency: bool,
     /// What a product shows in the place of all its fields, while the user of the key may not read some.
     pub product: Option<Value>,
 }
@@ -80,8 +82,16 @@ impl Behaviour for Tryton {
         }
     }
 
-    fn refusal(_: &str) -> String {
-        answer(400, "content-type: application/json\r\n", r#"{"status":400,"message":"Nein.","description":""}"#)
+    fn refusal(request: &str) -> String {
+        Self::refusal_in(request, "Nein.")
+    }
+
+    fn refusal_in(_: &str, words: &str) -> String {
+        answer(
+            400,
+            "content-type: application/json\r\n",
+            &json!({"status": 400, "message": words, "description": ""}).to_string(),
+        )
     }
 
     fn nothing() -> String {
@@ -110,6 +120,7 @@ impl Tryton {
         match (request.method.as_str(), path) {
             ("GET", ["web.shop", "1"]) if self.lacks_company => Err(404),
             ("GET", ["web.shop" | "sale.sale"]) if self.lacks_company => Ok(json!([])),
+            ("GET", ["web.shop", "1"]) if self.hides_currency => Ok(json!({"id": 1, "company": {"id": 1}})),
             ("GET", ["web.shop", "1"]) => Ok(json!({"id": 1, "name": "Shop", "company":
                 {"id": 1, "party": {"id": 9, "name": "Acme"}, "currency": {"id": 1, "code": "EUR"}}})),
             ("POST", ["ir.model.access", "get_access"]) => {
