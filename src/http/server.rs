@@ -100,7 +100,7 @@ pub(super) fn protect(request: &HttpRequest, share: Option<Share>) {
 /// with work that nobody waits for, long after an outage.
 pub(super) async fn given_up(request: &HttpRequest) {
     match request.conn_data::<Rc<Control>>() {
-        Some(control) => control.given_up.notified().await,
+        Some(control) => control.given_up().await,
         None => std::future::pending().await,
     }
 }
@@ -137,7 +137,7 @@ async fn answer(request: ServiceRequest, next: Next<impl MessageBody + 'static>)
     let (response, turns) = tokio::select! {
         answered = in_turn => answered?,
         error = answering.0.closed() => return Err(error.into()),
-        () = answering.0.given_up.notified(), if only_reads => {
+        () = answering.0.given_up(), if only_reads => {
             answering.0.close();
             return Err(answering.0.closed().await.into());
         }

@@ -31,9 +31,9 @@ pub(super) const MAX_HEAD: usize = 16 * 1024;
 /// How long a stop waits for a client that is slow to send or to read.
 const GRACE: Duration = Duration::from_secs(3);
 
-/// A client that ends its half of the connection within this time of its last byte may still listen (RFC 9112, section 9.6). One that does
-/// so later has given up.
-pub(super) const STILL_LISTENS: Duration = Duration::from_millis(200);
+/// A client that has ended its half of the connection may still listen (RFC 9112, section 9.6). This long after its last byte it counts as
+/// gone. That the end came with that byte proves nothing: both may have waited for a busy server.
+pub(super) const STILL_LISTENS: Duration = Duration::from_secs(1);
 
 /// What the server wants to read.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -66,8 +66,10 @@ pub(super) struct Control {
     holds_back: Cell<bool>,
     /// The tenant's share of the connections, while a request of it is handled. Without one the socket may have to make room.
     pub(super) share: RefCell<Option<Share>>,
-    /// Tells that the client has given up: see [`STILL_LISTENS`].
-    pub(super) given_up: Notify,
+    /// When a read last gave bytes.
+    read_at: Cell<Instant>,
+    /// Tells that the client has ended its half.
+    has_ended: Notify,
     is_closed: Cell<bool>,
     task: AtomicWaker,
     pub(super) turns: Turns,
@@ -132,6 +134,12 @@ impl Control {
         std::future::poll_fn(|cx| self.require_open(cx).err().map_or(Poll::Pending, Poll::Ready)).await
     }
 
+    /// Ready once the client has given up: see [`STILL_LISTENS`].
+    pub(super) async fn given_up(&self) {
+        self.has_ended.notified().await;
+        sleep(STILL_LISTENS.saturating_sub(self.read_at.get().elapsed())).await;
+    }
+
     /// Fails once the socket is closed, and then actix drops it.
     fn require_open(&self, cx: &Context<'_>) -> io::Result<()> {
         self.task.register(cx.waker());
@@ -174,7 +182,8 @@ impl Sockets {
             is_blocked: Cell::new(false),
             holds_back: Cell::new(false),
             share: RefCell::default(),
-            given_up: Notify::new(),
+            read_at: Cell::new(Instant::now()),
+            has_ended: Notify::new(),
             is_closed: Cell::new(false),
             task: AtomicWaker::new(),
             turns: self.turns.clone(),
@@ -186,13 +195,7 @@ impl Sockets {
         {
             self.make_room();
         }
-        Socket {
-            stream: BufReader::with_capacity(SLICE, stream),
-            control,
-            has_given: false,
-            read_at: Instant::now(),
-            turn: None,
-        }
+        Socket { stream: BufReader::with_capacity(SLICE, stream), control, has_given: false, turn: None }
     }
 
     /// Keeps the limits, for ever. Soon after `stop` no client is waited for any more.
@@ -249,8 +252,6 @@ pub(super) struct Socket {
     pub(super) control: Rc<Control>,
     /// Whether the last read gave bytes of a head. actix parses them only when a read gives none.
     has_given: bool,
-    /// When a read last gave bytes.
-    read_at: Instant,
     turn: Option<Turn>,
 }
 
@@ -278,16 +279,14 @@ fn may_end_chunks(bytes: &[u8]) -> bool {
 
 impl AsyncRead for Socket {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let Socket { stream, control, has_given, read_at, turn } = self.get_mut();
+        let Socket { stream, control, has_given, turn } = self.get_mut();
         control.spare_if_asked(stream.get_ref());
         control.require_open(cx)?;
         let is_unparsed = std::mem::take(has_given);
         let bytes = ready!(Pin::new(&mut *stream).poll_fill_buf(cx))?;
         control.may_be_spared.set(false);
         if bytes.is_empty() {
-            if read_at.elapsed() > STILL_LISTENS {
-                control.given_up.notify_one();
-            }
+            control.has_ended.notify_one();
             return Poll::Ready(Ok(()));
         }
         if is_unparsed || !control.may_read() {
@@ -318,7 +317,8 @@ impl AsyncRead for Socket {
             Demand::Body(_) | Demand::Chunks(_) | Demand::Nothing => control.demand.set(Demand::Nothing),
         }
         Pin::new(stream).consume(count);
-        (*has_given, *read_at) = (control.demand.get() == Demand::Head, Instant::now());
+        control.read_at.set(Instant::now());
+        *has_given = control.demand.get() == Demand::Head;
         Poll::Ready(Ok(()))
     }
 }
