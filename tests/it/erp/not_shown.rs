@@ -52,8 +52,8 @@ async fn a_tryton_that_hides_the_company_has_lost_no_sale() {
 async fn a_tax_that_tryton_has_got_since_the_last_order_refuses_no_order() {
     let erp = FakeTryton::start();
     let gateway = gateway(&connection("tryton", &erp.url(), tryton::OPTIONS));
-    for (rate, lacks_a_tax) in [(7, true), (19, false)] {
-        erp.with(|erp| erp.lacks_a_tax = lacks_a_tax);
+    for (rate, only) in [(7, Some(("account.tax", tryton::tax(2, "0.07")))), (19, None)] {
+        erp.with(|erp| erp.shows_only = only);
         let mut order = small(1);
         order["items"][0]["taxes"] = json!([{"rate": rate}]);
         gateway.tell(&delivery(Notice::OrderCreated, &format!("web/{rate}"), &order)).await.expect("it is taken");
@@ -76,9 +76,9 @@ async fn what_tryton_hides_of_a_product_refuses_no_order_and_is_not_remembered()
         let mut order = small(1);
         order["items"][0]["unitPrice"] = "10".into();
         let order = delivery(Notice::OrderCreated, "web/1", &order);
-        erp.with(|erp| erp.product = Some(product));
+        erp.with(|erp| erp.shows_only = Some(("product.product", product)));
         assert_eq!(gateway.tell(&order).await.map_err(|failure| name_of(&failure)), Err(meaning));
-        erp.with(|erp| erp.product = None);
+        erp.with(|erp| erp.shows_only = None);
         gateway.tell(&order).await.expect("it is taken");
     }
 }

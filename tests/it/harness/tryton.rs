@@ -25,12 +25,10 @@ pub struct Tryton {
     may_not_create: bool,
     /// Whether the user of the key lacks the company. Then Tryton shows none of its records.
     pub lacks_company: bool,
-    /// Whether the tax of 19 % is switched off.
-    pub lacks_a_tax: bool,
     /// Whether the web shop is shown without the currency of its company.
     pub hides_currency: bool,
-    /// What a product shows in the place of all its fields, while the user of the key may not read some.
-    pub product: Option<Value>,
+    /// A model of the catalogue, and the one record that it shows for now in the place of its usual ones.
+    pub shows_only: Option<(&'static str, Value)>,
 }
 
 impl FakeTryton {
@@ -153,12 +151,11 @@ impl Tryton {
 
     fn search(&self, model: &str, domain: &Value) -> Value {
         let catalogue = match model {
-            "product.product" if self.product.is_some() => json!([self.product]),
+            _ if let Some((_, record)) = self.shows_only.as_ref().filter(|only| only.0 == model) => json!([record]),
             "product.product" => {
                 json!([product(1, "ABC"), product(2, "TEE"), product(3, "TWICE"), product(4, "TWICE")])
             }
             "product.uom" => json!([{"id": 2, "symbol": "kg", "digits": 3}]),
-            "account.tax" if self.lacks_a_tax => json!([tax(2, "0.07")]),
             "account.tax" => json!([tax(1, "0.19"), tax(2, "0.07"), tax(3, "0.07")]),
             "country.country" => json!([{"id": 1, "code": "DE"}, {"id": 2, "code": "SK"}]),
             "currency.currency" => json!([{"id": 1, "code": "EUR"}]),
@@ -250,7 +247,8 @@ fn product(id: u32, code: &str) -> Value {
         "template": {"id": id, "account_category": {"id": 1, "customer_taxes_used": [1]}}})
 }
 
-fn tax(id: u32, rate: &str) -> Value {
+/// A tax on sales.
+pub fn tax(id: u32, rate: &str) -> Value {
     json!({"id": id, "name": format!("Tax {id}"), "company": 1, "type": "percentage", "parent": null, "rate": {"__class__": "Decimal", "decimal": rate}})
 }
 
