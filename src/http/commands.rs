@@ -65,7 +65,7 @@ async fn submit<C: Command + Clone>(
     caller: &KeyOwner,
     (key, wait): (&IdempotencyKey, Option<Duration>),
 ) -> Result<Answer, Problem> {
-    let share = state.admit_body(&caller.0.tenant_id, request).await?;
+    let share = unless_given_up(request, state.admit_body(&caller.0.tenant_id, request)).await?;
     let body = body::read(request, payload, state.config.max_body, state.config.body_timeout).await?;
     // Until the command has its answer the body is in memory.
     let _share = match body::declared_length(request.headers()) {
@@ -76,10 +76,18 @@ async fn submit<C: Command + Clone>(
     let trace_id = TraceId::of(request).as_str().to_owned();
     let parameters = path::params(request)?;
     let asked = CommandRequest { parameters, if_match, if_none_match, body: body.into(), wait, trace_id };
+    unless_given_up(request, state.service.submit::<C>(&caller.0, key, asked)).await
+}
+
+/// Ends a wait whose client has left. Work that has a connection to the database runs to its end.
+async fn unless_given_up<T>(
+    request: &HttpRequest,
+    wait: impl Future<Output = Result<T, Problem>>,
+) -> Result<T, Problem> {
     tokio::select! {
         biased;
-        answer = state.service.submit::<C>(&caller.0, key, asked) => answer,
-        // Work that has a connection to the database runs to its end. A 503 counts in the metrics, also where nobody reads it.
+        done = wait => done,
+        // A 503 counts in the metrics, also where nobody reads it.
         () = server::given_up(request) => {
             Err(Problem::unavailable("The client has ended the connection: the outcome is not known. The same key finds out.", 1))
         }

@@ -11,9 +11,10 @@ use std::rc::{Rc, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt;
 use futures_util::task::AtomicWaker;
 use socket2::SockRef;
-use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, BufReader, ReadBuf};
+use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, BufReader, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
@@ -204,6 +205,8 @@ impl Sockets {
         let mut stop = pin!(stop);
         while timeout(TICK, &mut stop).await.is_err() {
             self.make_room();
+            // Nothing else wakes a socket whose client leaves behind unread bytes.
+            self.all().iter().filter(|control| control.holds_back.get()).for_each(|control| control.task.wake());
         }
         sleep(GRACE).await;
         loop {
@@ -277,6 +280,11 @@ fn may_end_chunks(bytes: &[u8]) -> bool {
     matches!(bytes, [b'\r' | b'\n', ..]) || bytes.windows(3).any(|window| window == b"\n\r\n")
 }
 
+/// Whether the client has ended its half, although bytes before that end may be unread.
+fn has_ended(stream: &TcpStream) -> bool {
+    matches!(stream.ready(Interest::READABLE).now_or_never(), Some(Ok(ready)) if ready.is_read_closed())
+}
+
 impl AsyncRead for Socket {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let Socket { stream, control, has_given, turn } = self.get_mut();
@@ -290,6 +298,9 @@ impl AsyncRead for Socket {
             return Poll::Ready(Ok(()));
         }
         if is_unparsed || !control.may_read() {
+            if has_ended(stream.get_ref()) {
+                control.has_ended.notify_one();
+            }
             control.holds_back.set(true);
             control.resume();
             return Poll::Pending;
