@@ -1,27 +1,102 @@
-//! What one tenant may have at a time of what all tenants share, such as memory. Who wants more waits for an earlier
-//! one of the same tenant, and for nobody else's.
+//! What one tenant may have at a time of what all tenants share, such as memory. Who wants more waits in a line of that tenant, and for
+//! nobody else.
+//!
+//! A line that always serves its oldest request may never recover from an outage: each client gives up just before its answer, and begins
+//! again at the end. So in an overloaded line every second request overtakes the others (decision 21).
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::oneshot;
+
+/// A wait of this length is long. A request passes several lines, and its client may wait only a second.
+const LONG: Duration = Duration::from_millis(100);
+
+tokio::task_local! {
+    /// Whether the running request has a client that repeats it after a failure. Work that says nothing has none.
+    pub static CLIENT_REPEATS: bool;
+}
 
 /// One kind of thing, of which each tenant may have the same number at a time.
 #[derive(Debug)]
 pub struct Shares {
     each: usize,
-    of: Mutex<HashMap<String, Arc<Semaphore>>>,
+    of: Mutex<HashMap<String, Arc<Mutex<Line>>>>,
 }
 
-/// One of these things. It is given back when this is dropped.
+/// What a tenant has left, and who waits for it.
+#[derive(Debug, Default)]
+struct Line {
+    free: usize,
+    /// By number, so the oldest is first.
+    waiting: BTreeMap<u64, Waiter>,
+    /// Those of them that nobody would repeat, such as webhooks. They overtake first, and never each other.
+    unrepeated: BTreeSet<u64>,
+    last_number: u64,
+    /// From when a request has waited long in vain, until the oldest one is served without a long wait.
+    is_overloaded: bool,
+    next_overtakes: bool,
+}
+
 #[derive(Debug)]
-pub struct Share(OwnedSemaphorePermit);
+struct Waiter {
+    count: usize,
+    since: Instant,
+    wake: oneshot::Sender<()>,
+}
+
+impl Line {
+    /// Whose turn it is.
+    fn next(&self) -> Option<u64> {
+        let (oldest, newest) = (self.waiting.keys().next(), self.waiting.keys().next_back());
+        if self.next_overtakes { self.unrepeated.first().or(newest) } else { oldest }.copied()
+    }
+
+    /// Hands out what is free. If that is too little for the next one, all wait: else a large request would never get enough.
+    fn serve(&mut self) {
+        while let Some(number) = self.next().filter(|number| self.waiting[number].count <= self.free) {
+            let waiter = self.remove(number).expect("it was just seen");
+            self.free -= waiter.count;
+            if !self.next_overtakes && waiter.since.elapsed() < LONG {
+                self.is_overloaded = false;
+            }
+            self.next_overtakes = self.is_overloaded && !self.next_overtakes;
+            // A waiter that is just leaving gives its share back.
+            let _ = waiter.wake.send(());
+        }
+    }
+
+    fn remove(&mut self, number: u64) -> Option<Waiter> {
+        self.unrepeated.remove(&number);
+        self.waiting.remove(&number)
+    }
+}
+
+/// Some of these things. They are given back when this is dropped.
+#[derive(Debug)]
+pub struct Share {
+    line: Arc<Mutex<Line>>,
+    number: u64,
+    count: usize,
+}
 
 impl Share {
     /// A number that all shares of this kind and this tenant have, and no others.
     #[must_use]
     pub fn owner(&self) -> usize {
-        Arc::as_ptr(self.0.semaphore()).addr()
+        Arc::as_ptr(&self.line).addr()
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        let mut line = self.line.lock().unwrap_or_else(PoisonError::into_inner);
+        match line.remove(self.number) {
+            Some(unserved) => line.is_overloaded |= unserved.since.elapsed() >= LONG,
+            None => line.free += self.count,
+        }
+        line.serve();
     }
 }
 
@@ -32,15 +107,16 @@ impl Shares {
         Shares { each: each.max(1), of: Mutex::default() }
     }
 
-    /// Takes one, after those of the tenant that came before. Bound it with a time-out.
+    /// Waits in the tenant's line, and takes one. Bound it with a time-out.
     pub async fn take(&self, tenant_id: &str) -> Share {
         self.take_many(tenant_id, 1).await
     }
 
     /// As [`Shares::take`], `count` at once.
     pub async fn take_many(&self, tenant_id: &str, count: usize) -> Share {
-        let count = self.at_most_all(count);
-        Share(self.of(tenant_id).acquire_many_owned(count).await.expect("the semaphore is never closed"))
+        let (share, served) = self.join(tenant_id, count);
+        served.await.expect("a line keeps a waiter until it serves it");
+        share
     }
 
     /// Takes one where the tenant has not all of its own.
@@ -50,29 +126,82 @@ impl Shares {
 
     /// As [`Shares::try_take`], `count` at once.
     pub fn try_take_many(&self, tenant_id: &str, count: usize) -> Option<Share> {
-        self.of(tenant_id).try_acquire_many_owned(self.at_most_all(count)).ok().map(Share)
+        let (share, mut served) = self.join(tenant_id, count);
+        served.try_recv().is_ok().then_some(share)
     }
 
-    fn at_most_all(&self, count: usize) -> u32 {
-        u32::try_from(count.min(self.each)).unwrap_or(u32::MAX)
+    /// Joins the tenant's line. Until the receiver is ready, the share is only a place in that line.
+    fn join(&self, tenant_id: &str, count: usize) -> (Share, oneshot::Receiver<()>) {
+        let (shared, count) = (self.of(tenant_id), count.min(self.each));
+        let (wake, served) = oneshot::channel();
+        let mut line = shared.lock().unwrap_or_else(PoisonError::into_inner);
+        line.last_number += 1;
+        let number = line.last_number;
+        line.waiting.insert(number, Waiter { count, since: Instant::now(), wake });
+        if !CLIENT_REPEATS.try_get().unwrap_or(false) {
+            line.unrepeated.insert(number);
+        }
+        line.serve();
+        drop(line);
+        (Share { line: shared, number, count }, served)
     }
 
-    fn of(&self, tenant_id: &str) -> Arc<Semaphore> {
+    fn of(&self, tenant_id: &str) -> Arc<Mutex<Line>> {
         let mut of = self.of.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(known) = of.get(tenant_id) {
             return Arc::clone(known);
         }
         // Before the map grows, it forgets who has nothing and waits for nothing.
         if of.len() == of.capacity() {
-            of.retain(|_, shares| Arc::strong_count(shares) > 1);
+            of.retain(|_, line| Arc::strong_count(line) > 1);
         }
-        Arc::clone(of.entry(tenant_id.to_owned()).or_insert_with(|| Arc::new(Semaphore::new(self.each))))
+        let empty = Line { free: self.each, ..Line::default() };
+        Arc::clone(of.entry(tenant_id.to_owned()).or_insert(Arc::new(Mutex::new(empty))))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Shares;
+    use super::*;
+
+    /// The order in which six waiters are served who came at `since`.
+    fn order_of_six(since: Instant, webhooks: &[u8], is_overloaded: bool) -> Vec<u8> {
+        let shares = Shares::new(1);
+        let held = shares.try_take("acme").unwrap();
+        let join = |place| (place, CLIENT_REPEATS.sync_scope(!webhooks.contains(&place), || shares.join("acme", 1)));
+        let mut waiters: Vec<_> = (1..=6).map(join).collect();
+        held.line.lock().unwrap().waiting.values_mut().for_each(|waiter| waiter.since = since);
+        held.line.lock().unwrap().is_overloaded = is_overloaded;
+        drop(held);
+        let next = || {
+            let served = waiters.iter_mut().position(|(_, (_, served))| served.try_recv().is_ok())?;
+            Some(waiters.remove(served).0)
+        };
+        std::iter::from_fn(next).collect()
+    }
+
+    #[test]
+    fn every_second_request_overtakes_only_while_its_line_is_overloaded() {
+        let (long_ago, just_now) =
+            (Instant::now().checked_sub(LONG).unwrap(), Instant::now() + Duration::from_hours(1));
+        assert_eq!(order_of_six(long_ago, &[], false), [1, 2, 3, 4, 5, 6], "slow, but nobody has left");
+        assert_eq!(order_of_six(long_ago, &[], true), [1, 6, 2, 5, 3, 4]);
+        assert_eq!(order_of_six(long_ago, &[4, 5], true), [1, 4, 2, 5, 3, 6]);
+        assert_eq!(order_of_six(just_now, &[], true), [1, 2, 3, 4, 5, 6], "quick again");
+    }
+
+    #[test]
+    fn a_large_waiter_holds_up_small_ones_until_it_leaves_and_then_nothing_is_lost() {
+        let shares = Shares::new(3);
+        let held = shares.try_take("acme");
+        let (large, (small, mut served)) = (shares.join("acme", 3), shares.join("acme", 1));
+        assert!(served.try_recv().is_err());
+        drop(large);
+        assert!(served.try_recv().is_ok());
+        drop((shares.join("acme", 1), held, small));
+        let all = shares.try_take_many("acme", 3);
+        assert!(all.is_some() && shares.try_take("acme").is_none());
+    }
 
     #[tokio::test]
     async fn a_tenant_that_has_its_share_holds_up_nobody_else() {

@@ -23,7 +23,8 @@ use tokio::task::JoinSet;
 pub use super::socket::Patience;
 use super::socket::{Control, Demand, Socket, Sockets};
 use super::{outgoing, unread};
-use crate::share::Share;
+use crate::share::{CLIENT_REPEATS, Share};
+use crate::shop;
 
 /// The most bytes of a query, and of a path: a little more than RFC 9110, section 4.1, asks for a whole URI.
 const MAX_QUERY: usize = 8 * 1024;
@@ -126,8 +127,10 @@ async fn answer(request: ServiceRequest, next: Next<impl MessageBody + 'static>)
     }
     // A command ends itself. What a person has asked for goes on, and so does a webhook: no shop repeats one.
     let only_reads = request.method() == Method::GET;
+    let client_repeats = !request.path().starts_with(shop::ADDRESS);
     let in_turn = async {
-        let response = on_its_own(async move { next.call(request).await }).await??;
+        let response =
+            on_its_own(CLIENT_REPEATS.scope(client_repeats, async move { next.call(request).await })).await??;
         let turns = answering.0.share.borrow().is_none().then(|| answering.0.turns.clone());
         if let Some(turns) = &turns {
             let _ = turns.take().await;

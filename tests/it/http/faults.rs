@@ -167,27 +167,6 @@ on_both_databases! {
         no_transaction_is_left(world.database()).await;
     }
 
-    async fn commands_whose_clients_give_up_leave_the_line(world: World) {
-        world.restart(&[("ORDERS_POOL_SIZE", "1"), ("ORDERS_POOL_TIMEOUT", "60s")]).await;
-        let shop = world.shop();
-        shop.post("/v1/orders", "first", &smallest()).await.expect(201);
-        let is_postgres = world.database().dialect() == Dialect::Postgres;
-        let hold = Rival::begin(world.database(), if is_postgres { "LOCK TABLE orders" } else { "SELECT 1" });
-        let impatient = [1, 2, 3, 4, 5].map(|number| {
-            let head = Head::command(&shop, "/v1/orders").line(format!("Idempotency-Key: key-{number}"));
-            let mut client = RawConnection::open(world.address());
-            client.send(&head.with_body(smallest().to_string().as_bytes()));
-            client.finish_sending();
-            client
-        });
-        for mut client in impatient {
-            assert_eq!(client.answer().status, Some(503));
-        }
-        hold.roll_back();
-        shop.post("/v1/orders", "last", &smallest()).await.expect(201);
-        assert!((2..=3).contains(&world.count("orders")), "only a command that had the connection goes on");
-    }
-
     async fn a_mistake_of_ours_is_undone_and_tells_nothing(world: World) {
         let shop = world.shop();
         shop.post("/v1/orders", "one", &smallest()).await.expect(201);

@@ -108,6 +108,7 @@ const CLOCKS: &[&str] = &[
     "src/http/outgoing.rs",
     "src/http/socket.rs",
     "src/quota.rs",
+    "src/share.rs",
     "src/command/submit.rs",
     "src/idempotency.rs",
     "src/idempotency/gate.rs",
