@@ -22,6 +22,7 @@ tokio::task_local! {
 #[derive(Debug)]
 pub struct Shares {
     each: usize,
+    is_blind: bool,
     of: Mutex<HashMap<String, Arc<Mutex<Line>>>>,
 }
 
@@ -37,6 +38,8 @@ struct Line {
     /// From when a request has waited long in vain, until the oldest one is served without a long wait.
     is_overloaded: bool,
     next_overtakes: bool,
+    /// See [`Shares::blind`].
+    is_blind: bool,
 }
 
 #[derive(Debug)]
@@ -58,8 +61,8 @@ impl Line {
         while let Some(number) = self.next().filter(|number| self.waiting[number].count <= self.free) {
             let waiter = self.remove(number).expect("it was just seen");
             self.free -= waiter.count;
-            if !self.next_overtakes && waiter.since.elapsed() < LONG {
-                self.is_overloaded = false;
+            if !self.next_overtakes {
+                self.is_overloaded = (self.is_overloaded || self.is_blind) && waiter.since.elapsed() >= LONG;
             }
             self.next_overtakes = self.is_overloaded && !self.next_overtakes;
             // A waiter that is just leaving gives its share back.
@@ -104,7 +107,13 @@ impl Shares {
     /// At most `each` for a tenant, and one at least.
     #[must_use]
     pub fn new(each: usize) -> Shares {
-        Shares { each: each.max(1), of: Mutex::default() }
+        Shares { each: each.max(1), is_blind: false, of: Mutex::default() }
+    }
+
+    /// As [`Shares::new`], for lines that do not see a client leave. There each long wait counts as one in vain.
+    #[must_use]
+    pub fn blind(each: usize) -> Shares {
+        Shares { is_blind: true, ..Shares::new(each) }
     }
 
     /// Waits in the tenant's line, and takes one. Bound it with a time-out.
@@ -155,7 +164,7 @@ impl Shares {
         if of.len() == of.capacity() {
             of.retain(|_, line| Arc::strong_count(line) > 1);
         }
-        let empty = Line { free: self.each, ..Line::default() };
+        let empty = Line { free: self.each, is_blind: self.is_blind, ..Line::default() };
         Arc::clone(of.entry(tenant_id.to_owned()).or_insert(Arc::new(Mutex::new(empty))))
     }
 }

@@ -58,7 +58,7 @@ pub struct AppState {
     pub(super) webhooks: Shares,
     /// A tenant's bodies between [`USUAL`] and [`LARGE`] that are in memory.
     medium_bodies: Shares,
-    /// The large bodies that a tenant may send at a time.
+    /// The large bodies that a tenant may send at a time. TCP tells that a client has left only after most of its body is read.
     bodies: Shares,
     /// Its requests that may wait for one of `bodies`. Each takes a connection.
     waiting_bodies: Shares,
@@ -97,7 +97,7 @@ impl AppState {
             unverified: Shares::new(UNVERIFIED),
             webhooks: Shares::new(config.pool_size as usize),
             medium_bodies: Shares::new(WAITING_BODIES),
-            bodies: Shares::new(LARGE_BODIES),
+            bodies: Shares::blind(LARGE_BODIES),
             waiting_bodies: Shares::new(WAITING_BODIES),
             answers: Shares::new(LARGE_ANSWERS),
             pages: Shares::new(2),

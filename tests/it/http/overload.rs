@@ -41,9 +41,9 @@ fn give_up(mut client: RawConnection) {
     assert_eq!(client.answer().status, Some(503));
 }
 
-/// Sends 60 orders, and one whose client gives up.
-fn crowd(world: &World, shop: &Caller, name: &str) -> Vec<RawConnection> {
-    let patient = (0..60).map(|number| order(world, shop, &format!("{name}-{number}"), 0)).collect();
+/// Sends 60 orders, and a small one whose client gives up.
+fn crowd(world: &World, shop: &Caller, name: &str, blanks: usize) -> Vec<RawConnection> {
+    let patient = (0..60).map(|number| order(world, shop, &format!("{name}-{number}"), blanks)).collect();
     give_up(order(world, shop, &format!("{name}-gone"), 0));
     patient
 }
@@ -52,6 +52,14 @@ fn all_are_taken(clients: impl IntoIterator<Item = RawConnection>) {
     for mut client in clients {
         assert_eq!(client.answer().status, Some(201));
     }
+}
+
+const FIRST_OF_THE_NEW_CROWD: &str = "min(created_at) FROM orders WHERE external_order_id LIKE 'new-%'";
+
+fn overtakes_the_old_crowd(world: &World, moment: &str) {
+    let overtaken =
+        world.count(&format!("orders WHERE external_order_id LIKE 'old-%' AND created_at > (SELECT {moment})"));
+    assert!(overtaken > 15, "{moment}: {overtaken}");
 }
 
 on_both_databases! {
@@ -75,21 +83,28 @@ on_both_databases! {
         assert_eq!(world.count("orders WHERE external_order_id LIKE 'large-%' OR external_order_id = 'unread'"), 8);
     }
 
+    async fn the_newest_large_commands_overtake_though_no_client_was_seen_to_leave(world: World) {
+        world.restart(ONE_AT_A_TIME).await;
+        let (shop, stall) = stall(&world).await;
+        let (old, new) = (crowd(&world, &shop, "old", 33_000), crowd(&world, &shop, "new", 33_000));
+        stall.roll_back();
+        all_are_taken(old.into_iter().chain(new));
+        overtakes_the_old_crowd(&world, FIRST_OF_THE_NEW_CROWD);
+    }
+
     async fn webhooks_and_the_newest_commands_overtake_in_an_overloaded_line(world: World) {
         let woo = Woo::connect(&world, &[]).await;
         world.restart(&[ONE_AT_A_TIME, &[SECRET]].concat()).await;
         let Capture { headers, body } = Capture::signed("coupon.created", &json!({}));
         let lines = headers.iter().map(|(name, value)| format!("{name}: {value}"));
         let (shop, stall) = stall(&world).await;
-        let old = crowd(&world, &shop, "old");
+        let old = crowd(&world, &shop, "old", 0);
         let mut webhook = send(&world, lines.fold(Head::new("POST", &woo.path), Head::line), &body);
-        let new = crowd(&world, &shop, "new");
+        let new = crowd(&world, &shop, "new", 0);
         stall.roll_back();
         all_are_taken(old.into_iter().chain(new));
         assert_eq!((webhook.answer().status, world.count("orders")), (Some(200), 121));
-        for moment in ["received_at FROM deliveries", "min(created_at) FROM orders WHERE external_order_id LIKE 'new-%'"] {
-            let overtaken = world.count(&format!("orders WHERE external_order_id LIKE 'old-%' AND created_at > (SELECT {moment})"));
-            assert!(overtaken > 15, "{moment}: {overtaken}");
-        }
+        overtakes_the_old_crowd(&world, "received_at FROM deliveries");
+        overtakes_the_old_crowd(&world, FIRST_OF_THE_NEW_CROWD);
     }
 }
