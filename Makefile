@@ -1,5 +1,5 @@
 # The ways into this repository. `make` lists them. They need Rust, a C compiler and make. The tests also need curl, the server
-# programs of PostgreSQL 13 or later, and nginx; what a target needs beyond that stands in its line.
+# programs of PostgreSQL 13 or later, PgBouncer and nginx; what a target needs beyond that stands in its line.
 
 CARGO ?= cargo
 
@@ -21,7 +21,7 @@ demo: ## open a shop before the service and an ERP behind it, to buy something a
 build: ## build the service without running it
 	$(CARGO) build --locked
 
-test: ## run all tests and a short mix of faults, on both databases (needs curl; installs PostgreSQL and nginx where it may)
+test: ## run all tests and a short mix of faults, on both databases (needs curl; installs PostgreSQL, PgBouncer and nginx where it may)
 	@sh tests/tools/need-postgres.sh
 	@sh tests/tools/need-bench.sh
 	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh
