@@ -9,7 +9,11 @@ use actix_web::{HttpMessage, HttpRequest};
 use futures_util::StreamExt;
 use tokio::time;
 
+use super::server;
 use crate::problem::{Code, Problem};
+
+/// A body may pause this long, however long it has waited for its turn.
+const SHORT_PAUSE: Duration = Duration::from_secs(1);
 
 /// What the head of the request says about the body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,13 +57,20 @@ async fn read_declared(
     if declared_length(request.headers()).is_some_and(|length| length > limit as u64) {
         return Err(too_large(limit));
     }
-    let collected = time::timeout(timeout, collect(payload, declared, limit)).await;
+    let collected = time::timeout(timeout, collect(payload, declared, (limit, timeout), server::waited(request))).await;
     collected.unwrap_or_else(|_| Err(too_slow(timeout)))
 }
 
-async fn collect(mut payload: Payload, declared: Declared, limit: usize) -> Result<Bytes, Problem> {
+/// What the request has `waited` counts as silence. Else a dead upload would get a whole new `timeout` with its turn, and hold up the line.
+async fn collect(
+    mut payload: Payload,
+    declared: Declared,
+    (limit, timeout): (usize, Duration),
+    waited: Duration,
+) -> Result<Bytes, Problem> {
+    let pause = timeout.saturating_sub(waited).max(SHORT_PAUSE);
     let mut body = BytesMut::new();
-    while let Some(chunk) = payload.next().await {
+    while let Some(chunk) = time::timeout(pause, payload.next()).await.map_err(|_| too_slow(timeout))? {
         let chunk = chunk.map_err(|_| Problem::new(Code::MalformedRequest, "The body broke off before its end."))?;
         if declared == Declared::Nothing && !chunk.is_empty() {
             return Err(without_type());
@@ -127,7 +138,7 @@ mod tests {
     use actix_web::web::{self, Bytes};
     use futures_util::{Stream, StreamExt, stream};
 
-    use super::read;
+    use super::{Declared, collect, read};
     use crate::problem::{Code, Problem};
 
     type Chunk = Result<Bytes, PayloadError>;
@@ -151,10 +162,13 @@ mod tests {
         for header in headers {
             request = request.append_header(*header);
         }
-        let request = request.to_http_request();
+        read(&request.to_http_request(), payload(chunks).await, 10, Duration::from_millis(50)).await
+    }
+
+    async fn payload(chunks: impl Stream<Item = Chunk> + 'static) -> web::Payload {
+        let request = TestRequest::post().to_http_request();
         let stream: std::pin::Pin<Box<dyn Stream<Item = Chunk>>> = Box::pin(chunks);
-        let payload = web::Payload::from_request(&request, &mut Payload::from(stream)).await.expect("never fails");
-        read(&request, payload, 10, Duration::from_millis(50)).await
+        web::Payload::from_request(&request, &mut Payload::from(stream)).await.expect("never fails")
     }
 
     async fn refusal(headers: &[(&str, &str)], chunks: impl Stream<Item = Chunk> + 'static) -> Code {
@@ -177,6 +191,16 @@ mod tests {
         }
         let plain = [JSON, ("content-encoding", "Identity")];
         assert_eq!(read_body(&plain, of(&["{}"])).await.expect("identity is none"), "{}");
+    }
+
+    #[actix_web::test]
+    async fn a_body_that_has_waited_all_its_time_is_read_only_while_it_flows() {
+        let hour = Duration::from_hours(1);
+        let late = |payload| collect(payload, Declared::Json, (10, hour), hour);
+        assert_eq!(late(payload(of(&["{", "}"])).await).await.expect("it flows"), "{}");
+        let silent = late(payload(of(&["{"]).chain(stream::pending())).await);
+        let ended = tokio::time::timeout(Duration::from_mins(1), silent).await.expect("it gets no new hour");
+        assert_eq!(ended.expect_err("it is silent").code, Code::RequestTimeout);
     }
 
     #[actix_web::test]

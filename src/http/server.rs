@@ -97,6 +97,11 @@ pub(super) fn protect(request: &HttpRequest, share: Option<Share>) {
     }
 }
 
+/// See [`Control::waited`].
+pub(super) fn waited(request: &HttpRequest) -> Duration {
+    request.conn_data::<Rc<Control>>().map_or(Duration::ZERO, |control| control.waited())
+}
+
 /// Ready when the client of a request has given up. Its work should then leave the lines. Else clients that time out and repeat fill them
 /// with work that nobody waits for, long after an outage.
 pub(super) async fn given_up(request: &HttpRequest) {

@@ -99,6 +99,11 @@ impl Control {
         self.share.replace(share);
     }
 
+    /// How long a request has waited, if nothing of its body was asked for yet.
+    pub(super) fn waited(&self) -> Duration {
+        self.since.get().elapsed()
+    }
+
     fn may_read(&self) -> bool {
         self.demand.get() != Demand::Nothing && !self.is_blocked.get()
     }
