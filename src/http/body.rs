@@ -57,7 +57,8 @@ async fn read_declared(
     if declared_length(request.headers()).is_some_and(|length| length > limit as u64) {
         return Err(too_large(limit));
     }
-    let collected = time::timeout(timeout, collect(payload, declared, (limit, timeout), server::waited(request))).await;
+    let collected =
+        time::timeout(timeout, collect(payload, declared, (limit, timeout), server::begin_body(request))).await;
     collected.unwrap_or_else(|_| Err(too_slow(timeout)))
 }
 

@@ -97,9 +97,9 @@ pub(super) fn protect(request: &HttpRequest, share: Option<Share>) {
     }
 }
 
-/// See [`Control::waited`].
-pub(super) fn waited(request: &HttpRequest) -> Duration {
-    request.conn_data::<Rc<Control>>().map_or(Duration::ZERO, |control| control.waited())
+/// See [`Control::begin_body`].
+pub(super) fn begin_body(request: &HttpRequest) -> Duration {
+    request.conn_data::<Rc<Control>>().map_or(Duration::ZERO, |control| control.begin_body())
 }
 
 /// Ready when the client of a request has given up. Its work should then leave the lines. Else clients that time out and repeat fill them

@@ -67,8 +67,10 @@ pub(super) struct Control {
     holds_back: Cell<bool>,
     /// The tenant's share of the connections, while a request of it is handled. Without one the socket may have to make room.
     pub(super) share: RefCell<Option<Share>>,
-    /// When a read last gave bytes.
-    read_at: Cell<Instant>,
+    /// When a read last gave bytes, less `waited`: the client may have sent them that much earlier.
+    sent_at: Cell<Instant>,
+    /// How long the request has waited before its body was read.
+    waited: Cell<Duration>,
     /// Tells that the client has ended its half.
     has_ended: Notify,
     is_closed: Cell<bool>,
@@ -80,6 +82,9 @@ impl Control {
     /// Says what is to be read from now on.
     pub(super) fn demand(&self, demand: Demand) {
         self.demand.set(demand);
+        if demand == Demand::Head {
+            self.waited.take();
+        }
         if demand == Demand::Head && self.share.borrow().is_some() {
             self.used_at.set(Instant::now());
             self.may_be_spared.set(true);
@@ -99,9 +104,10 @@ impl Control {
         self.share.replace(share);
     }
 
-    /// How long a request has waited, if nothing of its body was asked for yet.
-    pub(super) fn waited(&self) -> Duration {
-        self.since.get().elapsed()
+    /// Notes that the body of the request is read from now on. Returns how long it has waited for that.
+    pub(super) fn begin_body(&self) -> Duration {
+        self.waited.set(self.since.get().elapsed());
+        self.waited.get()
     }
 
     fn may_read(&self) -> bool {
@@ -143,7 +149,9 @@ impl Control {
     /// Ready once the client has given up: see [`STILL_LISTENS`].
     pub(super) async fn given_up(&self) {
         self.has_ended.notified().await;
-        sleep(STILL_LISTENS.saturating_sub(self.read_at.get().elapsed())).await;
+        if let Some(rest) = STILL_LISTENS.checked_sub(self.sent_at.get().elapsed()) {
+            sleep(rest).await;
+        }
     }
 
     /// Fails once the socket is closed, and then actix drops it.
@@ -188,7 +196,8 @@ impl Sockets {
             is_blocked: Cell::new(false),
             holds_back: Cell::new(false),
             share: RefCell::default(),
-            read_at: Cell::new(Instant::now()),
+            sent_at: Cell::new(Instant::now()),
+            waited: Cell::default(),
             has_ended: Notify::new(),
             is_closed: Cell::new(false),
             task: AtomicWaker::new(),
@@ -333,7 +342,7 @@ impl AsyncRead for Socket {
             Demand::Body(_) | Demand::Chunks(_) | Demand::Nothing => control.demand.set(Demand::Nothing),
         }
         Pin::new(stream).consume(count);
-        control.read_at.set(Instant::now());
+        control.sent_at.update(|before| Instant::now().checked_sub(control.waited.get()).unwrap_or(before));
         *has_given = control.demand.get() == Demand::Head;
         Poll::Ready(Ok(()))
     }

@@ -107,6 +107,17 @@ async fn a_client_that_ends_its_half_with_a_late_body_has_not_given_up_yet() {
 }
 
 #[actix_web::test]
+async fn a_client_whose_end_has_waited_behind_its_body_has_given_up() {
+    let (mut client, mut socket) = socket_with("!").await;
+    client.shutdown().await.unwrap();
+    // The delay is the case under test: the wait for a turn.
+    tokio::time::sleep(STILL_LISTENS).await;
+    socket.control.begin_body();
+    assert_eq!(socket.read_to_end(&mut Vec::new()).await.unwrap(), 1);
+    assert!(socket.control.given_up().now_or_never().is_some());
+}
+
+#[actix_web::test]
 async fn a_read_ends_when_its_client_gives_up_and_a_webhook_does_not() {
     let (address, _) = serve(PATIENT);
     for (request, is_answered) in [(get("/never"), false), (post("body").replace("/ ", "/slow "), true)] {
