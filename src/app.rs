@@ -124,7 +124,8 @@ impl App {
         if self.relay.is_none() {
             self.state.missed.write_all(&self.state.pools.writes).await;
         }
-        let (chores, relay) = (self.chores(), (self.relay, self.state.config.drain.min(RELAY_DRAIN)));
+        let (chores, drain) = (self.chores(), self.state.config.drain);
+        let relay = (self.relay, drain.min(RELAY_DRAIN), drain);
         let (requests_end, requests_ended) = oneshot::channel::<()>();
         let (server, requests) = (self.server.handle(), self.server.inspect(|_| drop(requests_end)));
         // Only here a signal is heard. A server that listened for it, too, could miss an early one, and go on without its relay.

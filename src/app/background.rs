@@ -1,15 +1,17 @@
 //! What a process does beside its requests: the relay, the inbox, its chores, and the server of its metrics.
 
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix_web::dev::Server;
 use futures_util::FutureExt;
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{LocalBoxFuture, select};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::timeout;
 
 use crate::outbox::Relay;
 
@@ -20,14 +22,14 @@ const LAST_RECORD: Duration = Duration::from_secs(1);
 pub(super) type Chore = (&'static str, LocalBoxFuture<'static, ()>);
 
 /// Runs these tasks `until` that is ready. Attempts that are under way then have `drain` to end. One that takes longer is cut off: its
-/// outcome is unknown, and the next relay looks.
+/// outcome is unknown, and the next relay looks. An outcome that no relay could look up waits for its record, until the stop has lasted `limit`.
 ///
 /// # Errors
 /// At once when one of the tasks ends, such as by a panic. A process that is started again is better than one that does half of its work.
 pub(super) async fn run(
     until: impl Future<Output = io::Result<()>>,
     metrics: Option<Server>,
-    (relay, drain): (Option<Arc<Relay>>, Duration),
+    (relay, drain, limit): (Option<Arc<Relay>>, Duration, Duration),
     chores: Vec<Chore>,
 ) -> io::Result<()> {
     let mut tasks = JoinSet::new();
@@ -48,9 +50,16 @@ pub(super) async fn run(
     };
     drop(stop);
     chores.iter().for_each(AbortHandle::abort);
-    if tokio::time::timeout(drain, &mut drained).await.is_err() {
-        relay.inspect(|relay| relay.cut_off());
-        let _ = tokio::time::timeout(LAST_RECORD, drained).await;
+    if let Some(relay) = relay
+        && timeout(drain, &mut drained).await.is_err()
+    {
+        relay.cut_off();
+        if timeout(LAST_RECORD, &mut drained).await.is_err()
+            && let Some(rest) = limit.checked_sub(drain + LAST_RECORD)
+        {
+            // A thread that hangs on a lost connection may keep a copy of what was recorded since.
+            let _ = timeout(rest, select(drained, pin!(relay.proofs_recorded()))).await;
+        }
     }
     // What the last attempts came to can be read until here.
     if let Some(scrapes) = scrapes {
@@ -83,8 +92,8 @@ mod tests {
         let _stopping = server.handle().stop(false);
         let cleaner: Chore = ("the cleaner", async { panic!("a fault of the cleaner") }.boxed_local());
         for (server, chores, words) in [(Some(server), Vec::new(), "metrics"), (None, vec![cleaner], "panicked")] {
-            let running = run(std::future::pending(), server, (None, Duration::ZERO), chores);
-            let ended = tokio::time::timeout(Duration::from_mins(1), running).await.expect("it does not go on");
+            let running = run(std::future::pending(), server, (None, Duration::ZERO, Duration::ZERO), chores);
+            let ended = timeout(Duration::from_mins(1), running).await.expect("it does not go on");
             let said = ended.unwrap_err().to_string();
             assert!(said.contains(words), "{said}");
         }

@@ -51,7 +51,7 @@ impl RelayAlone {
 
     /// Brings orders to the ERP until SIGTERM or SIGINT; attempts under way end first.
     pub async fn run(self) -> io::Result<()> {
-        let relay = (Some(self.relay), self.config.drain);
+        let relay = (Some(self.relay), self.config.drain, self.config.drain);
         let chores: Vec<Chore> = vec![("the inbox", Box::pin(self.inbox.run()))];
         // Another relay is to repeat the looks that a stop cuts off. Not only after the drain: Docker kills a process before its end.
         let hand_over = async || Missed::default().write_all(&self.pools.writes).await;

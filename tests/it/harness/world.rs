@@ -166,6 +166,15 @@ impl World {
         self.stage.run(app.await).await;
     }
 
+    /// Stops the service, so that a [`World::process`] may serve also a SQLite file.
+    pub async fn stop(&self) {
+        self.stage.stop_all().await;
+        let Some(file) = self.database().url().strip_prefix("sqlite://") else { return };
+        let lock = std::fs::File::open(format!("{file}.serving")).expect("the service has made it");
+        eventually(RESTART_LIMIT, "the service to let go of its file", async || lock.try_lock().ok()).await;
+        lock.unlock().expect("it was just locked");
+    }
+
     /// Starts a further service on the same database, in this process. On SQLite that is refused; see the contract.
     pub async fn start_another(&self, settings: &[(&str, &str)]) -> SocketAddr {
         self.stage.run(self.stage.build(settings)).await;

@@ -5,9 +5,11 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::{ask, order, outcomes, shop_with_mail, stands};
+use crate::harness::database::Dialect;
 use crate::harness::http::Caller;
-use crate::harness::process::Process;
+use crate::harness::process::{Process, signal};
 use crate::harness::relay::{FAST, HandRelay, SECRET, end_leases, make_due, operation};
+use crate::harness::rival::Rival;
 use crate::harness::smtp::{FakeSmtp, Moment, Step};
 use crate::harness::wait::until;
 use crate::harness::world::{World, on_both_databases};
@@ -75,6 +77,25 @@ on_both_databases! {
         the_next_relay_asks_a_person(&world, &shop, (&message_id, &operation_id)).await;
         assert_eq!(outcomes(&operation(&shop, &operation_id).await)[..2], ["not_delivered", "unknown"]);
         assert_eq!(server.mails().len(), 1);
+    }
+
+    async fn a_stop_waits_for_the_database_to_record_what_nobody_could_look_up(world: World) {
+        let server = FakeSmtp::start();
+        let shop = shop_with_mail(&world, &server);
+        server.script(&[Step::Hang(Moment::Recipient)]);
+        ask(&shop, "m", &order(&shop, "1").await, "order-confirmation").await;
+        world.stop().await;
+        let own = [SECRET, ("ORDERS_RELAY", "on"), ("ORDERS_DRAIN", "5m")];
+        let mut service = world.process(&[&FAST[..], &own].concat());
+        until(SOON, "the mail server hangs", || server.conversations() == 1);
+        let lock = Rival::begin(world.database(), if world.dialect() == Dialect::Postgres { "LOCK TABLE outbox" } else { "SELECT 1" });
+        assert!(signal("-TERM", service.id()));
+        service.until_logged("the stop waits for the database");
+        lock.roll_back();
+        assert!(service.wait().success());
+        make_due(&world);
+        HandRelay::new(&world, &[]).drain(&world).await;
+        assert_eq!((server.mails().len(), world.count("attempts WHERE outcome = 'unknown'")), (1, 0));
     }
 
     /// The word of a person is for one mail: a relay that dies over it has used it.
