@@ -1,28 +1,26 @@
 //! What a process does beside its requests: the relay, the inbox, its chores, and the server of its metrics.
 
 use std::io;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix_web::dev::Server;
 use futures_util::FutureExt;
-use futures_util::future::{LocalBoxFuture, select};
+use futures_util::future::LocalBoxFuture;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::timeout;
 
 use crate::outbox::Relay;
 
-/// How long a stop waits for the record of attempts that it has cut off. Without that record their leases have to end.
+/// How long a stop waits at least for the record of attempts that it has cut off. Without a record a lease has to end, and a mail needs a person.
 const LAST_RECORD: Duration = Duration::from_secs(1);
 
 /// A task without an end that may be stopped anywhere, such as the cleaner, and its name.
 pub(super) type Chore = (&'static str, LocalBoxFuture<'static, ()>);
 
 /// Runs these tasks `until` that is ready. Attempts that are under way then have `drain` to end. One that takes longer is cut off: its
-/// outcome is unknown, and the next relay looks. An outcome that no relay could look up waits for its record, until the stop has lasted `limit`.
+/// outcome is unknown, and the next relay looks. The records of attempts may wait for the database until the stop has lasted `limit`.
 ///
 /// # Errors
 /// At once when one of the tasks ends, such as by a panic. A process that is started again is better than one that does half of its work.
@@ -50,15 +48,13 @@ pub(super) async fn run(
     };
     drop(stop);
     chores.iter().for_each(AbortHandle::abort);
-    if let Some(relay) = relay
-        && timeout(drain, &mut drained).await.is_err()
-    {
-        relay.cut_off();
-        if timeout(LAST_RECORD, &mut drained).await.is_err()
+    if tokio::time::timeout(drain, &mut drained).await.is_err() {
+        relay.inspect(|relay| relay.cut_off());
+        if tokio::time::timeout(LAST_RECORD, &mut drained).await.is_err()
             && let Some(rest) = limit.checked_sub(drain + LAST_RECORD)
         {
-            // A thread that hangs on a lost connection may keep a copy of what was recorded since.
-            let _ = timeout(rest, select(drained, pin!(relay.proofs_recorded()))).await;
+            log::warn!("the stop waits for the database, to record what only this process knows");
+            let _ = tokio::time::timeout(rest, drained).await;
         }
     }
     // What the last attempts came to can be read until here.
@@ -93,7 +89,7 @@ mod tests {
         let cleaner: Chore = ("the cleaner", async { panic!("a fault of the cleaner") }.boxed_local());
         for (server, chores, words) in [(Some(server), Vec::new(), "metrics"), (None, vec![cleaner], "panicked")] {
             let running = run(std::future::pending(), server, (None, Duration::ZERO, Duration::ZERO), chores);
-            let ended = timeout(Duration::from_mins(1), running).await.expect("it does not go on");
+            let ended = tokio::time::timeout(Duration::from_mins(1), running).await.expect("it does not go on");
             let said = ended.unwrap_err().to_string();
             assert!(said.contains(words), "{said}");
         }

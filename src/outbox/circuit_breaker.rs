@@ -155,7 +155,7 @@ pub(super) fn report(
         is_same && connection.kind != NO_ERP && !is_about_refunds(ended) && !asked_nobody
     };
     let telling: Vec<&&FinishedAttempt> = ended.iter().filter(says_something).collect();
-    for FinishedAttempt { leased, report, .. } in &telling {
+    for FinishedAttempt { leased, report } in &telling {
         // "Not found yet" is no failure, and no proof: an ERP with a full disk can still read. So the next message tries at once.
         if report.not_before.is_some() {
             if leased.is_probe && after.failures >= OPENS_AFTER {

@@ -97,7 +97,7 @@ fn record<'a>(
     let order_ids: Vec<&str> = ended.iter().map(|ended| ended.leased.order_id.as_str()).collect();
     let orders = rows::lock_all(db, tenant_id, &order_ids)?;
     let mut plans = Vec::new();
-    for FinishedAttempt { leased, report, .. } in &ended {
+    for FinishedAttempt { leased, report } in &ended {
         attempt::forget_unseen(db, (tenant_id, &leased.message_id), leased.number)?;
         let misconfigured = match &report.answer {
             Err(Failure::Misconfigured(detail) | Failure::Unauthorized(detail)) => {

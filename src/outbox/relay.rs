@@ -45,8 +45,6 @@ pub struct Relay {
     stopping: AtomicBool,
     /// Whether the attempts under way are to end at once.
     is_cut_off: watch::Sender<bool>,
-    /// Has a receiver for each outcome that is not recorded yet, and that no later attempt could find out.
-    proofs: watch::Sender<()>,
     outage: Outage,
 }
 
@@ -93,7 +91,6 @@ impl Relay {
             interval: config.relay_interval,
             stopping: AtomicBool::new(false),
             is_cut_off: watch::Sender::new(false),
-            proofs: watch::Sender::new(()),
             outage: Outage::default(),
         }
     }
@@ -151,14 +148,6 @@ impl Relay {
     pub fn cut_off(&self) {
         self.stopping.store(true, Ordering::Relaxed);
         self.is_cut_off.send_replace(true);
-    }
-
-    /// Ready when the end of this relay would lose no outcome that only a person could find out again, such as that of a mail.
-    pub async fn proofs_recorded(&self) {
-        if !self.proofs.is_closed() {
-            log::warn!("the stop waits for the database, to record what only this process knows");
-            self.proofs.closed().await;
-        }
     }
 
     async fn due(&self) -> Result<Vec<Queue>, Fault> {
@@ -350,7 +339,7 @@ impl Relay {
             leased.trace_id, leased.tenant_id, leased.operation_id, leased.order_id, leased.message_id, leased.kind.as_str(),
             leased.number, name, outcome::detail(&report.answer),
         );
-        FinishedAttempt { _proof: report.is_only_proof.then(|| self.proofs.subscribe()), leased, report }
+        FinishedAttempt { leased, report }
     }
 }
 

@@ -79,8 +79,6 @@ impl Report {
 pub(super) struct FinishedAttempt {
     pub(super) leased: Leased,
     pub(super) report: Report,
-    /// Holds up a stop, where the report is the only proof.
-    pub(super) _proof: Option<tokio::sync::watch::Receiver<()>>,
 }
 
 #[cfg(test)]
