@@ -14,7 +14,7 @@ use read::Read;
 mod accept;
 mod access;
 mod answer;
-mod body;
+pub(crate) mod body;
 mod caller;
 mod commands;
 mod connections;

@@ -14,7 +14,7 @@ use crate::api_key::{Principal, session};
 use crate::db::{Db, Fault};
 use crate::erp::Gateways;
 use crate::http::trace_id::TraceId;
-use crate::http::{AppState, path};
+use crate::http::{AppState, body, path};
 use crate::outbox::stuck;
 use crate::problem::{Code, Problem};
 
@@ -191,10 +191,12 @@ pub async fn read_form(
     if request.headers().contains_key("transfer-encoding") {
         return Err(Problem::new(Code::MalformedRequest, "Send the form with a Content-Length."));
     }
-    match tokio::time::timeout(state.config.body_timeout, payload.to_bytes_limited(max_bytes)).await {
-        Ok(Ok(Ok(form))) if request.content_type() == "application/x-www-form-urlencoded" => fields_of(&form),
-        Ok(_) => Err(Problem::new(Code::MalformedRequest, "The form cannot be read.")),
-        Err(_) => Err(Problem::new(Code::RequestTimeout, "The form did not arrive in time.")),
+    match body::read_any(request, payload, max_bytes, state.config.body_timeout).await {
+        Ok(form) if request.content_type() == "application/x-www-form-urlencoded" => fields_of(&form),
+        Err(late) if late.code == Code::RequestTimeout => {
+            Err(Problem::new(late.code, "The form did not arrive in time."))
+        }
+        _ => Err(Problem::new(Code::MalformedRequest, "The form cannot be read.")),
     }
 }
 
