@@ -1,6 +1,7 @@
 //! Shops that send their orders by themselves. A row says how a shop is recognised and read; [`delivery`] keeps what it sent;
 //! [`woocommerce`] holds all that is WooCommerce's. The next kind of shop is one more file.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use diesel::dsl::sql;
@@ -19,6 +20,7 @@ mod missed;
 pub mod woocommerce;
 
 pub use missed::Missed;
+pub(crate) use missed::make_due;
 
 text_enum! {
     /// Which program the shop runs on.
@@ -204,11 +206,9 @@ pub fn with_work(db: &mut Db, tenants: Option<&[String]>) -> Result<Vec<Shop>, F
             Some(tenants) => page.filter(deliveries::tenant_id.eq_any(tenants)).load(conn),
         })
     })?;
-    let mut found = Vec::new();
-    for name in names {
-        let shop = shops::table.find(name).filter(shops::paused_at.is_null());
-        found.extend(on_db!(&mut *db, conn => shop.select(Shop::as_select()).load(conn))?);
-    }
+    let mut found = not_paused(db, names.iter().map(|(tenant_id, _)| tenant_id.clone()).collect())?;
+    let names: HashSet<_> = names.iter().map(|(tenant_id, channel)| (tenant_id, channel)).collect();
+    found.retain(|shop| names.contains(&(&shop.tenant_id, &shop.channel)));
     Ok(found)
 }
 
@@ -223,8 +223,16 @@ pub fn with_stuck(db: &mut Db, tenants: Option<&[String]>) -> Result<Vec<Shop>, 
             Some(tenants) => page.filter(name.eq_any(tenants)).load(conn),
         })
     })?;
-    let theirs = shops::table.filter(shops::tenant_id.eq_any(names)).filter(shops::paused_at.is_null());
-    Ok(on_db!(db, conn => theirs.select(Shop::as_select()).load(conn))?)
+    not_paused(db, names)
+}
+
+/// The shops of these tenants, by one statement. With one for each, a backlog would take the time that is needed to work it off.
+fn not_paused(db: &mut Db, tenants: Vec<String>) -> Result<Vec<Shop>, Fault> {
+    if tenants.is_empty() {
+        return Ok(Vec::new());
+    }
+    let theirs = shops::table.filter(shops::tenant_id.eq_any(tenants)).filter(shops::paused_at.is_null());
+    Ok(on_db!(db, conn => theirs.order((shops::tenant_id, shops::channel)).select(Shop::as_select()).load(conn))?)
 }
 
 /// The rows of a page of [`by_pages`].

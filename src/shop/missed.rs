@@ -80,7 +80,8 @@ fn without_failing(db: &mut Db, mut paths: HashSet<String>) -> Result<HashSet<St
     Ok(paths)
 }
 
-fn make_due(db: &mut Db, only: Option<&HashSet<String>>) -> Result<(), Fault> {
+/// Has all shops asked now, or `only` those at these addresses.
+pub(crate) fn make_due(db: &mut Db, only: Option<&HashSet<String>>) -> Result<(), Fault> {
     let now = db.now()?;
     on_db!(db, conn => {
         let mut update = diesel::update(shops::table).set(shops::next_look_at.eq(now)).into_boxed();

@@ -93,7 +93,9 @@ impl Looks {
         let take = move |db: &mut Db| {
             let (busy, free): (Vec<Shop>, _) =
                 shop::take_looks(db, interval, all)?.into_iter().partition(|shop| under_way.contains(&shop.name()));
-            busy.iter().try_for_each(|shop| shop::look_after(db, shop, Duration::ZERO))?;
+            if !busy.is_empty() {
+                shop::make_due(db, Some(&busy.into_iter().map(|shop| shop.path).collect()))?;
+            }
             Ok(free)
         };
         let shops = self.own.wanted.write(&pools.writes).and_then(|()| pools.writes.run(take));
