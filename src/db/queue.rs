@@ -37,6 +37,23 @@ impl Lane {
 /// a lock must not wait another.
 const MAX_DEBT: Duration = Duration::from_secs(1);
 
+/// From so many waiting [`Lane::Background`] on, the service has a backlog, as after an outage.
+const BACKLOG: usize = 16;
+
+/// How often a lane of requests goes first between two turns of its own. Without a limit, a client that never pauses would keep the backlog
+/// alive, and with it its priority.
+const EXTRA_TURNS: usize = 4;
+
+/// Which lanes go first, for half of the time at most. Among hundreds of lanes, a turn comes only after seconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Priority {
+    /// Work for all tenants, such as `/readyz` and the relay's question what is due.
+    ForAll,
+    /// Requests, while the service has a [`BACKLOG`].
+    Request,
+    None,
+}
+
 /// A usual job takes a few milliseconds.
 const SLOW_JOB: Duration = Duration::from_millis(50);
 
@@ -51,13 +68,20 @@ pub(super) struct Ticket {
     lane: (String, Lane),
     number: u64,
     began_at: Instant,
+    has_priority: bool,
     /// When the job began, or last got an answer from the database.
     pub(super) heard_at: Arc<Mutex<Instant>>,
 }
 
 impl Ticket {
     fn new(lane: (String, Lane), number: u64) -> Ticket {
-        Ticket { lane, number, began_at: Instant::now(), heard_at: Arc::new(Mutex::new(Instant::now())) }
+        Ticket {
+            lane,
+            number,
+            began_at: Instant::now(),
+            has_priority: false,
+            heard_at: Arc::new(Mutex::new(Instant::now())),
+        }
     }
 
     fn silence(&self) -> Duration {
@@ -75,6 +99,8 @@ pub(super) struct Queue<J> {
     held: Option<String>,
     /// The time that the lane had used which went last. A new lane begins here, so that nobody saves time up.
     virtual_time: Duration,
+    /// How much more time the jobs with a [`Priority`] have used than the others. At `MAX_DEBT` none has one.
+    priority_used: Duration,
     last_number: u64,
     /// The tenant whose job began last, and when another one had begun before it.
     last_tenant: String,
@@ -90,6 +116,10 @@ struct Jobs<J> {
     waiting: BTreeMap<u64, J>,
     running: usize,
     used: Duration,
+    /// Among many lanes most have used the same. They go by this number, and get a new one with each turn.
+    place: u64,
+    /// How often it has gone first since its last own turn.
+    extra_turns: usize,
 }
 
 impl<J> Queue<J> {
@@ -100,6 +130,7 @@ impl<J> Queue<J> {
             running: Vec::new(),
             held: None,
             virtual_time: Duration::ZERO,
+            priority_used: Duration::ZERO,
             last_number: 0,
             last_tenant: String::new(),
             shared_at: None,
@@ -111,7 +142,13 @@ impl<J> Queue<J> {
     pub(super) fn push(&mut self, tenant_id: &str, lane: Lane, job: J) -> Ticket {
         self.last_number += 1;
         let ticket = Ticket::new((tenant_id.to_owned(), lane), self.last_number);
-        let empty = Jobs { waiting: BTreeMap::new(), running: 0, used: self.virtual_time };
+        let empty = Jobs {
+            waiting: BTreeMap::new(),
+            running: 0,
+            used: self.virtual_time,
+            place: ticket.number,
+            extra_turns: 0,
+        };
         self.lanes.entry(ticket.lane.clone()).or_insert(empty).waiting.insert(ticket.number, job);
         ticket
     }
@@ -142,17 +179,31 @@ impl<J> Queue<J> {
             // work fills the cores of the database, and then one connection is too little.
             tenant_id.is_empty() || running.count() < (if is_slow { connections / 2 } else { connections - 1 }).max(2)
         };
+        let own = self.lanes.iter().filter(|((_, lane), jobs)| *lane == Lane::Background && !jobs.waiting.is_empty());
+        let has_backlog = own.count() >= BACKLOG;
+        let priority = |(tenant_id, lane): &(String, Lane), jobs: &Jobs<J>| match lane {
+            _ if self.priority_used >= MAX_DEBT => Priority::None,
+            Lane::Background if tenant_id.is_empty() => Priority::ForAll,
+            Lane::Background => Priority::None,
+            _ if has_backlog && jobs.extra_turns < EXTRA_TURNS => Priority::Request,
+            _ => Priority::None,
+        };
         let (lane, jobs) = self
             .lanes
             .iter_mut()
             .filter(|((_, lane), jobs)| !jobs.waiting.is_empty() && jobs.running < lane.width(connections))
             .filter(|((tenant_id, _), _)| has_room(tenant_id) && Some(tenant_id) != resting)
             .filter(|((tenant_id, lane), _)| *lane == Lane::Authentication || self.held.as_ref() != Some(tenant_id))
-            .min_by_key(|(_, jobs)| (jobs.used, jobs.running))?;
+            .min_by_key(|(lane, jobs)| (priority(lane, jobs), jobs.used, jobs.running, jobs.place))?;
         let (number, job) = jobs.waiting.pop_first()?;
-        self.virtual_time = self.virtual_time.max(jobs.used);
-        (jobs.used, jobs.running) = (self.virtual_time, jobs.running + 1);
-        let ticket = Ticket::new(lane.clone(), number);
+        let has_priority = priority(lane, jobs) != Priority::None;
+        jobs.extra_turns = if has_priority { jobs.extra_turns + 1 } else { 0 };
+        if !has_priority {
+            self.virtual_time = self.virtual_time.max(jobs.used);
+        }
+        self.last_number += 1;
+        (jobs.used, jobs.running, jobs.place) = (jobs.used.max(self.virtual_time), jobs.running + 1, self.last_number);
+        let ticket = Ticket { has_priority, ..Ticket::new(lane.clone(), number) };
         if !lane.0.is_empty() && lane.0 != self.last_tenant {
             let before = std::mem::replace(&mut self.last_tenant, lane.0.clone());
             self.shared_at = (!before.is_empty()).then(Instant::now);
@@ -165,6 +216,11 @@ impl<J> Queue<J> {
     pub(super) fn finish(&mut self, ticket: &Ticket, took: Duration) {
         let now = self.virtual_time;
         self.running.retain(|running| running.number != ticket.number);
+        self.priority_used = if ticket.has_priority {
+            (self.priority_used + took).min(2 * MAX_DEBT)
+        } else {
+            self.priority_used.saturating_sub(took)
+        };
         if let Some(jobs) = self.lanes.get_mut(&ticket.lane) {
             (jobs.used, jobs.running) = ((jobs.used + took).min(now + MAX_DEBT), jobs.running - 1);
         }
@@ -190,6 +246,10 @@ impl<J> Queue<J> {
     /// Whether several tenants have had work since a moment so long `ago`, or shortly before it.
     fn is_shared(&self, ago: Duration) -> bool {
         self.shared_at.is_some_and(|at| at.elapsed() < ago + 2 * MAX_DEBT)
+    }
+
+    pub(super) fn is_waiting(&self, ticket: &Ticket) -> bool {
+        self.lanes.get(&ticket.lane).is_some_and(|jobs| jobs.waiting.contains_key(&ticket.number))
     }
 
     /// Whether the job has begun, and is neither finished nor forgotten.
@@ -223,132 +283,4 @@ impl<J> Queue<J> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Runs so many jobs, one after the other, and returns them. A job is the milliseconds that it takes.
-    fn run(queue: &mut Queue<u64>, count: usize) -> Vec<u64> {
-        let one = |_| {
-            let (ticket, job) = queue.start().expect("one waits");
-            queue.finish(&ticket, Duration::from_millis(job));
-            job
-        };
-        (0..count).map(one).collect()
-    }
-
-    #[test]
-    fn slow_work_of_a_tenant_gets_as_much_time_as_quick_work_of_another() {
-        let mut queue = Queue::new(1);
-        for (tenant_id, job) in [("slow", 100), ("quick", 1)].repeat(400) {
-            queue.push(tenant_id, Lane::Commands, job);
-        }
-        assert_eq!(run(&mut queue, 303).into_iter().filter(|job| *job == 100).count(), 3);
-    }
-
-    #[test]
-    fn a_tenant_neither_saves_time_up_nor_pays_long_for_one_slow_job() {
-        let mut queue = Queue::new(1);
-        for job in [60_000, 60_000, 5] {
-            queue.push("early", Lane::Commands, job);
-        }
-        run(&mut queue, 2);
-        for _ in 0..10 {
-            queue.push("late", Lane::Commands, 400);
-        }
-        assert_eq!(run(&mut queue, 4), [400, 400, 400, 5]);
-    }
-
-    #[test]
-    fn a_tenant_rests_after_a_slow_job_only_while_others_have_work() {
-        let mut queue = Queue::new(1);
-        let mut who_rests = |tenant_id, computed| {
-            let ticket = queue.push(tenant_id, Lane::Commands, 0);
-            run(&mut queue, 1);
-            queue.rest(&ticket, 60 * MAX_DEBT, computed);
-            queue.resting.clone().map(|(tenant_id, _)| tenant_id)
-        };
-        assert_eq!([who_rests("slow", SLOW_JOB), who_rests("waits for the disk", Duration::ZERO)], [None, None]);
-        assert_eq!(who_rests("slow", SLOW_JOB).as_deref(), Some("slow"));
-        let (_, until) = queue.resting.as_mut().expect("it was just seen");
-        assert!(*until <= Instant::now() + MAX_DEBT);
-        *until += 3_600 * MAX_DEBT;
-        for (tenant_id, job) in [("slow", 900), ("quick", 5)] {
-            queue.push(tenant_id, Lane::Commands, job);
-        }
-        assert!(run(&mut queue, 1) == [5] && queue.start().is_none());
-        queue.resting = Some(("slow".to_owned(), Instant::now()));
-        assert_eq!(run(&mut queue, 1), [900]);
-    }
-
-    #[test]
-    fn a_tenant_pays_no_longer_among_many_others() {
-        let mut queue = Queue::new(1);
-        queue.push("unlucky", Lane::Commands, 2_000);
-        run(&mut queue, 1);
-        queue.push("unlucky", Lane::Commands, 5);
-        for tenant in (0..30).cycle().take(3_000) {
-            queue.push(&tenant.to_string(), Lane::Commands, 10);
-        }
-        assert!(run(&mut queue, 130).contains(&5));
-    }
-
-    #[test]
-    fn slow_work_that_overlaps_is_brought_to_an_end_and_holds_up_no_other() {
-        let mut queue = Queue::new(4);
-        for job in ["slow", "next"] {
-            queue.push("greedy", Lane::Reads, job);
-        }
-        let (slow, _) = queue.start().expect("one waits");
-        assert!(!queue.hold_slow(Duration::MAX));
-        for job in ["of another, and slow too", "its next"] {
-            assert!(queue.hold_slow(Duration::ZERO));
-            queue.push("other", Lane::Reads, job);
-            assert_eq!(std::iter::from_fn(|| queue.start()).map(|(_, job)| job).collect::<Vec<_>>(), [job]);
-        }
-        queue.finish(&slow, Duration::ZERO);
-        assert!(!queue.hold_slow(Duration::MAX) && queue.start().is_none());
-        queue.release();
-        assert_eq!(queue.start().map(|(_, job)| job), Some("next"));
-    }
-
-    #[test]
-    fn no_tenant_takes_all_connections() {
-        let mut queue = Queue::new(5);
-        for lane in [Lane::Commands, Lane::Reads, Lane::Background].repeat(5) {
-            queue.push("greedy", lane, "greedy");
-        }
-        assert_eq!(std::iter::from_fn(|| queue.start()).count(), 4);
-        queue.push("other", Lane::Commands, "other");
-        assert_eq!(queue.start().map(|(_, job)| job), Some("other"));
-    }
-
-    #[test]
-    fn slow_work_of_a_tenant_takes_half_of_the_connections_while_others_have_work() {
-        let mut queue = Queue::new(10);
-        for _ in 0..20 {
-            queue.push("greedy", Lane::Commands, 1);
-        }
-        queue.start();
-        queue.running[0].began_at -= SLOW_JOB;
-        queue.shared_at = Some(Instant::now() + 3_600 * MAX_DEBT);
-        assert_eq!(std::iter::from_fn(|| queue.start()).count(), 4);
-        queue.shared_at = None;
-        assert_eq!(std::iter::from_fn(|| queue.start()).count(), 4, "alone, it takes all but one");
-        for ticket in queue.running.clone() {
-            queue.finish(&ticket, MAX_SLOW_FOR);
-        }
-        queue.shared_at = Some(Instant::now() + 3_600 * MAX_DEBT);
-        assert_eq!(std::iter::from_fn(|| queue.start()).count(), 5, "the next ones begin together");
-    }
-
-    #[test]
-    fn the_reads_of_a_tenant_take_half_of_the_connections() {
-        let mut queue = Queue::new(4);
-        for (tenant_id, begin) in [("greedy", 2), ("other", 2), ("third", 0)] {
-            for _ in 0..10 {
-                queue.push(tenant_id, Lane::Reads, ());
-            }
-            assert_eq!(std::iter::from_fn(|| queue.start()).count(), begin, "{tenant_id}");
-        }
-    }
-}
+mod tests;

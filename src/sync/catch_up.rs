@@ -9,7 +9,7 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 
 use super::ask::{Asker, NoAnswer, unreadable};
-use super::looks::Look;
+use super::looks::{Look, update};
 use super::switched_off;
 use crate::db::{Db, Fault, Instant, Lane, Pools};
 use crate::shop::delivery::{self, Delivery, Processed};
@@ -47,7 +47,7 @@ pub(super) async fn look(pools: &Pools, asker: &Asker, look: Look) -> Result<(),
 }
 
 async fn look_once(pools: &Pools, asker: &Asker, shop: Shop) -> Result<(), Fault> {
-    let now = pools.reads.run(Db::now).await?;
+    let now = time(pools, &shop).await?;
     let found = look_at(pools, asker, &shop, now).await;
     if let Err(error) = &found {
         log::warn!("{}: it cannot be asked what has changed: {error}", shop.name());
@@ -58,11 +58,15 @@ async fn look_once(pools: &Pools, asker: &Asker, shop: Shop) -> Result<(), Fault
         Err(error) => error.pause(failing_for),
     };
     let fault = found.err().map(|error| format!("Nobody knows what has changed in the shop: {error}."));
-    let write = move |db: &mut Db| {
-        shop::set_fault(db, &shop, Way::CatchUp, fault.as_deref())?;
-        pause.map_or(Ok(()), |pause| shop::look_after(db, &shop, pause))
+    let write = move |db: &mut Db, shop: &Shop| {
+        shop::set_fault(db, shop, Way::CatchUp, fault.as_deref())?;
+        pause.map_or(Ok(()), |pause| shop::look_after(db, shop, pause))
     };
-    pools.writes.run(write).await
+    update(pools, &shop, write).await
+}
+
+async fn time(pools: &Pools, shop: &Shop) -> Result<Instant, Fault> {
+    pools.reads.run_here(Lane::Background, &shop.tenant_id, Db::now).await
 }
 
 /// Records what became of a delivery, and says whether its shop is to be asked soon: about a question that the delivery has left open,
@@ -139,8 +143,7 @@ async fn catch_up(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<bool, NoA
         if found < shop.page_size {
             // Small pages have done their work. An outage looks like a slow shop, and must not slow down all later looks.
             if shop.page_size < shop::MAX_PAGE {
-                let shop = shop.clone();
-                pools.writes.run(move |db| shop::ask_for(db, &shop, shop::MAX_PAGE)).await?;
+                update(pools, shop, |db, shop| shop::ask_for(db, shop, shop::MAX_PAGE)).await?;
             }
             return Ok(false);
         }
@@ -157,12 +160,11 @@ async fn catch_up(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<bool, NoA
 
 /// Has the next look begin just here, and not the overlap before: that may hold more than one look can read.
 async fn go_on_from(pools: &Pools, shop: &Shop, since: Instant, page_size: i32) -> Result<(), NoAnswer> {
-    let shop = shop.clone();
-    let write = move |db: &mut Db| {
-        shop::seen(db, &shop, (since + OVERLAP).max(shop.seen_until))?;
-        shop::ask_for(db, &shop, page_size)
+    let write = move |db: &mut Db, shop: &Shop| {
+        shop::seen(db, shop, (since + OVERLAP).max(shop.seen_until))?;
+        shop::ask_for(db, shop, page_size)
     };
-    Ok(pools.writes.run(write).await?)
+    Ok(update(pools, shop, write).await?)
 }
 
 /// Keeps those of the orders that say something new. Returns how new the newest is, or `since`.
@@ -173,7 +175,7 @@ async fn keep_news(
     since: Instant,
     orders: Vec<String>,
 ) -> Result<Instant, Fault> {
-    let (now, mut newest) = (pools.reads.run(Db::now).await?, since);
+    let (now, mut newest) = (time(pools, shop).await?, since);
     // Each order takes its own turns at the pool, so that other tenants do not wait for a whole page.
     for body in orders {
         let modified_at = keep_if_news(pools, asker, shop, body, now).await?;
@@ -182,8 +184,7 @@ async fn keep_news(
             newest = newest.max(modified_at);
         }
     }
-    let shop = shop.clone();
-    pools.writes.run(move |db| shop::seen(db, &shop, newest.max(shop.seen_until))).await?;
+    update(pools, shop, move |db, shop| shop::seen(db, shop, newest.max(shop.seen_until))).await?;
     Ok(newest)
 }
 
@@ -231,8 +232,7 @@ async fn compare(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnsw
     let is_full = i64::try_from(open.len()) == Ok(COMPARED);
     let until = open.last().filter(|_| is_full).map(|(at, _)| *at);
     // Also if these fail: their turn comes again, and the others must get theirs.
-    let of_shop = shop.clone();
-    pools.writes.run(move |db| shop::compared(db, &of_shop, until)).await?;
+    update(pools, shop, move |db, shop| shop::compared(db, shop, until)).await?;
     let mut ids: BTreeSet<String> = open.into_iter().map(|(_, id)| id).chain(left_to_people.clone()).collect();
     let statuses = async |question: String| {
         let answer = asker.ask(shop, &question).await?;
@@ -260,7 +260,7 @@ async fn compare(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnsw
 /// the whole one has the same date.
 async fn read_again(pools: &Pools, asker: &Asker, shop: &Shop, ids: Vec<String>) -> Result<(), NoAnswer> {
     let (settings, mut broken) = (Settings::read(&shop.settings).unwrap_or_default(), Vec::new());
-    let now = pools.reads.run(Db::now).await?;
+    let now = time(pools, shop).await?;
     for id in ids {
         let of =
             Delivery { external_order_id: Some(id.clone()), ..Delivery::new(shop, api::CHANGED, String::new(), now) };
@@ -328,7 +328,7 @@ async fn shows_orders(asker: &Asker, shop: &Shop) -> Result<bool, NoAnswer> {
 /// Whether an answer shows an order as it was before, as a cache or a replica does. An earlier date alone may be a clock that was put
 /// back. But a payment stays, and of two deliveries whose dates and arrivals agree, the first one is over.
 async fn is_old_copy(pools: &Pools, shop: &Shop, body: &str) -> Result<bool, Fault> {
-    let mut answer = Delivery::new(shop, delivery::PRESENT, body.to_owned(), pools.reads.run(Db::now).await?);
+    let mut answer = Delivery::new(shop, delivery::PRESENT, body.to_owned(), time(pools, shop).await?);
     woocommerce::label(&mut answer);
     let of = answer.clone();
     let read = move |db: &mut Db| {

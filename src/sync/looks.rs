@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::TryFutureExt;
 
-use crate::db::{Db, Fault, Pools};
+use crate::db::{Db, Fault, Lane, Pools};
 use crate::shop::{self, Missed, Shop};
 
 /// So many looks at a time can make a slow database seem away.
@@ -103,6 +103,17 @@ impl Looks {
         self.own.under_way().extend(shops.iter().map(Shop::name));
         Ok(shops.into_iter().map(|shop| Look { shop, has_ended: false, own: Arc::clone(&self.own) }).collect())
     }
+}
+
+/// Changes the row of a shop, which every server of Citus has. It waits in the lane of its tenant: hundreds of looks must not stand before
+/// the work for all tenants.
+pub(super) async fn update(
+    pools: &Pools,
+    shop: &Shop,
+    write: impl FnOnce(&mut Db, &Shop) -> Result<(), Fault> + Send + 'static,
+) -> Result<(), Fault> {
+    let of_shop = shop.clone();
+    pools.writes.run_here(Lane::Background, &shop.tenant_id, move |db| write(db, &of_shop)).await
 }
 
 #[cfg(test)]

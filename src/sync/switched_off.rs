@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::ask::{Asker, NoAnswer, hooks};
+use super::looks::update;
 use crate::db::{Db, Fault, Pools};
 use crate::shop::delivery::{self, Delivery};
 use crate::shop::{self, Shop, Way};
@@ -19,14 +20,13 @@ fn is_off(shop: &Shop) -> bool {
 
 /// Writes down whether the shop has switched a webhook off.
 pub(super) async fn check(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnswer> {
-    let of_shop = shop.clone();
     let hooks = match hooks(asker, shop).await {
         Ok(hooks) => hooks,
         // It may have switched them off just now.
         Err(error) if is_off(shop) || error.is_of_a_slow_shop() => {
             // A shop that says how long to wait gets that time.
             let Some(pause) = error.pause(Duration::ZERO) else { return Ok(()) };
-            return Ok(pools.writes.run(move |db| shop::look_after(db, &of_shop, pause.max(INTERVAL))).await?);
+            return Ok(update(pools, shop, move |db, shop| shop::look_after(db, shop, pause.max(INTERVAL))).await?);
         }
         // A key that may read orders need not see webhooks.
         Err(_) => return Ok(()),
@@ -40,11 +40,11 @@ pub(super) async fn check(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(
         )
     });
     if fault.is_some() || is_off(shop) {
-        let write = move |db: &mut Db| {
-            shop::set_fault(db, &of_shop, Way::Webhook, fault.as_deref())?;
-            if fault.is_some() { shop::look_after(db, &of_shop, INTERVAL) } else { Ok(()) }
+        let write = move |db: &mut Db, shop: &Shop| {
+            shop::set_fault(db, shop, Way::Webhook, fault.as_deref())?;
+            if fault.is_some() { shop::look_after(db, shop, INTERVAL) } else { Ok(()) }
         };
-        pools.writes.run(write).await?;
+        update(pools, shop, write).await?;
     }
     Ok(())
 }
