@@ -15,6 +15,7 @@ mod clock;
 mod connect;
 pub mod copy;
 mod cursor;
+mod deadline;
 mod fault;
 mod hosts;
 mod journal;

@@ -86,6 +86,7 @@ impl Inbox {
     /// An inbox on this database.
     #[must_use]
     pub fn new(config: &Config, pools: &Pools) -> Inbox {
+        let pools = &pools.clone().patient();
         Inbox {
             pools: pools.clone(),
             service: Service::new(config, pools),

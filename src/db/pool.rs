@@ -45,6 +45,10 @@ pub struct Pool {
     pub(super) lost_at: LostAt,
     /// Whether it waits an hour before it leaves a second generation behind.
     renews_once: bool,
+    /// When work last ended well.
+    pub(super) done_at: Arc<Mutex<Instant>>,
+    /// See [`Pool::patient`].
+    pub(super) is_patient: bool,
     /// When work last failed on a full disk.
     disk_full_at: Arc<Mutex<Option<Instant>>>,
     /// No work begins while somebody holds this for writing.
@@ -165,6 +169,8 @@ impl Pool {
             hung_after,
             lost_at: Arc::clone(lost_at),
             renews_once: false,
+            done_at: Arc::new(Mutex::new(Instant::now())),
+            is_patient: false,
             disk_full_at: Arc::default(),
             pause: Arc::default(),
             journal: None,
@@ -255,7 +261,7 @@ impl Pool {
         Pool::new(url, 1, timeout, &LostAt::default())
     }
 
-    /// Runs `work` with a connection of its own. For the work of a tenant there are [`Pool::run_for`] and [`Pool::run_in`].
+    /// Runs `work` for all tenants, which goes first in the queue. For the work of one tenant there are [`Pool::run_for`] and [`Pool::run_in`].
     ///
     /// Once begun, `work` runs to its end even when the caller goes away, unless the process ends first. Waiting costs no thread and
     /// no connection.
@@ -277,16 +283,16 @@ impl Pool {
         tenant_id: &str,
         work: impl FnOnce(&mut Db) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, Fault> {
-        let (deadline, name) = (Instant::now() + self.timeout, format!("{lane:?} {tenant_id}"));
-        let share = tokio::time::timeout_at(deadline.into(), self.untaken.take(&name)).await;
-        let _share = share.map_err(|_| Fault::Busy)?;
+        let (deadline, name) = (self.deadline(), format!("{lane:?} {tenant_id}"));
+        let _share = deadline.wait_for(self.untaken.take(&name), || true).await.ok_or(Fault::Busy)?;
+        let of_job = deadline.clone();
         let (current, pause, journal) = (Arc::downgrade(&self.current), Arc::clone(&self.pause), self.journal.clone());
         let of_writer = journal.is_some().then(|| Arc::downgrade(&self.queue));
         let (writes_everywhere, (answer, mut done)) = (self.writes_everywhere, oneshot::channel());
         let job = move |ticket: &Ticket| {
             let Some(connections) = current.upgrade().map(|current| lock(&current).connections.clone()) else { return };
             let run = || {
-                let mut pooled = connect(&connections, deadline)?;
+                let mut pooled = connect(&connections, of_job.at())?;
                 drop(pause.read());
                 journal.as_deref().map_or(Ok(()), journal::require_room)?;
                 note_answers(&mut pooled.db, Arc::clone(&ticket.heard_at));
@@ -308,22 +314,24 @@ impl Pool {
         };
         let waiting = self.enqueue(tenant_id, lane, Box::new(job));
         let in_time = tokio::select! {
-            in_time = tokio::time::timeout_at(deadline.into(), &mut done) => in_time,
+            in_time = deadline.wait_for(&mut done, || lock(&self.queue).is_waiting(&waiting.ticket)) => in_time,
             never = self.keep_waking() => never,
         };
         let done = match in_time {
-            Ok(done) => done,
-            Err(_) if waiting.cancel().is_some() => return Err(Fault::Busy),
+            Some(done) => done,
+            None if waiting.cancel().is_some() => return Err(Fault::Busy),
             // It has begun.
-            Err(_) => tokio::select! {
+            None => tokio::select! {
                 done = tokio::time::timeout(self.hung_after, &mut done) => done.map_err(|_| Fault::Unanswered)?,
                 () = self.has_left(&waiting.ticket) => Ok(done.try_recv().map_err(|_| Fault::Unanswered)?),
             },
         };
         // A generation that is left behind drops the jobs that have no thread yet.
         let result = done.unwrap_or(Err(Fault::Busy));
-        if result.as_ref().is_err_and(Fault::is_disk_full) {
-            *lock(&self.disk_full_at) = Some(Instant::now());
+        match &result {
+            Ok(_) => *lock(&self.done_at) = Instant::now(),
+            Err(fault) if fault.is_disk_full() => *lock(&self.disk_full_at) = Some(Instant::now()),
+            Err(_) => {}
         }
         result
     }

@@ -73,6 +73,12 @@ pub enum OpenError {
 }
 
 impl Pools {
+    /// Both as [`Pool::patient`].
+    #[must_use]
+    pub fn patient(self) -> Pools {
+        Pools { reads: self.reads.patient(), writes: self.writes.patient(), ..self }
+    }
+
     /// Opens the pools for a serving process: `size` connections, and at most `timeout` for a turn.
     ///
     /// # Errors

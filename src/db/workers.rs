@@ -47,7 +47,8 @@ impl Pool {
         work: impl FnOnce(&mut Db) -> Result<T, Fault> + Send + 'static,
     ) -> Result<T, Fault> {
         let Some(workers) = &self.workers else { return self.run_here(lane, tenant_id, work).await };
-        let pool = workers.pool(ANY, &Box::pin(workers.of(tenant_id)).await?, workers.size);
+        let mut pool = workers.pool(ANY, &Box::pin(workers.of(tenant_id)).await?, workers.size);
+        pool.is_patient = self.is_patient;
         // The wait for a turn, that for a rival of the same key, and the work itself.
         tokio::time::timeout(3 * workers.timeout, pool.run_here(lane, tenant_id, work))
             .await

@@ -92,7 +92,7 @@ const MOMENT: Duration = Duration::from_millis(500);
 #[derive(Clone, Copy)]
 struct Time<'a> {
     leased: &'a Leased,
-    /// When the lease was asked for.
+    /// When the transaction of the lease began.
     leased_at: Instant,
     policy: &'a DeliveryPolicy,
 }

@@ -42,7 +42,7 @@ pub struct Relay {
     policy: DeliveryPolicy,
     interval: Duration,
     /// Whether nothing more is to be leased.
-    stopping: AtomicBool,
+    stopping: Arc<AtomicBool>,
     /// Whether the attempts under way are to end at once.
     is_cut_off: watch::Sender<bool>,
     outage: Outage,
@@ -77,7 +77,7 @@ impl Relay {
         let max_delay = config.retry.cap.max(config.erp_settle).max(config.lease).max(ordering::POSTPONED_FOR);
         Relay {
             destinations: Destinations::new(config),
-            pool,
+            pool: pool.patient(),
             metrics,
             leasing: LeasePolicy { parallel: config.relay_parallel, length: config.lease, max_delay, takes_over: true },
             policy: DeliveryPolicy {
@@ -89,7 +89,7 @@ impl Relay {
                 retention: Retention { replay_window: config.replay_window, key_memory: config.key_memory },
             },
             interval: config.relay_interval,
-            stopping: AtomicBool::new(false),
+            stopping: Arc::default(),
             is_cut_off: watch::Sender::new(false),
             outage: Outage::default(),
         }
@@ -193,6 +193,8 @@ impl Relay {
             if under_way.is_empty() {
                 return;
             }
+            // What was due while the last lease waited for its turn is leased now. If more is, the next tick says so.
+            let _ = more.try_recv();
             let next = tokio::select! {
                 next = under_way.join_next() => next,
                 // Also without room for another attempt: the lease corrects what a wrong clock has written.
@@ -231,8 +233,11 @@ impl Relay {
     /// Leases what is due of a connection. A fault is logged, and changes nothing for the others.
     async fn lease(&self, queue: &Queue, leasing: Option<LeasePolicy>) -> Vec<Job> {
         let Some(leasing) = leasing else { return Vec::new() };
-        let (key, outage) = (queue.clone(), self.outage.clone());
+        let (key, outage, stopping) = (queue.clone(), self.outage.clone(), Arc::clone(&self.stopping));
         let lease = move |db: &mut Db, asked_at, tell: Tell| {
+            if stopping.load(Ordering::Relaxed) {
+                return Ok(Committed { lost: Vec::new(), next: None });
+            }
             let next = lease::lease(db, &key.0, key.1, |now| outage.limit(&key, (asked_at, now), leasing), tell)?;
             Ok(Committed { lost: Vec::new(), next })
         };
@@ -273,13 +278,13 @@ impl Relay {
     /// Runs a transaction that leases, and pairs its messages with their transport.
     ///
     /// It may commit though it fails here: the answer is lost, or comes too late. Nobody would send its messages, and they would keep the
-    /// places of others until their leases end. So they are given back.
+    /// places of others until their leases end. So they are given back, and so is what comes only after a stop has begun: the stop would
+    /// cut those attempts off, and leave a doubt.
     async fn jobs(
         &self,
         queue: &Queue,
         transaction: impl FnOnce(&mut Db, Instant, Tell) -> Result<Committed, Fault> + Send + 'static,
     ) -> Result<Vec<Job>, Fault> {
-        // Leases count from here, so they end slightly earlier for this relay than in the database.
         let asked_at = Instant::now();
         let (tell, mut told) = oneshot::channel();
         let tell = |leased: &[Leased]| match leased {
@@ -287,33 +292,36 @@ impl Relay {
             // Where nobody waits any more, the transaction is rolled back.
             _ => tell.send(leased.to_vec()).map_err(|_| Fault::Unanswered),
         };
-        let worked = self.pool.run_for(&queue.0, move |db| transaction(db, asked_at, Box::new(tell))).await;
+        // Leases count from its turn, so they end slightly earlier for this relay than in the database.
+        let work = move |db: &mut Db| Ok((Instant::now(), transaction(db, asked_at, Box::new(tell))?));
+        let worked = self.pool.run_for(&queue.0, work).await;
         if worked.is_err() || asked_at.elapsed() > Outage::SLOW {
             self.outage.goes_on(Some(queue));
         }
         told.close();
-        if let (Err(_), Ok(unsent)) = (&worked, told.try_recv()) {
+        let is_wanted = worked.is_ok() && !self.stopping.load(Ordering::Relaxed);
+        if !is_wanted && let Ok(unsent) = told.try_recv() {
             let give_back = || {
                 let (key, unsent) = (queue.clone(), unsent.clone());
                 self.pool.run_for(&queue.0, move |db| record::give_back(db, &key, &unsent))
             };
             insist(&unsent[0], self.leasing.length, give_back).await?;
         }
-        let Committed { lost, next } = worked?;
+        let (leased_at, Committed { lost, next }) = worked?;
         for message_id in lost {
             self.metrics.count_lost_lease();
             log::warn!(
                 "an attempt of {message_id} lost its lease before it was recorded: another relay has it, and looks first"
             );
         }
-        let Some((connection, leased)) = next else { return Ok(Vec::new()) };
+        let Some((connection, leased)) = next.filter(|_| is_wanted) else { return Ok(Vec::new()) };
         let transport = self.destinations.open(&connection);
-        Ok(leased.into_iter().map(|leased| Job { transport: transport.clone(), leased, asked_at }).collect())
+        Ok(leased.into_iter().map(|leased| Job { transport: transport.clone(), leased, leased_at }).collect())
     }
 
     /// One attempt.
     async fn attempt(&self, job: Job) -> FinishedAttempt {
-        let Job { transport, leased, asked_at } = job;
+        let Job { transport, leased, leased_at } = job;
         if leased.reclaimed {
             self.metrics.count_reclaimed();
         }
@@ -328,7 +336,7 @@ impl Relay {
                 let detail = "it may have arrived at the address that was connected before; look there first";
                 Report::for_a_person(&leased, detail)
             }
-            Ok(transport) => transport.deliver(&leased, &self.policy, asked_at, cut_off).await,
+            Ok(transport) => transport.deliver(&leased, &self.policy, leased_at, cut_off).await,
             Err(failure) => Report::not_connected(&leased, failure),
         };
         let name = Outcome::of(&report.answer).as_str();
@@ -384,5 +392,5 @@ async fn gather(
 struct Job {
     transport: Result<AnyTransport, Failure>,
     leased: Leased,
-    asked_at: Instant,
+    leased_at: Instant,
 }

@@ -181,3 +181,23 @@ async fn results_that_nobody_has_taken_hold_up_only_their_own_lane() {
     assert_eq!(runs.try_iter().count(), 16);
     pool.run_in(Lane::Reads, "other", Db::now).await.expect("it has a share of its own");
 }
+
+#[actix_web::test]
+async fn patient_work_waits_for_its_turn_only_while_other_work_gets_done() {
+    let home = tempfile::tempdir().unwrap();
+    let pool = Pool::single(&DatabaseUrl::Sqlite(home.path().join("orders.db")), Duration::from_mins(1));
+    let made_at = *lock(&pool.done_at);
+    pool.run(Db::now).await.expect("the connection is made");
+    assert!(*lock(&pool.done_at) > made_at);
+    let hurried = Pool { timeout: Duration::from_millis(10), ..pool.clone() };
+    let (patient, (may_end, end)) = (hurried.clone().patient(), std::sync::mpsc::channel::<()>());
+    let _slow = pool.enqueue("other", Lane::Reads, Box::new(move |_| end.recv().unwrap_or_default()));
+    assert!(matches!(patient.run(Db::now).await, Err(Fault::Busy)), "nothing gets done");
+    let request = async {
+        // As if other connections went on working.
+        *lock(&pool.done_at) += Duration::from_hours(1);
+        assert!(matches!(hurried.run(Db::now).await, Err(Fault::Busy)));
+        drop(may_end);
+    };
+    tokio::join!(biased; request, patient.run(Db::now)).1.expect("it has waited longer than the request");
+}

@@ -45,7 +45,7 @@ pub fn relay_config(database: &Database, settings: &[(&str, &str)]) -> Config {
 
 /// A relay that is moved by hand, and what it counted.
 pub struct HandRelay {
-    relay: Relay,
+    relay: Arc<Relay>,
     /// Its metrics.
     pub metrics: Arc<Metrics>,
 }
@@ -65,7 +65,7 @@ impl HandRelay {
     pub fn of(config: &Config) -> Self {
         let metrics = Arc::new(Metrics::new(PoolConnections::default));
         let pool = Pool::single(&config.database, Duration::from_secs(10));
-        Self { relay: Relay::new(config, pool, Arc::clone(&metrics)), metrics }
+        Self { relay: Arc::new(Relay::new(config, pool, Arc::clone(&metrics))), metrics }
     }
 
     /// One round; returns how many attempts it made.
@@ -78,6 +78,11 @@ impl HandRelay {
         self.relay.run_once().await
     }
 
+    /// Attempts what is due for the tenant's ERP. It asks for its lease with the first poll.
+    pub async fn serve_erp(&self) {
+        Arc::clone(&self.relay).run_for(TENANT, Destination::Erp).await;
+    }
+
     /// Ends the attempts under way, as a stop does that cannot wait for them.
     pub fn cut_off(&self) {
         self.relay.cut_off();
@@ -85,7 +90,7 @@ impl HandRelay {
 
     /// Runs by itself until `scene` is over, and then ends what is under way.
     pub async fn run_beside(self, scene: impl Future<Output = ()>) {
-        Arc::new(self.relay).run(scene).await;
+        self.relay.run(scene).await;
     }
 
     /// Rounds until there is nothing to do any more, without waiting for anything: what is due later counts as due now.

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use crate::harness::database::Dialect;
 use diesel::connection::SimpleConnection;
 use diesel::{Connection, PgConnection};
 use order_service::connection::Destination;
@@ -14,6 +15,7 @@ use crate::harness::erp::{FakeErp, Step};
 use crate::harness::relay::{
     GIVES_UP_SOON, HandRelay, connect, create, make_due, operation, order, outcomes, relay_config, shop_with,
 };
+use crate::harness::rival::{Rival, until_waiting};
 use crate::harness::wait::eventually;
 use crate::harness::world::{TENANT, World, on_both_databases, on_postgres};
 use crate::retention::{FORGOTTEN, age_where};
@@ -91,6 +93,24 @@ on_both_databases! {
         assert_eq!((tokio::join!(relay.step(), deploy).0, erp.payments().len()), (1, 0));
         HandRelay::new(&world, &[]).drain(&world).await;
         assert_eq!((erp.payments().len(), world.count("operations WHERE status <> 'succeeded'")), (1, 0));
+    }
+
+    async fn what_is_leased_only_after_a_stop_has_begun_leaves_no_doubt(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "lookup");
+        let (_, operation_id) = create(&shop, "1").await;
+        let lock = Rival::begin(world.database(), "UPDATE connections SET failures = 0");
+        let deploy = async {
+            if world.dialect() == Dialect::Postgres {
+                until_waiting(world.database(), 1).await;
+            }
+            relay.cut_off();
+            lock.roll_back();
+        };
+        tokio::join!(biased; relay.serve_erp(), deploy);
+        assert_eq!((world.count("outbox WHERE state = 'waiting' AND unknown_since IS NULL"), erp.requests("POST").len()), (1, 0));
+        assert_eq!((HandRelay::new(&world, &[]).step().await, erp.requests("POST").len()), (1, 1));
+        assert_eq!(operation(&shop, &operation_id).await["status"], "succeeded");
     }
 
     async fn poisoned_orders_do_not_make_the_connection_rest_for_the_others(world: World) {

@@ -97,6 +97,7 @@ const CRATES: &[(&str, &[&str])] = &[
 /// Where a request or a tick of the relay or of the cleaner begins, and where a connection is given out. Below it, time is a parameter; `idempotency` asks
 /// once more, how much of its request's timeout is left, as does `erp/http.rs`; and `outbox/deliver.rs`, how much of its lease.
 const CLOCKS: &[&str] = &[
+    "src/db/deadline.rs",
     "src/db/pool.rs",
     "src/db/pooled.rs",
     "src/db/queue.rs",
