@@ -20,13 +20,19 @@ pub enum Lane {
     Authentication,
     /// What the service does by itself, such as the relay's work.
     Background,
+    /// The relay's records of what it has sent.
+    Records,
 }
 
 impl Lane {
+    fn is_own_work(self) -> bool {
+        matches!(self, Lane::Background | Lane::Records)
+    }
+
     /// How many of a pool's connections the lane may use at a time.
     fn width(self, connections: usize) -> usize {
         match self {
-            Lane::Commands | Lane::Background => connections,
+            Lane::Commands | Lane::Background | Lane::Records => connections,
             Lane::Reads | Lane::Authentication => (connections / 2).max(1),
             Lane::LargeCommands => 1,
         }
@@ -37,20 +43,22 @@ impl Lane {
 /// a lock must not wait another.
 const MAX_DEBT: Duration = Duration::from_secs(1);
 
-/// From so many waiting [`Lane::Background`] on, the service has a backlog, as after an outage.
+/// From so many waiting lanes with its own work on, the service has a backlog, as after an outage.
 const BACKLOG: usize = 16;
 
-/// How often a lane of requests goes first between two turns of its own. Without a limit, a client that never pauses would keep the backlog
+/// How often a tenant's lane goes first between two turns of its own. Without a limit, a client that never pauses would keep the backlog
 /// alive, and with it its priority.
 const EXTRA_TURNS: usize = 4;
 
-/// Which lanes go first, for half of the time at most. Among hundreds of lanes, a turn comes only after seconds.
+/// Which lanes go first: among hundreds, a turn comes only after seconds. The first two kinds get half of the time at most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Priority {
     /// Work for all tenants, such as `/readyz` and the relay's question what is due.
     ForAll,
     /// Requests, while the service has a [`BACKLOG`].
     Request,
+    /// Records, during a backlog. Else the relay would send for all tenants before it records anything, and a crash would leave all in doubt.
+    Record,
     None,
 }
 
@@ -68,7 +76,7 @@ pub(super) struct Ticket {
     lane: (String, Lane),
     number: u64,
     began_at: Instant,
-    has_priority: bool,
+    priority: Priority,
     /// When the job began, or last got an answer from the database.
     pub(super) heard_at: Arc<Mutex<Instant>>,
 }
@@ -79,7 +87,7 @@ impl Ticket {
             lane,
             number,
             began_at: Instant::now(),
-            has_priority: false,
+            priority: Priority::None,
             heard_at: Arc::new(Mutex::new(Instant::now())),
         }
     }
@@ -99,7 +107,7 @@ pub(super) struct Queue<J> {
     held: Option<String>,
     /// The time that the lane had used which went last. A new lane begins here, so that nobody saves time up.
     virtual_time: Duration,
-    /// How much more time the jobs with a [`Priority`] have used than the others. At `MAX_DEBT` none has one.
+    /// How much more time the first two kinds of [`Priority`] have used than all other jobs. At `MAX_DEBT` they pause.
     priority_used: Duration,
     last_number: u64,
     /// The tenant whose job began last, and when another one had begun before it.
@@ -179,13 +187,14 @@ impl<J> Queue<J> {
             // work fills the cores of the database, and then one connection is too little.
             tenant_id.is_empty() || running.count() < (if is_slow { connections / 2 } else { connections - 1 }).max(2)
         };
-        let own = self.lanes.iter().filter(|((_, lane), jobs)| *lane == Lane::Background && !jobs.waiting.is_empty());
+        let own = self.lanes.iter().filter(|((_, lane), jobs)| lane.is_own_work() && !jobs.waiting.is_empty());
         let has_backlog = own.count() >= BACKLOG;
+        let has_time = self.priority_used < MAX_DEBT;
         let priority = |(tenant_id, lane): &(String, Lane), jobs: &Jobs<J>| match lane {
-            _ if self.priority_used >= MAX_DEBT => Priority::None,
-            Lane::Background if tenant_id.is_empty() => Priority::ForAll,
-            Lane::Background => Priority::None,
-            _ if has_backlog && jobs.extra_turns < EXTRA_TURNS => Priority::Request,
+            Lane::Background if tenant_id.is_empty() && has_time => Priority::ForAll,
+            _ if !has_backlog || jobs.extra_turns >= EXTRA_TURNS => Priority::None,
+            Lane::Records => Priority::Record,
+            _ if !lane.is_own_work() && has_time => Priority::Request,
             _ => Priority::None,
         };
         let (lane, jobs) = self
@@ -196,14 +205,15 @@ impl<J> Queue<J> {
             .filter(|((tenant_id, lane), _)| *lane == Lane::Authentication || self.held.as_ref() != Some(tenant_id))
             .min_by_key(|(lane, jobs)| (priority(lane, jobs), jobs.used, jobs.running, jobs.place))?;
         let (number, job) = jobs.waiting.pop_first()?;
-        let has_priority = priority(lane, jobs) != Priority::None;
-        jobs.extra_turns = if has_priority { jobs.extra_turns + 1 } else { 0 };
-        if !has_priority {
-            self.virtual_time = self.virtual_time.max(jobs.used);
+        let priority = priority(lane, jobs);
+        if priority == Priority::None {
+            (self.virtual_time, jobs.extra_turns) = (self.virtual_time.max(jobs.used), 0);
+        } else {
+            jobs.extra_turns += 1;
         }
         self.last_number += 1;
         (jobs.used, jobs.running, jobs.place) = (jobs.used.max(self.virtual_time), jobs.running + 1, self.last_number);
-        let ticket = Ticket { has_priority, ..Ticket::new(lane.clone(), number) };
+        let ticket = Ticket { priority, ..Ticket::new(lane.clone(), number) };
         if !lane.0.is_empty() && lane.0 != self.last_tenant {
             let before = std::mem::replace(&mut self.last_tenant, lane.0.clone());
             self.shared_at = (!before.is_empty()).then(Instant::now);
@@ -216,7 +226,7 @@ impl<J> Queue<J> {
     pub(super) fn finish(&mut self, ticket: &Ticket, took: Duration) {
         let now = self.virtual_time;
         self.running.retain(|running| running.number != ticket.number);
-        self.priority_used = if ticket.has_priority {
+        self.priority_used = if ticket.priority <= Priority::Request {
             (self.priority_used + took).min(2 * MAX_DEBT)
         } else {
             self.priority_used.saturating_sub(took)

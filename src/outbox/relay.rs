@@ -24,7 +24,7 @@ use crate::bulkhead::Bulkheads;
 use crate::config::Config;
 use crate::connection::Destination;
 use crate::connection::outcome::{self, Failure, Outcome};
-use crate::db::{Db, Fault, Pool};
+use crate::db::{Db, Fault, Lane, Pool};
 use crate::idempotency::Retention;
 use crate::metrics::Metrics;
 
@@ -241,7 +241,7 @@ impl Relay {
             let next = lease::lease(db, &key.0, key.1, |now| outage.limit(&key, (asked_at, now), leasing), tell)?;
             Ok(Committed { lost: Vec::new(), next })
         };
-        let jobs = self.jobs(queue, lease).await;
+        let jobs = self.jobs(queue, Lane::Background, lease).await;
         jobs.inspect_err(|fault| log::warn!("the relay cannot lease for {}: {fault}", queue.0)).unwrap_or_default()
     }
 
@@ -254,11 +254,13 @@ impl Relay {
         leasing: Option<LeasePolicy>,
     ) -> Result<Vec<Job>, Fault> {
         let (policy, key, attempts, outage) = (self.policy, queue.clone(), ended.to_vec(), self.outage.clone());
-        let commit = move |db: &mut Db, asked_at, tell: Tell| {
+        let commit = move |db: &mut Db, asked_at: Instant, tell: Tell| {
+            // Where records wait long, more is being sent than can be recorded.
+            let leasing = leasing.filter(|_| asked_at.elapsed() < Outage::SLOW);
             let leasing = |now| leasing.map(|leasing| outage.limit(&key, (asked_at, now), leasing));
             record::commit_attempts(db, &key, &attempts, &policy, shorter_wait, leasing, tell)
         };
-        self.jobs(queue, commit).await
+        self.jobs(queue, Lane::Records, commit).await
     }
 
     /// Records one attempt after its batch has failed: another one may be to blame. Tries for the longest pause of the settings at least, and
@@ -267,7 +269,7 @@ impl Relay {
         let record = || async {
             let (leased, length) = (ended.leased.clone(), self.leasing.length);
             // Where this fails, the record fails, too, and says why. But the grace may be over by then.
-            if self.pool.run_for(&queue.0, move |db| lease::renew(db, &leased, length)).await.is_err() {
+            if self.pool.run_in(Lane::Records, &queue.0, move |db| lease::renew(db, &leased, length)).await.is_err() {
                 self.outage.goes_on(Some(queue));
             }
             self.record(queue, slice::from_ref(ended), Some(RECORD_AGAIN_WAIT), None).await
@@ -283,6 +285,7 @@ impl Relay {
     async fn jobs(
         &self,
         queue: &Queue,
+        lane: Lane,
         transaction: impl FnOnce(&mut Db, Instant, Tell) -> Result<Committed, Fault> + Send + 'static,
     ) -> Result<Vec<Job>, Fault> {
         let asked_at = Instant::now();
@@ -294,7 +297,7 @@ impl Relay {
         };
         // Leases count from its turn, so they end slightly earlier for this relay than in the database.
         let work = move |db: &mut Db| Ok((Instant::now(), transaction(db, asked_at, Box::new(tell))?));
-        let worked = self.pool.run_for(&queue.0, work).await;
+        let worked = self.pool.run_in(lane, &queue.0, work).await;
         if worked.is_err() || asked_at.elapsed() > Outage::SLOW {
             self.outage.goes_on(Some(queue));
         }

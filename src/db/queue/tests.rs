@@ -94,6 +94,19 @@ fn a_few_requests_go_before_a_backlog_and_an_import_does_not() {
 }
 
 #[test]
+fn what_was_sent_is_recorded_before_more_is_leased() {
+    let mut queue = Queue::new(1);
+    for tenant in 0..200 {
+        queue.push(&tenant.to_string(), Lane::Background, 50);
+    }
+    for tenant in 0..100 {
+        assert_eq!(run(&mut queue, 1), [50]);
+        queue.push(&tenant.to_string(), Lane::Records, 200);
+        assert_eq!(run(&mut queue, 1), [200]);
+    }
+}
+
+#[test]
 fn lanes_that_have_used_the_same_take_turns() {
     let mut queue = Queue::new(1);
     for tenant in 100..200 {
