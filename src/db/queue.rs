@@ -1,5 +1,6 @@
 //! The queue before a pool's connections. Each tenant waits in lanes of its own, and the lane that has used the least time goes next
 //! (fair queuing). So a tenant with much work, or with slow work, waits for itself, and others wait for one piece of that work at most.
+//! Some work goes before its turn: see `Priority`.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
