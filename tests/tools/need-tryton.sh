@@ -53,6 +53,8 @@ stamp() {
     cksum <"$0"
     cksum <"$here/tryton/requirements.txt"
     cksum <"$here/tryton/master_data.py"
+    # Its fiscal years end with the next one.
+    date +%Y
     # A directory that was moved holds programs that do not find each other.
     echo "$home"
 }

@@ -34,8 +34,8 @@ STAFF_GROUPS = (
     "account.group_account",
     "account.group_account_admin",
 )
-# The year in which the tests post invoices.
-YEAR = 2026
+# The years in which the tests book: on fixed days of 2026, and today, also in a run that passes New Year.
+YEARS = range(2026, date.today().year + 2)
 
 connection = config.set_trytond(DATABASE, config_file=CONFIGURATION)
 new = Model.get
@@ -134,15 +134,15 @@ def make_web_shop(company, euro):
     return shop
 
 
-def make_year(company):
+def make_year(company, number):
     def sequence(name):
         kind = find("ir.sequence.type", ("name", "=", name))
         made = new("ir.sequence.strict")(name=name, sequence_type=kind, company=company)
         made.save()
         return made
 
-    year = new("account.fiscalyear")(name=str(YEAR), company=company, move_sequence=sequence("Account Move"))
-    year.start_date, year.end_date = date(YEAR, 1, 1), date(YEAR, 12, 31)
+    year = new("account.fiscalyear")(name=str(number), company=company, move_sequence=sequence("Account Move"))
+    year.start_date, year.end_date = date(number, 1, 1), date(number, 12, 31)
     numbers = sequence("Invoice")
     for kind in ("out_invoice", "out_credit_note", "in_invoice", "in_credit_note"):
         setattr(year.invoice_sequences[0], f"{kind}_sequence", numbers)
@@ -188,7 +188,8 @@ company, euro = make_company()
 make_accounts(company)
 taxes = make_taxes()
 make_products(company, taxes)
-make_year(company)
+for number in YEARS:
+    make_year(company, number)
 make_payment_journal(euro)
 let_sales_process()
 make_carrier()
