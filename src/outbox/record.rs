@@ -255,7 +255,8 @@ pub(super) fn give_back(
     (tenant_id, destination): &(String, Destination),
     unsent: &[Leased],
 ) -> Result<(), Fault> {
-    let answer = Err(Failure::NotDelivered("the database did not answer in time, and nothing was sent".to_owned()));
+    let why = "nothing was sent: the database did not answer in time, or the service was stopping";
+    let answer = Err(Failure::NotDelivered(why.to_owned()));
     db.transaction(LOCK_WAIT, |db| {
         // Their transaction holds this lock until it has ended.
         connection::lock(db, tenant_id, *destination)?;
