@@ -155,15 +155,15 @@ impl Relay {
         self.pool.across(DUE, move |db, tenants| due::connections(db, tenants, max_delay)).await
     }
 
-    /// One round of `serve` for every queue: lease, attempt, record. Tests use it to go step by step. Returns the number of attempts.
+    /// One round of `serve` for every queue: lease for all, attempt, record. Tests use it to go step by step. Returns the number of attempts.
     ///
     /// # Errors
     /// A [`Fault`] of the database, of the look for what is due or of a record. What was leased is leased until its lease
     /// ends.
     pub async fn run_once(&self) -> Result<usize, Fault> {
         let due = self.due().await?;
-        let rounds = join_all(due.iter().map(async |queue| {
-            let jobs = self.lease(queue, self.leasing(queue)).await;
+        let leased = join_all(due.iter().map(|queue| self.lease(queue, self.leasing(queue)))).await;
+        let rounds = join_all(due.iter().zip(leased).map(async |(queue, jobs)| {
             let ended = join_all(jobs.into_iter().map(|job| self.attempt(job))).await;
             if !ended.is_empty() && self.record(queue, &ended, None, None).await.is_err() {
                 let alone = ended.iter().map(|ended| self.record_alone(queue, ended));
