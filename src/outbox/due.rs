@@ -1,4 +1,4 @@
-//! Polls for due messages, once a tick.
+//! Polls for due messages: once a tick, and again before each lease.
 
 use std::time::Duration;
 
@@ -53,24 +53,13 @@ fn of_some(db: &mut Db, tenants: &[String], max_delay: Duration) -> Result<Vec<D
 /// Those whose circuit breaker is not open.
 fn of_all(db: &mut Db, max_delay: Duration) -> Result<Vec<DueConnection>, Fault> {
     let (now, too_far) = (db.clock(Duration::ZERO), db.clock(max_delay));
-    // Each connection costs four looks at the index, however many messages are due. With EXISTS, PostgreSQL hopes to meet one soon, and
-    // reads the backlog of one tenant for each of the others.
     let due_at = |destination: &str, table: &str, is_its_row: &str| {
-        let looks = [State::Waiting, State::Leased].into_iter().flat_map(|state| {
-            [("min", format!("<= {now}")), ("max", format!("> {too_far}"))].map(|(end, is_due)| {
-                format!(
-                    "(SELECT {end}(outbox.next_attempt_at) FROM outbox WHERE outbox.tenant_id = connections.tenant_id \
-                     AND outbox.channel = {destination} AND {PENDING} AND outbox.state = '{}') {is_due}",
-                    state.as_str()
-                )
-            })
-        });
+        let [is_due, is_too_far] = conditions(("connections.tenant_id", destination), &now, &too_far);
         format!(
             "SELECT connections.tenant_id, {destination} AS destination FROM {table} AS connections \
              WHERE {is_its_row} \
              AND (connections.paused_until IS NULL OR connections.paused_until <= {now} OR connections.paused_until > {too_far}) \
-             AND ({})",
-            looks.collect::<Vec<_>>().join(" OR ")
+             AND ({is_due} OR {is_too_far})"
         )
     };
     let fixed = Destination::FIXED.iter().map(|destination| {
@@ -80,4 +69,45 @@ fn of_all(db: &mut Db, max_delay: Duration) -> Result<Vec<DueConnection>, Fault>
     let shops = due_at("connections.channel", "shop_connections", "1 = 1");
     let query = fixed.chain([shops]).collect::<Vec<_>>().join(" UNION ALL ");
     Ok(on_db!(db, conn => diesel::sql_query(query).load(conn))?)
+}
+
+/// What a lease would find to do.
+#[derive(QueryableByName)]
+pub(super) struct Work {
+    /// Whether a message is due, or a lease has ended.
+    #[diesel(sql_type = Bool)]
+    pub(super) is_due: bool,
+    /// Whether a wrong clock has set a time too far in the future.
+    #[diesel(sql_type = Bool)]
+    pub(super) is_too_far: bool,
+}
+
+/// Asks about one connection, by one statement and without a lock.
+pub(super) fn of_one(
+    db: &mut Db,
+    tenant_id: &str,
+    destination: Destination,
+    max_delay: Duration,
+) -> Result<Work, Fault> {
+    let [is_due, is_too_far] = conditions(("$1", "$2"), &db.clock(Duration::ZERO), &db.clock(max_delay));
+    let query = format!("SELECT ({is_due}) IS TRUE AS is_due, ({is_too_far}) IS TRUE AS is_too_far");
+    let query = diesel::sql_query(query).bind::<Text, _>(tenant_id).bind::<Text, _>(destination.as_str());
+    Ok(on_db!(db, conn => query.get_result(conn))?)
+}
+
+/// The two members of [`Work`] as SQL. All arguments are SQL, too.
+///
+/// They cost four looks at the index, however many messages are due. With EXISTS, PostgreSQL hopes to meet one soon, and reads the backlog
+/// of one tenant for each of the others.
+fn conditions((tenant_id, destination): (&str, &str), now: &str, too_far: &str) -> [String; 2] {
+    [("min", format!("<= {now}")), ("max", format!("> {too_far}"))].map(|(end, bound)| {
+        let looks = [State::Waiting, State::Leased].map(|state| {
+            format!(
+                "(SELECT {end}(outbox.next_attempt_at) FROM outbox WHERE outbox.tenant_id = {tenant_id} \
+                 AND outbox.channel = {destination} AND {PENDING} AND outbox.state = '{}') {bound}",
+                state.as_str()
+            )
+        });
+        looks.join(" OR ")
+    })
 }

@@ -17,7 +17,7 @@ use diesel::prelude::*;
 use diesel::sql_types::{BigInt, Bool, Integer, Text};
 
 use super::circuit_breaker::{self, Breaker, Probe};
-use super::{Kind, State, attempt, kind, ordering};
+use super::{Kind, State, attempt, due, kind, ordering};
 use crate::connection::outcome::Outcome;
 use crate::connection::{self, Connection, Destination};
 use crate::db::schema::outbox;
@@ -86,18 +86,26 @@ pub(super) const PENDING: &str = "outbox.state IN ('waiting', 'leased')";
 
 /// Leases a tenant's due messages to one destination, and returns them with the connection. Respects the circuit breaker, and the
 /// parallel limit over all relays. `leasing` hears the time when the connection is locked, which may have taken a whole outage.
-/// `before_commit` hears what was leased: the answer to COMMIT may never come.
+/// `before_commit` hears what was leased: the answer to COMMIT may never come. `max_delay` is that of the policy.
 pub fn lease(
     db: &mut Db,
     tenant_id: &str,
     destination: Destination,
+    max_delay: Duration,
     leasing: impl FnOnce(db::Instant) -> LeasePolicy,
     before_commit: impl FnOnce(&[Leased]) -> Result<(), Fault>,
 ) -> Result<Option<(Connection, Vec<Leased>)>, Fault> {
+    // Under a backlog every relay waits in line for the same messages. For all but the first, the transaction would be in vain.
+    let work = due::of_one(db, tenant_id, destination, max_delay)?;
+    if !work.is_due && !work.is_too_far {
+        return Ok(None);
+    }
     db.transaction(LOCK_WAIT, |db| {
         let Some((connection, now)) = connection::lock(db, tenant_id, destination)? else { return Ok(None) };
         let leasing = leasing(now);
-        correct_times(db, &connection, leasing, now)?;
+        if work.is_too_far {
+            correct_times(db, &connection, leasing, now)?;
+        }
         let leased = take(db, &connection, leasing, now)?;
         before_commit(&leased)?;
         Ok(if leased.is_empty() { None } else { Some((connection, leased)) })

@@ -238,7 +238,8 @@ impl Relay {
             if stopping.load(Ordering::Relaxed) {
                 return Ok(Committed { lost: Vec::new(), next: None });
             }
-            let next = lease::lease(db, &key.0, key.1, |now| outage.limit(&key, (asked_at, now), leasing), tell)?;
+            let limited = |now| outage.limit(&key, (asked_at, now), leasing);
+            let next = lease::lease(db, &key.0, key.1, leasing.max_delay, limited, tell)?;
             Ok(Committed { lost: Vec::new(), next })
         };
         let jobs = self.jobs(queue, Lane::Background, lease).await;

@@ -10,6 +10,7 @@ use order_service::db::{Db, Fault, Pool, Pools};
 use order_service::metrics::{Metrics, PoolConnections};
 use order_service::outbox;
 use order_service::outbox::Relay;
+use order_service::outbox::lease::{self, LeasePolicy, Leased};
 use order_service::sync::ErpPoller;
 use serde_json::Value;
 
@@ -41,6 +42,11 @@ pub fn relay_config(database: &Database, settings: &[(&str, &str)]) -> Config {
     let all: Vec<(&str, &str)> = FAST.iter().chain(settings).copied().collect();
     let secrets = Secrets::from_iter([(SECRET.0.to_owned(), SECRET.1.to_owned())]);
     Config { secrets, ..config(database.url(), &all) }
+}
+
+/// Leases what is due for the tenant's ERP, as a relay does that then dies.
+pub fn lease_for_erp(db: &mut Db, tenant: &str, terms: LeasePolicy) -> Option<(Connection, Vec<Leased>)> {
+    lease::lease(db, tenant, Destination::Erp, terms.max_delay, |_| terms, |_| Ok(())).expect("it works")
 }
 
 /// A relay that is moved by hand, and what it counted.

@@ -3,15 +3,14 @@
 
 use std::time::Duration;
 
-use order_service::connection::Destination;
 use order_service::db::Db;
-use order_service::outbox::lease::{self, LeasePolicy};
+use order_service::outbox::lease::LeasePolicy;
 use serde_json::json;
 
 use crate::harness::erp::{FakeErp, Step};
 use crate::harness::process::Process;
 use crate::harness::relay::{
-    FAST, HandRelay, SECRET, create, end_leases, make_due, operation, relay_config, shop_with,
+    FAST, HandRelay, SECRET, create, end_leases, lease_for_erp, make_due, operation, relay_config, shop_with,
 };
 use crate::harness::rival::Rival;
 use crate::harness::wait::{eventually, until};
@@ -89,7 +88,7 @@ on_both_databases! {
         let (_, operation_id) = create(&shop, "1").await;
         let mut db = Db::open(&relay_config(world.database(), &[]).database).expect("the database takes connections");
         let terms = LeasePolicy { parallel: 4, length: Duration::from_mins(1), max_delay: Duration::from_mins(15), takes_over: true };
-        lease::lease(&mut db, TENANT, Destination::Erp, |_| terms, |_| Ok(())).expect("it works").expect("it is due");
+        lease_for_erp(&mut db, TENANT, terms).expect("it is due");
         world.database().execute("UPDATE outbox SET next_attempt_at = '2100-01-01 00:00:00'");
         assert_eq!(relay.step().await, 0, "its relay may be alive");
         let wrong = "SELECT count(*) AS found FROM outbox WHERE next_attempt_at > '2099-01-01 00:00:00'";

@@ -6,14 +6,14 @@ use std::time::Duration;
 use crate::harness::database::Dialect;
 use diesel::connection::SimpleConnection;
 use diesel::{Connection, PgConnection};
-use order_service::connection::Destination;
 use order_service::db::Db;
-use order_service::outbox::lease::{self, LeasePolicy};
+use order_service::outbox::lease::LeasePolicy;
 use serde_json::json;
 
 use crate::harness::erp::{FakeErp, Step};
 use crate::harness::relay::{
-    GIVES_UP_SOON, HandRelay, connect, create, make_due, operation, order, outcomes, relay_config, shop_with,
+    GIVES_UP_SOON, HandRelay, connect, create, lease_for_erp, make_due, operation, order, outcomes, relay_config,
+    shop_with,
 };
 use crate::harness::rival::{Rival, until_waiting};
 use crate::harness::wait::eventually;
@@ -226,7 +226,7 @@ on_both_databases! {
         let mut db = Db::open(&relay_config(world.database(), &[]).database).expect("the database takes connections");
         let none = LeasePolicy { parallel: 4, length: Duration::ZERO, max_delay: Duration::from_mins(15), takes_over: true };
         for _ in 0..3 {
-            lease::lease(&mut db, TENANT, Destination::Erp, |_| none, |_| Ok(())).expect("it works").expect("it is due");
+            lease_for_erp(&mut db, TENANT, none).expect("it is due");
         }
         assert_eq!(relay.step().await, 1);
         assert_eq!(operation(&shop, &operation_id).await["status"], "unresolved");

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use order_service::connection::Destination;
 use order_service::connection::outcome::Failure;
 use order_service::db::Db;
-use order_service::outbox::lease::{self, LeasePolicy};
+use order_service::outbox::lease::LeasePolicy;
 use order_service::outbox::{Plan, State, record};
 use serde_json::json;
 use tokio::net::TcpListener;
@@ -14,8 +13,8 @@ use crate::harness::database::Database;
 use crate::harness::erp::{FakeErp, Step};
 use crate::harness::proxy::{Mode, Proxy};
 use crate::harness::relay::{
-    HandRelay, connect_to, create, end_leases, end_settle_window, make_due, operation, outcomes, relay_config,
-    shop_with,
+    HandRelay, connect_to, create, end_leases, end_settle_window, lease_for_erp, make_due, operation, outcomes,
+    relay_config, shop_with,
 };
 use crate::harness::rival::Rival;
 use crate::harness::wait::eventually;
@@ -33,7 +32,7 @@ on_both_databases! {
         let shop = shop_with(&world, &erp, "lookup");
         let (_, operation_id) = create(&shop, "1").await;
         let mut db = Db::open(&relay_config(world.database(), &[]).database).expect("the database takes connections");
-        let (_, mut stale) = lease::lease(&mut db, TENANT, Destination::Erp, |_| TERMS, |_| Ok(())).expect("it works").expect("it is due");
+        let (_, mut stale) = lease_for_erp(&mut db, TENANT, TERMS).expect("it is due");
         let stale = stale.remove(0);
         assert_eq!(relay.step().await, 0, "while the lease lasts nobody else has it");
 
@@ -65,7 +64,7 @@ on_both_databases! {
         assert!(before[0]["state"] == "waiting" && is(&before[0], "free"), "{before:?}");
         let mut db = Db::open(&relay_config(world.database(), &[]).database).expect("the database takes connections");
         let terms = LeasePolicy { length: Duration::ZERO, ..TERMS };
-        assert_eq!(lease::lease(&mut db, TENANT, Destination::Erp, |_| terms, |_| Ok(())).expect("it works").expect("it is due").1.len(), 1);
+        assert_eq!(lease_for_erp(&mut db, TENANT, terms).expect("it is due").1.len(), 1);
         let leased = world.rows(columns);
         assert!(leased[0]["state"] == "leased" && !is(&leased[0], "free") && !is(&leased[0], "endless"), "{leased:?}");
         assert_eq!(relay.step().await, 1, "it is taken over at once");
@@ -102,7 +101,7 @@ on_both_databases! {
                 end_leases(&world);
                 if state == "leased" {
                     let mut db = crate::retention::connect(world.database());
-                    lease::lease(&mut db, TENANT, Destination::Erp, |_| TERMS, |_| Ok(())).expect("it works").expect("it is due");
+                    lease_for_erp(&mut db, TENANT, TERMS).expect("it is due");
                 } else {
                     HandRelay::new(&world, &[]).step().await;
                 }
@@ -153,7 +152,7 @@ on_both_databases! {
         let mut db = Db::open(&relay_config(world.database(), &[]).database).expect("the database takes connections");
         // A lease without a length is over at once; it is a lease all the same (field case 10).
         let none = LeasePolicy { length: Duration::ZERO, ..TERMS };
-        lease::lease(&mut db, TENANT, Destination::Erp, |_| none, |_| Ok(())).expect("it works").expect("it is due");
+        lease_for_erp(&mut db, TENANT, none).expect("it is due");
         assert_eq!(relay.step().await, 1);
         let asked = (erp.requests("GET").len(), erp.requests("POST").len());
         assert_eq!(asked, (2, 1), "absent proves nothing so soon after the lost relay may have sent it");
@@ -164,7 +163,7 @@ on_both_databases! {
         let shop = shop_with(&world, &FakeErp::start(), "lookup");
         let mut db = Db::open(&relay_config(world.database(), &[]).database).expect("the database takes connections");
         let terms = LeasePolicy { length: Duration::from_mins(10), ..TERMS };
-        let mut lease = || lease::lease(&mut db, TENANT, Destination::Erp, |_| terms, |_| Ok(())).expect("it works").map(|(_, leased)| leased.len());
+        let mut lease = || lease_for_erp(&mut db, TENANT, terms).map(|(_, leased)| leased.len());
         create(&shop, "lost").await;
         assert_eq!(lease(), Some(1));
         let [end, pause_end] = [500, -5].map(|seconds| crate::retention::clock_plus(world.database(), seconds));
@@ -186,7 +185,7 @@ on_both_databases! {
         shop.post(&format!("/v1/operations/{operation_id}/retry"), "again", &json!({})).await.expect(200);
         let mut db = Db::open(&relay_config(world.database(), &[]).database).expect("the database takes connections");
         let none = LeasePolicy { length: Duration::ZERO, ..TERMS };
-        let leased = lease::lease(&mut db, TENANT, Destination::Erp, |_| none, |_| Ok(())).expect("it works").expect("it is due").1;
+        let leased = lease_for_erp(&mut db, TENANT, none).expect("it is due").1;
         assert!(leased[0].resend_asked, "this attempt may send");
         assert_eq!(relay.step().await, 1);
         assert_eq!(erp.requests("POST").len(), 1, "the next one may not");
@@ -335,7 +334,7 @@ on_postgres! {
         })
         .await;
         let mut db = Db::open(&relay_config(world.database(), &[]).database).expect("the database takes connections");
-        assert_eq!(lease::lease(&mut db, TENANT, Destination::Erp, |_| TERMS, |_| Ok(())).expect("it works").expect("it is due").1.len(), 1);
+        assert_eq!(lease_for_erp(&mut db, TENANT, TERMS).expect("it is due").1.len(), 1);
         end_leases(&world);
         assert_eq!(relay.step().await, 1);
         end_settle_window(&world);

@@ -5,9 +5,10 @@ use std::time::Duration;
 use order_service::connection::Destination;
 use order_service::db::Db;
 use order_service::outbox::due;
-use order_service::outbox::lease::{self, LeasePolicy};
+use order_service::outbox::lease::LeasePolicy;
 
 use crate::harness::database::{Database, Dialect};
+use crate::harness::relay::lease_for_erp;
 use crate::harness::world::{World, on_both_databases};
 use crate::retention::clock_plus;
 use crate::retention::plans::{PLAN_OF, plan, statements_of};
@@ -43,8 +44,7 @@ fn fill(database: &Database) {
 }
 
 fn lease(db: &mut Db) {
-    let (_, leased) =
-        lease::lease(db, "busy", Destination::Erp, |_| TERMS, |_| Ok(())).expect("it works").expect("much is due");
+    let (_, leased) = lease_for_erp(db, "busy", TERMS).expect("much is due");
     assert_eq!(leased.len(), 4);
 }
 
@@ -75,6 +75,16 @@ on_both_databases! {
         }
         let updates = sent.iter().filter(|sql| sql.contains("lease_token")).count();
         assert_eq!(updates, 1, "one statement leases all");
+    }
+
+    async fn a_relay_that_comes_second_asks_once_and_locks_nothing(world: World) {
+        fill(world.database());
+        world.database().execute("UPDATE outbox SET tenant_id = 'idle1' WHERE message_id = 'order.created1'");
+        world.database().execute("ANALYZE");
+        statements_of(world.database(), |first| assert!(lease_for_erp(first, "idle1", TERMS).is_some()));
+        let sent = statements_of(world.database(), |second| assert!(lease_for_erp(second, "idle1", TERMS).is_none()));
+        assert_eq!(sent.len(), 1, "{sent:#?}");
+        assert_by_index(world.database(), &sent[0], "outbox_by_due");
     }
 }
 
