@@ -131,7 +131,9 @@ impl Woo {
 
 /// What turns deliveries into commands, moved by hand.
 pub fn inbox(world: &World, settings: &[(&str, &str)]) -> Inbox {
-    let all: Vec<(&str, &str)> = FAST.iter().chain(settings).copied().collect();
+    // What the shop sent has fixed dates, and a refund that is older than the memory of keys is left to a person.
+    let memory = [("ORDERS_KEY_MEMORY", "36500d")];
+    let all: Vec<(&str, &str)> = FAST.iter().chain(&memory).chain(settings).copied().collect();
     let config: Config = config(world.database().url(), &all);
     let pools = Pools::single(&config.database, Duration::from_secs(10)).expect("the database opens");
     Inbox::new(&config, &pools)

@@ -260,7 +260,7 @@ on_both_databases! {
     async fn an_order_from_the_future_or_one_that_shows_late_hides_no_other(world: World) {
         let api = Scripted::<Api>::start();
         connect(&world, &api).await;
-        let moments = ["2036-01-01T00:00:00", "2026-12-17T07:00:05", "2026-12-17T07:00:00", "2026-12-17T07:30:00"];
+        let moments = ["2136-01-01T00:00:00", "2026-12-17T07:00:05", "2026-12-17T07:00:00", "2026-12-17T07:30:00"];
         for (number, moment) in moments.into_iter().enumerate() {
             api.with(|api| api.orders.push(order(number, moment)));
             look(&world).await;

@@ -111,7 +111,7 @@ on_both_databases! {
         assert!(String::from_utf8_lossy(&erased.stderr).contains("woocommerce/sk/41 is not over"), "{erased:?}");
     }
 
-    /// One order has a date of 2036; the clock of a shop may also be a little fast.
+    /// One order has a date of 2136; the clock of a shop may also be a little fast.
     async fn a_cancel_counts_whatever_the_clock_of_the_shop_says(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         let inbox = inbox(&world, &[]);
@@ -121,7 +121,7 @@ on_both_databases! {
             moment.format("%Y-%m-%dT%H:%M:%S").to_string()
         };
         let steps = [
-            (41, "processing", "2036-01-01T00:00:00".to_owned()),
+            (41, "processing", "2136-01-01T00:00:00".to_owned()),
             (41, "cancelled", soon(2)),
             // These two come in the wrong order.
             (42, "cancelled", soon(62)),

@@ -185,10 +185,10 @@ on_both_databases! {
         let api = Scripted::<Api>::start();
         let shop = catch_up::connect(&world, &api).await;
         let (inbox, today) = (inbox(&world, &[SECRET, catch_up::KEY]), crate::retention::connect(world.database()).now().expect("it has a clock"));
-        for (id, refunded_at) in [(1, today.format("%FT%T").to_string()), (2, "2002-01-02T00:00:00".to_owned())] {
+        for (id, refunded_at) in [(1, today.format("%FT%T").to_string()), (2, "1902-01-02T00:00:00".to_owned())] {
             shop.send_order(&order("12c", json!({"id": id, "date_paid_gmt": null}))).await;
             inbox.run_once().await.expect("the database works");
-            world.database().execute("UPDATE orders SET created_at = '2002-01-01 00:00:00'");
+            world.database().execute("UPDATE orders SET created_at = '1902-01-01 00:00:00'");
             let refund = json!({"id": 9, "total": "-12.50", "date_created_gmt": refunded_at});
             shop.send_order(&order("12c", json!({"id": id, "status": "refunded", "date_completed_gmt": null, "refunds": [refund]}))).await;
             api.with(|api| api.refunds = vec![refund]);
@@ -245,7 +245,7 @@ on_both_databases! {
         says(json!([refund(2, "-12.50"), refund(1, "-5")]), "the whole order, 12.50 EUR. Of the order's total 7.5 EUR can").await;
         says(json!([refund(3, "-1,50"), refund(1, "-5")]), "nobody can read").await;
         says(json!([]), "deleted its refund 1").await;
-        world.database().execute("UPDATE orders SET created_at = '2020-01-01 00:00:00'");
+        world.database().execute("UPDATE orders SET created_at = '1920-01-01 00:00:00'");
         says(json!([refund(4, "-1"), refund(1, "-5")]), "booked it long ago").await;
         assert_eq!(world.count("refunds"), 1);
     }
