@@ -186,7 +186,9 @@ impl Rest {
     /// when it fails in the middle or its database is away, with a page of markup: then nobody knows.
     fn meaning(&self, answer: &Answer) -> Result<Said, Failure> {
         let said = json::parse_answer(&answer.body).ok();
-        let message = said.as_ref().and_then(|said| said.text("message"));
+        // A gateway's errors have a `message`, too. Tryton's refusal (`JSONBadRequest`) has two more members.
+        let is_trytons = |said: &&Json| said.get("status").is_some() && said.get("description").is_some();
+        let message = said.as_ref().filter(is_trytons).and_then(|said| said.text("message"));
         match answer.status {
             200 => said.map(Said::Done).ok_or_else(|| Failure::Unknown("the ERP's answer is no JSON".to_owned())),
             204 => Ok(Said::Done(Json::Null)),

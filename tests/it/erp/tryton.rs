@@ -56,6 +56,7 @@ async fn each_answer_means_one_thing_and_a_step_before_the_sale_leaves_no_doubt(
         ("POST sale.sale", Say::Page(421), "unavailable"),
         ("POST sale.sale", Say::Page(429), "unavailable"),
         ("POST sale.sale", Say::Error(408, "a gateway"), "unavailable"),
+        ("POST sale.sale", Say::Error(400, "a gateway"), "unknown"),
         ("POST sale.sale", Say::Page(400), "unknown"),
         ("POST sale.sale", Say::Page(500), "unknown"),
         ("POST sale.sale", Say::Page(503), "unknown"),
