@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
 use crate::db::schema::{api_keys, clients, tenants};
-use crate::db::{self, Clock, Db, Fault};
+use crate::db::{self, Clock, Db, DbError};
 use crate::on_db;
 use crate::problem::{Code, Problem};
 
@@ -90,7 +90,7 @@ pub enum KeyError {
     UnknownKey(String),
     /// The database failed.
     #[error(transparent)]
-    Fault(#[from] Fault),
+    Db(#[from] DbError),
 }
 
 fn scope_names() -> String {
@@ -127,7 +127,7 @@ pub fn issue_for(
     }
     let key = format!("{PREFIX}{}", secret()?);
     let key_hash = hash(&key);
-    let ends_at = lifetime.map(|lifetime| Ok::<_, Fault>(db.now()? + lifetime)).transpose()?;
+    let ends_at = lifetime.map(|lifetime| Ok::<_, DbError>(db.now()? + lifetime)).transpose()?;
     store(db, &key_hash, (tenant_id, client_id), scopes, ends_at)?;
     Ok(key)
 }
@@ -138,8 +138,8 @@ fn store(
     key_hash: &str,
     (tenant_id, client_id): (&str, &str),
     scopes: &[&str],
-    ends_at: Option<db::Instant>,
-) -> Result<(), Fault> {
+    ends_at: Option<db::Timestamp>,
+) -> Result<(), DbError> {
     let key_row = (
         api_keys::key_hash.eq(key_hash),
         api_keys::key_id.eq(&key_hash[..KEY_ID_LENGTH]),
@@ -163,7 +163,7 @@ fn store(
 }
 
 /// Whether there is a tenant of this name.
-pub fn tenant_exists(db: &mut Db, tenant_id: &str) -> Result<bool, Fault> {
+pub fn tenant_exists(db: &mut Db, tenant_id: &str) -> Result<bool, DbError> {
     let found = on_db!(db, conn => tenants::table
         .find(tenant_id)
         .select(tenants::tenant_id)
@@ -173,7 +173,7 @@ pub fn tenant_exists(db: &mut Db, tenant_id: &str) -> Result<bool, Fault> {
 }
 
 /// The names of all tenants, in their order. A statement works for one of them.
-pub fn tenants(db: &mut Db) -> Result<Vec<String>, Fault> {
+pub fn tenants(db: &mut Db) -> Result<Vec<String>, DbError> {
     Ok(on_db!(db, conn => tenants::table.select(tenants::tenant_id).order(tenants::tenant_id).load(conn))?)
 }
 
@@ -190,9 +190,9 @@ fn is_name(name: &str) -> bool {
 }
 
 /// 256 random bits, in hexadecimal digits.
-fn secret() -> Result<String, Fault> {
+fn secret() -> Result<String, DbError> {
     let mut secret = [0_u8; 32];
-    getrandom::fill(&mut secret).map_err(|error| Fault::Bug(format!("no randomness: {error}")))?;
+    getrandom::fill(&mut secret).map_err(|error| DbError::Bug(format!("no randomness: {error}")))?;
     Ok(hex::encode(secret))
 }
 
@@ -209,7 +209,7 @@ pub(crate) fn valid() -> _ {
 }
 
 /// Finds the owner of `key`; nobody when it is unknown, revoked or expired. Asked on every call, so that a revocation holds at once.
-pub fn authenticate(db: &mut Db, key: &str) -> Result<Option<Principal>, Fault> {
+pub fn authenticate(db: &mut Db, key: &str) -> Result<Option<Principal>, DbError> {
     let key_hash = hash(key);
     let found: Option<(String, String, String, String)> = on_db!(db, conn => api_keys::table
         .find(&key_hash)
@@ -225,8 +225,8 @@ pub fn authenticate(db: &mut Db, key: &str) -> Result<Option<Principal>, Fault> 
 /// have changed since. Without a scope the key has to be valid, and no more.
 ///
 /// # Errors
-/// [`Fault::Denied`] with the 401 or the 403 that the client is to hear, or a [`Fault`] of the query.
-pub fn confirm(db: &mut Db, key_hash: &str, scope: Option<&str>) -> Result<(), Fault> {
+/// [`DbError::Denied`] with the 401 or the 403 that the client is to hear, or a [`DbError`] of the query.
+pub fn confirm(db: &mut Db, key_hash: &str, scope: Option<&str>) -> Result<(), DbError> {
     let scopes: Option<String> = on_db!(db, conn => api_keys::table
         .find(key_hash)
         .filter(valid())
@@ -240,13 +240,13 @@ pub fn confirm(db: &mut Db, key_hash: &str, scope: Option<&str>) -> Result<(), F
 ///
 /// # Errors
 /// As [`confirm`].
-pub(crate) fn require(scopes: Option<&str>, scope: Option<&str>) -> Result<(), Fault> {
+pub(crate) fn require(scopes: Option<&str>, scope: Option<&str>) -> Result<(), DbError> {
     let denied = match (scopes, scope) {
         (None, _) => Problem::new(Code::Unauthenticated, UNKNOWN_KEY),
         (Some(scopes), Some(scope)) if scopes.split(',').all(|own| own != scope) => without(scope),
         (Some(_), _) => return Ok(()),
     };
-    Err(Fault::Denied(Box::new(denied)))
+    Err(DbError::Denied(Box::new(denied)))
 }
 
 /// What is said of a key that opens nothing.
@@ -263,7 +263,7 @@ pub struct KnownKeys(Mutex<HashMap<String, Arc<Principal>>>);
 
 impl KnownKeys {
     /// Reads the owners of all valid keys. Only an operator makes keys, so no client can make them many.
-    pub fn load(db: &mut Db) -> Result<KnownKeys, Fault> {
+    pub fn load(db: &mut Db) -> Result<KnownKeys, DbError> {
         let rows = on_db!(db, conn => api_keys::table
             .filter(valid())
             .select((api_keys::key_hash, api_keys::tenant_id, api_keys::client_id, api_keys::scopes))
@@ -312,9 +312,9 @@ pub struct Listed {
     /// Its scopes, separated by commas.
     pub scopes: String,
     /// When it was issued.
-    pub created_at: db::Instant,
+    pub created_at: db::Timestamp,
     /// When it was revoked, or when it expires; nothing where it is valid until somebody revokes it.
-    pub ends_at: Option<db::Instant>,
+    pub ends_at: Option<db::Timestamp>,
     /// The day (UTC) of its last use, if there was any.
     pub last_used_on: Option<chrono::NaiveDate>,
     /// Whether somebody has revoked it. `ends_at` may be from a clock that was ahead.
@@ -322,7 +322,7 @@ pub struct Listed {
 }
 
 /// All keys, revoked ones too, by tenant, client and age.
-pub fn list(db: &mut Db) -> Result<Vec<Listed>, Fault> {
+pub fn list(db: &mut Db) -> Result<Vec<Listed>, DbError> {
     let keys = on_db!(db, conn => api_keys::table
         .order((api_keys::tenant_id, api_keys::client_id, api_keys::created_at))
         .select((
@@ -349,15 +349,15 @@ pub fn revoke(db: &mut Db, key_id: &str) -> Result<(), KeyError> {
     let revoked = on_db!(&mut *db, conn => diesel::update(named().filter(valid()))
         .set((api_keys::revoked_at.eq(now), api_keys::is_revoked.eq(true)))
         .execute(conn))
-    .map_err(Fault::from)?;
+    .map_err(DbError::from)?;
     // It may have expired only by a clock that is ahead.
     on_db!(db, conn => diesel::update(named()).set(api_keys::is_revoked.eq(true)).execute(conn))
-        .map_err(Fault::from)?;
+        .map_err(DbError::from)?;
     if revoked == 0 { Err(KeyError::UnknownKey(key_id.to_owned())) } else { Ok(()) }
 }
 
 /// Whether there is no tenant yet: the database is fresh.
-pub fn nobody_yet(db: &mut Db) -> Result<bool, Fault> {
+pub fn nobody_yet(db: &mut Db) -> Result<bool, DbError> {
     let tenants: i64 = on_db!(db, conn => tenants::table.count().get_result(conn))?;
     Ok(tenants == 0)
 }

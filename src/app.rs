@@ -14,6 +14,7 @@ use futures_util::FutureExt;
 use futures_util::future::try_join;
 use tokio::sync::oneshot;
 
+use crate::api::{self, AppState, outgoing, server, trace};
 use crate::api_key::{self, KeyError, SCOPES, last_use};
 use crate::collector;
 use crate::config::{self, Config, CorsOrigins};
@@ -21,7 +22,6 @@ use crate::connection::{Connection, Destination, NO_ERP};
 use crate::db::{self, Db, MigrateError, OpenError, Pool, Pools, Usage};
 use crate::desk;
 use crate::erp::{Failure, Gateway, Gateways, sandbox};
-use crate::http::{self, AppState, outgoing, server, trace};
 use crate::mail::{self, Mailers};
 use crate::metrics::{Metrics, PoolConnections};
 use crate::outbox;
@@ -174,7 +174,7 @@ impl App {
 }
 
 /// Asks the other side of a connection whether it is there and lets us in.
-pub async fn ping(config: &Config, connection: &Connection, now: db::Instant) -> Result<String, Failure> {
+pub async fn ping(config: &Config, connection: &Connection, now: db::Timestamp) -> Result<String, Failure> {
     match connection.destination {
         Destination::Erp | Destination::Refunds => gateway(config, connection)?.ping(now).await,
         Destination::Mail => mailers(config).open(connection)?.ping(config.erp_timeout).await,
@@ -276,7 +276,7 @@ fn serve(
             .wrap(from_fn(trace::middleware))
             .configure(desk::configure)
             // Other pages may call the API, and never the desk: only there a browser is known by its cookie.
-            .service(web::scope("").wrap(cors(&state.config.cors_origins)).configure(http::configure))
+            .service(web::scope("").wrap(cors(&state.config.cors_origins)).configure(api::configure))
     };
     let limits = Server::build()
         .disable_signals()

@@ -13,7 +13,7 @@ use diesel::prelude::*;
 use crate::connection::outcome::Outcome;
 use crate::connection::poll;
 use crate::db::schema::{operations, tenants};
-use crate::db::{self, Db, Fault, Pool};
+use crate::db::{self, Db, DbError, Pool};
 use crate::metrics::Metrics;
 use crate::metrics::figure::{self, Figure, Reading};
 use crate::outbox::{self, stuck};
@@ -45,7 +45,7 @@ pub async fn run(pool: Pool, metrics: Arc<Metrics>) {
 }
 
 /// Reads every figure.
-pub fn read(db: &mut Db) -> Result<Vec<Reading>, Fault> {
+pub fn read(db: &mut Db) -> Result<Vec<Reading>, DbError> {
     let now = db.now()?;
     let names = Names::read(db)?;
     let mut readings = vec![reading(&figure::READ, [], seconds(now))];
@@ -93,7 +93,7 @@ fn reading<const N: usize>(figure: &'static Figure, labels: [String; N], value: 
     Reading { figure, labels: labels.into(), value }
 }
 
-fn seconds(instant: db::Instant) -> i64 {
+fn seconds(instant: db::Timestamp) -> i64 {
     instant.and_utc().timestamp()
 }
 
@@ -104,7 +104,7 @@ struct Names {
 }
 
 impl Names {
-    fn read(db: &mut Db) -> Result<Names, Fault> {
+    fn read(db: &mut Db) -> Result<Names, DbError> {
         let tenants: Vec<String> = on_db!(db, conn => tenants::table
             .order((tenants::created_at, tenants::tenant_id))
             .select(tenants::tenant_id)
@@ -120,14 +120,14 @@ impl Names {
 }
 
 /// When the cleaner's oldest work for a tenant is due: the first entry of each index that it works by.
-fn oldest_due(db: &mut Db, tenant_id: &str) -> Result<Option<db::Instant>, Fault> {
+fn oldest_due(db: &mut Db, tenant_id: &str) -> Result<Option<db::Timestamp>, DbError> {
     let of_tenant = operations::table.filter(operations::tenant_id.eq(tenant_id));
-    let body: Option<db::Instant> = on_db!(&mut *db, conn => of_tenant
+    let body: Option<db::Timestamp> = on_db!(&mut *db, conn => of_tenant
         .filter(operations::reply_body.is_not_null())
         .filter(operations::replay_until.is_not_null())
         .select(min(operations::replay_until))
         .first(conn))?;
-    let key: Option<db::Instant> = on_db!(db, conn => of_tenant
+    let key: Option<db::Timestamp> = on_db!(db, conn => of_tenant
         .filter(operations::remember_until.is_not_null())
         .select(min(operations::remember_until))
         .first(conn))?;

@@ -10,7 +10,7 @@ use diesel::prelude::*;
 
 use crate::connection::outcome::Outcome;
 use crate::db::schema::connections;
-use crate::db::{self, Clock, Db, Fault};
+use crate::db::{self, Clock, Db, DbError};
 use crate::{locked_on_db, on_db};
 
 pub(crate) mod address;
@@ -80,30 +80,30 @@ pub struct Connection {
     /// Failures of the connection in a row, whatever the message.
     pub failures: i32,
     /// Until when nothing is sent.
-    pub paused_until: Option<db::Instant>,
+    pub paused_until: Option<db::Timestamp>,
     /// Why, for people.
     pub pause_reason: Option<String>,
     /// The outcome that caused the pause.
     pub pause_outcome: Option<Outcome>,
     /// Since when no message arrives. A delivery clears this; a change of the settings does not.
-    pub resting_since: Option<db::Instant>,
+    pub resting_since: Option<db::Timestamp>,
     /// When a probe last waited in vain. The other side may have stood still until then, with earlier requests in its hands.
-    pub stalled_at: Option<db::Instant>,
+    pub stalled_at: Option<db::Timestamp>,
     /// When the database was last brought back from a copy. The ERP may have orders that the copy lacks.
-    pub restored_at: Option<db::Instant>,
+    pub restored_at: Option<db::Timestamp>,
     /// Until when the shipments and cancelled sales of the ERP are known.
-    pub polled_until: Option<db::Instant>,
+    pub polled_until: Option<db::Timestamp>,
     /// Why the last poll of the ERP failed, for people. Messages are sent all the same.
     pub poll_fault: Option<String>,
     /// When it was made or last changed by a person.
-    pub created_at: db::Instant,
+    pub created_at: db::Timestamp,
 }
 
 /// The connection kind of a tenant without an ERP. A missing connection is different: messages then wait until an ERP is connected.
 pub const NO_ERP: &str = "none";
 
 /// The connection of the tenant.
-pub fn find(db: &mut Db, tenant_id: &str, destination: Destination) -> Result<Option<Connection>, Fault> {
+pub fn find(db: &mut Db, tenant_id: &str, destination: Destination) -> Result<Option<Connection>, DbError> {
     let found = in_table!(
         destination.is_shop(),
         on_db!(db, conn => connections::table
@@ -116,7 +116,7 @@ pub fn find(db: &mut Db, tenant_id: &str, destination: Destination) -> Result<Op
 }
 
 /// The connections of the tenant: to the ERP, to the mail server, then to its shops.
-pub fn all(db: &mut Db, tenant_id: &str) -> Result<Vec<Connection>, Fault> {
+pub fn all(db: &mut Db, tenant_id: &str) -> Result<Vec<Connection>, DbError> {
     let mut found = Vec::new();
     for of_shops in [false, true] {
         found.extend(in_table!(
@@ -140,10 +140,10 @@ pub fn shown(all: &[Connection]) -> impl Iterator<Item = Destination> {
 }
 
 /// A connection that sends nothing for now: tenant, destination, since when, when it changed last, and why.
-pub type Resting = (String, String, Option<db::Instant>, db::Instant, Option<Outcome>);
+pub type Resting = (String, String, Option<db::Timestamp>, db::Timestamp, Option<Outcome>);
 
 /// The connections of all tenants that send nothing for now.
-pub fn resting(db: &mut Db) -> Result<Vec<Resting>, Fault> {
+pub fn resting(db: &mut Db) -> Result<Vec<Resting>, DbError> {
     let mut found = Vec::new();
     for of_shops in [false, true] {
         found.extend(in_table!(
@@ -168,7 +168,7 @@ pub fn lock(
     db: &mut Db,
     tenant_id: &str,
     destination: Destination,
-) -> Result<Option<(Connection, db::Instant)>, Fault> {
+) -> Result<Option<(Connection, db::Timestamp)>, DbError> {
     let found = in_table!(
         destination.is_shop(),
         locked_on_db!(
@@ -181,13 +181,13 @@ pub fn lock(
 }
 
 /// When the database was restored from a backup, if that is less than `window` ago. The ERP may have orders that are new here.
-pub fn restored_within(db: &mut Db, tenant_id: &str, window: Duration) -> Result<Option<db::Instant>, Fault> {
+pub fn restored_within(db: &mut Db, tenant_id: &str, window: Duration) -> Result<Option<db::Timestamp>, DbError> {
     let Some(at) = find(db, tenant_id, Destination::Erp)?.and_then(|erp| erp.restored_at) else { return Ok(None) };
     Ok((db.now()? < at + window).then_some(at))
 }
 
 /// `false` if the kind of the tenant's ERP is `none`. Nobody can change that kind until the caller's transaction ends.
-pub fn has_erp(db: &mut Db, tenant_id: &str) -> Result<bool, Fault> {
+pub fn has_erp(db: &mut Db, tenant_id: &str) -> Result<bool, DbError> {
     let kind = connections::table.find((tenant_id, Destination::Erp)).select(connections::kind);
     let kind: Option<String> = match db {
         Db::Postgres(postgres) | Db::Citus(postgres) => kind.for_key_share().first(postgres.connection()).optional()?,
@@ -216,13 +216,13 @@ impl Connection {
             restored_at: None,
             polled_until: None,
             poll_fault: None,
-            created_at: db::Instant::default(),
+            created_at: db::Timestamp::default(),
         }
     }
 }
 
 /// Replaces the connection in the caller's transaction, with a closed circuit breaker. Returns whether the old connection led elsewhere.
-pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, Fault> {
+pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, DbError> {
     // Only a transaction that begins with a write keeps its place on SQLite; the clock is asked for after it.
     let before: Option<Connection> = in_table!(
         wanted.destination.is_shop(),
@@ -262,7 +262,7 @@ fn database(options: &str) -> Option<String> {
 }
 
 /// Writes down how the connection does after an attempt: its failures and its pause.
-pub fn save_breaker(db: &mut Db, connection: &Connection, now: db::Instant) -> Result<(), Fault> {
+pub fn save_breaker(db: &mut Db, connection: &Connection, now: db::Timestamp) -> Result<(), DbError> {
     let its_row = (&connection.tenant_id, connection.destination.connection());
     in_table!(
         connection.destination.is_shop(),
@@ -283,7 +283,7 @@ pub fn save_breaker(db: &mut Db, connection: &Connection, now: db::Instant) -> R
 
 /// Ends the pause of every misconfigured connection. What was wrong may have been a setting, and a process that has just started
 /// has read the settings anew. The count of `failures` begins anew, or each such try would double the next pause.
-pub fn try_misconfigured(db: &mut Db, failures: i32) -> Result<(), Fault> {
+pub fn try_misconfigured(db: &mut Db, failures: i32) -> Result<(), DbError> {
     for of_shops in [false, true] {
         in_table!(
             of_shops,

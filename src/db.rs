@@ -16,7 +16,7 @@ mod connect;
 pub mod copy;
 mod cursor;
 mod deadline;
-mod fault;
+mod error;
 mod hosts;
 mod journal;
 mod migrate;
@@ -35,7 +35,7 @@ mod workers;
 
 pub use clock::Clock;
 pub use cursor::Cursor;
-pub use fault::{FAULT_LOG, Fault};
+pub use error::{DbError, FAULT_LOG};
 pub use migrate::{MigrateError, migrate, migrations_pending, revert};
 pub use planned_anew::PlannedAnew;
 pub use pool::Pool;
@@ -49,7 +49,7 @@ pub use queue::Lane;
 pub const LOCK_WAIT: Duration = Duration::from_secs(1);
 
 /// An instant of the database's clock, in UTC.
-pub type Instant = chrono::NaiveDateTime;
+pub type Timestamp = chrono::NaiveDateTime;
 
 /// One connection to one of the two databases.
 #[allow(missing_debug_implementations, reason = "connections of Diesel have no Debug")]
@@ -126,8 +126,8 @@ impl Db {
     pub fn transaction<T>(
         &mut self,
         lock_wait: Duration,
-        work: impl FnOnce(&mut Db) -> Result<T, Fault>,
-    ) -> Result<T, Fault> {
+        work: impl FnOnce(&mut Db) -> Result<T, DbError>,
+    ) -> Result<T, DbError> {
         self.begin_writing(lock_wait)?;
         self.finish(work)
     }
@@ -136,8 +136,8 @@ impl Db {
     pub fn trial<T>(
         &mut self,
         lock_wait: Duration,
-        work: impl FnOnce(&mut Db) -> Result<T, Fault>,
-    ) -> Result<T, Fault> {
+        work: impl FnOnce(&mut Db) -> Result<T, DbError>,
+    ) -> Result<T, DbError> {
         self.begin_writing(lock_wait)?;
         let result = self.perform(work);
         self.rollback();
@@ -147,9 +147,9 @@ impl Db {
     /// Inserts a row of which the transaction needs no answer. On PostgreSQL it is sent with the inserts that follow, in one round
     /// trip: before the next other statement, or before COMMIT. SQLite has no round trips, and Citus takes one row at a time.
     ///
-    /// If the row exists already, the transaction fails with [`Fault::AlreadyExists`]. PostgreSQL prepares the statement only once if
+    /// If the row exists already, the transaction fails with [`DbError::AlreadyExists`]. PostgreSQL prepares the statement only once if
     /// the row's struct says `treat_none_as_default_value = false`.
-    pub fn insert<T, R>(&mut self, table: T, row: R) -> Result<(), Fault>
+    pub fn insert<T, R>(&mut self, table: T, row: R) -> Result<(), DbError>
     where
         T: Table + QueryId + Send + 'static,
         T::FromClause: Send,
@@ -172,7 +172,7 @@ impl Db {
 
     /// Sets the lock timeout for the rest of the transaction. The initial timeout is the client's wait for its key, which may be too
     /// short for shared rows.
-    pub fn wait_for_locks(&mut self, lock_wait: Duration) -> Result<(), Fault> {
+    pub fn wait_for_locks(&mut self, lock_wait: Duration) -> Result<(), DbError> {
         match self {
             Db::Postgres(postgres) | Db::Citus(postgres) => {
                 let limit = format!("SET LOCAL lock_timeout = {}", lock_wait.as_millis());
@@ -185,7 +185,7 @@ impl Db {
     }
 
     /// Runs `work`, which only reads, on one unchanging view of the database.
-    pub fn snapshot<T>(&mut self, work: impl FnOnce(&mut Db) -> Result<T, Fault>) -> Result<T, Fault> {
+    pub fn snapshot<T>(&mut self, work: impl FnOnce(&mut Db) -> Result<T, DbError>) -> Result<T, DbError> {
         match self {
             Db::Postgres(postgres) | Db::Citus(postgres) => AnsiTransactionManager::begin_transaction_sql(
                 postgres.connection(),
@@ -196,10 +196,10 @@ impl Db {
         self.finish(work)
     }
 
-    fn finish<T>(&mut self, work: impl FnOnce(&mut Db) -> Result<T, Fault>) -> Result<T, Fault> {
+    fn finish<T>(&mut self, work: impl FnOnce(&mut Db) -> Result<T, DbError>) -> Result<T, DbError> {
         match self.perform(work) {
             Ok(value) => {
-                on_db!(self, conn => AnsiTransactionManager::commit_transaction(conn)).map_err(Fault::at_commit)?;
+                on_db!(self, conn => AnsiTransactionManager::commit_transaction(conn)).map_err(DbError::at_commit)?;
                 Ok(value)
             }
             Err(fault) => {
@@ -211,7 +211,7 @@ impl Db {
 
     /// Runs `work` and flushes the buffered inserts. The fault of an insert takes precedence: later statements only report an aborted
     /// transaction.
-    fn perform<T>(&mut self, work: impl FnOnce(&mut Db) -> Result<T, Fault>) -> Result<T, Fault> {
+    fn perform<T>(&mut self, work: impl FnOnce(&mut Db) -> Result<T, DbError>) -> Result<T, DbError> {
         let worked = work(self);
         if let Db::Postgres(postgres) | Db::Citus(postgres) = self {
             if worked.is_err() {
@@ -222,7 +222,7 @@ impl Db {
         worked
     }
 
-    fn begin_writing(&mut self, lock_wait: Duration) -> Result<(), Fault> {
+    fn begin_writing(&mut self, lock_wait: Duration) -> Result<(), DbError> {
         match self {
             // One round trip. The limit is rounded up, so that it never ends before the caller's timeout; zero would
             // mean "wait for ever".
@@ -255,7 +255,7 @@ impl Db {
     }
 
     /// The database's clock, in UTC.
-    pub fn now(&mut self) -> Result<Instant, Fault> {
+    pub fn now(&mut self) -> Result<Timestamp, DbError> {
         let now = on_db!(self, conn => diesel::select(Clock).get_result(conn));
         Ok(now?)
     }
@@ -271,15 +271,15 @@ impl Db {
 
 /// An instant as the API writes it: RFC 3339 in UTC, with milliseconds.
 #[must_use]
-pub fn rfc3339(instant: Instant) -> String {
+pub fn rfc3339(instant: Timestamp) -> String {
     instant.and_utc().to_rfc3339_opts(chrono::SecondsFormat::Millis, true)
 }
 
 /// The instant in a text of RFC 3339 in UTC, to the millisecond: as
 /// precise as [`rfc3339`] shows it, and as both databases keep it. `None` for any other text.
 #[must_use]
-pub fn from_rfc3339(text: &str) -> Option<Instant> {
+pub fn from_rfc3339(text: &str) -> Option<Timestamp> {
     use chrono::SubsecRound;
-    let instant = Instant::parse_from_str(text, "%Y-%m-%dT%H:%M:%S%.fZ").ok()?;
+    let instant = Timestamp::parse_from_str(text, "%Y-%m-%dT%H:%M:%S%.fZ").ok()?;
     Some(instant.trunc_subsecs(3))
 }

@@ -1,5 +1,5 @@
 //! The desk: pages at `/desk` for people on duty. They show what the API tells, in words for people, and every decision made
-//! here is a command that goes in at [`Service::submit`](crate::command::Service::submit) like all others.
+//! here is a command that goes in at [`Service::submit`](crate::commands::Service::submit) like all others.
 //!
 //! A page is a file with its template beside it. `door` decides who gets in; `queries` holds what only the desk asks.
 

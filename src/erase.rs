@@ -7,7 +7,7 @@ use diesel::prelude::*;
 
 use crate::body::Body;
 use crate::db::schema::{attempts, interventions, operations, order_names, orders, outbox};
-use crate::db::{self, Db, Fault, LOCK_WAIT};
+use crate::db::{self, Db, DbError, LOCK_WAIT};
 use crate::order::rows::{self, OrderRow};
 use crate::order::{Address, Discount, Order, OrderLine, OrderPayment};
 use crate::outbox::audit_log::{self, Entry};
@@ -42,7 +42,7 @@ pub enum Refusal {
     },
     /// The database.
     #[error(transparent)]
-    Database(#[from] Fault),
+    Database(#[from] DbError),
 }
 
 /// Erases the data of one order or of all orders of a customer, all or nothing, and writes down that and why. Returns how many
@@ -81,7 +81,7 @@ pub fn erase(db: &mut Db, tenant_id: &str, whose: Whose<'_>, reason: &str) -> Re
 
 const NOT_DEALT_WITH: &str = "something that the shop sent about it is not dealt with";
 
-fn find(db: &mut Db, tenant_id: &str, whose: Whose<'_>) -> Result<Vec<String>, Fault> {
+fn find(db: &mut Db, tenant_id: &str, whose: Whose<'_>) -> Result<Vec<String>, DbError> {
     let customer = match whose {
         Whose::Order(order_id) => return Ok(vec![order_id.to_owned()]),
         Whose::Customer(customer) => customer,
@@ -112,7 +112,7 @@ fn name_in_the_shop(order: &OrderRow) -> (&str, &str) {
 }
 
 /// What is still to be told or decided about an order.
-fn what_is_open(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<Option<String>, Fault> {
+fn what_is_open(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<Option<String>, DbError> {
     if order.is_refused() {
         return Ok(Some("the ERP refused it, and nobody has decided what becomes of it".to_owned()));
     }
@@ -130,7 +130,7 @@ fn what_is_open(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<Option
 }
 
 /// Takes the person out of the order itself, and marks it, so that nothing that comes later puts the person back.
-fn erase_content(db: &mut Db, tenant_id: &str, order: &OrderRow, now: db::Instant) -> Result<(), Fault> {
+fn erase_content(db: &mut Db, tenant_id: &str, order: &OrderRow, now: db::Timestamp) -> Result<(), DbError> {
     let kept = without_person(rows::whole(db, tenant_id, order)?);
     on_db!(&mut *db, conn => diesel::update(orders::table.find((tenant_id, &order.order_id)))
         .set((
@@ -145,7 +145,7 @@ fn erase_content(db: &mut Db, tenant_id: &str, order: &OrderRow, now: db::Instan
 }
 
 /// Takes the numbers by which a parcel leads to its receiver out of the shipments, and what people wrote out of the refunds.
-fn erase_what_followed(db: &mut Db, tenant_id: &str, order: &OrderRow, now: db::Instant) -> Result<(), Fault> {
+fn erase_what_followed(db: &mut Db, tenant_id: &str, order: &OrderRow, now: db::Timestamp) -> Result<(), DbError> {
     for row in shipment::of_orders(db, tenant_id, &[&order.order_id])? {
         let shipment: Shipment = rows::read(&row.document)?;
         let kept = Shipment { tracking_number: None, tracking_url: None, ..shipment };
@@ -227,8 +227,8 @@ fn country_alone(address: Address) -> Address {
 
 /// Takes away what was told of an order, what was answered, and what people wrote about it: nobody can say whether it names the
 /// customer. That it was told, when, and how it ended stays.
-fn erase_words(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<(), Fault> {
-    let told: Vec<(String, String, db::Instant)> = on_db!(&mut *db, conn => outbox::table
+fn erase_words(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<(), DbError> {
+    let told: Vec<(String, String, db::Timestamp)> = on_db!(&mut *db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(&order.order_id))
         .select((outbox::message_id, messages::kind(), outbox::created_at))
@@ -261,7 +261,12 @@ fn erase_words(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<(), Fau
 }
 
 /// Writes the decision down. It is about the order itself, whose operations may be forgotten.
-fn write_down(db: &mut Db, (tenant_id, order_id): (&str, &str), reason: &str, now: db::Instant) -> Result<(), Fault> {
+fn write_down(
+    db: &mut Db,
+    (tenant_id, order_id): (&str, &str),
+    reason: &str,
+    now: db::Timestamp,
+) -> Result<(), DbError> {
     let id = uuid::Uuid::new_v4().simple().to_string();
     let entry = Entry {
         tenant_id,

@@ -106,7 +106,7 @@ pub trait Gateway: Send + Sync {
     fn verification(&self, notice: Notice) -> Verification;
 
     /// Asks whether the ERP is there and lets us in. Changes nothing. Says in words what it found. `now` is for what it signs.
-    fn ping(&self, now: db::Instant) -> Pending<'_, String>;
+    fn ping(&self, now: db::Timestamp) -> Pending<'_, String>;
 
     /// What a person still has to choose, because several records of the ERP fit: a line for each, with the options that
     /// choose. Changes nothing.
@@ -129,14 +129,14 @@ pub trait Gateway: Send + Sync {
 
     /// Lists one page of the orders that this service has created in the ERP from `since` on, in any state. `after` is the cursor from
     /// the previous page.
-    fn list<'a>(&'a self, since: db::Instant, after: Option<&'a str>) -> Pending<'a, Listing> {
+    fn list<'a>(&'a self, since: db::Timestamp, after: Option<&'a str>) -> Pending<'a, Listing> {
         let _ = (since, after);
         Box::pin(async { Ok(Listing::CannotList) })
     }
 
     /// Lists our sales that were shipped or cancelled since a moment, page by page: `after` is 0, or what the page before named as the
     /// next. Changes nothing.
-    fn changes(&self, since: db::Instant, after: i64) -> Pending<'_, Changes> {
+    fn changes(&self, since: db::Timestamp, after: i64) -> Pending<'_, Changes> {
         let _ = (since, after);
         Box::pin(async { Ok(Changes::default()) })
     }
@@ -205,11 +205,11 @@ pub struct Outgoing {
     /// How many earlier attempts have counted against its budget. The probes of an outage do not.
     pub spent: i32,
     /// The time of this attempt.
-    pub now: db::Instant,
+    pub now: db::Timestamp,
     /// When our database was last restored from a backup. It may have forgotten what the ERP was told before.
-    pub restored_at: Option<db::Instant>,
+    pub restored_at: Option<db::Timestamp>,
     /// From when on no request that was sent before is expected to arrive. A "not found" from before that proves nothing.
-    pub settled_at: Option<db::Instant>,
+    pub settled_at: Option<db::Timestamp>,
 }
 
 impl Outgoing {
@@ -221,7 +221,7 @@ impl Outgoing {
         message_id: &str,
         payload: &str,
         trace_id: &str,
-        (number, now): (i32, db::Instant),
+        (number, now): (i32, db::Timestamp),
     ) -> Result<Outgoing, Failure> {
         let unreadable = |what: &str| Failure::Conflict(format!("the stored message {what}"));
         let document = json::parse(payload.as_bytes()).map_err(|_| unreadable("cannot be read"))?;

@@ -10,7 +10,7 @@ use diesel::prelude::*;
 
 use crate::connection::outcome::Outcome;
 use crate::db::schema::{messages, operations, orders, outbox, payments};
-use crate::db::{self, Db, Fault};
+use crate::db::{self, Db, DbError};
 use crate::idempotency::operation::{Status, remembered};
 use crate::message::{self, Message};
 use crate::on_db;
@@ -25,7 +25,7 @@ use crate::shipment::{self, Shipment};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     /// When it happened; of an attempt, when it began.
-    pub at: db::Instant,
+    pub at: db::Timestamp,
     /// The operation that it belongs to; of a decision, the one that was decided about.
     pub operation_id: String,
     /// What happened.
@@ -92,7 +92,7 @@ pub enum What {
         /// Counts from 1 for each message.
         number: i32,
         /// When it ended; `None` while it is under way.
-        ended_at: Option<db::Instant>,
+        ended_at: Option<db::Timestamp>,
         /// How it ended; `None` while it is under way.
         outcome: Option<Outcome>,
         /// A short sentence for people, in the other side's own words where it said something.
@@ -103,7 +103,7 @@ pub enum What {
 }
 
 /// What happened to an order, the oldest first; `None` when there is no such order.
-pub fn of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<Vec<Event>>, Fault> {
+pub fn of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<Vec<Event>>, DbError> {
     db.snapshot(|db| {
         let is_there: bool = on_db!(&mut *db, conn => diesel::select(exists(orders::table.find((tenant_id, order_id))))
             .get_result(conn))?;
@@ -136,8 +136,8 @@ pub fn of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<V
 /// The most commands and the most payments that are told, the newest: a client may send any number of them.
 const MOST: i64 = 500;
 
-fn commands(db: &mut Db, (tenant_id, order_id): (&str, &str)) -> Result<Vec<Event>, Fault> {
-    let rows: Vec<(db::Instant, String, String, String, Status, Option<String>)> = on_db!(db, conn => operations::table
+fn commands(db: &mut Db, (tenant_id, order_id): (&str, &str)) -> Result<Vec<Event>, DbError> {
+    let rows: Vec<(db::Timestamp, String, String, String, Status, Option<String>)> = on_db!(db, conn => operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(operations::order_id.eq(order_id))
         .filter(remembered())
@@ -160,7 +160,7 @@ fn commands(db: &mut Db, (tenant_id, order_id): (&str, &str)) -> Result<Vec<Even
     Ok(rows.into_iter().rev().map(event).collect())
 }
 
-fn payments(db: &mut Db, (tenant_id, order_id): (&str, &str)) -> Result<Vec<Event>, Fault> {
+fn payments(db: &mut Db, (tenant_id, order_id): (&str, &str)) -> Result<Vec<Event>, DbError> {
     let rows: Vec<PaymentRow> = on_db!(db, conn => payments::table
         .filter(payments::tenant_id.eq(tenant_id))
         .filter(payments::order_id.eq(order_id))
@@ -176,7 +176,7 @@ fn payments(db: &mut Db, (tenant_id, order_id): (&str, &str)) -> Result<Vec<Even
     rows.into_iter().rev().map(event).collect()
 }
 
-fn refunds(db: &mut Db, (tenant_id, order_id): (&str, &str)) -> Result<Vec<Event>, Fault> {
+fn refunds(db: &mut Db, (tenant_id, order_id): (&str, &str)) -> Result<Vec<Event>, DbError> {
     let rows = refund::of_order(db, tenant_id, order_id)?.into_iter();
     rows.map(|row| {
         let refund = rows::read(&row.document)?;
@@ -186,7 +186,7 @@ fn refunds(db: &mut Db, (tenant_id, order_id): (&str, &str)) -> Result<Vec<Event
     .collect()
 }
 
-fn shipments(db: &mut Db, (tenant_id, order_id): (&str, &str)) -> Result<Vec<Event>, Fault> {
+fn shipments(db: &mut Db, (tenant_id, order_id): (&str, &str)) -> Result<Vec<Event>, DbError> {
     let rows = shipment::of_orders(db, tenant_id, &[order_id])?.into_iter();
     rows.map(|row| {
         let shipment = rows::read(&row.document)?;
@@ -197,7 +197,7 @@ fn shipments(db: &mut Db, (tenant_id, order_id): (&str, &str)) -> Result<Vec<Eve
 }
 
 /// The mails that these operations go on with. A mail has the id of its message on the way out.
-fn mails(db: &mut Db, tenant_id: &str, operation_ids: &[String]) -> Result<Vec<Event>, Fault> {
+fn mails(db: &mut Db, tenant_id: &str, operation_ids: &[String]) -> Result<Vec<Event>, DbError> {
     let rows: Vec<Message> = on_db!(db, conn => messages::table
         .inner_join(outbox::table.on(outbox::tenant_id
             .eq(messages::tenant_id)
@@ -220,7 +220,7 @@ fn mails(db: &mut Db, tenant_id: &str, operation_ids: &[String]) -> Result<Vec<E
     Ok(rows.into_iter().map(event).collect())
 }
 
-fn attempts(db: &mut Db, tenant_id: &str, operation_ids: &[String]) -> Result<Vec<Event>, Fault> {
+fn attempts(db: &mut Db, tenant_id: &str, operation_ids: &[String]) -> Result<Vec<Event>, DbError> {
     let sent: Vec<(String, String, Kind)> = on_db!(&mut *db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::operation_id.eq_any(operation_ids))

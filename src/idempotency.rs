@@ -6,22 +6,22 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::db::{self, Db, Fault};
+use crate::db::{self, Db, DbError};
 
-pub mod answer;
 pub mod claim;
 pub mod difference;
 pub mod fingerprint;
 pub mod gate;
 pub mod key;
 pub mod operation;
+pub mod response;
 
 use fingerprint::{Fingerprint, Intent};
 use key::IdempotencyKey;
 
 /// One try of a client to have a command carried out.
 #[derive(Debug)]
-pub struct Call {
+pub struct RequestContext {
     /// The tenant of the caller.
     pub tenant_id: String,
     /// The application that asks, whichever of its API keys it used.
@@ -52,7 +52,7 @@ pub struct Call {
     pub written: AtomicUsize,
 }
 
-impl Call {
+impl RequestContext {
     /// How long the call may still wait for a rival.
     pub(crate) fn timeout(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
@@ -74,14 +74,14 @@ pub struct Tx<'a> {
     /// The connection, inside the transaction.
     pub db: &'a mut Db,
     /// The call that won the claim.
-    pub call: &'a Call,
+    pub call: &'a RequestContext,
     /// The database's clock at the claim: the one time of everything that the command writes.
-    pub now: db::Instant,
+    pub now: db::Timestamp,
     /// How long a statement waits for a lock: at first as long as the call may wait for its key, which may be no time at all.
     pub lock_wait: Duration,
     /// `false` only after `erp set --kind none`: then no message is written. Without a connection it is `true`, and messages wait.
     pub has_erp: bool,
-    /// Whether an earlier try failed with [`Fault::AlreadyExists`].
+    /// Whether an earlier try failed with [`DbError::AlreadyExists`].
     pub already_exists: bool,
 }
 
@@ -99,7 +99,7 @@ impl Tx<'_> {
     }
 
     /// Raises the lock timeout for rows that commands share. Sends no statement if the timeout is long enough already.
-    pub fn extend_lock_timeout(&mut self) -> Result<(), Fault> {
+    pub fn extend_lock_timeout(&mut self) -> Result<(), DbError> {
         if self.lock_wait < ROW_WAIT_AT_LEAST {
             self.db.wait_for_locks(ROW_WAIT)?;
             self.lock_wait = ROW_WAIT;

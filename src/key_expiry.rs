@@ -6,8 +6,8 @@ use diesel::dsl::exists;
 use diesel::prelude::*;
 
 use crate::db::schema::{claims, operations};
-use crate::db::{self, Db, Fault};
-use crate::idempotency::{Call, claim};
+use crate::db::{self, Db, DbError};
+use crate::idempotency::{RequestContext, claim};
 use crate::on_db;
 use crate::outbox;
 
@@ -19,8 +19,8 @@ pub fn forget(
     db: &mut Db,
     (tenant_id, client_id, command): (&str, &str, &str),
     keys: &[&str],
-    now: db::Instant,
-) -> Result<usize, Fault> {
+    now: db::Timestamp,
+) -> Result<usize, DbError> {
     let time_is_over = operations::table
         .filter(operations::tenant_id.eq(claims::tenant_id))
         .filter(operations::operation_id.eq(claims::operation_id))
@@ -47,7 +47,7 @@ pub fn forget(
 }
 
 /// Forgets the key of `call`, which wants to claim it anew. The cleaner may be at the same row; then we wait for it as for a rival.
-pub fn forget_key(db: &mut Db, call: &Call) -> Result<(), Fault> {
+pub fn forget_key(db: &mut Db, call: &RequestContext) -> Result<(), DbError> {
     let scope = (call.tenant_id.as_str(), call.client_id.as_str(), call.command);
     let forgotten = db.transaction(call.timeout(), |db| {
         let now = db.now()?;

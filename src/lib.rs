@@ -1,7 +1,7 @@
 //! An order service (e-shop to ERP) with idempotent commands: one intent, one order, however often it is sent.
 //!
-//! The life of a command, in reading order: [`http`] turns a request into a call of [`command::Service::submit`];
-//! [`command::run`] claims the key, executes the command and records the answer in one transaction. A repeat finds the claim and
+//! The life of a command, in reading order: [`api`] turns a request into a call of [`commands::Service::submit`];
+//! [`commands::run`] claims the key, executes the command and records the answer in one transaction. A repeat finds the claim and
 //! gets the recorded answer, byte for byte. [`outbox`] holds the messages to the ERP and to customers, and delivers them
 //! through a gateway of [`erp`] or by [`mail`]. [`reconcile`] compares our orders with the ERP's afterwards.
 //! [`sync`] makes commands of what a [`shop`] sends by itself.
@@ -13,7 +13,7 @@ pub mod config;
 
 pub mod desk;
 
-pub mod http;
+pub mod api;
 
 pub mod sync;
 
@@ -21,7 +21,7 @@ pub mod retention;
 
 pub mod collector;
 
-pub mod command;
+pub mod commands;
 
 pub mod search;
 

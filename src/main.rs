@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
+use order_service::api;
 use order_service::app::{App, DemoKeys, RelayAlone};
 use order_service::config::Config;
 use order_service::db::{self, Db, Pool};
-use order_service::http;
 use order_service::retention::{self, Cleaner, Due, Step};
 
 mod cli;
@@ -115,7 +115,7 @@ fn is_broken_pipe(error: &(dyn std::error::Error + 'static)) -> bool {
 
 fn run(task: Task) -> Result<ExitCode, Failure> {
     if let Task::Openapi = task {
-        write!(stdout(), "{}", http::document::default_text())?;
+        write!(stdout(), "{}", api::document::default_text())?;
         return Ok(ExitCode::SUCCESS);
     }
     let config = Config::from_env()?;

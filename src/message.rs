@@ -4,7 +4,7 @@
 use diesel::prelude::*;
 
 use crate::db::schema::messages;
-use crate::db::{self, Db, Fault};
+use crate::db::{self, Db, DbError};
 use crate::{on_db, text_enum};
 
 pub mod recipient;
@@ -45,13 +45,13 @@ pub struct Message {
     /// How far it is.
     pub status: Status,
     /// When it was asked for.
-    pub created_at: db::Instant,
+    pub created_at: db::Timestamp,
     /// When its status changed last.
-    pub updated_at: db::Instant,
+    pub updated_at: db::Timestamp,
 }
 
 /// Writes a message down.
-pub fn insert(db: &mut Db, message: &Message) -> Result<(), Fault> {
+pub fn insert(db: &mut Db, message: &Message) -> Result<(), DbError> {
     on_db!(db, conn => diesel::insert_into(messages::table).values(message).execute(conn))?;
     Ok(())
 }
@@ -61,8 +61,8 @@ pub fn set_status(
     db: &mut Db,
     (tenant_id, message_id): (&str, &str),
     status: Status,
-    now: db::Instant,
-) -> Result<(), Fault> {
+    now: db::Timestamp,
+) -> Result<(), DbError> {
     on_db!(db, conn => diesel::update(messages::table.find((tenant_id, message_id)))
         .set((messages::status.eq(status), messages::updated_at.eq(now)))
         .execute(conn))?;
@@ -70,7 +70,7 @@ pub fn set_status(
 }
 
 /// The message of this id.
-pub fn find(db: &mut Db, tenant_id: &str, message_id: &str) -> Result<Option<Message>, Fault> {
+pub fn find(db: &mut Db, tenant_id: &str, message_id: &str) -> Result<Option<Message>, DbError> {
     let found = on_db!(db, conn => messages::table
         .find((tenant_id, message_id))
         .select(Message::as_select())

@@ -4,7 +4,7 @@ use diesel::prelude::*;
 
 use crate::body::{CurrencyCode, Instant, PositiveDecimal, Text, Violations};
 use crate::db::schema::payments;
-use crate::db::{self, Db, Fault};
+use crate::db::{self, Db, DbError};
 use crate::json::Json;
 use crate::money::{Currency, exact};
 use crate::on_db;
@@ -54,16 +54,21 @@ pub struct PaymentRow {
     /// What was sent, normalised.
     pub document: String,
     /// When it was written down.
-    pub created_at: db::Instant,
+    pub created_at: db::Timestamp,
 }
 
 /// Writes a payment down. The order's row must be locked, and the reference new to the order.
-pub fn insert(db: &mut Db, payment: PaymentRow) -> Result<(), Fault> {
+pub fn insert(db: &mut Db, payment: PaymentRow) -> Result<(), DbError> {
     db.insert(payments::table, payment)
 }
 
 /// The payment of an order that has this reference, by its id.
-pub fn with_reference(db: &mut Db, tenant_id: &str, order_id: &str, reference: &str) -> Result<Option<String>, Fault> {
+pub fn with_reference(
+    db: &mut Db,
+    tenant_id: &str,
+    order_id: &str,
+    reference: &str,
+) -> Result<Option<String>, DbError> {
     let found = on_db!(db, conn => payments::table
         .filter(payments::tenant_id.eq(tenant_id))
         .filter(payments::order_id.eq(order_id))
@@ -75,7 +80,7 @@ pub fn with_reference(db: &mut Db, tenant_id: &str, order_id: &str, reference: &
 }
 
 /// The payment of this id.
-pub fn find(db: &mut Db, tenant_id: &str, payment_id: &str) -> Result<Option<PaymentRow>, Fault> {
+pub fn find(db: &mut Db, tenant_id: &str, payment_id: &str) -> Result<Option<PaymentRow>, DbError> {
     let found = on_db!(db, conn => payments::table
         .find((tenant_id, payment_id))
         .select(PaymentRow::as_select())

@@ -8,7 +8,7 @@ use std::collections::HashSet;
 
 use futures_util::future::join_all;
 
-use crate::db::{self, Fault, Pool};
+use crate::db::{self, DbError, Pool};
 use crate::erp::{Failure, Gateway, Listed, Listing, Notice, Outgoing, Receipt, Verification};
 use crate::order::Status;
 
@@ -108,7 +108,7 @@ pub enum Trouble {
     Erp(#[from] Failure),
     /// The database.
     #[error("the comparison stopped: {0}")]
-    Database(#[from] Fault),
+    Database(#[from] DbError),
 }
 
 /// The comparison of one tenant.
@@ -118,7 +118,7 @@ pub struct Reconciler {
     gateway: Box<dyn Gateway>,
     tenant_id: String,
     /// Orders from this moment on.
-    since: db::Instant,
+    since: db::Timestamp,
     /// Look-ups at a time.
     parallel: usize,
     trace_id: String,
@@ -131,7 +131,7 @@ impl Reconciler {
         pool: Pool,
         gateway: Box<dyn Gateway>,
         tenant_id: &str,
-        since: db::Instant,
+        since: db::Timestamp,
         parallel: u32,
     ) -> Reconciler {
         let trace_id = uuid::Uuid::new_v4().simple().to_string();
@@ -194,8 +194,8 @@ impl Reconciler {
     /// Works on the database, for the tenant and the moment of the comparison.
     async fn on_database<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&mut db::Db, &str, db::Instant) -> Result<T, Fault> + Send + 'static,
-    ) -> Result<T, Fault> {
+        work: impl FnOnce(&mut db::Db, &str, db::Timestamp) -> Result<T, DbError> + Send + 'static,
+    ) -> Result<T, DbError> {
         let (tenant_id, since) = (self.tenant_id.clone(), self.since);
         self.pool.run(move |db| work(db, &tenant_id, since)).await
     }
@@ -282,7 +282,7 @@ impl Reconciler {
         fix: bool,
         summary: &mut Summary,
         seen: &mut impl FnMut(Event),
-    ) -> Result<(), Fault> {
+    ) -> Result<(), DbError> {
         let (difference, detail) = match verdict {
             Judgement::Equal => return Ok(()),
             Judgement::OnItsWay => {
@@ -307,7 +307,7 @@ impl Reconciler {
     }
 
     /// Hands the order over once more, where that mends the difference and is nobody's decision but ours.
-    async fn hand_over_again(&self, order: &Order, difference: Difference) -> Result<bool, Fault> {
+    async fn hand_over_again(&self, order: &Order, difference: Difference) -> Result<bool, DbError> {
         match (&order.hand_over, difference) {
             (Standing::Over(_), Difference::Missing) => {}
             (Standing::Over(_) | Standing::OnItsWay | Standing::WithAPerson | Standing::Gone, _) => return Ok(false),

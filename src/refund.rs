@@ -5,7 +5,7 @@ use diesel::prelude::*;
 
 use crate::body::{Body, CurrencyCode, Instant, List, PositiveDecimal, Text, UnsignedDecimal, Violations};
 use crate::db::schema::refunds;
-use crate::db::{self, Db, Fault};
+use crate::db::{self, Db, DbError};
 use crate::json::Json;
 use crate::money::{Currency, exact};
 use crate::on_db;
@@ -74,16 +74,16 @@ pub struct RefundRow {
     /// What was sent, normalised.
     pub document: String,
     /// When it was written down.
-    pub created_at: db::Instant,
+    pub created_at: db::Timestamp,
 }
 
 /// Writes a refund down. The order's row must be locked, and the shop's id of the refund new to the order.
-pub fn insert(db: &mut Db, refund: RefundRow) -> Result<(), Fault> {
+pub fn insert(db: &mut Db, refund: RefundRow) -> Result<(), DbError> {
     db.insert(refunds::table, refund)
 }
 
 /// Puts `new` in the place of what is known of a refund. The order's row must be locked.
-pub fn replace(db: &mut Db, old: &RefundRow, new: &Refund) -> Result<(), Fault> {
+pub fn replace(db: &mut Db, old: &RefundRow, new: &Refund) -> Result<(), DbError> {
     on_db!(db, conn => diesel::update(refunds::table.find((&old.tenant_id, &old.refund_id)))
         .set(refunds::document.eq(new.to_json().to_string()))
         .execute(conn))?;
@@ -91,7 +91,7 @@ pub fn replace(db: &mut Db, old: &RefundRow, new: &Refund) -> Result<(), Fault> 
 }
 
 /// The refund of this id.
-pub fn find(db: &mut Db, tenant_id: &str, refund_id: &str) -> Result<Option<RefundRow>, Fault> {
+pub fn find(db: &mut Db, tenant_id: &str, refund_id: &str) -> Result<Option<RefundRow>, DbError> {
     let found = on_db!(db, conn => refunds::table
         .find((tenant_id, refund_id))
         .select(RefundRow::as_select())
@@ -101,7 +101,7 @@ pub fn find(db: &mut Db, tenant_id: &str, refund_id: &str) -> Result<Option<Refu
 }
 
 /// The refunds of an order, the oldest first.
-pub fn of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<RefundRow>, Fault> {
+pub fn of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<RefundRow>, DbError> {
     let found = on_db!(db, conn => refunds::table
         .filter(refunds::tenant_id.eq(tenant_id))
         .filter(refunds::order_id.eq(order_id))

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::db::{Db, Fault, Pool};
+use crate::db::{Db, DbError, Pool};
 use crate::metrics::Metrics;
 
 mod sweep;
@@ -22,7 +22,7 @@ pub struct Cleaner {
 
 /// Begins a sweep whose transactions hold up others for a moment only. On SQLite everybody waits while a row is overwritten, and a row
 /// may have a megabyte.
-fn begin_sweep(db: &mut Db) -> Result<Sweep, Fault> {
+fn begin_sweep(db: &mut Db) -> Result<Sweep, DbError> {
     let rows = if matches!(db, Db::Sqlite(_)) { 20 } else { 500 };
     Sweep::begin(db, rows)
 }
@@ -39,7 +39,7 @@ const JUMP: Duration = Duration::from_hours(48);
 const DOUBT: Duration = Duration::from_hours(24);
 
 /// Whether the clock may have jumped ahead, for a cleaner that works every `interval`.
-fn is_in_doubt(sweep: &Sweep, db: &mut Db, interval: Duration) -> Result<bool, Fault> {
+fn is_in_doubt(sweep: &Sweep, db: &mut Db, interval: Duration) -> Result<bool, DbError> {
     // The rows end the doubt, too: a process may not live for a day.
     Ok(sweep.is_overdue(db, interval + JUMP)? && !sweep.clock_has_run_for(db, DOUBT)?)
 }
@@ -47,8 +47,8 @@ fn is_in_doubt(sweep: &Sweep, db: &mut Db, interval: Duration) -> Result<bool, F
 /// Whether a sweep now could remove what only a wrong clock has made due.
 ///
 /// # Errors
-/// A [`Fault`] of the database.
-pub fn clock_may_have_jumped(db: &mut Db) -> Result<bool, Fault> {
+/// A [`DbError`] of the database.
+pub fn clock_may_have_jumped(db: &mut Db) -> Result<bool, DbError> {
     is_in_doubt(&begin_sweep(db)?, db, Duration::ZERO)
 }
 
@@ -98,12 +98,12 @@ impl Cleaner {
     /// Cleans all that is due now, batch by batch, and tells `seen` of each batch that did something.
     ///
     /// # Errors
-    /// A [`Fault`] ends the sweep; the batches before it are done.
-    pub async fn run_once(&self, seen: impl FnMut(&Batch)) -> Result<(), Fault> {
+    /// A [`DbError`] ends the sweep; the batches before it are done.
+    pub async fn run_once(&self, seen: impl FnMut(&Batch)) -> Result<(), DbError> {
         self.finish(self.connection.run(begin_sweep).await?, seen).await
     }
 
-    async fn finish(&self, mut sweep: Sweep, mut seen: impl FnMut(&Batch)) -> Result<(), Fault> {
+    async fn finish(&self, mut sweep: Sweep, mut seen: impl FnMut(&Batch)) -> Result<(), DbError> {
         loop {
             let began = Instant::now();
             let (rest, batch) = self

@@ -5,9 +5,9 @@ use diesel::dsl::{max, min, sql};
 use diesel::prelude::*;
 use diesel::sql_types::{BigInt, Bool, Text};
 
-use crate::command::{Command, CommandVisitor, visit_commands};
+use crate::commands::{Command, CommandVisitor, visit_commands};
 use crate::db::schema::{clients, operations, orders};
-use crate::db::{self, Cursor, Db, Fault, PlannedAnew};
+use crate::db::{self, Cursor, Db, DbError, PlannedAnew};
 use crate::idempotency::claim;
 use crate::idempotency::operation::remembered;
 use crate::order::{Status, names};
@@ -36,11 +36,11 @@ pub struct Filter {
     /// Only those of this customer, by the shop's id.
     pub customer_id: Option<String>,
     /// Only those made at this moment or later.
-    pub from: Option<db::Instant>,
+    pub from: Option<db::Timestamp>,
     /// Only those made before this moment.
-    pub to: Option<db::Instant>,
+    pub to: Option<db::Timestamp>,
     /// Only those that changed after they were made, at this moment or later.
-    pub changed_since: Option<db::Instant>,
+    pub changed_since: Option<db::Timestamp>,
     /// Only those behind this one.
     pub after: Option<Cursor>,
 }
@@ -74,7 +74,7 @@ pub(crate) fn if_few(ids: Vec<String>) -> Option<Vec<String>> {
 const CHANGED: &str = "orders.version > 1 AND orders.updated_at < '9999-12-31'";
 
 /// The next page of at most `limit` orders.
-pub fn page(db: &mut Db, tenant_id: &str, filter: &Filter, limit: i64) -> Result<Page, Fault> {
+pub fn page(db: &mut Db, tenant_id: &str, filter: &Filter, limit: i64) -> Result<Page, DbError> {
     let channel = filter.channel.as_deref().unwrap_or_default();
     let of_shop =
         filter.external_order_id.as_ref().map(|id| names::by_shop_id(db, tenant_id, channel, id)).transpose()?;
@@ -88,7 +88,7 @@ pub fn page(db: &mut Db, tenant_id: &str, filter: &Filter, limit: i64) -> Result
          AND shipments.tenant_id = ",
     );
     let bytes = bytes.bind::<Text, _>(tenant_id).sql(") END");
-    let mut found: Vec<(String, db::Instant, i64)> = on_db!(db, conn => {
+    let mut found: Vec<(String, db::Timestamp, i64)> = on_db!(db, conn => {
         let mut rows = orders::table
             .filter(orders::tenant_id.eq(tenant_id))
             .select((orders::order_id, orders::created_at, bytes))
@@ -121,7 +121,7 @@ pub fn page(db: &mut Db, tenant_id: &str, filter: &Filter, limit: i64) -> Result
         PlannedAnew(rows.order((orders::created_at.desc(), orders::order_id.desc())).limit(limit + 1)).load(conn)
     })?;
     let mut bytes = 0;
-    let fits = |(_, _, length): &&(String, db::Instant, i64)| {
+    let fits = |(_, _, length): &&(String, db::Timestamp, i64)| {
         let is_first = bytes == 0;
         bytes += usize::try_from(*length).unwrap_or_default();
         is_first || bytes <= PAGE_BYTES
@@ -135,7 +135,7 @@ pub fn page(db: &mut Db, tenant_id: &str, filter: &Filter, limit: i64) -> Result
 }
 
 /// The orders that have changed since, if they are [`FEW`].
-fn few_changed(db: &mut Db, tenant_id: &str, since: db::Instant) -> Result<Option<Vec<String>>, Fault> {
+fn few_changed(db: &mut Db, tenant_id: &str, since: db::Timestamp) -> Result<Option<Vec<String>>, DbError> {
     let found = on_db!(db, conn => orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(sql::<Bool>(CHANGED))
@@ -148,8 +148,8 @@ fn few_changed(db: &mut Db, tenant_id: &str, since: db::Instant) -> Result<Optio
 }
 
 /// Where a page stops to look for a state: at the last of the next 50,000 orders that may have it. `None`: there are fewer.
-fn last_look(db: &mut Db, tenant_id: &str, status: Status, after: Option<&Cursor>) -> Result<Option<Cursor>, Fault> {
-    let found: Option<(db::Instant, String)> = on_db!(db, conn => {
+fn last_look(db: &mut Db, tenant_id: &str, status: Status, after: Option<&Cursor>) -> Result<Option<Cursor>, DbError> {
+    let found: Option<(db::Timestamp, String)> = on_db!(db, conn => {
         let mut rows = orders::table
             .filter(orders::tenant_id.eq(tenant_id))
             .filter(sql::<Bool>(index_of(status)))
@@ -169,7 +169,7 @@ fn index_of(status: Status) -> &'static str {
 /// The ids of the orders that have this very name, each once, in no order: our id of the order or of one of its operations, the
 /// shop's id or number, the ERP's number, the shop's id of the customer, the customer's e-mail address in any case, or the
 /// idempotency key of one of its commands. A name that many orders share finds at most the newest 1,000 of them.
-pub fn orders(db: &mut Db, tenant_id: &str, name: &str, keys: Keys<'_>) -> Result<Vec<String>, Fault> {
+pub fn orders(db: &mut Db, tenant_id: &str, name: &str, keys: Keys<'_>) -> Result<Vec<String>, DbError> {
     let mut found = names::find(db, tenant_id, name)?;
     found.extend(of_operations(db, tenant_id, name, keys)?);
     found.sort_unstable();
@@ -179,7 +179,7 @@ pub fn orders(db: &mut Db, tenant_id: &str, name: &str, keys: Keys<'_>) -> Resul
 
 /// A key belongs to a client and a command, and the id of its operation is made of the three. So each client is tried with each
 /// command, which costs no index.
-fn of_operations(db: &mut Db, tenant_id: &str, name: &str, keys: Keys<'_>) -> Result<Vec<String>, Fault> {
+fn of_operations(db: &mut Db, tenant_id: &str, name: &str, keys: Keys<'_>) -> Result<Vec<String>, DbError> {
     let clients = match keys {
         Keys::OfClient(client_id) => vec![client_id.to_owned()],
         Keys::OfTenant => on_db!(&mut *db, conn => clients::table
@@ -207,7 +207,7 @@ fn of_operations(db: &mut Db, tenant_id: &str, name: &str, keys: Keys<'_>) -> Re
 
 /// The names of the channels: from one to the next by the index, so that their orders are not read. A client may invent one
 /// for each order, so only the first `most`.
-pub fn channels(db: &mut Db, tenant_id: &str, most: usize) -> Result<Vec<String>, Fault> {
+pub fn channels(db: &mut Db, tenant_id: &str, most: usize) -> Result<Vec<String>, DbError> {
     let mut found: Vec<String> = Vec::new();
     while found.len() < most {
         let next: Option<String> = on_db!(&mut *db, conn => {
@@ -227,7 +227,7 @@ pub fn channels(db: &mut Db, tenant_id: &str, most: usize) -> Result<Vec<String>
 }
 
 /// The last order of a channel. One that a wrong clock has dated in the future would hide that the channel is silent.
-pub fn last_order(db: &mut Db, tenant_id: &str, channel: &str) -> Result<Option<db::Instant>, Fault> {
+pub fn last_order(db: &mut Db, tenant_id: &str, channel: &str) -> Result<Option<db::Timestamp>, DbError> {
     let soon = db.now()? + chrono::TimeDelta::minutes(1);
     let found = on_db!(db, conn => orders::table
         .filter(orders::tenant_id.eq(tenant_id))

@@ -8,7 +8,7 @@ use url::Url;
 
 use crate::body::{Body, Instant, List, PositiveDecimal, Text, Violation, Violations, code};
 use crate::db::schema::shipments;
-use crate::db::{self, Db, Fault, PlannedAnew};
+use crate::db::{self, Db, DbError, PlannedAnew};
 use crate::json::Json;
 use crate::on_db;
 use crate::order::{Fulfilment, LineKind, MAX_LINES, Order, OrderLine, rows};
@@ -177,18 +177,18 @@ pub struct ShipmentRow {
     /// What was sent, normalised, with the items that it holds.
     pub document: String,
     /// When it was written down.
-    pub created_at: db::Instant,
+    pub created_at: db::Timestamp,
     /// When it changed last.
-    pub updated_at: db::Instant,
+    pub updated_at: db::Timestamp,
 }
 
 /// Writes a shipment down. The order's row must be locked, and the ERP's name of the shipment new to the order.
-pub fn insert(db: &mut Db, shipment: ShipmentRow) -> Result<(), Fault> {
+pub fn insert(db: &mut Db, shipment: ShipmentRow) -> Result<(), DbError> {
     db.insert(shipments::table, shipment)
 }
 
 /// Puts `new` in the place of what is known of a shipment. The order's row must be locked.
-pub fn replace(db: &mut Db, old: &ShipmentRow, new: &Shipment, now: db::Instant) -> Result<(), Fault> {
+pub fn replace(db: &mut Db, old: &ShipmentRow, new: &Shipment, now: db::Timestamp) -> Result<(), DbError> {
     on_db!(db, conn => diesel::update(shipments::table.find((&old.tenant_id, &old.shipment_id)))
         .set((shipments::document.eq(new.to_json().to_string()), shipments::updated_at.eq(now)))
         .execute(conn))?;
@@ -196,7 +196,7 @@ pub fn replace(db: &mut Db, old: &ShipmentRow, new: &Shipment, now: db::Instant)
 }
 
 /// The shipment of this id.
-pub fn find(db: &mut Db, tenant_id: &str, shipment_id: &str) -> Result<Option<ShipmentRow>, Fault> {
+pub fn find(db: &mut Db, tenant_id: &str, shipment_id: &str) -> Result<Option<ShipmentRow>, DbError> {
     let found = on_db!(db, conn => shipments::table
         .find((tenant_id, shipment_id))
         .select(ShipmentRow::as_select())
@@ -206,7 +206,7 @@ pub fn find(db: &mut Db, tenant_id: &str, shipment_id: &str) -> Result<Option<Sh
 }
 
 /// The shipments of these orders, the oldest first.
-pub fn of_orders(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec<ShipmentRow>, Fault> {
+pub fn of_orders(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec<ShipmentRow>, DbError> {
     if order_ids.is_empty() {
         return Ok(Vec::new());
     }
@@ -220,6 +220,6 @@ pub fn of_orders(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec
 }
 
 /// Reads what is stored of shipments.
-pub fn read(rows: &[ShipmentRow]) -> Result<Vec<Shipment>, Fault> {
+pub fn read(rows: &[ShipmentRow]) -> Result<Vec<Shipment>, DbError> {
     rows.iter().map(|row| rows::read(&row.document)).collect()
 }

@@ -10,7 +10,7 @@ use diesel::sql_types::{Bool, Text};
 
 use crate::api_key::{self, inner};
 use crate::db::schema::{deliveries, orders, shops};
-use crate::db::{self, Db, Fault};
+use crate::db::{self, Db, DbError};
 use crate::order::rows::{self, OrderRow};
 use crate::order::{Fulfilment, Order, Status};
 use crate::{on_db, text_enum};
@@ -53,25 +53,25 @@ pub struct Shop {
     /// The API key whose rights its commands have.
     pub key_hash: String,
     /// Since when what it sends is only kept.
-    pub paused_at: Option<db::Instant>,
+    pub paused_at: Option<db::Timestamp>,
     /// When the shop is asked next for what changed.
-    pub next_look_at: db::Instant,
+    pub next_look_at: db::Timestamp,
     /// Until when its changes are known, by its own clock.
-    pub seen_until: db::Instant,
+    pub seen_until: db::Timestamp,
     /// When it was connected first.
-    pub created_at: db::Instant,
+    pub created_at: db::Timestamp,
     /// What is wrong with its webhooks, for people.
     pub webhook_fault: Option<String>,
     /// Since when.
-    pub webhook_fault_since: Option<db::Instant>,
+    pub webhook_fault_since: Option<db::Timestamp>,
     /// Why it cannot be asked what has changed, for people.
     pub catch_up_fault: Option<String>,
     /// Since when.
-    pub catch_up_fault_since: Option<db::Instant>,
+    pub catch_up_fault_since: Option<db::Timestamp>,
     /// How many orders it is asked for at once.
     pub page_size: i32,
     /// Up to which order here the open ones were compared with those in the shop.
-    pub compared_until: Option<db::Instant>,
+    pub compared_until: Option<db::Timestamp>,
 }
 
 impl Shop {
@@ -82,7 +82,7 @@ impl Shop {
     }
 
     /// What is wrong with the ways on which its orders come, and since when.
-    pub fn faults(&self) -> impl Iterator<Item = (Way, &str, db::Instant)> {
+    pub fn faults(&self) -> impl Iterator<Item = (Way, &str, db::Timestamp)> {
         let all = [
             (Way::Webhook, &self.webhook_fault, self.webhook_fault_since),
             (Way::CatchUp, &self.catch_up_fault, self.catch_up_fault_since),
@@ -110,7 +110,7 @@ pub fn is_channel(name: &str) -> bool {
 }
 
 /// A shop that nobody has connected yet, with a new address. [`save`] gives it rights of its own.
-pub fn new(db: &mut Db, (tenant_id, channel): (&str, &str), kind: Kind, secret_name: &str) -> Result<Shop, Fault> {
+pub fn new(db: &mut Db, (tenant_id, channel): (&str, &str), kind: Kind, secret_name: &str) -> Result<Shop, DbError> {
     let now = db.now()?;
     Ok(Shop {
         key_hash: String::new(),
@@ -137,7 +137,7 @@ pub fn new(db: &mut Db, (tenant_id, channel): (&str, &str), kind: Kind, secret_n
 
 /// Writes a shop down, in the place of the one that its channel had. Rights that were revoked are given anew. With these, or with
 /// other settings, what waits for people is tried again.
-pub fn save(db: &mut Db, mut shop: Shop) -> Result<(), Fault> {
+pub fn save(db: &mut Db, mut shop: Shop) -> Result<(), DbError> {
     let had_no_rights = api_key::confirm(db, &shop.key_hash, None).is_err();
     if had_no_rights {
         shop.key_hash = inner::issue(db, &shop.tenant_id, &shop.channel, SCOPES)?;
@@ -153,7 +153,7 @@ pub fn save(db: &mut Db, mut shop: Shop) -> Result<(), Fault> {
 }
 
 /// The shop of this channel.
-pub fn find(db: &mut Db, tenant_id: &str, channel: &str) -> Result<Option<Shop>, Fault> {
+pub fn find(db: &mut Db, tenant_id: &str, channel: &str) -> Result<Option<Shop>, DbError> {
     let found = on_db!(db, conn => shops::table
         .find((tenant_id, channel))
         .select(Shop::as_select())
@@ -163,7 +163,7 @@ pub fn find(db: &mut Db, tenant_id: &str, channel: &str) -> Result<Option<Shop>,
 }
 
 /// The shop with this address.
-pub fn at(db: &mut Db, path: &str) -> Result<Option<Shop>, Fault> {
+pub fn at(db: &mut Db, path: &str) -> Result<Option<Shop>, DbError> {
     let found = on_db!(db, conn => shops::table
         .filter(shops::path.eq(path))
         .select(Shop::as_select())
@@ -173,7 +173,7 @@ pub fn at(db: &mut Db, path: &str) -> Result<Option<Shop>, Fault> {
 }
 
 /// Every shop, by tenant and channel.
-pub fn all(db: &mut Db) -> Result<Vec<Shop>, Fault> {
+pub fn all(db: &mut Db) -> Result<Vec<Shop>, DbError> {
     let found = on_db!(db, conn => shops::table
         .order((shops::tenant_id, shops::channel))
         .select(Shop::as_select())
@@ -182,7 +182,7 @@ pub fn all(db: &mut Db) -> Result<Vec<Shop>, Fault> {
 }
 
 /// The shops of a tenant, by channel.
-pub fn of_tenant(db: &mut Db, tenant_id: &str) -> Result<Vec<Shop>, Fault> {
+pub fn of_tenant(db: &mut Db, tenant_id: &str) -> Result<Vec<Shop>, DbError> {
     let found = on_db!(db, conn => shops::table
         .filter(shops::tenant_id.eq(tenant_id))
         .order(shops::channel)
@@ -194,7 +194,7 @@ pub fn of_tenant(db: &mut Db, tenant_id: &str) -> Result<Vec<Shop>, Fault> {
 /// The shops that have sent something that is still to be done, and are not paused: those of some tenants, or of all.
 ///
 /// It reads the index page by page, and each page begins behind the last shop: a backlog of millions costs one page.
-pub fn with_work(db: &mut Db, tenants: Option<&[String]>) -> Result<Vec<Shop>, Fault> {
+pub fn with_work(db: &mut Db, tenants: Option<&[String]>) -> Result<Vec<Shop>, DbError> {
     let name = (deliveries::tenant_id, deliveries::channel);
     let names = by_pages(|(tenant_id, channel): (String, String)| {
         // Each id begins with `dlv_`. Without this bound for it, SQLite would walk through all rows of the last shop.
@@ -213,7 +213,7 @@ pub fn with_work(db: &mut Db, tenants: Option<&[String]>) -> Result<Vec<Shop>, F
 }
 
 /// As [`with_work`], the shops of the tenants that have something that waits for a person.
-pub fn with_stuck(db: &mut Db, tenants: Option<&[String]>) -> Result<Vec<Shop>, Fault> {
+pub fn with_stuck(db: &mut Db, tenants: Option<&[String]>) -> Result<Vec<Shop>, DbError> {
     let name = deliveries::tenant_id;
     let names = by_pages(|last: String| {
         let page =
@@ -227,7 +227,7 @@ pub fn with_stuck(db: &mut Db, tenants: Option<&[String]>) -> Result<Vec<Shop>, 
 }
 
 /// The shops of these tenants, by one statement. With one for each, a backlog would take the time that is needed to work it off.
-fn not_paused(db: &mut Db, tenants: Vec<String>) -> Result<Vec<Shop>, Fault> {
+fn not_paused(db: &mut Db, tenants: Vec<String>) -> Result<Vec<Shop>, DbError> {
     if tenants.is_empty() {
         return Ok(Vec::new());
     }
@@ -255,7 +255,7 @@ fn by_pages<T: Clone + Default + PartialEq>(
 }
 
 /// Takes the shops that are to be asked now for changes, or `all`. Each of them is due again after `interval`.
-pub fn take_looks(db: &mut Db, interval: Duration, all: bool) -> Result<Vec<Shop>, Fault> {
+pub fn take_looks(db: &mut Db, interval: Duration, all: bool) -> Result<Vec<Shop>, DbError> {
     let now = db.now()?;
     let due_until = if all { now + 2 * interval } else { now };
     let found = on_db!(db, conn => diesel::update(shops::table
@@ -270,7 +270,7 @@ pub fn take_looks(db: &mut Db, interval: Duration, all: bool) -> Result<Vec<Shop
 }
 
 /// Has a shop asked after `pause`, unless it is due earlier.
-pub fn look_after(db: &mut Db, shop: &Shop, pause: Duration) -> Result<(), Fault> {
+pub fn look_after(db: &mut Db, shop: &Shop, pause: Duration) -> Result<(), DbError> {
     let at = db.now()? + pause;
     on_db!(db, conn => diesel::update(shops::table.find((&shop.tenant_id, &shop.channel)).filter(shops::next_look_at.gt(at)))
         .set(shops::next_look_at.eq(at))
@@ -280,7 +280,7 @@ pub fn look_after(db: &mut Db, shop: &Shop, pause: Duration) -> Result<(), Fault
 
 /// Writes down until when the changes of a shop are known. Not where `shop set` has asked for earlier ones, or for other settings, since
 /// `shop` was read.
-pub fn seen(db: &mut Db, shop: &Shop, until: db::Instant) -> Result<(), Fault> {
+pub fn seen(db: &mut Db, shop: &Shop, until: db::Timestamp) -> Result<(), DbError> {
     on_db!(db, conn => diesel::update(shops::table
         .find((&shop.tenant_id, &shop.channel))
         .filter(shops::seen_until.ge(shop.seen_until))
@@ -292,7 +292,7 @@ pub fn seen(db: &mut Db, shop: &Shop, until: db::Instant) -> Result<(), Fault> {
 }
 
 /// Has the shop asked for at most so many orders from now on.
-pub fn ask_for(db: &mut Db, shop: &Shop, page_size: i32) -> Result<(), Fault> {
+pub fn ask_for(db: &mut Db, shop: &Shop, page_size: i32) -> Result<(), DbError> {
     on_db!(db, conn => diesel::update(shops::table.find((&shop.tenant_id, &shop.channel)))
         .set(shops::page_size.eq(page_size))
         .execute(conn))?;
@@ -313,7 +313,7 @@ text_enum! {
 pub const WEBHOOK_OFF: &str = "The shop has switched off the webhook";
 
 /// Writes down what is wrong with a way, or that all is well. The time is that of the first fault.
-pub fn set_fault(db: &mut Db, shop: &Shop, way: Way, fault: Option<&str>) -> Result<(), Fault> {
+pub fn set_fault(db: &mut Db, shop: &Shop, way: Way, fault: Option<&str>) -> Result<(), DbError> {
     let (known, known_since) = match way {
         Way::Webhook => (&shop.webhook_fault, shop.webhook_fault_since),
         Way::CatchUp => (&shop.catch_up_fault, shop.catch_up_fault_since),
@@ -340,10 +340,10 @@ pub fn set_fault(db: &mut Db, shop: &Shop, way: Way, fault: Option<&str>) -> Res
 pub fn open_orders(
     db: &mut Db,
     shop: &Shop,
-    after: db::Instant,
+    after: db::Timestamp,
     limit: i64,
-) -> Result<Vec<(db::Instant, String)>, Fault> {
-    let found: Vec<(db::Instant, Option<String>)> = on_db!(db, conn => orders::table
+) -> Result<Vec<(db::Timestamp, String)>, DbError> {
+    let found: Vec<(db::Timestamp, Option<String>)> = on_db!(db, conn => orders::table
         .filter(orders::tenant_id.eq(&shop.tenant_id))
         .filter(orders::channel.eq(&shop.channel))
         .filter(orders::created_at.gt(after))
@@ -358,7 +358,7 @@ pub fn open_orders(
 }
 
 /// Writes down up to which order the open ones were compared.
-pub fn compared(db: &mut Db, shop: &Shop, until: Option<db::Instant>) -> Result<(), Fault> {
+pub fn compared(db: &mut Db, shop: &Shop, until: Option<db::Timestamp>) -> Result<(), DbError> {
     if until == shop.compared_until {
         return Ok(());
     }
@@ -373,7 +373,7 @@ pub fn order(
     db: &mut Db,
     tenant_id: &str,
     (channel, external_order_id): (&str, &str),
-) -> Result<Option<(OrderRow, Order)>, Fault> {
+) -> Result<Option<(OrderRow, Order)>, DbError> {
     let row = rows::by_shop_id(db, tenant_id, (channel, external_order_id))?;
     row.map(|row| rows::whole(db, tenant_id, &row).map(|order| (row, order))).transpose()
 }

@@ -11,7 +11,7 @@ use diesel::prelude::*;
 use diesel::sql_types::BigInt;
 
 use crate::db::schema::{reservation_lines, stock};
-use crate::db::{self, Db, Fault};
+use crate::db::{self, Db, DbError};
 use crate::{locked_on_db, on_db};
 
 mod quantity;
@@ -40,7 +40,7 @@ impl Level {
 }
 
 /// The level of a SKU; `None` when nobody ever said what is on hand of it.
-pub fn read(db: &mut Db, tenant_id: &str, sku: &str) -> Result<Option<Level>, Fault> {
+pub fn read(db: &mut Db, tenant_id: &str, sku: &str) -> Result<Option<Level>, DbError> {
     db.snapshot(|db| {
         let on_hand = on_db!(&mut *db, conn => stock::table
             .find((tenant_id, sku))
@@ -66,7 +66,7 @@ pub enum Put {
 }
 
 /// Says what is on hand of a SKU, from now on.
-pub fn put(db: &mut Db, tenant_id: &str, sku: &str, on_hand: Quantity, now: db::Instant) -> Result<Put, Fault> {
+pub fn put(db: &mut Db, tenant_id: &str, sku: &str, on_hand: Quantity, now: db::Timestamp) -> Result<Put, DbError> {
     if lock(db, tenant_id, &[sku])?.is_empty() {
         if insert(db, tenant_id, sku, on_hand, now)? {
             return Ok(Put::Created);
@@ -90,11 +90,11 @@ struct NewStock<'a> {
     tenant_id: &'a str,
     sku: &'a str,
     on_hand: i64,
-    created_at: db::Instant,
-    updated_at: db::Instant,
+    created_at: db::Timestamp,
+    updated_at: db::Timestamp,
 }
 
-fn insert(db: &mut Db, tenant_id: &str, sku: &str, on_hand: Quantity, now: db::Instant) -> Result<bool, Fault> {
+fn insert(db: &mut Db, tenant_id: &str, sku: &str, on_hand: Quantity, now: db::Timestamp) -> Result<bool, DbError> {
     let row = NewStock { tenant_id, sku, on_hand: on_hand.0, created_at: now, updated_at: now };
     let inserted = on_db!(db, conn => diesel::insert_into(stock::table)
         .values(&row)
@@ -104,7 +104,7 @@ fn insert(db: &mut Db, tenant_id: &str, sku: &str, on_hand: Quantity, now: db::I
 }
 
 /// Locks the rows of these SKUs, and tells what is on hand of those that exist.
-fn lock(db: &mut Db, tenant_id: &str, skus: &[&str]) -> Result<BTreeMap<String, Quantity>, Fault> {
+fn lock(db: &mut Db, tenant_id: &str, skus: &[&str]) -> Result<BTreeMap<String, Quantity>, DbError> {
     let query = stock::table
         .filter(stock::tenant_id.eq(tenant_id))
         .filter(stock::sku.eq_any(skus))
@@ -119,8 +119,8 @@ fn reserved(
     db: &mut Db,
     tenant_id: &str,
     skus: &[&str],
-    now: db::Instant,
-) -> Result<BTreeMap<String, Quantity>, Fault> {
+    now: db::Timestamp,
+) -> Result<BTreeMap<String, Quantity>, DbError> {
     // PostgreSQL adds BIGINTs to a NUMERIC.
     let rows = on_db!(db, conn => reservation_lines::table
         .filter(reservation_lines::tenant_id.eq(tenant_id))

@@ -15,12 +15,12 @@ use futures_util::future::join_all;
 use serde_json::json;
 
 use crate::api_key::{Principal, inner};
-use crate::command::cancel_order::CancelOrder;
-use crate::command::{Command, CommandRequest, Service};
+use crate::commands::cancel_order::CancelOrder;
+use crate::commands::{Command, CommandRequest, Service};
 use crate::config::Config;
-use crate::db::{Db, Fault, Pools};
-use crate::idempotency::answer::Answer;
+use crate::db::{Db, DbError, Pools};
 use crate::idempotency::key::IdempotencyKey;
+use crate::idempotency::response::Outcome;
 use crate::order::rows::OrderRow;
 use crate::order::{Fulfilment, LineKind, Order, Status};
 use crate::problem::{Code, Problem};
@@ -65,7 +65,7 @@ const REVISIT: Duration = Duration::from_secs(10);
 /// How the line begins of a whole refund that did not stop the goods.
 const NOT_STOPPED: &str = "The order is refunded in the shop.";
 
-const STOP_THE_GOODS: &str = "Stop the goods in the ERP, or ask the customer to send them back.";
+const STOP_THE_GOODS: &str = "CommandError the goods in the ERP, or ask the customer to send them back.";
 
 /// Turns what shops have sent into commands.
 #[allow(missing_debug_implementations, reason = "the pools have no Debug")]
@@ -116,7 +116,7 @@ impl Inbox {
     }
 
     /// Looks once what has changed: here, and in the shops whose time has come.
-    pub async fn look(&self) -> Result<(), Fault> {
+    pub async fn look(&self) -> Result<(), DbError> {
         for shop in self.with_stuck().await? {
             self.revisit(shop).await?;
         }
@@ -124,12 +124,12 @@ impl Inbox {
         join_all(looks.map(|look| catch_up::look(&self.pools, &self.asker, look))).await.into_iter().collect()
     }
 
-    async fn with_stuck(&self) -> Result<Vec<Shop>, Fault> {
+    async fn with_stuck(&self) -> Result<Vec<Shop>, DbError> {
         self.pools.reads.across("what waits for people", shop::with_stuck).await
     }
 
     /// Looks whether lines for people have lost their cause here: their order has changed, or a fault of ours has passed.
-    async fn revisit(&self, shop: Shop) -> Result<(), Fault> {
+    async fn revisit(&self, shop: Shop) -> Result<(), DbError> {
         let tenant_id = shop.tenant_id.clone();
         let due = move |db: &mut Db| Ok([delivery::outdated(db, &shop)?, delivery::failed(db, &shop)?].concat());
         for id in self.pools.reads.run_for(&tenant_id, due).await? {
@@ -140,16 +140,16 @@ impl Inbox {
     }
 
     /// Does once what is to be done of every shop. One that cannot go on holds up no other.
-    pub async fn run_once(&self) -> Result<(), Fault> {
+    pub async fn run_once(&self) -> Result<(), DbError> {
         join_all(self.with_work().await?.into_iter().map(|shop| self.serve(shop))).await.into_iter().collect()
     }
 
-    async fn with_work(&self) -> Result<Vec<Shop>, Fault> {
+    async fn with_work(&self) -> Result<Vec<Shop>, DbError> {
         let found = self.pools.reads.across("what shops have sent", shop::with_work).await;
         found.inspect_err(|_| self.looks.after_outage())
     }
 
-    async fn serve(&self, shop: Shop) -> Result<(), Fault> {
+    async fn serve(&self, shop: Shop) -> Result<(), DbError> {
         for _ in 0..BATCHES {
             let has_more = self.work_for(&shop).await.unwrap_or_else(|problem| {
                 log::warn!("{}: it goes on later: {}", shop.name(), problem.detail);
@@ -195,7 +195,7 @@ impl Inbox {
     async fn read<T: Send + 'static>(
         &self,
         shop: &Shop,
-        query: impl FnOnce(&mut Db) -> Result<T, Fault> + Send + 'static,
+        query: impl FnOnce(&mut Db) -> Result<T, DbError> + Send + 'static,
     ) -> Result<T, Problem> {
         self.pools.reads.run_for(&shop.tenant_id, query).await.map_err(|fault| fault.problem(""))
     }
@@ -373,8 +373,8 @@ impl Task<'_> {
                 answer => answer?,
             };
             match answer {
-                Answer::Conflict(_) | Answer::Expired(_) => {}
-                Answer::Replay { recorded, .. } if recorded.refusal().is_some() => {}
+                Outcome::Conflict(_) | Outcome::Expired(_) => {}
+                Outcome::Replay { recorded, .. } if recorded.refusal().is_some() => {}
                 answer => return Ok(answer.recorded()?.refusal().map(|refusal| refusal.detail)),
             }
         }

@@ -8,7 +8,7 @@ use diesel::prelude::*;
 
 use super::{Principal, valid};
 use crate::db::schema::api_keys;
-use crate::db::{Db, Fault};
+use crate::db::{Db, DbError};
 use crate::on_db;
 
 /// The keys that were used since they were last written down, by their stored names.
@@ -34,8 +34,8 @@ impl UsedKeys {
 /// Writes down that these keys were used today.
 ///
 /// # Errors
-/// A [`Fault`] of the statements. The keys that are still in use are met again.
-pub fn write(db: &mut Db, used: &[String]) -> Result<(), Fault> {
+/// A [`DbError`] of the statements. The keys that are still in use are met again.
+pub fn write(db: &mut Db, used: &[String]) -> Result<(), DbError> {
     let today = db.now()?.date();
     on_db!(db, conn => diesel::update(api_keys::table
         .filter(api_keys::key_hash.eq_any(used))

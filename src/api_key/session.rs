@@ -7,7 +7,7 @@ use diesel::prelude::*;
 
 use super::{LOCK_WAIT, Principal, hash, secret, valid};
 use crate::db::schema::{api_keys, desk_sessions};
-use crate::db::{Clock, Db, Fault};
+use crate::db::{Clock, Db, DbError};
 use crate::on_db;
 
 /// How long a person stays signed in: a long working day.
@@ -15,7 +15,7 @@ pub const LASTS: Duration = Duration::from_hours(12);
 
 /// Begins a session of the owner of a key, and returns its token: this is the only moment at which it exists outside the browser.
 /// Sessions that are over go on the way.
-pub fn begin(db: &mut Db, key_hash: &str) -> Result<String, Fault> {
+pub fn begin(db: &mut Db, key_hash: &str) -> Result<String, DbError> {
     let token = secret()?;
     db.transaction(LOCK_WAIT, |db| {
         on_db!(&mut *db, conn => diesel::delete(desk_sessions::table.filter(desk_sessions::expires_at.le(Clock)))
@@ -32,7 +32,7 @@ pub fn begin(db: &mut Db, key_hash: &str) -> Result<String, Fault> {
 }
 
 /// Whose session a token is; nobody's when it is unknown or over, or when the key is not valid any more.
-pub fn owner(db: &mut Db, token: &str) -> Result<Option<Principal>, Fault> {
+pub fn owner(db: &mut Db, token: &str) -> Result<Option<Principal>, DbError> {
     // A later end was set by a clock that was ahead. A small step back signs nobody out.
     let latest = db.now()? + 2 * LASTS;
     let found = on_db!(db, conn => desk_sessions::table
@@ -47,7 +47,7 @@ pub fn owner(db: &mut Db, token: &str) -> Result<Option<Principal>, Fault> {
 }
 
 /// Ends a session.
-pub fn end(db: &mut Db, token: &str) -> Result<(), Fault> {
+pub fn end(db: &mut Db, token: &str) -> Result<(), DbError> {
     on_db!(db, conn => diesel::delete(desk_sessions::table.find(hash(token))).execute(conn))?;
     Ok(())
 }

@@ -37,7 +37,7 @@ pub(crate) fn restored(url: &DatabaseUrl) -> Result<(), Failure> {
 
 /// Brings the schema up to date, and marks what waits in it as possibly delivered. Returns how many messages there are,
 /// and the time.
-fn mark(url: &DatabaseUrl) -> Result<(usize, db::Instant), Failure> {
+fn mark(url: &DatabaseUrl) -> Result<(usize, db::Timestamp), Failure> {
     db::migrate(url)?;
     let mut db = Db::open(url)?;
     let now = db.now()?;

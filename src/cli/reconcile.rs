@@ -9,7 +9,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use order_service::app;
 use order_service::config::Config;
 use order_service::connection::{self, Destination};
-use order_service::db::{Instant, Pool};
+use order_service::db::{Pool, Timestamp};
 use order_service::erp::sandbox;
 use order_service::reconcile::{Event, Finding, Reconciler, Summary};
 
@@ -27,7 +27,7 @@ pub(crate) struct Reconcile {
     tenant: String,
     /// Orders that were made from this day (UTC) or moment on, such as 2026-11-01 or 2026-11-01T08:00:00Z.
     #[arg(long, value_parser = moment)]
-    since: Instant,
+    since: Timestamp,
     /// Hand over again what the ERP has lost. The relay looks for it before it sends.
     #[arg(long)]
     fix: bool,
@@ -110,7 +110,7 @@ fn write_summary(summary: &Summary) -> io::Result<()> {
     Ok(())
 }
 
-fn moment(text: &str) -> Result<Instant, String> {
+fn moment(text: &str) -> Result<Timestamp, String> {
     if let Ok(day) = NaiveDate::parse_from_str(text, "%Y-%m-%d") {
         return Ok(day.and_time(NaiveTime::MIN));
     }

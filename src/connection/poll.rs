@@ -9,7 +9,7 @@ use super::{Connection, Destination};
 use crate::db::schema::connections::{
     self, destination, kind, next_poll_at, poll_fault, polled_until, table, tenant_id,
 };
-use crate::db::{Db, Fault, Instant};
+use crate::db::{Db, DbError, Timestamp};
 use crate::on_db;
 
 /// How often an ERP is polled.
@@ -20,13 +20,13 @@ const REWIND: Duration = Duration::from_hours(14 * 24);
 
 /// A poll that lies further ahead than two intervals was planned by a clock that has jumped back since.
 #[diesel::dsl::auto_type(no_type_alias)]
-fn is_due(now: Instant) -> _ {
-    let too_far: Instant = now + 2 * INTERVAL;
+fn is_due(now: Timestamp) -> _ {
+    let too_far: Timestamp = now + 2 * INTERVAL;
     next_poll_at.is_null().or(next_poll_at.le(now)).or(next_poll_at.gt(too_far))
 }
 
 /// The connections to ERPs of these kinds whose poll is due: those of some tenants, or of all.
-pub fn due(db: &mut Db, tenants: Option<&[String]>, kinds: &[&str]) -> Result<Vec<Connection>, Fault> {
+pub fn due(db: &mut Db, tenants: Option<&[String]>, kinds: &[&str]) -> Result<Vec<Connection>, DbError> {
     let now = db.now()?;
     let all = table.filter(destination.eq(Destination::Erp)).filter(kind.eq_any(kinds)).filter(is_due(now));
     let found = on_db!(db, conn => match tenants {
@@ -38,7 +38,7 @@ pub fn due(db: &mut Db, tenants: Option<&[String]>, kinds: &[&str]) -> Result<Ve
 
 /// Begins a poll, unless another process was faster. Returns until when the changes are known, and the time. The first poll begins at
 /// the present: no customer wants to hear of a parcel of last year.
-pub fn begin(db: &mut Db, erp: &Connection) -> Result<Option<(Instant, Instant)>, Fault> {
+pub fn begin(db: &mut Db, erp: &Connection) -> Result<Option<(Timestamp, Timestamp)>, DbError> {
     let now = db.now()?;
     let since = match erp.polled_until {
         Some(until) if until > now + INTERVAL => now - REWIND,
@@ -56,9 +56,9 @@ pub fn begin(db: &mut Db, erp: &Connection) -> Result<Option<(Instant, Instant)>
 pub fn end(
     db: &mut Db,
     erp: &Connection,
-    (since, until): (Instant, Instant),
+    (since, until): (Timestamp, Timestamp),
     fault: Option<&str>,
-) -> Result<(), Fault> {
+) -> Result<(), DbError> {
     on_db!(db, conn => diesel::update(table.find((&erp.tenant_id, Destination::Erp)).filter(kind.eq(&erp.kind)))
         .filter(polled_until.eq(since))
         .set((polled_until.eq(until), poll_fault.eq(fault.map(super::outcome::storable))))
@@ -67,7 +67,7 @@ pub fn end(
 }
 
 /// Has the next poll begin far back. After a restore the polls pass over the sales of lost orders, until the shop sends these again.
-pub fn rewind(db: &mut Db, erp: &Connection, now: Instant) -> Result<(), Fault> {
+pub fn rewind(db: &mut Db, erp: &Connection, now: Timestamp) -> Result<(), DbError> {
     let Some(until) = erp.polled_until else { return Ok(()) };
     // Always another time, so that a poll which is under way does not end it.
     let back = (now - REWIND).min(until - Duration::from_secs(1));
@@ -76,6 +76,6 @@ pub fn rewind(db: &mut Db, erp: &Connection, now: Instant) -> Result<(), Fault> 
 }
 
 /// Each tenant whose ERP is polled, and until when the changes are known.
-pub fn progress(db: &mut Db) -> Result<Vec<(String, Option<Instant>)>, Fault> {
+pub fn progress(db: &mut Db) -> Result<Vec<(String, Option<Timestamp>)>, DbError> {
     Ok(on_db!(db, conn => table.filter(polled_until.is_not_null()).select((tenant_id, polled_until)).load(conn))?)
 }

@@ -2,13 +2,13 @@
 
 use chrono::{DateTime, Datelike};
 
-use super::Instant;
+use super::Timestamp;
 
 /// Where a page begins: behind the entry that was made at this moment and has this id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cursor {
     /// When the last entry of the page before was made.
-    pub created_at: Instant,
+    pub created_at: Timestamp,
     /// Its id.
     pub id: String,
 }

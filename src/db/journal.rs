@@ -9,7 +9,7 @@ use diesel::connection::SimpleConnection;
 use diesel::prelude::*;
 use diesel::sql_types::BigInt;
 
-use super::{Db, Fault, Lane, Pool, copy};
+use super::{Db, DbError, Lane, Pool, copy};
 
 /// The `journal_size_limit` of a connection. A journal is larger only as long as it cannot begin anew.
 const LARGE: u64 = 64 * 1024 * 1024;
@@ -38,12 +38,12 @@ pub(super) fn of(file: &Path) -> PathBuf {
 
 /// Refuses a write when the volume has less room than the journal has bytes. The database may grow by that much when it takes the journal
 /// in, so a journal that had filled the disk could never be emptied. The write itself needs room, too.
-pub(super) fn require_room(journal: &Path) -> Result<(), Fault> {
+pub(super) fn require_room(journal: &Path) -> Result<(), DbError> {
     let (Ok(file), Ok(volume)) = (journal.metadata(), rustix::fs::statvfs(journal)) else { return Ok(()) };
     let needed = file.len() + file.len().min(LARGE / 8);
     // Some file systems do not tell their size.
     let is_full = volume.f_blocks > 0 && volume.f_bavail.saturating_mul(volume.f_frsize) < needed;
-    if is_full { Err(Fault::NoRoom) } else { Ok(()) }
+    if is_full { Err(DbError::NoRoom) } else { Ok(()) }
 }
 
 /// Empties the journal of `file` whenever it is large, or the disk is full: SQLite itself tries that only after a commit.
@@ -70,7 +70,7 @@ pub(super) async fn keep_small(file: &Path, reads: &Pool, writes: &Pool) -> ! {
 
 /// Holds up writes and new reads until the present reads have ended, for [`SLOW`] at most. Returns the page at which a reader has held
 /// it longer. `held_at` is that of the last time: one reader is waited for once.
-fn empty(db: &mut Db, reads: &RwLock<()>, held_at: Option<i64>) -> Result<Option<i64>, Fault> {
+fn empty(db: &mut Db, reads: &RwLock<()>, held_at: Option<i64>) -> Result<Option<i64>, DbError> {
     let Db::Sqlite(conn) = db else { return Ok(None) };
     let checkpoint = |conn: &mut SqliteConnection, mode: &str| {
         diesel::sql_query(format!("PRAGMA wal_checkpoint({mode})")).get_result::<Checkpoint>(conn)
@@ -110,7 +110,7 @@ mod tests {
         let file = std::fs::File::create(&large).unwrap();
         file.set_len(volume.f_blocks * volume.f_frsize).unwrap();
         writes.journal = Some(large.into());
-        assert!(matches!(writes.run(Db::now).await, Err(Fault::NoRoom)) && writes.met_full_disk(Duration::MAX));
+        assert!(matches!(writes.run(Db::now).await, Err(DbError::NoRoom)) && writes.met_full_disk(Duration::MAX));
         file.set_len(0).unwrap();
         writes.run(Db::now).await.expect("it was emptied");
     }

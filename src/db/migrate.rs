@@ -9,7 +9,7 @@ use diesel::sql_types::{Array, Bool, Nullable, Text};
 use diesel_migrations::{EmbeddedMigrations, MigrationHarness, embed_migrations};
 
 use super::pooled::{CONNECT_TIMEOUT, within};
-use super::{Db, Fault, OpenError, citus};
+use super::{Db, DbError, OpenError, citus};
 use crate::config::DatabaseUrl;
 
 const POSTGRES: EmbeddedMigrations = embed_migrations!("migrations/postgres");
@@ -187,10 +187,10 @@ pub fn revert(url: &DatabaseUrl) -> Result<Vec<String>, MigrateError> {
 }
 
 /// Whether this program knows migrations that the database has not seen.
-pub fn migrations_pending(db: &mut Db) -> Result<bool, Fault> {
+pub fn migrations_pending(db: &mut Db) -> Result<bool, DbError> {
     match db {
         Db::Postgres(postgres) | Db::Citus(postgres) => Ok(have_been_applied(postgres.connection())?.contains(&false)),
-        Db::Sqlite(conn) => conn.has_pending_migration(SQLITE).map_err(|error| Fault::Bug(error.to_string())),
+        Db::Sqlite(conn) => conn.has_pending_migration(SQLITE).map_err(|error| DbError::Bug(error.to_string())),
     }
 }
 

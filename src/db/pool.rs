@@ -16,7 +16,7 @@ use super::queue::{Lane, Queue, Ticket};
 use super::stall::Stall;
 use super::threads::{Threads, computed};
 use super::workers::Workers;
-use super::{Db, Fault, citus, journal};
+use super::{Db, DbError, citus, journal};
 use crate::config::DatabaseUrl;
 use crate::share::Shares;
 
@@ -267,12 +267,12 @@ impl Pool {
     /// no connection.
     ///
     /// # Errors
-    /// [`Fault::Busy`] when its turn did not come within the pool's timeout, [`Fault::Unreachable`] when the database is away,
-    /// [`Fault::Bug`] when `work` panicked, else what `work` says.
+    /// [`DbError::Busy`] when its turn did not come within the pool's timeout, [`DbError::Unreachable`] when the database is away,
+    /// [`DbError::Bug`] when `work` panicked, else what `work` says.
     pub async fn run<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&mut Db) -> Result<T, Fault> + Send + 'static,
-    ) -> Result<T, Fault> {
+        work: impl FnOnce(&mut Db) -> Result<T, DbError> + Send + 'static,
+    ) -> Result<T, DbError> {
         self.run_here(Lane::Background, "", work).await
     }
 
@@ -281,10 +281,10 @@ impl Pool {
         &self,
         lane: Lane,
         tenant_id: &str,
-        work: impl FnOnce(&mut Db) -> Result<T, Fault> + Send + 'static,
-    ) -> Result<T, Fault> {
+        work: impl FnOnce(&mut Db) -> Result<T, DbError> + Send + 'static,
+    ) -> Result<T, DbError> {
         let (deadline, name) = (self.deadline(), format!("{lane:?} {tenant_id}"));
-        let _share = deadline.wait_for(self.untaken.take(&name), || true).await.ok_or(Fault::Busy)?;
+        let _share = deadline.wait_for(self.untaken.take(&name), || true).await.ok_or(DbError::Busy)?;
         let of_job = deadline.clone();
         let (current, pause, journal) = (Arc::downgrade(&self.current), Arc::clone(&self.pause), self.journal.clone());
         let of_writer = journal.is_some().then(|| Arc::downgrade(&self.queue));
@@ -305,10 +305,10 @@ impl Pool {
                     lock(&queue).rest(ticket, began.elapsed(), computed().saturating_sub(before));
                 }
                 pooled.sound_at = result.is_ok().then(Instant::now);
-                pooled.has_failed |= matches!(result, Err(Fault::Database(_) | Fault::CommitUnknown(_)));
+                pooled.has_failed |= matches!(result, Err(DbError::Database(_) | DbError::CommitUnknown(_)));
                 result
             };
-            let panicked = |_| Err(Fault::Bug("the work on the database panicked".to_owned()));
+            let panicked = |_| Err(DbError::Bug("the work on the database panicked".to_owned()));
             // The caller may have gone.
             drop(answer.send(catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(panicked)));
         };
@@ -319,15 +319,15 @@ impl Pool {
         };
         let done = match in_time {
             Some(done) => done,
-            None if waiting.cancel().is_some() => return Err(Fault::Busy),
+            None if waiting.cancel().is_some() => return Err(DbError::Busy),
             // It has begun.
             None => tokio::select! {
-                done = tokio::time::timeout(self.hung_after, &mut done) => done.map_err(|_| Fault::Unanswered)?,
-                () = self.has_left(&waiting.ticket) => Ok(done.try_recv().map_err(|_| Fault::Unanswered)?),
+                done = tokio::time::timeout(self.hung_after, &mut done) => done.map_err(|_| DbError::Unanswered)?,
+                () = self.has_left(&waiting.ticket) => Ok(done.try_recv().map_err(|_| DbError::Unanswered)?),
             },
         };
         // A generation that is left behind drops the jobs that have no thread yet.
-        let result = done.unwrap_or(Err(Fault::Busy));
+        let result = done.unwrap_or(Err(DbError::Busy));
         match &result {
             Ok(_) => *lock(&self.done_at) = Instant::now(),
             Err(fault) if fault.is_disk_full() => *lock(&self.disk_full_at) = Some(Instant::now()),
@@ -387,10 +387,10 @@ fn note_answers(db: &mut Db, heard_at: Arc<Mutex<Instant>>) {
 }
 
 /// Checks out a connection. Each thread finds a free one, unless the database is unreachable.
-fn connect(connections: &r2d2::Pool<Manager>, deadline: Instant) -> Result<r2d2::PooledConnection<Manager>, Fault> {
+fn connect(connections: &r2d2::Pool<Manager>, deadline: Instant) -> Result<r2d2::PooledConnection<Manager>, DbError> {
     connections.get_timeout(deadline.saturating_duration_since(Instant::now())).map_err(|error| {
         let all_are_open = connections.state().connections == connections.max_size();
-        if all_are_open { Fault::Busy } else { Fault::Unreachable(one_line(&error.to_string())) }
+        if all_are_open { DbError::Busy } else { DbError::Unreachable(one_line(&error.to_string())) }
     })
 }
 

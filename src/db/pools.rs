@@ -255,7 +255,8 @@ mod tests {
         let url = DatabaseUrl::Sqlite(link.clone());
         crate::db::migrate(&url).unwrap();
         copy::backup(&url, &backup).unwrap();
-        let old = copy::Restoring::begin(&url, &backup, false).unwrap().finish(crate::db::Instant::default()).unwrap();
+        let old =
+            copy::Restoring::begin(&url, &backup, false).unwrap().finish(crate::db::Timestamp::default()).unwrap();
         assert_eq!(old, Some(home.path().join("orders.db.before-19700101T000000Z")));
         assert!(link.is_symlink() && link.exists());
     }

@@ -14,7 +14,7 @@ use futures_util::future::join_all;
 
 use super::pool::{LostAt, lock};
 use super::schema::tenants;
-use super::{Db, Fault, Lane, Pool, Usage};
+use super::{Db, DbError, Lane, Pool, Usage};
 use crate::config::DatabaseUrl;
 
 /// After this time the coordinator is asked again where a tenant is: it may have been moved.
@@ -34,8 +34,8 @@ impl Pool {
     pub async fn run_for<T: Send + 'static>(
         &self,
         tenant_id: &str,
-        work: impl FnOnce(&mut Db) -> Result<T, Fault> + Send + 'static,
-    ) -> Result<T, Fault> {
+        work: impl FnOnce(&mut Db) -> Result<T, DbError> + Send + 'static,
+    ) -> Result<T, DbError> {
         self.run_in(Lane::Background, tenant_id, work).await
     }
 
@@ -44,15 +44,15 @@ impl Pool {
         &self,
         lane: Lane,
         tenant_id: &str,
-        work: impl FnOnce(&mut Db) -> Result<T, Fault> + Send + 'static,
-    ) -> Result<T, Fault> {
+        work: impl FnOnce(&mut Db) -> Result<T, DbError> + Send + 'static,
+    ) -> Result<T, DbError> {
         let Some(workers) = &self.workers else { return self.run_here(lane, tenant_id, work).await };
         let mut pool = workers.pool(ANY, &Box::pin(workers.of(tenant_id)).await?, workers.size);
         pool.is_patient = self.is_patient;
         // The wait for a turn, that for a rival of the same key, and the work itself.
         tokio::time::timeout(3 * workers.timeout, pool.run_here(lane, tenant_id, work))
             .await
-            .unwrap_or(Err(Fault::Unanswered))
+            .unwrap_or(Err(DbError::Unanswered))
     }
 
     /// Asks a question about all tenants (`None`): once, however many they are. Only while a worker does not answer is each worker
@@ -60,11 +60,11 @@ impl Pool {
     pub async fn across<T: Send + 'static>(
         &self,
         what: &str,
-        question: impl Fn(&mut Db, Option<&[String]>) -> Result<Vec<T>, Fault> + Copy + Send + Sync + 'static,
-    ) -> Result<Vec<T>, Fault> {
+        question: impl Fn(&mut Db, Option<&[String]>) -> Result<Vec<T>, DbError> + Copy + Send + Sync + 'static,
+    ) -> Result<Vec<T>, DbError> {
         let Some(workers) = &self.workers else {
             let found = tokio::time::timeout(ASKED_FOR.max(self.timeout), self.run(move |db| question(db, None))).await;
-            return found.unwrap_or(Err(Fault::Unanswered));
+            return found.unwrap_or(Err(DbError::Unanswered));
         };
         let pool = workers.pool(what, ANY, 1);
         if let Ok(found) = workers.ask(&pool, workers.timeout / 2, move |db| question(db, None)).await {
@@ -183,22 +183,22 @@ impl Workers {
     }
 
     /// The worker of a tenant.
-    async fn of(&self, tenant_id: &str) -> Result<String, Fault> {
+    async fn of(&self, tenant_id: &str) -> Result<String, DbError> {
         if let Some((worker, _)) = lock(&self.placed).get(tenant_id).filter(|(_, at)| at.elapsed() < PLACED_FOR) {
             return Ok(worker.clone());
         }
         let found = self.placements(Some(tenant_id.to_owned())).await?.pop();
         let Placement { tenant_id, worker } =
-            found.ok_or_else(|| Fault::Bug(format!("no worker has '{tenant_id}'")))?;
+            found.ok_or_else(|| DbError::Bug(format!("no worker has '{tenant_id}'")))?;
         lock(&self.placed).insert(tenant_id, (worker.clone(), Instant::now()));
         Ok(worker)
     }
 
     /// Of one tenant, or of all.
-    async fn placements(&self, tenant_id: Option<String>) -> Result<Vec<Placement>, Fault> {
+    async fn placements(&self, tenant_id: Option<String>) -> Result<Vec<Placement>, DbError> {
         let read = move |db: &mut Db| {
             let Db::Citus(postgres) = db else {
-                return Err(Fault::Bug("Citus is gone; start the service again".to_owned()));
+                return Err(DbError::Bug("Citus is gone; start the service again".to_owned()));
             };
             let conn = postgres.connection();
             let names = match tenant_id {
@@ -218,13 +218,13 @@ impl Workers {
         &self,
         pool: &Pool,
         timeout: Duration,
-        question: impl FnOnce(&mut Db) -> Result<T, Fault> + Send + 'static,
-    ) -> Result<T, Fault> {
+        question: impl FnOnce(&mut Db) -> Result<T, DbError> + Send + 'static,
+    ) -> Result<T, DbError> {
         let Usage { open, idle, .. } = pool.usage();
         if open > idle {
-            return Err(Fault::Unanswered);
+            return Err(DbError::Unanswered);
         }
-        let found = tokio::time::timeout(timeout, pool.run(question)).await.unwrap_or(Err(Fault::Unanswered))?;
+        let found = tokio::time::timeout(timeout, pool.run(question)).await.unwrap_or(Err(DbError::Unanswered))?;
         *lock(&self.silent_since) = None;
         Ok(found)
     }

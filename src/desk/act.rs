@@ -6,11 +6,11 @@ use serde_json::{Map, Value};
 
 use super::door::{Visit, go_to, own_path};
 use super::frame::with_done;
-use crate::command::cancel_order::CancelOrder;
-use crate::command::resolve_delivery::{DELIVERY_ID, ResolveDelivery};
-use crate::command::resolve_operation::ResolveOperation;
-use crate::command::retry_operation::RetryOperation;
-use crate::command::{Command, CommandRequest};
+use crate::commands::cancel_order::CancelOrder;
+use crate::commands::resolve_delivery::{DELIVERY_ID, ResolveDelivery};
+use crate::commands::resolve_operation::ResolveOperation;
+use crate::commands::retry_operation::RetryOperation;
+use crate::commands::{Command, CommandRequest};
 use crate::idempotency::key::IdempotencyKey;
 use crate::order::id::ORDER_ID;
 use crate::outbox::resolution::OPERATION_ID;

@@ -4,7 +4,7 @@ use super::queries::{self, Entry};
 use super::verdict::Verdict;
 use super::words::{Moment, subject};
 use crate::connection::{self, Connection, Destination};
-use crate::db::{Db, Fault};
+use crate::db::{Db, DbError};
 use crate::erp::{Gateways, Verification};
 use crate::outbox::stuck::{Reason, Stuck};
 use crate::outbox::{Kind, ToShop};
@@ -31,7 +31,7 @@ pub struct Found {
 
 impl Found {
     /// Reads the orders of what waits, and the connections.
-    pub fn read(db: &mut Db, tenant_id: &str, stuck: Vec<Stuck>) -> Result<Found, Fault> {
+    pub fn read(db: &mut Db, tenant_id: &str, stuck: Vec<Stuck>) -> Result<Found, DbError> {
         let ids: Vec<&str> = stuck.iter().map(|stuck| stuck.order_id.as_str()).collect();
         let orders = queries::entries(db, tenant_id, &ids)?;
         let with_order = |stuck: Stuck| Some((orders.get(&stuck.order_id)?.clone(), stuck));

@@ -10,11 +10,11 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::frame::Frame;
 use super::words::MOST_COUNTED;
+use crate::api::trace_id::TraceId;
+use crate::api::{AppState, body, path};
 use crate::api_key::{Principal, session};
-use crate::db::{Db, Fault};
+use crate::db::{Db, DbError};
 use crate::erp::Gateways;
-use crate::http::trace_id::TraceId;
-use crate::http::{AppState, body, path};
 use crate::outbox::stuck;
 use crate::problem::{Code, Problem};
 
@@ -60,7 +60,7 @@ impl Visit {
     /// Runs a query for the tenant. Returns with it what stands around every page.
     pub async fn look<T: Send + 'static>(
         &self,
-        query: impl FnOnce(&mut Db, &str) -> Result<T, Fault> + Send + 'static,
+        query: impl FnOnce(&mut Db, &str) -> Result<T, DbError> + Send + 'static,
     ) -> Result<(Frame, T), Problem> {
         self.make(|db, tenant_id, frame| Ok((frame, query(db, tenant_id)?))).await
     }
@@ -68,11 +68,11 @@ impl Visit {
     /// As [`Visit::look`], for a page that may be large. It is made and [`written`] in the query, on no thread that serves other clients.
     pub async fn make<T: Send + 'static>(
         &self,
-        query: impl FnOnce(&mut Db, &str, Frame) -> Result<T, Fault> + Send + 'static,
+        query: impl FnOnce(&mut Db, &str, Frame) -> Result<T, DbError> + Send + 'static,
     ) -> Result<T, Problem> {
         let turn =
             tokio::time::timeout(self.state.config.pool_timeout, self.state.pages.take(&self.who.tenant_id)).await;
-        let turn = turn.map_err(|_| Fault::Busy.problem(&self.trace_id()))?;
+        let turn = turn.map_err(|_| DbError::Busy.problem(&self.trace_id()))?;
         // It stands in each form, and a page may have hundreds.
         let here = self.request.uri().path_and_query().map_or("/desk", |path| own_path(path.as_str()));
         let (who, [here, q, done]) = (self.who.clone(), [here, self.field("q"), self.field("done")].map(str::to_owned));
@@ -86,7 +86,7 @@ impl Visit {
             let _turn = turn;
             state.read(&tenant_id, read).await
         });
-        made.await.unwrap_or(Err(Fault::Busy)).map_err(|fault| fault.problem(&self.trace_id()))
+        made.await.unwrap_or(Err(DbError::Busy)).map_err(|fault| fault.problem(&self.trace_id()))
     }
 
     /// What knows the kinds of ERPs.
@@ -97,7 +97,7 @@ impl Visit {
     /// Runs a query for the tenant.
     pub async fn read<T: Send + 'static>(
         &self,
-        query: impl FnOnce(&mut Db, &str) -> Result<T, Fault> + Send + 'static,
+        query: impl FnOnce(&mut Db, &str) -> Result<T, DbError> + Send + 'static,
     ) -> Result<T, Problem> {
         let found = self.state.read(&self.who.tenant_id, query).await;
         found.map_err(|fault| fault.problem(&self.trace_id()))
@@ -145,7 +145,7 @@ where
         return Ok(go_to(&format!("/desk/sign-in?back={back}")));
     };
     may_look(&who)?;
-    crate::http::caller_is(request, &who);
+    crate::api::caller_is(request, &who);
     state.limit.count(&who)?;
     // Only now: the form of a stranger takes no memory.
     let _share = state.admit_body(&who.tenant_id, request).await?;

@@ -18,7 +18,7 @@ pub struct Frame {
     /// How much waits for people.
     pub stuck: i64,
     /// The database's clock.
-    pub now: db::Instant,
+    pub now: db::Timestamp,
     /// What was searched for.
     pub q: String,
     /// The address of the page with its filters: actions lead back to it.
@@ -37,7 +37,7 @@ const NOTICES: &[(&str, &str)] = &[
 
 impl Frame {
     /// The frame of the page at the address `here`, whose query has the fields `q` and `done`.
-    pub fn new(who: &Principal, here: &str, [q, done]: [&str; 2], now: db::Instant, stuck: i64) -> Frame {
+    pub fn new(who: &Principal, here: &str, [q, done]: [&str; 2], now: db::Timestamp, stuck: i64) -> Frame {
         Frame {
             stamp: super::assets::STAMP.as_str(),
             who: who.client_id.clone(),

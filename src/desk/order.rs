@@ -11,7 +11,7 @@ use super::queries::{self, Entry};
 use super::timeline::{self, Line};
 use super::words::Moment;
 use crate::connection::{Connection, Destination};
-use crate::db::{Db, Fault};
+use crate::db::{Db, DbError};
 use crate::erp::Gateways;
 use crate::history::{self, Event};
 use crate::money::Currency;
@@ -75,7 +75,7 @@ fn read(
     (tenant_id, order_id): (&str, &str),
     frame: Frame,
     gateways: &Gateways,
-) -> Result<Option<Page>, Fault> {
+) -> Result<Option<Page>, DbError> {
     let Some(events) = history::of_order(db, tenant_id, order_id)? else { return Ok(None) };
     let Some((row, order)) = queries::order(db, tenant_id, order_id)? else { return Ok(None) };
     let Some(entry) = queries::entries(db, tenant_id, &[order_id])?.remove(order_id) else { return Ok(None) };

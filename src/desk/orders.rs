@@ -14,8 +14,8 @@ use super::csv;
 use super::door::{Visit, go_to, html};
 use super::frame::Frame;
 use super::queries::{self, Entry};
-use crate::db::{self, Cursor, Db, Fault};
-use crate::http::page::read_instant;
+use crate::api::page::read_instant;
+use crate::db::{self, Cursor, Db, DbError};
 use crate::order::Status;
 use crate::problem::{Code, Problem};
 use crate::search::{self, Filter, Keys};
@@ -49,9 +49,9 @@ struct Page {
 const DAY: usize = 10;
 
 /// The last day that both databases compare rightly.
-const LAST: db::Instant = match NaiveDate::from_ymd_opt(9999, 12, 31) {
+const LAST: db::Timestamp = match NaiveDate::from_ymd_opt(9999, 12, 31) {
     Some(day) => day.and_time(NaiveTime::MIN),
-    None => db::Instant::MAX,
+    None => db::Timestamp::MAX,
 };
 
 /// The filters, by the names of their fields.
@@ -118,7 +118,7 @@ impl Asked {
         Ok(Asked { q: text("q"), filter })
     }
 
-    fn page(&self, db: &mut Db, tenant_id: &str, limit: i64) -> Result<search::Page, Fault> {
+    fn page(&self, db: &mut Db, tenant_id: &str, limit: i64) -> Result<search::Page, DbError> {
         let ids = self.q.as_ref().map(|q| search::orders(db, tenant_id, q, Keys::OfTenant)).transpose()?;
         search::page(db, tenant_id, &Filter { ids, ..self.filter.clone() }, limit)
     }

@@ -12,7 +12,7 @@ use super::frame::Frame;
 use super::queries;
 use super::words::{MOST_COUNTED, Moment, counted, span};
 use crate::connection::{self, Connection, Destination};
-use crate::db::{self, Db, Fault};
+use crate::db::{self, Db, DbError};
 use crate::outbox::stuck::{self, Tally};
 use crate::problem::Problem;
 use crate::search;
@@ -105,7 +105,7 @@ struct Found {
     connections: Vec<Connection>,
     shops: Vec<Shop>,
     channels: Vec<Channel>,
-    waiting: Vec<db::Instant>,
+    waiting: Vec<db::Timestamp>,
     ways: Vec<TimeDelta>,
 }
 
@@ -137,7 +137,7 @@ fn sentence(count: i64) -> String {
     }
 }
 
-fn read(db: &mut Db, tenant_id: &str) -> Result<Found, Fault> {
+fn read(db: &mut Db, tenant_id: &str) -> Result<Found, DbError> {
     let now = db.now()?;
     let since = now - TimeDelta::hours(HOURS);
     Ok(Found {
@@ -151,12 +151,12 @@ fn read(db: &mut Db, tenant_id: &str) -> Result<Found, Fault> {
 }
 
 /// When the first hour of the pictures began: this one is the last.
-fn begin(now: db::Instant) -> db::Instant {
+fn begin(now: db::Timestamp) -> db::Timestamp {
     now.duration_trunc(TimeDelta::hours(1)).unwrap_or(now) - TimeDelta::hours(HOURS - 1)
 }
 
 /// The channels that sold something in the last week, with their hours. Those that are silent now come first.
-fn channels(db: &mut Db, tenant_id: &str, now: db::Instant) -> Result<Vec<Channel>, Fault> {
+fn channels(db: &mut Db, tenant_id: &str, now: db::Timestamp) -> Result<Vec<Channel>, DbError> {
     let hours: Vec<String> =
         (0..HOURS).map(|hour| (begin(now) + TimeDelta::hours(hour)).format("%Y-%m-%d %H").to_string()).collect();
     let mut counts: BTreeMap<String, Vec<i64>> = BTreeMap::new();

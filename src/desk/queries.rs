@@ -10,7 +10,7 @@ use diesel::sql_types::{BigInt, Bool, Text, Timestamp};
 
 use super::words::Moment;
 use crate::db::schema::{interventions, operations, orders, outbox};
-use crate::db::{self, Cursor, Db, Fault, PlannedAnew};
+use crate::db::{self, Cursor, Db, DbError, PlannedAnew};
 use crate::money::Currency;
 use crate::order::excerpt::excerpt;
 use crate::order::rows::{self, OrderRow};
@@ -34,7 +34,7 @@ pub struct Entry {
     pub erp_reference: Option<String>,
     /// What the customer pays, where the shop has told it.
     pub total: String,
-    pub created_at: db::Instant,
+    pub created_at: db::Timestamp,
 }
 
 impl Entry {
@@ -52,12 +52,12 @@ struct Row {
     erp_reference: Option<String>,
     /// An [`excerpt`].
     document: String,
-    created_at: db::Instant,
-    given_up_at: Option<db::Instant>,
+    created_at: db::Timestamp,
+    given_up_at: Option<db::Timestamp>,
 }
 
 impl Row {
-    fn entry(self) -> Result<Entry, Fault> {
+    fn entry(self) -> Result<Entry, DbError> {
         let order: Order = rows::read(&self.document)?;
         let names = [&order.external_order_number, &order.external_order_id];
         Ok(Entry {
@@ -90,7 +90,7 @@ pub fn customer(order: &Order) -> String {
 }
 
 /// These orders, by their ids.
-pub fn entries(db: &mut Db, tenant_id: &str, ids: &[&str]) -> Result<HashMap<String, Entry>, Fault> {
+pub fn entries(db: &mut Db, tenant_id: &str, ids: &[&str]) -> Result<HashMap<String, Entry>, DbError> {
     let excerpt = excerpt(db);
     let rows: Vec<Row> = on_db!(db, conn => PlannedAnew(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
@@ -109,14 +109,14 @@ pub fn entries(db: &mut Db, tenant_id: &str, ids: &[&str]) -> Result<HashMap<Str
 }
 
 /// The orders of a page of a list, in its order.
-pub fn listed(db: &mut Db, tenant_id: &str, ids: &[String]) -> Result<Vec<Entry>, Fault> {
+pub fn listed(db: &mut Db, tenant_id: &str, ids: &[String]) -> Result<Vec<Entry>, DbError> {
     let names: Vec<&str> = ids.iter().map(String::as_str).collect();
     let mut found = entries(db, tenant_id, &names)?;
     Ok(ids.iter().filter_map(|id| found.remove(id)).collect())
 }
 
 /// One order, whole.
-pub fn order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<(OrderRow, Order)>, Fault> {
+pub fn order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<(OrderRow, Order)>, DbError> {
     let row: Option<OrderRow> = on_db!(&mut *db, conn => orders::table
         .find((tenant_id, order_id))
         .select(OrderRow::as_select())
@@ -129,7 +129,7 @@ pub fn order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<(Ord
 pub type Decided = (Decision, String);
 
 /// At most `limit` decisions of the tenant, the newest first.
-pub fn decisions(db: &mut Db, tenant_id: &str, after: Option<&Cursor>, limit: i64) -> Result<Vec<Decided>, Fault> {
+pub fn decisions(db: &mut Db, tenant_id: &str, after: Option<&Cursor>, limit: i64) -> Result<Vec<Decided>, DbError> {
     let target = operations::tenant_id
         .eq(interventions::tenant_id)
         .and(operations::operation_id.eq(interventions::target_operation_id));
@@ -158,7 +158,7 @@ pub struct Hour {
 }
 
 /// How many orders came in since a moment, by channel and hour: the 10,000 busiest, because a client names channels freely.
-pub fn hours(db: &mut Db, tenant_id: &str, since: db::Instant) -> Result<Vec<Hour>, Fault> {
+pub fn hours(db: &mut Db, tenant_id: &str, since: db::Timestamp) -> Result<Vec<Hour>, DbError> {
     // SQLite would read the index of the channels, for all time.
     let (hour, index) = match db {
         Db::Postgres(_) | Db::Citus(_) => ("to_char(created_at, 'YYYY-MM-DD HH24')", ""),
@@ -184,9 +184,9 @@ pub fn hours(db: &mut Db, tenant_id: &str, since: db::Instant) -> Result<Vec<Hou
 pub fn sold(
     db: &mut Db,
     (tenant_id, channel): (&str, &str),
-    (from, to): (db::Instant, db::Instant),
+    (from, to): (db::Timestamp, db::Timestamp),
     least: i64,
-) -> Result<bool, Fault> {
+) -> Result<bool, DbError> {
     let found: Option<String> = on_db!(db, conn => orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(orders::channel.eq(channel))
@@ -204,8 +204,8 @@ pub fn sold(
 const SAMPLE: i64 = 2_000;
 
 /// How long the newest orders took from the shop to the ERP.
-pub fn ways(db: &mut Db, tenant_id: &str, since: db::Instant) -> Result<Vec<TimeDelta>, Fault> {
-    let found: Vec<(db::Instant, Option<db::Instant>)> = on_db!(db, conn => operations::table
+pub fn ways(db: &mut Db, tenant_id: &str, since: db::Timestamp) -> Result<Vec<TimeDelta>, DbError> {
+    let found: Vec<(db::Timestamp, Option<db::Timestamp>)> = on_db!(db, conn => operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(operations::created_at.ge(since))
         .filter(operations::command.eq("orders.create"))
@@ -218,7 +218,7 @@ pub fn ways(db: &mut Db, tenant_id: &str, since: db::Instant) -> Result<Vec<Time
 }
 
 /// When the messages were written that wait or are under way: a sample, where they are many.
-pub fn waiting(db: &mut Db, tenant_id: &str) -> Result<Vec<db::Instant>, Fault> {
+pub fn waiting(db: &mut Db, tenant_id: &str) -> Result<Vec<db::Timestamp>, DbError> {
     let found = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         // In the words and the order of the index `outbox_by_due`. Else the backlog of another tenant makes PostgreSQL read the whole table.

@@ -5,10 +5,10 @@ use actix_web::{HttpRequest, HttpResponse, web};
 use askama::Template;
 
 use super::door::{finish, go_to, html, is_local, may_look, own_path, read_form, set_cookie, token};
+use crate::api::AppState;
+use crate::api::trace_id::TraceId;
 use crate::api_key::{self, Principal, UNKNOWN_KEY, session};
-use crate::db::{Fault, Lane};
-use crate::http::AppState;
-use crate::http::trace_id::TraceId;
+use crate::db::{DbError, Lane};
 use crate::problem::{Code, Problem};
 
 /// The most bytes of a form that anybody may send: a key, and the address to go back to.
@@ -86,7 +86,7 @@ async fn open(request: &HttpRequest, state: &AppState, key: &str) -> Result<Stri
 }
 
 /// Ends a session. A token that is nobody's costs no write.
-async fn close(state: &AppState, token: String) -> Result<(), Fault> {
+async fn close(state: &AppState, token: String) -> Result<(), DbError> {
     match state.identify_token(token.clone(), session::owner, |who| &who.tenant_id).await? {
         Some(who) => {
             state.pools.writes.run_here(Lane::Commands, &who.tenant_id, move |db| session::end(db, &token)).await

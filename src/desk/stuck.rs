@@ -9,7 +9,7 @@ use super::cases::{Case, Found};
 use super::door::{Visit, go_to, ok, own_path, written};
 use super::frame::{Frame, with_done};
 use super::words::{Moment, span};
-use crate::db::{self, Db, Fault};
+use crate::db::{self, Db, DbError};
 use crate::erp::Gateways;
 use crate::order::excerpt;
 use crate::outbox::stuck;
@@ -182,7 +182,7 @@ pub async fn retry(visit: Visit) -> Result<HttpResponse, Problem> {
 }
 
 /// What waits; of one cause, where that is not empty.
-fn find(db: &mut Db, tenant_id: &str, cause: &str, gateways: &Gateways) -> Result<Vec<Case>, Fault> {
+fn find(db: &mut Db, tenant_id: &str, cause: &str, gateways: &Gateways) -> Result<Vec<Case>, DbError> {
     let stuck = stuck::list(db, tenant_id, None, LIMIT)?;
     let ids: Vec<&str> = stuck.iter().map(|stuck| stuck.order_id.as_str()).collect();
     let fitting = excerpt::fitting(db, tenant_id, &ids)?;

@@ -28,7 +28,7 @@ pub struct Line {
 const LATER: &[Code] = &[Code::RefusedByErp, Code::RefusedByMailServer, Code::Abandoned, Code::OrderWithdrawn];
 
 /// When the ERP got the order, as far as it is remembered.
-pub fn arrival(events: &[Event]) -> Option<db::Instant> {
+pub fn arrival(events: &[Event]) -> Option<db::Timestamp> {
     events.iter().rev().find_map(|event| match &event.what {
         What::Attempt { kind, outcome: Some(Outcome::Delivered | Outcome::AlreadyThere), ended_at, .. }
             if kind.is_hand_over() =>

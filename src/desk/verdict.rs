@@ -94,7 +94,7 @@ impl Verdict {
 mod tests {
     use super::Verdict;
     use crate::connection::outcome::Outcome;
-    use crate::db::Instant;
+    use crate::db::Timestamp;
     use crate::erp::{Notice, Verification};
     use crate::order::Status;
     use crate::outbox::Kind;
@@ -102,14 +102,14 @@ mod tests {
 
     fn stuck(kind: Kind, last_outcome: Outcome, in_doubt: bool) -> Stuck {
         Stuck {
-            since: Instant::default(),
+            since: Timestamp::default(),
             reason: Reason::Unresolved,
             order_id: "ord_1".to_owned(),
             operation_id: "op_1".to_owned(),
             kind,
             last_outcome: Some(last_outcome),
             detail: String::new(),
-            unknown_since: in_doubt.then(Instant::default),
+            unknown_since: in_doubt.then(Timestamp::default),
             elsewhere: false,
         }
     }

@@ -12,7 +12,7 @@ use crate::outbox::Kind;
 
 /// A moment as a page shows it: in UTC, until the script has made it the local time of the reader. It holds only digits.
 #[derive(Clone, Copy, Debug)]
-pub struct Moment(pub db::Instant);
+pub struct Moment(pub db::Timestamp);
 
 impl fmt::Display for Moment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -25,12 +25,12 @@ pub struct Changes {
     /// What the next page is asked with; `None` after the last.
     pub next: Option<i64>,
     /// The time of the answer by the ERP's clock, which also dates the changes.
-    pub erp_time: Option<db::Instant>,
+    pub erp_time: Option<db::Timestamp>,
 }
 
 impl Changes {
     /// The page that an ERP has answered with these rows.
-    pub(super) fn page(rows: &[Json], sales: Vec<ChangedSale>, erp_time: Option<db::Instant>) -> Changes {
+    pub(super) fn page(rows: &[Json], sales: Vec<ChangedSale>, erp_time: Option<db::Timestamp>) -> Changes {
         let next = rows.last().filter(|_| rows.len() >= PAGE).and_then(|row| value::id(row, &["id"]));
         Changes { sales, next, erp_time }
     }
@@ -141,7 +141,7 @@ pub(super) fn tracking(
     carrier: Option<&str>,
     numbers: &[&str],
     url: Option<&str>,
-    shipped_at: Option<db::Instant>,
+    shipped_at: Option<db::Timestamp>,
 ) -> Tracking {
     let first = (1..=numbers.len()).map(|count| numbers[..count].join(", "));
     let is_address = |text: &&str| Url::parse(text).is_ok_and(|url| ["https", "http"].contains(&url.scheme()));

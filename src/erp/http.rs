@@ -70,7 +70,7 @@ pub(crate) struct Answer {
 
 impl Answer {
     /// When it was made, by the clock of the other side (RFC 9110, section 6.6.1).
-    pub(crate) fn date(&self) -> Option<db::Instant> {
+    pub(crate) fn date(&self) -> Option<db::Timestamp> {
         read_date(self.headers.get(DATE)?.to_str().ok()?)
     }
 
@@ -237,7 +237,7 @@ pub(super) fn bearer_key((name, key): (&str, &str), erp: &str) -> Result<String,
 
 /// What `Retry-After` asks for (RFC 9110, section 10.2.3): seconds, or a date. What is neither is as good as absent; a date
 /// that is past means now.
-pub fn retry_after(headers: &HeaderMap, now: db::Instant) -> Option<Duration> {
+pub fn retry_after(headers: &HeaderMap, now: db::Timestamp) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
         // More seconds than fit are very many.
@@ -246,7 +246,7 @@ pub fn retry_after(headers: &HeaderMap, now: db::Instant) -> Option<Duration> {
     Some((read_date(text)? - now).to_std().unwrap_or_default())
 }
 
-fn read_date(text: &str) -> Option<db::Instant> {
+fn read_date(text: &str) -> Option<db::Timestamp> {
     Some(chrono::DateTime::parse_from_rfc2822(text).ok()?.naive_utc())
 }
 

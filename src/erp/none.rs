@@ -29,7 +29,7 @@ impl Gateway for NoErp {
         Verification::AskAPerson
     }
 
-    fn ping(&self, _: db::Instant) -> Pending<'_, String> {
+    fn ping(&self, _: db::Timestamp) -> Pending<'_, String> {
         Box::pin(async { Ok("this tenant has no ERP, as somebody said; its orders are told to nobody".to_owned()) })
     }
 

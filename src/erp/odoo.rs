@@ -100,7 +100,7 @@ struct Session<'a> {
 }
 
 impl Odoo {
-    fn session(&self, now: db::Instant) -> Session<'_> {
+    fn session(&self, now: db::Timestamp) -> Session<'_> {
         Session { api: self.api.at(now), options: &self.options, tenant: &self.tenant }
     }
 }
@@ -319,7 +319,7 @@ impl Gateway for Odoo {
         }
     }
 
-    fn ping(&self, now: db::Instant) -> Pending<'_, String> {
+    fn ping(&self, now: db::Timestamp) -> Pending<'_, String> {
         Box::pin(async move { self.session(now).greet().await })
     }
 
@@ -361,7 +361,7 @@ impl Gateway for Odoo {
         })
     }
 
-    fn changes(&self, since: db::Instant, after: i64) -> Pending<'_, Changes> {
+    fn changes(&self, since: db::Timestamp, after: i64) -> Pending<'_, Changes> {
         Box::pin(async move { self.session(since).changes(since, after).await })
     }
 

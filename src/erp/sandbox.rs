@@ -152,7 +152,7 @@ impl Gateway for Sandbox {
         }
     }
 
-    fn ping(&self, now: db::Instant) -> Pending<'_, String> {
+    fn ping(&self, now: db::Timestamp) -> Pending<'_, String> {
         let _ = now;
         Box::pin(async { Ok("the sandbox is part of this program, and always there".to_owned()) })
     }

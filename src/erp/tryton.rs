@@ -102,18 +102,18 @@ struct Session<'a> {
     shop: Shop,
     options: &'a Options,
     shelf: &'a Shelf,
-    now: Option<db::Instant>,
+    now: Option<db::Timestamp>,
 }
 
 impl Tryton {
-    async fn session(&self, now: Option<db::Instant>) -> Result<Session<'_>, Failure> {
+    async fn session(&self, now: Option<db::Timestamp>) -> Result<Session<'_>, Failure> {
         let rest = now.map_or_else(|| self.rest.clone(), |now| self.rest.at(now));
         let shop = self.shop(&rest, now).await?;
         let rest = rest.with("company", value::integer(shop.company));
         Ok(Session { rest, shop, options: &self.options, shelf: &self.shelf, now })
     }
 
-    async fn shop(&self, rest: &Rest, now: Option<db::Instant>) -> Result<Shop, Failure> {
+    async fn shop(&self, rest: &Rest, now: Option<db::Timestamp>) -> Result<Shop, Failure> {
         let id = self.options.web_shop;
         let known = self.shelf.get(SHOP, &id.to_string(), now);
         let row = if let Some(row) = known { row } else { self.ask_for_shop(rest, now).await? };
@@ -131,7 +131,7 @@ impl Tryton {
         Ok(Shop { name: text(&["name"]), company, company_name, currency: text(&["company", "currency", "code"]) })
     }
 
-    async fn ask_for_shop(&self, rest: &Rest, now: Option<db::Instant>) -> Result<Json, Failure> {
+    async fn ask_for_shop(&self, rest: &Rest, now: Option<db::Timestamp>) -> Result<Json, Failure> {
         let id = self.options.web_shop;
         let row = rest.record(SHOP, i64::from(id), &["name", "company.party.name", "company.currency.code"]).await?;
         let Some(row) = row else {
@@ -315,7 +315,7 @@ impl Gateway for Tryton {
         }
     }
 
-    fn ping(&self, now: db::Instant) -> Pending<'_, String> {
+    fn ping(&self, now: db::Timestamp) -> Pending<'_, String> {
         let _ = now;
         Box::pin(self.greet())
     }
@@ -366,7 +366,7 @@ impl Gateway for Tryton {
         })
     }
 
-    fn changes(&self, since: db::Instant, after: i64) -> Pending<'_, Changes> {
+    fn changes(&self, since: db::Timestamp, after: i64) -> Pending<'_, Changes> {
         Box::pin(async move { self.session(None).await?.changes(since, after).await })
     }
 
@@ -381,7 +381,7 @@ impl Gateway for Tryton {
         })
     }
 
-    fn list<'a>(&'a self, since: db::Instant, after: Option<&'a str>) -> Pending<'a, Listing> {
+    fn list<'a>(&'a self, since: db::Timestamp, after: Option<&'a str>) -> Pending<'a, Listing> {
         Box::pin(async move { self.session(None).await?.list(since, after).await })
     }
 }

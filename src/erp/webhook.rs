@@ -117,7 +117,7 @@ impl Webhook {
     }
 
     /// Builds the look-up of `reference`, with `id` as `webhook-id`. The signature covers an empty body.
-    fn look_up_request(&self, reference: &str, id: &str, now: db::Instant) -> Result<Request, Failure> {
+    fn look_up_request(&self, reference: &str, id: &str, now: db::Timestamp) -> Result<Request, Failure> {
         let timestamp = now.and_utc().timestamp();
         let request = Request::new("GET", self.look_up_url(reference)?);
         Ok(request
@@ -196,7 +196,7 @@ fn erp_reference(answer: &Answer) -> Option<String> {
 }
 
 /// What an answer says that is neither "taken" nor "already there".
-fn failure_of(answer: &Answer, now: db::Instant) -> Failure {
+fn failure_of(answer: &Answer, now: db::Timestamp) -> Failure {
     let detail = format!("the ERP answered {}{}", answer.status, said(answer));
     let unavailable = |detail| Failure::Unavailable { detail, retry_after: retry_after(&answer.headers, now) };
     match answer.status {
@@ -258,7 +258,7 @@ impl Gateway for Webhook {
         }
     }
 
-    fn ping(&self, now: db::Instant) -> Pending<'_, String> {
+    fn ping(&self, now: db::Timestamp) -> Pending<'_, String> {
         Box::pin(async move {
             let request = self.look_up_request(PING, PING_ID, now)?.timeout(PING_TIMEOUT);
             let answer = self.client.send(request).await?;

@@ -6,13 +6,13 @@ use std::time::Duration;
 use diesel::prelude::*;
 use sha2::{Digest, Sha256};
 
-use super::answer::{Answer, Done, Recorded, Stop, operation_path};
 use super::operation::Status;
-use super::{Call, Tx, difference};
+use super::response::{CommandError, CommandOutput, Outcome, StoredResponse, operation_path};
+use super::{RequestContext, Tx, difference};
 use crate::api_key;
 use crate::connection::{Destination, NO_ERP};
 use crate::db::schema::{api_keys, claims, connections, operations};
-use crate::db::{self, Clock, Db, Fault};
+use crate::db::{self, Clock, Db, DbError};
 use crate::on_db;
 use crate::problem::{Code, Kept, Links, Problem};
 
@@ -31,9 +31,9 @@ struct NewClaim<'a> {
 /// transaction holds the key, the database makes us wait for it.
 ///
 /// # Errors
-/// [`Fault::AlreadyExists`] when a rival has committed a claim of the key. [`Fault::ClaimHeld`] when the rival held the key for longer
+/// [`DbError::AlreadyExists`] when a rival has committed a claim of the key. [`DbError::ClaimHeld`] when the rival held the key for longer
 /// than the call may wait.
-pub fn insert(db: &mut Db, call: &Call) -> Result<db::Instant, Fault> {
+pub fn insert(db: &mut Db, call: &RequestContext) -> Result<db::Timestamp, DbError> {
     let claim = NewClaim {
         tenant_id: &call.tenant_id,
         client_id: &call.client_id,
@@ -43,21 +43,21 @@ pub fn insert(db: &mut Db, call: &Call) -> Result<db::Instant, Fault> {
         operation_id: &call.operation_id,
     };
     let inserted = insert_key(db, &claim).map_err(|fault| lock_timeout_as_held(call, fault))?;
-    let now = inserted.ok_or_else(|| Fault::AlreadyExists("the claim".to_owned()))?;
+    let now = inserted.ok_or_else(|| DbError::AlreadyExists("the claim".to_owned()))?;
     call.permit.claimed();
     Ok(now)
 }
 
 /// Treats a database error after the call's deadline as a lock timeout; `trial_write` verifies this guess. Diesel has no error kind for
 /// SQLSTATE 55P03, and the error text is localised.
-pub(crate) fn lock_timeout_as_held(call: &Call, fault: Fault) -> Fault {
+pub(crate) fn lock_timeout_as_held(call: &RequestContext, fault: DbError) -> DbError {
     match fault {
-        Fault::Database(_) if call.timeout().is_zero() => Fault::ClaimHeld,
+        DbError::Database(_) if call.timeout().is_zero() => DbError::ClaimHeld,
         other => other,
     }
 }
 
-fn insert_key(db: &mut Db, claim: &NewClaim<'_>) -> Result<Option<db::Instant>, Fault> {
+fn insert_key(db: &mut Db, claim: &NewClaim<'_>) -> Result<Option<db::Timestamp>, DbError> {
     let created_at = on_db!(db, conn => diesel::insert_into(claims::table)
         .values(claim)
         .on_conflict_do_nothing()
@@ -72,12 +72,12 @@ fn insert_key(db: &mut Db, claim: &NewClaim<'_>) -> Result<Option<db::Instant>, 
 ///
 /// # Errors
 /// What keeps the tenant's commands from being written right now.
-pub fn trial_write(db: &mut Db, tenant_id: &str) -> Result<(), Fault> {
+pub fn trial_write(db: &mut Db, tenant_id: &str) -> Result<(), DbError> {
     db.trial(TRIAL_WAIT, |db| claim_and_release(db, tenant_id))
 }
 
 /// Claims a random key and deletes the claim, in the caller's transaction. Its COMMIT then has to write, and changes nothing.
-pub fn claim_and_release(db: &mut Db, tenant_id: &str) -> Result<(), Fault> {
+pub fn claim_and_release(db: &mut Db, tenant_id: &str) -> Result<(), DbError> {
     // No client can send this key: a blank is not allowed in one.
     let key = format!("trial {}", uuid::Uuid::new_v4());
     let claim =
@@ -103,9 +103,9 @@ pub struct Claim {
     reply_location: Option<String>,
     reply_body: Option<String>,
     member_digests: Option<String>,
-    replay_until: Option<db::Instant>,
-    remember_until: Option<db::Instant>,
-    now: db::Instant,
+    replay_until: Option<db::Timestamp>,
+    remember_until: Option<db::Timestamp>,
+    now: db::Timestamp,
 }
 
 /// What [`look_up`] finds before a command is carried out.
@@ -121,8 +121,8 @@ pub struct LookUp {
 /// no proof that the idempotency key is free: only [`insert`] decides that.
 ///
 /// # Errors
-/// [`Fault::Denied`] when the API key is not valid, or lacks `scope`.
-pub fn look_up(db: &mut Db, call: &Call, scope: &str) -> Result<LookUp, Fault> {
+/// [`DbError::Denied`] when the API key is not valid, or lacks `scope`.
+pub fn look_up(db: &mut Db, call: &RequestContext, scope: &str) -> Result<LookUp, DbError> {
     type Found = (String, Option<String>, Option<Claim>);
     let found: Option<Found> = on_db!(db, conn => api_keys::table
         .left_join(connections::table.on(connections::tenant_id
@@ -182,31 +182,31 @@ impl Claim {
     /// The answer to a call that found the key taken. The payload is compared before anything of the record is shown.
     ///
     /// # Errors
-    /// [`Fault::Bug`] when the record cannot be read by this version of the program.
-    pub fn answer(self, call: &Call) -> Result<Answer, Fault> {
-        let same = call.intent.matches(&self.fingerprint).map_err(|error| Fault::Bug(error.to_string()))?;
+    /// [`DbError::Bug`] when the record cannot be read by this version of the program.
+    pub fn answer(self, call: &RequestContext) -> Result<Outcome, DbError> {
+        let same = call.intent.matches(&self.fingerprint).map_err(|error| DbError::Bug(error.to_string()))?;
         if !same {
-            return Ok(Answer::Conflict(Box::new(self.conflict(call))));
+            return Ok(Outcome::Conflict(Box::new(self.conflict(call))));
         }
         let expires = self.replay_until.unwrap_or(self.now + call.retention.replay_window);
         let is_expired = self.is_expired();
         match self.reply_body {
             Some(body) if !is_expired => {
-                let recorded = Recorded {
+                let recorded = StoredResponse {
                     status: u16::try_from(self.reply_status)
-                        .map_err(|_| Fault::Bug(format!("recorded status {}", self.reply_status)))?,
+                        .map_err(|_| DbError::Bug(format!("recorded status {}", self.reply_status)))?,
                     content_type: self.reply_content_type,
                     location: self.reply_location,
                     body,
                 };
                 let left = (expires - self.now).to_std().unwrap_or_default();
-                Ok(Answer::Replay { recorded, expires, left })
+                Ok(Outcome::Replay { recorded, expires, left })
             }
-            _ => Ok(Answer::Expired(Box::new(self.expired()))),
+            _ => Ok(Outcome::Expired(Box::new(self.expired()))),
         }
     }
 
-    fn conflict(&self, call: &Call) -> Problem {
+    fn conflict(&self, call: &RequestContext) -> Problem {
         let first = if self.error.as_deref() == Some(Code::InvalidRequest.entry().name) {
             "The first request with this key was refused as invalid. A corrected order is a new intent and needs a new key."
         } else {
@@ -257,24 +257,24 @@ struct NewOperation {
     reply_body: String,
     member_digests: String,
     trace_id: String,
-    created_at: db::Instant,
-    updated_at: db::Instant,
-    completed_at: Option<db::Instant>,
-    replay_until: Option<db::Instant>,
-    remember_until: Option<db::Instant>,
+    created_at: db::Timestamp,
+    updated_at: db::Timestamp,
+    completed_at: Option<db::Timestamp>,
+    replay_until: Option<db::Timestamp>,
+    remember_until: Option<db::Timestamp>,
 }
 
 /// Records the command's outcome as the last row of the transaction, and returns the answer.
 ///
 /// # Errors
 /// A fault of the command passes through: its transaction is rolled back, and the key is free.
-pub fn record(tx: &mut Tx<'_>, outcome: Result<Done, Stop>) -> Result<Answer, Fault> {
+pub fn record(tx: &mut Tx<'_>, outcome: Result<CommandOutput, CommandError>) -> Result<Outcome, DbError> {
     let (recorded, result) = match outcome {
         Ok(done) => succeeded(tx.call, done),
-        Err(Stop::Refused(problem)) => refused(tx.call, *problem)?,
-        Err(Stop::Fault(fault)) => return Err(fault),
+        Err(CommandError::Rejected(problem)) => refused(tx.call, *problem)?,
+        Err(CommandError::Db(fault)) => return Err(fault),
     };
-    let Call { retention, .. } = tx.call;
+    let RequestContext { retention, .. } = tx.call;
     let is_final = result.status.is_final();
     let until = |window| is_final.then(|| tx.now + window);
     let operation = NewOperation {
@@ -300,7 +300,7 @@ pub fn record(tx: &mut Tx<'_>, outcome: Result<Done, Stop>) -> Result<Answer, Fa
         remember_until: until(retention.key_memory),
     };
     tx.db.insert(operations::table, operation)?;
-    Ok(Answer::First { refused: result.error.is_some(), expires: tx.now + retention.replay_window, recorded })
+    Ok(Outcome::First { refused: result.error.is_some(), expires: tx.now + retention.replay_window, recorded })
 }
 
 /// What the operation's row says beside the recorded answer.
@@ -311,19 +311,19 @@ struct OperationResult {
     resource: Option<String>,
 }
 
-fn succeeded(call: &Call, done: Done) -> (Recorded, OperationResult) {
+fn succeeded(call: &RequestContext, done: CommandOutput) -> (StoredResponse, OperationResult) {
     let recorded = done.recorded(&call.operation_id);
     let status = if done.has_message { Status::Processing } else { Status::Succeeded };
     (recorded, OperationResult { status, error: None, order_id: done.order_id, resource: Some(done.path) })
 }
 
-fn refused(call: &Call, problem: Problem) -> Result<(Recorded, OperationResult), Fault> {
+fn refused(call: &RequestContext, problem: Problem) -> Result<(StoredResponse, OperationResult), DbError> {
     let entry = problem.code.entry();
     if entry.kept != Kept::Recorded {
-        return Err(Fault::Bug(format!("a command was refused with {}, which is not a refusal", entry.name)));
+        return Err(DbError::Bug(format!("a command was refused with {}, which is not a refusal", entry.name)));
     }
     let problem = Problem { links: problem.links.with("operation", operation_path(&call.operation_id)), ..problem };
-    let recorded = Recorded {
+    let recorded = StoredResponse {
         status: entry.status,
         content_type: "application/problem+json".to_owned(),
         location: None,

@@ -5,7 +5,7 @@ use diesel::prelude::*;
 
 use super::Retention;
 use crate::db::schema::operations;
-use crate::db::{self, Db, Fault};
+use crate::db::{self, Db, DbError};
 use crate::problem::Code;
 use crate::{on_db, text_enum};
 
@@ -47,8 +47,8 @@ pub fn update(
     (tenant_id, operation_ids): (&str, &[String]),
     (status, error): (Status, Option<Code>),
     retention: Retention,
-    now: db::Instant,
-) -> Result<(), Fault> {
+    now: db::Timestamp,
+) -> Result<(), DbError> {
     if operation_ids.is_empty() {
         return Ok(());
     }

@@ -17,7 +17,7 @@ pub struct Letter {
     to: Mailbox,
     subject: String,
     text: String,
-    date: db::Instant,
+    date: db::Timestamp,
 }
 
 impl Letter {

@@ -6,7 +6,7 @@ use rust_decimal::Decimal;
 use serde::Serialize;
 
 use super::recipient::{self, one_line};
-use crate::db::Fault;
+use crate::db::DbError;
 use crate::money::{Currency, exact};
 use crate::order::{Order, OrderLine};
 
@@ -95,9 +95,9 @@ struct LineContext {
 /// Fills a template.
 ///
 /// # Errors
-/// [`Fault::Bug`] for a template that cannot be filled, or an order that cannot be read.
-pub fn fill(template: Template, locale: Locale, facts: Facts<'_>) -> Result<Text, Fault> {
-    let bug = |what: &str| Fault::Bug(format!("the message {template} in {locale} {what}"));
+/// [`DbError::Bug`] for a template that cannot be filled, or an order that cannot be read.
+pub fn fill(template: Template, locale: Locale, facts: Facts<'_>) -> Result<Text, DbError> {
+    let bug = |what: &str| DbError::Bug(format!("the message {template} in {locale} {what}"));
     let context = context(facts, locale).ok_or_else(|| bug("is about an order that cannot be read"))?;
     let mut environment = Environment::empty();
     environment.set_undefined_behavior(UndefinedBehavior::Strict);

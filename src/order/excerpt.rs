@@ -9,7 +9,7 @@ use diesel::prelude::*;
 use diesel::sql_types::{Integer, Text};
 
 use crate::db::schema::orders;
-use crate::db::{Db, Fault, PlannedAnew};
+use crate::db::{Db, DbError, PlannedAnew};
 use crate::on_db;
 
 /// Stands in the place of `orders::document` in a query of several orders. [`read`](super::rows::read) makes an order of the text, with
@@ -31,7 +31,7 @@ pub fn excerpt(db: &Db) -> SqlLiteral<Text> {
 const MOST_BYTES: i32 = 32 * 1024 * 1024;
 
 /// How many of these orders, from the first one, fit into 32 MiB. Neither database reads the text for that.
-pub fn fitting(db: &mut Db, tenant_id: &str, ids: &[&str]) -> Result<usize, Fault> {
+pub fn fitting(db: &mut Db, tenant_id: &str, ids: &[&str]) -> Result<usize, DbError> {
     let sizes: Vec<(String, i32)> = on_db!(db, conn => PlannedAnew(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(orders::order_id.eq_any(ids))

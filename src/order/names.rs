@@ -9,7 +9,7 @@ use diesel::sql_types::Text;
 
 use super::Order;
 use crate::db::schema::{order_names, orders};
-use crate::db::{Db, Fault};
+use crate::db::{Db, DbError};
 use crate::{email, on_db};
 
 /// The most orders that are found by one name, the newest: a shop's counter may sell everything to one customer.
@@ -36,7 +36,7 @@ fn folded(name: &str) -> String {
 }
 
 /// Writes the names of a new order down.
-pub fn insert(db: &mut Db, (tenant_id, order_id): (&str, &str), order: &Order) -> Result<(), Fault> {
+pub fn insert(db: &mut Db, (tenant_id, order_id): (&str, &str), order: &Order) -> Result<(), DbError> {
     of(order).into_iter().try_for_each(|name| {
         let row = (
             order_names::tenant_id.eq(tenant_id.to_owned()),
@@ -48,7 +48,11 @@ pub fn insert(db: &mut Db, (tenant_id, order_id): (&str, &str), order: &Order) -
 }
 
 /// Writes names of orders down, each an order's id and the name. One that is there stays.
-pub fn add<'a>(db: &mut Db, tenant_id: &str, names: impl IntoIterator<Item = (&'a str, String)>) -> Result<(), Fault> {
+pub fn add<'a>(
+    db: &mut Db,
+    tenant_id: &str,
+    names: impl IntoIterator<Item = (&'a str, String)>,
+) -> Result<(), DbError> {
     let row = |(order_id, name): (&'a str, String)| {
         (order_names::tenant_id.eq(tenant_id), order_names::name.eq(folded(&name)), order_names::order_id.eq(order_id))
     };
@@ -64,7 +68,7 @@ pub fn add<'a>(db: &mut Db, tenant_id: &str, names: impl IntoIterator<Item = (&'
 
 /// Lets an order be found by the names in `new`, and no longer by those that only `old` had. So personal data that is erased from an
 /// order is erased here, too. The order's row must be locked.
-pub fn replace(db: &mut Db, (tenant_id, order_id): (&str, &str), old: &Order, new: &Order) -> Result<(), Fault> {
+pub fn replace(db: &mut Db, (tenant_id, order_id): (&str, &str), old: &Order, new: &Order) -> Result<(), DbError> {
     let (old, new) = (of(old), of(new));
     let over: Vec<&String> = old.difference(&new).collect();
     on_db!(&mut *db, conn => diesel::delete(order_names::table
@@ -94,7 +98,7 @@ struct Found {
 
 /// The ids of the orders with this id of the shop, one a channel, and 1,000 at most. It looks in 2,000 channels, from the
 /// name `first` on.
-pub fn by_shop_id(db: &mut Db, tenant_id: &str, first: &str, external_order_id: &str) -> Result<Vec<String>, Fault> {
+pub fn by_shop_id(db: &mut Db, tenant_id: &str, first: &str, external_order_id: &str) -> Result<Vec<String>, DbError> {
     let found: Vec<Found> = on_db!(db, conn => sql_query(BY_SHOP_ID)
         .bind::<Text, _>(tenant_id)
         .bind::<Text, _>(first)
@@ -104,7 +108,7 @@ pub fn by_shop_id(db: &mut Db, tenant_id: &str, first: &str, external_order_id: 
 }
 
 /// The ids of the orders that have this very name, of whatever kind: at most the newest 1,000 of each kind.
-pub fn find(db: &mut Db, tenant_id: &str, name: &str) -> Result<Vec<String>, Fault> {
+pub fn find(db: &mut Db, tenant_id: &str, name: &str) -> Result<Vec<String>, DbError> {
     let of_tenant = || orders::table.filter(orders::tenant_id.eq(tenant_id)).select(orders::order_id);
     let mut found: Vec<String> = on_db!(&mut *db, conn => of_tenant().filter(orders::order_id.eq(name)).load(conn))?;
     found.extend(by_shop_id(db, tenant_id, "", name)?);

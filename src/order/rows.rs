@@ -5,7 +5,7 @@ use diesel::prelude::*;
 use super::{Fulfilment, Order, Status, names};
 use crate::body::Body;
 use crate::db::schema::{order_lines, orders};
-use crate::db::{self, Db, Fault, PlannedAnew};
+use crate::db::{self, Db, DbError, PlannedAnew};
 use crate::json::{self, Json};
 use crate::problem::{Code, Problem};
 use crate::{locked_on_db, on_db};
@@ -33,7 +33,7 @@ pub struct NewOrder<'a> {
     /// What was sent.
     pub order: &'a Order,
     /// When the key was claimed.
-    pub now: db::Instant,
+    pub now: db::Timestamp,
 }
 
 #[derive(Insertable)]
@@ -52,8 +52,8 @@ struct NewRow {
     paid_amount: &'static str,
     document: String,
     version: i64,
-    created_at: db::Instant,
-    updated_at: db::Instant,
+    created_at: db::Timestamp,
+    updated_at: db::Timestamp,
 }
 
 /// What is stored of an order beside its lines, a JSON text. `content` is the whole order.
@@ -65,15 +65,15 @@ pub fn head(content: Json) -> String {
 /// Reads a stored document: an order without its lines, a line.
 ///
 /// # Errors
-/// [`Fault::Bug`] when it is none.
-pub fn read<T: Body>(document: &str) -> Result<T, Fault> {
+/// [`DbError::Bug`] when it is none.
+pub fn read<T: Body>(document: &str) -> Result<T, DbError> {
     let stored = json::parse(document.as_bytes()).ok().and_then(|document| T::read(&document));
-    stored.ok_or_else(|| Fault::Bug("a stored order cannot be read".to_owned()))
+    stored.ok_or_else(|| DbError::Bug("a stored order cannot be read".to_owned()))
 }
 
 /// Writes the order, its lines and its names. If its id or its shop order exists already, the transaction fails with
-/// [`Fault::AlreadyExists`].
-pub fn insert(db: &mut Db, new: &NewOrder<'_>) -> Result<(), Fault> {
+/// [`DbError::AlreadyExists`].
+pub fn insert(db: &mut Db, new: &NewOrder<'_>) -> Result<(), DbError> {
     let (order, content) = (new.order, new.order.to_json());
     let lines = stored_lines(order, &content);
     let row = NewRow {
@@ -167,7 +167,7 @@ fn stored_lines(order: &Order, content: &Json) -> Vec<StoredLine> {
 /// a longer order are one insert more, which it plans anew.
 const FEW_LINES: usize = 8;
 
-fn insert_lines(db: &mut Db, (tenant_id, order_id): (&str, &str), lines: Vec<StoredLine>) -> Result<(), Fault> {
+fn insert_lines(db: &mut Db, (tenant_id, order_id): (&str, &str), lines: Vec<StoredLine>) -> Result<(), DbError> {
     let row =
         |line| (order_lines::tenant_id.eq(tenant_id.to_owned()), order_lines::order_id.eq(order_id.to_owned()), line);
     if lines.len() <= FEW_LINES {
@@ -179,7 +179,7 @@ fn insert_lines(db: &mut Db, (tenant_id, order_id): (&str, &str), lines: Vec<Sto
 }
 
 /// The refusal of an order whose shop order exists, with the way to the one that does; `None` when there is none.
-pub fn duplicate(db: &mut Db, tenant_id: &str, order: &Order) -> Result<Option<Problem>, Fault> {
+pub fn duplicate(db: &mut Db, tenant_id: &str, order: &Order) -> Result<Option<Problem>, DbError> {
     let Some(external) = &order.external_order_id else { return Ok(None) };
     let existing = by_shop_id(db, tenant_id, (order.channel_or_empty(), external))?;
     let detail = "An order with this channel and externalOrderId exists; it came with another idempotency key.";
@@ -217,13 +217,13 @@ pub struct OrderRow {
     /// Goes up with every visible change; the `ETag`.
     pub version: i64,
     /// When a person decided that it stays `rejected`.
-    pub given_up_at: Option<db::Instant>,
+    pub given_up_at: Option<db::Timestamp>,
     /// When what names a person was taken out of it. Nothing puts it back.
-    pub erased_at: Option<db::Instant>,
+    pub erased_at: Option<db::Timestamp>,
     /// When it came.
-    pub created_at: db::Instant,
+    pub created_at: db::Timestamp,
     /// When it changed last.
-    pub updated_at: db::Instant,
+    pub updated_at: db::Timestamp,
 }
 
 impl OrderRow {
@@ -235,7 +235,7 @@ impl OrderRow {
 }
 
 /// The order that an ERP has under this reference.
-pub fn by_reference(db: &mut Db, tenant_id: &str, reference: &str) -> Result<Option<OrderRow>, Fault> {
+pub fn by_reference(db: &mut Db, tenant_id: &str, reference: &str) -> Result<Option<OrderRow>, DbError> {
     // The reference has no index; its parts have.
     let found = match identity(reference) {
         Identity::Id(order_id) => {
@@ -248,7 +248,11 @@ pub fn by_reference(db: &mut Db, tenant_id: &str, reference: &str) -> Result<Opt
 }
 
 /// The order that a channel knows by this id. A tenant may name a new channel in each order, and a plan for all channels would then read a whole one.
-pub fn by_shop_id(db: &mut Db, tenant_id: &str, (channel, external): (&str, &str)) -> Result<Option<OrderRow>, Fault> {
+pub fn by_shop_id(
+    db: &mut Db,
+    tenant_id: &str,
+    (channel, external): (&str, &str),
+) -> Result<Option<OrderRow>, DbError> {
     let found = on_db!(db, conn => PlannedAnew(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(orders::channel.eq(channel))
@@ -259,7 +263,7 @@ pub fn by_shop_id(db: &mut Db, tenant_id: &str, (channel, external): (&str, &str
 }
 
 /// Finds an order and keeps rivals from changing it until the transaction ends.
-pub fn lock(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<OrderRow>, Fault> {
+pub fn lock(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<OrderRow>, DbError> {
     let row = locked_on_db!(
         db,
         orders::table.find((tenant_id, order_id)).select(OrderRow::as_select()),
@@ -270,7 +274,7 @@ pub fn lock(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<Order
 
 /// As [`lock`], for several orders. Code that locks more than one order must use this function, so that no two
 /// transactions wait for each other.
-pub fn lock_all(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec<OrderRow>, Fault> {
+pub fn lock_all(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec<OrderRow>, DbError> {
     let rows = locked_on_db!(
         db,
         orders::table
@@ -306,7 +310,7 @@ pub struct Change<'a> {
     /// How much of it is shipped.
     pub fulfilment: Option<Fulfilment>,
     /// When a person decided that it stays `rejected`; an inner `None`: nobody has.
-    pub given_up_at: Option<Option<db::Instant>>,
+    pub given_up_at: Option<Option<db::Timestamp>>,
 }
 
 /// Changes a locked order: that makes a new version of it.
@@ -315,8 +319,8 @@ pub fn change(
     tenant_id: &str,
     order: &OrderRow,
     change: &Change<'_>,
-    now: db::Instant,
-) -> Result<(), Fault> {
+    now: db::Timestamp,
+) -> Result<(), DbError> {
     on_db!(db, conn => diesel::update(orders::table.find((tenant_id, &order.order_id)))
         .set((change, orders::version.eq(order.version + 1), orders::updated_at.eq(now)))
         .execute(conn))?;
@@ -324,7 +328,7 @@ pub fn change(
 }
 
 /// Puts `new` in the place of a locked order, as a new version that the operation of `new` hands over.
-pub fn replace(db: &mut Db, old: &OrderRow, new: &NewOrder<'_>) -> Result<(), Fault> {
+pub fn replace(db: &mut Db, old: &OrderRow, new: &NewOrder<'_>) -> Result<(), DbError> {
     let (tenant_id, order) = (new.tenant_id, new.order);
     on_db!(&mut *db, conn => diesel::update(orders::table.find((tenant_id, &old.order_id)))
         .set((
@@ -341,7 +345,7 @@ pub fn replace(db: &mut Db, old: &OrderRow, new: &NewOrder<'_>) -> Result<(), Fa
 }
 
 /// Puts the lines and the names of `new` in the place of those of a locked order.
-pub fn replace_content(db: &mut Db, tenant_id: &str, old: &OrderRow, new: &Order) -> Result<(), Fault> {
+pub fn replace_content(db: &mut Db, tenant_id: &str, old: &OrderRow, new: &Order) -> Result<(), DbError> {
     on_db!(&mut *db, conn => diesel::delete(order_lines::table
         .filter(order_lines::tenant_id.eq(tenant_id))
         .filter(order_lines::order_id.eq(&old.order_id)))
@@ -351,7 +355,7 @@ pub fn replace_content(db: &mut Db, tenant_id: &str, old: &OrderRow, new: &Order
 }
 
 /// The stored lines of an order, each as JSON text, in their order.
-pub fn lines(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<String>, Fault> {
+pub fn lines(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<String>, DbError> {
     let lines = on_db!(db, conn => order_lines::table
         .filter(order_lines::tenant_id.eq(tenant_id))
         .filter(order_lines::order_id.eq(order_id))
@@ -364,8 +368,8 @@ pub fn lines(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<String>
 /// An order as it was sent, with its lines.
 ///
 /// # Errors
-/// A [`Fault`] of the query, or for a document that cannot be read.
-pub fn whole(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<Order, Fault> {
+/// A [`DbError`] of the query, or for a document that cannot be read.
+pub fn whole(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<Order, DbError> {
     let lines = lines(db, tenant_id, &order.order_id)?;
     let items = lines.iter().map(|line| read(line)).collect::<Result<_, _>>()?;
     Ok(Order { items, ..read(&order.document)? })

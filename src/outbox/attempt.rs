@@ -6,7 +6,7 @@ use diesel::sql_types::Timestamp;
 use super::lease::Leased;
 use crate::connection::outcome::{MAX_DETAIL, Outcome};
 use crate::db::schema::{attempts, outbox};
-use crate::db::{self, Db, Fault, PlannedAnew};
+use crate::db::{self, Db, DbError, PlannedAnew};
 use crate::on_db;
 
 /// How many attempts of a message people see.
@@ -27,9 +27,9 @@ pub struct Attempt {
     /// Counts from 1.
     pub number: i32,
     /// When it began.
-    pub started_at: db::Instant,
+    pub started_at: db::Timestamp,
     /// When it ended; `None` while it runs.
-    pub ended_at: Option<db::Instant>,
+    pub ended_at: Option<db::Timestamp>,
     /// How it ended; `None` while it runs.
     pub outcome: Option<Outcome>,
     /// A short sentence for people.
@@ -37,7 +37,7 @@ pub struct Attempt {
 }
 
 /// Inserts an attempt for each message. The caller has already incremented `outbox.attempts`.
-pub(super) fn begin(db: &mut Db, tenant_id: &str, message_ids: &[String], now: db::Instant) -> Result<(), Fault> {
+pub(super) fn begin(db: &mut Db, tenant_id: &str, message_ids: &[String], now: db::Timestamp) -> Result<(), DbError> {
     on_db!(db, conn => PlannedAnew(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::message_id.eq_any(message_ids))
@@ -60,8 +60,8 @@ pub(super) fn end(
     (tenant_id, message_ids): (&str, &[String]),
     outcome: Outcome,
     detail: &str,
-    now: db::Instant,
-) -> Result<(), Fault> {
+    now: db::Timestamp,
+) -> Result<(), DbError> {
     let detail: String = detail.chars().take(MAX_DETAIL).collect();
     let (Some(first), Some(last)) = (message_ids.iter().min(), message_ids.iter().max()) else { return Ok(()) };
     on_db!(db, conn => diesel::update(attempts::table
@@ -80,13 +80,13 @@ pub(super) fn end(
 }
 
 /// Whether this attempt stands as [`TAKEN_OVER`].
-pub(super) fn is_taken_over(db: &mut Db, leased: &Leased) -> Result<bool, Fault> {
+pub(super) fn is_taken_over(db: &mut Db, leased: &Leased) -> Result<bool, DbError> {
     let attempt = attempts::table.find((&leased.tenant_id, &leased.message_id, leased.number));
     Ok(on_db!(db, conn => attempt.filter(attempts::detail.eq(TAKEN_OVER)).count().get_result::<i64>(conn))? == 1)
 }
 
 /// Replaces the `unknown` that another relay has written for this attempt.
-pub(super) fn correct(db: &mut Db, leased: &Leased, outcome: Outcome, detail: &str) -> Result<(), Fault> {
+pub(super) fn correct(db: &mut Db, leased: &Leased, outcome: Outcome, detail: &str) -> Result<(), DbError> {
     on_db!(db, conn => diesel::update(attempts::table.find((&leased.tenant_id, &leased.message_id, leased.number)))
         .set((attempts::outcome.eq(outcome), attempts::detail.eq(detail)))
         .execute(conn))?;
@@ -99,7 +99,7 @@ pub(super) fn misconfigured_like(
     db: &mut Db,
     (tenant_id, message_id): (&str, &str),
     detail: &str,
-) -> Result<u32, Fault> {
+) -> Result<u32, DbError> {
     let details: Vec<Option<String>> = on_db!(db, conn => attempts::table
         .filter(attempts::tenant_id.eq(tenant_id))
         .filter(attempts::message_id.eq(message_id))
@@ -114,10 +114,10 @@ pub(super) fn misconfigured_like(
 }
 
 /// When a look-up first found nothing, since the outcome of a message is unknown. A time in the future was written by a wrong clock.
-pub(super) fn not_found_since(db: &mut Db, leased: &Leased) -> Result<Option<db::Instant>, Fault> {
+pub(super) fn not_found_since(db: &mut Db, leased: &Leased) -> Result<Option<db::Timestamp>, DbError> {
     let Some(unknown_since) = leased.unknown_since else { return Ok(None) };
     // The end, because the look-up may have hung in a frozen ERP.
-    let times: Vec<Option<db::Instant>> = on_db!(db, conn => attempts::table
+    let times: Vec<Option<db::Timestamp>> = on_db!(db, conn => attempts::table
         .filter(attempts::tenant_id.eq(&leased.tenant_id))
         .filter(attempts::message_id.eq(&leased.message_id))
         .filter(attempts::detail.eq(NOT_FOUND_YET))
@@ -127,7 +127,7 @@ pub(super) fn not_found_since(db: &mut Db, leased: &Leased) -> Result<Option<db:
 }
 
 /// Removes the attempts of a message that nobody sees any more after attempt `number`. Those that spend no budget would fill the disk.
-pub(super) fn forget_unseen(db: &mut Db, (tenant_id, message_id): (&str, &str), number: i32) -> Result<(), Fault> {
+pub(super) fn forget_unseen(db: &mut Db, (tenant_id, message_id): (&str, &str), number: i32) -> Result<(), DbError> {
     if number > SHOWN {
         on_db!(db, conn => diesel::delete(attempts::table
             .filter(attempts::tenant_id.eq(tenant_id))
@@ -140,7 +140,7 @@ pub(super) fn forget_unseen(db: &mut Db, (tenant_id, message_id): (&str, &str), 
 
 /// The newest attempts of each of these messages, oldest first: 100 of one, and 500 of all together. A misconfigured connection is tried
 /// without end.
-pub fn of_messages(db: &mut Db, tenant_id: &str, message_ids: &[String]) -> Result<Vec<Attempt>, Fault> {
+pub fn of_messages(db: &mut Db, tenant_id: &str, message_ids: &[String]) -> Result<Vec<Attempt>, DbError> {
     let each = (500 / i32::try_from(message_ids.len().max(1)).unwrap_or(i32::MAX)).clamp(1, SHOWN);
     let its_message = outbox::tenant_id.eq(attempts::tenant_id).and(outbox::message_id.eq(attempts::message_id));
     let rows = on_db!(db, conn => attempts::table

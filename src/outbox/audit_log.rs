@@ -3,7 +3,7 @@
 use diesel::prelude::*;
 
 use crate::db::schema::interventions;
-use crate::db::{self, Db, Fault};
+use crate::db::{self, Db, DbError};
 use crate::on_db;
 
 /// A decision about the delivery of one operation.
@@ -26,11 +26,11 @@ pub struct Entry<'a> {
     /// The W3C trace of the decision.
     pub trace_id: &'a str,
     /// When.
-    pub now: db::Instant,
+    pub now: db::Timestamp,
 }
 
 /// Writes a decision down, inside the transaction that carries it out.
-pub fn write_down(db: &mut Db, entry: &Entry<'_>) -> Result<(), Fault> {
+pub fn write_down(db: &mut Db, entry: &Entry<'_>) -> Result<(), DbError> {
     let row = (
         interventions::tenant_id.eq(entry.tenant_id),
         interventions::operation_id.eq(entry.decision_id),
@@ -63,11 +63,11 @@ pub struct Decision {
     pub reason: Option<String>,
     /// When.
     #[diesel(column_name = created_at)]
-    pub at: db::Instant,
+    pub at: db::Timestamp,
 }
 
 /// What was decided about these operations, the oldest first, each with the operation that it is about.
-pub fn about(db: &mut Db, tenant_id: &str, operation_ids: &[String]) -> Result<Vec<(String, Decision)>, Fault> {
+pub fn about(db: &mut Db, tenant_id: &str, operation_ids: &[String]) -> Result<Vec<(String, Decision)>, DbError> {
     let decisions = on_db!(db, conn => interventions::table
         .filter(interventions::tenant_id.eq(tenant_id))
         .filter(interventions::target_operation_id.eq_any(operation_ids))

@@ -14,7 +14,7 @@ use super::retry::{probe_after, random, wished_pause};
 use crate::config::RetryPolicy;
 use crate::connection::outcome::{self, Failure, Outcome, Receipt};
 use crate::connection::{self, Connection, Destination, NO_ERP};
-use crate::db::{self, Db, Fault};
+use crate::db::{self, Db, DbError};
 
 /// After this many failures in a row the breaker opens.
 pub(super) const OPENS_AFTER: i32 = 5;
@@ -37,7 +37,7 @@ pub(super) enum Breaker {
 }
 
 /// The breaker of a connection. Ignores a pause that ends more than `max_delay` from now: a wrong clock set that pause.
-pub(super) fn of(connection: &Connection, max_delay: Duration, now: db::Instant) -> Breaker {
+pub(super) fn of(connection: &Connection, max_delay: Duration, now: db::Timestamp) -> Breaker {
     let is_open = connection.paused_until.is_some_and(|until| until > now && until <= now + max_delay);
     if is_open {
         Breaker::Open
@@ -75,7 +75,7 @@ struct Count {
     /// Failures in a row. While the pause stays short, it goes round the three counts of the turns of [`Probe`].
     failures: i32,
     /// Until when nothing is sent.
-    paused_until: Option<db::Instant>,
+    paused_until: Option<db::Timestamp>,
 }
 
 /// What an attempt came to, as far as it says something about the connection.
@@ -96,7 +96,7 @@ fn next_harmless(failures: i32) -> i32 {
 }
 
 /// Counts an attempt.
-fn count(attempt: Attempt<'_>, before: Count, retry: &RetryPolicy, random: u64, now: db::Instant) -> Count {
+fn count(attempt: Attempt<'_>, before: Count, retry: &RetryPolicy, random: u64, now: db::Timestamp) -> Count {
     let Attempt { answer, again, is_probe, needs_a_person } = attempt;
     let does_harm = needs_a_person || matches!(answer, Err(Failure::Unauthorized(_)));
     let next = before.failures.saturating_add(1);
@@ -135,8 +135,8 @@ pub(super) fn report(
     connection: Connection,
     ended: &[&FinishedAttempt],
     policy: &DeliveryPolicy,
-    now: db::Instant,
-) -> Result<Connection, Fault> {
+    now: db::Timestamp,
+) -> Result<Connection, DbError> {
     let stored = Count { failures: connection.failures, paused_until: connection.paused_until };
     // Ignore a pause set by a wrong clock.
     let max_delay = now + policy.max_delay;
@@ -212,11 +212,11 @@ mod tests {
 
     type Answer = Result<Receipt, Failure>;
 
-    fn noon() -> crate::db::Instant {
+    fn noon() -> crate::db::Timestamp {
         chrono::NaiveDate::from_ymd_opt(2026, 3, 2).and_then(|day| day.and_hms_opt(12, 0, 0)).expect("a date")
     }
 
-    fn after_noon(millis: u64) -> crate::db::Instant {
+    fn after_noon(millis: u64) -> crate::db::Timestamp {
         noon() + Duration::from_millis(millis)
     }
 

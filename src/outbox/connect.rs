@@ -12,14 +12,14 @@ use super::lease::PENDING;
 use crate::connection::outcome::Outcome;
 use crate::connection::{self, Connection, Destination, NO_ERP};
 use crate::db::schema::outbox;
-use crate::db::{Db, Fault};
+use crate::db::{Db, DbError};
 use crate::on_db;
 
 /// How long this waits for a relay that works with the connection.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
 
 /// As [`connection::try_misconfigured`], and the same for refunds, whose pauses are their own.
-pub(super) fn try_misconfigured(db: &mut Db) -> Result<(), Fault> {
+pub(super) fn try_misconfigured(db: &mut Db) -> Result<(), DbError> {
     connection::try_misconfigured(db, OPENS_AFTER)?;
     let now = db.now()?;
     on_db!(db, conn => diesel::update(outbox::table
@@ -35,7 +35,7 @@ pub(super) fn try_misconfigured(db: &mut Db) -> Result<(), Fault> {
 
 /// Writes a connection down, in the place of the one that there was. Returns how many messages may have arrived elsewhere: the
 /// relay gives each to a person.
-pub fn connect(db: &mut Db, wanted: &Connection) -> Result<usize, Fault> {
+pub fn connect(db: &mut Db, wanted: &Connection) -> Result<usize, DbError> {
     db.transaction(LOCK_WAIT, |db| {
         let is_elsewhere = connection::replace(db, wanted)?;
         let now = db.now()?;

@@ -99,7 +99,7 @@ struct Time<'a> {
 
 impl Time<'_> {
     /// Now, as the database has it.
-    fn now(self) -> db::Instant {
+    fn now(self) -> db::Timestamp {
         self.leased.leased_at + self.leased_at.elapsed()
     }
 
@@ -216,7 +216,7 @@ async fn look_and_send<T: Transport>(transport: &T, message: &T::Message, time: 
 }
 
 /// From when on no earlier request is expected to arrive any more. `None`: there was none.
-fn end_of_settle_window(leased: &Leased, verification: Verification, policy: &DeliveryPolicy) -> Option<db::Instant> {
+fn end_of_settle_window(leased: &Leased, verification: Verification, policy: &DeliveryPolicy) -> Option<db::Timestamp> {
     let begins = match leased.unknown_since {
         // Until it has answered a look-up, the other side may have been frozen with the request in its hands.
         Some(_) if verification == Verification::LookAndWait => leased.not_found_since.unwrap_or(leased.leased_at),
@@ -238,7 +238,7 @@ async fn look_first<T: Transport>(
     transport: &T,
     message: &T::Message,
     verification: Verification,
-    window_ends: db::Instant,
+    window_ends: db::Timestamp,
     time: Time<'_>,
 ) -> Result<(), Box<Report>> {
     let leased = time.leased;
@@ -307,7 +307,7 @@ async fn advance<T: Transport>(
 fn check_refusal(
     report: Report,
     verification: Verification,
-    window_ends: Option<db::Instant>,
+    window_ends: Option<db::Timestamp>,
     leased: &Leased,
 ) -> Report {
     let ask_a_person = verification == Verification::AskAPerson && matches!(report.answer, Err(Failure::Unknown(_)));

@@ -10,7 +10,7 @@ use super::State;
 use super::lease::PENDING;
 use crate::connection::Destination;
 use crate::db::schema::outbox;
-use crate::db::{Db, Fault};
+use crate::db::{Db, DbError};
 use crate::on_db;
 
 /// A connection with something due.
@@ -28,7 +28,7 @@ pub fn connections(
     db: &mut Db,
     tenants: Option<&[String]>,
     max_delay: Duration,
-) -> Result<Vec<(String, Destination)>, Fault> {
+) -> Result<Vec<(String, Destination)>, DbError> {
     let rows = match tenants {
         None => of_all(db, max_delay)?,
         Some(tenants) => of_some(db, tenants, max_delay)?,
@@ -39,7 +39,7 @@ pub fn connections(
 
 /// For the tenants of one worker of Citus. Citus needs their names at every table of a statement, which is slow with many. So this
 /// reads one table, and leaves the circuit breakers to the lease.
-fn of_some(db: &mut Db, tenants: &[String], max_delay: Duration) -> Result<Vec<DueConnection>, Fault> {
+fn of_some(db: &mut Db, tenants: &[String], max_delay: Duration) -> Result<Vec<DueConnection>, DbError> {
     let now = db.now()?;
     Ok(on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq_any(tenants))
@@ -51,7 +51,7 @@ fn of_some(db: &mut Db, tenants: &[String], max_delay: Duration) -> Result<Vec<D
 }
 
 /// Those whose circuit breaker is not open.
-fn of_all(db: &mut Db, max_delay: Duration) -> Result<Vec<DueConnection>, Fault> {
+fn of_all(db: &mut Db, max_delay: Duration) -> Result<Vec<DueConnection>, DbError> {
     let (now, too_far) = (db.clock(Duration::ZERO), db.clock(max_delay));
     let due_at = |destination: &str, table: &str, is_its_row: &str| {
         let [is_due, is_too_far] = conditions(("connections.tenant_id", destination), &now, &too_far);
@@ -88,7 +88,7 @@ pub(super) fn of_one(
     tenant_id: &str,
     destination: Destination,
     max_delay: Duration,
-) -> Result<Work, Fault> {
+) -> Result<Work, DbError> {
     let [is_due, is_too_far] = conditions(("$1", "$2"), &db.clock(Duration::ZERO), &db.clock(max_delay));
     let query = format!("SELECT ({is_due}) IS TRUE AS is_due, ({is_too_far}) IS TRUE AS is_too_far");
     let query = diesel::sql_query(query).bind::<Text, _>(tenant_id).bind::<Text, _>(destination.as_str());

@@ -12,10 +12,10 @@ use super::{Kind, State, kind};
 use crate::body::Body;
 use crate::connection::{self, Destination, NO_ERP};
 use crate::db::schema::outbox;
-use crate::db::{self, Db, Fault};
+use crate::db::{self, Db, DbError};
 use crate::erp::Notice;
 use crate::idempotency::operation;
-use crate::idempotency::{Call, Retention, Tx};
+use crate::idempotency::{RequestContext, Retention, Tx};
 use crate::json::Json;
 use crate::on_db;
 use crate::order::rows::{self, FIRST_VERSION, OrderRow, reference};
@@ -32,7 +32,7 @@ pub struct Cause<'a> {
     /// The W3C trace that the delivery belongs to.
     pub trace_id: &'a str,
     /// When the key was claimed.
-    pub now: db::Instant,
+    pub now: db::Timestamp,
     /// `false` only after `erp set --kind none`: then no message is written for the ERP.
     pub has_erp: bool,
     /// Counts the bytes of its messages.
@@ -42,7 +42,7 @@ pub struct Cause<'a> {
 /// The cause of the messages that a command leaves.
 #[must_use]
 pub fn cause<'a>(tx: &Tx<'a>) -> Cause<'a> {
-    let Call { tenant_id, operation_id, trace_id, written, .. } = tx.call;
+    let RequestContext { tenant_id, operation_id, trace_id, written, .. } = tx.call;
     Cause { tenant_id, operation_id, trace_id, now: tx.now, has_erp: tx.has_erp, written }
 }
 
@@ -54,7 +54,7 @@ pub fn enqueue_notice(
     notice: Notice,
     order: &OrderRow,
     content: &[(&str, &Json)],
-) -> Result<bool, Fault> {
+) -> Result<bool, DbError> {
     let is_wanted = goes_to_erp(db, cause, order)?;
     if is_wanted {
         let to = if notice == Notice::RefundCreated { Destination::Refunds } else { Destination::Erp };
@@ -65,7 +65,7 @@ pub fn enqueue_notice(
 
 /// Whether the ERP gets messages about this order. It does not if its kind is `none`, or was `none` when the order came: such an order is
 /// `accepted`, and has no open hand-over.
-fn goes_to_erp(db: &mut Db, cause: Cause<'_>, order: &OrderRow) -> Result<bool, Fault> {
+fn goes_to_erp(db: &mut Db, cause: Cause<'_>, order: &OrderRow) -> Result<bool, DbError> {
     Ok(cause.has_erp && (order.status != Status::Accepted || has_open_hand_over(db, cause.tenant_id, &order.order_id)?))
 }
 
@@ -77,7 +77,7 @@ pub fn enqueue_refund(
     order: &OrderRow,
     refund: &Json,
     earlier: &Json,
-) -> Result<bool, Fault> {
+) -> Result<bool, DbError> {
     let is_over = order.status == Status::Cancelled || order.status == Status::Rejected && !order.is_refused();
     if is_over && !was_taken(db, cause.tenant_id, order)? {
         return Ok(false);
@@ -93,7 +93,7 @@ pub fn enqueue_refund(
 }
 
 /// Whether the ERP has taken an order that is over by now.
-fn was_taken(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<bool, Fault> {
+fn was_taken(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<bool, DbError> {
     if order.erp_reference.is_some() {
         return Ok(true);
     }
@@ -109,7 +109,7 @@ fn was_taken(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<bool, Fau
 }
 
 /// Whether a hand-over of the order is under way, waits, or is with a person.
-pub fn has_open_hand_over(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<bool, Fault> {
+pub fn has_open_hand_over(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<bool, DbError> {
     let found = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(order_id))
@@ -122,7 +122,7 @@ pub fn has_open_hand_over(db: &mut Db, tenant_id: &str, order_id: &str) -> Resul
 }
 
 /// Enqueues a mail to the customer of an order, behind those that wait already, and returns the message's id.
-pub fn enqueue_mail(db: &mut Db, cause: Cause<'_>, order: &OrderRow, mail: &Json) -> Result<String, Fault> {
+pub fn enqueue_mail(db: &mut Db, cause: Cause<'_>, order: &OrderRow, mail: &Json) -> Result<String, DbError> {
     append(
         db,
         cause,
@@ -140,7 +140,7 @@ pub fn tell_shop(
     kind: Kind,
     order: &OrderRow,
     content: &[(&str, &Json)],
-) -> Result<bool, Fault> {
+) -> Result<bool, DbError> {
     let Some(shop) = Destination::shop(&order.channel) else { return Ok(false) };
     if connection::find(db, cause.tenant_id, shop)?.is_none_or(|connection| connection.kind == NO_ERP)
         || delivery::is_given_again(db, cause.tenant_id, (&order.channel, order.external_order_id.as_deref()))?
@@ -161,7 +161,7 @@ pub fn enqueue_order(
     notice: Notice,
     order_id: &str,
     order: &Order,
-) -> Result<bool, Fault> {
+) -> Result<bool, DbError> {
     if !cause.has_erp {
         return Ok(false);
     }
@@ -188,9 +188,9 @@ struct NewMessage {
     position: i64,
     state: State,
     payload: String,
-    created_at: db::Instant,
-    next_attempt_at: db::Instant,
-    unknown_since: Option<db::Instant>,
+    created_at: db::Timestamp,
+    next_attempt_at: db::Timestamp,
+    unknown_since: Option<db::Timestamp>,
     trace_id: String,
 }
 
@@ -203,7 +203,7 @@ fn append(
     (kind, destination): (Kind, Destination),
     (order_id, reference, position): (&str, &str, i64),
     content: &[(&str, &Json)],
-) -> Result<String, Fault> {
+) -> Result<String, DbError> {
     let message_id = new_message_id();
     let row = NewMessage {
         tenant_id: cause.tenant_id.to_owned(),
@@ -236,7 +236,7 @@ pub fn payload(
     kind: Kind,
     order_id: &str,
     reference: &str,
-    occurred_at: db::Instant,
+    occurred_at: db::Timestamp,
     content: &[(&str, &Json)],
 ) -> String {
     let [kind, reference, order_id] = [kind.as_str(), reference, order_id].map(Json::from);
@@ -251,7 +251,7 @@ pub fn payload(
 
 /// Withdraws the hand-over of an order that the ERP surely does not have. Returns the operation that it belonged to; `None`
 /// when there is no such hand-over, or the ERP may have it. The order's row must be locked.
-pub fn withdraw_hand_over(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<String>, Fault> {
+pub fn withdraw_hand_over(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<String>, DbError> {
     let open = [State::Waiting, State::DeadLetter];
     let hand_overs = Kind::hand_overs();
     // A relay may want to lease this row at the same moment. The first of the two that changes the row wins.
@@ -269,7 +269,7 @@ pub fn withdraw_hand_over(db: &mut Db, tenant_id: &str, order_id: &str) -> Resul
 
 /// Withdraws whatever else the ERP is still to be told of an order that it does not have and will not get. Returns the
 /// operations of these messages and the text of each one's kind. The order's row must be locked.
-pub fn withdraw_rest(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<(String, String)>, Fault> {
+pub fn withdraw_rest(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<(String, String)>, DbError> {
     let open = [State::Waiting, State::DeadLetter];
     let rows = on_db!(db, conn => diesel::update(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
@@ -287,8 +287,8 @@ pub fn withdraw_refunds(
     db: &mut Db,
     (tenant_id, order_id): (&str, &str),
     retention: Retention,
-    now: db::Instant,
-) -> Result<(), Fault> {
+    now: db::Timestamp,
+) -> Result<(), DbError> {
     let operation_ids: Vec<String> = on_db!(&mut *db, conn => diesel::update(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(order_id))
@@ -307,7 +307,7 @@ pub fn move_all(
     (tenant_id, order_id): (&str, &str),
     from: State,
     to: State,
-) -> Result<Vec<String>, Fault> {
+) -> Result<Vec<String>, DbError> {
     let operation_ids = on_db!(db, conn => diesel::update(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(order_id))
@@ -320,7 +320,7 @@ pub fn move_all(
 }
 
 /// How many messages wait for a connection.
-pub fn waiting(db: &mut Db, tenant_id: &str, destination: Destination) -> Result<i64, Fault> {
+pub fn waiting(db: &mut Db, tenant_id: &str, destination: Destination) -> Result<i64, DbError> {
     let waiting = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::destination.eq(destination))
@@ -340,11 +340,11 @@ pub struct Backlog {
     /// How many messages wait or are under way.
     pub messages: i64,
     /// When the oldest of them was written.
-    pub oldest: Option<db::Instant>,
+    pub oldest: Option<db::Timestamp>,
 }
 
 /// The backlog of every tenant and destination. It reads only messages that are not delivered, by the index `outbox_by_due`.
-pub fn backlog(db: &mut Db) -> Result<Vec<Backlog>, Fault> {
+pub fn backlog(db: &mut Db) -> Result<Vec<Backlog>, DbError> {
     let found = on_db!(db, conn => outbox::table
         .filter(sql::<Bool>(PENDING))
         .group_by((outbox::tenant_id, outbox::destination))
@@ -355,7 +355,7 @@ pub fn backlog(db: &mut Db) -> Result<Vec<Backlog>, Fault> {
 
 /// Enqueues a copy of a finished message, with a new id, for another operation. It counts as one that may have
 /// arrived, so that it is looked for first. The row of its order must be locked.
-pub fn repeat(db: &mut Db, cause: Cause<'_>, message_id: &str) -> Result<(), Fault> {
+pub fn repeat(db: &mut Db, cause: Cause<'_>, message_id: &str) -> Result<(), DbError> {
     let (kind, destination, order_id, position, payload): (Kind, Destination, String, i64, String) = on_db!(&mut *db, conn => outbox::table
         .find((cause.tenant_id, message_id))
         .select((self::kind(), outbox::destination, outbox::order_id, outbox::position, outbox::payload))
@@ -381,7 +381,7 @@ pub fn repeat(db: &mut Db, cause: Cause<'_>, message_id: &str) -> Result<(), Fau
 
 /// Deletes the messages of forgotten operations in the caller's transaction, because a reused key gets the same operation id. An open
 /// message stays, without an operation. Only older versions of the program left such messages.
-pub fn forget(db: &mut Db, tenant_id: &str, operation_ids: &[String]) -> Result<(), Fault> {
+pub fn forget(db: &mut Db, tenant_id: &str, operation_ids: &[String]) -> Result<(), DbError> {
     let open = State::open();
     on_db!(&mut *db, conn => diesel::update(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))

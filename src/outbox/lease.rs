@@ -21,7 +21,7 @@ use super::{Kind, State, attempt, due, kind, ordering};
 use crate::connection::outcome::Outcome;
 use crate::connection::{self, Connection, Destination};
 use crate::db::schema::outbox;
-use crate::db::{self, Db, Fault};
+use crate::db::{self, Db, DbError};
 use crate::{load_skip_locked, on_db};
 
 mod leased;
@@ -71,11 +71,11 @@ struct Due {
     kind: Kind,
     order_id: String,
     state: State,
-    next_attempt_at: db::Instant,
+    next_attempt_at: db::Timestamp,
     attempts: i32,
     spent: i32,
-    spent_since: Option<db::Instant>,
-    unknown_since: Option<db::Instant>,
+    spent_since: Option<db::Timestamp>,
+    unknown_since: Option<db::Timestamp>,
     resend_asked: i32,
     elsewhere: i32,
     trace_id: String,
@@ -92,9 +92,9 @@ pub fn lease(
     tenant_id: &str,
     destination: Destination,
     max_delay: Duration,
-    leasing: impl FnOnce(db::Instant) -> LeasePolicy,
-    before_commit: impl FnOnce(&[Leased]) -> Result<(), Fault>,
-) -> Result<Option<(Connection, Vec<Leased>)>, Fault> {
+    leasing: impl FnOnce(db::Timestamp) -> LeasePolicy,
+    before_commit: impl FnOnce(&[Leased]) -> Result<(), DbError>,
+) -> Result<Option<(Connection, Vec<Leased>)>, DbError> {
     // Under a backlog every relay waits in line for the same messages. For all but the first, the transaction would be in vain.
     let work = due::of_one(db, tenant_id, destination, max_delay)?;
     if !work.is_due && !work.is_too_far {
@@ -118,8 +118,8 @@ pub fn take(
     db: &mut Db,
     connection: &Connection,
     leasing: LeasePolicy,
-    now: db::Instant,
-) -> Result<Vec<Leased>, Fault> {
+    now: db::Timestamp,
+) -> Result<Vec<Leased>, DbError> {
     let breaker = circuit_breaker::of(connection, leasing.max_delay, now);
     if breaker == Breaker::Open {
         return Ok(Vec::new());
@@ -130,7 +130,7 @@ pub fn take(
     if breaker == Breaker::HalfOpen {
         // One message tries. A lease from before the end of the pause is no such try: its relay may be gone.
         let pause_end = connection.paused_until.filter(|until| *until <= now);
-        let is_probe = |end: &db::Instant| *end > now && pause_end.is_none_or(|at| *end >= at + leasing.length);
+        let is_probe = |end: &db::Timestamp| *end > now && pause_end.is_none_or(|at| *end >= at + leasing.length);
         free = free.min(usize::from(!ends.iter().any(is_probe)));
     }
     if free == 0 {
@@ -148,7 +148,7 @@ pub fn take(
 }
 
 /// Lets a lease last for `length` from now on, unless it was taken over.
-pub(super) fn renew(db: &mut Db, leased: &Leased, length: Duration) -> Result<(), Fault> {
+pub(super) fn renew(db: &mut Db, leased: &Leased, length: Duration) -> Result<(), DbError> {
     db.transaction(LOCK_WAIT, |db| {
         let end = db.now()? + length;
         on_db!(db, conn => diesel::update(outbox::table.find((&leased.tenant_id, &leased.message_id)))
@@ -161,7 +161,12 @@ pub(super) fn renew(db: &mut Db, leased: &Leased, length: Duration) -> Result<()
 
 /// Corrects times that a wrong clock has set too far in the future: a waiting message is due now, and a lease lasts as long as one that
 /// begins now.
-fn correct_times(db: &mut Db, connection: &Connection, leasing: LeasePolicy, now: db::Instant) -> Result<(), Fault> {
+fn correct_times(
+    db: &mut Db,
+    connection: &Connection,
+    leasing: LeasePolicy,
+    now: db::Timestamp,
+) -> Result<(), DbError> {
     let mut found = 0;
     for (state, right) in [(State::Waiting, now), (State::Leased, now + leasing.length)] {
         let of_tenant = outbox::table.filter(outbox::tenant_id.eq(&connection.tenant_id));
@@ -185,7 +190,7 @@ fn correct_times(db: &mut Db, connection: &Connection, leasing: LeasePolicy, now
 }
 
 /// The end times of all leases on the connection, running or expired.
-fn ends_of_leases(db: &mut Db, connection: &Connection) -> Result<Vec<db::Instant>, Fault> {
+fn ends_of_leases(db: &mut Db, connection: &Connection) -> Result<Vec<db::Timestamp>, DbError> {
     let ends = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(&connection.tenant_id))
         .filter(outbox::destination.eq_any(connection.destination.sharing()))
@@ -203,8 +208,8 @@ fn choose(
     (connection, probe): (&Connection, Option<Probe>),
     state: State,
     wanted: usize,
-    now: db::Instant,
-) -> Result<Vec<Due>, Fault> {
+    now: db::Timestamp,
+) -> Result<Vec<Due>, DbError> {
     let mut found = Vec::new();
     for looks in SCAN_FACTORS {
         let width = if probe.is_some() { wanted * looks.max(PROBES) } else { wanted * looks };
@@ -241,8 +246,8 @@ fn due(
     connection: &Connection,
     (state, probe): (State, Option<Probe>),
     (wanted, width): (usize, usize),
-    now: db::Instant,
-) -> Result<Vec<Due>, Fault> {
+    now: db::Timestamp,
+) -> Result<Vec<Due>, DbError> {
     let order = if probe == Some(Probe::Newest) { "outbox.next_attempt_at DESC" } else { "outbox.next_attempt_at" };
     let first = |count: usize| {
         outbox::table
@@ -269,7 +274,7 @@ fn due(
 }
 
 /// Those of `found` that have to wait for another message of their order. A hand-over never has to.
-fn held_up(db: &mut Db, connection: &Connection, found: &[Due]) -> Result<Vec<String>, Fault> {
+fn held_up(db: &mut Db, connection: &Connection, found: &[Due]) -> Result<Vec<String>, DbError> {
     let followers: Vec<&Due> = found.iter().filter(|due| !due.kind.is_hand_over()).collect();
     if followers.is_empty() {
         return Ok(Vec::new());
@@ -281,7 +286,7 @@ fn held_up(db: &mut Db, connection: &Connection, found: &[Due]) -> Result<Vec<St
 }
 
 /// Records the attempt of an expired lease as unknown.
-fn take_over(db: &mut Db, connection: &Connection, due: Due, now: db::Instant) -> Result<Due, Fault> {
+fn take_over(db: &mut Db, connection: &Connection, due: Due, now: db::Timestamp) -> Result<Due, DbError> {
     // Nobody knows what the lost relay did. If the clock has jumped ahead, it is even alive and its request is under way. So the settle
     // window begins now, and not at the end of the lease.
     let lost_at = due.next_attempt_at;
@@ -305,8 +310,8 @@ fn begin(
     (connection, breaker): (&Connection, Breaker),
     chosen: Vec<Due>,
     length: Duration,
-    now: db::Instant,
-) -> Result<Vec<Leased>, Fault> {
+    now: db::Timestamp,
+) -> Result<Vec<Leased>, DbError> {
     if chosen.is_empty() {
         return Ok(Vec::new());
     }

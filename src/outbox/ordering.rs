@@ -15,7 +15,7 @@ use super::{State, kind};
 use crate::connection::outcome::Outcome;
 use crate::connection::{self, Destination};
 use crate::db::schema::{orders, outbox};
-use crate::db::{self, Db, Fault, PlannedAnew};
+use crate::db::{self, Db, DbError, PlannedAnew};
 use crate::erp::{self, Notice};
 use crate::on_db;
 use crate::order::Status;
@@ -49,7 +49,7 @@ pub(super) fn next(
     db: &mut Db,
     (tenant_id, destination): (&str, Destination),
     order_ids: &[&str],
-) -> Result<Vec<String>, Fault> {
+) -> Result<Vec<String>, DbError> {
     let mut open = open_messages(db, (tenant_id, destination), order_ids)?;
     if destination == Destination::Refunds && !open.is_empty() {
         let (going, busy) = (going_on(db, tenant_id, order_ids)?, under_way(db, tenant_id, order_ids)?);
@@ -61,7 +61,7 @@ pub(super) fn next(
     Ok(next.map(|message| message.message_id.clone()).collect())
 }
 
-fn cancels_beside_payments(db: &mut Db, tenant_id: &str) -> Result<bool, Fault> {
+fn cancels_beside_payments(db: &mut Db, tenant_id: &str) -> Result<bool, DbError> {
     let Some(connection) = connection::find(db, tenant_id, Destination::Erp)? else { return Ok(false) };
     Ok(erp::drivers().iter().any(|driver| driver.name() == connection.kind && driver.cancels_beside_payments()))
 }
@@ -71,7 +71,7 @@ fn open_messages(
     db: &mut Db,
     (tenant_id, destination): (&str, Destination),
     order_ids: &[&str],
-) -> Result<Vec<OpenMessage>, Fault> {
+) -> Result<Vec<OpenMessage>, DbError> {
     let open = State::open();
     let found: Vec<OpenMessage> = on_db!(db, conn => PlannedAnew(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
@@ -90,7 +90,7 @@ fn by_order(open: &[OpenMessage]) -> impl Iterator<Item = &[OpenMessage]> {
 
 /// Those of these orders about which something else is on its way to the ERP: the order itself, or a payment. An ERP may refuse to
 /// give back what it has not got. A payment that waits for a person holds up no refund.
-fn under_way(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec<String>, Fault> {
+fn under_way(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec<String>, DbError> {
     let open = open_messages(db, (tenant_id, Destination::Erp), order_ids)?;
     let first = by_order(&open).filter_map(<[OpenMessage]>::first);
     Ok(first.filter(|first| !is_doubtful_payment(first)).map(|first| first.order_id.clone()).collect())
@@ -101,7 +101,7 @@ fn is_doubtful_payment(message: &OpenMessage) -> bool {
 }
 
 /// Those of these orders that the ERP has neither refused nor been asked to cancel. A refund of any other waits.
-fn going_on(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec<String>, Fault> {
+fn going_on(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec<String>, DbError> {
     let found = on_db!(db, conn => PlannedAnew(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(orders::order_id.eq_any(order_ids))
@@ -112,7 +112,12 @@ fn going_on(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec<Stri
 }
 
 /// Postpones messages that have to wait for an earlier one.
-pub(super) fn postpone(db: &mut Db, tenant_id: &str, message_ids: &[String], now: db::Instant) -> Result<(), Fault> {
+pub(super) fn postpone(
+    db: &mut Db,
+    tenant_id: &str,
+    message_ids: &[String],
+    now: db::Timestamp,
+) -> Result<(), DbError> {
     on_db!(db, conn => diesel::update(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::message_id.eq_any(message_ids)))
@@ -127,8 +132,8 @@ pub fn make_next_due(
     db: &mut Db,
     (tenant_id, destination): (&str, Destination),
     order_ids: &[&str],
-    now: db::Instant,
-) -> Result<(), Fault> {
+    now: db::Timestamp,
+) -> Result<(), DbError> {
     if order_ids.is_empty() {
         return Ok(());
     }
@@ -163,7 +168,7 @@ fn cancel_behind_payments(order: &[OpenMessage]) -> Option<&OpenMessage> {
 }
 
 /// The size of the messages about an order's refunds, in any state.
-pub fn bytes_of_refunds(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<i64, Fault> {
+pub fn bytes_of_refunds(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<i64, DbError> {
     let sizes = outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(order_id))
@@ -173,7 +178,7 @@ pub fn bytes_of_refunds(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<
 }
 
 /// How many messages an order has, in any state.
-pub fn count_of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<i64, Fault> {
+pub fn count_of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<i64, DbError> {
     let messages = outbox::table.filter(outbox::tenant_id.eq(tenant_id)).filter(outbox::order_id.eq(order_id));
     Ok(on_db!(db, conn => PlannedAnew(messages.count()).get_result(conn))?)
 }

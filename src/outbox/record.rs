@@ -17,7 +17,7 @@ use super::{MAY_BE_THERE, State, attempt, circuit_breaker};
 use crate::connection::outcome::{self, Failure, Outcome, Receipt};
 use crate::connection::{self, Connection, Destination};
 use crate::db::schema::outbox;
-use crate::db::{self, Db, Fault};
+use crate::db::{self, Db, DbError};
 use crate::on_db;
 use crate::order::rows;
 use crate::shop::delivery;
@@ -42,9 +42,9 @@ pub(super) fn commit_attempts(
     ended: &[FinishedAttempt],
     policy: &DeliveryPolicy,
     shorter_wait: Option<Duration>,
-    leasing: impl FnOnce(db::Instant) -> Option<LeasePolicy>,
-    before_commit: impl FnOnce(&[Leased]) -> Result<(), Fault>,
-) -> Result<Committed, Fault> {
+    leasing: impl FnOnce(db::Timestamp) -> Option<LeasePolicy>,
+    before_commit: impl FnOnce(&[Leased]) -> Result<(), DbError>,
+) -> Result<Committed, DbError> {
     let mut change = None;
     let committed = db.transaction(LOCK_WAIT, |db| {
         let connection = connection::lock(db, tenant_id, *destination)?;
@@ -91,8 +91,8 @@ fn record<'a>(
     tenant_id: &str,
     ended: Vec<&'a FinishedAttempt>,
     policy: &DeliveryPolicy,
-    now: db::Instant,
-) -> Result<(Vec<&'a FinishedAttempt>, Vec<&'a FinishedAttempt>), Fault> {
+    now: db::Timestamp,
+) -> Result<(Vec<&'a FinishedAttempt>, Vec<&'a FinishedAttempt>), DbError> {
     // Lock orders before messages, as every command does.
     let order_ids: Vec<&str> = ended.iter().map(|ended| ended.leased.order_id.as_str()).collect();
     let orders = rows::lock_all(db, tenant_id, &order_ids)?;
@@ -119,7 +119,7 @@ fn record<'a>(
             written.push(leased.message_id.clone());
         }
         let order = orders.iter().find(|order| order.order_id == leased.order_id);
-        let order = order.ok_or_else(|| Fault::Bug(format!("a message is about no order: {}", leased.order_id)))?;
+        let order = order.ok_or_else(|| DbError::Bug(format!("a message is about no order: {}", leased.order_id)))?;
         // A message that is tried again changes nothing for the client that waits, unless it was a dead letter.
         if plan.state == State::Waiting && !is_late {
             // The ERP surely has not got the order. So a shop's change that came during this attempt can be made now.
@@ -149,16 +149,16 @@ fn record<'a>(
 struct MessageChange {
     state: State,
     lease_token: Option<&'static str>,
-    next_attempt_at: db::Instant,
+    next_attempt_at: db::Timestamp,
     spent: i32,
-    spent_since: Option<db::Instant>,
-    unknown_since: Option<db::Instant>,
+    spent_since: Option<db::Timestamp>,
+    unknown_since: Option<db::Timestamp>,
     resend_asked: i32,
     last_outcome: Outcome,
 }
 
 impl MessageChange {
-    fn by(leased: &Leased, answer: &Result<Receipt, Failure>, plan: &Plan, now: db::Instant) -> MessageChange {
+    fn by(leased: &Leased, answer: &Result<Receipt, Failure>, plan: &Plan, now: db::Timestamp) -> MessageChange {
         let last_outcome = Outcome::of(answer);
         let begins = matches!(last_outcome, Outcome::NotDelivered | Outcome::Unavailable | Outcome::Unknown);
         MessageChange {
@@ -197,8 +197,8 @@ pub fn write(
     db: &mut Db,
     tenant_id: &str,
     ended: &[(&Leased, &Result<Receipt, Failure>, Plan)],
-    now: db::Instant,
-) -> Result<Vec<String>, Fault> {
+    now: db::Timestamp,
+) -> Result<Vec<String>, DbError> {
     let mut alike: Vec<(MessageChange, String, Vec<&Leased>)> = Vec::new();
     for (leased, answer, plan) in ended {
         let (change, detail) = (MessageChange::by(leased, answer, plan, now), outcome::detail(answer));
@@ -230,8 +230,8 @@ fn end_doubt(
     leased: &Leased,
     answer: &Result<Receipt, Failure>,
     plan: &Plan,
-    now: db::Instant,
-) -> Result<bool, Fault> {
+    now: db::Timestamp,
+) -> Result<bool, DbError> {
     // After a COMMIT without an answer, the outcome may be written already. Then the next attempt does send.
     if !attempt::is_taken_over(db, leased)? {
         return Ok(false);
@@ -254,7 +254,7 @@ pub(super) fn give_back(
     db: &mut Db,
     (tenant_id, destination): &(String, Destination),
     unsent: &[Leased],
-) -> Result<(), Fault> {
+) -> Result<(), DbError> {
     let why = "nothing was sent: the database did not answer in time, or the service was stopping";
     let answer = Err(Failure::NotDelivered(why.to_owned()));
     db.transaction(LOCK_WAIT, |db| {
@@ -271,8 +271,8 @@ pub(super) fn give_back(
 /// Whether a record that failed so is tried again. A locked row or a constraint may hold up this message alone, so the relay's
 /// patience has an end. With a full disk or without a database nothing else could go on either, and an answer that is given up may be work for a person.
 /// So such tries take nothing from `tries_left`: whoever mends the disk may lock a table, too.
-pub(super) fn is_tried_again(fault: &Fault, tries_left: &mut u128) -> bool {
-    if fault.is_disk_full() || matches!(fault, Fault::Unreachable(_)) {
+pub(super) fn is_tried_again(fault: &DbError, tries_left: &mut u128) -> bool {
+    if fault.is_disk_full() || matches!(fault, DbError::Unreachable(_)) {
         return true;
     }
     *tries_left = tries_left.saturating_sub(1);
@@ -281,13 +281,14 @@ pub(super) fn is_tried_again(fault: &Fault, tries_left: &mut u128) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{Fault, is_tried_again};
+    use super::{DbError, is_tried_again};
 
     #[test]
     fn an_answer_is_kept_for_as_long_as_nothing_can_be_written() {
         let mut tries_left = 2;
-        let faults = [Fault::NoRoom, Fault::Unreachable(String::new()), Fault::NoRoom, Fault::Busy, Fault::Busy];
+        let faults =
+            [DbError::NoRoom, DbError::Unreachable(String::new()), DbError::NoRoom, DbError::Busy, DbError::Busy];
         assert_eq!(faults.map(|fault| is_tried_again(&fault, &mut tries_left)), [true, true, true, true, false]);
-        assert!(is_tried_again(&Fault::Bug(String::new()), &mut 9), "a bad migration is taken back");
+        assert!(is_tried_again(&DbError::Bug(String::new()), &mut 9), "a bad migration is taken back");
     }
 }

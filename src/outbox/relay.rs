@@ -24,7 +24,7 @@ use crate::bulkhead::Bulkheads;
 use crate::config::Config;
 use crate::connection::Destination;
 use crate::connection::outcome::{self, Failure, Outcome};
-use crate::db::{Db, Fault, Lane, Pool};
+use crate::db::{Db, DbError, Lane, Pool};
 use crate::idempotency::Retention;
 use crate::metrics::Metrics;
 
@@ -52,7 +52,7 @@ pub struct Relay {
 type Queue = (String, Destination);
 
 /// Tells the relay what a transaction has leased, before its COMMIT.
-type Tell = Box<dyn FnOnce(&[Leased]) -> Result<(), Fault>>;
+type Tell = Box<dyn FnOnce(&[Leased]) -> Result<(), DbError>>;
 
 /// Attempts that end within this time of each other are written down together. The time is about that of one commit.
 const BATCH_WINDOW: Duration = Duration::from_millis(2);
@@ -139,7 +139,7 @@ impl Relay {
 
     async fn try_misconfigured(&self) {
         let tried = tokio::time::timeout(ALL_TENANTS, self.pool.run(connect::try_misconfigured)).await;
-        if let Err(fault) = tried.unwrap_or(Err(Fault::Unanswered)) {
+        if let Err(fault) = tried.unwrap_or(Err(DbError::Unanswered)) {
             log::warn!("misconfigured connections stay paused until their pause is over: {fault}");
         }
     }
@@ -150,7 +150,7 @@ impl Relay {
         self.is_cut_off.send_replace(true);
     }
 
-    async fn due(&self) -> Result<Vec<Queue>, Fault> {
+    async fn due(&self) -> Result<Vec<Queue>, DbError> {
         let max_delay = self.leasing.max_delay;
         self.pool.across(DUE, move |db, tenants| due::connections(db, tenants, max_delay)).await
     }
@@ -158,16 +158,16 @@ impl Relay {
     /// One round of `serve` for every queue: lease for all, attempt, record. Tests use it to go step by step. Returns the number of attempts.
     ///
     /// # Errors
-    /// A [`Fault`] of the database, of the look for what is due or of a record. What was leased is leased until its lease
+    /// A [`DbError`] of the database, of the look for what is due or of a record. What was leased is leased until its lease
     /// ends.
-    pub async fn run_once(&self) -> Result<usize, Fault> {
+    pub async fn run_once(&self) -> Result<usize, DbError> {
         let due = self.due().await?;
         let leased = join_all(due.iter().map(|queue| self.lease(queue, self.leasing(queue)))).await;
         let rounds = join_all(due.iter().zip(leased).map(async |(queue, jobs)| {
             let ended = join_all(jobs.into_iter().map(|job| self.attempt(job))).await;
             if !ended.is_empty() && self.record(queue, &ended, None, None).await.is_err() {
                 let alone = ended.iter().map(|ended| self.record_alone(queue, ended));
-                join_all(alone).await.into_iter().collect::<Result<Vec<()>, Fault>>()?;
+                join_all(alone).await.into_iter().collect::<Result<Vec<()>, DbError>>()?;
             }
             Ok(ended.len())
         }));
@@ -253,7 +253,7 @@ impl Relay {
         ended: &[FinishedAttempt],
         shorter_wait: Option<Duration>,
         leasing: Option<LeasePolicy>,
-    ) -> Result<Vec<Job>, Fault> {
+    ) -> Result<Vec<Job>, DbError> {
         let (policy, key, attempts, outage) = (self.policy, queue.clone(), ended.to_vec(), self.outage.clone());
         let commit = move |db: &mut Db, asked_at: Instant, tell: Tell| {
             // Where records wait long, more is being sent than can be recorded.
@@ -266,7 +266,7 @@ impl Relay {
 
     /// Records one attempt after its batch has failed: another one may be to blame. Tries for the longest pause of the settings at least, and
     /// renews the lease before each try: another relay may not notice that a table is locked, and would take the outcome for unknown.
-    async fn record_alone(&self, queue: &Queue, ended: &FinishedAttempt) -> Result<(), Fault> {
+    async fn record_alone(&self, queue: &Queue, ended: &FinishedAttempt) -> Result<(), DbError> {
         let record = || async {
             let (leased, length) = (ended.leased.clone(), self.leasing.length);
             // Where this fails, the record fails, too, and says why. But the grace may be over by then.
@@ -287,14 +287,14 @@ impl Relay {
         &self,
         queue: &Queue,
         lane: Lane,
-        transaction: impl FnOnce(&mut Db, Instant, Tell) -> Result<Committed, Fault> + Send + 'static,
-    ) -> Result<Vec<Job>, Fault> {
+        transaction: impl FnOnce(&mut Db, Instant, Tell) -> Result<Committed, DbError> + Send + 'static,
+    ) -> Result<Vec<Job>, DbError> {
         let asked_at = Instant::now();
         let (tell, mut told) = oneshot::channel();
         let tell = |leased: &[Leased]| match leased {
             [] => Ok(()),
             // Where nobody waits any more, the transaction is rolled back.
-            _ => tell.send(leased.to_vec()).map_err(|_| Fault::Unanswered),
+            _ => tell.send(leased.to_vec()).map_err(|_| DbError::Unanswered),
         };
         // Leases count from its turn, so they end slightly earlier for this relay than in the database.
         let work = move |db: &mut Db| Ok((Instant::now(), transaction(db, asked_at, Box::new(tell))?));
@@ -357,9 +357,9 @@ impl Relay {
 
 /// Writes the end of an attempt down, and tries again while the database is away, for about so long. Also after an unknown COMMIT: the
 /// token of the lease prevents a second write. A COMMIT that had passed then looks like a lost lease, which is harmless.
-async fn insist<T, F>(leased: &Leased, patience: Duration, write: impl Fn() -> F) -> Result<T, Fault>
+async fn insist<T, F>(leased: &Leased, patience: Duration, write: impl Fn() -> F) -> Result<T, DbError>
 where
-    F: Future<Output = Result<T, Fault>>,
+    F: Future<Output = Result<T, DbError>>,
 {
     let (mut tries, mut tries_left) = (0_u32, patience.as_millis() / RECORD_AGAIN.as_millis());
     loop {

@@ -12,9 +12,9 @@ pub(super) struct Report {
     /// What the other side said; or why it was not asked.
     pub(super) answer: Result<Receipt, Failure>,
     /// Since when the outcome is unknown. `None`: the outcome is certain.
-    pub(super) unknown_since: Option<db::Instant>,
+    pub(super) unknown_since: Option<db::Timestamp>,
     /// The end of the settle window, after a look-up that has found nothing: do not retry earlier.
-    pub(super) not_before: Option<db::Instant>,
+    pub(super) not_before: Option<db::Timestamp>,
     /// The shortest pause after this failure.
     pub(super) least_pause: Duration,
     /// Nobody but a person can find out.
@@ -26,7 +26,7 @@ pub(super) struct Report {
 }
 
 impl Report {
-    pub(super) fn new(answer: Result<Receipt, Failure>, unknown_since: Option<db::Instant>) -> Report {
+    pub(super) fn new(answer: Result<Receipt, Failure>, unknown_since: Option<db::Timestamp>) -> Report {
         Report {
             answer,
             unknown_since,
@@ -39,7 +39,7 @@ impl Report {
     }
 
     /// The report of an answer received at `now`. `before` is the earlier `unknown_since`, kept if this request had no effect.
-    pub(super) fn of(answer: Result<Receipt, Failure>, before: Option<db::Instant>, now: db::Instant) -> Report {
+    pub(super) fn of(answer: Result<Receipt, Failure>, before: Option<db::Timestamp>, now: db::Timestamp) -> Report {
         let unknown_since = match &answer {
             Ok(_) | Err(Failure::Refused(_)) => None,
             // The other side has something under our reference, perhaps from an earlier attempt. So the message must not be

@@ -10,10 +10,10 @@ use super::transition::{self, Transition};
 use super::{Kind, State, kind, refused};
 use crate::connection::Destination;
 use crate::db::schema::{operations, outbox};
-use crate::db::{self, Db, Fault};
+use crate::db::{self, Db, DbError};
 use crate::idempotency::Tx;
-use crate::idempotency::answer::{Done, Stop, operation_path};
 use crate::idempotency::operation::Status;
+use crate::idempotency::response::{CommandError, CommandOutput, operation_path};
 use crate::on_db;
 use crate::order::rows::{self, OrderRow};
 use crate::problem::{Code, Links, Problem};
@@ -32,7 +32,7 @@ pub struct Target {
     /// The message that was not delivered.
     pub message: Undelivered,
     /// Since when the operation has its status.
-    pub since: db::Instant,
+    pub since: db::Timestamp,
     /// Whether the ERP refused the order. The operation is final then, and what is decided is what becomes of the order.
     is_refused: bool,
 }
@@ -40,8 +40,8 @@ pub struct Target {
 /// Finds an operation that is unresolved or whose order the ERP refused, and locks the order.
 ///
 /// # Errors
-/// `OperationNotFound` or `OperationNotUnresolved`, or a [`Fault`].
-pub fn lock_undecided(tx: &mut Tx<'_>, operation_id: &str) -> Result<Target, Stop> {
+/// `OperationNotFound` or `OperationNotUnresolved`, or a [`DbError`].
+pub fn lock_undecided(tx: &mut Tx<'_>, operation_id: &str) -> Result<Target, CommandError> {
     let not_found = || Problem::new(Code::OperationNotFound, "There is no operation with this id.");
     let (.., order_id) = read(tx, operation_id)?.ok_or_else(not_found)?;
     let order = match &order_id {
@@ -60,13 +60,13 @@ pub fn lock_undecided(tx: &mut Tx<'_>, operation_id: &str) -> Result<Target, Sto
         return Err(Problem { links, ..Problem::new(Code::OperationNotUnresolved, detail) }.into());
     };
     let message = undelivered(tx.db, &tx.call.tenant_id, operation_id)?;
-    let no_message = || Fault::Bug(format!("nothing of the operation {operation_id} waits for a person"));
+    let no_message = || DbError::Bug(format!("nothing of the operation {operation_id} waits for a person"));
     let message = message.ok_or_else(no_message)?;
     Ok(Target { operation_id: operation_id.to_owned(), order, message, since, is_refused })
 }
 
 /// How far an operation is, since when, and the order that it is about.
-fn read(tx: &mut Tx<'_>, operation_id: &str) -> Result<Option<(Status, db::Instant, Option<String>)>, Fault> {
+fn read(tx: &mut Tx<'_>, operation_id: &str) -> Result<Option<(Status, db::Timestamp, Option<String>)>, DbError> {
     let found = on_db!(&mut *tx.db, conn => operations::table
         .find((&tx.call.tenant_id, operation_id))
         .select((operations::status, operations::updated_at, operations::order_id))
@@ -94,7 +94,12 @@ impl Target {
     }
 
     /// Carries the decision out, and writes it down with its reason. Returns the answer: the target, and how it stands now.
-    pub fn decide(self, tx: &mut Tx<'_>, decision: Decision<'_>, reason: Option<&str>) -> Result<Done, Fault> {
+    pub fn decide(
+        self,
+        tx: &mut Tx<'_>,
+        decision: Decision<'_>,
+        reason: Option<&str>,
+    ) -> Result<CommandOutput, DbError> {
         let call = tx.call;
         let (name, erp_reference) = match decision {
             Decision::Retry => ("retry", None),
@@ -118,7 +123,7 @@ impl Target {
             now: tx.now,
         };
         audit_log::write_down(tx.db, &entry)?;
-        Ok(Done {
+        Ok(CommandOutput {
             status: 200,
             state: state.as_str(),
             id_member: TARGET_MEMBER,
@@ -130,7 +135,7 @@ impl Target {
     }
 
     /// Ends the operation, or lets it go on.
-    fn decide_message(&self, tx: &mut Tx<'_>, decision: Decision<'_>) -> Result<Status, Fault> {
+    fn decide_message(&self, tx: &mut Tx<'_>, decision: Decision<'_>) -> Result<Status, DbError> {
         let call = tx.call;
         let (status, state, erp_reference) = match decision {
             Decision::Retry => (Status::Processing, State::Waiting, None),
@@ -154,7 +159,7 @@ impl Target {
     }
 
     /// Decides what becomes of the refused order. Says how things stand, and whether the operation of the decision goes on.
-    fn decide_order(&self, tx: &mut Tx<'_>, decision: Decision<'_>) -> Result<(Status, bool), Fault> {
+    fn decide_order(&self, tx: &mut Tx<'_>, decision: Decision<'_>) -> Result<(Status, bool), DbError> {
         match decision {
             Decision::Retry => {
                 let order = rows::whole(tx.db, &tx.call.tenant_id, &self.order)?;
@@ -181,7 +186,7 @@ pub struct Undelivered {
 }
 
 /// The undelivered message of an operation. It stands still while the row of its order is locked.
-fn undelivered(db: &mut Db, tenant_id: &str, operation_id: &str) -> Result<Option<Undelivered>, Fault> {
+fn undelivered(db: &mut Db, tenant_id: &str, operation_id: &str) -> Result<Option<Undelivered>, DbError> {
     let found = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::operation_id.eq(operation_id))
@@ -197,14 +202,14 @@ fn move_message(
     db: &mut Db,
     (tenant_id, message_id): (&str, &str),
     state: State,
-    now: db::Instant,
-) -> Result<(), Fault> {
+    now: db::Timestamp,
+) -> Result<(), DbError> {
     on_db!(db, conn => diesel::update(outbox::table.find((tenant_id, message_id)))
         .set((
             outbox::state.eq(state),
             outbox::next_attempt_at.eq(now),
             outbox::spent.eq(0),
-            outbox::spent_since.eq(None::<db::Instant>),
+            outbox::spent_since.eq(None::<db::Timestamp>),
             outbox::resend_asked.eq(i32::from(state == State::Waiting)),
             outbox::elsewhere.eq(0),
         ))

@@ -9,7 +9,7 @@ use super::{Kind, State};
 use crate::config::RetryPolicy;
 use crate::connection::Destination;
 use crate::connection::outcome::{Failure, Receipt};
-use crate::db::{self, Fault};
+use crate::db::{self, DbError};
 use crate::erp::Notice;
 
 /// While a connection is down, a message is tried this many times as often: its pause is at most this part of the time since it first
@@ -25,9 +25,9 @@ pub struct Plan {
     /// The new state.
     pub state: State,
     /// When a waiting message is due.
-    pub next_attempt_at: db::Instant,
+    pub next_attempt_at: db::Timestamp,
     /// Since when the other side may have it; `None`: it surely has not, or nobody asks any more.
-    pub unknown_since: Option<db::Instant>,
+    pub unknown_since: Option<db::Timestamp>,
     /// Whether the attempt counts against the message's budget.
     pub counts: bool,
 }
@@ -38,7 +38,7 @@ pub(super) fn plan(
     (leased, misconfigured): (&Leased, u32),
     retry: &RetryPolicy,
     random: u64,
-    now: db::Instant,
+    now: db::Timestamp,
 ) -> Plan {
     let in_state = |state| Plan { state, next_attempt_at: now, unknown_since: report.unknown_since, counts: false };
     match &report.answer {
@@ -104,13 +104,13 @@ pub(super) fn is_spent(leased: &Leased, retry: &RetryPolicy) -> bool {
 
 /// Whether the retry budget allows another attempt after so many `doublings` of the pause, and `spent` attempts. Its time ends it only once the pauses
 /// have grown to their full length: days that pass within the first few attempts are a clock that jumped, or a service that was off.
-fn has_another(retry: &RetryPolicy, (doublings, spent): (u32, u32), since: db::Instant, now: db::Instant) -> bool {
+fn has_another(retry: &RetryPolicy, (doublings, spent): (u32, u32), since: db::Timestamp, now: db::Timestamp) -> bool {
     let has_just_begun = most_millis(retry, doublings) < millis(retry.cap.min(retry.budget));
     spent < retry.attempts && (has_just_begun || (now - since).to_std().unwrap_or_default() < retry.budget)
 }
 
 /// The next attempt waits for the backoff and the capped `Retry-After`. Within the settle window the other side has answered: only that counts.
-fn next_attempt(report: &Report, retry: &RetryPolicy, mut pause: Duration, now: db::Instant) -> db::Instant {
+fn next_attempt(report: &Report, retry: &RetryPolicy, mut pause: Duration, now: db::Timestamp) -> db::Timestamp {
     if let Some(wished) = wished_pause(&report.answer, retry) {
         pause = pause.max(wished);
     }
@@ -141,8 +141,8 @@ fn most_millis(retry: &RetryPolicy, failures: u32) -> u64 {
 }
 
 /// A draw for [`backoff`].
-pub(super) fn random() -> Result<u64, Fault> {
-    getrandom::u64().map_err(|error| Fault::Bug(format!("no randomness: {error}")))
+pub(super) fn random() -> Result<u64, DbError> {
+    getrandom::u64().map_err(|error| DbError::Bug(format!("no randomness: {error}")))
 }
 
 fn millis(duration: Duration) -> u64 {
@@ -162,7 +162,7 @@ mod tests {
         budget: Duration::from_hours(72),
     };
 
-    fn noon() -> crate::db::Instant {
+    fn noon() -> crate::db::Timestamp {
         chrono::NaiveDate::from_ymd_opt(2026, 3, 2).and_then(|day| day.and_hms_opt(12, 0, 0)).expect("a date")
     }
 

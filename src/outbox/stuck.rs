@@ -13,7 +13,7 @@ use diesel::sql_types::Bool;
 use super::{Kind, kind};
 use crate::connection::outcome::Outcome;
 use crate::db::schema::{attempts, operations, orders, outbox};
-use crate::db::{self, Db, Fault};
+use crate::db::{self, Db, DbError};
 use crate::erp::Notice;
 use crate::{on_db, shop};
 
@@ -31,7 +31,7 @@ crate::token_enum! {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stuck {
     /// Since when.
-    pub since: db::Instant,
+    pub since: db::Timestamp,
     /// Why.
     pub reason: Reason,
     /// The order that it is about.
@@ -45,7 +45,7 @@ pub struct Stuck {
     /// What the other side said, or why it was not asked: a short sentence.
     pub detail: String,
     /// Since when the other side may have it without our knowing. `None`: it surely has not, and a retry cannot make a second one.
-    pub unknown_since: Option<db::Instant>,
+    pub unknown_since: Option<db::Timestamp>,
     /// Whether it may have arrived at an ERP that was connected before: then nobody but a person can look.
     pub elsewhere: bool,
 }
@@ -54,7 +54,7 @@ pub struct Stuck {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StuckCursor {
     /// Since when it waits.
-    pub since: db::Instant,
+    pub since: db::Timestamp,
     /// The operation that a person retries or resolves.
     pub operation_id: String,
 }
@@ -65,7 +65,7 @@ pub struct Tally {
     /// The entries of the list.
     pub count: i64,
     /// When the oldest entry began to wait.
-    pub oldest: Option<db::Instant>,
+    pub oldest: Option<db::Timestamp>,
 }
 
 /// The predicate of the partial index `operations_unresolved`. A query must repeat it to use the index.
@@ -76,15 +76,15 @@ const REFUSED: &str = "orders.status = 'rejected' AND orders.given_up_at IS NULL
 
 /// Counts a tenant's stuck entries, including those of the inbox, up to `most`. Without that end, the backlog of another tenant can make
 /// PostgreSQL expect so many that it reads the whole table.
-pub fn tally(db: &mut Db, tenant_id: &str, most: i64) -> Result<Tally, Fault> {
-    let unresolved: Vec<db::Instant> = on_db!(&mut *db, conn => operations::table
+pub fn tally(db: &mut Db, tenant_id: &str, most: i64) -> Result<Tally, DbError> {
+    let unresolved: Vec<db::Timestamp> = on_db!(&mut *db, conn => operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(sql::<Bool>(UNRESOLVED))
         .select(operations::updated_at)
         .order(operations::updated_at)
         .limit(most)
         .load(conn))?;
-    let refused: Vec<db::Instant> = on_db!(&mut *db, conn => orders::table
+    let refused: Vec<db::Timestamp> = on_db!(&mut *db, conn => orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(sql::<Bool>(REFUSED))
         .select(orders::updated_at)
@@ -96,7 +96,7 @@ pub fn tally(db: &mut Db, tenant_id: &str, most: i64) -> Result<Tally, Fault> {
 }
 
 /// How much of the [`tally`] is refunds. The customer has the money, and only the books wait.
-pub fn refunds(db: &mut Db, tenant_id: &str) -> Result<i64, Fault> {
+pub fn refunds(db: &mut Db, tenant_id: &str) -> Result<i64, DbError> {
     let unresolved: i64 = on_db!(&mut *db, conn => operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(sql::<Bool>(UNRESOLVED))
@@ -107,12 +107,12 @@ pub fn refunds(db: &mut Db, tenant_id: &str) -> Result<i64, Fault> {
 }
 
 /// Up to `limit` stuck entries of a tenant after the cursor `after`, newest first.
-pub fn list(db: &mut Db, tenant_id: &str, after: Option<&StuckCursor>, limit: i64) -> Result<Vec<Stuck>, Fault> {
+pub fn list(db: &mut Db, tenant_id: &str, after: Option<&StuckCursor>, limit: i64) -> Result<Vec<Stuck>, DbError> {
     read(db, tenant_id, Part { after, order_id: None, limit })
 }
 
 /// What waits for a person about one order, the newest first.
-pub fn of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<Stuck>, Fault> {
+pub fn of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<Stuck>, DbError> {
     read(db, tenant_id, Part { after: None, order_id: Some(order_id), limit: i64::MAX })
 }
 
@@ -124,7 +124,7 @@ struct Part<'a> {
     limit: i64,
 }
 
-fn read(db: &mut Db, tenant_id: &str, part: Part<'_>) -> Result<Vec<Stuck>, Fault> {
+fn read(db: &mut Db, tenant_id: &str, part: Part<'_>) -> Result<Vec<Stuck>, DbError> {
     let mut found = unresolved(db, tenant_id, part)?;
     found.extend(refused(db, tenant_id, part)?);
     found.sort_unstable_by(|one, other| (other.since, &other.operation_id).cmp(&(one.since, &one.operation_id)));
@@ -142,14 +142,14 @@ fn read(db: &mut Db, tenant_id: &str, part: Part<'_>) -> Result<Vec<Stuck>, Faul
 /// An entry of one of the two indexes.
 #[derive(Clone, Debug)]
 struct Found {
-    since: db::Instant,
+    since: db::Timestamp,
     reason: Reason,
     operation_id: String,
     order_id: String,
 }
 
-fn unresolved(db: &mut Db, tenant_id: &str, part: Part<'_>) -> Result<Vec<Found>, Fault> {
-    let rows: Vec<(db::Instant, String, Option<String>)> = on_db!(db, conn => {
+fn unresolved(db: &mut Db, tenant_id: &str, part: Part<'_>) -> Result<Vec<Found>, DbError> {
+    let rows: Vec<(db::Timestamp, String, Option<String>)> = on_db!(db, conn => {
         let mut rows = operations::table
             .filter(operations::tenant_id.eq(tenant_id))
             .filter(sql::<Bool>(UNRESOLVED))
@@ -171,8 +171,8 @@ fn unresolved(db: &mut Db, tenant_id: &str, part: Part<'_>) -> Result<Vec<Found>
     Ok(found.collect())
 }
 
-fn refused(db: &mut Db, tenant_id: &str, part: Part<'_>) -> Result<Vec<Found>, Fault> {
-    let rows: Vec<(db::Instant, String, String)> = on_db!(db, conn => {
+fn refused(db: &mut Db, tenant_id: &str, part: Part<'_>) -> Result<Vec<Found>, DbError> {
+    let rows: Vec<(db::Timestamp, String, String)> = on_db!(db, conn => {
         let mut rows = orders::table
             .filter(orders::tenant_id.eq(tenant_id))
             .filter(sql::<Bool>(REFUSED))
@@ -197,10 +197,10 @@ fn refused(db: &mut Db, tenant_id: &str, part: Part<'_>) -> Result<Vec<Found>, F
 }
 
 /// What a message tells, since when it may have arrived, whether elsewhere, and what its last attempt came to.
-type Message = (Kind, Option<db::Instant>, i32, Option<Outcome>, Option<String>);
+type Message = (Kind, Option<db::Timestamp>, i32, Option<Outcome>, Option<String>);
 
 /// The messages of these operations.
-fn messages(db: &mut Db, tenant_id: &str, operation_ids: &[&str]) -> Result<HashMap<String, Message>, Fault> {
+fn messages(db: &mut Db, tenant_id: &str, operation_ids: &[&str]) -> Result<HashMap<String, Message>, DbError> {
     let last_attempt = attempts::tenant_id
         .eq(outbox::tenant_id)
         .and(attempts::message_id.eq(outbox::message_id))

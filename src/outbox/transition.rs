@@ -9,7 +9,7 @@ use diesel::sql_types::{Nullable, Text};
 use super::{Kind, State, enqueue, ordering};
 use crate::connection::Destination;
 use crate::db::schema::orders;
-use crate::db::{self, Db, Fault};
+use crate::db::{self, Db, DbError};
 use crate::erp::Notice;
 use crate::idempotency::Retention;
 use crate::idempotency::operation::{self, Status};
@@ -42,8 +42,8 @@ pub(super) fn apply(
     db: &mut Db,
     transitions: &[Transition<'_>],
     retention: Retention,
-    now: db::Instant,
-) -> Result<(), Fault> {
+    now: db::Timestamp,
+) -> Result<(), DbError> {
     let Some(Transition { tenant_id, destination, .. }) = transitions.first() else { return Ok(()) };
     let mut succeeded = Vec::new();
     for transition in transitions {
@@ -77,7 +77,12 @@ pub(super) fn apply(
 }
 
 /// Confirms the orders that the ERP has taken, and keeps the ERP's names of them. It is one statement, because a backlog consists of these.
-fn confirm_orders(db: &mut Db, tenant_id: &str, transitions: &[Transition<'_>], now: db::Instant) -> Result<(), Fault> {
+fn confirm_orders(
+    db: &mut Db,
+    tenant_id: &str,
+    transitions: &[Transition<'_>],
+    now: db::Timestamp,
+) -> Result<(), DbError> {
     type Name<'a, DB> = Box<dyn BoxableExpression<orders::table, DB, SqlType = Nullable<Text>> + 'a>;
     let taken: Vec<(&str, Option<&str>)> = transitions
         .iter()
@@ -152,12 +157,12 @@ struct Context<'a> {
     tenant_id: &'a str,
     order: &'a OrderRow,
     retention: Retention,
-    now: db::Instant,
+    now: db::Timestamp,
 }
 
 impl Context<'_> {
     /// What the order becomes when the ERP has heard this, or will not. A hand-over that arrived is left to [`confirm_orders`].
-    fn update_order(&mut self, notice: Notice, state: State, operation_id: &str) -> Result<(), Fault> {
+    fn update_order(&mut self, notice: Notice, state: State, operation_id: &str) -> Result<(), DbError> {
         if (notice, state) == (Notice::OrderCancelled, State::Refused) {
             crate::shop::delivery::reopen(self.db, self.tenant_id, self.order, operation_id, self.now)?;
         }
@@ -172,11 +177,11 @@ impl Context<'_> {
         }
     }
 
-    fn update(&mut self, operation_ids: &[String], status: Status, error: Option<Code>) -> Result<(), Fault> {
+    fn update(&mut self, operation_ids: &[String], status: Status, error: Option<Code>) -> Result<(), DbError> {
         operation::update(self.db, (self.tenant_id, operation_ids), (status, error), self.retention, self.now)
     }
 
-    fn set_order(&mut self, status: order::Status) -> Result<(), Fault> {
+    fn set_order(&mut self, status: order::Status) -> Result<(), DbError> {
         if status == self.order.status {
             return Ok(());
         }
@@ -187,7 +192,7 @@ impl Context<'_> {
     /// The ERP will not get the order. A waiting cancel succeeds, and the other messages are withdrawn. Without a cancel, waiting
     /// payments become dead letters until the next hand-over. Stock stays reserved, because the shop may send a corrected order. Without
     /// `given_up_at`, the order waits for a person.
-    fn reject_order(&mut self, given_up_at: Option<db::Instant>) -> Result<(), Fault> {
+    fn reject_order(&mut self, given_up_at: Option<db::Timestamp>) -> Result<(), DbError> {
         if self.order.status == order::Status::Cancelling {
             let rest = enqueue::withdraw_rest(self.db, self.tenant_id, &self.order.order_id)?;
             let is_cancel = |(_, kind): &(String, String)| kind == Notice::OrderCancelled.as_str();

@@ -8,7 +8,7 @@ use std::time::Duration;
 use diesel::prelude::*;
 
 use crate::db::schema::{claims, operations, orders, outbox};
-use crate::db::{Db, Fault};
+use crate::db::{Db, DbError};
 use crate::on_db;
 use crate::order::Status;
 use crate::order::rows::{self, Change};
@@ -36,7 +36,7 @@ pub enum Standing {
 
 /// How far the hand-overs of these orders are. An order that is not in the answer has none: [`Standing::Gone`]. So is one that
 /// names its customer no more: an ERP could not make the same order of it again.
-pub fn standings(db: &mut Db, tenant_id: &str, order_ids: &[String]) -> Result<BTreeMap<String, Standing>, Fault> {
+pub fn standings(db: &mut Db, tenant_id: &str, order_ids: &[String]) -> Result<BTreeMap<String, Standing>, DbError> {
     let its_order = orders::tenant_id.eq(outbox::tenant_id).and(orders::order_id.eq(outbox::order_id));
     let hand_overs: Vec<(String, String, State)> = on_db!(db, conn => outbox::table
         .inner_join(orders::table.on(its_order))
@@ -74,7 +74,7 @@ pub struct Why<'a> {
 
 /// Repeats the hand-over of a `confirmed` order. `false`, and nothing is written, when the order is in another state by now, or its
 /// hand-over is not over.
-pub fn hand_over_again(db: &mut Db, tenant_id: &str, order_id: &str, why: Why<'_>) -> Result<bool, Fault> {
+pub fn hand_over_again(db: &mut Db, tenant_id: &str, order_id: &str, why: Why<'_>) -> Result<bool, DbError> {
     db.transaction(LOCK_WAIT, |db| {
         let Some(order) = rows::lock(db, tenant_id, order_id)? else { return Ok(false) };
         // The messages of the order cannot change while its row is locked.
@@ -106,7 +106,7 @@ pub fn hand_over_again(db: &mut Db, tenant_id: &str, order_id: &str, why: Why<'_
 }
 
 /// Begins an operation that no client asked for. Like any other it has a claim, so that it is forgotten in its time.
-fn begin_operation(db: &mut Db, cause: Cause<'_>, order_id: &str, who: &str) -> Result<(), Fault> {
+fn begin_operation(db: &mut Db, cause: Cause<'_>, order_id: &str, who: &str) -> Result<(), DbError> {
     let claim = (
         claims::tenant_id.eq(cause.tenant_id),
         claims::client_id.eq(who),

@@ -6,7 +6,7 @@ use diesel::prelude::*;
 use rust_decimal::Decimal;
 
 use crate::db::schema::{order_lines, orders, outbox};
-use crate::db::{self, Db, Fault};
+use crate::db::{self, Db, DbError};
 use crate::erp::Notice;
 use crate::json::Json;
 use crate::on_db;
@@ -18,7 +18,7 @@ use crate::reconcile::hand_over_again::{Standing, standings};
 /// The place of an order among all of its tenant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Position {
-    pub(super) created_at: db::Instant,
+    pub(super) created_at: db::Timestamp,
     pub(super) order_id: String,
 }
 
@@ -40,7 +40,7 @@ pub(super) struct Order {
 #[diesel(table_name = orders)]
 struct Row {
     order_id: String,
-    created_at: db::Instant,
+    created_at: db::Timestamp,
     reference: String,
     status: Status,
     currency: String,
@@ -49,7 +49,7 @@ struct Row {
 }
 
 /// How many orders the tenant has made from a moment to another.
-pub(super) fn count(db: &mut Db, tenant_id: &str, since: db::Instant, until: db::Instant) -> Result<i64, Fault> {
+pub(super) fn count(db: &mut Db, tenant_id: &str, since: db::Timestamp, until: db::Timestamp) -> Result<i64, DbError> {
     let count = on_db!(db, conn => orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(orders::created_at.between(since, until))
@@ -62,10 +62,10 @@ pub(super) fn count(db: &mut Db, tenant_id: &str, since: db::Instant, until: db:
 pub(super) fn page(
     db: &mut Db,
     tenant_id: &str,
-    (since, until): (db::Instant, db::Instant),
+    (since, until): (db::Timestamp, db::Timestamp),
     after: Option<&Position>,
     limit: i64,
-) -> Result<Vec<Order>, Fault> {
+) -> Result<Vec<Order>, DbError> {
     // Nothing is before the first: no id is the empty text.
     let (moment, id) = after.map_or((since, ""), |place| (place.created_at, place.order_id.as_str()));
     let rows = on_db!(&mut *db, conn => orders::table
@@ -81,7 +81,7 @@ pub(super) fn page(
 }
 
 /// Those of our orders that have one of these references.
-pub(super) fn of_references(db: &mut Db, tenant_id: &str, references: &[String]) -> Result<Vec<Order>, Fault> {
+pub(super) fn of_references(db: &mut Db, tenant_id: &str, references: &[String]) -> Result<Vec<Order>, DbError> {
     let mut rows = Vec::new();
     for reference in references {
         let row: Option<Row> = match identity(reference) {
@@ -104,7 +104,7 @@ pub(super) fn of_references(db: &mut Db, tenant_id: &str, references: &[String])
 }
 
 /// Adds to the rows of orders what other tables tell of them.
-fn whole(db: &mut Db, tenant_id: &str, rows: Vec<Row>) -> Result<Vec<Order>, Fault> {
+fn whole(db: &mut Db, tenant_id: &str, rows: Vec<Row>) -> Result<Vec<Order>, DbError> {
     let order_ids: Vec<String> = rows.iter().map(|row| row.order_id.clone()).collect();
     let lines: Vec<(String, i64)> = on_db!(&mut *db, conn => order_lines::table
         .filter(order_lines::tenant_id.eq(tenant_id))
@@ -131,7 +131,7 @@ fn whole(db: &mut Db, tenant_id: &str, rows: Vec<Row>) -> Result<Vec<Order>, Fau
 }
 
 /// The last hand-over of an order: its name and its payload.
-pub(super) fn hand_over(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<(String, String)>, Fault> {
+pub(super) fn hand_over(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<(String, String)>, DbError> {
     let found = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(order_id))

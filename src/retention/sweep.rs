@@ -10,7 +10,7 @@ use diesel::prelude::*;
 
 use crate::api_key;
 use crate::db::schema::{claims, deliveries, operations};
-use crate::db::{Db, Fault, Instant};
+use crate::db::{Db, DbError, Timestamp};
 use crate::key_expiry::forget;
 use crate::{load_skip_locked, on_db};
 
@@ -50,7 +50,7 @@ pub struct Batch {
 /// A sweep that goes on with each call of [`Sweep::clean_batch`].
 #[derive(Debug)]
 pub struct Sweep {
-    now: Instant,
+    now: Timestamp,
     limit: usize,
     waiting: VecDeque<(String, Step)>,
 }
@@ -58,7 +58,7 @@ pub struct Sweep {
 impl Sweep {
     /// Reads the database's clock, once for the whole sweep, and looks which tenants have something due. That costs a look
     /// into three indexes for each tenant. A batch has at most `limit` rows.
-    pub fn begin(db: &mut Db, limit: u32) -> Result<Sweep, Fault> {
+    pub fn begin(db: &mut Db, limit: u32) -> Result<Sweep, DbError> {
         let now = db.now()?;
         let mut waiting = VecDeque::new();
         for tenant_id in api_key::tenants(db)? {
@@ -70,7 +70,7 @@ impl Sweep {
     }
 
     /// Whether some of its work has been due for longer than `by`.
-    pub(super) fn is_overdue(&self, db: &mut Db, by: Duration) -> Result<bool, Fault> {
+    pub(super) fn is_overdue(&self, db: &mut Db, by: Duration) -> Result<bool, DbError> {
         for (tenant_id, _) in &self.waiting {
             if first_step(db, tenant_id, self.now - by)?.is_some() {
                 return Ok(true);
@@ -80,7 +80,7 @@ impl Sweep {
     }
 
     /// Whether a command came between one and two times `span` ago. Then the clock has not jumped by more than that since.
-    pub(super) fn clock_has_run_for(&self, db: &mut Db, span: Duration) -> Result<bool, Fault> {
+    pub(super) fn clock_has_run_for(&self, db: &mut Db, span: Duration) -> Result<bool, DbError> {
         for tenant_id in api_key::tenants(db)? {
             let then = operations::table
                 .filter(operations::tenant_id.eq(tenant_id))
@@ -96,8 +96,8 @@ impl Sweep {
     /// hold up the others. `None`: nothing is left that was due and not locked.
     ///
     /// # Errors
-    /// A [`Fault`]: this batch did nothing, the ones before it are done.
-    pub fn clean_batch(&mut self, db: &mut Db) -> Result<Option<Batch>, Fault> {
+    /// A [`DbError`]: this batch did nothing, the ones before it are done.
+    pub fn clean_batch(&mut self, db: &mut Db) -> Result<Option<Batch>, DbError> {
         let Some((tenant_id, step)) = self.waiting.pop_front() else { return Ok(None) };
         let rows = db.transaction(LOCK_WAIT, |db| match step {
             Step::Keys => forget_keys(db, &tenant_id, self.now, self.limit),
@@ -118,14 +118,14 @@ const LOCK_WAIT: Duration = Duration::from_millis(200);
 /// The operations of a tenant whose key memory is over. One that is not final has no end, and so is never among them.
 #[dsl::auto_type]
 #[expect(clippy::elidable_lifetime_names, reason = "the macro needs the name")]
-fn keys_due<'a>(tenant_id: &'a str, now: Instant) -> _ {
+fn keys_due<'a>(tenant_id: &'a str, now: Timestamp) -> _ {
     operations::table.filter(operations::tenant_id.eq(tenant_id)).filter(operations::remember_until.le(now))
 }
 
 /// The operations of a tenant whose replay window is over, and whose body is still kept.
 #[dsl::auto_type]
 #[expect(clippy::elidable_lifetime_names, reason = "the macro needs the name")]
-fn bodies_due<'a>(tenant_id: &'a str, now: Instant) -> _ {
+fn bodies_due<'a>(tenant_id: &'a str, now: Timestamp) -> _ {
     operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(operations::reply_body.is_not_null())
@@ -135,11 +135,11 @@ fn bodies_due<'a>(tenant_id: &'a str, now: Instant) -> _ {
 /// What the shops of a tenant sent, and what is kept no longer. What still waits has no end.
 #[dsl::auto_type]
 #[expect(clippy::elidable_lifetime_names, reason = "the macro needs the name")]
-fn deliveries_due<'a>(tenant_id: &'a str, now: Instant) -> _ {
+fn deliveries_due<'a>(tenant_id: &'a str, now: Timestamp) -> _ {
     deliveries::table.filter(deliveries::tenant_id.eq(tenant_id)).filter(deliveries::forget_at.le(now))
 }
 
-fn first_step(db: &mut Db, tenant_id: &str, now: Instant) -> Result<Option<Step>, Fault> {
+fn first_step(db: &mut Db, tenant_id: &str, now: Timestamp) -> Result<Option<Step>, DbError> {
     let due: (bool, bool, bool) = on_db!(db, conn => diesel::select((
         exists(keys_due(tenant_id, now)),
         exists(bodies_due(tenant_id, now)),
@@ -159,7 +159,7 @@ fn first_step(db: &mut Db, tenant_id: &str, now: Instant) -> Result<Option<Step>
 ///
 /// Operations and claims are not joined: a planner that takes the four columns of a key for independent expects next to no
 /// rows of the join, and reads whole tables for each batch.
-fn forget_keys(db: &mut Db, tenant_id: &str, now: Instant, limit: usize) -> Result<usize, Fault> {
+fn forget_keys(db: &mut Db, tenant_id: &str, now: Timestamp, limit: usize) -> Result<usize, DbError> {
     let due = keys_due(tenant_id, now).order(operations::remember_until).limit(rows(limit)).select((
         operations::client_id,
         operations::command,
@@ -186,7 +186,7 @@ fn forget_keys(db: &mut Db, tenant_id: &str, now: Instant, limit: usize) -> Resu
 }
 
 /// Drops at most `limit` recorded bodies, those whose window ended first, and what was derived from them.
-fn drop_bodies(db: &mut Db, tenant_id: &str, now: Instant, limit: usize) -> Result<usize, Fault> {
+fn drop_bodies(db: &mut Db, tenant_id: &str, now: Timestamp, limit: usize) -> Result<usize, DbError> {
     let found =
         bodies_due(tenant_id, now).order(operations::replay_until).limit(rows(limit)).select(operations::operation_id);
     let found: Vec<String> = load_skip_locked!(&mut *db, found)?;
@@ -199,7 +199,7 @@ fn drop_bodies(db: &mut Db, tenant_id: &str, now: Instant, limit: usize) -> Resu
 }
 
 /// Removes at most `limit` deliveries, those first whose time was over first.
-fn remove_deliveries(db: &mut Db, tenant_id: &str, now: Instant, limit: usize) -> Result<usize, Fault> {
+fn remove_deliveries(db: &mut Db, tenant_id: &str, now: Timestamp, limit: usize) -> Result<usize, DbError> {
     let found =
         deliveries_due(tenant_id, now).order(deliveries::forget_at).limit(rows(limit)).select(deliveries::delivery_id);
     let found: Vec<String> = load_skip_locked!(&mut *db, found)?;
@@ -227,7 +227,7 @@ pub struct Due {
 }
 
 /// Counts what is due now, for every tenant that has anything. Changes nothing; reads every index entry that is due.
-pub fn due(db: &mut Db) -> Result<Vec<Due>, Fault> {
+pub fn due(db: &mut Db) -> Result<Vec<Due>, DbError> {
     let now = db.now()?;
     db.snapshot(|db| {
         let mut due = Vec::new();

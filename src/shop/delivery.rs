@@ -11,7 +11,7 @@ use diesel::sql_types::{Bool, Text};
 
 use super::Shop;
 use crate::db::schema::deliveries;
-use crate::db::{self, Db, Fault};
+use crate::db::{self, Db, DbError};
 use crate::{email, on_db, text_enum};
 
 mod again;
@@ -74,7 +74,7 @@ pub struct Delivery {
     /// The shop's id of the order that it is about.
     pub external_order_id: Option<String>,
     /// When the shop has changed the order last, by its clock. `received_at` where it does not tell.
-    pub modified_at: db::Instant,
+    pub modified_at: db::Timestamp,
     /// What the shop says it is about, such as `order.created`.
     pub topic: String,
     /// The body as it was signed.
@@ -84,11 +84,11 @@ pub struct Delivery {
     /// Why a person has to look.
     pub reason: Option<String>,
     /// When it came.
-    pub received_at: db::Instant,
+    pub received_at: db::Timestamp,
     /// When its state changed last.
-    pub updated_at: db::Instant,
+    pub updated_at: db::Timestamp,
     /// When it goes; `None` while it is not done.
-    pub forget_at: Option<db::Instant>,
+    pub forget_at: Option<db::Timestamp>,
     /// What people know the order by: [`About`] as JSON.
     pub about: Option<String>,
 }
@@ -106,7 +106,7 @@ pub(super) fn is_stuck() -> SqlLiteral<Bool> {
 impl Delivery {
     /// A delivery that has just come from a shop.
     #[must_use]
-    pub fn new(shop: &Shop, topic: &str, body: String, now: db::Instant) -> Delivery {
+    pub fn new(shop: &Shop, topic: &str, body: String, now: db::Timestamp) -> Delivery {
         Delivery {
             tenant_id: shop.tenant_id.clone(),
             delivery_id: format!("dlv_{}", uuid::Uuid::now_v7().simple()),
@@ -132,7 +132,7 @@ impl Delivery {
 }
 
 /// Keeps a row. One whose name is known already is the same, and changes nothing.
-fn keep(db: &mut Db, delivery: &Delivery) -> Result<(), Fault> {
+fn keep(db: &mut Db, delivery: &Delivery) -> Result<(), DbError> {
     on_db!(db, conn => diesel::insert_into(deliveries::table)
         .values(delivery)
         .on_conflict_do_nothing()
@@ -151,7 +151,7 @@ fn has_its_turn() -> SqlLiteral<Bool> {
 }
 
 /// What can be done now of a shop, in the order in which it came.
-pub fn waiting(db: &mut Db, shop: &Shop, limit: i64) -> Result<Vec<Delivery>, Fault> {
+pub fn waiting(db: &mut Db, shop: &Shop, limit: i64) -> Result<Vec<Delivery>, DbError> {
     let found = on_db!(db, conn => deliveries::table
         .filter(deliveries::tenant_id.eq(&shop.tenant_id))
         .filter(deliveries::channel.eq(&shop.channel))
@@ -165,7 +165,7 @@ pub fn waiting(db: &mut Db, shop: &Shop, limit: i64) -> Result<Vec<Delivery>, Fa
 }
 
 /// When a shop sent something last.
-pub fn last(db: &mut Db, shop: &Shop) -> Result<Option<db::Instant>, Fault> {
+pub fn last(db: &mut Db, shop: &Shop) -> Result<Option<db::Timestamp>, DbError> {
     let found = on_db!(db, conn => deliveries::table
         .filter(deliveries::tenant_id.eq(&shop.tenant_id))
         .filter(deliveries::channel.eq(&shop.channel))
@@ -214,7 +214,7 @@ pub fn record(
     delivery: &Delivery,
     processed: &Processed,
     (keep_for, key_memory): (Duration, Duration),
-) -> Result<(), Fault> {
+) -> Result<(), DbError> {
     let reason: Option<String> = processed.reason.as_ref().map(|reason| reason.chars().take(MAX_REASON).collect());
     let about = processed.about.as_ref().map(About::to_json);
     db.transaction(db::LOCK_WAIT, |db| {
@@ -281,8 +281,8 @@ fn end_older(
     delivery: &Delivery,
     told: &[Told],
     reason: Option<&str>,
-    forget_at: db::Instant,
-) -> Result<(), Fault> {
+    forget_at: db::Timestamp,
+) -> Result<(), DbError> {
     let older = told.iter().filter(|told| told.is_stuck() || told.reason.as_deref() != reason);
     // SQLite writes each anew with its body.
     let older: Vec<&str> = older.take(MOST_STUCK).map(|told| told.delivery_id.as_str()).collect();
@@ -303,7 +303,7 @@ fn end_older(
 }
 
 /// Whether something that a shop sent about this order is still to be done, or waits for a person.
-pub fn is_open(db: &mut Db, tenant_id: &str, (channel, external_order_id): (&str, &str)) -> Result<bool, Fault> {
+pub fn is_open(db: &mut Db, tenant_id: &str, (channel, external_order_id): (&str, &str)) -> Result<bool, DbError> {
     let open = deliveries::table
         .filter(deliveries::tenant_id.eq(tenant_id))
         .filter(deliveries::channel.eq(channel))
@@ -313,7 +313,7 @@ pub fn is_open(db: &mut Db, tenant_id: &str, (channel, external_order_id): (&str
 }
 
 /// The shop's name of an order about which something is still to be done, and which names this e-mail address.
-pub fn open_about(db: &mut Db, tenant_id: &str, email: &str) -> Result<Option<String>, Fault> {
+pub fn open_about(db: &mut Db, tenant_id: &str, email: &str) -> Result<Option<String>, DbError> {
     for email in email::spellings(email).iter().flat_map(|email| in_json(email)) {
         // An underscore stands for any letter otherwise.
         let email = email.replace('_', "|_").replace('%', "|%");
@@ -347,7 +347,7 @@ fn in_json(text: &str) -> BTreeSet<String> {
 }
 
 /// Takes away what a shop said about an order. That it sent something, and when, stays.
-pub fn erase(db: &mut Db, tenant_id: &str, (channel, external_order_id): (&str, &str)) -> Result<(), Fault> {
+pub fn erase(db: &mut Db, tenant_id: &str, (channel, external_order_id): (&str, &str)) -> Result<(), DbError> {
     on_db!(db, conn => diesel::update(deliveries::table
         .filter(deliveries::tenant_id.eq(tenant_id))
         .filter(deliveries::channel.eq(channel))

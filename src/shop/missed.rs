@@ -9,7 +9,7 @@ use std::time::Duration;
 use diesel::prelude::*;
 
 use crate::db::schema::shops;
-use crate::db::{Db, Fault, Pool};
+use crate::db::{Db, DbError, Pool};
 use crate::on_db;
 
 /// From so many addresses on, only those of known shops are added: anybody can make one up.
@@ -46,7 +46,7 @@ impl Missed {
 
     /// Makes them due for a look, and forgets them then. It is one statement for all tenants: on Citus it waits for every worker, and must
     /// not take their connections.
-    pub async fn write(&self, pool: &Pool) -> Result<(), Fault> {
+    pub async fn write(&self, pool: &Pool) -> Result<(), DbError> {
         let waiting = lock(&self.once_well).clone();
         if !waiting.is_empty() {
             for path in pool.run(move |db| without_failing(db, waiting)).await? {
@@ -73,7 +73,7 @@ fn lock(paths: &Mutex<HashSet<String>>) -> MutexGuard<'_, HashSet<String>> {
     paths.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn without_failing(db: &mut Db, mut paths: HashSet<String>) -> Result<HashSet<String>, Fault> {
+fn without_failing(db: &mut Db, mut paths: HashSet<String>) -> Result<HashSet<String>, DbError> {
     let failing = shops::table.filter(shops::path.eq_any(&paths)).filter(shops::catch_up_fault.is_not_null());
     let failing: Vec<String> = on_db!(db, conn => failing.select(shops::path).load(conn))?;
     paths.retain(|path| !failing.contains(path));
@@ -81,7 +81,7 @@ fn without_failing(db: &mut Db, mut paths: HashSet<String>) -> Result<HashSet<St
 }
 
 /// Has all shops asked now, or `only` those at these addresses.
-pub(crate) fn make_due(db: &mut Db, only: Option<&HashSet<String>>) -> Result<(), Fault> {
+pub(crate) fn make_due(db: &mut Db, only: Option<&HashSet<String>>) -> Result<(), DbError> {
     let now = db.now()?;
     on_db!(db, conn => {
         let mut update = diesel::update(shops::table).set(shops::next_look_at.eq(now)).into_boxed();

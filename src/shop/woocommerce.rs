@@ -107,7 +107,7 @@ impl Settings {
 
     /// Whether what was bought at this moment was handed over in another way.
     #[must_use]
-    pub fn is_before(&self, moment: db::Instant) -> bool {
+    pub fn is_before(&self, moment: db::Timestamp) -> bool {
         self.since.is_some_and(|since| moment.date() < since)
     }
 
@@ -200,7 +200,7 @@ impl Snapshot {
     /// last year can be changed today. `None`: only the shop knows. `before` is what it said of the order before.
     #[must_use]
     pub fn is_from_before(&self, delivery: &Delivery, before: Option<&Snapshot>, settings: &Settings) -> Option<bool> {
-        let is_before = |moment: db::Instant| settings.is_before(moment);
+        let is_before = |moment: db::Timestamp| settings.is_before(moment);
         let begun = self.begun_at(delivery);
         let was_open = before.is_some_and(|before| before.stage == Stage::Open);
         let paid_at = instant(&self.body, "date_paid_gmt");
@@ -223,7 +223,7 @@ impl Snapshot {
 
     /// When the checkout was opened.
     #[must_use]
-    pub fn begun_at(&self, delivery: &Delivery) -> db::Instant {
+    pub fn begun_at(&self, delivery: &Delivery) -> db::Timestamp {
         instant(&self.body, "date_created_gmt").unwrap_or(delivery.modified_at)
     }
 

@@ -10,7 +10,7 @@ use diesel::prelude::*;
 
 use super::{Quantity, lock, reserved};
 use crate::db::schema::{reservation_lines, reservations};
-use crate::db::{self, Db, Fault, PlannedAnew};
+use crate::db::{self, Db, DbError, PlannedAnew};
 use crate::{locked_on_db, on_db};
 
 /// How long a line holds that does not expire: the end of the last year that the API can name.
@@ -42,7 +42,7 @@ pub struct Wanted<'a> {
     /// The order it is for, which exists.
     pub order_id: Option<&'a str>,
     /// When its stock is free again by itself, after `now`.
-    pub expires_at: Option<db::Instant>,
+    pub expires_at: Option<db::Timestamp>,
     /// Its lines, at least one.
     pub lines: &'a [Line],
 }
@@ -51,7 +51,7 @@ pub struct Wanted<'a> {
 pub type Shortage = BTreeMap<String, Option<Quantity>>;
 
 /// Reserves all lines, or none and says which SKUs lack; in the second case nothing was written.
-pub fn reserve(db: &mut Db, wanted: &Wanted<'_>, now: db::Instant) -> Result<Result<(), Shortage>, Fault> {
+pub fn reserve(db: &mut Db, wanted: &Wanted<'_>, now: db::Timestamp) -> Result<Result<(), Shortage>, DbError> {
     let shortage = shortage(db, wanted, now)?;
     if !shortage.is_empty() {
         return Ok(Err(shortage));
@@ -60,7 +60,7 @@ pub fn reserve(db: &mut Db, wanted: &Wanted<'_>, now: db::Instant) -> Result<Res
     Ok(Ok(()))
 }
 
-fn shortage(db: &mut Db, wanted: &Wanted<'_>, now: db::Instant) -> Result<Shortage, Fault> {
+fn shortage(db: &mut Db, wanted: &Wanted<'_>, now: db::Timestamp) -> Result<Shortage, DbError> {
     let asked = sums(wanted.lines);
     let skus: Vec<&str> = asked.keys().copied().collect();
     let on_hand = lock(db, wanted.tenant_id, &skus)?;
@@ -96,8 +96,8 @@ struct NewReservation<'a> {
     client_id: &'a str,
     operation_id: &'a str,
     order_id: Option<&'a str>,
-    expires_at: Option<db::Instant>,
-    created_at: db::Instant,
+    expires_at: Option<db::Timestamp>,
+    created_at: db::Timestamp,
 }
 
 #[derive(Insertable)]
@@ -108,10 +108,10 @@ struct NewLine<'a> {
     line_no: i32,
     sku: &'a str,
     qty: i64,
-    held_until: db::Instant,
+    held_until: db::Timestamp,
 }
 
-fn insert(db: &mut Db, wanted: &Wanted<'_>, now: db::Instant) -> Result<(), Fault> {
+fn insert(db: &mut Db, wanted: &Wanted<'_>, now: db::Timestamp) -> Result<(), DbError> {
     let &Wanted { tenant_id, reservation_id, client_id, operation_id, order_id, expires_at, lines } = wanted;
     let row =
         NewReservation { tenant_id, reservation_id, client_id, operation_id, order_id, expires_at, created_at: now };
@@ -137,16 +137,20 @@ pub enum ReservationState {
     /// It holds its stock.
     Reserved,
     /// It was given back.
-    Released(db::Instant),
+    Released(db::Timestamp),
     /// Its time is over.
-    Expired(db::Instant),
+    Expired(db::Timestamp),
 }
 
 impl ReservationState {
     /// The names of all states, as the API writes them.
     pub const NAMES: [&str; 3] = ["reserved", "released", "expired"];
 
-    fn at(now: db::Instant, expires_at: Option<db::Instant>, released_at: Option<db::Instant>) -> ReservationState {
+    fn at(
+        now: db::Timestamp,
+        expires_at: Option<db::Timestamp>,
+        released_at: Option<db::Timestamp>,
+    ) -> ReservationState {
         match (released_at, expires_at) {
             (Some(released_at), Some(moment)) if moment <= released_at => ReservationState::Expired(moment),
             (Some(moment), _) => ReservationState::Released(moment),
@@ -177,14 +181,19 @@ pub struct Found {
 }
 
 /// Gives the stock of a reservation back, if it holds any; `None` when there is no such reservation.
-pub fn release(db: &mut Db, tenant_id: &str, reservation_id: &str, now: db::Instant) -> Result<Option<Found>, Fault> {
+pub fn release(
+    db: &mut Db,
+    tenant_id: &str,
+    reservation_id: &str,
+    now: db::Timestamp,
+) -> Result<Option<Found>, DbError> {
     let query = reservations::table.find((tenant_id, reservation_id)).select((
         reservations::order_id,
         reservations::expires_at,
         reservations::released_at,
     ));
     let row = locked_on_db!(&mut *db, query, (conn, rows) =>
-        rows.first::<(Option<String>, Option<db::Instant>, Option<db::Instant>)>(conn).optional())?;
+        rows.first::<(Option<String>, Option<db::Timestamp>, Option<db::Timestamp>)>(conn).optional())?;
     let Some((order_id, expires_at, released_at)) = row else { return Ok(None) };
     let state = ReservationState::at(now, expires_at, released_at);
     // What has expired stays expired, and is freed all the same: the clock may be ahead.
@@ -199,7 +208,7 @@ pub fn release(db: &mut Db, tenant_id: &str, reservation_id: &str, now: db::Inst
 
 /// Gives the stock of all reservations of an order back, and tells how many there were. The order's row must be locked, so
 /// that no reservation comes in between. As in [`release`], what has expired is freed, too.
-pub fn release_of_order(db: &mut Db, tenant_id: &str, order_id: &str, now: db::Instant) -> Result<usize, Fault> {
+pub fn release_of_order(db: &mut Db, tenant_id: &str, order_id: &str, now: db::Timestamp) -> Result<usize, DbError> {
     // A rival that releases one of them holds only its row and waits for no other, so the order of these rows is free.
     let released: Vec<String> = on_db!(&mut *db, conn => diesel::update(reservations::table
             .filter(reservations::tenant_id.eq(tenant_id))
@@ -220,8 +229,8 @@ pub fn holds_lines(
     tenant_id: &str,
     lines: &[Line],
     count: usize,
-    now: db::Instant,
-) -> Result<bool, Fault> {
+    now: db::Timestamp,
+) -> Result<bool, DbError> {
     let last: Option<String> = on_db!(db, conn => reservation_lines::table
         .filter(reservation_lines::tenant_id.eq(tenant_id))
         .filter(reservation_lines::sku.eq_any(sums(lines).into_keys()))
@@ -234,7 +243,7 @@ pub fn holds_lines(
 }
 
 /// How many lines the reservations of an order have, in any state.
-pub fn lines_of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<i64, Fault> {
+pub fn lines_of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<i64, DbError> {
     // No join: for a tenant that its statistics have not seen, PostgreSQL compares each reservation with each line.
     let of_order: Vec<String> = on_db!(&mut *db, conn => PlannedAnew(reservations::table
         .filter(reservations::tenant_id.eq(tenant_id))
@@ -251,11 +260,11 @@ pub fn lines_of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<i6
         .get_result(conn))?)
 }
 
-fn free_lines(db: &mut Db, tenant_id: &str, reservation_ids: &[String]) -> Result<(), Fault> {
+fn free_lines(db: &mut Db, tenant_id: &str, reservation_ids: &[String]) -> Result<(), DbError> {
     on_db!(db, conn => diesel::update(reservation_lines::table
             .filter(reservation_lines::tenant_id.eq(tenant_id))
             .filter(reservation_lines::reservation_id.eq_any(reservation_ids)))
-        .set(reservation_lines::held_until.eq(None::<db::Instant>))
+        .set(reservation_lines::held_until.eq(None::<db::Timestamp>))
         .execute(conn))?;
     Ok(())
 }
@@ -270,9 +279,9 @@ pub struct Reservation {
     /// The order it is for.
     pub order_id: Option<String>,
     /// When its stock is free again by itself.
-    pub expires_at: Option<db::Instant>,
+    pub expires_at: Option<db::Timestamp>,
     /// When it was made.
-    pub created_at: db::Instant,
+    pub created_at: db::Timestamp,
     /// How it stands now.
     pub state: ReservationState,
     /// Its lines, in the order sent.
@@ -284,13 +293,13 @@ pub struct Reservation {
 struct Row {
     operation_id: String,
     order_id: Option<String>,
-    expires_at: Option<db::Instant>,
-    released_at: Option<db::Instant>,
-    created_at: db::Instant,
+    expires_at: Option<db::Timestamp>,
+    released_at: Option<db::Timestamp>,
+    created_at: db::Timestamp,
 }
 
 /// The reservation of this name, as it stands by the database's clock.
-pub fn find(db: &mut Db, tenant_id: &str, reservation_id: &str) -> Result<Option<Reservation>, Fault> {
+pub fn find(db: &mut Db, tenant_id: &str, reservation_id: &str) -> Result<Option<Reservation>, DbError> {
     db.snapshot(|db| {
         let row = on_db!(&mut *db, conn => reservations::table
             .find((tenant_id, reservation_id))

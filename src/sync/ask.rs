@@ -7,7 +7,7 @@ use url::Url;
 
 use crate::config::{Config, Secrets};
 use crate::connection::outcome::shortened;
-use crate::db::{self, Fault};
+use crate::db::{self, DbError};
 use crate::erp::http::{Answer, Client};
 use crate::erp::{Failure, retry_after};
 use crate::json::Json;
@@ -83,7 +83,7 @@ pub enum NoAnswer {
     OverQuota,
     /// The database failed.
     #[error("{0}")]
-    Fault(#[from] Fault),
+    Db(#[from] DbError),
 }
 
 fn quoted(words: &str) -> String {
@@ -107,7 +107,7 @@ impl NoAnswer {
         match self {
             NoAnswer::NoKey(_) | NoAnswer::OverQuota => None,
             // The outage is ours, and the webhooks of its time are lost.
-            NoAnswer::Fault(_) => Some(Duration::ZERO),
+            NoAnswer::Db(_) => Some(Duration::ZERO),
             // These pass, too, such as with the end of a deploy. But many tries may lock us out, so the pause doubles.
             NoAnswer::Status { status: 401 | 403, .. } | NoAnswer::TooOften(None) => Some(failing_for),
             NoAnswer::TooOften(Some(wish)) => Some((failing_for / 8).max(MAX_WISH.min(*wish))),
@@ -144,7 +144,7 @@ impl Asker {
     }
 
     /// See [`api::askable`]. The shop is asked for its time zone only while some zone sets its clock.
-    pub(super) async fn askable(&self, shop: &Shop, moment: db::Instant) -> db::Instant {
+    pub(super) async fn askable(&self, shop: &Shop, moment: db::Timestamp) -> db::Timestamp {
         if api::askable(moment, None) == moment {
             return moment;
         }
@@ -153,7 +153,7 @@ impl Asker {
     }
 
     /// The time by the shop's clock, where its answers tell it.
-    pub(super) async fn time(&self, shop: &Shop) -> Result<Option<db::Instant>, NoAnswer> {
+    pub(super) async fn time(&self, shop: &Shop) -> Result<Option<db::Timestamp>, NoAnswer> {
         Ok(self.ask_dated(shop, &api::these(&["0".to_owned()]), MAX_DETAILS).await?.1)
     }
 
@@ -162,7 +162,7 @@ impl Asker {
         shop: &Shop,
         question: &str,
         bytes: usize,
-    ) -> Result<(String, Option<db::Instant>), NoAnswer> {
+    ) -> Result<(String, Option<db::Timestamp>), NoAnswer> {
         let (url, user, password) = self.way(shop, question)?;
         self.quota.check((&shop.tenant_id, &shop.path)).map_err(|_| NoAnswer::OverQuota)?;
         let answer = self.client.send_with_consumer_key(("GET", url.clone(), None), (user, password), bytes).await?;
@@ -177,7 +177,7 @@ impl Asker {
     }
 
     /// When the first note of an order was written; `None` where it has none.
-    pub(super) async fn first_note(&self, shop: &Shop, order_id: &str) -> Result<Option<db::Instant>, NoAnswer> {
+    pub(super) async fn first_note(&self, shop: &Shop, order_id: &str) -> Result<Option<db::Timestamp>, NoAnswer> {
         let answer = self.ask_up_to(shop, &api::notes(order_id), MAX_DETAILS).await?;
         // A list that was cut off, or a maintenance page, is not a list without notes.
         if answer.len() >= MAX_DETAILS || !matches!(api::read(&answer), Some(Json::Array(_))) {

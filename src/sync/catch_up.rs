@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 use super::ask::{Asker, NoAnswer, unreadable};
 use super::looks::{Look, update};
 use super::switched_off;
-use crate::db::{Db, Fault, Instant, Lane, Pools};
+use crate::db::{Db, DbError, Lane, Pools, Timestamp};
 use crate::shop::delivery::{self, Delivery, Processed};
 use crate::shop::woocommerce::{self, Settings, Snapshot, Stage, api};
 use crate::shop::{self, Shop, Way};
@@ -42,11 +42,11 @@ const COMPARED: i64 = 80;
 const LEFT_TO_PEOPLE: i64 = 20;
 
 /// Asks a shop, and writes down whether it answered. Where the database fails over that, the shop is due again once it is back.
-pub(super) async fn look(pools: &Pools, asker: &Asker, look: Look) -> Result<(), Fault> {
+pub(super) async fn look(pools: &Pools, asker: &Asker, look: Look) -> Result<(), DbError> {
     look_once(pools, asker, look.shop.clone()).await.map(|()| look.end())
 }
 
-async fn look_once(pools: &Pools, asker: &Asker, shop: Shop) -> Result<(), Fault> {
+async fn look_once(pools: &Pools, asker: &Asker, shop: Shop) -> Result<(), DbError> {
     let now = time(pools, &shop).await?;
     let found = look_at(pools, asker, &shop, now).await;
     if let Err(error) = &found {
@@ -65,7 +65,7 @@ async fn look_once(pools: &Pools, asker: &Asker, shop: Shop) -> Result<(), Fault
     update(pools, &shop, write).await
 }
 
-async fn time(pools: &Pools, shop: &Shop) -> Result<Instant, Fault> {
+async fn time(pools: &Pools, shop: &Shop) -> Result<Timestamp, DbError> {
     pools.reads.run_here(Lane::Background, &shop.tenant_id, Db::now).await
 }
 
@@ -76,7 +76,7 @@ pub(super) fn record(
     delivery: &Delivery,
     processed: &Processed,
     keep_for: (Duration, Duration),
-) -> Result<bool, Fault> {
+) -> Result<bool, DbError> {
     let is_fetched = delivery.topic == delivery::PRESENT;
     let was_open = is_fetched && delivery::is_unanswered(db, delivery)?;
     delivery::record(db, delivery, processed, keep_for)?;
@@ -92,7 +92,7 @@ pub(super) fn record(
 }
 
 /// Says whether the shop has more changes than one look reads.
-async fn look_at(pools: &Pools, asker: &Asker, shop: &Shop, now: Instant) -> Result<bool, NoAnswer> {
+async fn look_at(pools: &Pools, asker: &Asker, shop: &Shop, now: Timestamp) -> Result<bool, NoAnswer> {
     let shop = &Shop { seen_until: seen_until(asker, shop, now).await?, ..shop.clone() };
     let has_more = catch_up(pools, asker, shop).await?;
     let compared = compare(pools, asker, shop).await;
@@ -105,7 +105,7 @@ async fn look_at(pools: &Pools, asker: &Asker, shop: &Shop, now: Instant) -> Res
 
 /// Where a look goes on. Behind a time that a clock ahead has written, the shop would never have anything newer. But it may be our clock
 /// that is behind now, so the shop's decides: old orders that are read again look like news, where their deliveries are forgotten.
-async fn seen_until(asker: &Asker, shop: &Shop, mut now: Instant) -> Result<Instant, NoAnswer> {
+async fn seen_until(asker: &Asker, shop: &Shop, mut now: Timestamp) -> Result<Timestamp, NoAnswer> {
     if shop.seen_until > now + OVERLAP {
         now = asker.time(shop).await?.unwrap_or(now);
     }
@@ -159,7 +159,7 @@ async fn catch_up(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<bool, NoA
 }
 
 /// Has the next look begin just here, and not the overlap before: that may hold more than one look can read.
-async fn go_on_from(pools: &Pools, shop: &Shop, since: Instant, page_size: i32) -> Result<(), NoAnswer> {
+async fn go_on_from(pools: &Pools, shop: &Shop, since: Timestamp, page_size: i32) -> Result<(), NoAnswer> {
     let write = move |db: &mut Db, shop: &Shop| {
         shop::seen(db, shop, (since + OVERLAP).max(shop.seen_until))?;
         shop::ask_for(db, shop, page_size)
@@ -172,9 +172,9 @@ async fn keep_news(
     pools: &Pools,
     asker: &Asker,
     shop: &Shop,
-    since: Instant,
+    since: Timestamp,
     orders: Vec<String>,
-) -> Result<Instant, Fault> {
+) -> Result<Timestamp, DbError> {
     let (now, mut newest) = (time(pools, shop).await?, since);
     // Each order takes its own turns at the pool, so that other tenants do not wait for a whole page.
     for body in orders {
@@ -189,7 +189,13 @@ async fn keep_news(
 }
 
 /// Keeps an order of a list if it says something new. Returns its date.
-async fn keep_if_news(pools: &Pools, asker: &Asker, shop: &Shop, body: String, now: Instant) -> Result<Instant, Fault> {
+async fn keep_if_news(
+    pools: &Pools,
+    asker: &Asker,
+    shop: &Shop,
+    body: String,
+    now: Timestamp,
+) -> Result<Timestamp, DbError> {
     let settings = Settings::read(&shop.settings).unwrap_or_default();
     let mut delivery = Delivery::new(shop, api::CHANGED, body, now);
     woocommerce::label(&mut delivery);
@@ -327,7 +333,7 @@ async fn shows_orders(asker: &Asker, shop: &Shop) -> Result<bool, NoAnswer> {
 
 /// Whether an answer shows an order as it was before, as a cache or a replica does. An earlier date alone may be a clock that was put
 /// back. But a payment stays, and of two deliveries whose dates and arrivals agree, the first one is over.
-async fn is_old_copy(pools: &Pools, shop: &Shop, body: &str) -> Result<bool, Fault> {
+async fn is_old_copy(pools: &Pools, shop: &Shop, body: &str) -> Result<bool, DbError> {
     let mut answer = Delivery::new(shop, delivery::PRESENT, body.to_owned(), time(pools, shop).await?);
     woocommerce::label(&mut answer);
     let of = answer.clone();
@@ -347,14 +353,14 @@ async fn is_old_copy(pools: &Pools, shop: &Shop, body: &str) -> Result<bool, Fau
 }
 
 /// Keeps what the shop has answered. It arrives now: behind a webhook, an earlier time would look like a clock that was put back.
-fn keep(db: &mut Db, shop: &Shop, topic: &str, body: String) -> Result<(), Fault> {
+fn keep(db: &mut Db, shop: &Shop, topic: &str, body: String) -> Result<(), DbError> {
     let mut delivery = Delivery::new(shop, topic, body, db.now()?);
     woocommerce::label(&mut delivery);
     delivery::receive(db, delivery)
 }
 
 /// Whether the order in `body` is elsewhere in the shop than it has said, or was not read since its deletion.
-fn differs(db: &mut Db, shop: &Shop, body: String) -> Result<bool, Fault> {
+fn differs(db: &mut Db, shop: &Shop, body: String) -> Result<bool, DbError> {
     let settings = Settings::read(&shop.settings).unwrap_or_default();
     let mut delivery = Delivery::new(shop, delivery::PRESENT, body, db.now()?);
     woocommerce::label(&mut delivery);

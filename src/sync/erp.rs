@@ -10,16 +10,16 @@ use sha2::{Digest, Sha256};
 
 use crate::api_key::inner;
 use crate::body::Body;
-use crate::command::cancelled_at_erp::CancelledAtErp;
-use crate::command::create_shipment::CreateShipment;
-use crate::command::put_shipment::{PutShipment, SHIPMENT_ID};
-use crate::command::{Command, CommandRequest, Service};
+use crate::commands::cancelled_at_erp::CancelledAtErp;
+use crate::commands::create_shipment::CreateShipment;
+use crate::commands::put_shipment::{PutShipment, SHIPMENT_ID};
+use crate::commands::{Command, CommandRequest, Service};
 use crate::config::Config;
 use crate::connection::{Connection, poll};
-use crate::db::{Db, Fault, Instant, Pools};
+use crate::db::{Db, DbError, Pools, Timestamp};
 use crate::erp::{self, ChangedSale, Contents, Gateways};
-use crate::idempotency::answer::Answer;
 use crate::idempotency::key::IdempotencyKey;
+use crate::idempotency::response::Outcome;
 use crate::order::id::ORDER_ID;
 use crate::order::{Status, rows};
 use crate::problem::Problem;
@@ -58,9 +58,9 @@ pub struct ErpPoller {
 #[derive(Clone, Copy)]
 struct Progress {
     /// Which list: when the connection was made, and since when the sales have changed.
-    list: (Instant, Instant),
+    list: (Timestamp, Timestamp),
     /// When its first page was asked for, by our clock or the ERP's, whichever is behind. What changed later is in the next list.
-    began: Instant,
+    began: Timestamp,
     /// The id of the last sale that is dealt with.
     after: i64,
     /// How often the next page has failed.
@@ -71,7 +71,7 @@ struct Progress {
 
 impl ErpPoller {
     /// Lets the polls of a tenant go on after somebody has revoked their key.
-    pub fn renew_key(db: &mut Db, tenant_id: &str) -> Result<(), Fault> {
+    pub fn renew_key(db: &mut Db, tenant_id: &str) -> Result<(), DbError> {
         inner::renew(db, (tenant_id, CLIENT), SCOPES)
     }
 
@@ -91,14 +91,14 @@ impl ErpPoller {
     }
 
     /// Polls each ERP that is due, once.
-    pub async fn run_once(&self) -> Result<(), Fault> {
+    pub async fn run_once(&self) -> Result<(), DbError> {
         for erp in self.due().await? {
             self.poll(erp).await?;
         }
         Ok(())
     }
 
-    async fn due(&self) -> Result<Vec<Connection>, Fault> {
+    async fn due(&self) -> Result<Vec<Connection>, DbError> {
         let due = |db: &mut Db, tenants: Option<&[String]>| {
             let kinds: Vec<&str> =
                 erp::drivers().iter().filter(|kind| kind.is_polled()).map(|kind| kind.name()).collect();
@@ -107,7 +107,7 @@ impl ErpPoller {
         self.pools.reads.across("which ERP is to be polled", due).await
     }
 
-    async fn poll(&self, erp: Connection) -> Result<(), Fault> {
+    async fn poll(&self, erp: Connection) -> Result<(), DbError> {
         let due = erp.clone();
         let Some((since, now)) = self.pools.writes.run_for(&erp.tenant_id, move |db| poll::begin(db, &due)).await?
         else {
@@ -144,7 +144,7 @@ impl ErpPoller {
         Ok(())
     }
 
-    async fn follow_changes(&self, erp: &Connection, since: Instant, progress: &mut Progress) -> Result<(), String> {
+    async fn follow_changes(&self, erp: &Connection, since: Timestamp, progress: &mut Progress) -> Result<(), String> {
         let gateway = self.gateways.open(erp).map_err(|failure| failure.to_string())?;
         let mut has_warned = false;
         for _ in 0..MAX_PAGES {
@@ -278,7 +278,7 @@ impl ErpPoller {
         let key = IdempotencyKey::from_headers(&[format!("{name}:{}", hex::encode(&digest[..4])).as_bytes()])?;
         let asked = CommandRequest { trace_id: uuid::Uuid::new_v4().simple().to_string(), ..asked };
         match self.service.submit::<C>(&who, &key, asked).await? {
-            Answer::Replay { .. } | Answer::Expired(_) => {}
+            Outcome::Replay { .. } | Outcome::Expired(_) => {}
             answer => {
                 if let Some(refusal) = answer.recorded()?.refusal() {
                     log::warn!("tenant={} command={} key={key}: {}", erp.tenant_id, C::SPEC.name, refusal.detail);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::TryFutureExt;
 
-use crate::db::{Db, Fault, Lane, Pools};
+use crate::db::{Db, DbError, Lane, Pools};
 use crate::shop::{self, Missed, Shop};
 
 /// So many looks at a time can make a slow database seem away.
@@ -86,7 +86,7 @@ impl Looks {
 
     /// Takes the shops whose time has come. Of several processes one does. A shop that is being asked stays due: that look may be
     /// past what is new.
-    pub(super) async fn take(&self, pools: &Pools) -> Result<Vec<Look>, Fault> {
+    pub(super) async fn take(&self, pools: &Pools) -> Result<Vec<Look>, DbError> {
         let all = self.are_all_due.swap(false, Ordering::Relaxed) || pools.writes.met_full_disk(Looks::TICK);
         // A copy: the thread of a statement that hangs is left behind, with all that it holds.
         let (interval, under_way) = (self.interval, self.own.under_way().clone());
@@ -110,8 +110,8 @@ impl Looks {
 pub(super) async fn update(
     pools: &Pools,
     shop: &Shop,
-    write: impl FnOnce(&mut Db, &Shop) -> Result<(), Fault> + Send + 'static,
-) -> Result<(), Fault> {
+    write: impl FnOnce(&mut Db, &Shop) -> Result<(), DbError> + Send + 'static,
+) -> Result<(), DbError> {
     let of_shop = shop.clone();
     pools.writes.run_here(Lane::Background, &shop.tenant_id, move |db| write(db, &of_shop)).await
 }

@@ -3,9 +3,9 @@
 use super::prior::Prior;
 use super::refunds::Refunds;
 use super::{Reason, Task, asked};
-use crate::command::Command;
-use crate::command::create_payment::CreatePayment;
-use crate::command::put_order::PutOrder;
+use crate::commands::Command;
+use crate::commands::create_payment::CreatePayment;
+use crate::commands::put_order::PutOrder;
 use crate::db::Db;
 use crate::order::Status;
 use crate::order::rows::OrderRow;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{Reason, Task, asked, changes, is_open};
 use crate::body::Body;
-use crate::command::create_order::CreateOrder;
+use crate::commands::create_order::CreateOrder;
 use crate::connection;
 use crate::db::Db;
 use crate::order::Order;

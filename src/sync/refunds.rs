@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::{NoAnswer, Reason, Task, asked};
-use crate::command::create_refund::CreateRefund;
+use crate::commands::create_refund::CreateRefund;
 use crate::db::{self, Db};
 use crate::money::Currency;
 use crate::order::Status;

@@ -1,6 +1,6 @@
 //! The requests for commands that the service makes by itself.
 
-use crate::command::CommandRequest;
+use crate::commands::CommandRequest;
 use crate::order::id::ORDER_ID;
 use crate::order::rows::OrderRow;
 

@@ -2,9 +2,9 @@
 
 use super::{Reason, Task, about, changes};
 use crate::body::Body;
-use crate::command::create_order::CreateOrder;
-use crate::command::put_order::PutOrder;
-use crate::command::{Command, CommandRequest};
+use crate::commands::create_order::CreateOrder;
+use crate::commands::put_order::PutOrder;
+use crate::commands::{Command, CommandRequest};
 use crate::db::{self, Db};
 use crate::order::rows::OrderRow;
 use crate::order::{Order, Status};

@@ -7,14 +7,14 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
 use crate::bulkhead::Bulkheads;
-use crate::db::Fault;
+use crate::db::DbError;
 
 /// Asks at each `interval` what is `due`, and begins the `work` for each whose `name` is not at work. Runs until it is dropped.
 pub(super) async fn run<T: Send + 'static>(
     interval: Duration,
-    due: impl AsyncFn() -> Result<Vec<T>, Fault>,
+    due: impl AsyncFn() -> Result<Vec<T>, DbError>,
     name: fn(&T) -> String,
-    work: impl AsyncFn(T) -> Result<(), Fault> + Clone + Send + 'static,
+    work: impl AsyncFn(T) -> Result<(), DbError> + Clone + Send + 'static,
 ) {
     let bulkheads = Bulkheads::default();
     let (mut at_work, mut names) = (FuturesUnordered::new(), HashSet::<String>::new());

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::ask::{Asker, NoAnswer, hooks};
 use super::looks::update;
-use crate::db::{Db, Fault, Pools};
+use crate::db::{Db, DbError, Pools};
 use crate::shop::delivery::{self, Delivery};
 use crate::shop::{self, Shop, Way};
 
@@ -51,7 +51,7 @@ pub(super) async fn check(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(
 
 /// Says whether one of these frequent looks has fetched an order as it was just before: to keep each copy would use up the shop's quota.
 /// The last copy then asks its open question again.
-pub(super) fn use_last_copy(db: &mut Db, shop: &Shop, id: &str, body: &str) -> Result<bool, Fault> {
+pub(super) fn use_last_copy(db: &mut Db, shop: &Shop, id: &str, body: &str) -> Result<bool, DbError> {
     if !is_off(shop) {
         return Ok(false);
     }

@@ -2,7 +2,7 @@
 //! order that is not what was sent. `make fuzz` makes the inputs up, and `tests/it` reads those of `tests/payloads`.
 
 use order_service::body::Body;
-use order_service::db::Instant;
+use order_service::db::Timestamp;
 use order_service::erp;
 use order_service::idempotency::key::IdempotencyKey;
 use order_service::json;
@@ -53,7 +53,7 @@ fn delivery(sent: &[u8]) {
     let (shop, settings, text) = (shop(), Settings::default(), String::from_utf8_lossy(body));
     let _ = woocommerce::api::orders(&text);
     let _ = woocommerce::api::webhooks(&text, &shop.path);
-    let mut delivery = Delivery::new(&shop, woocommerce::api::CHANGED, text.into_owned(), Instant::default());
+    let mut delivery = Delivery::new(&shop, woocommerce::api::CHANGED, text.into_owned(), Timestamp::default());
     woocommerce::label(&mut delivery);
     assert!(!delivery.outdates(&delivery));
     let Ok(Some(snapshot)) = Snapshot::read(&delivery, &settings) else { return };
@@ -67,7 +67,7 @@ fn delivery(sent: &[u8]) {
 }
 
 fn shop() -> Shop {
-    let now = Instant::default();
+    let now = Timestamp::default();
     Shop {
         tenant_id: "acme".to_owned(),
         channel: "woocommerce/sk".to_owned(),

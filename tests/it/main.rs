@@ -1,12 +1,12 @@
 //! The integration tests, one program: the same claims, proved on SQLite and on PostgreSQL. They are grouped by the rooms of `src`.
 
+mod api;
 mod app;
-mod command;
+mod commands;
 mod db;
 mod desk;
 mod erp;
 mod harness;
-mod http;
 mod idempotency;
 mod mail;
 mod order;

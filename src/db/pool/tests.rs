@@ -24,7 +24,7 @@ async fn a_pool_whose_connections_hang_makes_new_ones() {
     let hurried = Pool { timeout: Duration::from_secs(2), hung_after: Duration::ZERO, ..pool.clone() };
     let (_never, answer) = std::sync::mpsc::channel::<()>();
     let hung = hurried.run_in(Lane::Reads, "acme", move |_| Ok(answer.recv())).await;
-    assert!(matches!(hung, Err(Fault::Unanswered)), "{hung:?}");
+    assert!(matches!(hung, Err(DbError::Unanswered)), "{hung:?}");
     let pool = Pool { hung_after: Duration::ZERO, ..pool };
     pool.run_in(Lane::Reads, "acme", Db::now).await.expect("the one old connection still hangs, and a new one answers");
 }
@@ -108,7 +108,7 @@ async fn on_citus_only_one_generation_is_left_behind() {
         let (never, answer) = std::sync::mpsc::channel::<()>();
         frozen.push(never);
         let hung = pool.run(move |_| Ok(answer.recv())).await;
-        assert_eq!(matches!(hung, Err(Fault::Unanswered)), is_begun, "{hung:?}");
+        assert_eq!(matches!(hung, Err(DbError::Unanswered)), is_begun, "{hung:?}");
         assert!(pool.is_at_work());
     }
 }
@@ -136,10 +136,10 @@ async fn what_is_given_up_in_the_line_is_never_done_and_takes_no_memory() {
     let given_up = Arc::new(());
     for goes_away in [false, true] {
         let theirs = Arc::clone(&given_up);
-        let waiting = hurried.run(move |_| -> Result<(), Fault> { panic!("{theirs:?} was given up") });
+        let waiting = hurried.run(move |_| -> Result<(), DbError> { panic!("{theirs:?} was given up") });
         let timeout = if goes_away { Duration::ZERO } else { Duration::from_mins(1) };
         let answer = tokio::time::timeout(timeout, waiting).await;
-        assert!(if goes_away { answer.is_err() } else { matches!(answer, Ok(Err(Fault::Busy))) });
+        assert!(if goes_away { answer.is_err() } else { matches!(answer, Ok(Err(DbError::Busy))) });
         assert_eq!(Arc::strong_count(&given_up), 1);
     }
 
@@ -152,7 +152,7 @@ async fn what_is_given_up_in_the_line_is_never_done_and_takes_no_memory() {
 async fn work_that_is_dropped_before_it_begins_is_no_bug_and_a_panic_is_one() {
     let home = tempfile::tempdir().unwrap();
     let pool = Pool::single(&DatabaseUrl::Sqlite(home.path().join("orders.db")), Duration::from_mins(1));
-    assert!(matches!(pool.run::<()>(|_| panic!("in the work")).await, Err(Fault::Bug(_))));
+    assert!(matches!(pool.run::<()>(|_| panic!("in the work")).await, Err(DbError::Bug(_))));
     let (_never, answer) = std::sync::mpsc::channel::<()>();
     let _hangs = pool.enqueue("", Lane::Reads, Box::new(move |_| answer.recv().unwrap_or_default()));
     let drop_it = async {
@@ -160,7 +160,7 @@ async fn work_that_is_dropped_before_it_begins_is_no_bug_and_a_panic_is_one() {
         queue.forget_running();
         drop(queue.start());
     };
-    assert!(matches!(futures_util::future::join(pool.run(Db::now), drop_it).await.0, Err(Fault::Busy)));
+    assert!(matches!(futures_util::future::join(pool.run(Db::now), drop_it).await.0, Err(DbError::Busy)));
 }
 
 #[actix_web::test]
@@ -192,11 +192,11 @@ async fn patient_work_waits_for_its_turn_only_while_other_work_gets_done() {
     let hurried = Pool { timeout: Duration::from_millis(10), ..pool.clone() };
     let (patient, (may_end, end)) = (hurried.clone().patient(), std::sync::mpsc::channel::<()>());
     let _slow = pool.enqueue("other", Lane::Reads, Box::new(move |_| end.recv().unwrap_or_default()));
-    assert!(matches!(patient.run(Db::now).await, Err(Fault::Busy)), "nothing gets done");
+    assert!(matches!(patient.run(Db::now).await, Err(DbError::Busy)), "nothing gets done");
     let request = async {
         // As if other connections went on working.
         *lock(&pool.done_at) += Duration::from_hours(1);
-        assert!(matches!(hurried.run(Db::now).await, Err(Fault::Busy)));
+        assert!(matches!(hurried.run(Db::now).await, Err(DbError::Busy)));
         drop(may_end);
     };
     tokio::join!(biased; request, patient.run(Db::now)).1.expect("it has waited longer than the request");

@@ -37,7 +37,7 @@ pub(super) struct Api {
     /// Where the key comes from, for messages.
     key_name: String,
     /// The time of the attempt: a `Retry-After` may be a date.
-    now: Option<db::Instant>,
+    now: Option<db::Timestamp>,
 }
 
 /// What Odoo made of a call.
@@ -69,7 +69,7 @@ impl Api {
     }
 
     /// The same, at the time of an attempt.
-    pub(super) fn at(&self, now: db::Instant) -> Api {
+    pub(super) fn at(&self, now: db::Timestamp) -> Api {
         Api { now: Some(now), ..self.clone() }
     }
 
@@ -83,7 +83,7 @@ impl Api {
         &self,
         (model, method): (&str, &str),
         arguments: &Value,
-    ) -> Result<(Said, Option<db::Instant>), Failure> {
+    ) -> Result<(Said, Option<db::Timestamp>), Failure> {
         let mut url = self.base.clone();
         let no_path = |()| Failure::Misconfigured("the URL of the connection has no path".to_owned());
         url.path_segments_mut().map_err(no_path)?.pop_if_empty().extend(["json", "2", model, method]);

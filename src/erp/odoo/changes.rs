@@ -15,7 +15,7 @@ use crate::json::Json;
 const TIME: &str = "%Y-%m-%d %H:%M:%S";
 
 impl Session<'_> {
-    pub(super) async fn changes(&self, since: db::Instant, after: i64) -> Result<Changes, Failure> {
+    pub(super) async fn changes(&self, since: db::Timestamp, after: i64) -> Result<Changes, Failure> {
         // Else the list is shorter without a sign of it, and the next poll begins behind what it lacks.
         self.check_sees_all_sales().await?;
         let changed = json!(["write_date", ">=", since.format(TIME).to_string()]);
@@ -61,7 +61,7 @@ impl Session<'_> {
         Ok(fields)
     }
 
-    async fn shown(&self, method: (&str, &str), question: &Value) -> Result<(Json, Option<db::Instant>), Failure> {
+    async fn shown(&self, method: (&str, &str), question: &Value) -> Result<(Json, Option<db::Timestamp>), Failure> {
         match self.api.call_dated(method, question).await? {
             (Said::Done(answer), erp_time) => Ok((answer, erp_time)),
             (Said::Refused(words), _) => {
@@ -89,7 +89,7 @@ fn parcel(picking: &Json) -> Option<Parcel> {
     }
     let numbers = picking.text("carrier_tracking_ref").unwrap_or_default();
     let numbers: Vec<&str> = numbers.split(',').filter_map(words::said).collect();
-    let left = picking.text("date_done").and_then(|time| db::Instant::parse_from_str(time, TIME).ok());
+    let left = picking.text("date_done").and_then(|time| db::Timestamp::parse_from_str(time, TIME).ok());
     let (carrier, url) = (text(picking, &["carrier_id", "name"]), picking.text("carrier_tracking_url"));
     let tracking = changes::tracking(carrier, &numbers, url, left);
     Some(Parcel { id: id(picking, &["id"])?, number: picking.text("name").unwrap_or_default().to_owned(), tracking })

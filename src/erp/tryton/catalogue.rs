@@ -40,7 +40,7 @@ pub(super) struct Memory(Arc<Mutex<HashMap<String, Arc<Shelf>>>>);
 /// Answers as JSON text, by model and key, each with its time; and how many bytes were put there.
 #[derive(Default)]
 pub(super) struct Shelf(Mutex<(Answers, usize)>);
-type Answers = HashMap<(&'static str, String), (db::Instant, String)>;
+type Answers = HashMap<(&'static str, String), (db::Timestamp, String)>;
 
 impl Memory {
     /// What is remembered of a connection. Another address or other settings are another connection.
@@ -51,7 +51,7 @@ impl Memory {
 }
 
 impl Shelf {
-    pub(super) fn get(&self, model: &'static str, key: &str, now: Option<db::Instant>) -> Option<Json> {
+    pub(super) fn get(&self, model: &'static str, key: &str, now: Option<db::Timestamp>) -> Option<Json> {
         let (answers, _) = &*self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let (since, answer) = answers.get(&(model, key.to_owned()))?;
         // A clock that was set back makes nothing last longer.
@@ -63,7 +63,7 @@ impl Shelf {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Default::default();
     }
 
-    pub(super) fn put(&self, model: &'static str, key: &str, answer: &Json, now: Option<db::Instant>) {
+    pub(super) fn put(&self, model: &'static str, key: &str, answer: &Json, now: Option<db::Timestamp>) {
         let Some(now) = now else { return };
         let answer = answer.to_string();
         let (answers, bytes) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -138,7 +138,7 @@ pub(super) struct Asking<'a> {
     pub(super) options: &'a Options,
     pub(super) shop: &'a Shop,
     pub(super) shelf: &'a Shelf,
-    pub(super) now: Option<db::Instant>,
+    pub(super) now: Option<db::Timestamp>,
 }
 
 impl Asking<'_> {
@@ -312,7 +312,7 @@ mod tests {
 
     #[test]
     fn what_is_remembered_of_a_tryton_has_a_size() {
-        let (shelf, now) = (super::Shelf::default(), Some(crate::db::Instant::default()));
+        let (shelf, now) = (super::Shelf::default(), Some(crate::db::Timestamp::default()));
         let answer = "x".repeat(super::SHELF_BYTES / 2).into();
         let known = ["a", "b", "c"].map(|key| {
             shelf.put("product", key, &answer, now);

@@ -37,7 +37,7 @@ const TRACKING: &[&str] = &[
 ];
 
 impl Session<'_> {
-    pub(super) async fn changes(&self, since: db::Instant, after: i64) -> Result<Changes, Failure> {
+    pub(super) async fn changes(&self, since: db::Timestamp, after: i64) -> Result<Changes, Failure> {
         // Tryton leaves out in silence what the user may not read.
         self.require(&[SHIPMENT, "stock.move"], &["read"], "Sales").await?;
         let changed = |field| condition(field, ">=", value::instant(since));

@@ -11,7 +11,7 @@ const PAGE: usize = 50;
 impl Session<'_> {
     /// The sales that Tryton made since a moment, by its own clock, in the order of their ids. `after` is the last id of the
     /// page before.
-    pub(super) async fn list(&self, since: db::Instant, after: Option<&str>) -> Result<Listing, Failure> {
+    pub(super) async fn list(&self, since: db::Timestamp, after: Option<&str>) -> Result<Listing, Failure> {
         let after = after.map_or(Ok(0), str::parse::<i64>);
         let after = after.map_err(|_| Failure::Misconfigured("this is no place in a list of the ERP's".to_owned()))?;
         let domain = value::list([

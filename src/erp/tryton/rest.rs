@@ -27,7 +27,7 @@ pub(super) struct Rest {
     key_name: String,
     context: Vec<(json::Name, Json)>,
     /// The time of the attempt: a `Retry-After` may be a date.
-    now: Option<db::Instant>,
+    now: Option<db::Timestamp>,
 }
 
 /// What Tryton made of a request that changes something.
@@ -65,7 +65,7 @@ impl Rest {
     }
 
     /// The same, at the time of an attempt.
-    pub(super) fn at(&self, now: db::Instant) -> Rest {
+    pub(super) fn at(&self, now: db::Timestamp) -> Rest {
         Rest { now: Some(now), ..self.clone() }
     }
 
@@ -81,7 +81,7 @@ impl Rest {
         domain: Json,
         fields: Fields<'_>,
         limit: Option<usize>,
-    ) -> Result<(Vec<Json>, Option<db::Instant>), Failure> {
+    ) -> Result<(Vec<Json>, Option<db::Timestamp>), Failure> {
         let mut url = self.url(&[model], fields)?;
         url.query_pairs_mut().append_pair("d", &encoded(&domain));
         if let Some(limit) = limit {
@@ -150,7 +150,7 @@ impl Rest {
         }
     }
 
-    async fn ask(&self, request: Request) -> Result<(Said, Option<db::Instant>), Failure> {
+    async fn ask(&self, request: Request) -> Result<(Said, Option<db::Timestamp>), Failure> {
         let answer = self.client.send_up_to(self.signed(request), MAX_ANSWER).await.map_err(nothing_changed)?;
         match answer.status {
             // After a question it is plain that nothing was done.

@@ -21,7 +21,7 @@ pub(super) fn date(day: NaiveDate) -> Json {
     ])
 }
 
-pub(super) fn instant(moment: db::Instant) -> Json {
+pub(super) fn instant(moment: db::Timestamp) -> Json {
     Json::object([
         ("__class__", Json::from("datetime")),
         ("year", integer(i64::from(moment.year()))),

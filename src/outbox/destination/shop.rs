@@ -67,7 +67,7 @@ impl ToShop {
     }
 
     /// Asks whether the shop is there and lets us in. Changes nothing.
-    pub async fn ping(&self, now: db::Instant) -> Result<String, Failure> {
+    pub async fn ping(&self, now: db::Timestamp) -> Result<String, Failure> {
         let answered = match &self.0 {
             Program::Woocommerce(shop) => shop.get(&api::these(&["0".to_owned()]), now).await.map(drop),
             Program::Webhook(webhook) => webhook.ping(now).await.map(drop),
@@ -265,7 +265,7 @@ impl Woocommerce {
         Ok(())
     }
 
-    async fn get(&self, path: &str, now: db::Instant) -> Result<Json, Failure> {
+    async fn get(&self, path: &str, now: db::Timestamp) -> Result<Json, Failure> {
         self.ask("GET", path, None, now).await.map_err(nothing_changed)?.ok_or_else(no_woocommerce)
     }
 
@@ -275,7 +275,7 @@ impl Woocommerce {
         method: &str,
         path: &str,
         body: Option<Value>,
-        now: db::Instant,
+        now: db::Timestamp,
     ) -> Result<Option<Json>, Failure> {
         let request =
             (method, self.client.check(&format!("{}{path}", self.home))?, body.as_ref().map(Value::to_string));

@@ -33,33 +33,33 @@ pub struct Leased {
     /// The attempts before this one that count against the budget.
     pub spent: i32,
     /// When the first attempt failed: the time of the retry budget counts from here.
-    pub spent_since: Option<db::Instant>,
+    pub spent_since: Option<db::Timestamp>,
     /// Since when the ERP may have it; `None`: it surely has not.
-    pub unknown_since: Option<db::Instant>,
+    pub unknown_since: Option<db::Timestamp>,
     /// When a look-up first found nothing since then.
-    pub not_found_since: Option<db::Instant>,
+    pub not_found_since: Option<db::Timestamp>,
     /// [`Connection::stalled_at`] of the connection that it goes by.
-    pub stalled_at: Option<db::Instant>,
+    pub stalled_at: Option<db::Timestamp>,
     /// [`Connection::restored_at`] of the connection that it goes by.
-    pub restored_at: Option<db::Instant>,
+    pub restored_at: Option<db::Timestamp>,
     /// Whether a person asked for it to be sent again although nobody can look.
     pub resend_asked: bool,
     /// Whether it may have arrived at the ERP that the tenant had before this one.
     pub elsewhere: bool,
     /// The database's clock at the lease.
-    pub leased_at: db::Instant,
+    pub leased_at: db::Timestamp,
     /// Whether it was taken over from a relay whose lease ended.
     pub reclaimed: bool,
     /// Whether it tries for a half-open circuit breaker.
     pub is_probe: bool,
     /// [`Connection::created_at`] of the connection that it goes by.
-    pub connection_made_at: db::Instant,
+    pub connection_made_at: db::Timestamp,
     pub(in crate::outbox) token: String,
 }
 
 impl Leased {
     /// From when on no earlier request is expected to arrive. Without a doubt, only a restore can have hidden one.
-    pub(in crate::outbox) fn settled_at(&self, settle_window: Duration) -> Option<db::Instant> {
+    pub(in crate::outbox) fn settled_at(&self, settle_window: Duration) -> Option<db::Timestamp> {
         let Some(unknown_since) = self.unknown_since else { return self.restored_at };
         let begins = self.not_found_since.unwrap_or(unknown_since);
         Some(begins.max(self.stalled_at.unwrap_or(begins)) + settle_window)

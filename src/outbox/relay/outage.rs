@@ -17,7 +17,7 @@ struct Seen {
     /// When the database last failed the relay: for one queue, or for all (`None`).
     failed_at: HashMap<Option<Queue>, Instant>,
     /// When the relay last asked for its clock, and what that said.
-    clock: Option<(Instant, db::Instant)>,
+    clock: Option<(Instant, db::Timestamp)>,
     /// When that clock was last found to have jumped ahead. This ends the leases of attempts that are still under way.
     jumped_at: Option<Instant>,
 }
@@ -38,7 +38,7 @@ impl Outage {
     pub(super) fn limit(
         &self,
         queue: &Queue,
-        (asked_at, now): (Instant, db::Instant),
+        (asked_at, now): (Instant, db::Timestamp),
         leasing: LeasePolicy,
     ) -> LeasePolicy {
         if asked_at.elapsed() > Self::SLOW {
@@ -68,7 +68,7 @@ mod tests {
         let take_over = || {
             queues
                 .each_ref()
-                .map(|queue| outage.limit(queue, (Instant::now(), db::Instant::default()), leasing).takes_over)
+                .map(|queue| outage.limit(queue, (Instant::now(), db::Timestamp::default()), leasing).takes_over)
         };
         outage.goes_on(Some(&queues[0]));
         assert_eq!(take_over(), [false, true]);
@@ -78,7 +78,7 @@ mod tests {
         assert_eq!(take_over(), [true, true]);
         let long_ago = Instant::now().checked_sub(2 * Outage::SLOW).unwrap();
         assert!(
-            !outage.limit(&queues[0], (long_ago, db::Instant::default()), leasing).takes_over,
+            !outage.limit(&queues[0], (long_ago, db::Timestamp::default()), leasing).takes_over,
             "the transaction itself has waited"
         );
     }
@@ -88,7 +88,7 @@ mod tests {
         let (outage, length) = (Outage::default(), Duration::from_mins(1));
         let leasing = LeasePolicy { parallel: 1, length, max_delay: length, takes_over: true };
         let takes_over = |minute: u32| {
-            let times = (Instant::now(), db::Instant::default() + minute * length);
+            let times = (Instant::now(), db::Timestamp::default() + minute * length);
             outage.limit(&("one".to_owned(), Destination::Erp), times, leasing).takes_over
         };
         let let_a_minute_pass = || {

@@ -10,7 +10,7 @@ use diesel::sql_types::{Integer, Nullable, Timestamp};
 
 use super::{Delivery, DeliveryState, REFUND, is_stuck, keep, newest, told};
 use crate::db::schema::{deliveries, operations, orders};
-use crate::db::{self, Db, Fault};
+use crate::db::{self, Db, DbError};
 use crate::on_db;
 use crate::order::rows::OrderRow;
 use crate::shop::{self, Shop};
@@ -38,7 +38,7 @@ const REFUSED_LATE: &str = "The ERP refuses a cancel of the shop. Look at the or
 
 /// At most `limit` of the shop's orders about which it did not answer a question, by the shop's ids. They are drawn by lot:
 /// else those that never get an answer would keep all others from their turn.
-pub fn unanswered(db: &mut Db, shop: &Shop, limit: i64) -> Result<Vec<String>, Fault> {
+pub fn unanswered(db: &mut Db, shop: &Shop, limit: i64) -> Result<Vec<String>, DbError> {
     let found: Vec<Option<String>> = on_db!(db, conn => deliveries::table
         .filter(deliveries::tenant_id.eq(&shop.tenant_id))
         .filter(deliveries::channel.eq(&shop.channel))
@@ -53,14 +53,14 @@ pub fn unanswered(db: &mut Db, shop: &Shop, limit: i64) -> Result<Vec<String>, F
 }
 
 /// Whether the order of this delivery is one of the [`unanswered`].
-pub fn is_unanswered(db: &mut Db, delivery: &Delivery) -> Result<bool, Fault> {
+pub fn is_unanswered(db: &mut Db, delivery: &Delivery) -> Result<bool, DbError> {
     let told = told::of_order(db, &delivery.tenant_id, (&delivery.channel, delivery.external_order_id.as_deref()))?;
     Ok(told.iter().any(|told| told.is_stuck() && told.reason.as_ref().is_some_and(|why| why.ends_with(ASKED_AGAIN))))
 }
 
 /// At most a thousand of the stuck deliveries whose orders have changed here since, such as by a cancel at the desk. It looks at all that
 /// are stuck, so it is no work for the one writer of SQLite.
-pub fn outdated(db: &mut Db, shop: &Shop) -> Result<Vec<String>, Fault> {
+pub fn outdated(db: &mut Db, shop: &Shop) -> Result<Vec<String>, DbError> {
     let now = db.now()?;
     let changed = orders::table
         .filter(orders::tenant_id.eq(&shop.tenant_id))
@@ -85,14 +85,14 @@ pub fn outdated(db: &mut Db, shop: &Shop) -> Result<Vec<String>, Fault> {
 
 /// The deliveries that have [`FAILED`], and whose pause is over: an eighth of their age. News about the order waits too: it ends the pause,
 /// and the age counts from there.
-pub fn failed(db: &mut Db, shop: &Shop) -> Result<Vec<String>, Fault> {
+pub fn failed(db: &mut Db, shop: &Shop) -> Result<Vec<String>, DbError> {
     let now = db.now()?;
     let news_at = sql::<Nullable<Timestamp>>(
         "(SELECT max(later.received_at) FROM deliveries AS later WHERE later.tenant_id = deliveries.tenant_id \
          AND later.channel = deliveries.channel AND later.external_order_id = deliveries.external_order_id \
          AND later.state = 'waiting')",
     );
-    let found: Vec<(String, db::Instant, db::Instant, Option<db::Instant>)> = on_db!(db, conn => deliveries::table
+    let found: Vec<(String, db::Timestamp, db::Timestamp, Option<db::Timestamp>)> = on_db!(db, conn => deliveries::table
         .filter(deliveries::tenant_id.eq(&shop.tenant_id))
         .filter(deliveries::channel.eq(&shop.channel))
         .filter(is_stuck())
@@ -110,7 +110,7 @@ pub fn failed(db: &mut Db, shop: &Shop) -> Result<Vec<String>, Fault> {
 }
 
 /// Whether another client has written the order by this command since the delivery came.
-pub fn is_overtaken_here(db: &mut Db, delivery: &Delivery, order: &OrderRow, command: &str) -> Result<bool, Fault> {
+pub fn is_overtaken_here(db: &mut Db, delivery: &Delivery, order: &OrderRow, command: &str) -> Result<bool, DbError> {
     let by_another = operations::table
         .find((&delivery.tenant_id, &order.operation_id))
         .filter(operations::client_id.ne(&delivery.channel))
@@ -120,7 +120,7 @@ pub fn is_overtaken_here(db: &mut Db, delivery: &Delivery, order: &OrderRow, com
 }
 
 /// Has a stuck delivery dealt with again.
-pub fn revisit(db: &mut Db, tenant_id: &str, delivery_id: &str) -> Result<(), Fault> {
+pub fn revisit(db: &mut Db, tenant_id: &str, delivery_id: &str) -> Result<(), DbError> {
     on_db!(db, conn => diesel::update(deliveries::table.find((tenant_id, delivery_id)).filter(is_stuck()))
         .set(deliveries::state.eq(DeliveryState::Waiting))
         .execute(conn))?;
@@ -128,12 +128,12 @@ pub fn revisit(db: &mut Db, tenant_id: &str, delivery_id: &str) -> Result<(), Fa
 }
 
 /// Has the stuck deliveries about an order dealt with again whose reason holds these words.
-pub fn revisit_saying(db: &mut Db, tenant_id: &str, order: &OrderRow, words: &str) -> Result<(), Fault> {
+pub fn revisit_saying(db: &mut Db, tenant_id: &str, order: &OrderRow, words: &str) -> Result<(), DbError> {
     saying(db, tenant_id, order, words)?.iter().try_for_each(|name| revisit(db, tenant_id, name))
 }
 
 /// The names of the deliveries about an order whose reason holds these words: the newest few, for SQLite writes each anew.
-fn saying(db: &mut Db, tenant_id: &str, order: &OrderRow, words: &str) -> Result<Vec<String>, Fault> {
+fn saying(db: &mut Db, tenant_id: &str, order: &OrderRow, words: &str) -> Result<Vec<String>, DbError> {
     let Some(external_order_id) = order.external_order_id.as_deref() else { return Ok(Vec::new()) };
     let told = told::of_order(db, tenant_id, (&order.channel, Some(external_order_id)))?.into_iter();
     let saying = told.filter(|told| told.reason.as_ref().is_some_and(|reason| reason.contains(words)));
@@ -144,7 +144,7 @@ fn saying(db: &mut Db, tenant_id: &str, order: &OrderRow, words: &str) -> Result
 const MOST_RETRIED: (i64, i64) = (4_096, 32 * 1024 * 1024);
 
 /// Has the stuck deliveries of a shop dealt with again, because it has its rights back, or other settings.
-pub fn retry_stuck(db: &mut Db, shop: &Shop) -> Result<(), Fault> {
+pub fn retry_stuck(db: &mut Db, shop: &Shop) -> Result<(), DbError> {
     let of_shop = deliveries::tenant_id.eq(&shop.tenant_id).and(deliveries::channel.eq(&shop.channel));
     let stuck = deliveries::table.filter(of_shop).filter(is_stuck()).filter(deliveries::topic.ne(REFUND));
     if !matches!(db, Db::Sqlite(_)) {
@@ -172,8 +172,8 @@ pub fn reopen(
     tenant_id: &str,
     order: &OrderRow,
     operation_id: &str,
-    now: db::Instant,
-) -> Result<(), Fault> {
+    now: db::Timestamp,
+) -> Result<(), DbError> {
     let known = newest::of_order(db, tenant_id, (&order.channel, order.external_order_id.as_deref()))?;
     let last = newest::newest_of(known.into_iter().map(|(arrival, _)| arrival));
     if !last.as_ref().is_some_and(newest::Arrival::is_dated) {
@@ -184,18 +184,18 @@ pub fn reopen(
 
 /// Has the deliveries dealt with again that were promised [`PAYMENT_FOLLOWS`], because this order goes on. Also after a person has ended
 /// their line: it asked nobody to book anything.
-pub fn let_payment_follow(db: &mut Db, tenant_id: &str, order: &OrderRow, now: db::Instant) -> Result<(), Fault> {
+pub fn let_payment_follow(db: &mut Db, tenant_id: &str, order: &OrderRow, now: db::Timestamp) -> Result<(), DbError> {
     saying(db, tenant_id, order, PAYMENT_FOLLOWS)?.iter().try_for_each(|name| wake(db, tenant_id, name, now))
 }
 
 /// Makes a delivery wait, whatever has become of it.
-pub fn wake(db: &mut Db, tenant_id: &str, delivery_id: &str, now: db::Instant) -> Result<(), Fault> {
+pub fn wake(db: &mut Db, tenant_id: &str, delivery_id: &str, now: db::Timestamp) -> Result<(), DbError> {
     on_db!(db, conn => diesel::update(deliveries::table.find((tenant_id, delivery_id)).filter(size().gt(0)))
         .set((
             deliveries::state.eq(DeliveryState::Waiting),
             // The inbox may be at work on it, and know nothing of the cause: then it records nothing, and begins again.
             deliveries::updated_at.eq(now),
-            deliveries::forget_at.eq(None::<db::Instant>),
+            deliveries::forget_at.eq(None::<db::Timestamp>),
         ))
         .execute(conn))?;
     Ok(())
@@ -208,8 +208,8 @@ fn tell_late(
     tenant_id: &str,
     order: &OrderRow,
     operation_id: &str,
-    now: db::Instant,
-) -> Result<(), Fault> {
+    now: db::Timestamp,
+) -> Result<(), DbError> {
     let Some(shop) = shop::find(db, tenant_id, &order.channel)? else { return Ok(()) };
     let of_shop = operations::table.find((tenant_id, operation_id)).filter(operations::client_id.eq(&shop.channel));
     if !on_db!(&mut *db, conn => diesel::select(exists(of_shop)).get_result::<bool>(conn))? {
@@ -230,7 +230,7 @@ fn size() -> SqlLiteral<Integer> {
 }
 
 /// Forgets what a shop said of orders that were left alone. They are news again when orders are taken from an earlier day on.
-pub fn forget_untaken(db: &mut Db, shop: &Shop) -> Result<(), Fault> {
+pub fn forget_untaken(db: &mut Db, shop: &Shop) -> Result<(), DbError> {
     let taken = orders::table
         .filter(orders::tenant_id.eq(&shop.tenant_id))
         .filter(orders::tenant_id.eq(deliveries::tenant_id))

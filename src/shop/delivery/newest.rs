@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::{Delivery, DeliveryState, ENDED, PRESENT, REFUND, RESTORED, TAKEN, keep};
 use crate::db::schema::{deliveries, operations};
-use crate::db::{self, Db, Fault, PlannedAnew};
+use crate::db::{self, Db, DbError, PlannedAnew};
 use crate::on_db;
 use crate::shop::woocommerce::api::CHANGED;
 
@@ -31,8 +31,8 @@ const MOST_COMPARED: i64 = 100;
 pub(super) struct Arrival {
     pub(super) delivery_id: String,
     topic: String,
-    modified_at: db::Instant,
-    received_at: db::Instant,
+    modified_at: db::Timestamp,
+    received_at: db::Timestamp,
 }
 
 impl Arrival {
@@ -105,7 +105,7 @@ pub(super) fn of_order(
     db: &mut Db,
     tenant_id: &str,
     (channel, order): (&str, Option<&str>),
-) -> Result<Vec<Known>, Fault> {
+) -> Result<Vec<Known>, DbError> {
     Ok(on_db!(db, conn => PlannedAnew(deliveries::table
         .filter(deliveries::tenant_id.eq(tenant_id))
         .filter(deliveries::channel.eq(channel))
@@ -117,31 +117,31 @@ pub(super) fn of_order(
         .load(conn))?)
 }
 
-fn others(db: &mut Db, delivery: &Delivery) -> Result<Vec<Known>, Fault> {
+fn others(db: &mut Db, delivery: &Delivery) -> Result<Vec<Known>, DbError> {
     let mut known = of_order(db, &delivery.tenant_id, (&delivery.channel, delivery.external_order_id.as_deref()))?;
     known.retain(|(other, _)| other.delivery_id != delivery.delivery_id);
     Ok(known)
 }
 
-fn whole(db: &mut Db, tenant_id: &str, arrival: Option<Arrival>) -> Result<Option<Delivery>, Fault> {
+fn whole(db: &mut Db, tenant_id: &str, arrival: Option<Arrival>) -> Result<Option<Delivery>, DbError> {
     let Some(Arrival { delivery_id, .. }) = arrival else { return Ok(None) };
     let row = deliveries::table.find((tenant_id, delivery_id));
     Ok(on_db!(db, conn => row.select(Delivery::as_select()).first(conn).optional())?)
 }
 
 /// The name of the delivery about an order that came last.
-pub fn last_name(db: &mut Db, tenant_id: &str, name: (&str, Option<&str>)) -> Result<Option<String>, Fault> {
+pub fn last_name(db: &mut Db, tenant_id: &str, name: (&str, Option<&str>)) -> Result<Option<String>, DbError> {
     Ok(of_order(db, tenant_id, name)?.into_iter().map(|(arrival, _)| arrival.delivery_id).max())
 }
 
 /// The latest time at which another delivery about the order came.
-pub(super) fn last_arrival(db: &mut Db, delivery: &Delivery) -> Result<Option<db::Instant>, Fault> {
+pub(super) fn last_arrival(db: &mut Db, delivery: &Delivery) -> Result<Option<db::Timestamp>, DbError> {
     Ok(others(db, delivery)?.into_iter().map(|(other, _)| other.received_at).max())
 }
 
 /// Gives a delivery that has just come a greater name than all others about its order have. Names are made of the time, and another
 /// machine, or this one before, may have been ahead.
-pub fn line_up(db: &mut Db, delivery: &mut Delivery) -> Result<(), Fault> {
+pub fn line_up(db: &mut Db, delivery: &mut Delivery) -> Result<(), DbError> {
     let last = last_name(db, &delivery.tenant_id, (&delivery.channel, delivery.external_order_id.as_deref()))?;
     let ahead = last.filter(|last| *last >= delivery.delivery_id);
     if let Some(last) = ahead.and_then(|last| Uuid::try_parse(last.strip_prefix("dlv_")?).ok()) {
@@ -153,14 +153,14 @@ pub fn line_up(db: &mut Db, delivery: &mut Delivery) -> Result<(), Fault> {
 }
 
 /// Keeps a delivery that has just come, behind all others about its order.
-pub fn receive(db: &mut Db, mut delivery: Delivery) -> Result<(), Fault> {
+pub fn receive(db: &mut Db, mut delivery: Delivery) -> Result<(), DbError> {
     line_up(db, &mut delivery)?;
     keep(db, &delivery)
 }
 
 /// The newest other delivery about the same order, of those that were dealt with before. `with_waiting`: also of those that wait, and
 /// outdate this one.
-pub fn newest(db: &mut Db, delivery: &Delivery, with_waiting: bool) -> Result<Option<Delivery>, Fault> {
+pub fn newest(db: &mut Db, delivery: &Delivery, with_waiting: bool) -> Result<Option<Delivery>, DbError> {
     let this = Arrival::of(delivery);
     let goes_first = |other: &Arrival| with_waiting && other.outdates(&this);
     let rivals = others(db, delivery)?.into_iter();
@@ -170,7 +170,7 @@ pub fn newest(db: &mut Db, delivery: &Delivery, with_waiting: bool) -> Result<Op
 
 /// The newest other delivery about the order that is done: it became commands, or a person has dealt with it. Only one
 /// whose body has `least` bytes, which a database knows without reading the body; and none of those named in `but`.
-pub fn last_done(db: &mut Db, delivery: &Delivery, least: i32, but: &[String]) -> Result<Option<Delivery>, Fault> {
+pub fn last_done(db: &mut Db, delivery: &Delivery, least: i32, but: &[String]) -> Result<Option<Delivery>, DbError> {
     let done: Vec<Arrival> = on_db!(&mut *db, conn => PlannedAnew(deliveries::table
         .filter(deliveries::tenant_id.eq(&delivery.tenant_id))
         .filter(deliveries::channel.eq(&delivery.channel))
@@ -194,7 +194,7 @@ pub fn last_taken(
     delivery: &Delivery,
     order_id: &str,
     commands: [&str; 2],
-) -> Result<Option<Delivery>, Fault> {
+) -> Result<Option<Delivery>, DbError> {
     let last: Vec<(String, String, i32, String)> = on_db!(&mut *db, conn => PlannedAnew(operations::table
         .filter(operations::tenant_id.eq(&delivery.tenant_id))
         .filter(operations::order_id.eq(order_id))
@@ -215,13 +215,13 @@ pub fn last_taken(
 }
 
 /// The newest of all other deliveries about the same order, also of those that wait.
-pub fn newest_kept(db: &mut Db, delivery: &Delivery) -> Result<Option<Delivery>, Fault> {
+pub fn newest_kept(db: &mut Db, delivery: &Delivery) -> Result<Option<Delivery>, DbError> {
     let newest = newest_of(others(db, delivery)?.into_iter().map(|(other, _)| other));
     whole(db, &delivery.tenant_id, newest)
 }
 
 /// The newest delivery about the same order that has a date, perhaps this one. None that waits behind it: that has its own turn.
-pub fn newest_dated(db: &mut Db, delivery: &Delivery) -> Result<Option<Delivery>, Fault> {
+pub fn newest_dated(db: &mut Db, delivery: &Delivery) -> Result<Option<Delivery>, DbError> {
     let known = of_order(db, &delivery.tenant_id, (&delivery.channel, delivery.external_order_id.as_deref()))?;
     let is_due = |(other, state): &Known| *state != DeliveryState::Waiting || other.delivery_id <= delivery.delivery_id;
     let dated = known.into_iter().filter(is_due).map(|(arrival, _)| arrival).filter(Arrival::is_dated);
@@ -229,13 +229,13 @@ pub fn newest_dated(db: &mut Db, delivery: &Delivery) -> Result<Option<Delivery>
 }
 
 /// Whether a delivery about the same order with this date came before this one.
-pub fn follows_date(db: &mut Db, delivery: &Delivery, date: db::Instant) -> Result<bool, Fault> {
+pub fn follows_date(db: &mut Db, delivery: &Delivery, date: db::Timestamp) -> Result<bool, DbError> {
     let others = others(db, delivery)?;
     Ok(others.iter().any(|(other, _)| other.modified_at == date && other.delivery_id < delivery.delivery_id))
 }
 
 /// The last `most` deliveries about the order that this one outdates, in the order of their arrival.
-pub fn earlier(db: &mut Db, delivery: &Delivery, most: usize) -> Result<Vec<Delivery>, Fault> {
+pub fn earlier(db: &mut Db, delivery: &Delivery, most: usize) -> Result<Vec<Delivery>, DbError> {
     let this = Arrival::of(delivery);
     let earlier = others(db, delivery)?.into_iter().map(|(other, _)| other).filter(|other| this.outdates(other));
     let mut earlier: Vec<Arrival> = earlier.collect();
@@ -252,7 +252,7 @@ mod tests {
 
     /// Deliveries in the order of their arrival: topic, the shop's date and ours, in seconds.
     fn arrivals<const N: usize>(list: [(&str, i64, i64); N]) -> [Arrival; N] {
-        let (mut names, at) = (0.., |seconds| db::Instant::default() + TimeDelta::seconds(seconds));
+        let (mut names, at) = (0.., |seconds| db::Timestamp::default() + TimeDelta::seconds(seconds));
         list.map(|(topic, shops, ours)| Arrival {
             delivery_id: format!("dlv_{}", names.next().unwrap()),
             topic: topic.to_owned(),

@@ -7,7 +7,7 @@ use sha2::{Digest, Sha256};
 
 use super::{Delivery, DeliveryState, REFUND, Told, is_stuck, keep};
 use crate::db::schema::{deliveries, operations};
-use crate::db::{self, Db, Fault, PlannedAnew};
+use crate::db::{self, Db, DbError, PlannedAnew};
 use crate::on_db;
 use crate::problem::Code;
 
@@ -20,7 +20,7 @@ pub fn name(delivery: &Delivery, refund_id: &str) -> String {
 }
 
 /// The rows of the refunds of the order that this delivery is about: the stuck ones, and those with these `names`.
-pub fn rows(db: &mut Db, delivery: &Delivery, names: &[String]) -> Result<Vec<Delivery>, Fault> {
+pub fn rows(db: &mut Db, delivery: &Delivery, names: &[String]) -> Result<Vec<Delivery>, DbError> {
     let found = on_db!(db, conn => deliveries::table
         .filter(deliveries::tenant_id.eq(&delivery.tenant_id))
         .filter(deliveries::channel.eq(&delivery.channel))
@@ -39,7 +39,7 @@ pub fn has_payment_misfit(
     delivery: &Delivery,
     order_id: &str,
     (payment, replaced): (&str, &str),
-) -> Result<bool, Fault> {
+) -> Result<bool, DbError> {
     let misfits = [Code::Overpayment, Code::CurrencyMismatch].map(|code| code.entry().name);
     let is_misfit = operations::command.eq(payment).and(operations::error.eq_any(misfits));
     // One from under a clock that was ahead would look later than every payment.
@@ -59,7 +59,7 @@ pub fn has_payment_misfit(
 }
 
 /// Ends the line of a refund that has become a command.
-pub(super) fn end(db: &mut Db, delivery: &Delivery, refund_id: &str, forget_at: db::Instant) -> Result<(), Fault> {
+pub(super) fn end(db: &mut Db, delivery: &Delivery, refund_id: &str, forget_at: db::Timestamp) -> Result<(), DbError> {
     let row = deliveries::table.find((&delivery.tenant_id, name(delivery, refund_id)));
     on_db!(db, conn => diesel::update(row.filter(is_stuck()))
         .set((deliveries::state.eq(DeliveryState::Done), deliveries::forget_at.eq(forget_at)))
@@ -74,8 +74,8 @@ pub(super) fn record(
     delivery: &Delivery,
     (refunds, told): (&[(String, Option<String>)], &[Told]),
     about: Option<&str>,
-    (now, forget_at): (db::Instant, db::Instant),
-) -> Result<(), Fault> {
+    (now, forget_at): (db::Timestamp, db::Timestamp),
+) -> Result<(), DbError> {
     let names: Vec<String> = refunds.iter().map(|(id, _)| name(delivery, id)).collect();
     for row in told.iter().filter(|row| row.is_stuck()) {
         let stays =

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{DeliveryState, PAYMENT_UNDATED, REFUND, TAKEN, again, is_stuck, told};
 use crate::db::schema::{deliveries, orders};
-use crate::db::{self, Db, Fault, PlannedAnew};
+use crate::db::{self, Db, DbError, PlannedAnew};
 use crate::on_db;
 use crate::shop::Shop;
 
@@ -59,9 +59,9 @@ pub fn decide(
     db: &mut Db,
     (tenant_id, delivery_id): (&str, &str),
     state: DeliveryState,
-    now: db::Instant,
+    now: db::Timestamp,
     keep_for: Duration,
-) -> Result<bool, Fault> {
+) -> Result<bool, DbError> {
     let found: Option<(String, Option<String>)> = on_db!(&mut *db, conn => deliveries::table
         .find((tenant_id, delivery_id))
         .filter(is_stuck())
@@ -94,7 +94,7 @@ pub fn decide(
 }
 
 /// Says of a delivery that a person knows it to be bought. One that is about a refund stays what it is.
-pub fn take(db: &mut Db, tenant_id: &str, delivery_id: &str) -> Result<(), Fault> {
+pub fn take(db: &mut Db, tenant_id: &str, delivery_id: &str) -> Result<(), DbError> {
     on_db!(db, conn => diesel::update(deliveries::table
         .find((tenant_id, delivery_id))
         .filter(deliveries::topic.ne(REFUND)))
@@ -104,7 +104,7 @@ pub fn take(db: &mut Db, tenant_id: &str, delivery_id: &str) -> Result<(), Fault
 }
 
 /// The newest of the shop's orders about which a delivery waits for a person, by the shop's ids.
-pub fn left_to_people(db: &mut Db, shop: &Shop, limit: i64) -> Result<Vec<String>, Fault> {
+pub fn left_to_people(db: &mut Db, shop: &Shop, limit: i64) -> Result<Vec<String>, DbError> {
     let found: Vec<Option<String>> = on_db!(db, conn => deliveries::table
         .filter(deliveries::tenant_id.eq(&shop.tenant_id))
         .filter(deliveries::channel.eq(&shop.channel))
@@ -118,7 +118,7 @@ pub fn left_to_people(db: &mut Db, shop: &Shop, limit: i64) -> Result<Vec<String
 }
 
 /// Since when each order of a tenant's shops waits for a person: the oldest `limit`.
-pub fn stuck_since(db: &mut Db, tenant_id: &str, limit: i64) -> Result<Vec<db::Instant>, Fault> {
+pub fn stuck_since(db: &mut Db, tenant_id: &str, limit: i64) -> Result<Vec<db::Timestamp>, DbError> {
     let found = on_db!(db, conn => deliveries::table
         .filter(deliveries::tenant_id.eq(tenant_id))
         .filter(is_stuck())
@@ -131,7 +131,7 @@ pub fn stuck_since(db: &mut Db, tenant_id: &str, limit: i64) -> Result<Vec<db::I
 }
 
 /// How many of these orders wait only because of refunds.
-pub fn only_refunds(db: &mut Db, tenant_id: &str) -> Result<i64, Fault> {
+pub fn only_refunds(db: &mut Db, tenant_id: &str) -> Result<i64, DbError> {
     let found: Vec<i64> = on_db!(db, conn => deliveries::table
         .filter(deliveries::tenant_id.eq(tenant_id))
         .filter(is_stuck())
@@ -147,7 +147,7 @@ pub fn only_refunds(db: &mut Db, tenant_id: &str) -> Result<i64, Fault> {
 #[derive(Clone, Debug)]
 pub struct Stuck {
     /// Since when it waits.
-    pub since: db::Instant,
+    pub since: db::Timestamp,
     /// The name of the last delivery behind it.
     pub delivery_id: String,
     /// The channel of the shop.
@@ -162,16 +162,16 @@ pub struct Stuck {
     pub about: About,
 }
 
-type Row = (db::Instant, String, String, Option<String>, Option<String>, Option<String>);
+type Row = (db::Timestamp, String, String, Option<String>, Option<String>, Option<String>);
 
 /// At most `limit` of the orders that wait for a person, the newest first, behind the place `after`: since when its entry waits,
 /// and the name of that.
 pub fn stuck(
     db: &mut Db,
     tenant_id: &str,
-    after: Option<(db::Instant, &str)>,
+    after: Option<(db::Timestamp, &str)>,
     limit: i64,
-) -> Result<Vec<Stuck>, Fault> {
+) -> Result<Vec<Stuck>, DbError> {
     let found: Vec<Row> = on_db!(&mut *db, conn => {
         let mut rows = deliveries::table
             .filter(deliveries::tenant_id.eq(tenant_id))
@@ -211,7 +211,7 @@ pub fn stuck(
 
 /// Our ids of these orders, by the shop's names of them. No join: where anybody has named many channels, PostgreSQL would read a whole
 /// channel for each row.
-fn orders(db: &mut Db, tenant_id: &str, of: &[Row]) -> Result<HashMap<(String, String), String>, Fault> {
+fn orders(db: &mut Db, tenant_id: &str, of: &[Row]) -> Result<HashMap<(String, String), String>, DbError> {
     let channels: BTreeSet<&str> = of.iter().map(|(_, _, channel, ..)| channel.as_str()).collect();
     let found: Vec<((String, String), String)> = on_db!(db, conn => PlannedAnew(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
@@ -223,7 +223,7 @@ fn orders(db: &mut Db, tenant_id: &str, of: &[Row]) -> Result<HashMap<(String, S
 }
 
 /// All that waits for a person about these orders, by the shop's names of them.
-fn reasons(db: &mut Db, tenant_id: &str, of: &[Row]) -> Result<HashMap<(String, String), String>, Fault> {
+fn reasons(db: &mut Db, tenant_id: &str, of: &[Row]) -> Result<HashMap<(String, String), String>, DbError> {
     let ids: Vec<&str> = of.iter().filter_map(|(_, _, _, id, ..)| id.as_deref()).collect();
     let found: Vec<(String, Option<String>, Option<String>)> = on_db!(db, conn => PlannedAnew(deliveries::table
         .filter(deliveries::tenant_id.eq(tenant_id))

@@ -9,7 +9,7 @@ use diesel::sql_types::Bool;
 
 use super::{Delivery, DeliveryState, REFUND};
 use crate::db::schema::deliveries;
-use crate::db::{Db, Fault, PlannedAnew};
+use crate::db::{Db, DbError, PlannedAnew};
 use crate::on_db;
 
 /// The most deliveries about one order that wait for a person, beside its refunds. An order has one or two.
@@ -22,18 +22,18 @@ const MOST_READ: i64 = 200;
 pub const ID_GIVEN_AGAIN: &str = "The shop has given the id of an order that is here to another order. Was the shop restored from a backup? Nothing about this id goes to the ERP any more: if the new order is to be delivered, make it anew in the shop.";
 
 /// Whether people were told [`ID_GIVEN_AGAIN`] of this order.
-pub fn is_given_again(db: &mut Db, tenant_id: &str, name: (&str, Option<&str>)) -> Result<bool, Fault> {
+pub fn is_given_again(db: &mut Db, tenant_id: &str, name: (&str, Option<&str>)) -> Result<bool, DbError> {
     Ok(reasons(db, tenant_id, name)?.iter().any(|reason| reason.starts_with(ID_GIVEN_AGAIN)))
 }
 
 /// What deliveries about an order have left to people, also where people have decided it. The lines of its refunds are not among them.
-pub fn reasons(db: &mut Db, tenant_id: &str, name: (&str, Option<&str>)) -> Result<Vec<String>, Fault> {
+pub fn reasons(db: &mut Db, tenant_id: &str, name: (&str, Option<&str>)) -> Result<Vec<String>, DbError> {
     let told = of_order(db, tenant_id, name)?.into_iter();
     Ok(told.filter(|told| !told.is_refund()).filter_map(|told| told.reason).collect())
 }
 
 /// The [`reasons`] about the order of this delivery that wait for people, and those that they have decided.
-pub fn stuck_and_decided(db: &mut Db, of: &Delivery) -> Result<[Vec<String>; 2], Fault> {
+pub fn stuck_and_decided(db: &mut Db, of: &Delivery) -> Result<[Vec<String>; 2], DbError> {
     let told = of_order(db, &of.tenant_id, (&of.channel, of.external_order_id.as_deref()))?;
     let (stuck, decided): (Vec<Told>, _) = told.into_iter().filter(|told| !told.is_refund()).partition(Told::is_stuck);
     Ok([stuck, decided].map(|told| told.into_iter().filter_map(|told| told.reason).collect()))
@@ -68,7 +68,7 @@ pub(super) fn of_order(
     db: &mut Db,
     tenant_id: &str,
     (channel, order): (&str, Option<&str>),
-) -> Result<Vec<Told>, Fault> {
+) -> Result<Vec<Told>, DbError> {
     let told = deliveries::table
         .filter(deliveries::tenant_id.eq(tenant_id))
         .filter(deliveries::channel.eq(channel))

@@ -28,7 +28,7 @@ pub fn zone(answer: &str) -> Option<Tz> {
 /// without one, any zone. WordPress reads even a time in UTC as a local one: where summer time skips that hour, it takes the next one.
 /// And the older order store sorts by local time, which mixes the two hours at the end of summer time.
 #[must_use]
-pub fn askable(mut moment: db::Instant, zone: Option<&Tz>) -> db::Instant {
+pub fn askable(mut moment: db::Timestamp, zone: Option<&Tz>) -> db::Timestamp {
     let zones = zone.map_or(&TZ_VARIANTS[..], std::slice::from_ref);
     let is_skipped = |zone: &Tz, moment| zone.from_local_datetime(&moment).earliest().is_none();
     let is_twice =
@@ -41,11 +41,11 @@ pub fn askable(mut moment: db::Instant, zone: Option<&Tz>) -> db::Instant {
 
 /// The question for the orders that have changed since a moment, those first that changed first.
 #[must_use]
-pub fn changes(since: db::Instant, page_size: i32, page: u32) -> String {
+pub fn changes(since: db::Timestamp, page_size: i32, page: u32) -> String {
     by_date("asc", since, page_size, page)
 }
 
-fn by_date(order: &str, since: db::Instant, page_size: i32, page: u32) -> String {
+fn by_date(order: &str, since: db::Timestamp, page_size: i32, page: u32) -> String {
     let since = since.format("%Y-%m-%dT%H:%M:%S");
     format!(
         "{ORDERS}?orderby=modified&order={order}&modified_after={since}&dates_are_gmt=true&per_page={page_size}&page={page}"
@@ -66,7 +66,7 @@ pub fn these(ids: &[String]) -> String {
 
 /// The question for the orders that were put into the trash since a moment: the last page of them.
 #[must_use]
-pub fn trashed(since: db::Instant) -> String {
+pub fn trashed(since: db::Timestamp) -> String {
     format!("{}&status=trash&_fields=id,status", by_date("desc", since, crate::shop::MAX_PAGE, 1))
 }
 
@@ -154,7 +154,7 @@ fn to_keep(order: &RawValue) -> String {
     #[derive(Default, serde::Deserialize)]
     struct Head {
         id: Option<u64>,
-        date_modified_gmt: Option<db::Instant>,
+        date_modified_gmt: Option<db::Timestamp>,
     }
     if order.get().len() <= MAX_ORDER {
         return order.get().to_owned();
@@ -173,7 +173,7 @@ pub fn statuses(answer: &str) -> Option<Vec<(String, String)>> {
 
 /// When the first note of an order was written.
 #[must_use]
-pub fn first_note(answer: &str) -> Option<db::Instant> {
+pub fn first_note(answer: &str) -> Option<db::Timestamp> {
     read(answer)?.as_array()?.iter().filter_map(|note| instant(note, "date_created_gmt")).min()
 }
 

@@ -78,7 +78,7 @@ pub(super) fn id_in(of: &Json, name: &str) -> Option<String> {
 }
 
 /// A moment of the shop, which writes UTC without saying so.
-pub(super) fn instant(of: &Json, name: &str) -> Option<db::Instant> {
+pub(super) fn instant(of: &Json, name: &str) -> Option<db::Timestamp> {
     // A year with a sign may be none that PostgreSQL can store.
     let text = of.text(name).filter(|text| text.starts_with(|first: char| first.is_ascii_digit()))?;
     db::from_rfc3339(&format!("{text}Z"))

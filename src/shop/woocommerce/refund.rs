@@ -20,7 +20,7 @@ pub struct ShopRefund {
     /// Why.
     pub reason: Option<String>,
     /// When, if the shop was asked.
-    pub refunded_at: Option<db::Instant>,
+    pub refunded_at: Option<db::Timestamp>,
     /// What the money was for, if the shop was asked.
     pub lines: Vec<RefundedLine>,
 }

@@ -15,9 +15,9 @@ pub struct Trial<'a> {
     /// The code of a product that the ERP has a price for.
     pub sku: &'a str,
     /// The time of the attempts.
-    pub now: db::Instant,
+    pub now: db::Timestamp,
     /// A moment before the first of them, by the ERP's clock.
-    pub since: db::Instant,
+    pub since: db::Timestamp,
 }
 
 impl Trial<'_> {

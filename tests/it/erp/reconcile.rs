@@ -47,7 +47,7 @@ impl Gateway for ListingErp {
         Verification::LookThenSend
     }
 
-    fn ping(&self, _: db::Instant) -> Pending<'_, String> {
+    fn ping(&self, _: db::Timestamp) -> Pending<'_, String> {
         Box::pin(async { Ok("it is there".to_owned()) })
     }
 
@@ -62,7 +62,7 @@ impl Gateway for ListingErp {
         Box::pin(async { Err(Failure::Refused("a comparison tells nothing".to_owned())) })
     }
 
-    fn list<'a>(&'a self, _: db::Instant, after: Option<&'a str>) -> Pending<'a, Listing> {
+    fn list<'a>(&'a self, _: db::Timestamp, after: Option<&'a str>) -> Pending<'a, Listing> {
         let begin: usize = after.map_or(0, |after| after.parse().expect("it is what the page before named"));
         let orders = self.orders.lock().expect("no test panics over it");
         let end = (begin + self.page).min(orders.len());

@@ -6,7 +6,7 @@ use std::time::Duration;
 use order_service::config::{Config, Secrets};
 use order_service::connection::Connection;
 use order_service::connection::Destination;
-use order_service::db::{Db, Fault, Pool, Pools};
+use order_service::db::{Db, DbError, Pool, Pools};
 use order_service::metrics::{Metrics, PoolConnections};
 use order_service::outbox;
 use order_service::outbox::Relay;
@@ -80,7 +80,7 @@ impl HandRelay {
     }
 
     /// One round, on a database that may fail.
-    pub async fn try_step(&self) -> Result<usize, Fault> {
+    pub async fn try_step(&self) -> Result<usize, DbError> {
         self.relay.run_once().await
     }
 

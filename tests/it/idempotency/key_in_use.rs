@@ -8,11 +8,11 @@ use serde_json::{Value, json};
 
 use order_service::idempotency::claim::operation_id;
 
+use crate::api::rights::revoke;
 use crate::harness::http::{Answer, Caller, send};
 use crate::harness::orders::{Tally, smallest, with};
 use crate::harness::rival::{Rival, until_waiting};
 use crate::harness::world::{CLIENT, TENANT, World, on_postgres};
-use crate::http::rights::revoke;
 
 const CREATE: &str = "orders.create";
 

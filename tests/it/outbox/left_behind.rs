@@ -11,7 +11,7 @@ use proptest::test_runner::{TestCaseError, TestError};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::command::model::{on_ground, runner};
+use crate::commands::model::{on_ground, runner};
 use crate::harness::database::Database;
 use crate::harness::erp::{FakeErp, Step as Answer};
 use crate::harness::http::{Caller, send};

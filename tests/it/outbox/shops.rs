@@ -4,7 +4,7 @@ use order_service::config::{Config, Secrets};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::command::cancelled_at_erp::cancelled;
+use crate::commands::cancelled_at_erp::cancelled;
 use crate::desk::page_at;
 use crate::harness::erp::{FakeErp, Step};
 use crate::harness::http::{Caller, send};

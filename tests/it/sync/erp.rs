@@ -1,7 +1,7 @@
 //! The poll of an ERP, before a fake that answers as a real Odoo 19 did. `tests/real_erp/poll.rs` polls a real Tryton.
 
 use order_service::connection::{Connection, Destination};
-use order_service::db::{Db, Instant, Pools};
+use order_service::db::{Db, Pools, Timestamp};
 use order_service::sync::ErpPoller;
 use serde_json::{Value, json};
 
@@ -43,7 +43,7 @@ fn sale(id: u32, state: &str, transfers: &[(&str, &str, [f64; 3])]) -> Value {
         "order_line": [line(1, "TEE", 1.0), line(0, "TEE", 2.0), line(2, "COFFEE", 0.5), service]})
 }
 
-fn days_ago(world: &World, days: i64) -> Instant {
+fn days_ago(world: &World, days: i64) -> Timestamp {
     let now = Db::open(&relay_config(world.database(), &[]).database).expect("it opens").now().expect("it has a clock");
     now - chrono::TimeDelta::days(days)
 }

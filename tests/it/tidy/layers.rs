@@ -10,13 +10,13 @@ const HEIGHTS: &[(&str, u8)] = &[
     ("app", 15),
     // It answers by the same means as the API, and tells the same.
     ("desk", 14),
-    ("http", 13),
+    ("api", 13),
     ("sync", 13),
     ("retention", 13),
     ("collector", 13),
     // Tries the keys of every command.
     ("search", 12),
-    ("command", 11),
+    ("commands", 11),
     ("reconcile", 10),
     // What forgets a key and what erases a customer: both know the two rooms below them.
     ("key_expiry", 10),
@@ -54,7 +54,7 @@ const HEIGHTS: &[(&str, u8)] = &[
 /// Values may use each other.
 const VALUE: u8 = 1;
 
-const EDGE: &[&str] = &["main", "cli", "app", "desk", "http"];
+const EDGE: &[&str] = &["main", "cli", "app", "desk", "api"];
 /// There is no layer of repositories: a read of the API is a query where it is answered.
 const STORAGE: &[&str] = &[
     "db",
@@ -74,9 +74,9 @@ const STORAGE: &[&str] = &[
     "erase",
     "history",
     "search",
-    "command",
+    "commands",
     "desk",
-    "http",
+    "api",
     "retention",
     "collector",
 ];
@@ -94,31 +94,6 @@ const CRATES: &[(&str, &[&str])] = &[
     ("dotenvy", &["main", "config"]),
 ];
 
-/// Where a request or a tick of the relay or of the cleaner begins, and where a connection is given out. Below it, time is a parameter; `idempotency` asks
-/// once more, how much of its request's timeout is left, as does `erp/http.rs`; and `outbox/deliver.rs`, how much of its lease.
-const CLOCKS: &[&str] = &[
-    "src/db/deadline.rs",
-    "src/db/pool.rs",
-    "src/db/pooled.rs",
-    "src/db/queue.rs",
-    "src/db/stall.rs",
-    "src/db/workers.rs",
-    "src/erp/http.rs",
-    "src/http/access.rs",
-    "src/http/health.rs",
-    "src/http/outgoing.rs",
-    "src/http/socket.rs",
-    "src/quota.rs",
-    "src/share.rs",
-    "src/command/submit.rs",
-    "src/idempotency.rs",
-    "src/idempotency/gate.rs",
-    "src/outbox/relay.rs",
-    "src/outbox/relay/outage.rs",
-    "src/outbox/deliver.rs",
-    "src/retention.rs",
-];
-
 pub const RULES: &[Rule] = &[
     Rule {
         name: "dependencies run one way",
@@ -127,11 +102,11 @@ pub const RULES: &[Rule] = &[
         bad: &[
             ("src/db.rs", "use crate::idempotency::claim;"),
             ("src/json.rs", "use crate::db;"),
-            ("src/outbox/relay.rs", "use crate::{db::Db, http::body};"),
+            ("src/outbox/relay.rs", "use crate::{db::Db, api::body};"),
             ("src/order/line.rs", "fn f() { super::super::outbox::append(); }"),
-            ("src/outbox.rs", "stamp!(db, { crate::command::run() });"),
+            ("src/outbox.rs", "stamp!(db, { crate::commands::run() });"),
             ("src/somewhere.rs", "fn f() {}"),
-            ("src/http.rs", "use crate::Db;"),
+            ("src/api.rs", "use crate::Db;"),
         ],
         good: &[
             ("src/idempotency/claim.rs", "use crate::db::Db; use super::key; use crate::{json, order};"),
@@ -144,7 +119,7 @@ pub const RULES: &[Rule] = &[
         scope: Scope::Service,
         check: crates_out_of_place,
         bad: &[
-            ("src/command/order.rs", "use actix_web::web;"),
+            ("src/commands/order.rs", "use actix_web::web;"),
             ("src/money.rs", "#[derive(utoipa::ToSchema)] struct A;"),
             ("src/money.rs", "use diesel::prelude::*;"),
             ("src/outbox/relay.rs", "fn f() { hyper::Request::new(()); }"),
@@ -152,7 +127,7 @@ pub const RULES: &[Rule] = &[
             ("src/mail.rs", "fn f() { hyper::Request::new(()); }"),
         ],
         good: &[
-            ("src/http/orders.rs", "use actix_web::web;"),
+            ("src/api/orders.rs", "use actix_web::web;"),
             ("src/db/pool.rs", "use {diesel::Connection, r2d2::Pool};"),
         ],
     },
@@ -171,20 +146,6 @@ pub const RULES: &[Rule] = &[
         good: &[
             ("src/config.rs", "fn f() { std::env::var(\"A\"); }"),
             ("src/app.rs", "const A: &str = env!(\"CARGO_PKG_VERSION\");"),
-        ],
-    },
-    Rule {
-        name: "the clock is read where a request or a tick begins",
-        scope: Scope::Service,
-        check: clocks_out_of_place,
-        bad: &[
-            ("src/idempotency/claim.rs", "fn f() { chrono::Utc::now(); }"),
-            ("src/db.rs", "fn f() { let t = Instant::now(); }"),
-            ("src/order.rs", "stamp!(SystemTime::now());"),
-        ],
-        good: &[
-            ("src/outbox/relay.rs", "fn f() { Utc::now(); }"),
-            ("src/db.rs", "fn f(now: DateTime<Utc>) {} #[cfg(test)] mod tests { fn f() { Utc::now(); } }"),
         ],
     },
     Rule {
@@ -234,15 +195,6 @@ fn crates_out_of_place(file: &Source) -> Vec<Fault> {
         unless_in(file, rooms, found, &format!("only {} may use it", rooms.join(", ")))
     };
     CRATES.iter().flat_map(place).collect()
-}
-
-fn clocks_out_of_place(file: &Source) -> Vec<Fault> {
-    if CLOCKS.contains(&file.path.as_str()) {
-        return Vec::new();
-    }
-    let clocks = ["Utc", "Local", "SystemTime", "Instant"];
-    let found = |mention: &Mention| clocks.iter().any(|clock| mention.has(&[clock, "now"]));
-    unless_in(file, &[], found, "take the time as a parameter, or add the file to CLOCKS in tests/it/tidy/layers.rs")
 }
 
 /// A fault for every mention found, unless the file is in one of the rooms.

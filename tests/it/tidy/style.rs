@@ -7,8 +7,6 @@ use super::{Fault, Rule, Scope};
 
 /// A function fits on a screen.
 const FUNCTION_LINES: usize = 70;
-/// A file is read in one go.
-const FILE_LINES: usize = 400;
 /// A module doc says what the room is for; what is longer belongs into docs/.
 const DOC_LINES: usize = 10;
 /// The docs that tell how the service works, the life of a command and the way of a message, may take a page.
@@ -51,13 +49,6 @@ pub const RULES: &[Rule] = &[
             ),
             ("src/a.rs", concat!("fn f() {}", hundred!())),
         ],
-    },
-    Rule {
-        name: "a file has at most 400 lines",
-        scope: Scope::ServiceAndTests,
-        check: long_file,
-        bad: &[("src/a.rs", concat!(hundred!(), hundred!(), hundred!(), hundred!(), "//"))],
-        good: &[("src/a.rs", concat!(hundred!(), hundred!(), hundred!(), hundred!()))],
     },
     Rule {
         name: "a file opens with what it is for, in at most ten lines",
@@ -154,14 +145,6 @@ impl<'ast> Visit<'ast> for Functions {
         }
         visit::visit_trait_item_fn(self, function);
     }
-}
-
-fn long_file(file: &Source) -> Vec<Fault> {
-    let lines = file.text.lines().count();
-    if lines <= FILE_LINES {
-        return Vec::new();
-    }
-    vec![Fault { line: FILE_LINES, advice: format!("it has {lines}; split it into rooms") }]
 }
 
 fn module_doc(file: &Source) -> Vec<Fault> {

@@ -1,6 +1,6 @@
 //! Properties of normalisation and validation, on bodies made from the table itself, valid and not.
 
-use crate::http::json_input::any_json;
+use crate::api::json_input::any_json;
 use order_service::body::{Body, Kind, Member, Object, Presence, code};
 use order_service::json::{Json, Name, Number};
 use order_service::order::Order;

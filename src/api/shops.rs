@@ -1,0 +1,163 @@
+//! `POST /v1/shops/{path}`: what shops send by themselves. It is kept, the shop hears 200 at once, and the rest happens
+//! afterwards: a shop sends one delivery after the other, sends none twice, and stops altogether after a few that failed.
+//!
+//! The path cannot be guessed, and the signature is the proof. A shop speaks its own language here, and no client calls this:
+//! so it is in `docs/shops.md` and not in the contract document.
+
+use std::time::Duration;
+
+use actix_web::{HttpRequest, HttpResponse, web};
+
+use super::caller::caller_is_shop;
+use super::error::{ApiError, problem_of};
+use super::state::AppState;
+use super::{body, path, server};
+use crate::connection::outcome::shortened;
+use crate::db::{Db, DbError, Lane};
+use crate::problem::{Code, Problem};
+use crate::shop::delivery::{self, Delivery};
+use crate::shop::{self, Shop, Way, woocommerce};
+
+/// How long the answer to a webhook that is kept waits until the shop's fault is cleared.
+const CLEARING: Duration = Duration::from_secs(2);
+
+/// Keeps what a shop sent.
+///
+/// # Errors
+/// 404 for an unknown path, 401 `SignatureInvalid`, those of [`body::read_any`], 429 over the quota, and 503 where the secret or the database is
+/// missing.
+pub async fn receive(
+    request: HttpRequest,
+    payload: web::Payload,
+    state: web::Data<AppState>,
+) -> Result<HttpResponse, ApiError> {
+    let path = path::param(&request)?;
+    let mut webhook = Webhook { state: &state, path: &path, is_missed: true };
+    let kept = keep(&request, payload, &state, &path).await;
+    // The body broke off, came too slowly or was too large, or the fault is ours.
+    webhook.is_missed = kept.as_ref().is_err_and(|error| matches!(error.problem.status(), 400 | 408 | 413 | 500..));
+    kept
+}
+
+/// Has the shop asked for a webhook that was missed. Also where its connection breaks: that drops the handler.
+struct Webhook<'a> {
+    state: &'a AppState,
+    path: &'a str,
+    is_missed: bool,
+}
+
+impl Drop for Webhook<'_> {
+    fn drop(&mut self) {
+        if self.is_missed {
+            self.state.missed.add(self.path, self.state.knows_token::<Shop>(self.path));
+        }
+    }
+}
+
+async fn keep(
+    request: &HttpRequest,
+    payload: web::Payload,
+    state: &AppState,
+    path: &str,
+) -> Result<HttpResponse, ApiError> {
+    if state.knows_token::<Shop>(path) {
+        server::protect(request, state.unverified.try_take(path));
+    }
+    let found = state.identify_token(path.to_owned(), shop::at, |shop| &shop.tenant_id).await;
+    let found = found.map_err(|fault| problem_of(request, &fault))?;
+    let shop = found.ok_or_else(|| Problem::new(Code::RouteNotFound, "No shop has this address."))?;
+    caller_is_shop(request, &shop);
+    // Not the share of the tenant: before the signature is checked, this may be anybody who knows the address.
+    server::protect(request, state.unverified.try_take(&shop.path));
+    let _share = state.admit_body(&shop.path, request).await.inspect_err(|_| state.missed.add(path, true))?;
+    let body = body::read_any(request, payload, state.config.max_body, state.config.body_timeout).await?;
+    let Some(signature) = header(request, woocommerce::SIGNATURE) else {
+        return if woocommerce::is_test_call(&body) { Ok(HttpResponse::Ok().finish()) } else { Err(unsigned().into()) };
+    };
+    let (fault, problem) = match state.config.secrets.get(&shop.secret_name) {
+        None => (
+            Some(format!("The service has no variable {}: set it, and start the service again.", shop.secret_name)),
+            Some(without_secret(&shop)),
+        ),
+        Some(secret) if woocommerce::is_signed(secret, &body, signature) => (None, None),
+        Some(_) => {
+            let words = format!(
+                "The shop signs with another secret than the one in {}: enter that in its webhooks.",
+                shop.secret_name
+            );
+            (Some(words), Some(unsigned()))
+        }
+    };
+    if let Some(problem) = problem {
+        if shop.webhook_fault != fault {
+            set_fault(state, shop, fault).await.map_err(|fault| problem_of(request, &fault))?;
+        }
+        return Err(problem.into());
+    }
+    if let Some(source) = other_site(request, &shop) {
+        log::warn!("{}: a webhook names the site {source:?}, so the shop is asked in its place", shop.name());
+        state.missed.add_once_well(path);
+        return Ok(accept(state, shop).await);
+    }
+    server::protect(request, state.connections.try_take(&shop.tenant_id));
+    let share = tokio::time::timeout(state.config.pool_timeout, state.webhooks.take(&shop.path)).await;
+    let _share = share.map_err(|_| problem_of(request, &DbError::Busy))?;
+    let within_quota =
+        || state.service.quota.check((&shop.tenant_id, &shop.path)).map(|()| storable(&body, state.config.max_body));
+    let text = state.service.in_turn(&shop.tenant_id, within_quota).await?;
+    state.service.quota.charge((&shop.tenant_id, &shop.path), text.len().max(1));
+    let topic = shortened(header(request, woocommerce::TOPIC).unwrap_or_default());
+    let of_shop = shop.clone();
+    let kept = state.service.write(&shop.tenant_id, text.len(), move |db| {
+        let mut delivery = Delivery::new(&of_shop, &topic, text, db.now()?);
+        woocommerce::label(&mut delivery);
+        delivery::receive(db, delivery)
+    });
+    kept.await.map_err(|fault| problem_of(request, &fault))?;
+    Ok(accept(state, shop).await)
+}
+
+/// The answer to a good webhook, which ends a fault of the secret.
+async fn accept(state: &AppState, shop: Shop) -> HttpResponse {
+    if shop.webhook_fault.as_deref().is_some_and(|fault| !fault.starts_with(shop::WEBHOOK_OFF)) {
+        // The webhooks before this one were refused.
+        state.missed.add(&shop.path, true);
+        // Where this fails, the next webhook does it.
+        let _ = tokio::time::timeout(CLEARING, set_fault(state, shop, None)).await;
+    }
+    HttpResponse::Ok().finish()
+}
+
+/// The sender, where it is not the shop that can be asked. A copy of a shop keeps its webhooks and their secret, and would cancel real
+/// orders. The shop itself may have a second name, so it hears 200 all the same.
+fn other_site(request: &HttpRequest, shop: &Shop) -> Option<String> {
+    let (source, url) = header(request, woocommerce::SOURCE).zip(shop.url.as_deref())?;
+    woocommerce::is_another_site(source, url).then(|| shortened(source))
+}
+
+/// On Citus this waits for every worker, so it takes no connection that orders need.
+async fn set_fault(state: &AppState, shop: Shop, fault: Option<String>) -> Result<(), DbError> {
+    let tenant_id = shop.tenant_id.clone();
+    let write = move |db: &mut Db| shop::set_fault(db, &shop, Way::Webhook, fault.as_deref());
+    state.pools.writes.run_here(Lane::Authentication, &tenant_id, write).await
+}
+
+/// What is signed is kept, whatever it is. No text of a database holds U+0000.
+fn storable(body: &[u8], max_body: usize) -> String {
+    let text = String::from_utf8_lossy(body).replace('\0', "\u{fffd}");
+    // That mark has three bytes, and would make orders of three times the largest size.
+    if text.len() > max_body { text.replace('\u{fffd}', "?") } else { text }
+}
+
+fn header<'a>(request: &'a HttpRequest, name: &str) -> Option<&'a str> {
+    request.headers().get(name)?.to_str().ok()
+}
+
+fn unsigned() -> Problem {
+    Problem::new(Code::SignatureInvalid, "The request is not signed with the secret of this shop.")
+}
+
+fn without_secret(shop: &Shop) -> Problem {
+    log::error!("the variable {} is not set: nothing of the shop '{}' is taken", shop.secret_name, shop.channel);
+    Problem::unavailable("The service does not know the secret of this shop.", 60)
+}

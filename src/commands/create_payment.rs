@@ -1,0 +1,157 @@
+//! `payments.create`: the shop tells that an order, or a part of it, was paid. The payment, the order's paid amount and the
+//! message to the ERP are written together.
+
+use rust_decimal::Decimal;
+
+use super::{Command, Method, Spec, Success, cause, lock_order, require_room};
+use crate::body::Body;
+use crate::db::DbError;
+use crate::erp::Notice;
+use crate::idempotency::Tx;
+use crate::idempotency::fingerprint::Intent;
+use crate::idempotency::response::{CommandError, CommandOutput};
+use crate::json::Json;
+use crate::money::{exact, sum};
+use crate::order::rows::{self, Change, OrderRow};
+use crate::order::{Order, Status};
+use crate::outbox;
+use crate::payment::{self, Payment, PaymentRow};
+use crate::problem::{Code, Links, Problem};
+
+/// The payment that was made.
+#[derive(Clone, Debug)]
+pub struct CreatePayment(Payment);
+
+impl Command for CreatePayment {
+    const SPEC: Spec = Spec {
+        name: "payments.create",
+        method: Method::Post,
+        route: "/v1/payments",
+        scope: "payments:write",
+        body: Payment::TABLE,
+        body_may_be_empty: false,
+        summary: "Record a payment of an order",
+        description: "Writes a payment down, adds it to the order's `paidAmount` (its `ETag` changes) and tells the ERP. \
+            `reference` makes a payment for ever unique in its order, whatever key it comes with; a payment without one is \
+            guarded by its idempotency key alone, for as long as that is remembered. `Overpayment` is said only where the \
+            order was sent with `totals.gross`: more than that cannot be paid. A rejected or cancelled order takes no \
+            payment (`OrderClosed`); one that is being cancelled does, because the ERP may still say that it is too late.",
+        examples: &[(
+            "card",
+            r#"{"orderId":"ord_019adb5a34c27f10b6c9f1b0d5a1e9c4","amount":"39.90","currency":"EUR","method":"card","reference":"pi_3QK2","paidAt":"2026-03-02T08:15:31Z"}"#,
+        )],
+        successes: &[Success {
+            status: 201,
+            meaning: "The payment is written down.",
+            id_member: "paymentId",
+            example: r#"{"status":"received","paymentId":"pay_019adb5a34c27f10b6c9f1b0d5a1e9c4","operationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","links":{"self":"/v1/payments/pay_019adb5a34c27f10b6c9f1b0d5a1e9c4","operation":"/v1/operations/op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b"}}"#,
+        }],
+        refusals: &[
+            Code::OrderNotFound,
+            Code::OrderClosed,
+            Code::DuplicatePayment,
+            Code::CurrencyMismatch,
+            Code::Overpayment,
+        ],
+    };
+
+    fn parse(intent: &Intent) -> Result<CreatePayment, Problem> {
+        intent.parse().map(CreatePayment)
+    }
+
+    fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
+        // The lock makes payments of one order come one after the other: each sees what was paid before.
+        let order = lock_order(tx, &self.0.order_id)?;
+        refuse_closed(&order)?;
+        self.refuse_duplicate(tx, &order)?;
+        self.refuse_other_currency(&order)?;
+        require_room(tx, &order)?;
+        let paid = self.paid_with(&order)?;
+        let payment_id = format!("pay_{}", uuid::Uuid::now_v7().simple());
+        let row = PaymentRow {
+            tenant_id: tx.call.tenant_id.clone(),
+            payment_id: payment_id.clone(),
+            order_id: order.order_id.clone(),
+            client_id: tx.call.client_id.clone(),
+            operation_id: tx.call.operation_id.clone(),
+            reference: self.0.reference.clone(),
+            document: self.0.to_json().to_string(),
+            created_at: tx.now,
+        };
+        payment::insert(tx.db, row)?;
+        let paid = paid.normalize().to_string();
+        let change = Change { paid_amount: Some(&paid), ..Change::default() };
+        rows::change(tx.db, &tx.call.tenant_id, &order, &change, tx.now)?;
+        let has_message = self.announce(tx, &order, &payment_id)?;
+        Ok(CommandOutput {
+            status: 201,
+            state: "received",
+            id_member: "paymentId",
+            path: payment_path(&payment_id),
+            id: payment_id,
+            order_id: Some(order.order_id),
+            has_message,
+        })
+    }
+}
+
+/// The path of a payment.
+#[must_use]
+pub fn payment_path(payment_id: &str) -> String {
+    format!("/v1/payments/{payment_id}")
+}
+
+fn refuse_closed(order: &OrderRow) -> Result<(), CommandError> {
+    match order.status {
+        Status::Accepted | Status::Confirmed | Status::Cancelling => Ok(()),
+        status @ (Status::Rejected | Status::Cancelled) => {
+            let detail = format!("The order is {status}; it takes no payment.");
+            Err(Problem::about_order(Code::OrderClosed, detail, &order.order_id).into())
+        }
+    }
+}
+
+impl CreatePayment {
+    /// Looked at before the amount: a payment that is told twice would else be an overpayment.
+    fn refuse_duplicate(&self, tx: &mut Tx<'_>, order: &OrderRow) -> Result<(), CommandError> {
+        let Some(reference) = &self.0.reference else { return Ok(()) };
+        let existing = payment::with_reference(tx.db, &tx.call.tenant_id, &order.order_id, reference)?;
+        let Some(existing) = existing else { return Ok(()) };
+        let detail = "The order has a payment with this reference; it came with another idempotency key.";
+        let problem = Problem::about_order(Code::DuplicatePayment, detail, &order.order_id);
+        let links: Links = problem.links.clone().with("payment", payment_path(&existing));
+        Err(Problem { links, ..problem }.into())
+    }
+
+    fn refuse_other_currency(&self, order: &OrderRow) -> Result<(), CommandError> {
+        if order.currency == self.0.currency {
+            return Ok(());
+        }
+        let detail = format!("The order is in {}, the payment in {}.", order.currency, self.0.currency);
+        Err(Problem::about_order(Code::CurrencyMismatch, detail, &order.order_id).into())
+    }
+
+    /// What is paid of the order with this payment. More than its gross total is refused, where that is known.
+    fn paid_with(&self, order: &OrderRow) -> Result<Decimal, CommandError> {
+        let unreadable = |what: &str| DbError::Bug(format!("the {what} of a stored order cannot be read"));
+        let before = exact(&order.paid_amount).ok_or_else(|| unreadable("paid amount"))?;
+        let gross = rows::read::<Order>(&order.document)?.gross();
+        let paid = sum([Some(before), Some(self.0.amount)]).ok_or_else(|| unreadable("paid amount"))?;
+        match gross {
+            Some(gross) if paid > gross => {
+                let open = (gross - before).max(Decimal::ZERO).normalize();
+                let detail = format!("Of the order's total {open} {} is open.", order.currency);
+                Err(Problem::about_order(Code::Overpayment, detail, &order.order_id).into())
+            }
+            _ => Ok(paid),
+        }
+    }
+
+    /// Leaves the message for the ERP, where one hears of the order: what was sent, and our name of the payment.
+    fn announce(&self, tx: &mut Tx<'_>, order: &OrderRow, payment_id: &str) -> Result<bool, DbError> {
+        let mut payment = vec![("paymentId".into(), payment_id.into())];
+        payment.extend(self.0.to_json().members_but("orderId"));
+        let content = Json::Object(payment);
+        outbox::enqueue_notice(tx.db, cause(tx), Notice::PaymentReceived, order, &[("payment", &content)])
+    }
+}

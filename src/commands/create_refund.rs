@@ -1,0 +1,198 @@
+//! `refunds.create`: the shop tells that money of an order went back to the customer. The refund, the order's refunded amount and the
+//! message to the ERP are written together.
+
+use rust_decimal::Decimal;
+use sha2::{Digest, Sha256};
+
+use super::{Command, Method, Spec, Success, cause, lock_order};
+use crate::body::{Body, Violations, code};
+use crate::db::DbError;
+use crate::idempotency::Tx;
+use crate::idempotency::fingerprint::Intent;
+use crate::idempotency::response::{CommandError, CommandOutput};
+use crate::json::Json;
+use crate::money::{exact, sum};
+use crate::order::Order;
+use crate::order::rows::{self, Change, OrderRow};
+use crate::outbox;
+use crate::problem::{Code, Links, Problem};
+use crate::refund::{self, Refund, RefundRow};
+
+/// The most refunds of an order, and the most lines that they name together: each message to the ERP holds the refunds before it.
+const MAX_REFUNDS: usize = 100;
+const MAX_REFUNDED_LINES: usize = 2_000;
+
+/// The most mebibytes of the messages about an order's refunds. Each holds the whole order, and a cancel writes all of them anew.
+const MAX_MESSAGES_MIB: i64 = 8;
+
+/// The refund that was made.
+#[derive(Clone, Debug)]
+pub struct CreateRefund(Refund);
+
+impl Command for CreateRefund {
+    const SPEC: Spec = Spec {
+        name: "refunds.create",
+        method: Method::Post,
+        route: "/v1/refunds",
+        scope: "payments:write",
+        body: Refund::TABLE,
+        body_may_be_empty: false,
+        summary: "Record a refund of an order",
+        description: "Writes down that money went back to the customer, and adds it to the order's `refundedAmount` (its `ETag` \
+            changes), and tells the ERP once it has the order. It moves no money. An order in any state takes a refund: money goes back for cancelled orders above all. \
+            `externalRefundId` makes a refund for ever unique in its order, whatever key it comes with; a refund without one is \
+            guarded by its idempotency key alone, for as long as that is remembered. All refunds together are at most the \
+            order's `totals.gross`, or what was paid where the order has none (`RefundTooHigh`). A `lineId` that the order does \
+            not have is `InvalidRequest`. An order takes 100 refunds, which name 2,000 lines together (`RefundTooHigh`). \
+            A very large order takes fewer: each message to the ERP holds the order, and these have 8 MiB together.",
+        examples: &[
+            (
+                "a line",
+                r#"{"orderId":"ord_019adb5a34c27f10b6c9f1b0d5a1e9c4","amount":"19.95","currency":"EUR","externalRefundId":"87","reason":"Broken","items":[{"lineId":"1","qty":1,"amount":"19.95"}],"refundedAt":"2026-03-09T10:00:00Z"}"#,
+            ),
+            ("an amount", r#"{"orderId":"ord_019adb5a34c27f10b6c9f1b0d5a1e9c4","amount":"5","currency":"EUR"}"#),
+        ],
+        successes: &[Success {
+            status: 201,
+            meaning: "The refund is written down.",
+            id_member: "refundId",
+            example: r#"{"status":"refunded","refundId":"ref_019adb5a34c27f10b6c9f1b0d5a1e9c4","operationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","links":{"self":"/v1/refunds/ref_019adb5a34c27f10b6c9f1b0d5a1e9c4","operation":"/v1/operations/op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b"}}"#,
+        }],
+        refusals: &[Code::OrderNotFound, Code::DuplicateRefund, Code::CurrencyMismatch, Code::RefundTooHigh],
+    };
+
+    fn parse(intent: &Intent) -> Result<CreateRefund, Problem> {
+        intent.parse().map(CreateRefund)
+    }
+
+    fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
+        // The lock makes refunds of one order come one after the other: each sees what went back before.
+        let order = lock_order(tx, &self.0.order_id)?;
+        let known = refund::of_order(tx.db, &tx.call.tenant_id, &order.order_id)?;
+        self.refuse_duplicate(&order, &known)?;
+        let earlier = self.earlier(&order, &known)?;
+        refuse_large_messages(tx, &order)?;
+        self.refuse_other_currency(&order)?;
+        self.refuse_unknown_lines(tx, &order)?;
+        let refunded = self.refunded_with(&order)?;
+        let refund_id = self.refund_id(&tx.call.tenant_id, &order);
+        let row = RefundRow {
+            tenant_id: tx.call.tenant_id.clone(),
+            refund_id: refund_id.clone(),
+            order_id: order.order_id.clone(),
+            client_id: tx.call.client_id.clone(),
+            operation_id: tx.call.operation_id.clone(),
+            external_refund_id: self.0.external_refund_id.clone(),
+            document: self.0.to_json().to_string(),
+            created_at: tx.now,
+        };
+        refund::insert(tx.db, row)?;
+        let refunded = refunded.normalize().to_string();
+        let change = Change { refunded_amount: Some(&refunded), ..Change::default() };
+        rows::change(tx.db, &tx.call.tenant_id, &order, &change, tx.now)?;
+        let mut told = vec![("refundId".into(), refund_id.as_str().into())];
+        told.extend(self.0.to_json().members_but("refundId"));
+        let has_message = outbox::enqueue_refund(tx.db, cause(tx), &order, &Json::Object(told), &earlier)?;
+        Ok(CommandOutput {
+            status: 201,
+            state: "refunded",
+            id_member: "refundId",
+            path: refund_path(&refund_id),
+            id: refund_id,
+            order_id: Some(order.order_id),
+            has_message,
+        })
+    }
+}
+
+/// The path of a refund.
+#[must_use]
+pub fn refund_path(refund_id: &str) -> String {
+    format!("/v1/refunds/{refund_id}")
+}
+
+fn refuse_large_messages(tx: &mut Tx<'_>, OrderRow { order_id, .. }: &OrderRow) -> Result<(), CommandError> {
+    if outbox::bytes_of_refunds(tx.db, &tx.call.tenant_id, order_id)? < MAX_MESSAGES_MIB << 20 {
+        return Ok(());
+    }
+    let detail = format!(
+        "The order is so large that the messages of its refunds have {MAX_MESSAGES_MIB} MiB. Write this credit note in the ERP."
+    );
+    Err(Problem::about_order(Code::RefundTooHigh, detail, order_id).into())
+}
+
+impl CreateRefund {
+    /// An ERP knows a refund by this id. One that the shop has a name for gets the same id again after a restore from a backup, and so
+    /// no second credit note.
+    fn refund_id(&self, tenant_id: &str, order: &OrderRow) -> String {
+        let Some(external_id) = &self.0.external_refund_id else {
+            return format!("ref_{}", uuid::Uuid::now_v7().simple());
+        };
+        let name = Json::Array([tenant_id, &order.reference, external_id].map(Json::from).into());
+        format!("ref_{}", hex::encode(&Sha256::digest(name.to_string())[..16]))
+    }
+
+    /// Looked at before the amount: a refund that is told twice would else be too high.
+    fn refuse_duplicate(&self, order: &OrderRow, known: &[RefundRow]) -> Result<(), CommandError> {
+        let Some(external_id) = &self.0.external_refund_id else { return Ok(()) };
+        let existing = known.iter().find(|known| known.external_refund_id.as_ref() == Some(external_id));
+        let Some(existing) = existing else { return Ok(()) };
+        let detail = "The order has a refund with this externalRefundId; it came with another idempotency key.";
+        let problem = Problem::about_order(Code::DuplicateRefund, detail, &order.order_id);
+        let links: Links = problem.links.clone().with("refund", refund_path(&existing.refund_id));
+        Err(Problem { links, ..problem }.into())
+    }
+
+    /// The refunds before this one, without their reasons, which may name a person. Refuses a refund for which the order has no room.
+    fn earlier(&self, order: &OrderRow, known: &[RefundRow]) -> Result<Json, CommandError> {
+        let earlier = known.iter().map(|row| rows::read(&row.document)).collect::<Result<Vec<Refund>, DbError>>()?;
+        let lines: usize = earlier.iter().chain([&self.0]).map(|refund| refund.items.len()).sum();
+        if earlier.len() >= MAX_REFUNDS || lines > MAX_REFUNDED_LINES {
+            let detail = format!(
+                "An order takes {MAX_REFUNDS} refunds, which name {MAX_REFUNDED_LINES} lines together. Write this credit note in the ERP."
+            );
+            return Err(Problem::about_order(Code::RefundTooHigh, detail, &order.order_id).into());
+        }
+        Ok(Json::Array(earlier.into_iter().map(|refund| Refund { reason: None, ..refund }.to_json()).collect()))
+    }
+
+    fn refuse_other_currency(&self, order: &OrderRow) -> Result<(), CommandError> {
+        if order.currency == self.0.currency {
+            return Ok(());
+        }
+        let detail = format!("The order is in {}, the refund in {}.", order.currency, self.0.currency);
+        Err(Problem::about_order(Code::CurrencyMismatch, detail, &order.order_id).into())
+    }
+
+    fn refuse_unknown_lines(&self, tx: &mut Tx<'_>, order: &OrderRow) -> Result<(), CommandError> {
+        if self.0.items.is_empty() {
+            return Ok(());
+        }
+        let Order { items, .. } = rows::whole(tx.db, &tx.call.tenant_id, order)?;
+        let mut violations = Violations::default();
+        for (index, refunded) in self.0.items.iter().enumerate() {
+            if items.iter().all(|line| line.line_id.as_ref() != Some(&refunded.line_id)) {
+                let message = "The order has no line with this lineId.";
+                violations.add(format!("/items/{index}/lineId"), code::UNKNOWN_LINE, message);
+            }
+        }
+        if violations.is_empty() { Ok(()) } else { Err(Problem::invalid(violations.into_vec()).into()) }
+    }
+
+    /// What is refunded of the order with this refund: never more than its total, or than what was paid where no total is known.
+    fn refunded_with(&self, order: &OrderRow) -> Result<Decimal, CommandError> {
+        let unreadable = || DbError::Bug("the amounts of a stored order cannot be read".to_owned());
+        let before = exact(&order.refunded_amount).ok_or_else(unreadable)?;
+        let refunded = sum([Some(before), Some(self.0.amount)]).ok_or_else(unreadable)?;
+        let (limit, what) = match rows::read::<Order>(&order.document)?.gross() {
+            Some(gross) => (gross, "the order's total"),
+            None => (exact(&order.paid_amount).ok_or_else(unreadable)?, "what was paid"),
+        };
+        if refunded <= limit {
+            return Ok(refunded);
+        }
+        let rest = (limit - before).max(Decimal::ZERO).normalize();
+        let detail = format!("Of {what} {rest} {} can still be refunded.", order.currency);
+        Err(Problem::about_order(Code::RefundTooHigh, detail, &order.order_id).into())
+    }
+}

@@ -1,0 +1,148 @@
+//! `shipments.create`: the ERP tells that an order, or a part of it, has left the warehouse.
+
+use super::{Command, Method, Spec, Success, cause, lock_order};
+use crate::body::Body;
+use crate::idempotency::Tx;
+use crate::idempotency::fingerprint::Intent;
+use crate::idempotency::response::{CommandError, CommandOutput};
+use crate::order::Fulfilment;
+use crate::order::rows::{self, Change, OrderRow};
+use crate::outbox::{self, Kind};
+use crate::problem::{Code, Links, Problem};
+use crate::shipment::{self, Shipment, ShipmentRow};
+
+/// The most shipments of an order: each read of the order loads them all.
+const MAX_SHIPMENTS: usize = 100;
+
+/// The most items of the shipments before the last one together.
+const MAX_ITEMS: usize = 2_000;
+
+/// The shipment that has left.
+#[derive(Clone, Debug)]
+pub struct CreateShipment(Shipment);
+
+impl Command for CreateShipment {
+    const SPEC: Spec = Spec {
+        name: "shipments.create",
+        method: Method::Post,
+        route: "/v1/shipments",
+        scope: "shipments:write",
+        body: Shipment::TABLE,
+        body_may_be_empty: false,
+        summary: "Record a shipment of an order",
+        description: "Writes down that goods of an order have left the warehouse. The order's `shipments` and its `fulfilment` \
+            (`open`, `partly`, `shipped`) tell of it, and its `ETag` changes. Without `items` it is all that is open. \
+            `externalShipmentId` makes a shipment for ever unique in its order, whatever key it comes with. More of a line than \
+            is open is `ShippedTooMuch`, which names each such line in `details`. A tracking number that comes later is put to \
+            the shipment. An order in any state takes a shipment: what has left has left. Where the shop of the order is connected, \
+            the operation goes on until the shop has heard of it. An order has at most 100 shipments: the last one must hold all \
+            that is open, else it is `ShippedTooMuch`, too.",
+        examples: &[
+            (
+                "a part",
+                r#"{"orderId":"ord_019adb5a34c27f10b6c9f1b0d5a1e9c4","externalShipmentId":"OUT/00017","carrier":"DHL","trackingNumber":"JD014600003SE","trackingUrl":"https://carrier.example/JD014600003SE","shippedAt":"2026-03-04T16:20:00Z","items":[{"lineId":"1","qty":1}]}"#,
+            ),
+            (
+                "all that is open",
+                r#"{"orderId":"ord_019adb5a34c27f10b6c9f1b0d5a1e9c4","externalShipmentId":"OUT/00018"}"#,
+            ),
+        ],
+        successes: &[Success {
+            status: 201,
+            meaning: "The shipment is written down.",
+            id_member: "shipmentId",
+            example: r#"{"status":"shipped","shipmentId":"shp_019adb5a34c27f10b6c9f1b0d5a1e9c4","operationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","links":{"self":"/v1/shipments/shp_019adb5a34c27f10b6c9f1b0d5a1e9c4","operation":"/v1/operations/op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b"}}"#,
+        }],
+        refusals: &[Code::OrderNotFound, Code::DuplicateShipment, Code::ShippedTooMuch],
+    };
+
+    fn parse(intent: &Intent) -> Result<CreateShipment, Problem> {
+        intent.parse().map(CreateShipment)
+    }
+
+    fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
+        let order = lock_order(tx, &self.0.order_id)?;
+        let tenant_id = tx.call.tenant_id.as_str();
+        let known = shipment::of_orders(tx.db, tenant_id, &[&order.order_id])?;
+        self.refuse_duplicate(&order, &known)?;
+        let (shipment, fulfilment) = self.with_items(tx, &order, &known)?;
+        let shipment_id = format!("shp_{}", uuid::Uuid::now_v7().simple());
+        let row = ShipmentRow {
+            tenant_id: tenant_id.to_owned(),
+            shipment_id: shipment_id.clone(),
+            order_id: order.order_id.clone(),
+            client_id: tx.call.client_id.clone(),
+            operation_id: tx.call.operation_id.clone(),
+            external_shipment_id: shipment.external_shipment_id.clone(),
+            document: shipment.to_json().to_string(),
+            created_at: tx.now,
+            updated_at: tx.now,
+        };
+        tx.count(row.document.len());
+        shipment::insert(tx.db, row)?;
+        let change = Change { fulfilment: Some(fulfilment), ..Change::default() };
+        rows::change(tx.db, tenant_id, &order, &change, tx.now)?;
+        let content = [("fulfilment", &fulfilment.as_str().into()), ("shipment", &shipment.to_json())];
+        let has_message = outbox::tell_shop(tx.db, cause(tx), Kind::Shipped, &order, &content)?;
+        Ok(CommandOutput { has_message, ..done(201, shipment_id, order.order_id) })
+    }
+}
+
+/// The path of a shipment.
+#[must_use]
+pub fn shipment_path(shipment_id: &str) -> String {
+    format!("/v1/shipments/{shipment_id}")
+}
+
+/// What is said of a shipment that is written down.
+pub(super) fn done(status: u16, shipment_id: String, order_id: String) -> CommandOutput {
+    CommandOutput {
+        status,
+        state: "shipped",
+        id_member: "shipmentId",
+        path: shipment_path(&shipment_id),
+        id: shipment_id,
+        order_id: Some(order_id),
+        has_message: false,
+    }
+}
+
+impl CreateShipment {
+    /// Looked at before the quantities: a shipment that is told twice would else be too much.
+    fn refuse_duplicate(&self, order: &OrderRow, known: &[ShipmentRow]) -> Result<(), CommandError> {
+        let existing = known.iter().find(|known| known.external_shipment_id == self.0.external_shipment_id);
+        let Some(existing) = existing else { return Ok(()) };
+        let detail = "The order has a shipment with this externalShipmentId; it came with another idempotency key.";
+        let problem = Problem::about_order(Code::DuplicateShipment, detail, &order.order_id);
+        let links: Links = problem.links.clone().with("shipment", shipment_path(&existing.shipment_id));
+        Err(Problem { links, ..problem }.into())
+    }
+
+    /// The shipment with all that it holds, and how much of the order is shipped with it.
+    fn with_items(
+        self,
+        tx: &mut Tx<'_>,
+        order: &OrderRow,
+        known: &[ShipmentRow],
+    ) -> Result<(Shipment, Fulfilment), CommandError> {
+        let too_much = |detail: &str| Problem::about_order(Code::ShippedTooMuch, detail, &order.order_id);
+        if order.fulfilment == Fulfilment::Shipped {
+            return Err(too_much("All of the order is shipped already.").into());
+        }
+        let sent = rows::whole(tx.db, &tx.call.tenant_id, order)?;
+        let before = shipment::read(known)?;
+        let taken = shipment::taken(&sent, &before, self.0.items);
+        let (items, fulfilment) = taken.map_err(|details| {
+            let detail = "More of the lines in 'details' would be shipped than is open.";
+            Problem { details, ..too_much(detail) }
+        })?;
+        let all_items = items.len() + before.iter().map(|shipment| shipment.items.len()).sum::<usize>();
+        if fulfilment != Fulfilment::Shipped && (known.len() + 1 >= MAX_SHIPMENTS || all_items > MAX_ITEMS) {
+            let detail = format!(
+                "An order has at most {MAX_SHIPMENTS} shipments with {MAX_ITEMS} items. Tell of the rest as one, without 'items'."
+            );
+            return Err(too_much(&detail).into());
+        }
+        Ok((Shipment { items, ..self.0 }, fulfilment))
+    }
+}

@@ -1,0 +1,80 @@
+//! `shipments.put`: the ERP tells how a shipment can be followed. Often the carrier gives the number only later.
+
+use super::create_shipment::done;
+use super::{Command, Method, Spec, Success, cause, lock_order, require_room};
+use crate::body::Body;
+use crate::idempotency::Tx;
+use crate::idempotency::fingerprint::Intent;
+use crate::idempotency::response::{CommandError, CommandOutput};
+use crate::json::Json;
+use crate::order::rows::{self, Change};
+use crate::outbox::{self, Kind};
+use crate::problem::{Code, Problem};
+use crate::shipment::{self, Shipment, Tracking};
+
+/// The path parameter that names the shipment.
+pub const SHIPMENT_ID: &str = "shipmentId";
+
+/// How a shipment can be followed from now on.
+#[derive(Clone, Debug)]
+pub struct PutShipment {
+    shipment_id: String,
+    tracking: Tracking,
+}
+
+impl Command for PutShipment {
+    const SPEC: Spec = Spec {
+        name: "shipments.put",
+        method: Method::Put,
+        route: "/v1/shipments/{shipmentId}",
+        scope: "shipments:write",
+        body: Tracking::TABLE,
+        body_may_be_empty: false,
+        summary: "Say how a shipment can be followed",
+        description: "Replaces carrier, tracking number, tracking address and time of a shipment: send all that you know, because \
+            what is left out is gone. Its `items` and its `externalShipmentId` never change. The order's `ETag` changes, and a \
+            connected shop is told, unless the shipment already is what was sent.",
+        examples: &[(
+            "number",
+            r#"{"carrier":"DHL","trackingNumber":"JD014600003SE","trackingUrl":"https://carrier.example/JD014600003SE"}"#,
+        )],
+        successes: &[Success {
+            status: 200,
+            meaning: "The shipment is what was sent.",
+            id_member: "shipmentId",
+            example: r#"{"status":"shipped","shipmentId":"shp_019adb5a34c27f10b6c9f1b0d5a1e9c4","operationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","links":{"self":"/v1/shipments/shp_019adb5a34c27f10b6c9f1b0d5a1e9c4","operation":"/v1/operations/op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b"}}"#,
+        }],
+        refusals: &[Code::OrderClosed, Code::ShipmentNotFound],
+    };
+
+    fn parse(intent: &Intent) -> Result<PutShipment, Problem> {
+        Ok(PutShipment { shipment_id: intent.parameter(SHIPMENT_ID).to_owned(), tracking: intent.parse()? })
+    }
+
+    fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
+        let tenant_id = tx.call.tenant_id.as_str();
+        let not_found = || Problem::new(Code::ShipmentNotFound, "There is no shipment with this id.");
+        let found = shipment::find(tx.db, tenant_id, &self.shipment_id)?.ok_or_else(not_found)?;
+        let order = lock_order(tx, &found.order_id)?;
+        require_room(tx, &order)?;
+        // Only behind the lock of its order a shipment stands still.
+        let known = shipment::find(tx.db, tenant_id, &self.shipment_id)?.ok_or_else(not_found)?;
+        let before: Shipment = rows::read(&known.document)?;
+        let after = before.clone().followed_by(self.tracking);
+        if after == before {
+            return Ok(done(200, self.shipment_id, order.order_id));
+        }
+        // PostgreSQL writes all items anew, and keeps the old row until its next vacuum.
+        tx.count(known.document.len());
+        shipment::replace(tx.db, &known, &after, tx.now)?;
+        rows::change(tx.db, tenant_id, &order, &Change::default(), tx.now)?;
+        // A wrong number may be the right one of another parcel.
+        let all = shipment::read(&shipment::of_orders(tx.db, tenant_id, &[&order.order_id])?)?;
+        let replaced =
+            before.tracking_number.filter(|number| all.iter().all(|one| one.tracking_number.as_ref() != Some(number)));
+        let content =
+            [("shipment", &after.to_json()), ("replacedTrackingNumber", &replaced.map_or(Json::Null, Json::Text))];
+        let has_message = outbox::tell_shop(tx.db, cause(tx), Kind::Shipped, &order, &content)?;
+        Ok(CommandOutput { has_message, ..done(200, self.shipment_id, order.order_id) })
+    }
+}

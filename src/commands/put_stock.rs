@@ -1,0 +1,115 @@
+//! `stock.put`: the warehouse says what is on hand of a SKU. Never less than what is reserved of it.
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+use super::{Command, Method, Spec, Success};
+use crate::body::{Body, UnsignedDecimal, Violation, code};
+use crate::idempotency::Tx;
+use crate::idempotency::fingerprint::Intent;
+use crate::idempotency::response::{CommandError, CommandOutput};
+use crate::problem::{Code, Links, Problem};
+use crate::stock::{self, MAX_SKU, Put, Quantity};
+
+/// What is to be on hand of a SKU.
+#[derive(Clone, Debug)]
+pub struct PutStock {
+    sku: String,
+    on_hand: Quantity,
+}
+
+crate::body! {
+    /// The body of the command.
+    struct StockOnHand {
+        /// What is in the warehouse, reserved or not: at most 9 digits before and 6 after the point.
+        on_hand: UnsignedDecimal<9, 6>,
+    }
+}
+
+impl Command for PutStock {
+    const SPEC: Spec = Spec {
+        name: "stock.put",
+        method: Method::Put,
+        route: "/v1/stock/{sku}",
+        scope: "stock:write",
+        body: StockOnHand::TABLE,
+        body_may_be_empty: false,
+        summary: "Say what is on hand of a SKU",
+        description: "Replaces the quantity on hand. A SKU is 1 to 255 characters of any script, percent-encoded in the \
+            path; the first time makes it (201), later ones change it (200). What is reserved stays reserved: less than \
+            that cannot be on hand.",
+        examples: &[("pieces", r#"{"onHand":12}"#), ("weight", r#"{"onHand":"1.5"}"#)],
+        successes: &[
+            Success {
+                status: 201,
+                meaning: "The SKU is new.",
+                id_member: "sku",
+                example: r#"{"status":"stored","sku":"ABC","operationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","links":{"self":"/v1/stock/ABC","operation":"/v1/operations/op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b"}}"#,
+            },
+            Success {
+                status: 200,
+                meaning: "What is on hand was replaced.",
+                id_member: "sku",
+                example: r#"{"status":"stored","sku":"ABC","operationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","links":{"self":"/v1/stock/ABC","operation":"/v1/operations/op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b"}}"#,
+            },
+        ],
+        refusals: &[Code::StockBelowReserved],
+    };
+
+    fn parse(intent: &Intent) -> Result<PutStock, Problem> {
+        let sku = intent.parameter("sku");
+        let length = sku.chars().count();
+        let too_long = || format!("The SKU in the path has {length} characters; at most {MAX_SKU} are allowed.");
+        let too_long = (length > MAX_SKU).then(|| Violation::new("", code::TOO_LONG, too_long()));
+        match (intent.parse(), too_long) {
+            (Ok(StockOnHand { on_hand }), None) => Ok(PutStock { sku: sku.to_owned(), on_hand: on_hand.into() }),
+            (body, too_long) => {
+                let of_body = body.err().into_iter().flat_map(|problem| problem.details);
+                Err(Problem::invalid(of_body.chain(too_long).collect()))
+            }
+        }
+    }
+
+    fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
+        tx.extend_lock_timeout()?;
+        let path = stock_path(&self.sku);
+        let status = match stock::put(tx.db, &tx.call.tenant_id, &self.sku, self.on_hand, tx.now)? {
+            Put::Created => 201,
+            Put::Changed => 200,
+            Put::BelowReserved(reserved) => {
+                let detail = format!("{reserved} of this SKU is reserved; that much at least has to be on hand.");
+                let links = Links::default().with("stock", path);
+                return Err(Problem { links, ..Problem::new(Code::StockBelowReserved, detail) }.into());
+            }
+        };
+        Ok(CommandOutput {
+            status,
+            state: "stored",
+            id_member: "sku",
+            id: self.sku,
+            path,
+            order_id: None,
+            has_message: false,
+        })
+    }
+}
+
+/// The path of a SKU's stock: one segment, whatever characters the SKU has.
+#[must_use]
+pub fn stock_path(sku: &str) -> String {
+    format!("/v1/stock/{}", utf8_percent_encode(sku, &OTHER_THAN_UNRESERVED))
+}
+
+/// All but the unreserved characters of RFC 3986, section 2.3.
+const OTHER_THAN_UNRESERVED: AsciiSet = NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+
+#[cfg(test)]
+mod tests {
+    use super::stock_path;
+
+    #[test]
+    fn a_sku_of_any_script_is_one_segment_of_the_path() {
+        assert_eq!(stock_path("A-1_b.c~d"), "/v1/stock/A-1_b.c~d");
+        assert_eq!(stock_path("A/B c?%+"), "/v1/stock/A%2FB%20c%3F%25%2B");
+        assert_eq!(stock_path("ľ🧀"), "/v1/stock/%C4%BE%F0%9F%A7%80");
+    }
+}

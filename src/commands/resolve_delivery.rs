@@ -1,0 +1,119 @@
+//! `deliveries.resolve`: a person has looked at something that a shop sent and that no machine understood or could do. Who
+//! decided what, when and why is written down, as of an operation.
+
+use super::{Command, Method, Spec, Success};
+use crate::body::{Body, Text, Violations, code};
+use crate::idempotency::Tx;
+use crate::idempotency::fingerprint::Intent;
+use crate::idempotency::response::{CommandError, CommandOutput};
+use crate::json::Json;
+use crate::outbox::audit_log::{self, Entry};
+use crate::problem::{Code, Problem};
+use crate::shop::delivery;
+
+/// The path parameter that names the delivery.
+pub const DELIVERY_ID: &str = "deliveryId";
+
+/// The delivery that is decided about, and how.
+#[derive(Clone, Debug)]
+pub struct ResolveDelivery {
+    delivery_id: String,
+    resolution: DeliveryResolution,
+}
+
+crate::token_enum! {
+    /// What becomes of it.
+    enum DeliveryEnd {
+        /// It is dealt with as if it had just come.
+        Again = "again",
+        /// It was bought, whatever the shop's words for it are: the order is taken as it is there.
+        Take = "take",
+        /// A person has done what was to be done.
+        CommandOutput = "done",
+    }
+}
+
+crate::body! {
+    /// The body of the command.
+    #[rules(say_why_it_is_done)]
+    struct DeliveryResolution {
+        /// What becomes of it: `again`, after the cause was mended; `take`, where the question is whether it was bought; or `done`.
+        outcome: DeliveryEnd,
+        /// What was done, for those who ask later; required with `done`.
+        reason: Option<Text<1, 500>>,
+    }
+}
+
+fn say_why_it_is_done(body: &Json, violations: &mut Violations) {
+    if body.text("outcome") == Some(DeliveryEnd::Done.as_str()) && body.get("reason").is_none() {
+        violations.add("/reason", code::REQUIRED, "Say what was done about it.");
+    }
+}
+
+impl Command for ResolveDelivery {
+    const SPEC: Spec = Spec {
+        name: "deliveries.resolve",
+        method: Method::Post,
+        route: "/v1/deliveries/{deliveryId}/resolve",
+        scope: "operations:manage",
+        body: DeliveryResolution::TABLE,
+        body_may_be_empty: false,
+        summary: "Decide about something that a shop sent",
+        description: "What a shop sent by itself and what cannot be turned into a command waits for a person; `GET /v1/stuck` lists it \
+            with its reason. `again` deals with it once more, after the cause was mended. `take` makes an order of it as it is in the shop, where nobody \
+            knew whether it was bought. `done` ends it.",
+        examples: &[
+            ("done", r#"{"outcome":"done","reason":"The refund is in the ERP: credit note 2026-118."}"#),
+            ("again", r#"{"outcome":"again"}"#),
+            ("take", r#"{"outcome":"take"}"#),
+        ],
+        successes: &[Success {
+            status: 200,
+            meaning: "It is decided.",
+            id_member: DELIVERY_ID,
+            example: r#"{"status":"done","deliveryId":"dlv_019adb5a34c27f10b6c9f1b0d5a1e9c4","operationId":"op_5be3a94d7f8a2b4c6d8e0f1a2b6f1d0c","links":{"self":"/v1/stuck","operation":"/v1/operations/op_5be3a94d7f8a2b4c6d8e0f1a2b6f1d0c"}}"#,
+        }],
+        refusals: &[Code::DeliveryNotStuck],
+    };
+
+    fn parse(intent: &Intent) -> Result<ResolveDelivery, Problem> {
+        Ok(ResolveDelivery { delivery_id: intent.parameter(DELIVERY_ID).to_owned(), resolution: intent.parse()? })
+    }
+
+    fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
+        let call = tx.call;
+        let (state, decision) = match self.resolution.outcome {
+            DeliveryEnd::Again => (delivery::DeliveryState::Waiting, "retry"),
+            DeliveryEnd::Take => (delivery::DeliveryState::Waiting, "take"),
+            DeliveryEnd::Done => (delivery::DeliveryState::Done, "done"),
+        };
+        if !delivery::decide(tx.db, (&call.tenant_id, &self.delivery_id), state, tx.now, call.retention.key_memory)? {
+            let detail = "Nothing of a shop's waits for a person under this id.";
+            return Err(Problem::new(Code::DeliveryNotStuck, detail).into());
+        }
+        if self.resolution.outcome == DeliveryEnd::Take {
+            delivery::take(tx.db, &call.tenant_id, &self.delivery_id)?;
+        }
+        let entry = Entry {
+            tenant_id: &call.tenant_id,
+            decision_id: &call.operation_id,
+            target: &self.delivery_id,
+            who: &call.client_id,
+            decision,
+            erp_reference: None,
+            reason: self.resolution.reason.as_deref(),
+            trace_id: &call.trace_id,
+            now: tx.now,
+        };
+        audit_log::write_down(tx.db, &entry)?;
+        Ok(CommandOutput {
+            status: 200,
+            state: state.as_str(),
+            id_member: DELIVERY_ID,
+            path: "/v1/stuck".to_owned(),
+            id: self.delivery_id,
+            order_id: None,
+            has_message: false,
+        })
+    }
+}

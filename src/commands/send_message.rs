@@ -1,0 +1,123 @@
+//! `messages.send`: the shop wants a mail sent to the order's customer. It is written here, from a template and the order as
+//! it stands, so that every attempt sends the same mail; the relay hands it to the mail server.
+
+use super::{Command, Method, Spec, Success, cause, lock_order, require_room};
+use crate::body::{Body, Text};
+use crate::idempotency::Tx;
+use crate::idempotency::fingerprint::Intent;
+use crate::idempotency::response::{CommandError, CommandOutput};
+use crate::json::Json;
+use crate::message::recipient::{self, Recipient};
+use crate::message::template::{self, Facts, Locale, Template};
+use crate::message::{self, Message, Status};
+use crate::money::exact;
+use crate::order::rows;
+use crate::outbox;
+use crate::problem::{Code, Problem};
+
+/// The message that is to be sent.
+#[derive(Clone, Debug)]
+pub struct SendMessage(MessageRequest);
+
+crate::body! {
+    /// The body of the command.
+    struct MessageRequest {
+        /// The order whose customer is written to.
+        order_id: Text<1, 64>,
+        /// What the message says.
+        template: Template,
+        /// In which language. Absent: the one of the order's `customer.locale` where it is known, else `en`.
+        locale: Option<Locale>,
+    }
+}
+
+impl Command for SendMessage {
+    const SPEC: Spec = Spec {
+        name: "messages.send",
+        method: Method::Post,
+        route: "/v1/messages",
+        scope: "messages:write",
+        body: MessageRequest::TABLE,
+        body_may_be_empty: false,
+        summary: "Send a message to the order's customer",
+        description: "Sends an e-mail to the `customer.email` of the order, from a template and the order as it stands now. The \
+            operation tells how far it is; a tenant that has no mail server yet has messages that wait. The same key never \
+            sends a second mail. Where the answer of the mail server is lost nobody can tell whether the mail was sent: the \
+            operation is then `unresolved`, and only a person has it sent again, under the same `Message-ID`.",
+        examples: &[
+            (
+                "confirmation",
+                r#"{"orderId":"ord_019adb5a34c27f10b6c9f1b0d5a1e9c4","template":"order-confirmation","locale":"de"}"#,
+            ),
+            ("smallest", r#"{"orderId":"ord_019adb5a34c27f10b6c9f1b0d5a1e9c4","template":"payment-received"}"#),
+        ],
+        successes: &[Success {
+            status: 201,
+            meaning: "The message is written down, and goes to the mail server.",
+            id_member: "messageId",
+            example: r#"{"status":"processing","messageId":"msg_019adb5a34c27f10b6c9f1b0d5a1e9c4","operationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","links":{"self":"/v1/messages/msg_019adb5a34c27f10b6c9f1b0d5a1e9c4","operation":"/v1/operations/op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b"}}"#,
+        }],
+        refusals: &[Code::OrderNotFound, Code::OrderClosed, Code::NoRecipient, Code::NothingPaid],
+    };
+
+    fn parse(intent: &Intent) -> Result<SendMessage, Problem> {
+        intent.parse().map(SendMessage)
+    }
+
+    fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
+        // The lock keeps the order as it is while it is written about.
+        let order = lock_order(tx, &self.0.order_id)?;
+        require_room(tx, &order)?;
+        let sent = rows::whole(tx.db, &tx.call.tenant_id, &order)?;
+        let Some(recipient) = recipient::of_order(&sent) else {
+            let detail = "The order has no customer.email, or it is no address to which mail can be sent.";
+            return Err(Problem::about_order(Code::NoRecipient, detail, &order.order_id).into());
+        };
+        let nothing_paid = exact(&order.paid_amount).is_none_or(|paid| paid.is_zero());
+        if self.0.template == Template::PaymentReceived && nothing_paid {
+            let detail = "The order's paidAmount is 0, so there is no payment to tell of.";
+            return Err(Problem::about_order(Code::NothingPaid, detail, &order.order_id).into());
+        }
+        let locale = self.0.locale.unwrap_or_else(|| Locale::of_order(&sent));
+        let facts = Facts { order_id: &order.order_id, order: &sent, paid_amount: &order.paid_amount };
+        let mail = mail(&recipient, template::fill(self.0.template, locale, facts)?);
+        let message_id = outbox::enqueue_mail(tx.db, cause(tx), &order, &mail)?;
+        let row = Message {
+            tenant_id: tx.call.tenant_id.clone(),
+            message_id: message_id.clone(),
+            order_id: order.order_id.clone(),
+            client_id: tx.call.client_id.clone(),
+            operation_id: tx.call.operation_id.clone(),
+            template: self.0.template.to_string(),
+            locale: locale.to_string(),
+            status: Status::Processing,
+            created_at: tx.now,
+            updated_at: tx.now,
+        };
+        message::insert(tx.db, &row)?;
+        Ok(CommandOutput {
+            status: 201,
+            state: Status::Processing.as_str(),
+            id_member: "messageId",
+            path: message_path(&message_id),
+            id: message_id,
+            order_id: Some(order.order_id),
+            // Without a mail server it waits for one: to write a mail down is not to send it.
+            has_message: true,
+        })
+    }
+}
+
+/// The path of a message.
+#[must_use]
+pub fn message_path(message_id: &str) -> String {
+    format!("/v1/messages/{message_id}")
+}
+
+/// The mail as every attempt sends it.
+fn mail(recipient: &Recipient, text: template::Text) -> Json {
+    let name = recipient.name.clone().map(|name| ("name", name));
+    let members = [("address", recipient.address.clone()), ("subject", text.subject), ("text", text.body)];
+    let members = name.into_iter().chain(members).map(|(name, value)| (name.into(), Json::Text(value)));
+    Json::Object(members.collect())
+}

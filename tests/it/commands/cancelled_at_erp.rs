@@ -1,0 +1,55 @@
+//! What people at the ERP have cancelled is cancelled here, once, and frees what was reserved. No client can say so.
+
+use std::time::Duration;
+
+use order_service::api_key;
+use order_service::commands::cancelled_at_erp::CancelledAtErp;
+use order_service::commands::{CommandRequest, Service};
+use order_service::db::{Db, Pools};
+use order_service::idempotency::key::IdempotencyKey;
+use order_service::idempotency::response::Outcome;
+use reqwest::Method;
+use serde_json::json;
+
+use crate::harness::erp::FakeErp;
+use crate::harness::http::send;
+use crate::harness::relay::{HandRelay, create, order, shop_with};
+use crate::harness::settings::config;
+use crate::harness::world::{TENANT, World, on_both_databases};
+
+/// Hands the command in as the room does that asks the ERP.
+pub async fn cancelled(world: &World, order_id: &str, key: &[u8]) -> Outcome {
+    let config = config(world.database().url(), &[]);
+    let mut db = Db::open(&config.database).expect("the database takes connections");
+    let api_key = api_key::issue(&mut db, TENANT, "erp", &["orders:write"]).expect("a key can be issued");
+    let owner = api_key::authenticate(&mut db, &api_key).expect("the database answers").expect("the key is valid");
+    let service =
+        Service::new(&config, &Pools::single(&config.database, Duration::from_secs(10)).expect("the database opens"));
+    let parameters = vec![("orderId".to_owned(), order_id.to_owned())];
+    let asked = CommandRequest { parameters, trace_id: "0".repeat(32), ..CommandRequest::default() };
+    let key = IdempotencyKey::from_headers(&[key]).expect("it is a key");
+    service.submit::<CancelledAtErp>(&owner, &key, asked).await.expect("the command is carried out")
+}
+
+on_both_databases! {
+    async fn an_order_that_staff_has_cancelled_is_cancelled_here_and_the_erp_is_not_asked(world: World) {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "lookup");
+        let (order_id, _) = create(&shop, "one").await;
+        relay.drain(&world).await;
+        let warehouse = world.caller(TENANT, "warehouse", &["stock:write", "stock:read"]);
+        send(warehouse.command(Method::PUT, "/v1/stock/ABC", "stock", &json!({"onHand": 5}))).await.expect(201);
+        let reserved = json!({"orderId": order_id, "items": [{"sku": "ABC", "qty": 2}]});
+        warehouse.post("/v1/reservations", "r", &reserved).await.expect(201);
+
+        assert!(matches!(cancelled(&world, &order_id, b"SO-1/cancelled").await, Outcome::First { refused: false, .. }));
+        assert_eq!(order(&shop, &order_id).await["status"], "cancelled");
+        assert_eq!(warehouse.get("/v1/stock/ABC").await.expect(200).json()["reserved"], "0");
+        assert!(matches!(cancelled(&world, &order_id, b"SO-1/cancelled").await, Outcome::Replay { .. }));
+        assert!(matches!(cancelled(&world, &order_id, b"another-look").await, Outcome::First { refused: true, .. }));
+        relay.drain(&world).await;
+        assert_eq!(erp.cancelled(), [] as [&str; 0]);
+        let path = format!("/v1/orders/{order_id}/cancelled");
+        assert_eq!(shop.post(&path, "x", &json!({})).await.expect(404).error(), "RouteNotFound");
+    }
+}

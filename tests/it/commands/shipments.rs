@@ -1,0 +1,203 @@
+//! Shipments: each is told once, never more is shipped than was ordered, and the order tells what has left and what is open.
+
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use crate::commands::stock::{assert_replay, without_request};
+use crate::harness::http::{Answer, Caller, send};
+use crate::harness::orders::with;
+use crate::harness::world::{World, on_both_databases};
+
+/// An ERP of the tenant of `World::shop` that tells of shipments.
+fn warehouse(world: &World) -> Caller {
+    world.caller("acme", "warehouse", &["shipments:write", "shipments:read"])
+}
+
+/// Makes an order of two pieces, half a kilogram and a delivery, and tells its id.
+async fn order(world: &World) -> String {
+    let items = json!([{"lineId": "a", "sku": "ABC", "qty": 2}, {"lineId": "b", "sku": "DEF", "qty": "0.5", "unit": "KGM"},
+        {"lineId": "c", "kind": "shipping", "name": "Parcel", "qty": 1}]);
+    let made = world.shop().post("/v1/orders", "o1", &with(&json!({"items": items}))).await.expect(201).json();
+    made["orderId"].as_str().expect("an id").to_owned()
+}
+
+async fn ship(caller: &Caller, key: &str, order_id: &str, name: &str, items: &Value) -> Answer {
+    let body = json!({"orderId": order_id, "externalShipmentId": name, "items": items});
+    caller.post("/v1/shipments", key, &body).await
+}
+
+/// The `ETag` of an order, and the order.
+async fn read(world: &World, order_id: &str) -> (String, Value) {
+    let read = world.shop().get(&format!("/v1/orders/{order_id}")).await.expect(200);
+    (read.header("etag").expect("an order has a version").to_owned(), read.json())
+}
+
+/// How much of the order has left, and what each shipment of it holds.
+fn shipped(order: &Value) -> Value {
+    let shipments = order["shipments"].as_array().expect("an order has a list of them").iter();
+    let shipments: Vec<Value> = shipments.map(|one| json!([one["externalShipmentId"], one["items"]])).collect();
+    json!([order["fulfilment"], shipments])
+}
+
+on_both_databases! {
+    async fn the_shipments_of_an_order_name_at_most_two_thousand_items(world: World) {
+        let (warehouse, order_id) = (warehouse(&world), order(&world).await);
+        let crumbs = json!(vec![json!({"lineId": "b", "qty": "0.0001"}); 1_000]);
+        for (name, status) in [("1", 201), ("2", 201), ("3", 409)] {
+            ship(&warehouse, name, &order_id, name, &crumbs).await.expect(status);
+        }
+        ship(&warehouse, "rest", &order_id, "3", &json!([])).await.expect(201);
+        assert_eq!(world.count("shipments"), 3);
+    }
+
+    async fn each_write_of_a_large_shipment_counts_against_the_quota_however_small_the_body(world: World) {
+        world.restart(&[("ORDERS_DAILY_QUOTA", "1")]).await;
+        let items: Vec<Value> = (0..1_000).map(|line| json!({"lineId": format!("{line:064}"), "sku": "A", "qty": 1})).collect();
+        let order = world.shop().post("/v1/orders", "o1", &with(&json!({"items": items}))).await.expect(201).json();
+        let (warehouse, order_id) = (warehouse(&world), order["orderId"].as_str().expect("an id"));
+        let made = ship(&warehouse, "s1", order_id, "OUT/1", &json!([])).await.expect(201).json();
+        let path = made["links"]["self"].as_str().expect("a path");
+        let put = async |number: String| {
+            send(warehouse.command(Method::PUT, path, &number, &json!({"trackingNumber": number}))).await
+        };
+        let stored = || world.rows("SELECT document FROM shipments")[0]["document"].as_str().expect("a text").to_owned();
+        for number in 0..(1 << 20) / stored().len() {
+            put(number.to_string()).await.expect(200);
+        }
+        let before = stored();
+        assert_eq!((put("more".into()).await.expect(429).error().as_str(), stored()), ("RateLimited", before));
+    }
+
+    async fn an_order_has_at_most_a_hundred_shipments_and_tells_what_is_open(world: World) {
+        let (warehouse, order_id, gram) = (warehouse(&world), order(&world).await, json!([{"lineId": "b", "qty": "0.001"}]));
+        for number in (1..100).map(|number| number.to_string()) {
+            ship(&warehouse, &number, &order_id, &number, &gram).await.expect(201);
+        }
+        assert_eq!(ship(&warehouse, "100", &order_id, "100", &gram).await.expect(409).error(), "ShippedTooMuch");
+        let open = json!([{"lineId": "a", "sku": "ABC", "qty": "2"}, {"lineId": "b", "sku": "DEF", "qty": "0.401"}]);
+        assert_eq!(read(&world, &order_id).await.1["openItems"], open);
+        let page = crate::desk::page_at(&world, &format!("/desk/orders/{order_id}")).await;
+        assert!(page.contains("0.401 open") && page.contains("Shipped in part"), "{page}");
+        ship(&warehouse, "rest", &order_id, "100", &json!([])).await.expect(201);
+        assert_eq!((world.count("shipments"), read(&world, &order_id).await.1.get("openItems")), (100, None));
+    }
+
+    async fn an_order_leaves_in_parts_and_tells_each(world: World) {
+        let warehouse = warehouse(&world);
+        let order_id = order(&world).await;
+        let (etag, before) = read(&world, &order_id).await;
+        assert_eq!(shipped(&before), json!(["open", []]));
+
+        let part = json!([{"lineId": "a", "qty": 1}]);
+        let first = ship(&warehouse, "s1", &order_id, "OUT/1", &part).await.expect(201);
+        let path = first.json()["links"]["self"].as_str().expect("a path").to_owned();
+        assert_eq!((first.header("location"), &first.json()["status"]), (Some(path.as_str()), &json!("shipped")));
+        let (after, partly) = read(&world, &order_id).await;
+        assert_ne!(after, etag);
+        assert_eq!(shipped(&partly), json!(["partly", [["OUT/1", [{"lineId": "a", "qty": "1"}]]]]));
+        assert_eq!(partly["shipments"][0], warehouse.get(&path).await.expect(200).json());
+
+        let rest = ship(&warehouse, "s2", &order_id, "OUT/2", &json!(null)).await.expect(201);
+        let all = json!(["shipped", [["OUT/1", [{"lineId": "a", "qty": "1"}]],
+            ["OUT/2", [{"lineId": "a", "qty": "1"}, {"lineId": "b", "qty": "0.5"}]]]]);
+        assert_eq!(shipped(&read(&world, &order_id).await.1), all);
+        let list = world.shop().get("/v1/orders").await.expect(200).json();
+        assert_eq!(shipped(&list["orders"][0]), all);
+        assert_replay(&ship(&warehouse, "s2", &order_id, "OUT/2", &json!(null)).await.expect(201), &rest);
+        assert_eq!(world.rows("SELECT fulfilment, version FROM orders"), [json!({"fulfilment": "shipped", "version": 3})]);
+        assert_eq!(world.count("shipments"), 2);
+    }
+
+    async fn never_more_leaves_than_is_open(world: World) {
+        let warehouse = warehouse(&world);
+        let order_id = order(&world).await;
+        ship(&warehouse, "s1", &order_id, "OUT/1", &json!([{"lineId": "a", "qty": 1}])).await.expect(201);
+        let before = read(&world, &order_id).await;
+        // One line may stand twice: the sum counts.
+        let too_much = json!([{"lineId": "a", "qty": "0.5"}, {"lineId": "b", "qty": "0.5"}, {"lineId": "a", "qty": "0.6"}, {"lineId": "x", "qty": 1}]);
+        let refused = ship(&warehouse, "s2", &order_id, "OUT/2", &too_much).await.expect(409);
+        assert_eq!(refused.error(), "ShippedTooMuch");
+        let faults = refused.json()["details"].clone();
+        let faults = faults.as_array().expect("a list").iter().map(|fault| json!([fault["pointer"], fault["code"]]));
+        assert_eq!(faults.collect::<Vec<_>>(), [
+            json!(["/items/0/qty", "NotAvailable"]), json!(["/items/2/qty", "NotAvailable"]), json!(["/items/3/lineId", "UnknownLine"])]);
+        assert_eq!(refused.json()["details"][0]["message"], "1 of this line is open, 1.1 would be shipped.");
+
+        // A shipment that is told twice is a duplicate, though it would be too much too, and for ever.
+        let first = world.rows("SELECT shipment_id FROM shipments")[0]["shipment_id"].clone();
+        let twice = ship(&warehouse, "s3", &order_id, "OUT/1", &json!([{"lineId": "a", "qty": 9}])).await.expect(409);
+        let known = format!("/v1/shipments/{}", first.as_str().expect("an id"));
+        assert_eq!((twice.error().as_str(), &twice.json()["links"]["shipment"]), ("DuplicateShipment", &json!(known)));
+        assert_eq!(ship(&warehouse, "s4", "ord_0", "OUT/1", &json!(null)).await.expect(404).error(), "OrderNotFound");
+        assert_eq!(read(&world, &order_id).await, before);
+        assert_eq!(world.count("shipments"), 1);
+
+        ship(&warehouse, "s5", &order_id, "OUT/3", &json!(null)).await.expect(201);
+        let nothing_left = ship(&warehouse, "s6", &order_id, "OUT/4", &json!(null)).await.expect(409);
+        assert_eq!(nothing_left.json()["detail"], "All of the order is shipped already.");
+    }
+
+    async fn lines_without_an_id_leave_with_the_rest_of_their_order(world: World) {
+        let warehouse = warehouse(&world);
+        let items = json!([{"sku": "ABC", "qty": 2}, {"lineId": "b", "sku": "DEF", "qty": 1}]);
+        let made = world.shop().post("/v1/orders", "o1", &with(&json!({"items": items}))).await.expect(201).json();
+        let order_id = made["orderId"].as_str().expect("an id");
+        ship(&warehouse, "s1", order_id, "OUT/1", &json!([{"lineId": "b", "qty": 1}])).await.expect(201);
+        assert_eq!(read(&world, order_id).await.1["fulfilment"], "partly");
+        ship(&warehouse, "s2", order_id, "OUT/2", &json!(null)).await.expect(201);
+        assert_eq!(shipped(&read(&world, order_id).await.1), json!(["shipped", [["OUT/1", [{"lineId": "b", "qty": "1"}]], ["OUT/2", null]]]));
+    }
+
+    async fn a_tracking_number_may_come_later_and_changes_the_order_once(world: World) {
+        let warehouse = warehouse(&world);
+        let order_id = order(&world).await;
+        let made = ship(&warehouse, "s1", &order_id, "OUT/1", &json!(null)).await.expect(201).json();
+        let path = made["links"]["self"].as_str().expect("a path");
+        let put = async |key: &str, body: Value| send(warehouse.command(Method::PUT, path, key, &body)).await;
+        let tracking = json!({"carrier": "DHL", "trackingNumber": "JD01", "trackingUrl": "https://carrier.example/JD01"});
+        let before = read(&world, &order_id).await.0;
+        let said = put("t1", tracking.clone()).await.expect(200).json();
+        assert_eq!((&said["status"], &said["shipmentId"]), (&json!("shipped"), &made["shipmentId"]));
+        let (after, order) = read(&world, &order_id).await;
+        assert_ne!(after, before);
+        let shipment = &order["shipments"][0];
+        assert_eq!(json!({"carrier": shipment["carrier"], "trackingNumber": shipment["trackingNumber"], "trackingUrl": shipment["trackingUrl"]}), tracking);
+        assert_eq!((&shipment["externalShipmentId"], shipment["items"].as_array().map(Vec::len)), (&json!("OUT/1"), Some(2)));
+
+        put("t2", tracking).await.expect(200);
+        assert_eq!(read(&world, &order_id).await.0, after);
+        let refused = put("t3", json!({"trackingUrl": "javascript:alert(1)"})).await.expect(400).json();
+        assert_eq!((&refused["details"][0]["pointer"], &refused["details"][0]["code"]), (&json!("/trackingUrl"), &json!("NotAUrl")));
+        // What is left out is gone.
+        put("t4", json!({"carrier": "DPD"})).await.expect(200);
+        let shipment = read(&world, &order_id).await.1["shipments"][0].clone();
+        assert_eq!((&shipment["carrier"], &shipment["trackingNumber"]), (&json!("DPD"), &Value::Null));
+    }
+
+    async fn an_order_of_which_something_has_left_is_not_replaced(world: World) {
+        let warehouse = warehouse(&world);
+        world.database().execute("INSERT INTO connections (tenant_id, channel, kind, options, failures, created_at, updated_at) \
+            SELECT tenant_id, 'erp', 'none', '{}', 0, created_at, created_at FROM tenants WHERE tenant_id = 'acme'");
+        let order_id = order(&world).await;
+        ship(&warehouse, "s1", &order_id, "OUT/1", &json!([{"lineId": "a", "qty": 1}])).await.expect(201);
+        let other = with(&json!({"items": [{"lineId": "z", "sku": "XYZ", "qty": 1}]}));
+        let path = format!("/v1/orders/{order_id}");
+        let put = send(world.shop().command(Method::PUT, &path, "put", &other).header("If-Match", "*")).await.expect(409);
+        assert_eq!(put.error(), "OrderNotReplaceable");
+    }
+
+    async fn a_shipment_is_seen_by_its_tenant_and_with_its_scope_alone(world: World) {
+        let warehouse = warehouse(&world);
+        let order_id = order(&world).await;
+        let made = ship(&warehouse, "s1", &order_id, "OUT/1", &json!(null)).await.expect(201).json();
+        let path = made["links"]["self"].as_str().expect("a path");
+        assert_eq!(world.shop().get(path).await.expect(403).error(), "Forbidden");
+        let stranger = world.caller("other", "warehouse", &["shipments:write", "shipments:read"]);
+        let (theirs, unknown) = (stranger.get(path).await.expect(404), stranger.get("/v1/shipments/shp_0").await);
+        assert_eq!(theirs.error(), "ShipmentNotFound");
+        assert_eq!(without_request(&theirs), without_request(&unknown.expect(404)));
+        let put = send(stranger.command(Method::PUT, path, "t1", &json!({"carrier": "DHL"}))).await.expect(404);
+        assert_eq!(put.error(), "ShipmentNotFound");
+        assert_eq!(ship(&stranger, "s1", &order_id, "OUT/9", &json!(null)).await.expect(404).error(), "OrderNotFound");
+    }
+}

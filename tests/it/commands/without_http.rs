@@ -1,0 +1,59 @@
+//! Commands enter by one door, which knows nothing of HTTP.
+
+use order_service::api_key::{self, Principal};
+use order_service::commands::create_order::CreateOrder;
+use order_service::commands::{CommandRequest, Service};
+use order_service::db::{Db, Pools};
+use order_service::idempotency::key::IdempotencyKey;
+use order_service::idempotency::response::Outcome;
+use order_service::problem::{Code, Problem};
+use std::time::Duration;
+
+use crate::harness::database::{Database, Dialect};
+use crate::harness::orders::{Tally, smallest};
+use crate::harness::settings::config;
+
+/// Hands an order in for the owner of a key with these scopes, without any request.
+async fn hand_in(database: &Database, service: &Service, scopes: &[&str]) -> Result<Outcome, Problem> {
+    let key = IdempotencyKey::from_headers(&[b"one"]).expect("it is a key");
+    let asked =
+        CommandRequest { body: smallest().to_string().into(), trace_id: "0".repeat(32), ..CommandRequest::default() };
+    service.submit::<CreateOrder>(&owner(database, scopes), &key, asked).await
+}
+
+fn owner(database: &Database, scopes: &[&str]) -> Principal {
+    let mut db = Db::open(&config(database.url(), &[]).database).expect("the database takes connections");
+    let key = api_key::issue(&mut db, "acme", "import", scopes).expect("a key can be issued");
+    api_key::authenticate(&mut db, &key).expect("the database answers").expect("the key is valid")
+}
+
+async fn an_order_is_handed_in_without_a_request(dialect: Dialect) {
+    let database = Database::migrated(dialect);
+    let config = config(database.url(), &[]);
+    let pools = Pools::open(&config.database, 2, Duration::from_secs(5)).expect("the database opens");
+    let service = Service::new(&config, &pools);
+
+    let refused = hand_in(&database, &service, &["orders:read"]).await.expect_err("the scope is missing");
+    assert_eq!((refused.code, Tally::of(&database)), (Code::Forbidden, Tally::default()));
+
+    let Ok(Outcome::First { recorded, refused: false, .. }) = hand_in(&database, &service, &["orders:write"]).await
+    else {
+        panic!("the first call makes the order");
+    };
+    // Another API key of the same application: the intent is the same.
+    let Ok(Outcome::Replay { recorded: again, .. }) = hand_in(&database, &service, &["orders:write"]).await else {
+        panic!("the second call gets the recorded answer");
+    };
+    assert_eq!((recorded.status, &again), (201, &recorded));
+    assert_eq!(Tally::of(&database), Tally::orders(1));
+}
+
+#[tokio::test]
+async fn an_order_is_handed_in_without_a_request_on_sqlite() {
+    an_order_is_handed_in_without_a_request(Dialect::Sqlite).await;
+}
+
+#[tokio::test]
+async fn an_order_is_handed_in_without_a_request_on_postgres() {
+    an_order_is_handed_in_without_a_request(Dialect::Postgres).await;
+}
