@@ -65,7 +65,7 @@ const REVISIT: Duration = Duration::from_secs(10);
 /// How the line begins of a whole refund that did not stop the goods.
 const NOT_STOPPED: &str = "The order is refunded in the shop.";
 
-const STOP_THE_GOODS: &str = "CommandError the goods in the ERP, or ask the customer to send them back.";
+const STOP_THE_GOODS: &str = "Stop the goods in the ERP, or ask the customer to send them back.";
 
 /// Turns what shops have sent into commands.
 #[allow(missing_debug_implementations, reason = "the pools have no Debug")]

@@ -29,7 +29,7 @@ crate::token_enum! {
         /// It was bought, whatever the shop's words for it are: the order is taken as it is there.
         Take = "take",
         /// A person has done what was to be done.
-        CommandOutput = "done",
+        Done = "done",
     }
 }
 

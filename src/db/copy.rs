@@ -129,7 +129,7 @@ impl Restoring {
     }
 
     /// Puts the copy into its place. Returns the new name of the database that was there, which ends in `now`.
-    pub fn finish(mut self, now: super::Instant) -> Result<Option<PathBuf>, CopyError> {
+    pub fn finish(mut self, now: super::Timestamp) -> Result<Option<PathBuf>, CopyError> {
         // SQLite does not tell when it cannot move the journal into the file at the close.
         if beside(&self.copy, "-wal").exists() {
             return Err(CopyError::File(self.copy.clone(), io::ErrorKind::StorageFull.into()));

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::api;
+use crate::http;
 use crate::progress::comes_true;
 use crate::shop::journal::{self, Entry};
 use crate::shop::{PATIENCE, Shop, recorded};

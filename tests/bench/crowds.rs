@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::api;
 use crate::chance;
+use crate::http;
 use crate::progress::pause;
 use crate::shop::intent::Intent;
 use crate::shop::{Answer, End, Shop};

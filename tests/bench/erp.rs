@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::api::{self, Message};
 use crate::harness::ports::free_port;
+use crate::http::{self, Message};
 use crate::progress::comes_true;
 
 const LIMIT: Duration = Duration::from_secs(20);

@@ -10,8 +10,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 use std::{fs, iter};
 
-use crate::api::{self, request};
 use crate::harness::process::release_build;
+use crate::http::{self, request};
 use crate::progress::pause;
 use crate::shop::intent::Intent;
 use crate::shop::{End, Shop};

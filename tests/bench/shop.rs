@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::api::{self, Message};
 use crate::chance;
+use crate::http::{self, Message};
 use crate::progress::{Progress, pause};
 
 pub mod intent;

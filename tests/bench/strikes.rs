@@ -9,8 +9,8 @@ use diesel::connection::SimpleConnection;
 use diesel::{Connection, PgConnection};
 use fastrand::Rng;
 
-use crate::api;
 use crate::harness::proxy::Mode;
+use crate::http;
 use crate::postgres::DATABASE;
 use crate::progress::{Progress, comes_true, pause};
 use crate::stage::{Service, Stage};

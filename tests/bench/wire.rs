@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
-use crate::api::{self, Message};
 use crate::chance;
+use crate::http::{self, Message};
 
 /// Where the wire breaks, or what it does to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 /// The document that the code makes.
 fn made() -> Value {
-    serde_json::from_str(&http::document::default_text()).expect("the document is JSON")
+    serde_json::from_str(&api::document::default_text()).expect("the document is JSON")
 }
 
 /// A file of the repository.

@@ -15,7 +15,7 @@ use order_service::idempotency::fingerprint::{Fingerprint, Intent};
 use order_service::idempotency::gate::Gate;
 use order_service::idempotency::key::IdempotencyKey;
 use order_service::idempotency::response::Outcome;
-use order_service::idempotency::{Call, Retention, claim};
+use order_service::idempotency::{RequestContext, Retention, claim};
 use order_service::json;
 use order_service::order::Order;
 
@@ -25,7 +25,7 @@ use crate::retention::plans::{PLAN_OF, plan, statements_of};
 use crate::retention::{DAY, connect, seed};
 
 /// One request for a new order of this number, as `Service::submit` makes it.
-async fn call(world: &World, number: u32) -> Call {
+async fn call(world: &World, number: u32) -> RequestContext {
     let api_key = issue_api_key(world.database(), TENANT, CLIENT, SCOPES);
     let owner =
         api_key::authenticate(&mut connect(world.database()), &api_key).expect("it answers").expect("it is valid");
@@ -41,7 +41,7 @@ async fn call(world: &World, number: u32) -> Call {
     let key = IdempotencyKey::from_headers(&[number.to_string().as_bytes()]).expect("it is a key");
     let operation_id = claim::operation_id(TENANT, CLIENT, CreateOrder::SPEC.name, key.as_str());
     let deadline = Instant::now() + Duration::from_mins(1);
-    Call {
+    RequestContext {
         tenant_id: owner.tenant_id,
         client_id: owner.client_id,
         key_hash: owner.key_hash,
@@ -59,7 +59,7 @@ async fn call(world: &World, number: u32) -> Call {
     }
 }
 
-fn answer(db: &mut Db, call: &Call) -> Outcome {
+fn answer(db: &mut Db, call: &RequestContext) -> Outcome {
     run(db, call, CreateOrder::parse(&call.intent), false).expect("the database answers")
 }
 

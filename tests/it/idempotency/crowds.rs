@@ -62,7 +62,7 @@ impl Inside {
         let api_key = api_key::issue(&mut db, TENANT, CLIENT, SCOPES).expect("a key can be issued");
         let state = web::Data::new(AppState::open(config).expect("the database opens"));
         let watching = rt::spawn(state.watch.clone().run(state.pools.reads.clone()));
-        let app = App::new().app_data(state.clone()).wrap(from_fn(trace::middleware)).configure(http::configure);
+        let app = App::new().app_data(state.clone()).wrap(from_fn(trace::middleware)).configure(api::configure);
         let app = Rc::new(init_service(app).await);
         let ask = move |request: TestRequest| {
             let app = Rc::clone(&app);

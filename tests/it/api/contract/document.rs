@@ -30,7 +30,7 @@ impl Specs {
 
 #[test]
 fn the_document_in_the_repository_is_the_one_that_the_code_makes() {
-    let same = stored("openapi/openapi.json") == http::document::default_text();
+    let same = stored("openapi/openapi.json") == api::document::default_text();
     assert!(same, "openapi/openapi.json is not what the code makes: run `make openapi` and look at the difference");
 }
 
@@ -40,7 +40,7 @@ fn every_route_is_in_the_document_and_nothing_else() {
     let described: BTreeSet<(String, &str)> =
         operations(&document).into_iter().map(|(method, path, _)| (method, path)).collect();
     // HEAD is GET without the body (RFC 9110, section 9.3.2), and is not described on its own.
-    let routes: BTreeSet<(String, &str)> = http::routes().into_iter().filter(|(method, _)| method != "HEAD").collect();
+    let routes: BTreeSet<(String, &str)> = api::routes().into_iter().filter(|(method, _)| method != "HEAD").collect();
     assert_eq!(described, routes);
     assert!(routes.len() > Specs::all().len());
 }
