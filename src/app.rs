@@ -83,7 +83,7 @@ impl App {
         db::migrate(&state.config.database)?;
         let metrics = web::Data::new(metrics_of(&state.pools));
         let relay = state.config.relay.then(|| {
-            let pool = state.pools.writes.clone();
+            let pool = state.pools.background.clone();
             Arc::new(Relay::new(&state.config, pool, metrics.clone().into_inner()))
         });
         let (server, address) = serve(state.config.bind, state.clone(), metrics.clone())?;
@@ -159,12 +159,11 @@ impl App {
             ("the wish for missed webhooks", Box::pin(ask_for_missed(self.state.clone()))),
         ];
         if let Some(interval) = config.cleaner_interval {
-            let cleaner = Cleaner::new(pools.background(&config.database));
+            let cleaner = Cleaner::new(pools.background.clone());
             chores.push(("the cleaner", Box::pin(cleaner.run(interval, metrics()))));
         }
         if self.metrics_server.is_some() {
-            chores
-                .push(("the collector", Box::pin(collector::run(pools.background_reads(&config.database), metrics()))));
+            chores.push(("the collector", Box::pin(collector::run(pools.for_background().reads, metrics()))));
         }
         if self.relay.is_some() {
             chores.push(("the inbox", Box::pin(Inbox::new(config, pools).run())));

@@ -15,34 +15,28 @@ mod clock;
 mod connect;
 pub mod copy;
 mod cursor;
-mod deadline;
 mod error;
-mod hosts;
-mod journal;
 mod migrate;
 mod planned_anew;
 mod pool;
 mod pooled;
 mod pools;
 mod postgres;
-mod queue;
 pub mod schema;
-mod stall;
+mod sqlite;
 mod text_enum;
-mod threads;
 mod timeline;
-mod workers;
+mod wal;
+mod watchdog;
 
 pub use clock::Clock;
 pub use cursor::Cursor;
-pub use error::{DbError, FAULT_LOG};
+pub use error::{DbError, FAULT_LOG, OpenError};
 pub use migrate::{MigrateError, migrate, migrations_pending, revert};
 pub use planned_anew::PlannedAnew;
-pub use pool::Pool;
-pub use pooled::Usage;
-pub use pools::{OpenError, Pools};
+pub use pool::{Pool, Usage};
+pub use pools::Pools;
 pub use postgres::Postgres;
-pub use queue::Lane;
 
 /// How long a statement outside a transaction waits for a lock on PostgreSQL (`lock_timeout` in `connect`). A transaction says for
 /// itself how long it waits.
@@ -158,10 +152,10 @@ impl Db {
     {
         let insert = diesel::insert_into(table).values(row);
         match self {
-            Db::Postgres(postgres) => postgres.collect(Box::new(insert))?,
+            Db::Postgres(postgres) => postgres.buffer(Box::new(insert))?,
             Db::Citus(postgres) => {
-                postgres.collect(Box::new(insert))?;
-                postgres.send_collected()?;
+                postgres.buffer(Box::new(insert))?;
+                postgres.flush()?;
             }
             Db::Sqlite(conn) => {
                 ExecuteDsl::execute(insert, conn)?;
@@ -215,9 +209,9 @@ impl Db {
         let worked = work(self);
         if let Db::Postgres(postgres) | Db::Citus(postgres) = self {
             if worked.is_err() {
-                postgres.forget_collected();
+                postgres.clear_buffer();
             }
-            postgres.send_collected()?;
+            postgres.flush()?;
         }
         worked
     }
@@ -258,6 +252,14 @@ impl Db {
     pub fn now(&mut self) -> Result<Timestamp, DbError> {
         let now = on_db!(self, conn => diesel::select(Clock).get_result(conn));
         Ok(now?)
+    }
+
+    /// The PostgreSQL connection, with or without Citus.
+    fn as_postgres(&mut self) -> Option<&mut Postgres> {
+        match self {
+            Db::Postgres(postgres) | Db::Citus(postgres) => Some(postgres),
+            Db::Sqlite(_) => None,
+        }
     }
 
     /// Whether a new piece of work may begin on this connection: it is open, and in no transaction.

@@ -191,20 +191,17 @@ pub fn of_tenant(db: &mut Db, tenant_id: &str) -> Result<Vec<Shop>, DbError> {
     Ok(found?)
 }
 
-/// The shops that have sent something that is still to be done, and are not paused: those of some tenants, or of all.
+/// The shops that have sent something that is still to be done, and are not paused.
 ///
 /// It reads the index page by page, and each page begins behind the last shop: a backlog of millions costs one page.
-pub fn with_work(db: &mut Db, tenants: Option<&[String]>) -> Result<Vec<Shop>, DbError> {
+pub fn with_work(db: &mut Db) -> Result<Vec<Shop>, DbError> {
     let name = (deliveries::tenant_id, deliveries::channel);
     let names = by_pages(|(tenant_id, channel): (String, String)| {
         // Each id begins with `dlv_`. Without this bound for it, SQLite would walk through all rows of the last shop.
         let behind = sql::<Bool>("(deliveries.tenant_id, deliveries.channel, deliveries.delivery_id) > (");
         let behind = behind.bind::<Text, _>(tenant_id).sql(", ").bind::<Text, _>(channel).sql(", 'zzzz')");
         let page = deliveries::table.filter(delivery::is_waiting()).filter(behind).select(name).order(name).limit(PAGE);
-        on_db!(&mut *db, conn => match tenants {
-            None => page.load(conn),
-            Some(tenants) => page.filter(deliveries::tenant_id.eq_any(tenants)).load(conn),
-        })
+        on_db!(&mut *db, conn => page.load(conn))
     })?;
     let mut found = not_paused(db, names.iter().map(|(tenant_id, _)| tenant_id.clone()).collect())?;
     let names: HashSet<_> = names.iter().map(|(tenant_id, channel)| (tenant_id, channel)).collect();
@@ -213,15 +210,12 @@ pub fn with_work(db: &mut Db, tenants: Option<&[String]>) -> Result<Vec<Shop>, D
 }
 
 /// As [`with_work`], the shops of the tenants that have something that waits for a person.
-pub fn with_stuck(db: &mut Db, tenants: Option<&[String]>) -> Result<Vec<Shop>, DbError> {
+pub fn with_stuck(db: &mut Db) -> Result<Vec<Shop>, DbError> {
     let name = deliveries::tenant_id;
     let names = by_pages(|last: String| {
         let page =
             deliveries::table.filter(delivery::is_stuck()).filter(name.gt(last)).select(name).order(name).limit(PAGE);
-        on_db!(&mut *db, conn => match tenants {
-            None => page.load(conn),
-            Some(tenants) => page.filter(name.eq_any(tenants)).load(conn),
-        })
+        on_db!(&mut *db, conn => page.load(conn))
     })?;
     not_paused(db, names)
 }

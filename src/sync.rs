@@ -86,7 +86,7 @@ impl Inbox {
     /// An inbox on this database.
     #[must_use]
     pub fn new(config: &Config, pools: &Pools) -> Inbox {
-        let pools = &pools.clone().patient();
+        let pools = &pools.for_background();
         Inbox {
             pools: pools.clone(),
             service: Service::new(config, pools),
@@ -125,16 +125,16 @@ impl Inbox {
     }
 
     async fn with_stuck(&self) -> Result<Vec<Shop>, DbError> {
-        self.pools.reads.across("what waits for people", shop::with_stuck).await
+        self.pools.reads.run(shop::with_stuck).await
     }
 
     /// Looks whether lines for people have lost their cause here: their order has changed, or a fault of ours has passed.
     async fn revisit(&self, shop: Shop) -> Result<(), DbError> {
         let tenant_id = shop.tenant_id.clone();
         let due = move |db: &mut Db| Ok([delivery::outdated(db, &shop)?, delivery::failed(db, &shop)?].concat());
-        for id in self.pools.reads.run_for(&tenant_id, due).await? {
+        for id in self.pools.reads.run(due).await? {
             let of = tenant_id.clone();
-            self.pools.writes.run_for(&tenant_id, move |db| delivery::revisit(db, &of, &id)).await?;
+            self.pools.writes.run(move |db| delivery::revisit(db, &of, &id)).await?;
         }
         Ok(())
     }
@@ -145,7 +145,7 @@ impl Inbox {
     }
 
     async fn with_work(&self) -> Result<Vec<Shop>, DbError> {
-        let found = self.pools.reads.across("what shops have sent", shop::with_work).await;
+        let found = self.pools.reads.run(shop::with_work).await;
         found.inspect_err(|_| self.looks.after_outage())
     }
 
@@ -170,7 +170,7 @@ impl Inbox {
             let shop = shop::find(db, &of_shop.tenant_id, &of_shop.channel)?.unwrap_or(of_shop);
             Ok((inner::owner(db, &shop.key_hash)?, waiting, shop))
         };
-        let (who, waiting, ref shop) = self.read(shop, read).await?;
+        let (who, waiting, ref shop) = self.read(read).await?;
         let settings = Settings::read(&shop.settings).map_err(|error| Problem::unavailable(error, 1))?;
         let is_full = waiting.len() == usize::from(BATCH);
         let (client, keep_for) = ((&*who.tenant_id, &*who.client_id), (self.keep_for, self.key_memory));
@@ -184,7 +184,7 @@ impl Inbox {
                 waiting.retain(|later| later.external_order_id != delivery.external_order_id);
             }
             let record = move |db: &mut Db| catch_up::record(db, &delivery, &processed, keep_for);
-            let is_to_be_asked = self.pools.writes.run_for(&shop.tenant_id, record).await;
+            let is_to_be_asked = self.pools.writes.run(record).await;
             if is_to_be_asked.map_err(|fault| fault.problem(""))? {
                 self.looks.ask_soon(shop);
             }
@@ -194,10 +194,9 @@ impl Inbox {
 
     async fn read<T: Send + 'static>(
         &self,
-        shop: &Shop,
         query: impl FnOnce(&mut Db) -> Result<T, DbError> + Send + 'static,
     ) -> Result<T, Problem> {
-        self.pools.reads.run_for(&shop.tenant_id, query).await.map_err(|fault| fault.problem(""))
+        self.pools.reads.run(query).await.map_err(|fault| fault.problem(""))
     }
 }
 

@@ -81,12 +81,9 @@ async fn check(
     state: &AppState,
     looks: &mut Vec<JoinHandle<Result<bool, DbError>>>,
 ) -> Result<(), Problem> {
-    let pool = state.pools.vital().clone();
+    let pool = state.pools.writes.clone();
     if pool.met_full_disk(FULL_FOR) {
         return Err(Problem::unavailable("The disk of the database is full.", FULL_FOR.as_secs()));
-    }
-    if pool.has_no_worker() {
-        return Err(Problem::unavailable("No worker of the database answers.", 5));
     }
     looks.retain(|look| !look.is_finished());
     if looks.len() < 2 {

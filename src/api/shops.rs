@@ -13,7 +13,7 @@ use super::error::{ApiError, problem_of};
 use super::state::AppState;
 use super::{body, path, server};
 use crate::connection::outcome::shortened;
-use crate::db::{Db, DbError, Lane};
+use crate::db::{Db, DbError};
 use crate::problem::{Code, Problem};
 use crate::shop::delivery::{self, Delivery};
 use crate::shop::{self, Shop, Way, woocommerce};
@@ -108,7 +108,7 @@ async fn keep(
     state.service.quota.charge((&shop.tenant_id, &shop.path), text.len().max(1));
     let topic = shortened(header(request, woocommerce::TOPIC).unwrap_or_default());
     let of_shop = shop.clone();
-    let kept = state.service.write(&shop.tenant_id, text.len(), move |db| {
+    let kept = state.pools.writes.run(move |db| {
         let mut delivery = Delivery::new(&of_shop, &topic, text, db.now()?);
         woocommerce::label(&mut delivery);
         delivery::receive(db, delivery)
@@ -135,11 +135,9 @@ fn other_site(request: &HttpRequest, shop: &Shop) -> Option<String> {
     woocommerce::is_another_site(source, url).then(|| shortened(source))
 }
 
-/// On Citus this waits for every worker, so it takes no connection that orders need.
 async fn set_fault(state: &AppState, shop: Shop, fault: Option<String>) -> Result<(), DbError> {
-    let tenant_id = shop.tenant_id.clone();
     let write = move |db: &mut Db| shop::set_fault(db, &shop, Way::Webhook, fault.as_deref());
-    state.pools.writes.run_here(Lane::Authentication, &tenant_id, write).await
+    state.pools.writes.run(write).await
 }
 
 /// What is signed is kept, whatever it is. No text of a database holds U+0000.

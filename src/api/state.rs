@@ -17,7 +17,7 @@ use crate::api_key::KnownKeys;
 use crate::api_key::last_use::UsedKeys;
 use crate::commands::Service;
 use crate::config::Config;
-use crate::db::{Db, DbError, Lane, OpenError, Pools};
+use crate::db::{Db, DbError, OpenError, Pools};
 use crate::problem::{Code, Problem};
 use crate::share::{Share, Shares};
 use crate::shop::{self, Missed, Shop};
@@ -147,17 +147,17 @@ impl AppState {
         let share = tokio::time::timeout(self.config.pool_timeout, self.reads.take(tenant_id)).await;
         let _share = share.map_err(|_| DbError::Busy)?;
         let tenant = tenant_id.to_owned();
-        self.pools.reads.run_in(Lane::Reads, tenant_id, move |db| query(db, &tenant)).await
+        self.pools.reads.run(move |db| query(db, &tenant)).await
     }
 
     /// Runs a query that finds out who asks: for a key of a tenant that this process has met, or for a stranger (`None`). So a crowd
     /// of either waits only for itself.
     pub async fn identify<T: Send + 'static>(
         &self,
-        tenant_id: Option<&str>,
+        _tenant_id: Option<&str>,
         query: impl FnOnce(&mut Db) -> Result<T, DbError> + Send + 'static,
     ) -> Result<T, DbError> {
-        self.pools.reads.run_here(Lane::Authentication, tenant_id.unwrap_or_default(), query).await
+        self.pools.reads.run(query).await
     }
 
     /// As [`AppState::identify`], for the address of a shop or the cookie of the desk. One that was good before waits for no stranger.

@@ -71,7 +71,7 @@ impl Watch {
         let look = async |(tenant_id, operation_ids): (String, Vec<String>)| {
             for batch in operation_ids.chunks(BATCH) {
                 let (tenant, batch) = (tenant_id.clone(), batch.to_vec());
-                match pool.run_for(&tenant_id, move |db| last_changes(db, &tenant, &batch)).await {
+                match pool.run(move |db| last_changes(db, &tenant, &batch)).await {
                     Ok(changes) => self.tell(&tenant_id, changes),
                     // The clients go on waiting; a client that reads the operation itself gets the fault.
                     Err(fault) => log::warn!("watching operations: {fault}"),

@@ -37,7 +37,7 @@ impl RelayAlone {
         let pools = Pools::single(&config.database, config.pool_timeout)?;
         let metrics = web::Data::new(metrics_of(&pools));
         let inbox = Inbox::new(&config, &pools);
-        let relay = Arc::new(Relay::new(&config, pools.writes.clone(), metrics.clone().into_inner()));
+        let relay = Arc::new(Relay::new(&config, pools.background.clone(), metrics.clone().into_inner()));
         let (metrics_server, metrics_address) =
             config.metrics_bind.map(|bind| serve_metrics(bind, metrics)).transpose()?.unzip();
         Ok(RelayAlone { relay, inbox, metrics_server, metrics_address, config, pools })

@@ -1,7 +1,7 @@
 //! The only entry for commands: an HTTP request and any other part of the program call [`Service::submit`].
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::sync::Semaphore;
@@ -9,7 +9,7 @@ use tokio::sync::Semaphore;
 use super::{Command, run_until_answered};
 use crate::api_key::{self, Principal};
 use crate::config::{self, Config};
-use crate::db::{Db, DbError, Lane, Pools};
+use crate::db::{Db, DbError, Pools};
 use crate::idempotency::fingerprint::{Fingerprint, Intent};
 use crate::idempotency::gate::{Gate, GateTimeout};
 use crate::idempotency::key::IdempotencyKey;
@@ -24,7 +24,7 @@ use crate::share::Shares;
 #[allow(missing_debug_implementations, reason = "the pool has no Debug")]
 pub struct Service {
     pools: Pools,
-    gate: Gate,
+    gate: Mutex<(u64, Gate)>,
     /// Limits how many large bodies are parsed at once.
     large_bodies: Arc<Semaphore>,
     /// A tenant's part of `large_bodies`, so that tenants take turns at them.
@@ -68,7 +68,7 @@ const USUAL_PARSE: Duration = Duration::from_micros(100);
 /// The most values of such a body. An order with ten lines has 150, and a hostile body of the same size 2,000.
 const TINY_VALUES: usize = 250;
 
-/// A command with a larger body waits in [`Lane::LargeCommands`].
+/// A command with a larger body counts against [`Service::large_parsed_bytes`].
 const SMALL_BODY: usize = 32 * 1024;
 
 /// See [`Service::parsed_bytes`]: 250 usual orders. A hostile body takes sixty times its size once it is parsed.
@@ -84,7 +84,7 @@ impl Service {
     pub fn new(config: &Config, pools: &Pools) -> Service {
         Service {
             pools: pools.clone(),
-            gate: Gate::default(),
+            gate: Mutex::default(),
             large_bodies: Arc::new(Semaphore::new(config::cores())),
             parsers: Shares::new(config::cores() / 2),
             turns: Shares::new(4 * config::cores()),
@@ -119,17 +119,14 @@ impl Service {
             tokio::time::timeout(self.pool_timeout, memory).await.map_err(|_| DbError::Busy.problem(&trace_id))?;
         let Parsed { intent, fingerprint, member_digests, command } = self.parse::<C>(&who.tenant_id, request).await?;
         let operation_id = claim::operation_id(&who.tenant_id, &who.client_id, C::SPEC.name, key.as_str());
-        let mut permit = self.gate.enter(&operation_id, arrived).await;
+        let mut permit = self.gate().enter(&operation_id, arrived).await;
         if permit.is_err() {
             // Authorise before waiting: the wait would reveal that the key is in use.
             let key_hash = who.key_hash.clone();
             let confirm = move |db: &mut Db| api_key::confirm(db, &key_hash, Some(C::SPEC.scope));
-            let authorised = self.pools.reads.run_here(Lane::Authentication, &who.tenant_id, confirm).await;
+            let authorised = self.pools.reads.run(confirm).await;
             authorised.map_err(|fault| fault.problem(&trace_id))?;
-            if let Some(renewed_at) = self.pools.writes.renewed_at() {
-                self.gate.reopen(&operation_id, renewed_at);
-            }
-            permit = self.gate.enter(&operation_id, arrived + timeout).await;
+            permit = self.gate().enter(&operation_id, arrived + timeout).await;
         }
         let permit = match permit {
             Ok(permit) => permit,
@@ -168,19 +165,18 @@ impl Service {
             }
             Ok(answer)
         };
-        let answer = self.write(&who.tenant_id, bytes, work).await;
+        let answer = self.pools.writes.run(work).await;
         answer.map_err(|fault| fault.problem(&trace_id))
     }
 
-    /// Runs `work` on the write pool, in the lane for a body of so many `bytes`.
-    pub(crate) async fn write<T: Send + 'static>(
-        &self,
-        tenant_id: &str,
-        bytes: usize,
-        work: impl FnOnce(&mut Db) -> Result<T, DbError> + Send + 'static,
-    ) -> Result<T, DbError> {
-        let lane = if bytes <= SMALL_BODY { Lane::Commands } else { Lane::LargeCommands };
-        self.pools.writes.run_in(lane, tenant_id, work).await
+    /// The gate of the pool's current generation. Work of an earlier one may hold a key forever.
+    fn gate(&self) -> Gate {
+        let generation = self.pools.writes.generation();
+        let mut gate = self.gate.lock().unwrap_or_else(PoisonError::into_inner);
+        if gate.0 < generation {
+            *gate = (generation, Gate::default());
+        }
+        gate.1.clone()
     }
 
     /// Does a tenant's short work on the async thread.

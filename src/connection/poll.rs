@@ -25,15 +25,11 @@ fn is_due(now: Timestamp) -> _ {
     next_poll_at.is_null().or(next_poll_at.le(now)).or(next_poll_at.gt(too_far))
 }
 
-/// The connections to ERPs of these kinds whose poll is due: those of some tenants, or of all.
-pub fn due(db: &mut Db, tenants: Option<&[String]>, kinds: &[&str]) -> Result<Vec<Connection>, DbError> {
+/// The connections to ERPs of these kinds whose poll is due.
+pub fn due(db: &mut Db, kinds: &[&str]) -> Result<Vec<Connection>, DbError> {
     let now = db.now()?;
     let all = table.filter(destination.eq(Destination::Erp)).filter(kind.eq_any(kinds)).filter(is_due(now));
-    let found = on_db!(db, conn => match tenants {
-        None => all.select(super::columns!()).load(conn),
-        Some(tenants) => all.filter(tenant_id.eq_any(tenants)).select(super::columns!()).load(conn),
-    });
-    Ok(found?)
+    Ok(on_db!(db, conn => all.select(super::columns!()).load(conn))?)
 }
 
 /// Begins a poll, unless another process was faster. Returns until when the changes are known, and the time. The first poll begins at

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use diesel::prelude::*;
 use diesel::sql_types::Text;
 
-use super::pools::{lock_file, require_directory};
+use super::sqlite::{RESTORING_SUFFIX, lock_for_serving, require_directory, resolve_symlinks, with_suffix};
 use super::{Db, OpenError};
 use crate::config::DatabaseUrl;
 
@@ -55,7 +55,7 @@ pub fn backup(url: &DatabaseUrl, to: &Path) -> Result<(), CopyError> {
     }
     let mut db = Db::open(url)?;
     // A file under this name is always complete.
-    let part = beside(to, ".part");
+    let part = with_suffix(to, ".part");
     let copied = copy_into(&mut db, &part).and_then(|()| rename(&part, to));
     if copied.is_err() {
         let _ = fs::remove_file(&part);
@@ -72,9 +72,6 @@ fn copy_into(db: &mut Db, part: &Path) -> Result<(), CopyError> {
     }
     file.sync_all().map_err(|error| CopyError::File(part.to_owned(), error))
 }
-
-/// The end of the name of a [`Restoring`].
-pub(super) const RESTORING: &str = ".restoring";
 
 /// A copy that is about to take the place of the database. Nobody serves the database meanwhile.
 #[derive(Debug)]
@@ -94,18 +91,18 @@ impl Restoring {
     pub fn begin(url: &DatabaseUrl, from: &Path, with_journal: bool) -> Result<Restoring, CopyError> {
         let place = sqlite_path(url, "bring it back with pg_restore or psql, then run 'order-service restored'")?;
         require_directory(url)?;
-        let place = behind_links(place);
-        let nobody_serves = lock_file(&place)?;
-        let copy = beside(&place, RESTORING);
+        let place = resolve_symlinks(place);
+        let nobody_serves = lock_for_serving(&place)?;
+        let copy = with_suffix(&place, RESTORING_SUFFIX);
         let restoring = Restoring { place, copy, is_moving: false, _nobody_serves: nobody_serves };
         restoring.remove_copy();
         copy_file(from, &restoring.copy)?;
-        let journal = beside(&behind_links(from), "-wal");
+        let journal = with_suffix(&resolve_symlinks(from), "-wal");
         if journal.metadata().is_ok_and(|journal| journal.len() > 0) {
             if !with_journal {
                 return Err(CopyError::HasJournal(journal));
             }
-            copy_file(&journal, &beside(&restoring.copy, "-wal"))?;
+            copy_file(&journal, &with_suffix(&restoring.copy, "-wal"))?;
         }
         restoring.check().map_err(|fault| CopyError::NotACopy(from.to_owned(), fault))?;
         Ok(restoring)
@@ -131,17 +128,17 @@ impl Restoring {
     /// Puts the copy into its place. Returns the new name of the database that was there, which ends in `now`.
     pub fn finish(mut self, now: super::Timestamp) -> Result<Option<PathBuf>, CopyError> {
         // SQLite does not tell when it cannot move the journal into the file at the close.
-        if beside(&self.copy, "-wal").exists() {
+        if with_suffix(&self.copy, "-wal").exists() {
             return Err(CopyError::File(self.copy.clone(), io::ErrorKind::StorageFull.into()));
         }
-        let old = beside(&self.place, &format!(".before-{}", now.format("%Y%m%dT%H%M%SZ")));
+        let old = with_suffix(&self.place, &format!(".before-{}", now.format("%Y%m%dT%H%M%SZ")));
         self.is_moving = true;
         // Its journal belongs to it, also where the database itself is lost. Beside the copy it would destroy the copy. The file goes
         // first: without it, a start knows that a restore was cut off.
         for part in ["", "-wal", "-shm"] {
-            let from = beside(&self.place, part);
+            let from = with_suffix(&self.place, part);
             if from.exists() {
-                rename(&from, &beside(&old, part))?;
+                rename(&from, &with_suffix(&old, part))?;
             }
         }
         rename(&self.copy, &self.place)?;
@@ -150,7 +147,7 @@ impl Restoring {
 
     fn remove_copy(&self) {
         for part in ["", "-wal", "-shm"] {
-            let _ = fs::remove_file(beside(&self.copy, part));
+            let _ = fs::remove_file(with_suffix(&self.copy, part));
         }
     }
 }
@@ -169,20 +166,6 @@ fn sqlite_path<'a>(url: &'a DatabaseUrl, instead: &'static str) -> Result<&'a Pa
         DatabaseUrl::Sqlite(path) => Ok(path),
         DatabaseUrl::Postgres(_) => Err(CopyError::Postgres(instead)),
     }
-}
-
-/// The file itself, whichever link names it, also when the file is gone. SQLite keeps the journal there.
-pub(super) fn behind_links(path: &Path) -> PathBuf {
-    let target = |link: &PathBuf| Some(link.parent()?.join(link.read_link().ok()?));
-    // Linux follows no more links than these; they may form a circle.
-    std::iter::successors(Some(path.to_owned()), target).take(40).last().unwrap_or_default()
-}
-
-/// The path with something behind its name.
-pub(super) fn beside(path: &Path, end: &str) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(end);
-    PathBuf::from(name)
 }
 
 fn copy_file(from: &Path, to: &Path) -> Result<(), CopyError> {
@@ -208,4 +191,22 @@ fn rename(from: &Path, to: &Path) -> Result<(), CopyError> {
     };
     let renamed = fs::rename(from, to).and_then(|()| File::open(directory)?.sync_all());
     renamed.map_err(|error| CopyError::File(to.to_owned(), error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restore_replaces_the_file_behind_a_symlink() {
+        let directory = tempfile::tempdir().unwrap();
+        let (link, copy) = (directory.path().join("link.db"), directory.path().join("backup.db"));
+        std::os::unix::fs::symlink("orders.db", &link).unwrap();
+        let url = DatabaseUrl::Sqlite(link.clone());
+        crate::db::migrate(&url).unwrap();
+        backup(&url, &copy).unwrap();
+        let old = Restoring::begin(&url, &copy, false).unwrap().finish(crate::db::Timestamp::default()).unwrap();
+        assert_eq!(old, Some(directory.path().join("orders.db.before-19700101T000000Z")));
+        assert!(link.is_symlink() && link.exists());
+    }
 }

@@ -1,5 +1,8 @@
 //! Why work on the database fails, and what a client is told of it.
 
+use std::io;
+use std::path::PathBuf;
+
 use diesel::result::{DatabaseErrorKind, Error as DieselError};
 
 use crate::problem::{Code, Problem};
@@ -118,6 +121,42 @@ impl DbError {
             }
         }
     }
+}
+
+/// Why a database could not be opened.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    /// The directory of the SQLite file does not exist.
+    #[error("DATABASE_URL: the directory {0:?} does not exist; create it, or name another path")]
+    NoDirectory(PathBuf),
+    /// The SQLite file does not exist.
+    #[error("DATABASE_URL: there is no database {0:?}; check the path, or create it with 'order-service migrate'")]
+    NoFile(PathBuf),
+    /// The SQLite file is missing, but its WAL is still there.
+    #[error(
+        "DATABASE_URL: the database of the journal {0:?} is gone; bring it back, or delete the journal to start over"
+    )]
+    OnlyJournal(PathBuf),
+    /// A restore moved the SQLite file away, and was interrupted before the backup replaced it.
+    #[error("DATABASE_URL: a restore of {0:?} was cut off; run 'order-service restore' again")]
+    HalfRestored(PathBuf),
+    /// Another process serves this SQLite file.
+    #[error("DATABASE_URL: another process serves {0:?}; SQLite allows one serving process, PostgreSQL any number")]
+    AlreadyServed(PathBuf),
+    /// The lock file next to the SQLite file cannot be created or locked.
+    #[error("DATABASE_URL: cannot lock {0:?}: {1}")]
+    Lock(PathBuf, io::Error),
+    /// The SQLite file is write-protected.
+    #[error("DATABASE_URL: {0:?} can only be read; give this user write access to it and its -wal and -shm files")]
+    ReadOnly(PathBuf),
+    /// Connecting failed.
+    #[error("DATABASE_URL: cannot connect: {0}")]
+    Connect(String),
+}
+
+/// Joins the lines of a libpq message, so that it fits in one log line.
+pub(super) fn one_line(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]

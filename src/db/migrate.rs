@@ -8,7 +8,7 @@ use diesel::prelude::*;
 use diesel::sql_types::{Array, Bool, Nullable, Text};
 use diesel_migrations::{EmbeddedMigrations, MigrationHarness, embed_migrations};
 
-use super::pooled::{CONNECT_TIMEOUT, within};
+use super::connect::with_setup_timeout;
 use super::{Db, DbError, OpenError, citus};
 use crate::config::DatabaseUrl;
 
@@ -55,9 +55,9 @@ impl From<diesel::result::Error> for MigrateError {
 /// # Errors
 /// When the database cannot be reached or a migration fails.
 pub fn migrate(url: &DatabaseUrl) -> Result<Vec<String>, MigrateError> {
-    let mut db = Db::open_or_make(url)?;
+    let mut db = Db::open_or_create(url)?;
     // Only a change may take as long as it likes. A start that hangs on a frozen server has to end, so that the next finds another one.
-    let looked = within(CONNECT_TIMEOUT, move || is_up_to_date(&mut db).map(|is_up_to_date| (db, is_up_to_date)));
+    let looked = with_setup_timeout(move || is_up_to_date(&mut db).map(|is_up_to_date| (db, is_up_to_date)));
     let (mut db, false) = looked.map_err(|error| OpenError::Connect(error.to_string()))?? else {
         return Ok(Vec::new());
     };
@@ -66,8 +66,8 @@ pub fn migrate(url: &DatabaseUrl) -> Result<Vec<String>, MigrateError> {
         Db::Citus(postgres) => {
             let conn = postgres.connection();
             let applied = migrate_postgres(conn)?;
-            if !citus::is_spread(conn)? {
-                in_turn(conn, |conn| Ok(citus::spread(conn)?))?;
+            if !citus::is_distributed(conn)? {
+                in_turn(conn, |conn| Ok(citus::distribute(conn)?))?;
             }
             Ok(applied)
         }
@@ -87,7 +87,7 @@ fn is_up_to_date(db: &mut Db) -> Result<bool, MigrateError> {
     if applied.contains(&true) && !diesel::select(sql::<Bool>(HAS_CONSTRAINTS)).get_result::<bool>(conn)? {
         return Err(MigrateError::HalfRestored);
     }
-    Ok(!applied.contains(&false) && (!is_citus || citus::is_spread(conn)?))
+    Ok(!applied.contains(&false) && (!is_citus || citus::is_distributed(conn)?))
 }
 
 /// `pg_dump` puts the foreign keys last, and `api_keys` has always had one. A parallel restore gets there early: but it gives each table its
@@ -131,7 +131,7 @@ fn in_turn<T>(
         conn.batch_execute(END_WITH_THE_CLIENT)?;
         conn.batch_execute(OUR_SCHEMA_FIRST)?;
         conn.batch_execute("LOCK TABLE __diesel_schema_migrations IN SHARE ROW EXCLUSIVE MODE")?;
-        conn.batch_execute(citus::ONE_AFTER_THE_OTHER)?;
+        conn.batch_execute(citus::SEQUENTIAL_MODE)?;
         change(conn)
     })
 }

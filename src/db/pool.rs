@@ -1,398 +1,359 @@
-//! The connection pool, with one thread per connection. Callers queue as futures with a timeout, so overload exhausts neither threads nor
-//! memory.
+//! The connection pool: r2d2 behind a semaphore.
+//!
+//! Diesel blocks, so work runs on tokio's blocking threads. Callers first wait for one of as many
+//! permits as there are connections, so a queued request holds neither a thread nor a connection.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
-use diesel::connection::{Connection, InstrumentationEvent};
-use tokio::sync::oneshot;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
-use super::connect::{new_name, one_line, with_name};
-use super::pooled::{Log, Manager, Met, Usage};
-use super::queue::{Lane, Queue, Ticket};
-use super::stall::Stall;
-use super::threads::{Threads, computed};
-use super::workers::Workers;
-use super::{Db, DbError, citus, journal};
+use super::error::one_line;
+use super::pooled::{ConnectionManager, ErrorLogger};
+use super::{Db, DbError, sqlite};
 use crate::config::DatabaseUrl;
-use crate::share::Shares;
 
-/// A database that is back is found again within this time. It is no limit for a request, which has its own.
-const CONNECT_PAUSE: Duration = Duration::from_secs(1);
+/// The longest pause between two attempts to connect.
+const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// PostgreSQL ends each statement after 90 s. Work that gets no answer for this long hangs, whatever [`Stall`] has heard.
-const HUNG_AFTER: Duration = Duration::from_mins(2);
-
-/// How often the pool is asked whether it has left late work behind.
-pub(super) const LOOK_AGAIN: Duration = Duration::from_millis(250);
-
-/// A bounded number of connections to one database, each used by one piece of work at a time.
+/// A bounded set of connections to one database. Clones share the connections.
 #[derive(Clone)]
-#[allow(missing_debug_implementations, reason = "it would print nothing that helps")]
+#[allow(missing_debug_implementations, reason = "Diesel connections have no Debug")]
 pub struct Pool {
-    pub(super) current: Arc<Mutex<Arc<Generation>>>,
-    /// Who needs both locks takes `current` first.
-    queue: Arc<Mutex<Queue<Job>>>,
-    /// The jobs of each lane whose results no caller has taken yet. An HTTP worker takes all results in one line, and only a few in each
-    /// round: those of one tenant must not fill that line.
-    untaken: Arc<Shares>,
+    current: Arc<RwLock<Arc<Generation>>>,
     url: DatabaseUrl,
-    pub(super) timeout: Duration,
-    hung_after: Duration,
-    pub(super) lost_at: LostAt,
-    /// Whether it waits an hour before it leaves a second generation behind.
-    renews_once: bool,
-    /// When work last ended well.
-    pub(super) done_at: Arc<Mutex<Instant>>,
-    /// See [`Pool::patient`].
-    pub(super) is_patient: bool,
-    /// When work last failed on a full disk.
+    timeout: Duration,
+    /// When work last failed because the disk was full. Shared with sibling pools.
     disk_full_at: Arc<Mutex<Option<Instant>>>,
-    /// No work begins while somebody holds this for writing.
-    pub(super) pause: Arc<RwLock<()>>,
-    /// The journal of SQLite, in the pool that writes. No work begins that would take the room to empty it.
-    pub(super) journal: Option<Arc<Path>>,
-    /// Whether its own work writes to the tables that every server of Citus has.
-    pub(super) writes_everywhere: bool,
-    /// Only on Citus.
-    pub(super) workers: Option<Arc<Workers>>,
+    /// Set on the SQLite writer: the WAL for whose checkpoint disk space is reserved.
+    wal: Option<Arc<Path>>,
 }
 
-/// When one of the pools of a process last found work lost. What hangs for one hangs for all, and each would take seconds to find out.
-pub(super) type LostAt = Arc<Mutex<Option<Instant>>>;
-
-/// The connections of a pool, and their threads. Nothing can wake a thread that waits for a server that hangs. So the pool leaves such a
-/// generation behind, and makes a new one.
-pub(super) struct Generation {
-    /// That of its sessions at PostgreSQL.
-    name: String,
-    /// See [`Manager`].
-    given_up: Vec<String>,
-    connections: r2d2::Pool<Manager>,
-    threads: Threads,
-    /// Each thread that is at work holds a copy.
-    at_work: Arc<()>,
-    /// That of the generation before, as long as work of it hangs.
-    left_behind: Weak<()>,
-    made_at: Instant,
-    /// Whether it took the place of another one.
-    is_renewed: bool,
-    pub(super) stall: Arc<Stall>,
-    /// See [`Manager`], for both.
-    is_left: Arc<AtomicBool>,
-    met: Arc<Mutex<Met>>,
+/// The connections of a pool and their permits.
+///
+/// A thread that waits for a frozen server cannot be interrupted, and never returns its connection
+/// or its permit. Both are therefore replaced together: see [`Pool::reset`].
+struct Generation {
+    number: u64,
+    connections: r2d2::Pool<ConnectionManager>,
+    permits: Arc<Semaphore>,
+    abandoned: watch::Sender<bool>,
 }
 
-type Job = Box<dyn FnOnce(&Ticket) + Send>;
-
-impl Generation {
-    fn new(url: &DatabaseUrl, size: u32, before: Option<&Generation>) -> Arc<Generation> {
-        let (name, given_up) = (new_name(), before.map(Generation::names_to_end).unwrap_or_default());
-        let (url, is_left, met) =
-            (with_name(url, &name), Arc::default(), before.map(|it| Arc::clone(&it.met)).unwrap_or_default());
-        let connections = r2d2::Pool::builder()
-            .max_size(size)
-            .min_idle(Some(1))
-            // r2d2 pauses between two tries to connect for at most half of this.
-            .connection_timeout(2 * CONNECT_PAUSE)
-            .error_handler(Box::new(Log))
-            .build_unchecked(Manager {
-                url: url.clone(),
-                given_up: given_up.clone(),
-                is_left: Arc::clone(&is_left),
-                was_slow: Arc::default(),
-                met: Arc::clone(&met),
-            });
-        let left_behind = before.map_or_else(Weak::new, |before| Arc::downgrade(&before.at_work));
-        let renewed_at = before.filter(|before| before.is_renewed).map(|before| before.made_at);
-        Arc::new(Generation {
-            name,
-            given_up,
-            connections,
-            threads: Threads::new(size),
-            at_work: Arc::default(),
-            left_behind,
-            made_at: Instant::now(),
-            is_renewed: before.is_some(),
-            stall: Stall::new(url, before.map(|before| &*before.stall), renewed_at),
-            is_left,
-            met,
-        })
-    }
-
-    /// The sessions that the next generation has to end. Without a connection this one may not have ended those before. The oldest count most.
-    fn names_to_end(&self) -> Vec<String> {
-        let older = if self.connections.state().connections == 0 { &self.given_up[..] } else { &[] };
-        older.iter().take(3).chain([&self.name]).cloned().collect()
-    }
-
-    /// Wakes a thread for each job that may begin.
-    fn wake(&self, queue: &Arc<Mutex<Queue<Job>>>) {
-        while let Some(first) = { lock(queue).start() } {
-            let (queue, at_work) = (Arc::clone(queue), Arc::clone(&self.at_work));
-            self.threads.spawn(move || {
-                work_off(&queue, first);
-                drop(at_work);
-            });
-        }
-    }
-}
-
-/// Runs jobs until none may begin, or this thread was left behind. Under load a thread so takes its next job without a wake-up.
-fn work_off(queue: &Mutex<Queue<Job>>, first: (Ticket, Job)) {
-    let mut next = Some(first);
-    while let Some((ticket, job)) = next {
-        let began = Instant::now();
-        job(&ticket);
-        let mut queue = lock(queue);
-        if !queue.is_running(&ticket) {
-            return;
-        }
-        queue.finish(&ticket, began.elapsed());
-        next = queue.start();
-    }
+/// Connection counts of a pool.
+#[derive(Clone, Copy, Debug)]
+pub struct Usage {
+    /// The size of the pool.
+    pub max: u32,
+    /// Open connections, idle or in use.
+    pub open: u32,
+    /// Open connections that are not in use.
+    pub idle: u32,
 }
 
 impl Pool {
-    pub(super) fn new(url: &DatabaseUrl, size: u32, timeout: Duration, lost_at: &LostAt) -> Pool {
-        let current = Arc::new(Mutex::new(Generation::new(url, size, None)));
-        let hung_after = if matches!(url, DatabaseUrl::Postgres(_)) { HUNG_AFTER } else { Duration::MAX };
+    /// Creates a pool that connects in the background. `timeout` bounds the wait for a connection.
+    pub(super) fn new(url: &DatabaseUrl, size: u32, timeout: Duration) -> Pool {
         Pool {
-            current,
-            queue: Arc::new(Mutex::new(Queue::new(size as usize))),
-            untaken: Arc::new(Shares::new(2 * size.max(8) as usize)),
+            current: Arc::new(RwLock::new(Generation::new(0, url, size))),
             url: url.clone(),
             timeout,
-            hung_after,
-            lost_at: Arc::clone(lost_at),
-            renews_once: false,
-            done_at: Arc::new(Mutex::new(Instant::now())),
-            is_patient: false,
             disk_full_at: Arc::default(),
-            pause: Arc::default(),
-            journal: None,
-            writes_everywhere: false,
-            workers: None,
+            wal: None,
         }
     }
 
-    /// The same pool for Citus. New connections hang on a frozen worker as the old ones do, and must not use up those of the coordinator.
-    pub(super) fn on_citus(self, workers: Option<Arc<Workers>>) -> Pool {
-        Pool { renews_once: true, workers, ..self }
-    }
-
-    /// The generation for new work: a new one, if work of the last one hangs. An idle pool also believes the others.
-    fn generation(&self) -> Arc<Generation> {
-        let mut current = lock(&self.current);
-        let is_again = self.renews_once && current.left_behind.strong_count() > 0;
-        let hung_after = if is_again { Duration::from_hours(1) } else { self.hung_after };
-        let silence = lock(&self.queue).longest_silence();
-        let is_lost = silence.is_some_and(|silence| silence > hung_after || current.stall.is_lost(silence));
-        let renew = || Generation::new(&self.url, current.connections.max_size(), Some(&current));
-        let is_given_up = is_lost || (silence.is_none() && *lock(&self.lost_at) > Some(current.made_at));
-        // r2d2 and tokio panic where the system gives no thread. The next look tries again.
-        if is_given_up && let Ok(new) = catch_unwind(AssertUnwindSafe(renew)) {
-            if let Some(silence) = silence.filter(|_| is_lost) {
-                log::warn!("the database has not answered for {silence:.0?}; the pool makes new connections");
-                *lock(&self.lost_at) = Some(new.made_at);
-            }
-            current.is_left.store(true, Ordering::Relaxed);
-            // Each idle connection now fails its test, and is closed.
-            drop(current.connections.try_get());
-            *current = new;
-            lock(&self.queue).forget_running();
-            current.wake(&self.queue);
-        }
-        Arc::clone(&current)
-    }
-
-    /// Queues a job. It begins at once if a connection is free for it.
-    fn enqueue(&self, tenant_id: &str, lane: Lane, job: Job) -> Waiting<'_> {
-        self.generation();
-        let ticket = lock(&self.queue).push(tenant_id, lane, job);
-        lock(&self.current).wake(&self.queue);
-        Waiting { queue: &self.queue, ticket }
-    }
-
-    /// See [`Queue::hold_slow`].
-    pub(super) fn hold_slow(&self, slow: Duration) -> bool {
-        let holds = lock(&self.queue).hold_slow(slow);
-        // It may have held another tenant before.
-        lock(&self.current).wake(&self.queue);
-        holds
-    }
-
-    /// Lets the work go on that [`Pool::hold_slow`] has held.
-    pub(super) fn release(&self) {
-        lock(&self.queue).release();
-        lock(&self.current).wake(&self.queue);
-    }
-
-    /// When the pool last left connections behind. Work that began before may never end.
-    #[must_use]
-    pub fn renewed_at(&self) -> Option<Instant> {
-        let of_workers = self.workers.as_ref().and_then(|workers| workers.renewed_at());
-        let generation = self.generation();
-        generation.is_renewed.then_some(generation.made_at).max(of_workers)
-    }
-
-    /// Begins the jobs of a tenant whose rest is over: no other work may come that would.
-    async fn keep_waking(&self) -> ! {
-        loop {
-            tokio::time::sleep(LOOK_AGAIN).await;
-            lock(&self.current).wake(&self.queue);
-        }
-    }
-
-    /// Ready when the pool has left this job behind, or the job has ended.
-    async fn has_left(&self, ticket: &Ticket) {
-        while lock(&self.queue).is_running(ticket) {
-            tokio::time::sleep(LOOK_AGAIN).await;
-            self.generation();
-        }
-    }
-
-    /// One connection, for work that needs no other.
+    /// Creates a pool of one connection, for CLI commands.
     #[must_use]
     pub fn single(url: &DatabaseUrl, timeout: Duration) -> Pool {
-        Pool::new(url, 1, timeout, &LostAt::default())
+        Pool::new(url, 1, timeout)
     }
 
-    /// Runs `work` for all tenants, which goes first in the queue. For the work of one tenant there are [`Pool::run_for`] and [`Pool::run_in`].
+    /// Creates another pool on the same database, with `size` connections of its own.
+    pub(super) fn sibling(&self, size: u32) -> Pool {
+        Pool { current: Arc::new(RwLock::new(Generation::new(0, &self.url, size))), ..self.clone() }
+    }
+
+    /// Rejects work while the disk has no more space than a checkpoint of `wal` needs.
+    pub(super) fn reserving_space_for(self, wal: PathBuf) -> Pool {
+        Pool { wal: Some(wal.into()), ..self }
+    }
+
+    /// Runs `work` with a connection on a blocking thread. Callers are served in FIFO order.
     ///
-    /// Once begun, `work` runs to its end even when the caller goes away, unless the process ends first. Waiting costs no thread and
-    /// no connection.
+    /// Dropping the future while it is queued cancels the work. Work that has begun always runs to
+    /// its end.
     ///
     /// # Errors
-    /// [`DbError::Busy`] when its turn did not come within the pool's timeout, [`DbError::Unreachable`] when the database is away,
-    /// [`DbError::Bug`] when `work` panicked, else what `work` says.
+    /// - [`DbError::Busy`] or [`DbError::Unreachable`] if no connection was available within the
+    ///   pool timeout. `work` has not run.
+    /// - [`DbError::Unanswered`] if the database stopped responding. `work` may still complete, or
+    ///   hang forever with everything that it captured.
+    /// - [`DbError::Bug`] if `work` panicked, and any error that it returns.
     pub async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Db) -> Result<T, DbError> + Send + 'static,
     ) -> Result<T, DbError> {
-        self.run_here(Lane::Background, "", work).await
-    }
-
-    /// As [`Pool::run_in`], but on this pool's own connections also on Citus: for tables that every server has.
-    pub async fn run_here<T: Send + 'static>(
-        &self,
-        lane: Lane,
-        tenant_id: &str,
-        work: impl FnOnce(&mut Db) -> Result<T, DbError> + Send + 'static,
-    ) -> Result<T, DbError> {
-        let (deadline, name) = (self.deadline(), format!("{lane:?} {tenant_id}"));
-        let _share = deadline.wait_for(self.untaken.take(&name), || true).await.ok_or(DbError::Busy)?;
-        let of_job = deadline.clone();
-        let (current, pause, journal) = (Arc::downgrade(&self.current), Arc::clone(&self.pause), self.journal.clone());
-        let of_writer = journal.is_some().then(|| Arc::downgrade(&self.queue));
-        let (writes_everywhere, (answer, mut done)) = (self.writes_everywhere, oneshot::channel());
-        let job = move |ticket: &Ticket| {
-            let Some(connections) = current.upgrade().map(|current| lock(&current).connections.clone()) else { return };
-            let run = || {
-                let mut pooled = connect(&connections, of_job.at())?;
-                drop(pause.read());
-                journal.as_deref().map_or(Ok(()), journal::require_room)?;
-                note_answers(&mut pooled.db, Arc::clone(&ticket.heard_at));
-                if writes_everywhere {
-                    citus::keep_no_connections(&mut pooled.db)?;
-                }
-                let began = of_writer.and_then(|queue| Some((queue.upgrade()?, Instant::now(), computed())));
-                let result = work(&mut pooled.db);
-                if let Some((queue, began, before)) = began {
-                    lock(&queue).rest(ticket, began.elapsed(), computed().saturating_sub(before));
-                }
-                pooled.sound_at = result.is_ok().then(Instant::now);
-                pooled.has_failed |= matches!(result, Err(DbError::Database(_) | DbError::CommitUnknown(_)));
-                result
-            };
-            let panicked = |_| Err(DbError::Bug("the work on the database panicked".to_owned()));
-            // The caller may have gone.
-            drop(answer.send(catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(panicked)));
-        };
-        let waiting = self.enqueue(tenant_id, lane, Box::new(job));
-        let in_time = tokio::select! {
-            in_time = deadline.wait_for(&mut done, || lock(&self.queue).is_waiting(&waiting.ticket)) => in_time,
-            never = self.keep_waking() => never,
-        };
-        let done = match in_time {
-            Some(done) => done,
-            None if waiting.cancel().is_some() => return Err(DbError::Busy),
-            // It has begun.
-            None => tokio::select! {
-                done = tokio::time::timeout(self.hung_after, &mut done) => done.map_err(|_| DbError::Unanswered)?,
-                () = self.has_left(&waiting.ticket) => Ok(done.try_recv().map_err(|_| DbError::Unanswered)?),
+        let deadline = Instant::now() + self.timeout;
+        let generation = self.current();
+        let permit = generation.acquire(1, deadline).await.ok_or(DbError::Busy)?;
+        let mut abandoned = generation.abandoned.subscribe();
+        let wal = self.wal.clone();
+        let task = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            if let Some(wal) = wal {
+                sqlite::require_checkpoint_space(&wal)?;
+            }
+            generation.execute(deadline, work)
+        });
+        let result = tokio::select! {
+            biased;
+            joined = task => match joined {
+                Ok(result) => result,
+                Err(error) if error.is_panic() => Err(DbError::Bug("database work panicked".to_owned())),
+                // The runtime shut down before the task started.
+                Err(_) => Err(DbError::Busy),
             },
+            // An error means that the generation is gone, and the task is about to finish.
+            Ok(_) = abandoned.wait_for(|abandoned| *abandoned) => Err(DbError::Unanswered),
         };
-        // A generation that is left behind drops the jobs that have no thread yet.
-        let result = done.unwrap_or(Err(DbError::Busy));
-        match &result {
-            Ok(_) => *lock(&self.done_at) = Instant::now(),
-            Err(fault) if fault.is_disk_full() => *lock(&self.disk_full_at) = Some(Instant::now()),
-            Err(_) => {}
+        if result.as_ref().is_err_and(DbError::is_disk_full) {
+            *self.disk_full_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
         }
         result
     }
 
-    /// Whether work has failed on a full disk `within` this time.
+    /// How often the pool has replaced its connections because the database stopped responding.
+    ///
+    /// Work of an earlier generation may never finish, so state that it can hold, such as the key
+    /// gate, must be replaced when this number changes.
     #[must_use]
-    pub fn met_full_disk(&self, within: Duration) -> bool {
-        lock(&self.disk_full_at).is_some_and(|at| at.elapsed() < within)
+    pub fn generation(&self) -> u64 {
+        self.current().number
     }
 
-    /// Its connections at this moment.
+    /// Whether work on this database has failed on a full disk during the last `within`.
+    #[must_use]
+    pub fn met_full_disk(&self, within: Duration) -> bool {
+        let failed_at = *self.disk_full_at.lock().unwrap_or_else(PoisonError::into_inner);
+        failed_at.is_some_and(|at| at.elapsed() < within)
+    }
+
+    /// The current connection counts.
     #[must_use]
     pub fn usage(&self) -> Usage {
-        let connections = self.generation().connections.clone();
+        let connections = &self.current().connections;
         let state = connections.state();
         Usage { max: connections.max_size(), open: state.connections, idle: state.idle_connections }
     }
 
-    /// Whether a connection is in use, also one that hangs and was left behind, or old sessions are yet to be ended.
-    pub(super) fn is_at_work(&self) -> bool {
-        let (Usage { open, idle, .. }, current) = (self.usage(), self.generation());
-        open > idle || current.left_behind.strong_count() > 0 || (open == 0 && !current.given_up.is_empty())
+    /// Abandons all connections and starts a new generation. Every waiting caller gets an error.
+    pub(super) fn reset(&self) {
+        let old = {
+            let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
+            let new = Generation::new(current.number + 1, &self.url, current.connections.max_size());
+            std::mem::replace(&mut *current, new)
+        };
+        old.permits.close();
+        old.abandoned.send_replace(true);
+        // Hung threads keep the old r2d2 pool alive. A checkout closes its idle connections, since
+        // they now fail validation without a round trip.
+        drop(old.connections.try_get());
+    }
+
+    /// Waits up to `timeout` for running work to finish, and holds back new work until the result
+    /// is dropped.
+    pub(super) async fn pause(&self, timeout: Duration) -> Option<OwnedSemaphorePermit> {
+        let generation = self.current();
+        generation.acquire(generation.connections.max_size(), Instant::now() + timeout).await
+    }
+
+    /// Whether `other` is a clone of this pool.
+    pub(super) fn is_same(&self, other: &Pool) -> bool {
+        Arc::ptr_eq(&self.current, &other.current)
+    }
+
+    fn current(&self) -> Arc<Generation> {
+        Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
-/// A job in the queue. It leaves the queue when its caller goes away.
-struct Waiting<'a> {
-    queue: &'a Mutex<Queue<Job>>,
-    ticket: Ticket,
-}
-
-impl Waiting<'_> {
-    fn cancel(&self) -> Option<Job> {
-        lock(self.queue).cancel(&self.ticket)
+impl Generation {
+    fn new(number: u64, url: &DatabaseUrl, size: u32) -> Arc<Generation> {
+        let abandoned = watch::Sender::new(false);
+        let connections = r2d2::Pool::builder()
+            .max_size(size)
+            .min_idle(Some(1))
+            // Checkouts bring their own timeout. r2d2 caps its reconnect backoff at half of this.
+            .connection_timeout(2 * RECONNECT_INTERVAL)
+            .error_handler(Box::new(ErrorLogger))
+            .build_unchecked(ConnectionManager { url: url.clone(), abandoned: abandoned.subscribe() });
+        Arc::new(Generation { number, connections, permits: Arc::new(Semaphore::new(size as usize)), abandoned })
     }
-}
 
-impl Drop for Waiting<'_> {
-    fn drop(&mut self) {
-        self.cancel();
+    /// Returns `None` at the deadline, or as soon as the generation is abandoned.
+    async fn acquire(&self, count: u32, deadline: Instant) -> Option<OwnedSemaphorePermit> {
+        let permits = Arc::clone(&self.permits).acquire_many_owned(count);
+        tokio::time::timeout_at(deadline.into(), permits).await.ok()?.ok()
     }
-}
 
-pub(super) fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Work of many short statements may take long, and does not hang.
-fn note_answers(db: &mut Db, heard_at: Arc<Mutex<Instant>>) {
-    if let Db::Postgres(postgres) | Db::Citus(postgres) = db {
-        postgres.connection().set_instrumentation(move |_: InstrumentationEvent<'_>| *lock(&heard_at) = Instant::now());
+    /// The caller holds a permit, so the checkout only waits if a connection has to be opened.
+    fn execute<T>(&self, deadline: Instant, work: impl FnOnce(&mut Db) -> Result<T, DbError>) -> Result<T, DbError> {
+        let mut connection = self
+            .connections
+            .get_timeout(deadline.saturating_duration_since(Instant::now()))
+            .map_err(|error| DbError::Unreachable(one_line(&error.to_string())))?;
+        connection.run(work)
     }
-}
-
-/// Checks out a connection. Each thread finds a free one, unless the database is unreachable.
-fn connect(connections: &r2d2::Pool<Manager>, deadline: Instant) -> Result<r2d2::PooledConnection<Manager>, DbError> {
-    connections.get_timeout(deadline.saturating_duration_since(Instant::now())).map_err(|error| {
-        let all_are_open = connections.state().connections == connections.max_size();
-        if all_are_open { DbError::Busy } else { DbError::Unreachable(one_line(&error.to_string())) }
-    })
 }
 
 #[cfg(test)]
-mod tests;
+mod tests {
+    use std::sync::mpsc;
+
+    use diesel::connection::SimpleConnection;
+    use futures_util::FutureExt;
+    use futures_util::future::{join_all, poll_immediate};
+    use tempfile::TempDir;
+    use tokio::sync::oneshot;
+    use tokio::task::JoinHandle;
+
+    use super::*;
+    use crate::on_db;
+
+    fn sqlite_pool(size: u32) -> (TempDir, Pool) {
+        let directory = tempfile::tempdir().unwrap();
+        let url = DatabaseUrl::Sqlite(directory.path().join("orders.db"));
+        (directory, Pool::new(&url, size, Duration::from_mins(1)))
+    }
+
+    /// Occupies one connection until the sender is dropped. The handle is that of the caller.
+    async fn occupy(pool: &Pool) -> (mpsc::Sender<()>, JoinHandle<Result<(), DbError>>) {
+        let (release, released) = mpsc::channel();
+        let (start, started) = oneshot::channel();
+        let pool = pool.clone();
+        let work = move |_: &mut Db| {
+            start.send(()).unwrap();
+            released.recv().unwrap_err();
+            Ok(())
+        };
+        let caller = tokio::spawn(async move { pool.run(work).await });
+        started.await.unwrap();
+        (release, caller)
+    }
+
+    #[tokio::test]
+    async fn callers_are_served_in_order_of_arrival() {
+        let (_directory, pool) = sqlite_pool(1);
+        let (record, recorded) = mpsc::channel();
+        let calls = (0..10).map(|number| {
+            let record = record.clone();
+            pool.run(move |_| Ok(record.send(number)))
+        });
+        assert!(join_all(calls).await.iter().all(Result::is_ok));
+        assert!(recorded.try_iter().eq(0..10));
+    }
+
+    #[tokio::test]
+    async fn queued_work_is_dropped_when_its_caller_times_out_or_leaves() {
+        let (_directory, pool) = sqlite_pool(1);
+        let (release, _) = occupy(&pool).await;
+        let captured = Arc::new(());
+        let work = || {
+            let captured = Arc::clone(&captured);
+            move |_: &mut Db| Ok(captured)
+        };
+
+        let impatient = Pool { timeout: Duration::from_millis(10), ..pool.clone() };
+        assert!(matches!(impatient.run(work()).await, Err(DbError::Busy)));
+        assert!(pool.run(work()).now_or_never().is_none());
+        assert_eq!(Arc::strong_count(&captured), 1);
+
+        drop(release);
+        pool.run(Db::now).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn running_work_keeps_its_permit_when_its_caller_leaves() {
+        let (_directory, pool) = sqlite_pool(1);
+        let (release, caller) = occupy(&pool).await;
+        caller.abort();
+        assert!(caller.await.unwrap_err().is_cancelled());
+        assert_eq!(pool.current().permits.available_permits(), 0);
+
+        drop(release);
+        pool.run(Db::now).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_panic_is_reported_as_a_bug_and_rolls_back() {
+        let (_directory, pool) = sqlite_pool(1);
+        let create = |db: &mut Db| Ok(on_db!(db, conn => conn.batch_execute("CREATE TABLE once (id)"))?);
+        let panics = move |db: &mut Db| -> Result<(), DbError> {
+            create(db)?;
+            panic!("inside the transaction")
+        };
+        let result = pool.run(move |db| db.transaction(Duration::ZERO, panics)).await;
+        assert!(matches!(result, Err(DbError::Bug(_))), "{result:?}");
+        pool.run(create).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_reset_fails_running_and_queued_callers_and_serves_new_ones() {
+        let (_directory, pool) = sqlite_pool(1);
+        let (_still_hanging, running) = occupy(&pool).await;
+        let mut queued = Box::pin(pool.run(Db::now));
+        assert!(poll_immediate(&mut queued).await.is_none());
+
+        pool.reset();
+
+        assert!(matches!(running.await.unwrap(), Err(DbError::Unanswered)));
+        assert!(matches!(queued.now_or_never(), Some(Err(DbError::Busy))));
+        pool.run(Db::now).await.unwrap();
+        assert_eq!(pool.generation(), 1);
+    }
+
+    #[test]
+    fn a_reset_closes_the_connections_that_do_not_hang() {
+        let (_directory, pool) = sqlite_pool(3);
+        let old = pool.current();
+        let [_hanging, late, idle] = [(); 3].map(|()| old.connections.get_timeout(pool.timeout).unwrap());
+        drop(idle);
+        pool.reset();
+        drop(late);
+        assert_eq!(old.connections.state().connections, 1);
+    }
+
+    #[tokio::test]
+    async fn a_pause_waits_for_running_work_and_holds_back_new_work() {
+        let (_directory, pool) = sqlite_pool(2);
+        let (release, _) = occupy(&pool).await;
+        assert!(pool.pause(Duration::from_millis(10)).await.is_none());
+
+        drop(release);
+        let paused = pool.pause(pool.timeout).await.unwrap();
+        let impatient = Pool { timeout: Duration::from_millis(10), ..pool.clone() };
+        assert!(matches!(impatient.run(Db::now).await, Err(DbError::Busy)));
+
+        drop(paused);
+        pool.run(Db::now).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn the_writer_rejects_work_that_would_take_the_space_for_a_checkpoint() {
+        let (directory, reads) = sqlite_pool(1);
+        // A sparse file stands in for a WAL as large as the volume.
+        let wal = directory.path().join("large");
+        let file = std::fs::File::create(&wal).unwrap();
+        let volume = rustix::fs::statvfs(directory.path()).unwrap();
+        file.set_len(volume.f_blocks * volume.f_frsize).unwrap();
+        reads.run(Db::now).await.unwrap();
+        let writes = reads.sibling(1).reserving_space_for(wal);
+
+        assert!(matches!(writes.run(Db::now).await, Err(DbError::NoRoom)));
+        assert!(reads.met_full_disk(Duration::MAX));
+        file.set_len(0).unwrap();
+        writes.run(Db::now).await.unwrap();
+    }
+}

@@ -1,55 +1,83 @@
-//! A connection to PostgreSQL that sends a transaction's inserts together. Each round trip costs a new order a tenth of its time, so
-//! that rows which nobody has to wait for travel as one statement: `WITH row0 AS (INSERT …), row1 AS (INSERT …) INSERT …`.
+//! A PostgreSQL connection that batches the inserts of a transaction.
+//!
+//! Each round trip costs a new order about a tenth of its time. Inserts whose result nobody needs
+//! are therefore buffered and sent as one statement: `WITH row0 AS (INSERT …) INSERT …`.
 
-use diesel::connection::{AnsiTransactionManager, TransactionManager, TransactionManagerStatus};
-use diesel::pg::{Pg, PgConnection};
+use diesel::connection::{AnsiTransactionManager, SimpleConnection, TransactionManager, TransactionManagerStatus};
+use diesel::dsl::sql;
+use diesel::pg::Pg;
 use diesel::prelude::*;
 use diesel::query_builder::{AstPass, QueryFragment, QueryId};
 use diesel::result::Error;
+use diesel::sql_types::Bool;
 
-/// The connection, and the inserts that it has not sent yet.
+use super::timeline::Timeline;
+
+/// A PostgreSQL connection and its buffered inserts.
 pub struct Postgres {
     connection: PgConnection,
-    collected: Vec<Insert>,
-    /// Why they failed. Every statement after that fails too, and says less.
-    failure: Option<Error>,
-    /// Whether the next transaction may get another session at the server.
+    buffer: Vec<Insert>,
+    /// The error of an implicit flush. Later statements only report an aborted transaction.
+    flush_error: Option<Error>,
+    /// Whether the next transaction may run in another server session.
     pub(super) is_behind_pooler: bool,
+    /// The server's timeline when it was last checked, if the server reveals it.
+    pub(super) timeline: Option<Timeline>,
 }
 
-/// An insert of Diesel, with its row.
+/// An insert statement with its values.
 pub(super) type Insert = Box<dyn QueryFragment<Pg> + Send>;
 
 impl Postgres {
     pub(super) fn new(connection: PgConnection, is_behind_pooler: bool) -> Postgres {
-        Postgres { connection, collected: Vec::new(), failure: None, is_behind_pooler }
+        Postgres { connection, buffer: Vec::new(), flush_error: None, is_behind_pooler, timeline: None }
     }
 
-    /// The connection, for a statement that has to see all inserts before it: so they are sent now.
+    /// The Diesel connection. Buffered inserts are sent first, so the next statement sees them.
     pub fn connection(&mut self) -> &mut PgConnection {
-        if !self.collected.is_empty() {
-            let inserts = Together(std::mem::take(&mut self.collected));
-            let failure = inserts.execute(&mut self.connection).err();
-            self.failure = self.failure.take().or(failure);
+        if !self.buffer.is_empty() {
+            let batch = InsertBatch(std::mem::take(&mut self.buffer));
+            let error = batch.execute(&mut self.connection).err();
+            self.flush_error = self.flush_error.take().or(error);
         }
         &mut self.connection
     }
 
-    /// Keeps an insert for the next round trip of its transaction. Outside a transaction it is sent at once: no COMMIT would come.
-    pub(super) fn collect(&mut self, insert: Insert) -> QueryResult<()> {
-        self.collected.push(insert);
-        if self.is_in_transaction() { Ok(()) } else { self.send_collected() }
+    /// Buffers an insert. Outside a transaction it is sent at once, since no COMMIT will follow.
+    pub(super) fn buffer(&mut self, insert: Insert) -> QueryResult<()> {
+        self.buffer.push(insert);
+        if self.is_in_transaction() { Ok(()) } else { self.flush() }
     }
 
-    /// Sends what is collected, and says whether that and all before it went well.
-    pub(super) fn send_collected(&mut self) -> QueryResult<()> {
+    /// Sends the buffered inserts, and returns the first error since the last flush.
+    pub(super) fn flush(&mut self) -> QueryResult<()> {
         self.connection();
-        self.failure.take().map_or(Ok(()), Err)
+        self.flush_error.take().map_or(Ok(()), Err)
     }
 
-    /// Forgets what is collected: its transaction is not to commit.
-    pub(super) fn forget_collected(&mut self) {
-        self.collected.clear();
+    /// Drops the buffered inserts of a transaction that will roll back.
+    pub(super) fn clear_buffer(&mut self) {
+        self.buffer.clear();
+    }
+
+    /// Whether the next transaction can write. If not, the connection must be dropped.
+    pub(super) fn is_writable(&mut self) -> QueryResult<bool> {
+        // `pg_dump` leaves an empty search path behind in a pooler's session.
+        let condition = "current_setting('transaction_read_only') = 'off' AND current_schema() IS NOT NULL";
+        let is_writable: bool = diesel::select(sql::<Bool>(condition)).get_result(self.connection())?;
+        if !is_writable {
+            self.discard_pooler_session();
+        }
+        Ok(is_writable)
+    }
+
+    /// Makes a pooler close its server session when this connection is dropped. It does that only
+    /// for a client that disconnects inside a transaction.
+    pub(super) fn discard_pooler_session(&mut self) {
+        if self.is_behind_pooler {
+            // If this fails, the connection is closed already.
+            let _ = self.connection.batch_execute("BEGIN");
+        }
     }
 
     fn is_in_transaction(&mut self) -> bool {
@@ -60,11 +88,11 @@ impl Postgres {
     }
 }
 
-/// Several inserts as one statement, which the connection prepares once for each combination of tables. No part sees the rows of
-/// another one; foreign keys are checked at its end.
-struct Together(Vec<Insert>);
+/// Several inserts as one statement, prepared once per combination of tables. The inserts do not
+/// see each other's rows; foreign keys are checked at the end of the statement.
+struct InsertBatch(Vec<Insert>);
 
-impl QueryFragment<Pg> for Together {
+impl QueryFragment<Pg> for InsertBatch {
     fn walk_ast<'b>(&'b self, mut out: AstPass<'_, 'b, Pg>) -> QueryResult<()> {
         let Some((last, others)) = self.0.split_last() else { return Ok(()) };
         for (number, insert) in others.iter().enumerate() {
@@ -78,10 +106,10 @@ impl QueryFragment<Pg> for Together {
     }
 }
 
-impl QueryId for Together {
+impl QueryId for InsertBatch {
     type QueryId = ();
 
     const HAS_STATIC_QUERY_ID: bool = false;
 }
 
-impl RunQueryDsl<PgConnection> for Together {}
+impl RunQueryDsl<PgConnection> for InsertBatch {}

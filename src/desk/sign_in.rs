@@ -8,7 +8,7 @@ use super::door::{finish, go_to, html, is_local, may_look, own_path, read_form, 
 use crate::api::AppState;
 use crate::api::trace_id::TraceId;
 use crate::api_key::{self, Principal, UNKNOWN_KEY, session};
-use crate::db::{DbError, Lane};
+use crate::db::DbError;
 use crate::problem::{Code, Problem};
 
 /// The most bytes of a form that anybody may send: a key, and the address to go back to.
@@ -78,8 +78,7 @@ async fn open(request: &HttpRequest, state: &AppState, key: &str) -> Result<Stri
     may_look(&who)?;
     state.sign_ins.count(&who)?;
     let tenant_id = who.tenant_id.clone();
-    let begun =
-        state.pools.writes.run_here(Lane::Commands, &tenant_id, move |db| session::begin(db, &who.key_hash)).await;
+    let begun = state.pools.writes.run(move |db| session::begin(db, &who.key_hash)).await;
     let token = begun.map_err(|fault| fault.problem(trace_id.as_str()))?;
     state.meet_token::<Principal>(token.clone(), &tenant_id);
     Ok(token)
@@ -88,9 +87,7 @@ async fn open(request: &HttpRequest, state: &AppState, key: &str) -> Result<Stri
 /// Ends a session. A token that is nobody's costs no write.
 async fn close(state: &AppState, token: String) -> Result<(), DbError> {
     match state.identify_token(token.clone(), session::owner, |who| &who.tenant_id).await? {
-        Some(who) => {
-            state.pools.writes.run_here(Lane::Commands, &who.tenant_id, move |db| session::end(db, &token)).await
-        }
+        Some(_) => state.pools.writes.run(move |db| session::end(db, &token)).await,
         None => Ok(()),
     }
 }

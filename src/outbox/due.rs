@@ -2,19 +2,17 @@
 
 use std::time::Duration;
 
-use diesel::dsl::sql;
 use diesel::prelude::*;
 use diesel::sql_types::{Bool, Text};
 
 use super::State;
 use super::lease::PENDING;
 use crate::connection::Destination;
-use crate::db::schema::outbox;
 use crate::db::{Db, DbError};
 use crate::on_db;
 
 /// A connection with something due.
-#[derive(Queryable, QueryableByName)]
+#[derive(QueryableByName)]
 struct DueConnection {
     #[diesel(sql_type = Text)]
     tenant_id: String,
@@ -22,36 +20,9 @@ struct DueConnection {
     destination: String,
 }
 
-/// The connections that have something due, of all tenants or of some. The one question across tenants: a relay serves each by itself.
+/// The connections of all tenants that have a message due, and whose circuit breaker is not open.
 /// `max_delay` is that of [`LeasePolicy`](super::lease::LeasePolicy).
-pub fn connections(
-    db: &mut Db,
-    tenants: Option<&[String]>,
-    max_delay: Duration,
-) -> Result<Vec<(String, Destination)>, DbError> {
-    let rows = match tenants {
-        None => of_all(db, max_delay)?,
-        Some(tenants) => of_some(db, tenants, max_delay)?,
-    };
-    let known = |row: DueConnection| Some((row.tenant_id, Destination::from_text(&row.destination)?));
-    Ok(rows.into_iter().filter_map(known).collect())
-}
-
-/// For the tenants of one worker of Citus. Citus needs their names at every table of a statement, which is slow with many. So this
-/// reads one table, and leaves the circuit breakers to the lease.
-fn of_some(db: &mut Db, tenants: &[String], max_delay: Duration) -> Result<Vec<DueConnection>, DbError> {
-    let now = db.now()?;
-    Ok(on_db!(db, conn => outbox::table
-        .filter(outbox::tenant_id.eq_any(tenants))
-        .filter(sql::<Bool>(PENDING))
-        .filter(outbox::next_attempt_at.le(now).or(outbox::next_attempt_at.gt(now + max_delay)))
-        .select((outbox::tenant_id, outbox::destination))
-        .distinct()
-        .load(conn))?)
-}
-
-/// Those whose circuit breaker is not open.
-fn of_all(db: &mut Db, max_delay: Duration) -> Result<Vec<DueConnection>, DbError> {
+pub fn connections(db: &mut Db, max_delay: Duration) -> Result<Vec<(String, Destination)>, DbError> {
     let (now, too_far) = (db.clock(Duration::ZERO), db.clock(max_delay));
     let due_at = |destination: &str, table: &str, is_its_row: &str| {
         let [is_due, is_too_far] = conditions(("connections.tenant_id", destination), &now, &too_far);
@@ -68,7 +39,9 @@ fn of_all(db: &mut Db, max_delay: Duration) -> Result<Vec<DueConnection>, DbErro
     });
     let shops = due_at("connections.channel", "shop_connections", "1 = 1");
     let query = fixed.chain([shops]).collect::<Vec<_>>().join(" UNION ALL ");
-    Ok(on_db!(db, conn => diesel::sql_query(query).load(conn))?)
+    let rows: Vec<DueConnection> = on_db!(db, conn => diesel::sql_query(query).load(conn))?;
+    let known = |row: DueConnection| Some((row.tenant_id, Destination::from_text(&row.destination)?));
+    Ok(rows.into_iter().filter_map(known).collect())
 }
 
 /// What a lease would find to do.

@@ -24,7 +24,7 @@ use crate::bulkhead::Bulkheads;
 use crate::config::Config;
 use crate::connection::Destination;
 use crate::connection::outcome::{self, Failure, Outcome};
-use crate::db::{Db, DbError, Lane, Pool};
+use crate::db::{Db, DbError, Pool};
 use crate::idempotency::Retention;
 use crate::metrics::Metrics;
 
@@ -66,9 +66,6 @@ const RECORD_AGAIN_WAIT: Duration = Duration::from_millis(20);
 /// How long the first and the last statement are waited for: on Citus they need every worker.
 const ALL_TENANTS: Duration = Duration::from_secs(3);
 
-/// The name of the relay's question about all tenants.
-const DUE: &str = "what is due";
-
 impl Relay {
     /// A relay that works with connections of `pool`.
     #[must_use]
@@ -77,7 +74,7 @@ impl Relay {
         let max_delay = config.retry.cap.max(config.erp_settle).max(config.lease).max(ordering::POSTPONED_FOR);
         Relay {
             destinations: Destinations::new(config),
-            pool: pool.patient(),
+            pool,
             metrics,
             leasing: LeasePolicy { parallel: config.relay_parallel, length: config.lease, max_delay, takes_over: true },
             policy: DeliveryPolicy {
@@ -152,7 +149,7 @@ impl Relay {
 
     async fn due(&self) -> Result<Vec<Queue>, DbError> {
         let max_delay = self.leasing.max_delay;
-        self.pool.across(DUE, move |db, tenants| due::connections(db, tenants, max_delay)).await
+        self.pool.run(move |db| due::connections(db, max_delay)).await
     }
 
     /// One round of `serve` for every queue: lease for all, attempt, record. Tests use it to go step by step. Returns the number of attempts.
@@ -162,7 +159,7 @@ impl Relay {
     /// ends.
     pub async fn run_once(&self) -> Result<usize, DbError> {
         let due = self.due().await?;
-        let leased = join_all(due.iter().map(|queue| self.lease(queue, self.leasing(queue)))).await;
+        let leased = join_all(due.iter().map(|queue| self.lease(queue, self.leasing()))).await;
         let rounds = join_all(due.iter().zip(leased).map(async |(queue, jobs)| {
             let ended = join_all(jobs.into_iter().map(|job| self.attempt(job))).await;
             if !ended.is_empty() && self.record(queue, &ended, None, None).await.is_err() {
@@ -184,7 +181,7 @@ impl Relay {
     /// only itself. `more` says that something is due while others are under way. Once it is closed, another `serve` leases for the queue.
     async fn serve(self: Arc<Relay>, queue: Queue, mut more: mpsc::Receiver<()>) {
         let mut under_way = JoinSet::new();
-        let mut jobs = self.lease(&queue, self.leasing(&queue)).await;
+        let mut jobs = self.lease(&queue, self.leasing()).await;
         loop {
             for job in jobs {
                 let relay = Arc::clone(&self);
@@ -201,7 +198,7 @@ impl Relay {
                 Some(()) = more.recv() => None,
             };
             let ended = gather(next, &mut under_way).await;
-            let leasing = self.leasing(&queue).filter(|_| !more.is_closed());
+            let leasing = self.leasing().filter(|_| !more.is_closed());
             jobs = if ended.is_empty() {
                 self.lease(&queue, leasing).await
             } else if let Ok(jobs) = self.record(&queue, &ended, None, leasing).await {
@@ -224,10 +221,8 @@ impl Relay {
     }
 
     /// The limits of the next lease; `None` when the relay is stopping.
-    fn leasing(&self, queue: &Queue) -> Option<LeasePolicy> {
-        // The outage of one worker of Citus fails nothing of a relay that has no attempt there.
-        let takes_over = !self.pool.was_unseen(DUE, &queue.0, Outage::GRACE);
-        (!self.stopping.load(Ordering::Relaxed)).then_some(LeasePolicy { takes_over, ..self.leasing })
+    fn leasing(&self) -> Option<LeasePolicy> {
+        (!self.stopping.load(Ordering::Relaxed)).then_some(self.leasing)
     }
 
     /// Leases what is due of a connection. A fault is logged, and changes nothing for the others.
@@ -242,7 +237,7 @@ impl Relay {
             let next = lease::lease(db, &key.0, key.1, leasing.max_delay, limited, tell)?;
             Ok(Committed { lost: Vec::new(), next })
         };
-        let jobs = self.jobs(queue, Lane::Background, lease).await;
+        let jobs = self.jobs(queue, lease).await;
         jobs.inspect_err(|fault| log::warn!("the relay cannot lease for {}: {fault}", queue.0)).unwrap_or_default()
     }
 
@@ -261,7 +256,7 @@ impl Relay {
             let leasing = |now| leasing.map(|leasing| outage.limit(&key, (asked_at, now), leasing));
             record::commit_attempts(db, &key, &attempts, &policy, shorter_wait, leasing, tell)
         };
-        self.jobs(queue, Lane::Records, commit).await
+        self.jobs(queue, commit).await
     }
 
     /// Records one attempt after its batch has failed: another one may be to blame. Tries for the longest pause of the settings at least, and
@@ -270,7 +265,7 @@ impl Relay {
         let record = || async {
             let (leased, length) = (ended.leased.clone(), self.leasing.length);
             // Where this fails, the record fails, too, and says why. But the grace may be over by then.
-            if self.pool.run_in(Lane::Records, &queue.0, move |db| lease::renew(db, &leased, length)).await.is_err() {
+            if self.pool.run(move |db| lease::renew(db, &leased, length)).await.is_err() {
                 self.outage.goes_on(Some(queue));
             }
             self.record(queue, slice::from_ref(ended), Some(RECORD_AGAIN_WAIT), None).await
@@ -286,7 +281,6 @@ impl Relay {
     async fn jobs(
         &self,
         queue: &Queue,
-        lane: Lane,
         transaction: impl FnOnce(&mut Db, Instant, Tell) -> Result<Committed, DbError> + Send + 'static,
     ) -> Result<Vec<Job>, DbError> {
         let asked_at = Instant::now();
@@ -298,7 +292,7 @@ impl Relay {
         };
         // Leases count from its turn, so they end slightly earlier for this relay than in the database.
         let work = move |db: &mut Db| Ok((Instant::now(), transaction(db, asked_at, Box::new(tell))?));
-        let worked = self.pool.run_in(lane, &queue.0, work).await;
+        let worked = self.pool.run(work).await;
         if worked.is_err() || asked_at.elapsed() > Outage::SLOW {
             self.outage.goes_on(Some(queue));
         }
@@ -307,7 +301,7 @@ impl Relay {
         if !is_wanted && let Ok(unsent) = told.try_recv() {
             let give_back = || {
                 let (key, unsent) = (queue.clone(), unsent.clone());
-                self.pool.run_for(&queue.0, move |db| record::give_back(db, &key, &unsent))
+                self.pool.run(move |db| record::give_back(db, &key, &unsent))
             };
             insist(&unsent[0], self.leasing.length, give_back).await?;
         }

@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 use super::ask::{Asker, NoAnswer, unreadable};
 use super::looks::{Look, update};
 use super::switched_off;
-use crate::db::{Db, DbError, Lane, Pools, Timestamp};
+use crate::db::{Db, DbError, Pools, Timestamp};
 use crate::shop::delivery::{self, Delivery, Processed};
 use crate::shop::woocommerce::{self, Settings, Snapshot, Stage, api};
 use crate::shop::{self, Shop, Way};
@@ -47,7 +47,7 @@ pub(super) async fn look(pools: &Pools, asker: &Asker, look: Look) -> Result<(),
 }
 
 async fn look_once(pools: &Pools, asker: &Asker, shop: Shop) -> Result<(), DbError> {
-    let now = time(pools, &shop).await?;
+    let now = time(pools).await?;
     let found = look_at(pools, asker, &shop, now).await;
     if let Err(error) = &found {
         log::warn!("{}: it cannot be asked what has changed: {error}", shop.name());
@@ -65,8 +65,8 @@ async fn look_once(pools: &Pools, asker: &Asker, shop: Shop) -> Result<(), DbErr
     update(pools, &shop, write).await
 }
 
-async fn time(pools: &Pools, shop: &Shop) -> Result<Timestamp, DbError> {
-    pools.reads.run_here(Lane::Background, &shop.tenant_id, Db::now).await
+async fn time(pools: &Pools) -> Result<Timestamp, DbError> {
+    pools.reads.run(Db::now).await
 }
 
 /// Records what became of a delivery, and says whether its shop is to be asked soon: about a question that the delivery has left open,
@@ -97,8 +97,7 @@ async fn look_at(pools: &Pools, asker: &Asker, shop: &Shop, now: Timestamp) -> R
     let has_more = catch_up(pools, asker, shop).await?;
     let compared = compare(pools, asker, shop).await;
     let of_shop = shop.clone();
-    let unanswered =
-        pools.reads.run_for(&shop.tenant_id, move |db| delivery::unanswered(db, &of_shop, LEFT_TO_PEOPLE)).await?;
+    let unanswered = pools.reads.run(move |db| delivery::unanswered(db, &of_shop, LEFT_TO_PEOPLE)).await?;
     let fetched = fetch(pools, asker, shop, unanswered).await;
     compared.and(fetched).and(switched_off::check(pools, asker, shop).await).and(Ok(has_more))
 }
@@ -175,7 +174,7 @@ async fn keep_news(
     since: Timestamp,
     orders: Vec<String>,
 ) -> Result<Timestamp, DbError> {
-    let (now, mut newest) = (time(pools, shop).await?, since);
+    let (now, mut newest) = (time(pools).await?, since);
     // Each order takes its own turns at the pool, so that other tenants do not wait for a whole page.
     for body in orders {
         let modified_at = keep_if_news(pools, asker, shop, body, now).await?;
@@ -203,13 +202,13 @@ async fn keep_if_news(
         delivery::line_up(db, &mut delivery)?;
         Ok((delivery::newest_kept(db, &delivery)?, delivery))
     };
-    let (known, delivery) = pools.reads.run_in(Lane::Reads, &shop.tenant_id, read).await?;
+    let (known, delivery) = pools.reads.run(read).await?;
     let modified_at = delivery.modified_at;
     // Not on a connection: to compare may take seconds, and would look like a database that hangs.
     if known.is_none_or(|known| is_news(&delivery, &known, &settings)) {
         asker.charge_row(shop);
         let of_shop = shop.clone();
-        pools.writes.run_for(&shop.tenant_id, move |db| keep(db, &of_shop, api::CHANGED, delivery.body)).await?;
+        pools.writes.run(move |db| keep(db, &of_shop, api::CHANGED, delivery.body)).await?;
     }
     Ok(modified_at)
 }
@@ -234,7 +233,7 @@ async fn compare(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnsw
         let after = of_shop.compared_until.map_or(oldest, |until| until.max(oldest));
         Ok((shop::open_orders(db, &of_shop, after, COMPARED)?, delivery::left_to_people(db, &of_shop, LEFT_TO_PEOPLE)?))
     };
-    let (open, left_to_people) = pools.reads.run_for(&shop.tenant_id, read).await?;
+    let (open, left_to_people) = pools.reads.run(read).await?;
     let is_full = i64::try_from(open.len()) == Ok(COMPARED);
     let until = open.last().filter(|_| is_full).map(|(at, _)| *at);
     // Also if these fail: their turn comes again, and the others must get theirs.
@@ -254,7 +253,7 @@ async fn compare(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnsw
     for id in ids {
         let status = there.iter().find(|(known, _)| *known == id).map(|(_, status)| status);
         let (of_shop, body) = (shop.clone(), json!({ "id": id, "status": status }).to_string());
-        if pools.reads.run_in(Lane::Reads, &shop.tenant_id, move |db| differs(db, &of_shop, body)).await? {
+        if pools.reads.run(move |db| differs(db, &of_shop, body)).await? {
             differ.push(id);
         }
     }
@@ -266,11 +265,11 @@ async fn compare(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<(), NoAnsw
 /// the whole one has the same date.
 async fn read_again(pools: &Pools, asker: &Asker, shop: &Shop, ids: Vec<String>) -> Result<(), NoAnswer> {
     let (settings, mut broken) = (Settings::read(&shop.settings).unwrap_or_default(), Vec::new());
-    let now = time(pools, shop).await?;
+    let now = time(pools).await?;
     for id in ids {
         let of =
             Delivery { external_order_id: Some(id.clone()), ..Delivery::new(shop, api::CHANGED, String::new(), now) };
-        let newest = pools.reads.run_in(Lane::Reads, &shop.tenant_id, move |db| delivery::newest_kept(db, &of)).await?;
+        let newest = pools.reads.run(move |db| delivery::newest_kept(db, &of)).await?;
         let said = newest.and_then(|newest| Snapshot::read(&newest, &settings).ok()?);
         if said.is_some_and(|said| said.stage != Stage::Deleted && said.order(&shop.channel, &settings).is_err()) {
             broken.push(id);
@@ -292,7 +291,7 @@ async fn fetch(pools: &Pools, asker: &Asker, shop: &Shop, ids: Vec<String>) -> R
     for id in ids {
         let (of_shop, of_order) = (shop.clone(), id.clone());
         let last = move |db: &mut Db| delivery::last_name(db, &of_shop.tenant_id, (&of_shop.channel, Some(&of_order)));
-        let before = pools.reads.run_in(Lane::Reads, &shop.tenant_id, last.clone()).await?;
+        let before = pools.reads.run(last.clone()).await?;
         let mut answer = asker.ask(shop, &api::one(&id)).await;
         if matches!(answer, Err(NoAnswer::NoOrder)) {
             if !shows_orders(asker, shop).await? {
@@ -320,7 +319,7 @@ async fn fetch(pools: &Pools, asker: &Asker, shop: &Shop, ids: Vec<String>) -> R
             let is_wanted = last(db)? == before && !switched_off::use_last_copy(db, &of_shop, &id, &body)?;
             if is_wanted { keep(db, &of_shop, delivery::PRESENT, body) } else { Ok(()) }
         };
-        pools.writes.run_for(&shop.tenant_id, write).await?;
+        pools.writes.run(write).await?;
     }
     fetched
 }
@@ -334,14 +333,14 @@ async fn shows_orders(asker: &Asker, shop: &Shop) -> Result<bool, NoAnswer> {
 /// Whether an answer shows an order as it was before, as a cache or a replica does. An earlier date alone may be a clock that was put
 /// back. But a payment stays, and of two deliveries whose dates and arrivals agree, the first one is over.
 async fn is_old_copy(pools: &Pools, shop: &Shop, body: &str) -> Result<bool, DbError> {
-    let mut answer = Delivery::new(shop, delivery::PRESENT, body.to_owned(), time(pools, shop).await?);
+    let mut answer = Delivery::new(shop, delivery::PRESENT, body.to_owned(), time(pools).await?);
     woocommerce::label(&mut answer);
     let of = answer.clone();
     let read = move |db: &mut Db| {
         let newer = delivery::newest_dated(db, &of)?.filter(|newest| newest.modified_at > of.modified_at);
         newer.map(|newer| Ok((delivery::follows_date(db, &newer, of.modified_at)?, newer))).transpose()
     };
-    let Some((is_over, newer)) = pools.reads.run_in(Lane::Reads, &shop.tenant_id, read).await? else {
+    let Some((is_over, newer)) = pools.reads.run(read).await? else {
         return Ok(false);
     };
     let settings = Settings::read(&shop.settings).unwrap_or_default();

@@ -56,7 +56,7 @@ impl Task<'_> {
     /// The last thing that the shop said of the order's money. What is in the trash has no date, but money only grows.
     async fn with_most_money(&self, snapshot: &Snapshot, prior: &Prior) -> Result<Snapshot, Problem> {
         let of = self.delivery.clone();
-        let dated = self.inbox.read(self.shop, move |db| delivery::newest_dated(db, &of)).await?;
+        let dated = self.inbox.read(move |db| delivery::newest_dated(db, &of)).await?;
         let dated = dated.and_then(|dated| Snapshot::read(&dated, self.settings).ok()?);
         let deletion = Some(snapshot).filter(|snapshot| snapshot.stage == Stage::Deleted);
         let said = [deletion, prior.last_named(), dated.as_ref()].into_iter().flatten();

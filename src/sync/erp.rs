@@ -99,18 +99,17 @@ impl ErpPoller {
     }
 
     async fn due(&self) -> Result<Vec<Connection>, DbError> {
-        let due = |db: &mut Db, tenants: Option<&[String]>| {
+        let due = |db: &mut Db| {
             let kinds: Vec<&str> =
                 erp::drivers().iter().filter(|kind| kind.is_polled()).map(|kind| kind.name()).collect();
-            poll::due(db, tenants, &kinds)
+            poll::due(db, &kinds)
         };
-        self.pools.reads.across("which ERP is to be polled", due).await
+        self.pools.reads.run(due).await
     }
 
     async fn poll(&self, erp: Connection) -> Result<(), DbError> {
         let due = erp.clone();
-        let Some((since, now)) = self.pools.writes.run_for(&erp.tenant_id, move |db| poll::begin(db, &due)).await?
-        else {
+        let Some((since, now)) = self.pools.writes.run(move |db| poll::begin(db, &due)).await? else {
             return Ok(());
         };
         let (unfinished, list) =
@@ -129,10 +128,7 @@ impl ErpPoller {
             unfinished().insert(erp.tenant_id.clone(), Progress { failures: progress.failures + 1, ..progress });
         }
         let polled = erp.clone();
-        self.pools
-            .writes
-            .run_for(&erp.tenant_id, move |db| poll::end(db, &polled, (since, until), fault.as_deref()))
-            .await?;
+        self.pools.writes.run(move |db| poll::end(db, &polled, (since, until), fault.as_deref())).await?;
         if since.hour() != until.hour() {
             // The looks of the next hours cover this time, too.
             if let Err(why) =
@@ -178,9 +174,7 @@ impl ErpPoller {
             Ok(Some((rows::whole(db, &tenant_id, &row)?, shipment::of_orders(db, &tenant_id, &[&row.order_id])?, row)))
         };
         // A sale without an order is a matter of `erp reconcile`.
-        let Some((order, known, row)) =
-            self.pools.reads.run_for(&erp.tenant_id, read).await.map_err(|fault| fault.problem(""))?
-        else {
+        let Some((order, known, row)) = self.pools.reads.run(read).await.map_err(|fault| fault.problem(""))? else {
             return Ok(());
         };
         let shipments = sale.shipments(&order);
@@ -267,11 +261,7 @@ impl ErpPoller {
         asked: CommandRequest,
     ) -> Result<(), Problem> {
         let tenant_id = erp.tenant_id.clone();
-        let who = self
-            .pools
-            .writes
-            .run_for(&erp.tenant_id, move |db| inner::of_client(db, (&tenant_id, CLIENT), SCOPES))
-            .await;
+        let who = self.pools.writes.run(move |db| inner::of_client(db, (&tenant_id, CLIENT), SCOPES)).await;
         let who = who.map_err(|fault| fault.problem(""))?;
         let digest = Sha256::new().chain_update(name).chain_update(&asked.body).finalize();
         let name: String = name.chars().filter(char::is_ascii_graphic).take(200).collect();

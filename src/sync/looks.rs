@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::TryFutureExt;
 
-use crate::db::{Db, DbError, Lane, Pools};
+use crate::db::{Db, DbError, Pools};
 use crate::shop::{self, Missed, Shop};
 
 /// So many looks at a time can make a slow database seem away.
@@ -105,15 +105,14 @@ impl Looks {
     }
 }
 
-/// Changes the row of a shop, which every server of Citus has. It waits in the lane of its tenant: hundreds of looks must not stand before
-/// the work for all tenants.
+/// Updates the row of a shop.
 pub(super) async fn update(
     pools: &Pools,
     shop: &Shop,
     write: impl FnOnce(&mut Db, &Shop) -> Result<(), DbError> + Send + 'static,
 ) -> Result<(), DbError> {
     let of_shop = shop.clone();
-    pools.writes.run_here(Lane::Background, &shop.tenant_id, move |db| write(db, &of_shop)).await
+    pools.writes.run(move |db| write(db, &of_shop)).await
 }
 
 #[cfg(test)]

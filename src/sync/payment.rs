@@ -164,6 +164,6 @@ impl Task<'_> {
             Ok(decided.iter().any(|decided| decided.contains(MISFIT))
                 || delivery::refund::has_payment_misfit(db, &of, &order_id, commands)?)
         };
-        self.inbox.read(self.shop, read).await
+        self.inbox.read(read).await
     }
 }

@@ -93,10 +93,10 @@ impl Task<'_> {
             let left = delivery::reasons(db, &delivery.tenant_id, (name.0, Some(name.1)))?;
             Ok((before, delivery::last_done(db, &delivery, 0, &[])?, left, order))
         };
-        let (mut before, last_done, left, order) = self.inbox.read(self.shop, read).await?;
+        let (mut before, last_done, left, order) = self.inbox.read(read).await?;
         if before.as_ref().zip(order.as_ref()).is_some_and(|(later, (row, _))| self.goes_before(later, row)) {
             let delivery = self.delivery.clone();
-            before = self.inbox.read(self.shop, move |db| delivery::newest(db, &delivery, false)).await?;
+            before = self.inbox.read(move |db| delivery::newest(db, &delivery, false)).await?;
         }
         let is_outdated = before.as_ref().is_some_and(|before| before.outdates(self.delivery));
         let is_as_old = before.as_ref().is_some_and(|before| before.modified_at == self.delivery.modified_at);
@@ -106,9 +106,8 @@ impl Task<'_> {
         let (last_done, mut last_named) = (snapshot(last_done), None);
         if last_done.as_ref().is_some_and(|last_done| last_done.stage == Stage::Deleted) {
             let delivery = self.delivery.clone();
-            last_named = snapshot(
-                self.inbox.read(self.shop, move |db| delivery::last_done(db, &delivery, MORE_THAN_AN_ID, &[])).await?,
-            );
+            last_named =
+                snapshot(self.inbox.read(move |db| delivery::last_done(db, &delivery, MORE_THAN_AN_ID, &[])).await?);
         }
         Ok(Prior { before: snapshot(before), left, is_outdated, came_later, is_as_old, last_done, last_named, order })
     }
@@ -131,7 +130,7 @@ impl Task<'_> {
         while passed.len() < MOST_EARLIER {
             let (of, but) = (self.delivery.clone(), passed.clone());
             let read = move |db: &mut Db| delivery::last_done(db, &of, MORE_THAN_AN_ID, &but);
-            let Some(done) = self.inbox.read(self.shop, read).await? else { break };
+            let Some(done) = self.inbox.read(read).await? else { break };
             match Snapshot::read(&done, self.settings).ok().flatten() {
                 Some(snapshot) if snapshot.stage == stage => passed.push(done.delivery_id),
                 other => return Ok(other),
@@ -212,7 +211,7 @@ impl Task<'_> {
             let rows = shipment::of_orders(db, &tenant_id, &[&order_id])?;
             Ok((shipment::read(&rows)?, rows, db.now()?))
         };
-        let (shipments, rows, now) = self.inbox.read(self.shop, read).await?;
+        let (shipments, rows, now) = self.inbox.read(read).await?;
         // The order may have been saved again since, such as for the parcel.
         let refunded_at = refunds.iter().filter_map(|refund| refund.refunded_at).max();
         let changed_at = refunded_at.unwrap_or(self.delivery.modified_at).min(self.delivery.received_at);
@@ -226,7 +225,7 @@ impl Task<'_> {
     /// What the last deliveries say that this one outdates, in the order of their arrival.
     pub(super) async fn earlier(&self) -> Result<Vec<Snapshot>, Problem> {
         let of = self.delivery.clone();
-        let earlier = self.inbox.read(self.shop, move |db| delivery::earlier(db, &of, MOST_EARLIER)).await?;
+        let earlier = self.inbox.read(move |db| delivery::earlier(db, &of, MOST_EARLIER)).await?;
         Ok(earlier.iter().filter_map(|one| Snapshot::read(one, self.settings).ok()?).collect())
     }
 
@@ -292,8 +291,7 @@ impl Task<'_> {
     /// An order that is over was no purchase here, unless the backup lacks it. Then the ERP may have it, and would deliver it.
     async fn lost_in_a_restore(&self, snapshot: &Snapshot, prior: &Prior) -> Result<Reason, Problem> {
         let (tenant_id, window) = (self.shop.tenant_id.clone(), self.inbox.keep_for);
-        let restored_at =
-            self.inbox.read(self.shop, move |db| connection::restored_within(db, &tenant_id, window)).await?;
+        let restored_at = self.inbox.read(move |db| connection::restored_within(db, &tenant_id, window)).await?;
         let may_be_lost = restored_at.is_some_and(|at| snapshot.begun_at(self.delivery) < at)
             && snapshot.is_from_before(self.delivery, prior.before.as_ref(), self.settings) != Some(true);
         // A deletion for good has no dates.

@@ -71,7 +71,7 @@ impl Task<'_> {
             let recorded = refund::of_order(db, &delivery.tenant_id, &order_id)?;
             Ok((delivery::refund::rows(db, &delivery, &names)?, recorded))
         };
-        let (told, recorded) = self.inbox.read(self.shop, read).await?;
+        let (told, recorded) = self.inbox.read(read).await?;
         let mut refunds = Refunds { has_commands: !recorded.is_empty(), ..Refunds::default() };
         // A refund of nothing only puts goods back into the shop's stock.
         for refund in in_shop.into_iter().rev().filter(|refund| !refund.amount.is_zero()) {
@@ -101,7 +101,7 @@ impl Task<'_> {
     async fn unreadable_refunds(&self, ids: Vec<String>, row: &OrderRow) -> Result<Refunds, Problem> {
         let delivery = self.delivery.clone();
         let names: Vec<String> = ids.iter().map(|id| delivery::refund::name(&delivery, id)).collect();
-        let told = self.inbox.read(self.shop, move |db| delivery::refund::rows(db, &delivery, &names)).await?;
+        let told = self.inbox.read(move |db| delivery::refund::rows(db, &delivery, &names)).await?;
         let line = |id: String| {
             let known = told.iter().find(|told| told.delivery_id == delivery::refund::name(self.delivery, &id));
             let words = format!("The shop has a refund {id}, and nobody can read its refunds. {OR_WAIT} {ASKED_AGAIN}");

@@ -66,7 +66,7 @@ impl Task<'_> {
                 delivery::stuck_and_decided(db, &of)?,
             ))
         };
-        let (is_overtaken, [stuck, decided]) = self.inbox.read(self.shop, read).await?;
+        let (is_overtaken, [stuck, decided]) = self.inbox.read(read).await?;
         // Who corrected the order has not seen this change, and the shop does not know the correction.
         let is_told = stuck.iter().chain(&self.delivery.reason).any(|it| it.contains(CORRECTED_MEANWHILE));
         let refused = if is_overtaken || is_told {
@@ -91,7 +91,7 @@ impl Task<'_> {
     /// The shop has the order as it is here again. The ERP may not: people say that they have made the change between.
     async fn changed_back(&self) -> Result<Reason, Problem> {
         let of = self.delivery.clone();
-        let [_, decided] = self.inbox.read(self.shop, move |db| delivery::stuck_and_decided(db, &of)).await?;
+        let [_, decided] = self.inbox.read(move |db| delivery::stuck_and_decided(db, &of)).await?;
         let at = db::rfc3339(self.delivery.modified_at);
         let words =
             format!("The shop has taken its change of the order back, at {at}. Take it back in the ERP by hand, too.");
@@ -102,6 +102,6 @@ impl Task<'_> {
     async fn last_taken(&self, row: &OrderRow) -> Result<Option<Delivery>, Problem> {
         let (of, order_id) = (self.delivery.clone(), row.order_id.clone());
         let commands = [CreateOrder::SPEC.name, PutOrder::SPEC.name];
-        self.inbox.read(self.shop, move |db| delivery::last_taken(db, &of, &order_id, commands)).await
+        self.inbox.read(move |db| delivery::last_taken(db, &of, &order_id, commands)).await
     }
 }

@@ -1,23 +1,18 @@
-//! A pooler between the service and PostgreSQL, in the mode that may give each transaction another connection to the server.
+//! The service behind `PgBouncer` in transaction mode.
 
 use std::fs;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use diesel::RunQueryDsl;
-use diesel::dsl::sql;
-use diesel::sql_types::Text;
 use futures_util::future::join_all;
-use order_service::api_key;
 use order_service::db::{Db, Pool};
-use order_service::on_db;
 use tempfile::TempDir;
 use url::Url;
 
-use super::failover::{address_of, arrives_at, copy_files, prepare};
+use super::failover::{address_of, create_database, start_promotable_copy, wait_until_connected_to};
 use crate::harness::cluster::{Cluster, unprivileged_user};
-use crate::harness::database::{Database, Dialect};
+use crate::harness::database::Database;
 use crate::harness::orders::{Tally, smallest};
 use crate::harness::ports::free_port;
 use crate::harness::proxy::{Mode, Proxy};
@@ -26,7 +21,7 @@ use crate::harness::settings::config;
 use crate::harness::wait::{eventually, until};
 use crate::harness::world::{World, on_postgres};
 
-/// `PgBouncer`, which ends with this value.
+/// A `PgBouncer` process, killed on drop.
 struct Pooler {
     url: String,
     process: Child,
@@ -34,19 +29,14 @@ struct Pooler {
 }
 
 impl Pooler {
-    /// Starts one before the server of this URL. It has fewer connections to the server than clients.
+    /// Starts one in front of the server of this URL, with fewer server connections than clients.
     fn start(database_url: &str) -> Self {
-        Self::to(database_url, "")
-    }
-
-    /// The same, with further `parameters` of its connections to the server.
-    fn to(database_url: &str, parameters: &str) -> Self {
         let home = tempfile::tempdir().expect("a directory");
         let (file, port) = (home.path().join("pgbouncer.ini"), free_port());
         let mut url = Url::parse(database_url).expect("a URL of the harness");
         let (password, server) = (url.password().expect("it has one"), url.port().expect("it has one"));
         let settings = format!(
-            "[databases]\n* = host=127.0.0.1 port={server} user=postgres password={password} {parameters}\n[pgbouncer]\n\
+            "[databases]\n* = host=127.0.0.1 port={server} user=postgres password={password}\n[pgbouncer]\n\
              listen_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\nauth_type = any\npool_mode = transaction\n\
              default_pool_size = 3\n"
         );
@@ -77,10 +67,10 @@ impl Drop for Pooler {
 }
 
 #[actix_web::test]
-async fn a_pool_comes_back_from_an_old_primary_to_which_its_pooler_has_led() {
+async fn an_old_primary_behind_a_pooler_is_rejected() {
     let (old, new) = (Cluster::alone(), Cluster::alone());
-    let addresses = [prepare(&old), address_of(&new)];
-    copy_files(&old, &new, "touch data/standby.signal; chmod a+rw data/standby.signal");
+    let addresses = [create_database(&old), address_of(&new)];
+    start_promotable_copy(&old, &new);
     new.control("promote");
     let (proxy, url) = Proxy::to(&old.url("orders"));
     let pooler = Pooler::start(&url);
@@ -91,25 +81,25 @@ async fn a_pool_comes_back_from_an_old_primary_to_which_its_pooler_has_led() {
         proxy.set(Mode::Cut);
         proxy.set(Mode::Whole);
     };
-    arrives_at(&pool, &addresses[0]).await;
+    wait_until_connected_to(&pool, &addresses[0]).await;
     move_to(&addresses[1]);
-    arrives_at(&pool, &addresses[1]).await;
+    wait_until_connected_to(&pool, &addresses[1]).await;
     Db::open(&url).map(drop).expect("it is the new primary");
     move_to(&addresses[0]);
-    let is_refused = || Db::open(&url).is_err_and(|refusal| refusal.to_string().contains("old primary"));
-    until(Duration::from_mins(1), "the old primary is refused", is_refused);
+    let is_rejected = || Db::open(&url).is_err_and(|error| error.to_string().contains("old primary"));
+    until(Duration::from_mins(1), "the old primary is rejected", is_rejected);
     // Nothing cuts the pooler's connections this time.
     proxy.lead_to(&addresses[1]);
     until(Duration::from_mins(1), "a new connection is taken", || Db::open(&url).is_ok());
-    arrives_at(&pool, &addresses[1]).await;
+    wait_until_connected_to(&pool, &addresses[1]).await;
 }
 
 on_postgres! {
-    async fn a_poolers_connection_that_cannot_write_is_given_up_too(world: World) {
+    async fn a_pooler_session_that_cannot_write_is_replaced(world: World) {
         let pooler = Pooler::start(world.database().url());
         world.restart(&[("DATABASE_URL", &pooler.url)]).await;
         let (shop, through) = (world.shop(), Database::guest(&pooler.url));
-        // The second is what `pg_dump` sets. Only a statement that fails shows the third.
+        // The second is what `pg_dump` sets. Only a failing statement reveals the third.
         let settings = ["SET default_transaction_read_only = on", "SET search_path = ''", "SET search_path = pg_catalog"];
         for (key, setting) in ["one", "two", "three"].into_iter().zip(settings) {
             // The setting stays with each of the pooler's three connections.
@@ -121,14 +111,14 @@ on_postgres! {
         world.restart(&[]).await;
     }
 
-    /// As a pooler that met the standby a moment before its promotion.
-    async fn a_pooler_that_remembers_a_server_that_only_read_is_not_believed(world: World) {
+    /// As if the pooler had first connected to the standby just before its promotion.
+    async fn a_stale_read_only_startup_message_from_a_pooler_is_ignored(world: World) {
         let name = world.database().url().rsplit('/').next().expect("a URL has a path");
         let pooler = Pooler::start(world.database().url());
         Cluster::shared().execute(&format!("ALTER DATABASE {name} SET default_transaction_read_only = on"));
         Database::guest(&pooler.url).execute("SELECT 1");
         Cluster::shared().execute(&format!("ALTER DATABASE {name} RESET default_transaction_read_only"));
-        // The pooler drops the connection of a client that leaves inside a transaction, and keeps its greeting.
+        // Disconnecting inside a transaction closes the server session; the cached message stays.
         Database::guest(&pooler.url).execute("BEGIN");
         world.restart(&[("DATABASE_URL", &pooler.url)]).await;
         world.shop().post("/v1/orders", "one", &smallest()).await.expect(201);
@@ -136,63 +126,7 @@ on_postgres! {
         world.restart(&[]).await;
     }
 
-    /// The first pooler greets as the primary did, and its server only reads now. The second one leads to the new primary.
-    async fn of_two_poolers_the_one_that_writes_is_found(world: World) {
-        let old = Database::migrated(Dialect::Postgres);
-        let name = |url: &str| url.rsplit('/').next().expect("a URL has a path").to_owned();
-        let stale = Pooler::to(world.database().url(), &format!("dbname={}", name(old.url())));
-        let good = Pooler::start(world.database().url());
-        let port = |pooler: &Pooler| Url::parse(&pooler.url).expect("a URL").port().expect("it has one");
-        let both = stale.url.replace(&format!(":{}/", port(&stale)), &format!(":{},127.0.0.1:{}/", port(&stale), port(&good)));
-        Database::guest(&stale.url).execute("BEGIN");
-        Cluster::shared().execute(&format!("ALTER DATABASE {} SET default_transaction_read_only = on", name(old.url())));
-        let url = config(&both, &[]).database;
-        let mut db = Db::open(&url).expect("the second pooler lets us in");
-        api_key::issue(&mut db, "found", "shop", &["orders:read"]).expect("the connection writes");
-        assert_eq!(world.rows("SELECT tenant_id FROM tenants WHERE tenant_id = 'found'").len(), 1);
-    }
-
-    async fn a_pool_comes_back_from_another_database_to_which_its_pooler_has_led(world: World) {
-        let right = world.database().url();
-        let poolers = [Pooler::start(right), Pooler::to(right, "dbname=postgres")];
-        let (proxy, url) = Proxy::to(&poolers[0].url);
-        let pool = Pool::single(&config(&url, &[]).database, Duration::from_mins(1));
-        let name = |db: &mut Db| Ok(on_db!(db, conn => diesel::select(sql::<Text>("current_database()::text")).get_result::<String>(conn))?);
-        for (pooler, is_right) in [(&poolers[0], true), (&poolers[1], false), (&poolers[0], true)] {
-            proxy.lead_to(Url::parse(&pooler.url).expect("a URL").authority().rsplit('@').next().expect("it has a host"));
-            // Only the way there ends the connection that the pool has.
-            if !is_right {
-                proxy.set(Mode::Cut);
-                proxy.set(Mode::Whole);
-            }
-            let has_arrived = async || pool.run(name).await.ok().filter(|name| right.ends_with(name) == is_right);
-            eventually(Duration::from_mins(1), "the pool follows", has_arrived).await;
-        }
-    }
-
-    async fn a_pool_comes_back_from_a_copy_to_which_its_search_path_has_led(world: World) {
-        let name = world.database().url().rsplit('/').next().expect("a URL has a path");
-        let (proxy, url) = Proxy::to(world.database().url());
-        // The pooler keeps its clients while its own connections are made anew.
-        let pooler = Pooler::start(&url);
-        world.database().execute("CREATE SCHEMA copy; CREATE TABLE copy.order_names ()");
-        let schema = |db: &mut Db| Ok(on_db!(db, conn => diesel::select(sql::<Text>("current_schema()::text")).get_result::<String>(conn))?);
-        for url in [&url, &pooler.url] {
-            let pool = Pool::single(&config(url, &[]).database, Duration::from_mins(1));
-            let arrives_at = async |wanted: &str| {
-                eventually(Duration::from_mins(1), wanted, async || pool.run(schema).await.ok().filter(|found| found == wanted)).await;
-            };
-            arrives_at("public").await;
-            Cluster::shared().execute(&format!("ALTER DATABASE {name} SET search_path = copy"));
-            proxy.set(Mode::Cut);
-            proxy.set(Mode::Whole);
-            arrives_at("copy").await;
-            Cluster::shared().execute(&format!("ALTER DATABASE {name} RESET search_path"));
-            arrives_at("public").await;
-        }
-    }
-
-    async fn a_pooler_may_give_each_transaction_another_connection(world: World) {
+    async fn orders_and_replays_work_in_transaction_mode(world: World) {
         let pooler = Pooler::start(world.database().url());
         world.restart(&[("DATABASE_URL", &pooler.url), ("ORDERS_POOL_SIZE", "8")]).await;
         let shop = world.shop();

@@ -103,7 +103,7 @@ on_postgres! {
         let url = world.database().url();
         let patient = format!("{url}{}options=-clock_timeout%3D0", if url.contains('?') { '&' } else { '?' });
         let error = migrate(&config(&patient, &[]).database).expect_err("no answer comes");
-        assert!(error.to_string().contains("does not answer"), "{error}");
+        assert!(error.to_string().contains("does not respond"), "{error}");
     }
 
     async fn a_migration_ends_with_its_process(world: World) {

@@ -14,8 +14,6 @@ pub enum Mode {
     Cut,
     /// What was connected stays so, and no answer comes any more. New connections work.
     Hang,
-    /// The next statement with this text arrives without its last bytes, and then nothing more of that client.
-    HangIn(&'static str),
     /// It breaks when a client sends more than so many bytes at once.
     BreakAbove(usize),
     /// It breaks when the next COMMIT comes, before the server hears of it.
@@ -105,21 +103,12 @@ impl Shared {
 
     /// Carries what the client says, and looks for its COMMIT.
     fn carry_requests(&self, mut client: TcpStream, mut server: TcpStream, breaks: &Mutex<bool>) {
-        let mut beside = copy_of(&server);
         carry(
             &mut client,
             &mut server,
             || false,
             |bytes| {
                 let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-                if matches!(state.mode, Mode::HangIn(text) if has(bytes, text)) {
-                    state.mode = Mode::Whole;
-                    drop(state);
-                    beside.write_all(&bytes[..bytes.len() - 2]).expect("the server reads");
-                    loop {
-                        thread::park();
-                    }
-                }
                 if let Mode::BreakAbove(most) = state.mode {
                     return bytes.len() <= most;
                 }

@@ -52,7 +52,7 @@ on_both_databases! {
     async fn one_question_names_the_connections_with_something_due(world: World) {
         fill(world.database());
         let asked = statements_of(world.database(), |db| {
-            assert_eq!(due::connections(db, None, TERMS.max_delay).expect("it works"), [("busy".to_owned(), Destination::Erp)]);
+            assert_eq!(due::connections(db, TERMS.max_delay).expect("it works"), [("busy".to_owned(), Destination::Erp)]);
         });
         assert_eq!(asked.len(), 1, "{asked:#?}");
         assert_by_index(world.database(), &asked[0], "outbox_by_due");
@@ -61,7 +61,7 @@ on_both_databases! {
         assert_by_index(world.database(), &asked[0], "outbox_by_due");
         let later = clock_plus(world.database(), 60);
         world.database().execute(&format!("UPDATE connections SET paused_until = {later}"));
-        statements_of(world.database(), |db| assert_eq!(due::connections(db, None, TERMS.max_delay).expect("it works"), []));
+        statements_of(world.database(), |db| assert_eq!(due::connections(db, TERMS.max_delay).expect("it works"), []));
     }
 
     async fn a_lease_reads_what_it_takes_and_not_what_waits(world: World) {

@@ -110,8 +110,8 @@ on_both_databases! {
         fill(&world).await;
         let channels = |shops: Vec<Shop>| shops.into_iter().map(|shop| shop.channel).collect::<Vec<_>>();
         let asked = statements_of(world.database(), |db| {
-            assert_eq!(channels(shop::with_work(db, None).expect("it works")), [CHANNEL, "zz"]);
-            assert!(channels(shop::with_stuck(db, None).expect("it works")).contains(&CHANNEL.to_owned()));
+            assert_eq!(channels(shop::with_work(db).expect("it works")), [CHANNEL, "zz"]);
+            assert!(channels(shop::with_stuck(db).expect("it works")).contains(&CHANNEL.to_owned()));
         });
         let pages: Vec<&String> = asked.iter().filter(|sql| sql.contains("deliveries")).collect();
         assert_eq!(pages.len(), 4, "{asked:#?}");

@@ -1,0 +1,173 @@
+//! SQLite connections, and the files around a SQLite database.
+
+use std::fs::{self, File, TryLockError};
+use std::io;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use diesel::connection::SimpleConnection;
+use diesel::prelude::*;
+use rustix::fs::{Access, AtFlags, CWD, accessat};
+use rustix::io::Errno;
+
+use super::{DbError, OpenError};
+use crate::config::DatabaseUrl;
+
+/// The size in bytes to which SQLite truncates the write-ahead log (WAL) whenever it restarts it.
+pub(super) const WAL_SIZE_LIMIT: u64 = 64 * 1024 * 1024;
+
+/// The suffixes of the files that make up a database, the main file first.
+pub(super) const FILE_SUFFIXES: [&str; 3] = ["", "-wal", "-shm"];
+
+/// The suffix of a backup that is being restored next to the database.
+pub(super) const RESTORING_SUFFIX: &str = ".restoring";
+
+/// Opens and configures a connection.
+pub(super) fn connect(path: &Path) -> ConnectionResult<SqliteConnection> {
+    let path =
+        path.to_str().ok_or_else(|| ConnectionError::InvalidConnectionUrl("the path is not valid UTF-8".to_owned()))?;
+    let mut conn = SqliteConnection::establish(path)?;
+    // busy_timeout: CLI commands write alongside the serving process.
+    // synchronous: an acknowledged order survives a power failure.
+    // secure_delete: deleted rows may hold personal data.
+    conn.batch_execute(&format!(
+        "PRAGMA busy_timeout = 5000; PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; \
+         PRAGMA foreign_keys = ON; PRAGMA secure_delete = ON; PRAGMA journal_size_limit = {WAL_SIZE_LIMIT}"
+    ))
+    .map_err(ConnectionError::CouldntSetupConfiguration)?;
+    Ok(conn)
+}
+
+/// Creates the database file if it is missing, unless remains of an earlier one are in the way.
+pub(super) fn create_if_missing(path: &Path) -> Result<(), OpenError> {
+    let path = resolve_symlinks(path);
+    if path.exists() {
+        return Ok(());
+    }
+    if with_suffix(&path, RESTORING_SUFFIX).exists() {
+        return Err(OpenError::HalfRestored(path));
+    }
+    // A new database would adopt this WAL, and corrupt the old one if that came back.
+    let wal = wal_path(&path);
+    if wal.exists() {
+        return Err(OpenError::OnlyJournal(wal));
+    }
+    // SQLite gives its other files the same mode. If this fails, connecting reports why.
+    let _ = File::options().write(true).create_new(true).mode(0o600).open(path);
+    Ok(())
+}
+
+/// Checks that the directory of a SQLite file exists. Only the default one is created, so that a
+/// typo cannot start a new database.
+pub(super) fn require_directory(url: &DatabaseUrl) -> Result<(), OpenError> {
+    let DatabaseUrl::Sqlite(path) = url else { return Ok(()) };
+    let directory = match path.parent() {
+        Some(parent) if !parent.as_os_str().is_empty() => parent,
+        _ => return Ok(()),
+    };
+    if url.is_default() {
+        // A failure is reported below.
+        let _ = fs::create_dir_all(directory);
+    }
+    if directory.is_dir() { Ok(()) } else { Err(OpenError::NoDirectory(directory.to_owned())) }
+}
+
+/// Takes the lock that allows one serving process per database, until the result is dropped.
+pub(super) fn lock_for_serving(path: &Path) -> Result<File, OpenError> {
+    let lock = with_suffix(&resolve_symlinks(path), ".serving");
+    let file = File::create(&lock).map_err(|error| OpenError::Lock(lock.clone(), error))?;
+    match file.try_lock() {
+        Ok(()) => Ok(file),
+        Err(TryLockError::WouldBlock) => Err(OpenError::AlreadyServed(path.to_owned())),
+        Err(TryLockError::Error(error)) => Err(OpenError::Lock(lock, error)),
+    }
+}
+
+/// Whether SQLite would open one of the database's files read-only. All later connections of the
+/// process would inherit that, even after the permissions are fixed.
+pub(super) fn is_write_protected(path: &Path) -> bool {
+    let path = resolve_symlinks(path);
+    FILE_SUFFIXES.iter().any(|suffix| {
+        // EACCESS checks as `open` does: by effective ids and capabilities.
+        let access = accessat(CWD, with_suffix(&path, suffix), Access::WRITE_OK, AtFlags::EACCESS);
+        matches!(access, Err(Errno::ACCESS | Errno::ROFS))
+    })
+}
+
+/// Rejects a write unless the volume has space for it and for a checkpoint, which can grow the
+/// database by the size of the WAL. A WAL that had filled the disk could never be emptied.
+pub(super) fn require_checkpoint_space(wal: &Path) -> Result<(), DbError> {
+    let (Ok(file), Ok(volume)) = (wal.metadata(), rustix::fs::statvfs(wal)) else { return Ok(()) };
+    let needed = file.len() + file.len().min(WAL_SIZE_LIMIT / 8);
+    // Some file systems report a size of zero.
+    let is_full = volume.f_blocks > 0 && volume.f_bavail.saturating_mul(volume.f_frsize) < needed;
+    if is_full { Err(DbError::NoRoom) } else { Ok(()) }
+}
+
+/// The path of the WAL, which SQLite keeps next to the real file, not next to a symlink.
+pub(super) fn wal_path(path: &Path) -> PathBuf {
+    with_suffix(&resolve_symlinks(path), "-wal")
+}
+
+/// Follows symlinks. Unlike [`fs::canonicalize`], this also works if the target is missing.
+pub(super) fn resolve_symlinks(path: &Path) -> PathBuf {
+    let target = |link: &PathBuf| Some(link.parent()?.join(link.read_link().ok()?));
+    // Links can form a cycle. Linux has the same limit.
+    std::iter::successors(Some(path.to_owned()), target).take(40).last().unwrap_or_default()
+}
+
+/// Appends `suffix` to the file name.
+pub(super) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(suffix);
+    PathBuf::from(name)
+}
+
+/// The identity of a file, independent of its name.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct FileId {
+    device: u64,
+    inode: u64,
+}
+
+impl FileId {
+    pub(super) fn of(path: &Path) -> io::Result<FileId> {
+        path.metadata().map(|file| FileId { device: file.dev(), inode: file.ino() })
+    }
+
+    /// Whether `path` now names another file, or none.
+    pub(super) fn is_gone_from(self, path: &Path) -> bool {
+        match FileId::of(path) {
+            Ok(current) => current != self,
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn the_serving_lock_also_covers_symlinks() {
+        let directory = tempfile::tempdir().unwrap();
+        let (file, link) = (directory.path().join("orders.db"), directory.path().join("link.db"));
+        File::create(&file).unwrap();
+        symlink(&file, &link).unwrap();
+        let lock = lock_for_serving(&file).unwrap();
+        assert!(matches!(lock_for_serving(&link), Err(OpenError::AlreadyServed(_))));
+        drop(lock);
+        assert!(lock_for_serving(&link).is_ok());
+    }
+
+    #[test]
+    fn an_orphaned_wal_is_found_behind_a_symlink() {
+        let directory = tempfile::tempdir().unwrap();
+        let link = directory.path().join("link.db");
+        symlink("orders.db", &link).unwrap();
+        File::create(directory.path().join("orders.db-wal")).unwrap();
+        assert!(matches!(create_if_missing(&link), Err(OpenError::OnlyJournal(_))));
+    }
+}
