@@ -1,7 +1,7 @@
 //! The life of a command: [`run`] claims the key, executes the command and records the answer, in one transaction. If
 //! the key is taken, it answers from the record.
 //!
-//! A command is one file below this module and one line in [`visit_commands`]. To have one carried out, call
+//! A command is one file below this module and one line in [`SPECS`]. To have one carried out, call
 //! [`Service::submit`].
 
 use crate::body;
@@ -38,23 +38,23 @@ mod tests;
 
 pub use submit::{CommandRequest, Service};
 
-/// Calls `visitor` for every command that has a route. Add a line here for each new one.
-pub fn visit_commands(visitor: &mut impl CommandVisitor) {
-    visitor.visit::<create_order::CreateOrder>();
-    visitor.visit::<put_order::PutOrder>();
-    visitor.visit::<cancel_order::CancelOrder>();
-    visitor.visit::<create_payment::CreatePayment>();
-    visitor.visit::<create_refund::CreateRefund>();
-    visitor.visit::<create_shipment::CreateShipment>();
-    visitor.visit::<put_shipment::PutShipment>();
-    visitor.visit::<put_stock::PutStock>();
-    visitor.visit::<create_reservation::CreateReservation>();
-    visitor.visit::<release_reservation::ReleaseReservation>();
-    visitor.visit::<send_message::SendMessage>();
-    visitor.visit::<retry_operation::RetryOperation>();
-    visitor.visit::<resolve_operation::ResolveOperation>();
-    visitor.visit::<resolve_delivery::ResolveDelivery>();
-}
+/// Every command that has a route. Searching by idempotency key and the OpenAPI spec use this list.
+pub const SPECS: &[Spec] = &[
+    create_order::CreateOrder::SPEC,
+    put_order::PutOrder::SPEC,
+    cancel_order::CancelOrder::SPEC,
+    create_payment::CreatePayment::SPEC,
+    create_refund::CreateRefund::SPEC,
+    create_shipment::CreateShipment::SPEC,
+    put_shipment::PutShipment::SPEC,
+    put_stock::PutStock::SPEC,
+    create_reservation::CreateReservation::SPEC,
+    release_reservation::ReleaseReservation::SPEC,
+    send_message::SendMessage::SPEC,
+    retry_operation::RetryOperation::SPEC,
+    resolve_operation::ResolveOperation::SPEC,
+    resolve_delivery::ResolveDelivery::SPEC,
+];
 
 /// Carries a command out, once: the claim, its effects, its messages and its recorded answer commit together or not at all. If the
 /// key was claimed before, nothing is carried out, and the answer is the recorded one.
@@ -115,7 +115,7 @@ const TRIES: u32 = 3;
 
 /// A request that changes state; one intent of the client.
 pub trait Command: Sized + Send + 'static {
-    /// What the edge and the documentation need to know.
+    /// The name, route, scope and body of the command.
     const SPEC: Spec;
 
     /// Makes the command from what is asked for: path, preconditions and body. Pure: no clock, no database.
@@ -153,44 +153,21 @@ fn require_room(tx: &mut Tx<'_>, OrderRow { order_id, .. }: &OrderRow) -> Result
     Ok(())
 }
 
-/// What the edge and the documentation need to know of a command.
+/// The static description of a command. Its documentation is on its handler in `api`.
 #[derive(Clone, Copy, Debug)]
 pub struct Spec {
-    /// Its name in the scope of a key, in logs, metrics and operations: `orders.create`.
+    /// The name in a key's scope, in logs, metrics and operations, such as `orders.create`.
     pub name: &'static str,
-    /// HTTP method.
+    /// The HTTP method. It is part of the fingerprint, so it must never change.
     pub method: Method,
-    /// Route template: `/v1/orders/{orderId}`.
+    /// The route template, such as `/v1/orders/{orderId}`. Also part of the fingerprint.
     pub route: &'static str,
     /// The scope that the API key needs.
     pub scope: &'static str,
-    /// The schema of its body: members and rules.
+    /// The fields and validation rules of the body.
     pub body: &'static body::Object,
     /// Whether an empty body counts as `{}`.
     pub body_may_be_empty: bool,
-    /// One line for the contract document.
-    pub summary: &'static str,
-    /// What a client developer has to know, in Markdown.
-    pub description: &'static str,
-    /// Bodies that work as they stand: a name and a JSON text each.
-    pub examples: &'static [(&'static str, &'static str)],
-    /// The answers of a command that was carried out: status, meaning and example.
-    pub successes: &'static [Success],
-    /// The refusals of its own, beside an invalid body.
-    pub refusals: &'static [Code],
-}
-
-/// One successful answer, for the contract document.
-#[derive(Clone, Copy, Debug)]
-pub struct Success {
-    /// HTTP status code.
-    pub status: u16,
-    /// What it means.
-    pub meaning: &'static str,
-    /// The member that holds the id of the resource.
-    pub id_member: &'static str,
-    /// A JSON text.
-    pub example: &'static str,
 }
 
 /// The methods that commands use.
@@ -211,10 +188,4 @@ impl Method {
             Method::Put => "PUT",
         }
     }
-}
-
-/// Something that wants to see every command type once: the routes, the contract document, the tests.
-pub trait CommandVisitor {
-    /// Called once for each command.
-    fn visit<C: Command + Clone>(&mut self);
 }

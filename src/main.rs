@@ -115,7 +115,7 @@ fn is_broken_pipe(error: &(dyn std::error::Error + 'static)) -> bool {
 
 fn run(task: Task) -> Result<ExitCode, Failure> {
     if let Task::Openapi = task {
-        write!(stdout(), "{}", api::document::default_text())?;
+        write!(stdout(), "{}", api::openapi::default_text())?;
         return Ok(ExitCode::SUCCESS);
     }
     let config = Config::from_env()?;

@@ -207,6 +207,9 @@ catalogue! {
     IdempotencyKeyConflict: 409, No, NotRecorded,
         "The key was used for another request",
         "Send the first request unchanged to get its answer. A changed request is a new intent and needs a new key; never repair a conflict by sending the same purchase under a new key.";
+    IdempotencyKeyInProgress: 409, SameKey, NotRecorded,
+        "A request with this key is still in progress",
+        "Wait for Retry-After, then retry the same request with the same key.";
     IdempotencyKeyExpired: 409, No, NotRecorded,
         "The key is spent",
         "The command was executed long ago and its answer is no longer kept. Follow 'links' to what it made; do not send it under a new key.";

@@ -5,7 +5,7 @@ use diesel::dsl::{max, min, sql};
 use diesel::prelude::*;
 use diesel::sql_types::{BigInt, Bool, Text};
 
-use crate::commands::{Command, CommandVisitor, visit_commands};
+use crate::commands::SPECS;
 use crate::db::schema::{clients, operations, orders};
 use crate::db::{self, Cursor, Db, DbError, PlannedAnew};
 use crate::idempotency::claim;
@@ -187,11 +187,8 @@ fn of_operations(db: &mut Db, tenant_id: &str, name: &str, keys: Keys<'_>) -> Re
             .select(clients::client_id)
             .load(conn))?,
     };
-    let mut commands = Names(Vec::new());
-    visit_commands(&mut commands);
     let of_key = |client: &String| {
-        let id = |command: &&str| claim::operation_id(tenant_id, client, command, name);
-        commands.0.iter().map(id).collect::<Vec<_>>()
+        SPECS.iter().map(|command| claim::operation_id(tenant_id, client, command.name, name)).collect::<Vec<_>>()
     };
     let mut operation_ids: Vec<String> = clients.iter().flat_map(of_key).collect();
     operation_ids.push(name.to_owned());
@@ -236,13 +233,4 @@ pub fn last_order(db: &mut Db, tenant_id: &str, channel: &str) -> Result<Option<
         .select(max(orders::created_at))
         .first(conn));
     Ok(found?)
-}
-
-/// The names of all commands.
-struct Names(Vec<&'static str>);
-
-impl CommandVisitor for Names {
-    fn visit<C: Command + Clone>(&mut self) {
-        self.0.push(C::SPEC.name);
-    }
 }

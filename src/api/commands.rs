@@ -28,7 +28,7 @@ use crate::problem::{Links, Problem};
 pub async fn handle<C: Command + Clone>(
     request: HttpRequest,
     payload: web::Payload,
-    state: web::Data<AppState>,
+    state: &AppState,
     caller: KeyOwner,
 ) -> Result<HttpResponse, ApiError> {
     let notes = RequestNotes::of(&request);
@@ -39,7 +39,7 @@ pub async fn handle<C: Command + Clone>(
         Err(problem) => return Err(refuse(&request, &caller.0, scope, problem).await.into()),
     };
     let wait = prefer::wait(request.headers()).map(|wait| wait.min(state.config.wait_limit));
-    let answer = match submit::<C>(&request, payload, &state, &caller, (&key, wait)).await {
+    let answer = match submit::<C>(&request, payload, state, &caller, (&key, wait)).await {
         Err(problem) if problem.status() < 500 => Err(refuse(&request, &caller.0, scope, problem).await),
         answer => answer,
     };

@@ -1,43 +1,57 @@
-//! `GET /v1/connections`: whether the tenant's ERP and mail server can be reached, and what is wrong with the one that cannot.
+//! The health of a tenant's connections to its ERP, mail server and shops.
 
 use actix_web::HttpResponse;
 use serde::Serialize;
+use serde_json::{Value, json};
 use utoipa::ToSchema;
 
-use super::document::schemas::{Shown, one_of};
-use super::read::{Access, Read, Reader};
+use super::error::ApiError;
+use super::openapi::errors::error_responses;
+use super::openapi::examples::TIMESTAMP;
+use super::openapi::schemas::{SchemaFn, one_of};
+use super::reader::Reader;
 use crate::connection::{self, Connection, Destination};
 use crate::db;
-use crate::problem::Problem;
 use crate::shop::{self, Shop, Way};
 
-/// `GET /v1/connections`.
-pub static LIST: Read = Read {
-    path: "/v1/connections",
-    route: |read| read.to(list),
-    name: "connectionsList",
-    tag: "operations",
-    access: Access::Scope("operations:read"),
-    summary: "Read the state of the connections",
-    description: "One entry for the ERP and one for the mail server, and one for each shop that sends its orders by itself. While a connection rests, what is to go there waits; it is \
-        tried again by itself. `reason` says what is wrong, in the words of `order-service erp check`.",
-    query: &[],
-    headers: &[],
-    answer: |schemas| schemas.of::<Connections>(),
-    example: || {
-        r#"{"connections":[{"destination":"erp","kind":"webhook","state":"resting","restingSince":"2026-11-30T14:24:54.121Z","reason":"the ERP answered 401","nextAttemptAt":"2026-11-30T14:39:54.121Z"},{"destination":"mail","kind":null,"state":"missing","restingSince":null,"reason":null,"nextAttemptAt":null}],"shops":[{"channel":"woocommerce/sk","kind":"woocommerce","paused":false,"faults":[{"way":"webhook","since":"2026-11-30T14:24:54.121Z","reason":"The shop has switched off the webhook for order.updated. Switch it on in WooCommerce > Settings > Advanced > Webhooks."}]}]}"#.to_owned()
-    },
-    problems: &[],
-};
+/// Get the state of the connections
+///
+/// Reports whether the ERP, the mail server and each shop can be reached. While a connection is
+/// unavailable (`resting`), its messages stay queued and are retried automatically. `reason` has
+/// the same text as `order-service erp check`.
+#[utoipa::path(
+    get,
+    path = "/v1/connections",
+    operation_id = "connectionsList",
+    tag = "operations",
+    responses(
+        (status = 200, description = "The connections.", body = Connections, example = connections_example),
+        ListConnectionsErrors,
+    ),
+    security(("apiKey" = ["operations:read"])),
+)]
+pub async fn list_connections(reader: Reader) -> Result<HttpResponse, ApiError> {
+    reader.require("operations:read")?;
+    let read =
+        |db: &mut db::Db, tenant_id: &str| Ok((connection::all(db, tenant_id)?, shop::of_tenant(db, tenant_id)?));
+    let (found, shops) = reader.query(read).await?;
+    let of = |destination| found.iter().find(|connection| connection.destination == destination);
+    let connections = connection::shown(&found).map(|destination| view(destination, of(destination))).collect();
+    Ok(HttpResponse::Ok().json(Connections { connections, shops: shops.iter().map(view_shop).collect() }))
+}
+
+error_responses! {
+    ListConnectionsErrors = Read + [Forbidden];
+}
 
 crate::token_enum! {
-    /// How a connection does.
+    /// The health of a connection.
     enum ConnectionState {
-        /// Messages get through, as far as is known.
+        /// Healthy, as far as is known.
         Working = "working",
-        /// Nothing is sent for a while, because nothing gets through.
+        /// Unavailable: the circuit breaker is open.
         Resting = "resting",
-        /// Nobody has made it: what is to go there waits.
+        /// Not configured. Its messages stay queued.
         Missing = "missing",
     }
 }
@@ -45,87 +59,76 @@ crate::token_enum! {
 /// The connections of a tenant.
 #[derive(Serialize, ToSchema)]
 struct Connections {
-    /// The ERP, the mail server, then each shop that is told of shipments.
+    /// Outgoing connections: the ERP, the mail server, then each shop that is notified of
+    /// shipments.
     #[schema(inline)]
     connections: Vec<View>,
-    /// The shops that send their orders by themselves, by channel.
+    /// The shops that send orders by webhook, sorted by channel.
     #[schema(inline)]
     shops: Vec<ShopView>,
 }
 
-/// How a shop does.
+/// The health of a shop's order import.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 struct ShopView {
-    /// The channel of its orders.
+    /// The channel of the shop's orders.
     channel: String,
-    /// Which program it runs on, such as `woocommerce`.
+    /// The shop software, such as `woocommerce`.
     kind: &'static str,
-    /// Whether what it sends is only kept.
+    /// Whether its events are stored without being processed.
     paused: bool,
-    /// What keeps its orders away; empty where all is well.
+    /// The errors that block the import. Empty if it is healthy.
     #[schema(inline)]
     faults: Vec<FaultView>,
 }
 
-/// What is wrong with a way on which a shop's orders come.
+/// An error in one of the two import paths.
 #[derive(Serialize, ToSchema)]
 struct FaultView {
     #[schema(schema_with = WAY)]
     way: &'static str,
-    /// Since when.
+    /// When the error first occurred.
     #[schema(format = DateTime)]
     since: String,
-    /// What is wrong and what to do, for people.
+    /// A human-readable cause and remedy.
     reason: String,
 }
 
-/// How one connection does.
+/// The health of an outgoing connection.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 struct View {
-    /// Where messages go by it: `erp`, `mail`, or `shop:` and the channel of a shop.
+    /// `erp`, `mail`, or `shop:` followed by the shop's channel.
     destination: String,
-    /// Which way it is, such as `webhook` or `smtp`; `null` where there is none.
+    /// The connector, such as `webhook` or `smtp`, or `null` if none is configured.
     #[schema(required)]
     kind: Option<String>,
     #[schema(schema_with = STATE)]
     state: &'static str,
-    /// Since when nothing gets through.
+    /// Since when the connection has been unavailable.
     #[schema(format = DateTime, required)]
     resting_since: Option<String>,
-    /// What is wrong, for people, in the other side's own words where it said something.
+    /// A human-readable cause, quoting the receiver if it gave one.
     #[schema(required)]
     reason: Option<String>,
-    /// Nothing is sent before this time; then one message tries.
+    /// When the next probe is due.
     #[schema(format = DateTime, required)]
     next_attempt_at: Option<String>,
-    /// Why the ERP does not tell its shipments and cancelled sales; absent where it does. Orders go there all the same.
+    /// Why polling the ERP for shipments and cancellations fails. Absent if it works. Orders are
+    /// still sent.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     poll_fault: Option<String>,
 }
 
-const WAY: Shown = || {
-    one_of(
-        Way::TEXTS,
-        "`webhook`: the shop sends its orders. `catch_up`: it is asked every five minutes what has changed.",
-    )
-};
-const STATE: Shown = || {
-    let doc = "`working`: messages get through, as far as is known. `resting`: nothing is sent for a while. `missing`: nobody has \
-        made it, and what is to go there waits.";
+const WAY: SchemaFn =
+    || one_of(Way::TEXTS, "`webhook`: the shop sends events. `catch_up`: it is polled every five minutes.");
+const STATE: SchemaFn = || {
+    let doc = "`working`: healthy. `resting`: unavailable, with the circuit breaker open. `missing`: not configured, so \
+        its messages stay queued.";
     one_of(ConnectionState::TEXTS, doc)
 };
-
-async fn list(reader: Reader) -> Result<HttpResponse, Problem> {
-    let read =
-        |db: &mut db::Db, tenant_id: &str| Ok((connection::all(db, tenant_id)?, shop::of_tenant(db, tenant_id)?));
-    let (found, shops) = reader.run(read).await?;
-    let of = |destination| found.iter().find(|connection| connection.destination == destination);
-    let connections = connection::shown(&found).map(|destination| view(destination, of(destination))).collect();
-    Ok(HttpResponse::Ok().json(Connections { connections, shops: shops.iter().map(view_shop).collect() }))
-}
 
 fn view_shop(shop: &Shop) -> ShopView {
     let fault = |(way, reason, since): (Way, &str, db::Timestamp)| FaultView {
@@ -157,4 +160,23 @@ fn view(destination: Destination, connection: Option<&Connection>) -> View {
         next_attempt_at: resting.and_then(|connection| connection.paused_until).map(db::rfc3339),
         poll_fault: connection.and_then(|connection| connection.poll_fault.clone()),
     }
+}
+
+fn connections_example() -> Value {
+    json!({
+        "connections": [{
+            "destination": "erp",
+            "kind": "webhook",
+            "state": "resting",
+            "restingSince": TIMESTAMP,
+            "reason": "the ERP returned 401",
+            "nextAttemptAt": "2026-12-02T08:30:31.402Z",
+        }],
+        "shops": [{
+            "channel": "woocommerce/sk",
+            "kind": "woocommerce",
+            "paused": false,
+            "faults": [{ "way": "webhook", "since": TIMESTAMP, "reason": "The shop has disabled the webhook." }],
+        }],
+    })
 }

@@ -6,51 +6,46 @@ use actix_web::{HttpRequest, HttpResponse, web};
 use diesel::connection::SimpleConnection;
 use serde_json::json;
 use tokio::task::JoinHandle;
-use utoipa::openapi::schema::ObjectBuilder;
 
-use super::document::schemas::one_of;
 use super::error::{ApiError, problem_of};
-use super::read::{Access, Read};
+use super::openapi::errors::error_responses;
+use super::openapi::schemas::{impl_schema, object, one_of};
 use super::state::AppState;
 use crate::db::{self, Db, DbError};
 use crate::idempotency::claim;
 use crate::on_db;
-use crate::problem::{Code, Problem};
+use crate::problem::Problem;
 
-/// `GET /healthz`.
-pub static ALIVE: Read = Read {
-    path: "/healthz",
-    route: |_| web::route().to(async || HttpResponse::Ok().json(json!({ "status": "ok" }))),
-    name: "healthAlive",
-    tag: "service",
-    access: Access::Open,
-    summary: "Is the process alive?",
-    description: "Asks nothing of the database, so that a database that is away gets nobody restarted.",
-    query: &[],
-    headers: &[],
-    answer: |schemas| schemas.named("Alive", |_| state("ok")).into(),
-    example: || r#"{"status":"ok"}"#.to_owned(),
-    problems: &[],
-};
+/// Liveness check
+///
+/// Does not touch the database, so that a database outage does not get the process restarted.
+#[utoipa::path(
+    get,
+    path = "/healthz",
+    operation_id = "healthAlive",
+    tag = "service",
+    responses(
+        (status = 200, description = "The process is running.", body = Alive, example = json!({"status": "ok"})),
+    ),
+    security(()),
+)]
+pub async fn liveness() -> HttpResponse {
+    HttpResponse::Ok().json(json!({ "status": "ok" }))
+}
 
-/// `GET /readyz`.
-pub static READY: Read = Read {
-    path: "/readyz",
-    route: |_| web::route().to(ready),
-    name: "healthReady",
-    tag: "service",
-    access: Access::Open,
-    summary: "Can the process do its work?",
-    description: "The database has every migration that this program knows, and an order could be written now.",
-    query: &[],
-    headers: &[],
-    answer: |schemas| schemas.named("Ready", |_| state("ready")).into(),
-    example: || r#"{"status":"ready"}"#.to_owned(),
-    problems: &[Code::ServiceUnavailable],
-};
+struct Alive;
+impl_schema!(Alive, "Alive", |_| object(
+    "The process is running.",
+    [("status", one_of(&["ok"], "Always `ok`.").into())]
+));
 
-fn state(word: &str) -> ObjectBuilder {
-    ObjectBuilder::new().property("status", one_of(&[word], "The one word of a good answer.")).required("status")
+struct Ready;
+impl_schema!(Ready, "Ready", |_| {
+    object("The service is ready.", [("status", one_of(&["ready"], "Always `ready`.").into())])
+});
+
+error_responses! {
+    ReadinessErrors = Public + [ServiceUnavailable];
 }
 
 /// The looks at the database. A look writes, and anybody may ask, so one caller at a time begins one.
@@ -62,7 +57,21 @@ pub(super) struct Readiness {
     looks: Vec<JoinHandle<Result<bool, DbError>>>,
 }
 
-async fn ready(request: HttpRequest, state: web::Data<AppState>) -> Result<HttpResponse, ApiError> {
+/// Readiness check
+///
+/// Succeeds if the database has all migrations and an order could be written now.
+#[utoipa::path(
+    get,
+    path = "/readyz",
+    operation_id = "healthReady",
+    tag = "service",
+    responses(
+        (status = 200, description = "The service is ready.", body = Ready, example = json!({"status": "ready"})),
+        ReadinessErrors,
+    ),
+    security(()),
+)]
+pub async fn readiness(request: HttpRequest, state: web::Data<AppState>) -> Result<HttpResponse, ApiError> {
     let asked_at = Instant::now();
     let Readiness { last, looks } = &mut *state.readiness.lock().await;
     let (_, found) = match last {

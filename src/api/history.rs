@@ -1,11 +1,15 @@
-//! `GET /v1/orders/{orderId}/history`: what happened to an order, for people who have to explain it.
+//! The history of an order, for support and audits.
 
 use actix_web::HttpResponse;
 use serde::Serialize;
+use serde_json::{Value, json};
 use utoipa::ToSchema;
 
-use super::document::schemas::{self, Shown, one_of};
-use super::read::{Access, Read, Reader, ok, written};
+use super::error::ApiError;
+use super::openapi::errors::error_responses;
+use super::openapi::examples::{OPERATION_ID, ORDER_ID, ORDER_PATH};
+use super::openapi::schemas::{self, SchemaFn, one_of};
+use super::reader::{Reader, json_response, to_json};
 use crate::connection::outcome::Outcome;
 use crate::db;
 use crate::history::{self, Event, What};
@@ -14,66 +18,72 @@ use crate::message;
 use crate::order::rows::order_path;
 use crate::outbox::audit_log::Decision;
 use crate::payment::Payment;
-use crate::problem::{Code, Links, Problem};
+use crate::problem::{Code, Links};
 use crate::refund::Refund;
 use crate::shipment::Shipment;
 
-/// `GET /v1/orders/{orderId}/history`.
-pub static GET: Read = Read {
-    path: "/v1/orders/{orderId}/history",
-    route: |read| read.to(get),
-    name: "ordersHistory",
-    tag: "orders",
-    access: Access::Scope("operations:read"),
-    summary: "Read the history of an order",
-    description: "What happened to an order, the oldest first: the commands of every client, payments, refunds, shipments, mails, the attempts to \
-        tell the ERP or the mail server of it, and what people decided, with their reasons. Commands, mails, attempts and decisions are told as long as the idempotency key of their \
-        operation is remembered; payments, refunds and shipments always. Of an order with more than 500 commands or payments, the newest 500 of each.",
-    query: &[],
-    headers: &[],
-    answer: |schemas| schemas.of::<View>(),
-    example: || {
-        r#"{"orderId":"ord_019adb5a34c27f10b6c9f1b0d5a1e9c4","events":[
-        {"at":"2026-12-02T08:15:31.402Z","operationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","by":"shop",
-        "command":{"name":"orders.create","status":"succeeded","error":null}},
-        {"at":"2026-12-02T08:15:31.420Z","operationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","by":null,
-        "attempt":{"message":"order.created","number":1,"endedAt":"2026-12-02T08:15:41.420Z","outcome":"unknown",
-        "detail":"no answer within 10 s"}},
-        {"at":"2026-12-02T09:02:11.007Z","operationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","by":"anna",
-        "decision":{"decision":"delivered","reason":"Seen in the ERP.","erpReference":"SO-1042"}}],
-        "links":{"self":"/v1/orders/ord_019adb5a34c27f10b6c9f1b0d5a1e9c4/history",
-        "order":"/v1/orders/ord_019adb5a34c27f10b6c9f1b0d5a1e9c4"}}"#
-            .to_owned()
-    },
-    problems: &[Code::OrderNotFound],
-};
+/// Get the history of an order
+///
+/// Lists, oldest first, the commands of all clients, payments, refunds, shipments, emails, delivery
+/// attempts and operator decisions.
+///
+/// Payments, refunds and shipments are kept permanently. The other events are kept for as long as
+/// their operation's idempotency key is retained. At most the newest 500 commands and the newest
+/// 500 payments are listed.
+#[utoipa::path(
+    get,
+    path = "/v1/orders/{orderId}/history",
+    operation_id = "ordersHistory",
+    tag = "orders",
+    params(("orderId" = String, Path, description = "The order id.")),
+    responses((status = 200, description = "The history.", body = HistoryView, example = history_example), GetHistoryErrors),
+    security(("apiKey" = ["operations:read"])),
+)]
+pub async fn get_order_history(reader: Reader) -> Result<HttpResponse, ApiError> {
+    reader.require("operations:read")?;
+    let find = |db: &mut db::Db, tenant_id: &str, order_id: &str| {
+        let Some(events) = history::of_order(db, tenant_id, order_id)? else { return Ok(None) };
+        let path = order_path(order_id);
+        Ok(Some(to_json(&HistoryView {
+            links: Links::default().with("self", format!("{path}/history")).with("order", path),
+            order_id: order_id.to_owned(),
+            events: events.into_iter().map(EventView::from).collect(),
+        })))
+    };
+    reader.find(find, Code::OrderNotFound, "There is no order with this id.").await.map(json_response)
+}
+
+error_responses! {
+    GetHistoryErrors = Read + [Forbidden, MalformedRequest, OrderNotFound];
+}
 
 /// The history of an order.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = OrderHistory)]
-struct View {
-    /// The order.
+struct HistoryView {
+    /// The order id.
     order_id: String,
-    /// What happened to it, the oldest first.
+    /// The events, oldest first.
     events: Vec<EventView>,
     #[schema(schema_with = LINKS)]
     links: Links,
 }
 
-const LINKS: Shown = || schemas::links(&["self", "order"]);
+const LINKS: SchemaFn = || schemas::links(&["self", "order"]);
 
-/// Something that happened to an order. Beside its time, its operation and who caused it, it has one member, which says what it is.
+/// An event in an order's history. Besides `at`, `operationId` and `by`, it has exactly one field,
+/// which gives its type.
 #[derive(Default, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = OrderEvent)]
 struct EventView {
-    /// When it happened; of an attempt, when it began.
+    /// When it happened. For an attempt, when it started.
     #[schema(format = DateTime)]
     at: String,
-    /// The operation that it belongs to; of a decision, the one that was decided about.
+    /// The related operation. For a decision, the operation that was resolved or retried.
     operation_id: String,
-    /// The client that caused it; `null` of an attempt.
+    /// The client that caused it, or `null` for an attempt.
     #[schema(required)]
     by: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -99,7 +109,7 @@ struct EventView {
     decision: Option<DecisionView>,
 }
 
-/// A client wanted something of the order.
+/// A command that concerned the order.
 #[derive(Serialize, ToSchema)]
 #[schema(as = CommandEvent)]
 struct CommandView {
@@ -107,129 +117,117 @@ struct CommandView {
     name: String,
     #[schema(schema_with = STATUS)]
     status: &'static str,
-    /// The code of the refusal, when it failed.
+    /// The error code, if the command failed.
     #[schema(required)]
     error: Option<String>,
 }
 
-/// A payment was written down.
+/// A recorded payment.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = PaymentEvent)]
 struct PaymentView {
-    /// The id of the payment.
+    /// The payment id.
     payment_id: String,
     #[schema(schema_with = AMOUNT)]
     amount: String,
     /// ISO 4217.
     currency: String,
-    /// The shop's name of the method.
+    /// The shop's name for the payment method.
     method: String,
-    /// The payment provider's name of it.
+    /// The payment provider's reference.
     #[schema(required)]
     reference: Option<String>,
 }
 
-/// Money went back to the customer.
+/// A recorded refund.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = RefundEvent)]
 struct RefundView {
-    /// The id of the refund.
+    /// The refund id.
     refund_id: String,
     #[schema(schema_with = REFUNDED)]
     amount: String,
     /// ISO 4217.
     currency: String,
-    /// The shop's id of the refund.
+    /// The shop's refund id.
     #[schema(required)]
     external_refund_id: Option<String>,
-    /// Why the money went back.
+    /// The reason for the refund.
     #[schema(required)]
     reason: Option<String>,
 }
 
-/// Goods left the warehouse.
+/// A recorded shipment.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = ShipmentEvent)]
 struct ShipmentView {
-    /// The id of the shipment.
+    /// The shipment id.
     shipment_id: String,
-    /// The ERP's own name of the shipment.
+    /// The ERP's shipment id.
     external_shipment_id: String,
-    /// Who carries it.
+    /// The carrier.
     #[schema(required)]
     carrier: Option<String>,
-    /// The carrier's number of the parcel, as it is known by now.
+    /// The current tracking number.
     #[schema(required)]
     tracking_number: Option<String>,
 }
 
-/// A mail to the customer was asked for.
+/// An email to the customer.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = MailEvent)]
 struct MailView {
-    /// The id of the message.
+    /// The message id.
     message_id: String,
-    /// Which text.
+    /// The template.
     template: String,
     #[schema(schema_with = MAIL_STATUS)]
     status: &'static str,
 }
 
-/// The ERP or the mail server was told something.
+/// An attempt to deliver an outbox message.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = AttemptEvent)]
 struct AttemptView {
-    /// What was told, such as `order.created`; `message.requested` is a mail.
+    /// The message type, such as `order.created`. `message.requested` is an email.
     message: &'static str,
-    /// Counts from 1 for each message.
+    /// The attempt number, starting at 1 for each message.
     number: i32,
-    /// When it ended; `null` while it is under way.
+    /// When the attempt ended, or `null` while it is in progress.
     #[schema(format = DateTime, required)]
     ended_at: Option<String>,
     #[schema(required, schema_with = super::operations::OUTCOME)]
     outcome: Option<&'static str>,
-    /// A short sentence for people, in the other side's own words where it said something.
+    /// A human-readable result, quoting the receiver if it gave a reason.
     #[schema(required)]
     detail: Option<String>,
 }
 
-/// A person decided about a delivery.
+/// An operator's decision about a message.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = DecisionEvent)]
 struct DecisionView {
-    /// What was decided: `retry`, `delivered`, `abandoned`; `hand over` is the work of `order-service erp reconcile`.
+    /// `retry`, `delivered` or `abandoned`; or `hand over` if `order-service erp reconcile` resent
+    /// the order.
     decision: String,
-    /// Why, where somebody said it.
+    /// The reason, if one was given.
     #[schema(required)]
     reason: Option<String>,
-    /// Under which name the ERP has the order, where somebody found it there.
+    /// The ERP's order number, if the operator found the order there.
     #[schema(required)]
     erp_reference: Option<String>,
 }
 
-const STATUS: Shown = || one_of(Status::TEXTS, "How far it has come by now.");
-const MAIL_STATUS: Shown = || one_of(message::Status::TEXTS, "How far it has come by now.");
-const AMOUNT: Shown = || schemas::decimal_text("What was paid.");
-const REFUNDED: Shown = || schemas::decimal_text("What was refunded.");
-
-async fn get(reader: Reader) -> Result<HttpResponse, Problem> {
-    let find = |db: &mut db::Db, tenant_id: &str, order_id: &str| {
-        let Some(events) = history::of_order(db, tenant_id, order_id)? else { return Ok(None) };
-        let path = order_path(order_id);
-        Ok(Some(written(&View {
-            links: Links::default().with("self", format!("{path}/history")).with("order", path),
-            order_id: order_id.to_owned(),
-            events: events.into_iter().map(EventView::from).collect(),
-        })))
-    };
-    reader.find(find, Code::OrderNotFound, "There is no order with this id.").await.map(ok)
-}
+const STATUS: SchemaFn = || one_of(Status::TEXTS, "The current status.");
+const MAIL_STATUS: SchemaFn = || one_of(message::Status::TEXTS, "The current status.");
+const AMOUNT: SchemaFn = || schemas::decimal_text("The amount paid.");
+const REFUNDED: SchemaFn = || schemas::decimal_text("The amount refunded.");
 
 impl From<Event> for EventView {
     fn from(event: Event) -> EventView {
@@ -271,4 +269,35 @@ impl From<Event> for EventView {
             }
         }
     }
+}
+
+fn history_example() -> Value {
+    let events = json!([
+        {
+            "at": "2026-12-02T08:15:31.402Z",
+            "operationId": OPERATION_ID,
+            "by": "shop",
+            "command": { "name": "orders.create", "status": "succeeded", "error": null },
+        },
+        {
+            "at": "2026-12-02T08:15:31.420Z",
+            "operationId": OPERATION_ID,
+            "by": null,
+            "attempt": {
+                "message": "order.created",
+                "number": 1,
+                "endedAt": "2026-12-02T08:15:41.420Z",
+                "outcome": "unknown",
+                "detail": "no response within 10 s",
+            },
+        },
+        {
+            "at": "2026-12-02T09:02:11.007Z",
+            "operationId": OPERATION_ID,
+            "by": "anna",
+            "decision": { "decision": "delivered", "reason": "Found in the ERP.", "erpReference": "SO-1042" },
+        },
+    ]);
+    let links = json!({ "self": format!("{ORDER_PATH}/history"), "order": ORDER_PATH });
+    json!({ "orderId": ORDER_ID, "events": events, "links": links })
 }

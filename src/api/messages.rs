@@ -1,83 +1,79 @@
-//! `GET /v1/messages/{messageId}`: a message to a customer, and how far it is. To whom it goes and what it says is not told.
+//! Emails to customers: send and read. The recipient and the text are never returned.
 
 use actix_web::HttpResponse;
+use actix_web::web::Data;
 use serde::Serialize;
+use serde_json::{Value, json};
 use utoipa::ToSchema;
 
-use super::document::schemas::{self, Shown, one_of};
-use super::read::{Access, Read, Reader};
-use crate::commands::send_message::message_path;
+use super::error::ApiError;
+use super::idempotent::{CommandResponse, Idempotent};
+use super::openapi::errors::error_responses;
+use super::openapi::examples::{OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result};
+use super::openapi::headers::IdempotencyHeaders;
+use super::openapi::schemas::{self, SchemaFn, command_schemas, one_of};
+use super::reader::Reader;
+use super::state::AppState;
+use crate::commands::send_message::{SendMessage, message_path};
 use crate::db;
 use crate::idempotency::response::operation_path;
 use crate::message::template::{Locale, Template};
 use crate::message::{self, Status};
 use crate::order::rows::order_path;
-use crate::problem::{Code, Links, Problem};
+use crate::problem::{Code, Links};
 
-/// `GET /v1/messages/{messageId}`.
-pub static GET: Read = Read {
-    path: "/v1/messages/{messageId}",
-    route: |read| read.to(get),
-    name: "messagesGet",
-    tag: "messages",
-    access: Access::Scope("messages:read"),
-    summary: "Read a message",
-    description: "Which message it is and how far it is. The attempts to send it are told by its operation.",
-    query: &[],
-    headers: &[],
-    answer: |schemas| schemas.of::<View>(),
-    example: || {
-        r#"{"messageId":"msg_019adb5a34c27f10b6c9f1b0d5a1e9c4","status":"sent",
-        "orderId":"ord_019adb5a34c27f10b6c9f1b0d5a1e9c4","template":"order-confirmation","locale":"de",
-        "operationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","createdAt":"2026-12-02T08:15:31.402Z",
-        "updatedAt":"2026-12-02T08:15:32.001Z",
-        "links":{"self":"/v1/messages/msg_019adb5a34c27f10b6c9f1b0d5a1e9c4",
-        "order":"/v1/orders/ord_019adb5a34c27f10b6c9f1b0d5a1e9c4",
-        "operation":"/v1/operations/op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b"}}"#
-            .to_owned()
-    },
-    problems: &[Code::MessageNotFound],
-};
-
-/// A message to a customer.
-#[derive(Serialize, ToSchema)]
-#[serde(rename_all = "camelCase")]
-#[schema(as = Message)]
-struct View {
-    /// The id of the message.
-    message_id: String,
-    #[schema(schema_with = STATUS)]
-    status: &'static str,
-    /// The order that it is about.
-    order_id: String,
-    #[schema(schema_with = TEMPLATE)]
-    template: String,
-    #[schema(schema_with = LOCALE)]
-    locale: String,
-    /// The operation that goes on with it.
-    operation_id: String,
-    /// When it was asked for, in UTC.
-    #[schema(format = DateTime)]
-    created_at: String,
-    /// When its status changed last, in UTC.
-    #[schema(format = DateTime)]
-    updated_at: String,
-    #[schema(schema_with = LINKS)]
-    links: Links,
+/// Email the customer of an order
+///
+/// Renders a template with the order's current data and queues it for the order's `customer.email`.
+/// The operation tracks delivery. If the tenant has no mail server yet, the message stays queued.
+///
+/// If the mail server's response is lost, the outcome is unknown and the operation becomes
+/// `unresolved`. Only an operator can then resend the email, with the same `Message-ID`.
+#[utoipa::path(
+    post,
+    path = "/v1/messages",
+    operation_id = "messagesSend",
+    tag = "messages",
+    params(IdempotencyHeaders),
+    request_body(
+        content = SendMessage,
+        examples(
+            ("1-order-confirmation" = (
+                summary = "Order confirmation",
+                value = json!({"orderId": ORDER_ID, "template": "order-confirmation", "locale": "de"}),
+            )),
+            ("2-payment-received" = (
+                summary = "Payment received",
+                value = json!({"orderId": ORDER_ID, "template": "payment-received"}),
+            )),
+        ),
+    ),
+    responses(
+        (status = 201, description = "Message queued.", body = MessagesSendDone, example = result_example),
+        SendMessageErrors,
+    ),
+    security(("apiKey" = ["messages:write"])),
+)]
+pub async fn send_message(app: Data<AppState>, request: Idempotent<SendMessage>) -> Result<CommandResponse, ApiError> {
+    request.submit(&app).await
 }
 
-const STATUS: Shown = || {
-    let doc =
-        "How far it is. `sent`: the mail server has taken it. `unresolved`: a person has to look whether it was sent.";
-    one_of(Status::TEXTS, doc)
-};
-const TEMPLATE: Shown = || one_of(Template::TEXTS, "What it says.");
-const LOCALE: Shown = || one_of(Locale::TEXTS, "In which language.");
-const LINKS: Shown = || schemas::links(&["self", "order", "operation"]);
-
-async fn get(reader: Reader) -> Result<HttpResponse, Problem> {
+/// Get a message
+///
+/// Returns the template and the delivery status. The operation lists the delivery attempts.
+#[utoipa::path(
+    get,
+    path = "/v1/messages/{messageId}",
+    operation_id = "messagesGet",
+    tag = "messages",
+    params(("messageId" = String, Path, description = "The message id.")),
+    responses((status = 200, description = "The message.", body = MessageView, example = message_example), GetMessageErrors),
+    security(("apiKey" = ["messages:read"])),
+)]
+pub async fn get_message(reader: Reader) -> Result<HttpResponse, ApiError> {
+    reader.require("messages:read")?;
     let message = reader.find(message::find, Code::MessageNotFound, "There is no message with this id.").await?;
-    Ok(HttpResponse::Ok().json(View {
+    Ok(HttpResponse::Ok().json(MessageView {
         links: Links::default()
             .with("self", message_path(&message.message_id))
             .with("order", order_path(&message.order_id))
@@ -91,4 +87,68 @@ async fn get(reader: Reader) -> Result<HttpResponse, Problem> {
         created_at: db::rfc3339(message.created_at),
         updated_at: db::rfc3339(message.updated_at),
     }))
+}
+
+command_schemas! {
+    SendMessage => MessagesSendDone("messageId");
+}
+
+error_responses! {
+    SendMessageErrors = Command + [OrderNotFound, OrderClosed, NoRecipient, NothingPaid];
+    GetMessageErrors = Read + [Forbidden, MalformedRequest, MessageNotFound];
+}
+
+/// A message to a customer.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+#[schema(as = Message)]
+struct MessageView {
+    /// The message id.
+    message_id: String,
+    #[schema(schema_with = STATUS)]
+    status: &'static str,
+    /// The order id.
+    order_id: String,
+    #[schema(schema_with = TEMPLATE)]
+    template: String,
+    #[schema(schema_with = LOCALE)]
+    locale: String,
+    /// The operation that tracks delivery.
+    operation_id: String,
+    /// When the message was queued, in UTC.
+    #[schema(format = DateTime)]
+    created_at: String,
+    /// When the status last changed, in UTC.
+    #[schema(format = DateTime)]
+    updated_at: String,
+    #[schema(schema_with = LINKS)]
+    links: Links,
+}
+
+const STATUS: SchemaFn = || {
+    let doc = "The delivery status. `sent`: the mail server accepted it. `unresolved`: the outcome is unknown.";
+    one_of(Status::TEXTS, doc)
+};
+const TEMPLATE: SchemaFn = || one_of(Template::TEXTS, "The template.");
+const LOCALE: SchemaFn = || one_of(Locale::TEXTS, "The language.");
+const LINKS: SchemaFn = || schemas::links(&["self", "order", "operation"]);
+
+const EXAMPLE_ID: &str = "msg_019adb5a34c27f10b6c9f1b0d5a1e9c4";
+
+fn result_example() -> Value {
+    command_result("processing", "messageId", EXAMPLE_ID, &message_path(EXAMPLE_ID))
+}
+
+fn message_example() -> Value {
+    json!({
+        "messageId": EXAMPLE_ID,
+        "status": "sent",
+        "orderId": ORDER_ID,
+        "template": "order-confirmation",
+        "locale": "de",
+        "operationId": OPERATION_ID,
+        "createdAt": TIMESTAMP,
+        "updatedAt": TIMESTAMP,
+        "links": { "self": message_path(EXAMPLE_ID), "order": ORDER_PATH, "operation": OPERATION_PATH },
+    })
 }

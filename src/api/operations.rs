@@ -1,21 +1,30 @@
-//! `GET /v1/operations/{operationId}` and `GET /v1/operations`: how far a command has come, for the client that waits and
-//! for people on duty.
+//! Operations: the progress of a command, for clients that poll it and for operators who resolve
+//! it.
 
 use std::time::Duration;
 
 use actix_web::HttpResponse;
 use actix_web::http::header::RETRY_AFTER;
+use actix_web::web::Data;
 use diesel::dsl::sql;
 use diesel::prelude::*;
 use diesel::sql_types::Bool;
 use serde::Serialize;
+use serde_json::{Value, json};
 use utoipa::ToSchema;
 
-use super::document::headers::RequestHeader;
-use super::document::schemas::{self, Shown, one_of};
-use super::page::{self, Parameter, Query, Values, narrow};
+use super::error::ApiError;
+use super::idempotent::{CommandResponse, Idempotent};
+use super::openapi::errors::error_responses;
+use super::openapi::examples::{OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result};
+use super::openapi::headers::IdempotencyHeaders;
+use super::openapi::schemas::{self, SchemaFn, command_schemas, one_of};
+use super::page::{self, Parameter, Query, Values, narrow, query_parameters};
 use super::prefer;
-use super::read::{Access, Read, Reader, ok, written};
+use super::reader::{Reader, json_response, to_json};
+use super::state::AppState;
+use crate::commands::resolve_operation::ResolveOperation;
+use crate::commands::retry_operation::RetryOperation;
 use crate::commands::send_message::message_path;
 use crate::db::schema::operations;
 use crate::db::{self, Cursor, Db, DbError, PlannedAnew};
@@ -23,6 +32,7 @@ use crate::idempotency::claim;
 use crate::idempotency::operation::{Status, remembered};
 use crate::idempotency::response::operation_path;
 use crate::order::rows::order_path;
+use crate::outbox::resolution::TARGET_MEMBER;
 use crate::outbox::stuck::UNRESOLVED;
 use crate::problem::{Code, Links, Problem};
 use crate::search::{FEW, LOOKS, if_few};
@@ -33,142 +43,292 @@ mod delivery;
 pub(super) use delivery::OUTCOME;
 use delivery::{Delivery, ErpDelivery, MessageDelivery};
 
-/// The scope that shows the operations of every client of the tenant; each client sees its own without it.
-pub(super) const SCOPE: &str = "operations:read";
+/// The scope that shows all of a tenant's operations. Without it, a client sees only its own.
+pub(super) const READ_ALL_SCOPE: &str = "operations:read";
 
-/// The longest that `Prefer: wait` can hold an answer, whatever the client asks for.
+/// The upper limit of `Prefer: wait`.
 const MAX_WAIT: Duration = Duration::from_mins(1);
 
-/// How soon a client may ask again for an operation that is not final.
+/// The polling interval suggested for an operation that is not final.
 const RETRY_AFTER_SECONDS: u64 = 1;
 
-/// `GET /v1/operations/{operationId}`.
-pub static GET: Read = Read {
-    path: "/v1/operations/{operationId}",
-    route: |read| read.to(get),
-    name: "operationsGet",
-    tag: "operations",
-    access: Access::AnyKey,
-    summary: "Read an operation",
-    description: "How far a command has come. A client sees its own operations; with the scope `operations:read` it sees those \
-        of its whole tenant. While the operation is not final the answer has `Retry-After`. `Prefer: wait=20` holds the \
-        answer until its `status` changes or the time is over, at most 60 seconds. Until the first try of a command has \
-        committed its operation is 404: send the command again with the same key.",
-    query: &[],
-    headers: &[RequestHeader::Prefer],
-    answer: |schemas| schemas.of::<View>(),
-    example: || {
-        r#"{"operationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","command":"orders.create","status":"succeeded",
-        "orderId":"ord_019adb5a34c27f10b6c9f1b0d5a1e9c4","createdAt":"2026-12-02T08:15:31.402611Z",
-        "updatedAt":"2026-12-02T08:15:31.402611Z","completedAt":"2026-12-02T08:15:31.402611Z",
-        "expiresAt":"2026-12-09T08:15:31.402611Z",
-        "erp":{"state":"delivered","reference":"web/48211","erpReference":"SO-1042","nextAttemptAt":null,"attempts":[
-        {"number":1,"startedAt":"2026-12-02T08:15:31.402Z","endedAt":"2026-12-02T08:15:32.001Z",
-        "outcome":"delivered","detail":"the ERP has taken it"}]},"error":null,
-        "links":{"self":"/v1/operations/op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b",
-        "order":"/v1/orders/ord_019adb5a34c27f10b6c9f1b0d5a1e9c4"}}"#
-            .to_owned()
-    },
-    problems: &[Code::OperationNotFound],
-};
+/// Get an operation
+///
+/// Returns the progress of a command, including its delivery to the ERP. A client sees its own
+/// operations; with the scope `operations:read` it sees all of the tenant's.
+///
+/// Poll until `status` is final, or long-poll with `Prefer: wait=20`. An operation is 404 until its
+/// command commits. In that case, resend the command with the same key.
+#[utoipa::path(
+    get,
+    path = "/v1/operations/{operationId}",
+    operation_id = "operationsGet",
+    tag = "operations",
+    params(
+        ("operationId" = String, Path, description = "The operation id."),
+        (
+            "Prefer" = Option<String>,
+            Header,
+            nullable = false,
+            description = "`wait=N` holds the response until the operation changes, for at most N seconds (up to 60).",
+        ),
+    ),
+    responses(
+        (
+            status = 200,
+            description = "The operation.",
+            headers(
+                ("Retry-After" = u32, description = "Seconds until the next poll, unless the operation is final."),
+                ("Preference-Applied" = String, description = "The `wait` that was honoured (RFC 7240)."),
+            ),
+            body = OperationView,
+            example = operation_example,
+        ),
+        GetOperationErrors,
+    ),
+    security(("apiKey" = [])),
+)]
+pub async fn get_operation(reader: Reader) -> Result<HttpResponse, ApiError> {
+    let ((mut row, mut delivery), mut response) = (load(&reader).await?, HttpResponse::Ok());
+    if let Some(wait) = prefer::wait(reader.request.headers()).map(|wait| wait.min(MAX_WAIT))
+        // The wait is only a preference (RFC 7240), so a tenant with too many long polls gets an
+        // immediate response.
+        && let Some(_share) = reader.state.long_polls.try_take(&reader.caller.tenant_id)
+    {
+        response.insert_header(prefer::applied(wait));
+        if !row.status.is_final() {
+            // The attempts can take 100 kB, and thousands of requests may be waiting.
+            drop(delivery);
+            let change = reader.state.watch.changed(&reader.caller.tenant_id, &row.operation_id, row.updated_at);
+            let _ = tokio::time::timeout(wait, change).await;
+            reader.reauthenticate().await?;
+            (row, delivery) = load(&reader).await?;
+        }
+    }
+    if !row.status.is_final() {
+        response.insert_header((RETRY_AFTER, RETRY_AFTER_SECONDS));
+    }
+    Ok(response.json(row.view(delivery)))
+}
 
-/// `GET /v1/operations`.
-pub static LIST: Read = Read {
-    path: "/v1/operations",
-    route: |read| read.to(list),
-    name: "operationsList",
-    tag: "operations",
-    access: Access::AnyKey,
-    summary: "List operations, or find the one of a key",
-    description: "Newest first: the client's own, or with the scope `operations:read` those of its whole tenant. `command` and \
-        `idempotencyKey` together find the one operation that a key of the asking client stands for, without sending the \
-        command again. `status=unresolved` is the duty desk's list. A page looks at 50,000 operations at most, so it may hold \
-        fewer than `limit`, and even none, with more behind it. The last page is the one whose `nextCursor` is `null`.",
-    query: &[
+/// List operations, or find one by idempotency key
+///
+/// Returns the client's operations, newest first; with the scope `operations:read`, all of the
+/// tenant's. `command` and `idempotencyKey` together find the operation of one of the client's own
+/// keys, without resending the command.
+///
+/// Follow `nextCursor` until it is `null`. An earlier page can be short or empty, because a page
+/// scans at most 50,000 operations.
+#[utoipa::path(
+    get,
+    path = "/v1/operations",
+    operation_id = "operationsList",
+    tag = "operations",
+    params(OperationFilters),
+    responses(
+        (
+            status = 200,
+            description = "A page of operations.",
+            body = Page,
+            example = json!({"operations": [operation_example()], "nextCursor": null}),
+        ),
+        ListOperationsErrors,
+    ),
+    security(("apiKey" = [])),
+)]
+pub async fn list_operations(reader: Reader) -> Result<HttpResponse, ApiError> {
+    let mut query = Query::parse(&reader.request, OperationFilters::ALL);
+    let (command, key) = (query.text("command"), query.text("idempotencyKey"));
+    if key.is_some() && command.is_none() {
+        query.reject("command", "Required", "idempotencyKey requires a command, such as orders.create.");
+    }
+    let query = query.validate()?;
+    let caller = &reader.caller;
+    // Keys are scoped to a client, so this finds only the caller's own operation.
+    let of_key = query.text("command").zip(query.text("idempotencyKey"));
+    let operation_id =
+        of_key.map(|(command, key)| claim::operation_id(&caller.tenant_id, &caller.client_id, command, key));
+    let sees_all = caller.has_scope(READ_ALL_SCOPE) && operation_id.is_none();
+    let client_id = (!sees_all).then(|| caller.client_id.clone());
+    let page = reader.query(move |db, tenant_id| {
+        let page =
+            db.snapshot(|db| read_page(db, tenant_id, (client_id.as_deref(), operation_id.as_deref()), &query))?;
+        Ok(to_json(&page))
+    });
+    Ok(json_response(page.await?))
+}
+
+/// Retry an unresolved operation
+///
+/// Returns an `unresolved` operation to `processing`, with a new retry budget. If the ERP supports
+/// lookups, the service first checks whether it has the order. Otherwise, and always for an email,
+/// the message is sent again, so check the ERP or the mail server first.
+///
+/// An operation whose order the ERP rejected stays `failed`. Its order is sent again, and this
+/// command's own operation tracks the result.
+#[utoipa::path(
+    post,
+    path = "/v1/operations/{operationId}/retry",
+    operation_id = "operationsRetry",
+    tag = "operations",
+    params(("operationId" = String, Path, description = "The operation id."), IdempotencyHeaders),
+    request_body(content = RetryOperation, example = json!({"reason": "The product now exists in the ERP."})),
+    responses(
+        (
+            status = 200,
+            description = "Retry queued.",
+            body = OperationsRetryDone,
+            example = json!(command_result("processing", TARGET_MEMBER, OPERATION_ID, OPERATION_PATH)),
+        ),
+        RetryOperationErrors,
+    ),
+    security(("apiKey" = ["operations:manage"])),
+)]
+pub async fn retry_operation(
+    app: Data<AppState>,
+    request: Idempotent<RetryOperation>,
+) -> Result<CommandResponse, ApiError> {
+    request.submit(&app).await
+}
+
+/// Resolve an unresolved operation
+///
+/// Records the outcome that an operator has verified. Nothing is sent to the ERP.
+///
+/// - `delivered`: the message arrived. The order becomes `confirmed` or `cancelled`, as after a
+///   normal delivery.
+/// - `abandoned`: the message is given up. An order that was being sent becomes `rejected`; one
+///   that was being cancelled is `confirmed` again.
+///
+/// An operation whose order the ERP rejected stays `failed`. Its order becomes `confirmed`, or
+/// stays `rejected` and no longer needs attention.
+#[utoipa::path(
+    post,
+    path = "/v1/operations/{operationId}/resolve",
+    operation_id = "operationsResolve",
+    tag = "operations",
+    params(("operationId" = String, Path, description = "The operation id."), IdempotencyHeaders),
+    request_body(
+        content = ResolveOperation,
+        examples(
+            ("1-order-delivered" = (
+                summary = "Order delivered",
+                value = json!({"outcome": "delivered", "erpReference": "SO-1042"}),
+            )),
+            ("2-email-delivered" = (
+                summary = "Email delivered",
+                value = json!({"outcome": "delivered", "reason": "Found in the mail server log."}),
+            )),
+            ("3-abandoned" = (
+                summary = "Abandoned",
+                value = json!({"outcome": "abandoned", "reason": "The customer ordered by phone instead."}),
+            )),
+        ),
+    ),
+    responses(
+        (
+            status = 200,
+            description = "Operation resolved.",
+            body = OperationsResolveDone,
+            example = json!(command_result("succeeded", TARGET_MEMBER, OPERATION_ID, OPERATION_PATH)),
+        ),
+        ResolveOperationErrors,
+    ),
+    security(("apiKey" = ["operations:manage"])),
+)]
+pub async fn resolve_operation(
+    app: Data<AppState>,
+    request: Idempotent<ResolveOperation>,
+) -> Result<CommandResponse, ApiError> {
+    request.submit(&app).await
+}
+
+command_schemas! {
+    RetryOperation => OperationsRetryDone(TARGET_MEMBER);
+    ResolveOperation => OperationsResolveDone(TARGET_MEMBER);
+}
+
+error_responses! {
+    GetOperationErrors = Read + [MalformedRequest, OperationNotFound];
+    ListOperationsErrors = Read + [InvalidParameter];
+    RetryOperationErrors = Command + [OperationNotFound, OperationNotUnresolved, OrderClosed];
+    ResolveOperationErrors = Command + [OperationNotFound, OperationNotUnresolved];
+}
+
+query_parameters! {
+    OperationFilters = [
         page::LIMIT,
         page::CURSOR,
-        Parameter {
-            name: "command",
-            doc: "Only operations of this command, such as `orders.create`.",
-            values: Values::Text("The name of a command."),
-        },
+        Parameter { name: "command", doc: "Filter by command, such as `orders.create`.", values: Values::Text },
         Parameter {
             name: "idempotencyKey",
-            doc: "Only the operation of this key of the asking client; needs `command`.",
-            values: Values::Text("A key, without quotes."),
+            doc: "One of this client's idempotency keys, without quotes. Requires `command`.",
+            values: Values::Text,
         },
-        Parameter { name: "status", doc: "Only operations in this state.", values: Values::State(Status::TEXTS) },
-        Parameter {
-            name: "orderId",
-            doc: "Only operations about this order.",
-            values: Values::Text("The id of an order."),
-        },
-    ],
-    headers: &[],
-    answer: |schemas| schemas.of::<Page>(),
-    example: || format!(r#"{{"operations":[{}],"nextCursor":null}}"#, (GET.example)()),
-    problems: &[Code::InvalidParameter],
-};
+        Parameter { name: "status", doc: "Filter by status.", values: Values::OneOf(Status::TEXTS) },
+        Parameter { name: "orderId", doc: "Filter by order.", values: Values::Text },
+    ]
+}
 
-/// How far a command has come.
+/// The progress of a command.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = Operation)]
-struct View {
-    /// The id of the operation, derived from tenant, client, command and key.
+struct OperationView {
+    /// The operation id, derived from the tenant, client, command and idempotency key.
     operation_id: String,
     /// The command, such as `orders.create`.
     command: String,
     #[schema(schema_with = STATUS)]
     status: &'static str,
-    /// The order that the command is about, where there is one.
+    /// The order concerned, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     order_id: Option<String>,
-    /// When the command was carried out.
+    /// When the command was executed.
     #[schema(format = DateTime)]
     created_at: String,
-    /// When the operation changed last.
+    /// When the operation last changed.
     #[schema(format = DateTime)]
     updated_at: String,
     /// When the operation became final.
     #[schema(format = DateTime, required)]
     completed_at: Option<String>,
-    /// The end of the replay window.
+    /// When the TTL of the stored response ends, or `null` until the operation is final.
     #[schema(format = DateTime, required)]
     expires_at: Option<String>,
-    /// How far the message to the ERP is; `null` where there is none.
+    /// Delivery to the ERP, or `null` if the command sends nothing there.
     #[schema(required)]
     erp: Option<ErpDelivery>,
-    /// How far the mail is; only of a message to a customer.
+    /// Delivery to the mail server. Present only for an email.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     mail: Option<MessageDelivery>,
-    /// How far the message to the shop is; only where a shop is told.
+    /// Delivery to the shop. Present only if a shop is notified.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     shop: Option<MessageDelivery>,
-    /// The code of the refusal, when the operation failed.
+    /// The error code, if the operation failed.
     #[schema(required)]
     error: Option<String>,
     #[schema(schema_with = LINKS)]
     links: Links,
 }
 
-const STATUS: Shown = || {
-    let doc = "How far it has come. `succeeded` and `failed` are final for ever; `unresolved` needs a person.";
+const STATUS: SchemaFn = || {
+    let doc = "`succeeded` and `failed` are final. `unresolved` needs an operator.";
     one_of(Status::TEXTS, doc)
 };
-const LINKS: Shown = || schemas::links(&["self"]);
+const LINKS: SchemaFn = || schemas::links(&["self"]);
 
 /// A page of operations, newest first.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = OperationPage)]
 struct Page {
-    /// The operations of the page.
-    operations: Vec<View>,
-    /// The cursor of the next page; `null` on the last.
+    /// The operations.
+    operations: Vec<OperationView>,
+    /// The cursor of the next page, or `null` on the last.
     #[schema(required)]
     next_cursor: Option<String>,
 }
@@ -189,8 +349,9 @@ struct Row {
 }
 
 impl Row {
-    fn view(self, delivery: Option<Delivery>) -> View {
-        // A tenant without an ERP has messages that nobody delivers: of an operation that is final all the same nothing is told.
+    fn view(self, delivery: Option<Delivery>) -> OperationView {
+        // A final operation can have a message that was never attempted, if its tenant had no ERP.
+        // Hide that message.
         let (erp, mail, shop) = match delivery.filter(|delivery| !self.status.is_final() || !delivery.is_untouched()) {
             Some(Delivery::Erp(erp)) => (Some(erp), None, None),
             Some(Delivery::Mail(mail)) => (None, Some(mail), None),
@@ -204,7 +365,7 @@ impl Row {
         if let Some(mail) = &mail {
             links = links.with("message", message_path(&mail.message_id));
         }
-        View {
+        OperationView {
             operation_id: self.operation_id,
             command: self.command,
             status: self.status.as_str(),
@@ -222,36 +383,13 @@ impl Row {
     }
 }
 
-/// Answers, with `Prefer: wait=N`, only when the operation has changed, is final, or the time is over.
-async fn get(reader: Reader) -> Result<HttpResponse, Problem> {
-    let ((mut row, mut delivery), mut response) = (read(&reader).await?, HttpResponse::Ok());
-    if let Some(wait) = prefer::wait(reader.request.headers()).map(|wait| wait.min(MAX_WAIT))
-        // A wait is a preference (RFC 7240). A tenant that has too many gets its answer at once, and leaves connections for others.
-        && let Some(_share) = reader.state.long_polls.try_take(&reader.caller.tenant_id)
-    {
-        response.insert_header(prefer::applied(wait));
-        if !row.status.is_final() {
-            // The attempts may have a hundred kilobytes, and thousands of requests may wait.
-            drop(delivery);
-            let change = reader.state.watch.changed(&reader.caller.tenant_id, &row.operation_id, row.updated_at);
-            let _ = tokio::time::timeout(wait, change).await;
-            reader.confirm().await?;
-            (row, delivery) = read(&reader).await?;
-        }
-    }
-    if !row.status.is_final() {
-        response.insert_header((RETRY_AFTER, RETRY_AFTER_SECONDS));
-    }
-    Ok(response.json(row.view(delivery)))
-}
-
-async fn read(reader: &Reader) -> Result<(Row, Option<Delivery>), Problem> {
+async fn load(reader: &Reader) -> Result<(Row, Option<Delivery>), ApiError> {
     const NOT_FOUND: &str = "There is no operation with this id.";
     let found = reader.find(find, Code::OperationNotFound, NOT_FOUND).await?;
-    if found.0.client_id == reader.caller.client_id || reader.caller.has_scope(SCOPE) {
+    if found.0.client_id == reader.caller.client_id || reader.caller.has_scope(READ_ALL_SCOPE) {
         return Ok(found);
     }
-    Err(Problem::new(Code::OperationNotFound, NOT_FOUND))
+    Err(Problem::new(Code::OperationNotFound, NOT_FOUND).into())
 }
 
 fn find(db: &mut Db, tenant_id: &str, operation_id: &str) -> Result<Option<(Row, Option<Delivery>)>, DbError> {
@@ -267,30 +405,6 @@ fn find(db: &mut Db, tenant_id: &str, operation_id: &str) -> Result<Option<(Row,
     })
 }
 
-/// Lists the client's own operations, or with `operations:read` the tenant's; or finds the one that a key of the asking client
-/// stands for.
-async fn list(reader: Reader) -> Result<HttpResponse, Problem> {
-    let mut query = Query::read(&reader.request, LIST.query);
-    let (command, key) = (query.text("command"), query.text("idempotencyKey"));
-    if key.is_some() && command.is_none() {
-        query.fault("command", "Required", "A key is one of a command: name the command, such as orders.create.");
-    }
-    let query = query.checked()?;
-    let caller = &reader.caller;
-    // The id of an operation is derived from its scope, and the scope of a key is one client's.
-    let of_key = query.text("command").zip(query.text("idempotencyKey"));
-    let operation_id =
-        of_key.map(|(command, key)| claim::operation_id(&caller.tenant_id, &caller.client_id, command, key));
-    let sees_all = caller.has_scope(SCOPE) && operation_id.is_none();
-    let client_id = (!sees_all).then(|| caller.client_id.clone());
-    let page = reader.run(move |db, tenant_id| {
-        let page =
-            db.snapshot(|db| read_page(db, tenant_id, (client_id.as_deref(), operation_id.as_deref()), &query))?;
-        Ok(written(&page))
-    });
-    Ok(ok(page.await?))
-}
-
 fn read_page(
     db: &mut Db,
     tenant_id: &str,
@@ -300,7 +414,7 @@ fn read_page(
     let is_unresolved = query.text("status") == Some(Status::Unresolved.as_str());
     let has_index = is_unresolved || operation_id.is_some();
     let is_search = client_id.or(query.text("command")).or(query.text("status")).is_some();
-    let end = if is_search && !has_index { last_look(db, tenant_id, query)? } else { None };
+    let end = if is_search && !has_index { scan_limit(db, tenant_id, query)? } else { None };
     let few = if is_unresolved { few_unresolved(db, tenant_id)? } else { None };
     let mut operations = on_db!(&mut *db, conn => {
         let mut rows = operations::table
@@ -325,7 +439,7 @@ fn read_page(
         PlannedAnew(rows.order(newest_first).limit(query.limit() + 1)).load::<Row>(conn)
     })?;
     let next_cursor = query
-        .cut(&mut operations, |row| Cursor { created_at: row.created_at, id: row.operation_id.clone() })
+        .truncate(&mut operations, |row| Cursor { created_at: row.created_at, id: row.operation_id.clone() })
         .or(end.as_ref().map(Cursor::encode));
     let ids: Vec<&str> = operations.iter().map(|row| row.operation_id.as_str()).collect();
     let mut deliveries = delivery::of_operations(db, tenant_id, &ids)?;
@@ -336,7 +450,7 @@ fn read_page(
     Ok(Page { operations: operations.into_iter().map(view).collect(), next_cursor })
 }
 
-/// The unresolved operations, if they are [`FEW`].
+/// The ids of the unresolved operations, if there are fewer than [`FEW`].
 fn few_unresolved(db: &mut Db, tenant_id: &str) -> Result<Option<Vec<String>>, DbError> {
     let found = on_db!(db, conn => operations::table
         .filter(operations::tenant_id.eq(tenant_id))
@@ -348,8 +462,8 @@ fn few_unresolved(db: &mut Db, tenant_id: &str) -> Result<Option<Vec<String>>, D
     Ok(if_few(found))
 }
 
-/// Where a page stops to look for what no index finds. `None`: the list ends before.
-fn last_look(db: &mut Db, tenant_id: &str, query: &Query) -> Result<Option<Cursor>, DbError> {
+/// The row at which an unindexed search stops scanning, or `None` if the list ends before it.
+fn scan_limit(db: &mut Db, tenant_id: &str, query: &Query) -> Result<Option<Cursor>, DbError> {
     let (created_at, id) = (operations::created_at, operations::operation_id);
     let found = on_db!(db, conn => {
         let mut rows = operations::table.filter(operations::tenant_id.eq(tenant_id)).select((created_at, id)).into_boxed();
@@ -359,4 +473,32 @@ fn last_look(db: &mut Db, tenant_id: &str, query: &Query) -> Result<Option<Curso
         PlannedAnew(last).get_result::<(db::Timestamp, String)>(conn).optional()
     })?;
     Ok(found.map(|(created_at, id)| Cursor { created_at, id }))
+}
+
+fn operation_example() -> Value {
+    json!({
+        "operationId": OPERATION_ID,
+        "command": "orders.create",
+        "status": "succeeded",
+        "orderId": ORDER_ID,
+        "createdAt": TIMESTAMP,
+        "updatedAt": "2026-12-02T08:15:32.001Z",
+        "completedAt": "2026-12-02T08:15:32.001Z",
+        "expiresAt": "2026-12-09T08:15:32.001Z",
+        "erp": {
+            "state": "delivered",
+            "reference": "web/48211",
+            "erpReference": "SO-1042",
+            "nextAttemptAt": null,
+            "attempts": [{
+                "number": 1,
+                "startedAt": TIMESTAMP,
+                "endedAt": "2026-12-02T08:15:32.001Z",
+                "outcome": "delivered",
+                "detail": "accepted by the ERP",
+            }],
+        },
+        "error": null,
+        "links": { "self": OPERATION_PATH, "order": ORDER_PATH },
+    })
 }

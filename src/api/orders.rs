@@ -1,130 +1,321 @@
-//! `GET /v1/orders/{orderId}` and `GET /v1/orders`: orders as they were sent, normalised, with what has become of them.
+//! Orders: create, replace, cancel, read and list.
+//!
+//! The first three are idempotent commands. A retry with the same `Idempotency-Key` and payload
+//! replays the stored response for the key's TTL (7 days by default). The same key with a different
+//! payload returns 409.
 
 use std::slice;
 
 use actix_web::http::header::{CACHE_CONTROL, ContentType, ETAG, EntityTag, Header, IfNoneMatch};
+use actix_web::web::Data;
 use actix_web::{HttpRequest, HttpResponse};
 use diesel::prelude::*;
 use serde::Serialize;
+use serde_json::{Value, json};
 use utoipa::ToSchema;
-use utoipa::openapi::Ref;
 use utoipa::openapi::schema::{ArrayBuilder, ObjectBuilder};
 
-use super::document::headers::RequestHeader;
-use super::document::schemas::{Schemas, Shown, decimal_text, links, one_of};
-use super::operations;
-use super::page::{self, Parameter, Query, Values};
-use super::read::{Access, Read, Reader, ok, written};
-use super::shipments;
+use super::error::ApiError;
+use super::idempotent::{CommandResponse, Idempotent};
+use super::openapi::errors::error_responses;
+use super::openapi::examples::{self, OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP};
+use super::openapi::headers::{IdempotencyHeaders, PreconditionHeaders};
+use super::openapi::schemas::{
+    SchemaFn, Schemas, command_schemas, decimal_text, impl_schema, links, nullable_text, object, one_of,
+};
+use super::page::{self, Parameter, Query, Values, query_parameters};
+use super::reader::{Reader, json_response, to_json};
+use super::state::AppState;
+use super::{operations, shipments};
 use crate::body::Body;
+use crate::commands::cancel_order::CancelOrder;
+use crate::commands::create_order::CreateOrder;
+use crate::commands::put_order::PutOrder;
 use crate::db::schema::orders;
 use crate::db::{self, Cursor, Db, DbError, PlannedAnew};
 use crate::idempotency::response::operation_path;
-use crate::json::{self, Json};
+use crate::json::Json;
 use crate::on_db;
 use crate::order::rows::{self, order_path};
 use crate::order::{Fulfilment, Order, Status};
-use crate::problem::{Code, Links, Problem};
+use crate::problem::{Code, Links};
 use crate::search::{self, Filter, Keys};
 use crate::shipment::{self, ShipmentRow};
 
-/// `GET /v1/orders/{orderId}`.
-pub static GET: Read = Read {
-    path: "/v1/orders/{orderId}",
-    route: |read| read.to(get),
-    name: "ordersGet",
-    tag: "orders",
-    access: Access::Scope("orders:read"),
-    summary: "Read an order",
-    description: "The order as it was sent, normalised: decimals as text without trailing zeros, instants in UTC, codes in \
-        upper case, defaults filled in, absent members absent; and beside that what has become of it. The `ETag` changes \
-        with every visible change, the ERP's included; `If-None-Match` with the one that you have is answered by 304.",
-    query: &[],
-    headers: &[RequestHeader::IfNoneMatch],
-    answer: |schemas| schemas.named("Order", |schemas| schema(schemas, &[])).into(),
-    example: || EXAMPLE.to_owned(),
-    problems: &[Code::OrderNotFound],
-};
+/// Create an order
+///
+/// Stores the order and queues it for the ERP, in one transaction. Poll `links.operation` to see
+/// when the ERP has it.
+///
+/// `externalOrderId` is permanently unique per tenant and channel, whatever the idempotency key. An
+/// order without one is protected against duplicates only for as long as its key is retained.
+#[utoipa::path(
+    post,
+    path = "/v1/orders",
+    operation_id = "ordersCreate",
+    tag = "orders",
+    params(IdempotencyHeaders),
+    request_body(
+        content = CreateOrder,
+        examples(
+            ("1-minimal" = (
+                summary = "Minimal",
+                value = json!({
+                    "channel": "web",
+                    "externalOrderId": "48211",
+                    "customerId": "cus_123",
+                    "items": [{"sku": "ABC", "qty": 2}],
+                    "currency": "EUR",
+                }),
+            )),
+            ("2-complete" = (summary = "Complete", value = json!(examples::full_order()))),
+        ),
+    ),
+    responses(
+        (status = 201, description = "Order created.", body = OrdersCreateDone, example = accepted_example),
+        CreateOrderErrors,
+    ),
+    security(("apiKey" = ["orders:write"])),
+)]
+pub async fn create_order(app: Data<AppState>, request: Idempotent<CreateOrder>) -> Result<CommandResponse, ApiError> {
+    request.submit(&app).await
+}
 
-/// `GET /v1/orders`.
-pub static LIST: Read = Read {
-    path: "/v1/orders",
-    route: |read| read.to(list),
-    name: "ordersList",
-    tag: "orders",
-    access: Access::Scope("orders:read"),
-    summary: "List orders",
-    description: "Newest first, in pages. Entries are the orders without `items`, addresses and `extensions`. Orders that are \
-        made while you turn the pages do not move those that you have not seen. A page may hold fewer orders than `limit`, and \
-        even none, with more behind it: very large orders share a page with few others, and a rare `status` is looked for in \
-        50,000 orders at a time. The last page is the one whose `nextCursor` is `null`.",
-    query: &[
+/// Create or replace an order with your own id
+///
+/// The request needs one precondition, or it gets 428:
+///
+/// - `If-None-Match: *` creates the order. The id must match `[A-Za-z0-9][A-Za-z0-9._-]{0,63}` and
+///   must not start with `ord_`.
+/// - `If-Match` with the order's `ETag` replaces it. That is possible until it is first sent to the
+///   ERP, and after the ERP has rejected it. A rejected order is sent again even if it is
+///   unchanged.
+///
+/// `channel` and `externalOrderId` cannot change. A stale `If-Match` returns 412, unless the order
+/// already has this content and was not rejected (200; RFC 9110, section 13.1.1).
+///
+/// For one TTL after a restore from backup, an order that is queued for the ERP cannot be replaced,
+/// because the ERP may already have it.
+#[utoipa::path(
+    put,
+    path = "/v1/orders/{orderId}",
+    operation_id = "ordersPut",
+    tag = "orders",
+    params(
+        ("orderId" = String, Path, description = "The order id.", min_length = 1, max_length = 255),
+        IdempotencyHeaders,
+        PreconditionHeaders,
+    ),
+    request_body(
+        content = PutOrder,
+        example = json!({
+            "channel": "web",
+            "externalOrderId": "48212",
+            "customerId": "cus_123",
+            "items": [{"sku": "ABC", "qty": 2}],
+            "currency": "EUR",
+        }),
+    ),
+    responses(
+        (status = 201, description = "Order created.", body = OrdersPutDone, example = accepted_example),
+        (
+            status = 200,
+            description = "Order replaced, or already up to date.",
+            body = OrdersPutDone,
+            example = accepted_example,
+        ),
+        PutOrderErrors,
+    ),
+    security(("apiKey" = ["orders:write"])),
+)]
+pub async fn put_order(app: Data<AppState>, request: Idempotent<PutOrder>) -> Result<CommandResponse, ApiError> {
+    request.submit(&app).await
+}
+
+/// Cancel an order
+///
+/// If the ERP does not have the order, it is `cancelled` immediately, and a pending operation that
+/// created it fails with `OrderWithdrawn`. Otherwise the order is `cancelling` until the ERP
+/// accepts or declines the cancellation. In both cases its reservations are released immediately.
+///
+/// For one TTL after a restore from backup, the cancellation is sent to the ERP even if the order
+/// appears not to have reached it.
+#[utoipa::path(
+    post,
+    path = "/v1/orders/{orderId}/cancel",
+    operation_id = "ordersCancel",
+    tag = "orders",
+    params(("orderId" = String, Path, description = "The order id."), IdempotencyHeaders),
+    request_body(content = CancelOrder, example = json!({"reason": "The customer changed their mind."})),
+    responses(
+        (
+            status = 200,
+            description = "Order cancelled, or cancellation queued for the ERP.",
+            body = OrdersCancelDone,
+            example = json!(examples::command_result("cancelled", "orderId", ORDER_ID, ORDER_PATH)),
+        ),
+        CancelOrderErrors,
+    ),
+    security(("apiKey" = ["orders:write"])),
+)]
+pub async fn cancel_order(app: Data<AppState>, request: Idempotent<CancelOrder>) -> Result<CommandResponse, ApiError> {
+    request.submit(&app).await
+}
+
+/// Get an order
+///
+/// Returns the order's current state and its normalized content: decimals as strings without
+/// trailing zeros, timestamps in UTC, codes in upper case, and defaults filled in. The `ETag`
+/// changes with every visible change, including those that come from the ERP.
+#[utoipa::path(
+    get,
+    path = "/v1/orders/{orderId}",
+    operation_id = "ordersGet",
+    tag = "orders",
+    params(
+        ("orderId" = String, Path, description = "The order id."),
+        ("If-None-Match" = Option<String>, Header, nullable = false, description = "A cached `ETag`."),
+    ),
+    responses(
+        (
+            status = 200,
+            description = "The order.",
+            headers(
+                ("ETag" = String, description = "The version of the order."),
+                ("Cache-Control" = String, description = "`private, no-cache`"),
+            ),
+            body = OrderSchema,
+            example = order_example,
+        ),
+        (
+            status = 304,
+            description = "The cached version is current.",
+            headers(("ETag" = String, description = "The version of the order.")),
+        ),
+        GetOrderErrors,
+    ),
+    security(("apiKey" = ["orders:read"])),
+)]
+pub async fn get_order(reader: Reader) -> Result<HttpResponse, ApiError> {
+    reader.require("orders:read")?;
+    let (version, order) = reader.find(find, Code::OrderNotFound, "There is no order with this id.").await?;
+    let etag = EntityTag::new_strong(version.to_string());
+    if is_cached(&reader.request, &etag) {
+        return Ok(HttpResponse::NotModified().insert_header((ETAG, etag)).finish());
+    }
+    Ok(HttpResponse::Ok()
+        .insert_header((ETAG, etag))
+        .insert_header((CACHE_CONTROL, "private, no-cache"))
+        .content_type(ContentType::json())
+        .body(order))
+}
+
+/// List orders
+///
+/// Returns orders newest first, without `items`, addresses and `extensions`. New orders do not
+/// shift later pages.
+///
+/// Follow `nextCursor` until it is `null`. An earlier page can be short or empty, because a page is
+/// limited in bytes and scans at most 50,000 orders.
+#[utoipa::path(
+    get,
+    path = "/v1/orders",
+    operation_id = "ordersList",
+    tag = "orders",
+    params(OrderFilters),
+    responses(
+        (status = 200, description = "A page of orders.", body = Page, example = page_example),
+        ListOrdersErrors,
+    ),
+    security(("apiKey" = ["orders:read"])),
+)]
+pub async fn list_orders(reader: Reader) -> Result<HttpResponse, ApiError> {
+    reader.require("orders:read")?;
+    let query = Query::parse(&reader.request, OrderFilters::ALL).validate()?;
+    let client_id = (!reader.caller.has_scope(operations::READ_ALL_SCOPE)).then(|| reader.caller.client_id.clone());
+    let page = reader.query(move |db, tenant_id| {
+        let keys = client_id.as_deref().map_or(Keys::OfTenant, Keys::OfClient);
+        let ids = query.text("q").map(|term| search::orders(db, tenant_id, term, keys)).transpose()?;
+        let text = |name| query.text(name).map(str::to_owned);
+        let filter = Filter {
+            ids,
+            status: query.text("status").and_then(Status::from_text),
+            channel: text("channel"),
+            external_order_id: text("externalOrderId"),
+            customer_id: text("customerId"),
+            from: query.timestamp("createdFrom"),
+            to: query.timestamp("createdTo"),
+            changed_since: query.timestamp("changedSince"),
+            after: query.cursor(),
+        };
+        let page = search::page(db, tenant_id, &filter, query.limit())?;
+        Ok(to_json(&Page {
+            orders: entries(db, tenant_id, &page.ids)?,
+            next_cursor: page.next.as_ref().map(Cursor::encode),
+        }))
+    });
+    Ok(json_response(page.await?))
+}
+
+command_schemas! {
+    CreateOrder => OrdersCreateDone("orderId");
+    PutOrder => OrdersPutDone("orderId");
+    CancelOrder => OrdersCancelDone("orderId");
+}
+
+error_responses! {
+    CreateOrderErrors = Command + [DuplicateOrder];
+    PutOrderErrors = Command + [
+        PreconditionRequired, PreconditionFailed, DuplicateOrder, OrderIdentityFixed, OrderNotReplaceable, OrderClosed,
+        CurrencyMismatch, Overpayment,
+    ];
+    CancelOrderErrors = Command + [OrderNotFound, OrderAlreadyCancelled, OrderNotCancellable];
+    GetOrderErrors = Read + [Forbidden, MalformedRequest, OrderNotFound];
+    ListOrdersErrors = Read + [Forbidden, InvalidParameter];
+}
+
+query_parameters! {
+    OrderFilters = [
         page::LIMIT,
         page::CURSOR,
         Parameter {
             name: "q",
-            doc: "Only orders that have this very name: our id of the order or of one of its operations, the shop's id or number \
-                of the order, the ERP's number, the `customerId`, the customer's e-mail address in any case, or the idempotency \
-                key of one of its commands. Of a name that many orders share, the newest 1,000. Without the scope \
-                `operations:read`, only operations and keys of the asking client count.",
-            values: Values::Text("A whole name, not a part of one."),
+            doc: "Exact match on the order id, an operation id, the shop's order id or number, the ERP's order number, \
+                the `customerId`, the customer's email address (case-insensitive), or an idempotency key. Considers \
+                the newest 1,000 matches. Other clients' operations and keys match only with the scope \
+                `operations:read`.",
+            values: Values::Text,
         },
-        Parameter { name: "status", doc: "Only orders in this state.", values: Values::State(Status::TEXTS) },
-        Parameter {
-            name: "channel",
-            doc: "Only orders of this channel; empty is the orders without one.",
-            values: Values::Text("A channel."),
-        },
+        Parameter { name: "status", doc: "Filter by status.", values: Values::OneOf(Status::TEXTS) },
+        Parameter { name: "channel", doc: "Filter by channel. Empty selects orders without one.", values: Values::Text },
         Parameter {
             name: "externalOrderId",
-            doc: "Only the orders with this technical id of the shop: one a channel. Without `channel`, the first 2,000 channels are looked at.",
-            values: Values::Text("The shop's id."),
+            doc: "Filter by the shop's order id. Without `channel`, searches the first 2,000 channels.",
+            values: Values::Text,
         },
-        Parameter {
-            name: "customerId",
-            doc: "Only orders of this customer.",
-            values: Values::Text("The shop's id of the customer."),
-        },
-        Parameter { name: "createdFrom", doc: "Only orders made at this moment or later.", values: Values::Instant },
-        Parameter { name: "createdTo", doc: "Only orders made before this moment.", values: Values::Instant },
+        Parameter { name: "customerId", doc: "Filter by the shop's customer id.", values: Values::Text },
+        Parameter { name: "createdFrom", doc: "Created at or after this time.", values: Values::Timestamp },
+        Parameter { name: "createdTo", doc: "Created before this time.", values: Values::Timestamp },
         Parameter {
             name: "changedSince",
-            doc: "Only orders that changed after they were made, at this moment or later: by the ERP's answer, a payment, a refund, a \
-                shipment or a cancel. Ask from five minutes before your last question began, because a change shows only when it commits.",
-            values: Values::Instant,
+            doc: "Updated at or after this time by the ERP, a payment, a refund, a shipment or a cancellation. When \
+                polling, overlap the previous poll by five minutes: a change is visible only once it commits.",
+            values: Values::Timestamp,
         },
-    ],
-    headers: &[],
-    answer: |schemas| {
-        schemas.named("OrderEntry", |schemas| schema(schemas, NOT_IN_LISTS));
-        schemas.of::<Page>()
-    },
-    example: || {
-        let mut entry: serde_json::Value = serde_json::from_str(EXAMPLE).expect("the example is JSON");
-        entry.as_object_mut().expect("the example is an object").remove("items");
-        serde_json::json!({ "orders": [entry], "nextCursor": null }).to_string()
-    },
-    problems: &[Code::InvalidParameter],
-};
+    ]
+}
 
-const EXAMPLE: &str = r#"{"orderId":"ord_019adb5a34c27f10b6c9f1b0d5a1e9c4","status":"accepted","erpReference":null,
-    "paidAmount":"0","refundedAmount":"0","fulfilment":"open","shipments":[],"operationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","createdAt":"2026-12-02T08:15:31.402611Z",
-    "updatedAt":"2026-12-02T08:15:31.402611Z","customerId":"cus_123","currency":"EUR","pricesIncludeTax":false,
-    "items":[{"kind":"product","sku":"ABC","qty":"2","unit":"C62","priceBaseQty":"1"}],
-    "links":{"self":"/v1/orders/ord_019adb5a34c27f10b6c9f1b0d5a1e9c4",
-    "operation":"/v1/operations/op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b"}}"#;
-
-/// The members that a list leaves out: they can be large, or are personal without need.
+/// Fields that lists omit, because they are large or hold personal data.
 const NOT_IN_LISTS: &[&str] = &["billingAddress", "shippingAddress", "extensions", "items"];
 
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-struct View {
-    /// The id of the order.
+struct OrderView {
+    /// The order id.
     order_id: String,
     #[schema(schema_with = STATUS)]
     status: &'static str,
-    /// The ERP's own number of the order, once it has it.
+    /// The ERP's order number, once the ERP has the order.
     #[schema(required)]
     erp_reference: Option<String>,
     #[schema(schema_with = PAID_AMOUNT)]
@@ -133,65 +324,67 @@ struct View {
     refunded_amount: String,
     #[schema(schema_with = FULFILMENT)]
     fulfilment: &'static str,
-    /// What has left the warehouse, the oldest first.
     #[schema(ignore)]
-    shipments: Vec<shipments::View>,
-    /// What is still to be shipped. Only while `fulfilment` is `partly`, and not in lists.
+    shipments: Vec<shipments::ShipmentView>,
+    /// The quantities still to ship. Present only while `fulfilment` is `partly`, and not in lists.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(inline)]
     open_items: Vec<shipments::OpenItem>,
-    /// The operation that wrote the order.
+    /// The operation that created the order.
     operation_id: String,
-    /// When the order was written down, in UTC.
+    /// When the order was created, in UTC.
     #[schema(format = DateTime)]
     created_at: String,
-    /// When the order changed last, in UTC.
+    /// When the order last changed, in UTC.
     #[schema(format = DateTime)]
     updated_at: String,
-    /// When everything that names a person was taken out of the order, in UTC. Absent: it is as it was sent.
+    /// When personal data was erased from the order, in UTC. Absent if it was not.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(format = DateTime, nullable = false)]
     erased_at: Option<String>,
-    /// The members that were sent: [`Order`] tells the contract document of them.
+    /// The submitted fields. Their schema comes from [`Order`].
     #[serde(flatten)]
     #[schema(ignore)]
-    sent: Json,
+    content: Json,
     #[schema(ignore)]
     links: Links,
 }
 
-const STATUS: Shown = || one_of(Status::TEXTS, "What has become of the order; `confirmed` means that the ERP has it.");
-const PAID_AMOUNT: Shown = || decimal_text("The sum of the payments recorded for the order.");
-const REFUNDED_AMOUNT: Shown = || decimal_text("The sum of the refunds recorded for the order.");
-const FULFILMENT: Shown = || one_of(Fulfilment::TEXTS, "How much of the order has left the warehouse.");
+const STATUS: SchemaFn = || one_of(Status::TEXTS, "The order status. `confirmed` means that the ERP has the order.");
+const PAID_AMOUNT: SchemaFn = || decimal_text("The sum of the payments recorded for the order.");
+const REFUNDED_AMOUNT: SchemaFn = || decimal_text("The sum of the refunds recorded for the order.");
+const FULFILMENT: SchemaFn = || one_of(Fulfilment::TEXTS, "How much of the order has shipped.");
 
-const SHIPMENTS: &str = "What has left the warehouse, the oldest first.";
+struct OrderSchema;
+impl_schema!(OrderSchema, "Order", |schemas| order_schema(schemas, &[]));
 
-fn schema(schemas: &mut Schemas, left_out: &[&str]) -> ObjectBuilder {
-    let shipments = ArrayBuilder::new().items(shipments::schema(schemas)).description(Some(SHIPMENTS));
+fn order_schema(schemas: &mut Schemas, omitted: &[&str]) -> ObjectBuilder {
+    let shipment = schemas.named("Shipment", shipments::shipment_schema);
     schemas
-        .beside::<View>(Order::TABLE, left_out)
-        .property("shipments", shipments)
+        .flattened::<OrderView>(Order::TABLE, omitted)
+        .property("shipments", ArrayBuilder::new().items(shipment).description(Some("The shipments, oldest first.")))
         .required("shipments")
         .property("links", links(&["self", "operation"]))
         .required("links")
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-#[schema(as = OrderPage)]
 struct Page {
-    #[schema(schema_with = ENTRIES)]
-    orders: Vec<View>,
-    /// The cursor of the next page; `null` on the last.
-    #[schema(required)]
+    orders: Vec<OrderView>,
     next_cursor: Option<String>,
 }
 
-const ENTRIES: fn() -> ArrayBuilder =
-    || ArrayBuilder::new().items(Ref::from_schema_name("OrderEntry")).description(Some("The orders of the page."));
+impl_schema!(Page, "OrderPage", |schemas| {
+    let entry = schemas.named("OrderEntry", |schemas| order_schema(schemas, NOT_IN_LISTS));
+    let fields = [
+        ("orders", ArrayBuilder::new().items(entry).into()),
+        ("nextCursor", nullable_text("The cursor of the next page, or `null` on the last.").into()),
+    ];
+    object("A page of orders, newest first.", fields)
+});
 
-/// An order's row, without the columns that only commands need.
+/// The columns of an order that reads need.
 #[derive(Debug, Queryable, Selectable)]
 #[diesel(table_name = orders)]
 struct Row {
@@ -210,19 +403,19 @@ struct Row {
 }
 
 impl Row {
-    /// Shows the order with its lines, or as an entry of a list.
-    fn view(self, lines: Option<&[String]>, shipped: Vec<ShipmentRow>) -> Result<View, DbError> {
-        let Json::Object(mut sent) = stored(&self.document)? else {
+    /// Builds the full view, or a list entry if `lines` is `None`.
+    fn view(self, lines: Option<&[String]>, shipped: Vec<ShipmentRow>) -> Result<OrderView, DbError> {
+        let Json::Object(mut content) = parse_stored(&self.document)? else {
             return Err(DbError::Bug("a stored order is not an object".to_owned()));
         };
         match lines {
             Some(lines) => {
-                let items = lines.iter().map(|line| stored(line)).collect::<Result<_, _>>()?;
-                sent.push(("items".into(), Json::Array(items)));
+                let items = lines.iter().map(|line| parse_stored(line)).collect::<Result<_, _>>()?;
+                content.push(("items".into(), Json::Array(items)));
             }
-            None => sent.retain(|(name, _)| !NOT_IN_LISTS.contains(&name.as_ref())),
+            None => content.retain(|(name, _)| !NOT_IN_LISTS.contains(&name.as_ref())),
         }
-        Ok(View {
+        Ok(OrderView {
             links: Links::default()
                 .with("self", order_path(&self.order_id))
                 .with("operation", operation_path(&self.operation_id)),
@@ -236,35 +429,23 @@ impl Row {
                 (Fulfilment::Partly, Some(lines)) => shipments::open_items(lines, &shipped)?,
                 _ => Vec::new(),
             },
-            shipments: shipped.into_iter().map(shipments::View::of).collect::<Result<_, _>>()?,
+            shipments: shipped.into_iter().map(shipments::ShipmentView::from_row).collect::<Result<_, _>>()?,
             operation_id: self.operation_id,
             created_at: db::rfc3339(self.created_at),
             updated_at: db::rfc3339(self.updated_at),
             erased_at: self.erased_at.map(db::rfc3339),
-            sent: Json::Object(sent),
+            content: Json::Object(content),
         })
     }
 }
 
-fn stored(document: &str) -> Result<Json, DbError> {
-    json::parse(document.as_bytes()).map_err(|error| DbError::Bug(format!("a stored document cannot be read: {error}")))
+fn parse_stored(document: &str) -> Result<Json, DbError> {
+    crate::json::parse(document.as_bytes())
+        .map_err(|error| DbError::Bug(format!("a stored document is not valid JSON: {error}")))
 }
 
-async fn get(reader: Reader) -> Result<HttpResponse, Problem> {
-    let (version, order) = reader.find(find, Code::OrderNotFound, "There is no order with this id.").await?;
-    let etag = EntityTag::new_strong(version.to_string());
-    if is_known(&reader.request, &etag) {
-        return Ok(HttpResponse::NotModified().insert_header((ETAG, etag)).finish());
-    }
-    Ok(HttpResponse::Ok()
-        .insert_header((ETAG, etag))
-        .insert_header((CACHE_CONTROL, "private, no-cache"))
-        .content_type(ContentType::json())
-        .body(order))
-}
-
-/// Whether the client has this very version (RFC 9110, section 13.1.2: weak comparison).
-fn is_known(request: &HttpRequest, etag: &EntityTag) -> bool {
+/// Whether `If-None-Match` has this version (weak comparison; RFC 9110, section 13.1.2).
+fn is_cached(request: &HttpRequest, etag: &EntityTag) -> bool {
     match IfNoneMatch::parse(request) {
         Ok(IfNoneMatch::Any) => true,
         Ok(IfNoneMatch::Items(tags)) => tags.iter().any(|tag| tag.weak_eq(etag)),
@@ -272,7 +453,7 @@ fn is_known(request: &HttpRequest, etag: &EntityTag) -> bool {
     }
 }
 
-/// The version of an order, and the order as text.
+/// Loads an order as its version and its response body.
 fn find(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<(i64, String)>, DbError> {
     db.snapshot(|db| {
         let row: Option<Row> = on_db!(&mut *db, conn => orders::table
@@ -282,57 +463,63 @@ fn find(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<(i64, Str
             .optional())?;
         let Some(order) = row else { return Ok(None) };
         let lines = rows::lines(db, tenant_id, order_id)?;
-        let shipped = shipped(db, tenant_id, slice::from_ref(&order))?;
-        Ok(Some((order.version, written(&order.view(Some(&lines), shipped)?))))
+        let shipped = load_shipments(db, tenant_id, slice::from_ref(&order))?;
+        Ok(Some((order.version, to_json(&order.view(Some(&lines), shipped)?))))
     })
 }
 
-/// What was shipped of these orders. Most often nothing was, and nothing is asked.
-fn shipped(db: &mut Db, tenant_id: &str, orders: &[Row]) -> Result<Vec<ShipmentRow>, DbError> {
+/// Loads the shipments of `orders`, skipping the orders that have none.
+fn load_shipments(db: &mut Db, tenant_id: &str, orders: &[Row]) -> Result<Vec<ShipmentRow>, DbError> {
     let orders = orders.iter().filter(|order| order.fulfilment != Fulfilment::Open);
     let order_ids: Vec<&str> = orders.map(|order| order.order_id.as_str()).collect();
     shipment::of_orders(db, tenant_id, &order_ids)
 }
 
-async fn list(reader: Reader) -> Result<HttpResponse, Problem> {
-    let query = Query::read(&reader.request, LIST.query).checked()?;
-    let client_id = (!reader.caller.has_scope(operations::SCOPE)).then(|| reader.caller.client_id.clone());
-    let page = reader.run(move |db, tenant_id| {
-        let keys = client_id.as_deref().map_or(Keys::OfTenant, Keys::OfClient);
-        let ids = query.text("q").map(|name| search::orders(db, tenant_id, name, keys)).transpose()?;
-        let text = |name| query.text(name).map(str::to_owned);
-        let filter = Filter {
-            ids,
-            status: query.text("status").and_then(Status::from_text),
-            channel: text("channel"),
-            external_order_id: text("externalOrderId"),
-            customer_id: text("customerId"),
-            from: query.instant("createdFrom"),
-            to: query.instant("createdTo"),
-            changed_since: query.instant("changedSince"),
-            after: query.cursor(),
-        };
-        let page = search::page(db, tenant_id, &filter, query.limit())?;
-        Ok(written(&Page {
-            orders: entries(db, tenant_id, &page.ids)?,
-            next_cursor: page.next.as_ref().map(Cursor::encode),
-        }))
-    });
-    Ok(ok(page.await?))
-}
-
-/// These orders as entries of a list, the newest first.
-fn entries(db: &mut Db, tenant_id: &str, ids: &[String]) -> Result<Vec<View>, DbError> {
+/// Loads orders as list entries, newest first.
+fn entries(db: &mut Db, tenant_id: &str, ids: &[String]) -> Result<Vec<OrderView>, DbError> {
     let rows: Vec<Row> = on_db!(&mut *db, conn => PlannedAnew(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(orders::order_id.eq_any(ids))
         .order((orders::created_at.desc(), orders::order_id.desc()))
         .select(Row::as_select()))
         .load(conn))?;
-    let mut shipped = shipped(db, tenant_id, &rows)?;
+    let mut shipped = load_shipments(db, tenant_id, &rows)?;
     let view = |row: Row| {
         let of_order = shipped.extract_if(.., |shipment| shipment.order_id == row.order_id).collect();
         row.view(None, of_order)
     };
     rows.into_iter().map(view).collect()
+}
+
+fn accepted_example() -> Value {
+    examples::command_result("accepted", "orderId", ORDER_ID, ORDER_PATH)
+}
+
+fn entry_example() -> Value {
+    json!({
+        "orderId": ORDER_ID,
+        "status": "accepted",
+        "erpReference": null,
+        "paidAmount": "0",
+        "refundedAmount": "0",
+        "fulfilment": "open",
+        "shipments": [],
+        "operationId": OPERATION_ID,
+        "createdAt": TIMESTAMP,
+        "updatedAt": TIMESTAMP,
+        "customerId": "cus_123",
+        "currency": "EUR",
+        "pricesIncludeTax": false,
+        "links": { "self": ORDER_PATH, "operation": OPERATION_PATH },
+    })
+}
+
+fn order_example() -> Value {
+    let mut order = entry_example();
+    order["items"] = json!([{ "kind": "product", "sku": "ABC", "qty": "2", "unit": "C62", "priceBaseQty": "1" }]);
+    order
+}
+
+fn page_example() -> Value {
+    json!({ "orders": [entry_example()], "nextCursor": null })
 }

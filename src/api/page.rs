@@ -1,187 +1,215 @@
-//! The query parameters of a list, which has pages, the newest entry first.
+//! Query parameters and cursor pagination for lists.
 
 use std::collections::BTreeMap;
 
 use actix_web::{HttpRequest, web};
 use chrono::DateTime;
-use utoipa::openapi::schema::ObjectBuilder;
+use utoipa::openapi::{ObjectBuilder, Required, Type, path};
 
-use super::document::schemas::{instant, one_of, text, whole_number};
+use super::openapi::schemas::{integer, timestamp};
 use crate::body::Violation;
 use crate::db::{self, Cursor};
 use crate::problem::{Code, Problem};
 
-/// Entries on a page when the client does not say.
+/// The default page size.
 const DEFAULT_LIMIT: i64 = 20;
 
-/// The most entries on a page.
+/// The maximum page size.
 const MAX_LIMIT: i64 = 100;
 
-/// The most faults of a query that are told: a long bad query gets a short answer.
-const MAX_FAULTS: usize = 20;
+/// Caps the error response to a long, invalid query.
+const MAX_VIOLATIONS: usize = 20;
 
-/// One parameter of a query, as it is checked and as the contract document shows it.
+/// A query parameter, for both validation and the OpenAPI spec.
 #[derive(Debug)]
 pub struct Parameter {
-    /// Its name.
+    /// The name.
     pub name: &'static str,
-    /// What it means.
+    /// The description in the spec.
     pub doc: &'static str,
-    /// What values it takes.
+    /// The accepted values.
     pub values: Values,
 }
 
-/// What values a parameter takes.
+/// The type of a parameter.
 #[derive(Clone, Copy, Debug)]
 pub enum Values {
-    /// Any text; here stands what it is.
-    Text(&'static str),
-    /// One of these states.
-    State(&'static [&'static str]),
-    /// An RFC 3339 instant with offset.
-    Instant,
-    /// A number of entries.
+    /// Any text.
+    Text,
+    /// One of these strings.
+    OneOf(&'static [&'static str]),
+    /// An RFC 3339 timestamp with an offset.
+    Timestamp,
+    /// A page size.
     Limit,
     /// A [`Cursor`].
     Cursor,
 }
 
-/// How many entries a page may have.
-pub const LIMIT: Parameter =
-    Parameter { name: "limit", doc: "How many entries the page may have: 1 to 100.", values: Values::Limit };
+/// The page size.
+pub const LIMIT: Parameter = Parameter { name: "limit", doc: "The maximum number of entries.", values: Values::Limit };
 
-/// Where a page begins.
+/// The start of a page.
 pub const CURSOR: Parameter = Parameter {
     name: "cursor",
-    doc: "The `nextCursor` of the page before, unchanged; without it the first page.",
+    doc: "The previous page's `nextCursor`. Omit it for the first page.",
     values: Values::Cursor,
 };
 
-impl Values {
-    /// The schema of the contract document.
-    pub(super) fn schema(self) -> ObjectBuilder {
-        match self {
-            Values::Text(doc) => text(doc),
-            Values::State(states) => one_of(states, "A state."),
-            Values::Instant => instant("RFC 3339 with offset."),
-            Values::Limit => {
-                whole_number("Entries.").minimum(Some(1)).maximum(Some(MAX_LIMIT)).default(Some(DEFAULT_LIMIT.into()))
-            }
-            Values::Cursor => text("Opaque."),
-        }
-    }
+/// Declares an `IntoParams` type whose `ALL` is the list for [`Query::parse`], so that a list
+/// validates exactly the parameters that it documents.
+macro_rules! query_parameters {
+    ($name:ident = $parameters:expr) => {
+        struct $name;
 
-    /// What is wrong with `value`: a code, and what to do.
-    fn fault(self, value: &str) -> Option<(&'static str, String)> {
-        match self {
-            Values::State(states) if !states.contains(&value) => {
-                Some(("NotOneOf", format!("Use one of {}.", states.join(", "))))
+        impl $name {
+            const ALL: &[$crate::api::page::Parameter] = &$parameters;
+        }
+
+        impl ::utoipa::IntoParams for $name {
+            fn into_params(
+                _: impl Fn() -> Option<::utoipa::openapi::path::ParameterIn>,
+            ) -> Vec<::utoipa::openapi::path::Parameter> {
+                Self::ALL.iter().map($crate::api::page::Parameter::to_openapi).collect()
             }
-            Values::Instant if read_instant(value).is_none() => {
+        }
+    };
+}
+pub(super) use query_parameters;
+
+impl Parameter {
+    pub(super) fn to_openapi(&self) -> path::Parameter {
+        let string = ObjectBuilder::new().schema_type(Type::String);
+        let schema = match self.values {
+            Values::Text | Values::Cursor => string,
+            Values::OneOf(values) => string.enum_values(Some(values.iter().copied())),
+            Values::Timestamp => timestamp("RFC 3339, with an offset."),
+            Values::Limit => {
+                integer("The page size.").minimum(Some(1)).maximum(Some(MAX_LIMIT)).default(Some(DEFAULT_LIMIT.into()))
+            }
+        };
+        path::ParameterBuilder::new()
+            .name(self.name)
+            .parameter_in(path::ParameterIn::Query)
+            .required(Required::False)
+            .description(Some(self.doc))
+            .schema(Some(schema))
+            .build()
+    }
+}
+
+impl Values {
+    /// The violation code and message, if `value` is invalid.
+    fn violation(self, value: &str) -> Option<(&'static str, String)> {
+        match self {
+            Values::OneOf(values) if !values.contains(&value) => {
+                Some(("NotOneOf", format!("Use one of {}.", values.join(", "))))
+            }
+            Values::Timestamp if parse_timestamp(value).is_none() => {
                 Some(("NotAnInstant", "Use RFC 3339 with an offset, such as 2026-03-02T08:15:31Z.".to_owned()))
             }
-            Values::Limit if read_limit(value).is_none() => {
-                Some(("OutOfRange", format!("Use a whole number from 1 to {MAX_LIMIT}.")))
+            Values::Limit if parse_limit(value).is_none() => {
+                Some(("OutOfRange", format!("Use an integer from 1 to {MAX_LIMIT}.")))
             }
             Values::Cursor if Cursor::decode(value).is_none() => {
-                Some(("NotACursor", "Use the nextCursor of the page before, unchanged.".to_owned()))
+                Some(("NotACursor", "Use the previous page's nextCursor, unchanged.".to_owned()))
             }
-            Values::Text(_) | Values::State(_) | Values::Instant | Values::Limit | Values::Cursor => None,
+            Values::Text | Values::OneOf(_) | Values::Timestamp | Values::Limit | Values::Cursor => None,
         }
     }
 }
 
-/// The moment in the value of a parameter, of a year that both databases hold.
-pub fn read_instant(value: &str) -> Option<db::Timestamp> {
-    // A plus sign that was not escaped arrives as a blank.
+/// Parses an RFC 3339 query value to UTC. Its four-digit year fits both databases.
+pub fn parse_timestamp(value: &str) -> Option<db::Timestamp> {
+    // An unescaped plus sign is decoded as a space.
     DateTime::parse_from_rfc3339(&value.replace(' ', "+")).ok().map(|instant| instant.naive_utc())
 }
 
-fn read_limit(value: &str) -> Option<i64> {
+fn parse_limit(value: &str) -> Option<i64> {
     value.parse().ok().filter(|limit| (1..=MAX_LIMIT).contains(limit))
 }
 
-/// The query of a list, with what is wrong in it.
+/// A parsed query string and the violations found so far.
 #[derive(Debug)]
 pub struct Query {
     known: &'static [Parameter],
     values: BTreeMap<String, String>,
-    faults: Vec<Violation>,
+    violations: Vec<Violation>,
 }
 
 impl Query {
-    /// Reads the query of `request`, which may hold the parameters in `known`, each once.
-    pub fn read(request: &HttpRequest, known: &'static [Parameter]) -> Query {
-        let mut query = Query { known, values: BTreeMap::new(), faults: Vec::new() };
+    /// Parses the query string, which may contain each parameter in `known` once.
+    pub fn parse(request: &HttpRequest, known: &'static [Parameter]) -> Query {
+        let mut query = Query { known, values: BTreeMap::new(), violations: Vec::new() };
         let Ok(pairs) = web::Query::<Vec<(String, String)>>::from_query(request.query_string()) else {
-            query.fault("", "Malformed", "The query is not a list of name=value.");
+            query.reject("", "Malformed", "The query is not a list of name=value.");
             return query;
         };
         let names: Vec<&str> = known.iter().map(|parameter| parameter.name).collect();
-        // So many are too many for any list, and each fault costs a sentence.
+        // No list has 100 parameters, and each unknown one costs an allocation.
         for (name, value) in pairs.into_inner().into_iter().take(100) {
             if !names.contains(&name.as_str()) {
-                query.fault("", "UnknownParameter", &format!("The parameters are {}.", names.join(", ")));
+                query.reject("", "UnknownParameter", &format!("The parameters are {}.", names.join(", ")));
             } else if value.contains('\0') {
-                // No text of the database can hold it; PostgreSQL refuses the whole query, as if it were broken.
-                query.fault(&name, "ZeroCharacter", "The character U+0000 cannot be in a value.");
+                // PostgreSQL would fail the whole statement on this character.
+                query.reject(&name, "ZeroCharacter", "The character U+0000 cannot be in a value.");
             } else if query.values.insert(name.clone(), value).is_some() {
-                query.fault(&name, "Repeated", "Send the parameter once.");
+                query.reject(&name, "Repeated", "Send the parameter once.");
             }
         }
         query
     }
 
-    /// Notes what is wrong with a parameter; with no name, with the query as a whole.
-    pub fn fault(&mut self, name: &str, code: &'static str, message: &str) {
-        if self.faults.len() == MAX_FAULTS {
+    /// Records a violation of the parameter `name`, or of the whole query if `name` is empty.
+    pub fn reject(&mut self, name: &str, code: &'static str, message: &str) {
+        if self.violations.len() == MAX_VIOLATIONS {
             return;
         }
         let pointer = if name.is_empty() { String::new() } else { format!("/{name}") };
-        self.faults.push(Violation { pointer, code, message: message.to_owned() });
+        self.violations.push(Violation { pointer, code, message: message.to_owned() });
     }
 
-    /// Checks every value, and refuses the request with every fault of the query at once (400 `InvalidParameter`).
-    pub fn checked(mut self) -> Result<Query, Problem> {
+    /// Validates every value. Fails with 400 `InvalidParameter`, which lists all violations.
+    pub fn validate(mut self) -> Result<Query, Problem> {
         for Parameter { name, values, .. } in self.known {
-            if let Some((code, cure)) = self.text(name).and_then(|value| values.fault(value)) {
-                self.fault(name, code, &cure);
+            if let Some((code, message)) = self.text(name).and_then(|value| values.violation(value)) {
+                self.reject(name, code, &message);
             }
         }
-        if self.faults.is_empty() {
+        if self.violations.is_empty() {
             return Ok(self);
         }
-        let detail = "The query has faults; 'details' names each parameter.";
-        Err(Problem { details: self.faults, ..Problem::new(Code::InvalidParameter, detail) })
+        let detail = "The query is invalid. 'details' lists each parameter.";
+        Err(Problem { details: self.violations, ..Problem::new(Code::InvalidParameter, detail) })
     }
 
-    /// The text of a parameter.
+    /// The value of a parameter.
     pub fn text(&self, name: &str) -> Option<&str> {
         self.values.get(name).map(String::as_str)
     }
 
-    /// The moment that a parameter names.
-    pub fn instant(&self, name: &str) -> Option<db::Timestamp> {
-        self.text(name).and_then(read_instant)
+    /// The value of a timestamp parameter.
+    pub fn timestamp(&self, name: &str) -> Option<db::Timestamp> {
+        self.text(name).and_then(parse_timestamp)
     }
 
-    /// How many entries the page may have.
+    /// The page size.
     pub fn limit(&self) -> i64 {
-        self.text(LIMIT.name).and_then(read_limit).unwrap_or(DEFAULT_LIMIT)
+        self.text(LIMIT.name).and_then(parse_limit).unwrap_or(DEFAULT_LIMIT)
     }
 
-    /// Where the page begins.
+    /// The start of the page.
     pub fn cursor(&self) -> Option<Cursor> {
         self.text(CURSOR.name).and_then(Cursor::decode)
     }
 
-    /// Cuts entries that were read with one too many to the page, and tells the cursor of the next one.
-    pub fn cut<T>(&self, entries: &mut Vec<T>, cursor: impl Fn(&T) -> Cursor) -> Option<String> {
+    /// Truncates entries that were loaded with `limit + 1`, and returns the next page's cursor.
+    pub fn truncate<T>(&self, entries: &mut Vec<T>, cursor: impl Fn(&T) -> Cursor) -> Option<String> {
         Cursor::cut(entries, self.limit(), cursor).as_ref().map(Cursor::encode)
     }
 }
 
-/// Narrows the boxed query `rows` to those whose column has the value, where there is one.
+/// Adds `column = value` to the boxed query `rows` if `value` is `Some`.
 macro_rules! narrow {
     ($rows:ident, $column:expr, $value:expr) => {
         if let Some(value) = $value {
@@ -197,22 +225,22 @@ mod tests {
 
     use super::*;
 
-    fn faults(query: &str) -> Vec<(String, &'static str)> {
+    fn violations(query: &str) -> Vec<(String, &'static str)> {
         let request = TestRequest::with_uri(&format!("/v1/orders?{query}")).to_http_request();
-        let query = Query::read(&request, &[LIMIT, CURSOR]).checked();
+        let query = Query::parse(&request, &[LIMIT, CURSOR]).validate();
         let details = query.err().map(|problem| problem.details).unwrap_or_default();
-        details.into_iter().map(|fault| (fault.pointer, fault.code)).collect()
+        details.into_iter().map(|violation| (violation.pointer, violation.code)).collect()
     }
 
     #[test]
-    fn what_a_database_cannot_hold_is_a_fault_of_the_query() {
-        assert_eq!(faults("limit=%00"), [("/limit".to_owned(), "ZeroCharacter")]);
-        assert_eq!(faults("limit=5&limit=6"), [("/limit".to_owned(), "Repeated")]);
-        assert_eq!(faults("limit=5"), []);
+    fn nul_characters_and_repeated_parameters_are_rejected() {
+        assert_eq!(violations("limit=%00"), [("/limit".to_owned(), "ZeroCharacter")]);
+        assert_eq!(violations("limit=5&limit=6"), [("/limit".to_owned(), "Repeated")]);
+        assert_eq!(violations("limit=5"), []);
     }
 
     #[test]
-    fn a_long_bad_query_gets_a_short_answer() {
-        assert_eq!(faults(&"a&".repeat(20_000)).len(), MAX_FAULTS);
+    fn the_number_of_reported_violations_is_capped() {
+        assert_eq!(violations(&"a&".repeat(20_000)).len(), MAX_VIOLATIONS);
     }
 }

@@ -1,73 +1,89 @@
-//! `GET /v1/payments/{paymentId}`: a payment as it was sent, normalised, and beside that what the service knows.
+//! Payments: record and read.
 
 use actix_web::HttpResponse;
+use actix_web::web::Data;
 use serde::Serialize;
+use serde_json::{Value, json};
 use utoipa::ToSchema;
 
-use super::document::schemas::{self, Shown, one_of};
-use super::error::problem_of;
-use super::read::{Access, Read, Reader};
+use super::error::{ApiError, problem_of};
+use super::idempotent::{CommandResponse, Idempotent};
+use super::openapi::errors::error_responses;
+use super::openapi::examples::{OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result};
+use super::openapi::headers::IdempotencyHeaders;
+use super::openapi::schemas::{self, SchemaFn, command_schemas, impl_schema, one_of};
+use super::reader::Reader;
+use super::state::AppState;
 use crate::body::Body;
-use crate::commands::create_payment::payment_path;
+use crate::commands::create_payment::{CreatePayment, payment_path};
 use crate::db::{self, DbError};
 use crate::idempotency::response::operation_path;
-use crate::json::{self, Json};
+use crate::json::Json;
 use crate::order::rows::order_path;
 use crate::payment::{self, Payment};
-use crate::problem::{Code, Links, Problem};
+use crate::problem::{Code, Links};
 
-/// `GET /v1/payments/{paymentId}`.
-pub static GET: Read = Read {
-    path: "/v1/payments/{paymentId}",
-    route: |read| read.to(get),
-    name: "paymentsGet",
-    tag: "payments",
-    access: Access::Scope("payments:read"),
-    summary: "Read a payment",
-    description: "The payment as it was sent, normalised, and beside that what the service knows.",
-    query: &[],
-    headers: &[],
-    answer: |schemas| schemas.named("Payment", |schemas| schemas.beside::<View>(Payment::TABLE, &[])).into(),
-    example: || {
-        r#"{"paymentId":"pay_019adb5a34c27f10b6c9f1b0d5a1e9c4","status":"received",
-        "operationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","createdAt":"2026-12-02T08:15:31.402611Z",
-        "orderId":"ord_019adb5a34c27f10b6c9f1b0d5a1e9c4","amount":"39.9","currency":"EUR","method":"card",
-        "links":{"self":"/v1/payments/pay_019adb5a34c27f10b6c9f1b0d5a1e9c4",
-        "order":"/v1/orders/ord_019adb5a34c27f10b6c9f1b0d5a1e9c4",
-        "operation":"/v1/operations/op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b"}}"#
-            .to_owned()
-    },
-    problems: &[Code::PaymentNotFound],
-};
-
-#[derive(Serialize, ToSchema)]
-#[serde(rename_all = "camelCase")]
-struct View {
-    /// The id of the payment.
-    payment_id: String,
-    #[schema(schema_with = STATUS)]
-    status: &'static str,
-    /// The operation that wrote the payment.
-    operation_id: String,
-    /// When the payment was written down, in UTC.
-    #[schema(format = DateTime)]
-    created_at: String,
-    /// The members that were sent: [`Payment`] tells the contract document of them.
-    #[serde(flatten)]
-    #[schema(ignore)]
-    sent: Json,
-    #[schema(schema_with = LINKS)]
-    links: Links,
+/// Record a payment
+///
+/// Adds the payment to the order's `paidAmount` and queues it for the ERP.
+///
+/// `reference` is permanently unique per order, whatever the idempotency key. A payment without one
+/// is protected against duplicates only for as long as its key is retained.
+///
+/// If the order has `totals.gross`, its payments cannot exceed that (`Overpayment`). A rejected or
+/// cancelled order accepts no payments (`OrderClosed`). A `cancelling` order does, because the ERP
+/// may decline the cancellation.
+#[utoipa::path(
+    post,
+    path = "/v1/payments",
+    operation_id = "paymentsCreate",
+    tag = "payments",
+    params(IdempotencyHeaders),
+    request_body(
+        content = CreatePayment,
+        example = json!({
+            "orderId": ORDER_ID,
+            "amount": "39.90",
+            "currency": "EUR",
+            "method": "card",
+            "reference": "pi_3QK2",
+            "paidAt": "2026-03-02T08:15:31Z",
+        }),
+    ),
+    responses(
+        (status = 201, description = "Payment recorded.", body = PaymentsCreateDone, example = result_example),
+        CreatePaymentErrors,
+    ),
+    security(("apiKey" = ["payments:write"])),
+)]
+pub async fn create_payment(
+    app: Data<AppState>,
+    request: Idempotent<CreatePayment>,
+) -> Result<CommandResponse, ApiError> {
+    request.submit(&app).await
 }
 
-const STATUS: Shown = || one_of(&["received"], "Always `received`.");
-const LINKS: Shown = || schemas::links(&["self", "order", "operation"]);
-
-async fn get(reader: Reader) -> Result<HttpResponse, Problem> {
+/// Get a payment
+///
+/// Returns the payment in normalized form.
+#[utoipa::path(
+    get,
+    path = "/v1/payments/{paymentId}",
+    operation_id = "paymentsGet",
+    tag = "payments",
+    params(("paymentId" = String, Path, description = "The payment id.")),
+    responses(
+        (status = 200, description = "The payment.", body = PaymentSchema, example = payment_example),
+        GetPaymentErrors,
+    ),
+    security(("apiKey" = ["payments:read"])),
+)]
+pub async fn get_payment(reader: Reader) -> Result<HttpResponse, ApiError> {
+    reader.require("payments:read")?;
     let payment = reader.find(payment::find, Code::PaymentNotFound, "There is no payment with this id.").await?;
-    let sent = json::parse(payment.document.as_bytes())
-        .map_err(|_| problem_of(&reader.request, &DbError::Bug("a stored payment cannot be read".to_owned())))?;
-    Ok(HttpResponse::Ok().json(View {
+    let content = crate::json::parse(payment.document.as_bytes())
+        .map_err(|_| problem_of(&reader.request, &DbError::Bug("a stored payment is not valid JSON".to_owned())))?;
+    Ok(HttpResponse::Ok().json(PaymentView {
         links: Links::default()
             .with("self", payment_path(&payment.payment_id))
             .with("order", order_path(&payment.order_id))
@@ -76,6 +92,61 @@ async fn get(reader: Reader) -> Result<HttpResponse, Problem> {
         status: "received",
         operation_id: payment.operation_id,
         created_at: db::rfc3339(payment.created_at),
-        sent,
+        content,
     }))
+}
+
+command_schemas! {
+    CreatePayment => PaymentsCreateDone("paymentId");
+}
+
+error_responses! {
+    CreatePaymentErrors = Command + [OrderNotFound, OrderClosed, DuplicatePayment, CurrencyMismatch, Overpayment];
+    GetPaymentErrors = Read + [Forbidden, MalformedRequest, PaymentNotFound];
+}
+
+struct PaymentSchema;
+impl_schema!(PaymentSchema, "Payment", |schemas| schemas.flattened::<PaymentView>(Payment::TABLE, &[]));
+
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+struct PaymentView {
+    /// The payment id.
+    payment_id: String,
+    #[schema(schema_with = STATUS)]
+    status: &'static str,
+    /// The operation that recorded the payment.
+    operation_id: String,
+    /// When the payment was recorded, in UTC.
+    #[schema(format = DateTime)]
+    created_at: String,
+    /// The submitted fields. Their schema comes from [`Payment`].
+    #[serde(flatten)]
+    #[schema(ignore)]
+    content: Json,
+    #[schema(schema_with = LINKS)]
+    links: Links,
+}
+
+const STATUS: SchemaFn = || one_of(&["received"], "Always `received`.");
+const LINKS: SchemaFn = || schemas::links(&["self", "order", "operation"]);
+
+const EXAMPLE_ID: &str = "pay_019adb5a34c27f10b6c9f1b0d5a1e9c4";
+
+fn result_example() -> Value {
+    command_result("received", "paymentId", EXAMPLE_ID, &payment_path(EXAMPLE_ID))
+}
+
+fn payment_example() -> Value {
+    json!({
+        "paymentId": EXAMPLE_ID,
+        "status": "received",
+        "operationId": OPERATION_ID,
+        "createdAt": TIMESTAMP,
+        "orderId": ORDER_ID,
+        "amount": "39.9",
+        "currency": "EUR",
+        "method": "card",
+        "links": { "self": payment_path(EXAMPLE_ID), "order": ORDER_PATH, "operation": OPERATION_PATH },
+    })
 }

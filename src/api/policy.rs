@@ -1,5 +1,5 @@
-//! `GET /v1/idempotency-policy`: what a client may rely on, as this service is configured. The same stands at the top of the
-//! contract document, as `x-idempotency`.
+//! The idempotency policy as this server is configured. The OpenAPI spec has the same object in
+//! `x-idempotency`.
 
 use std::time::Duration;
 
@@ -7,34 +7,38 @@ use actix_web::HttpResponse;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::read::{Access, Read, Reader};
+use super::openapi::errors::error_responses;
+use super::reader::Reader;
 use crate::config::Config;
 use crate::idempotency::{fingerprint, key};
-use crate::problem::{CATALOGUE, Code, Kept, Problem};
+use crate::problem::{CATALOGUE, Code, Kept};
 
-/// `GET /v1/idempotency-policy`.
-pub static GET: Read = Read {
-    path: "/v1/idempotency-policy",
-    route: |read| read.to(get),
-    name: "idempotencyPolicyGet",
-    tag: "service",
-    access: Access::AnyKey,
-    summary: "Read the idempotency policy",
-    description: "What is a key, what is recorded, and how long it is remembered. Times stand as ISO 8601 durations and as \
-        whole seconds, rounded down. Read it when your application starts, and give up retrying before the replay window ends.",
-    query: &[],
-    headers: &[],
-    answer: |schemas| schemas.of::<Policy>(),
-    example: || serde_json::to_string(&Policy::of(&Config::defaults())).expect("the policy holds only JSON"),
-    problems: &[],
-};
-
-async fn get(reader: Reader) -> Result<HttpResponse, Problem> {
-    Ok(HttpResponse::Ok().json(Policy::of(&reader.state.config)))
+/// Get the idempotency policy
+///
+/// Returns the key syntax, what is stored, the TTL (`replayWindow`) and the key retention
+/// (`keyMemory`). Read it at startup, and stop retrying a request before its TTL ends.
+#[utoipa::path(
+    get,
+    path = "/v1/idempotency-policy",
+    operation_id = "idempotencyPolicyGet",
+    tag = "service",
+    responses(
+        (status = 200, description = "The policy.", body = Policy, example = json!(Policy::of(&Config::defaults()))),
+        GetPolicyErrors,
+    ),
+    security(("apiKey" = [])),
+)]
+pub async fn get_policy(reader: Reader) -> HttpResponse {
+    HttpResponse::Ok().json(Policy::of(&reader.state.config))
 }
 
-// utoipa shows a `usize` as a whole number and a `u64` as one of 64 bits, which clients in other languages take literally.
-/// What a client may rely on.
+error_responses! {
+    GetPolicyErrors = Read + [];
+}
+
+// utoipa documents a `u64` as `int64`, which client generators map to awkward types. A `usize` is a
+// plain integer.
+/// The idempotency guarantees of this server.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = IdempotencyPolicy)]
@@ -43,69 +47,69 @@ pub(super) struct Policy {
     key_header: &'static str,
     #[schema(inline)]
     key: KeySyntax,
-    /// What together names one intent.
+    /// The values that together identify a request.
     scope: &'static [&'static str],
     #[schema(inline)]
-    pub(super) fingerprint: FingerprintRule,
+    fingerprint: FingerprintRule,
     #[schema(inline)]
     recorded: Recorded,
-    /// How long the recorded answer is replayed. An ISO 8601 duration in days, hours, minutes and seconds.
+    /// The TTL: how long a stored response is replayed, as an ISO 8601 duration.
     #[schema(pattern = "^P")]
-    pub(super) replay_window: String,
+    replay_window: String,
     /// The same in whole seconds, rounded down.
     #[schema(value_type = usize)]
     replay_window_seconds: u64,
-    /// How long a spent key is remembered, from the same moment. An ISO 8601 duration in days, hours, minutes and seconds.
+    /// The key retention: how long a used key stays reserved, as an ISO 8601 duration.
     #[schema(pattern = "^P")]
-    pub(super) key_memory: String,
+    key_memory: String,
     /// The same in whole seconds, rounded down.
     #[schema(value_type = usize)]
     key_memory_seconds: u64,
-    /// From when both windows count.
+    /// When the TTL and the key retention start.
     windows_count_from: &'static str,
-    #[doc = "How long a request waits for a rival of its key before it is answered with 202. An ISO 8601 duration in days, \
-             hours, minutes and seconds."]
+    /// How long a request waits for a concurrent one with the same key before it gets 409
+    /// `IdempotencyKeyInProgress`, as an ISO 8601 duration.
     #[schema(pattern = "^P")]
-    pub(super) wait_limit: String,
+    wait_limit: String,
     /// The same in whole seconds, rounded down.
     #[schema(value_type = usize)]
     wait_limit_seconds: u64,
 }
 
-/// What is a key.
+/// The syntax of a key.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 struct KeySyntax {
-    /// A regular expression (ECMA-262) over the header's value, without the blanks around it.
+    /// A regular expression (ECMA-262) for the trimmed header value.
     pattern: &'static str,
-    /// The fewest characters, without quotes.
+    /// The minimum length, without quotes.
     min_length: usize,
-    /// The most characters, without quotes.
+    /// The maximum length, without quotes.
     max_length: usize,
-    /// Whether `a` and `A` are two keys.
+    /// Whether `a` and `A` are different keys.
     case_sensitive: bool,
-    /// What to use where there is a choice.
+    /// The recommended format.
     recommended: &'static str,
 }
 
-/// How two requests with one key are compared.
+/// How two requests with the same key are compared.
 #[derive(Serialize, ToSchema)]
-pub(super) struct FingerprintRule {
-    /// The version that new keys are stored with; older ones are compared by their own.
-    pub(super) version: &'static str,
-    /// What is compared; everything else is not.
+struct FingerprintRule {
+    /// The version used for new keys. An older key is compared by the version it was stored with.
+    version: &'static str,
+    /// The parts of a request that are compared.
     covers: &'static [&'static str],
 }
 
-/// Which answers are recorded under the key and replayed.
+/// Which responses are stored and replayed.
 #[derive(Serialize, ToSchema)]
 struct Recorded {
-    /// Whether 200 and 201 are.
+    /// Whether 200 and 201 responses are stored.
     successes: bool,
-    /// The codes of the refusals that are.
+    /// The error codes that are stored.
     #[schema(value_type = Vec<String>)]
     errors: Vec<Code>,
-    /// The codes that are not.
+    /// The error codes that are never stored.
     #[schema(value_type = Vec<String>)]
     never: Vec<Code>,
 }
@@ -143,7 +147,8 @@ fn codes(kept: Kept) -> Vec<Code> {
     CATALOGUE.iter().filter(|entry| entry.kept == kept).map(|entry| entry.code).collect()
 }
 
-/// A duration as ISO 8601 writes it: `P7D`, `PT1H30M`, `PT0.25S`. Only units of a fixed length are used.
+/// Formats an ISO 8601 duration such as `P7D`, `PT1H30M` or `PT0.25S`. Months and years are not
+/// used, because their length varies.
 fn iso_8601(duration: Duration) -> String {
     let seconds = duration.as_secs();
     let (days, hours, minutes, seconds) = (seconds / 86_400, seconds / 3_600 % 24, seconds / 60 % 60, seconds % 60);
@@ -168,7 +173,7 @@ mod tests {
     use super::iso_8601;
 
     #[test]
-    fn durations_are_written_as_iso_8601_without_units_of_varying_length() {
+    fn iso_8601_durations_use_only_fixed_length_units() {
         let day = 86_400_000;
         for (millis, text) in [
             (0, "PT0S"),

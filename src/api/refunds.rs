@@ -1,73 +1,103 @@
-//! `GET /v1/refunds/{refundId}`: a refund as it was sent, normalised, and beside that what the service knows.
+//! Refunds: record and read.
 
 use actix_web::HttpResponse;
+use actix_web::web::Data;
 use serde::Serialize;
+use serde_json::{Value, json};
 use utoipa::ToSchema;
 
-use super::document::schemas::{self, Shown, one_of};
-use super::error::problem_of;
-use super::read::{Access, Read, Reader};
+use super::error::{ApiError, problem_of};
+use super::idempotent::{CommandResponse, Idempotent};
+use super::openapi::errors::error_responses;
+use super::openapi::examples::{OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result};
+use super::openapi::headers::IdempotencyHeaders;
+use super::openapi::schemas::{self, SchemaFn, command_schemas, impl_schema, one_of};
+use super::reader::Reader;
+use super::state::AppState;
 use crate::body::Body;
-use crate::commands::create_refund::refund_path;
+use crate::commands::create_refund::{CreateRefund, refund_path};
 use crate::db::{self, DbError};
 use crate::idempotency::response::operation_path;
-use crate::json::{self, Json};
+use crate::json::Json;
 use crate::order::rows::order_path;
-use crate::problem::{Code, Links, Problem};
+use crate::problem::{Code, Links};
 use crate::refund::{self, Refund};
 
-/// `GET /v1/refunds/{refundId}`.
-pub static GET: Read = Read {
-    path: "/v1/refunds/{refundId}",
-    route: |read| read.to(get),
-    name: "refundsGet",
-    tag: "refunds",
-    access: Access::Scope("payments:read"),
-    summary: "Read a refund",
-    description: "The refund as it was sent, normalised, and beside that what the service knows.",
-    query: &[],
-    headers: &[],
-    answer: |schemas| schemas.named("Refund", |schemas| schemas.beside::<View>(Refund::TABLE, &[])).into(),
-    example: || {
-        r#"{"refundId":"ref_019adb5a34c27f10b6c9f1b0d5a1e9c4","status":"refunded",
-        "operationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","createdAt":"2026-12-09T10:00:02.402611Z",
-        "orderId":"ord_019adb5a34c27f10b6c9f1b0d5a1e9c4","amount":"19.95","currency":"EUR","externalRefundId":"87",
-        "links":{"self":"/v1/refunds/ref_019adb5a34c27f10b6c9f1b0d5a1e9c4",
-        "order":"/v1/orders/ord_019adb5a34c27f10b6c9f1b0d5a1e9c4",
-        "operation":"/v1/operations/op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b"}}"#
-            .to_owned()
-    },
-    problems: &[Code::RefundNotFound],
-};
-
-#[derive(Serialize, ToSchema)]
-#[serde(rename_all = "camelCase")]
-struct View {
-    /// The id of the refund.
-    refund_id: String,
-    #[schema(schema_with = STATUS)]
-    status: &'static str,
-    /// The operation that wrote the refund.
-    operation_id: String,
-    /// When the refund was written down, in UTC.
-    #[schema(format = DateTime)]
-    created_at: String,
-    /// The members that were sent: [`Refund`] tells the contract document of them.
-    #[serde(flatten)]
-    #[schema(ignore)]
-    sent: Json,
-    #[schema(schema_with = LINKS)]
-    links: Links,
+/// Record a refund
+///
+/// Adds the refund to the order's `refundedAmount`, and sends it to the ERP once the ERP has the
+/// order. It does not move any money. An order in any status accepts refunds.
+///
+/// `externalRefundId` is permanently unique per order, whatever the idempotency key. A refund
+/// without one is protected against duplicates only for as long as its key is retained. An unknown
+/// `lineId` is `InvalidRequest`.
+///
+/// `RefundTooHigh` is returned if an order's refunds would exceed:
+///
+/// - its `totals.gross`, or the paid amount if it has no total;
+/// - 100 refunds, or 2,000 refunded lines in total;
+/// - 8 MiB of messages to the ERP, each of which contains the whole order.
+#[utoipa::path(
+    post,
+    path = "/v1/refunds",
+    operation_id = "refundsCreate",
+    tag = "refunds",
+    params(IdempotencyHeaders),
+    request_body(
+        content = CreateRefund,
+        examples(
+            ("1-one-line" = (
+                summary = "One line",
+                value = json!({
+                    "orderId": ORDER_ID,
+                    "amount": "19.95",
+                    "currency": "EUR",
+                    "externalRefundId": "87",
+                    "reason": "Damaged",
+                    "items": [{"lineId": "1", "qty": 1, "amount": "19.95"}],
+                    "refundedAt": "2026-03-09T10:00:00Z",
+                }),
+            )),
+            ("2-amount-only" = (
+                summary = "Amount only",
+                value = json!({"orderId": ORDER_ID, "amount": "5", "currency": "EUR"}),
+            )),
+        ),
+    ),
+    responses(
+        (status = 201, description = "Refund recorded.", body = RefundsCreateDone, example = result_example),
+        CreateRefundErrors,
+    ),
+    security(("apiKey" = ["payments:write"])),
+)]
+pub async fn create_refund(
+    app: Data<AppState>,
+    request: Idempotent<CreateRefund>,
+) -> Result<CommandResponse, ApiError> {
+    request.submit(&app).await
 }
 
-const STATUS: Shown = || one_of(&["refunded"], "Always `refunded`.");
-const LINKS: Shown = || schemas::links(&["self", "order", "operation"]);
-
-async fn get(reader: Reader) -> Result<HttpResponse, Problem> {
+/// Get a refund
+///
+/// Returns the refund in normalized form.
+#[utoipa::path(
+    get,
+    path = "/v1/refunds/{refundId}",
+    operation_id = "refundsGet",
+    tag = "refunds",
+    params(("refundId" = String, Path, description = "The refund id.")),
+    responses(
+        (status = 200, description = "The refund.", body = RefundSchema, example = refund_example),
+        GetRefundErrors,
+    ),
+    security(("apiKey" = ["payments:read"])),
+)]
+pub async fn get_refund(reader: Reader) -> Result<HttpResponse, ApiError> {
+    reader.require("payments:read")?;
     let refund = reader.find(refund::find, Code::RefundNotFound, "There is no refund with this id.").await?;
-    let sent = json::parse(refund.document.as_bytes())
-        .map_err(|_| problem_of(&reader.request, &DbError::Bug("a stored refund cannot be read".to_owned())))?;
-    Ok(HttpResponse::Ok().json(View {
+    let content = crate::json::parse(refund.document.as_bytes())
+        .map_err(|_| problem_of(&reader.request, &DbError::Bug("a stored refund is not valid JSON".to_owned())))?;
+    Ok(HttpResponse::Ok().json(RefundView {
         links: Links::default()
             .with("self", refund_path(&refund.refund_id))
             .with("order", order_path(&refund.order_id))
@@ -76,6 +106,61 @@ async fn get(reader: Reader) -> Result<HttpResponse, Problem> {
         status: "refunded",
         operation_id: refund.operation_id,
         created_at: db::rfc3339(refund.created_at),
-        sent,
+        content,
     }))
+}
+
+command_schemas! {
+    CreateRefund => RefundsCreateDone("refundId");
+}
+
+error_responses! {
+    CreateRefundErrors = Command + [OrderNotFound, DuplicateRefund, CurrencyMismatch, RefundTooHigh];
+    GetRefundErrors = Read + [Forbidden, MalformedRequest, RefundNotFound];
+}
+
+struct RefundSchema;
+impl_schema!(RefundSchema, "Refund", |schemas| schemas.flattened::<RefundView>(Refund::TABLE, &[]));
+
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+struct RefundView {
+    /// The refund id.
+    refund_id: String,
+    #[schema(schema_with = STATUS)]
+    status: &'static str,
+    /// The operation that recorded the refund.
+    operation_id: String,
+    /// When the refund was recorded, in UTC.
+    #[schema(format = DateTime)]
+    created_at: String,
+    /// The submitted fields. Their schema comes from [`Refund`].
+    #[serde(flatten)]
+    #[schema(ignore)]
+    content: Json,
+    #[schema(schema_with = LINKS)]
+    links: Links,
+}
+
+const STATUS: SchemaFn = || one_of(&["refunded"], "Always `refunded`.");
+const LINKS: SchemaFn = || schemas::links(&["self", "order", "operation"]);
+
+const EXAMPLE_ID: &str = "ref_019adb5a34c27f10b6c9f1b0d5a1e9c4";
+
+fn result_example() -> Value {
+    command_result("refunded", "refundId", EXAMPLE_ID, &refund_path(EXAMPLE_ID))
+}
+
+fn refund_example() -> Value {
+    json!({
+        "refundId": EXAMPLE_ID,
+        "status": "refunded",
+        "operationId": OPERATION_ID,
+        "createdAt": TIMESTAMP,
+        "orderId": ORDER_ID,
+        "amount": "19.95",
+        "currency": "EUR",
+        "externalRefundId": "87",
+        "links": { "self": refund_path(EXAMPLE_ID), "order": ORDER_PATH, "operation": OPERATION_PATH },
+    })
 }

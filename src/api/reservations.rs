@@ -1,62 +1,167 @@
-//! `GET /v1/reservations/{reservationId}`: a reservation as it stands now, by the database's clock.
+//! Stock reservations: create, release and read.
 
 use actix_web::HttpResponse;
+use actix_web::web::Data;
 use serde::Serialize;
+use serde_json::{Value, json};
 use utoipa::ToSchema;
 
-use super::document::schemas::{self, Shown, decimal_text, one_of};
-use super::read::{Access, Read, Reader};
-use crate::commands::create_reservation::reservation_path;
+use super::error::ApiError;
+use super::idempotent::{CommandResponse, Idempotent};
+use super::openapi::errors::error_responses;
+use super::openapi::examples::{OPERATION_ID, OPERATION_PATH, TIMESTAMP, command_result};
+use super::openapi::headers::IdempotencyHeaders;
+use super::openapi::schemas::{self, SchemaFn, command_schemas, decimal_text, one_of};
+use super::reader::Reader;
+use super::state::AppState;
+use crate::commands::create_reservation::{CreateReservation, reservation_path};
+use crate::commands::release_reservation::ReleaseReservation;
 use crate::db;
 use crate::idempotency::response::operation_path;
 use crate::order::rows::order_path;
-use crate::problem::{Code, Links, Problem};
+use crate::problem::{Code, Links};
 use crate::stock::reservation::{self, ReservationState};
 
-/// `GET /v1/reservations/{reservationId}`.
-pub static GET: Read = Read {
-    path: "/v1/reservations/{reservationId}",
-    route: |read| read.to(get),
-    name: "reservationsGet",
-    tag: "reservations",
-    access: Access::Scope("stock:read"),
-    summary: "Read a reservation",
-    description: "What is put aside, and whether it still is.",
-    query: &[],
-    headers: &[],
-    answer: |schemas| schemas.of::<View>(),
-    example: || {
-        r#"{"reservationId":"rsv_019adb5a34c27f10b6c9f1b0d5a1e9c4","status":"reserved","items":[{"sku":"ABC","qty":"2"}],
-        "operationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","createdAt":"2026-12-02T08:15:31.402611Z",
-        "links":{"self":"/v1/reservations/rsv_019adb5a34c27f10b6c9f1b0d5a1e9c4",
-        "operation":"/v1/operations/op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b"}}"#
-            .to_owned()
-    },
-    problems: &[Code::ReservationNotFound],
-};
+/// Reserve stock
+///
+/// Reserves all lines or none. `InsufficientStock` lists in `details` each line that is short, with
+/// the available quantity.
+///
+/// The stock is released automatically at `expiresAt`, which must be in the future by the database
+/// clock. Cancelling the order also releases it. If the ERP rejects the order, the reservation
+/// stays, because a corrected order may follow. A rejected, cancelling or cancelled order accepts
+/// no new reservations (`OrderClosed`).
+///
+/// If the requested SKUs already have 500,000 reserved lines in total (fewer for SKUs longer than
+/// 32 bytes), the result is `InsufficientStock` without `details`.
+#[utoipa::path(
+    post,
+    path = "/v1/reservations",
+    operation_id = "reservationsCreate",
+    tag = "reservations",
+    params(IdempotencyHeaders),
+    request_body(
+        content = CreateReservation,
+        examples(
+            ("1-with-expiry" = (
+                summary = "With expiry",
+                value = json!({
+                    "items": [{"sku": "ABC", "qty": 2}, {"sku": "DEF", "qty": "0.5"}],
+                    "expiresAt": "2099-03-02T08:15:31Z",
+                }),
+            )),
+            ("2-without-expiry" = (summary = "Without expiry", value = json!({"items": [{"sku": "ABC", "qty": 1}]}))),
+        ),
+    ),
+    responses(
+        (status = 201, description = "All lines reserved.", body = ReservationsCreateDone, example = reserved_example),
+        CreateReservationErrors,
+    ),
+    security(("apiKey" = ["stock:write"])),
+)]
+pub async fn create_reservation(
+    app: Data<AppState>,
+    request: Idempotent<CreateReservation>,
+) -> Result<CommandResponse, ApiError> {
+    request.submit(&app).await
+}
 
-/// Stock that is or was put aside.
+/// Release a reservation
+///
+/// Makes the reserved stock available again. If the reservation has expired or was already
+/// released, including by the cancellation of its order, the result is
+/// `ReservationAlreadyReleased`.
+#[utoipa::path(
+    post,
+    path = "/v1/reservations/{reservationId}/release",
+    operation_id = "reservationsRelease",
+    tag = "reservations",
+    params(("reservationId" = String, Path, description = "The reservation id."), IdempotencyHeaders),
+    request_body(content = ReleaseReservation, example = json!({})),
+    responses(
+        (status = 200, description = "Stock released.", body = ReservationsReleaseDone, example = released_example),
+        ReleaseReservationErrors,
+    ),
+    security(("apiKey" = ["stock:write"])),
+)]
+pub async fn release_reservation(
+    app: Data<AppState>,
+    request: Idempotent<ReleaseReservation>,
+) -> Result<CommandResponse, ApiError> {
+    request.submit(&app).await
+}
+
+/// Get a reservation
+///
+/// Returns the reserved lines, and whether the reservation is still active.
+#[utoipa::path(
+    get,
+    path = "/v1/reservations/{reservationId}",
+    operation_id = "reservationsGet",
+    tag = "reservations",
+    params(("reservationId" = String, Path, description = "The reservation id.")),
+    responses(
+        (status = 200, description = "The reservation.", body = ReservationView, example = reservation_example),
+        GetReservationErrors,
+    ),
+    security(("apiKey" = ["stock:read"])),
+)]
+pub async fn get_reservation(reader: Reader) -> Result<HttpResponse, ApiError> {
+    reader.require("stock:read")?;
+    let reservation =
+        reader.find(reservation::find, Code::ReservationNotFound, "There is no reservation with this id.").await?;
+    let mut links = Links::default()
+        .with("self", reservation_path(&reservation.reservation_id))
+        .with("operation", operation_path(&reservation.operation_id));
+    if let Some(order_id) = &reservation.order_id {
+        links = links.with("order", order_path(order_id));
+    }
+    let items = reservation.lines.into_iter().map(|line| Item { sku: line.sku, qty: line.qty.to_string() });
+    Ok(HttpResponse::Ok().json(ReservationView {
+        reservation_id: reservation.reservation_id,
+        status: reservation.state.name(),
+        items: items.collect(),
+        order_id: reservation.order_id,
+        expires_at: reservation.expires_at.map(db::rfc3339),
+        operation_id: reservation.operation_id,
+        created_at: db::rfc3339(reservation.created_at),
+        links,
+    }))
+}
+
+command_schemas! {
+    CreateReservation => ReservationsCreateDone("reservationId");
+    ReleaseReservation => ReservationsReleaseDone("reservationId");
+}
+
+error_responses! {
+    CreateReservationErrors = Command + [OrderNotFound, InsufficientStock, OrderClosed];
+    ReleaseReservationErrors = Command + [ReservationNotFound, ReservationAlreadyReleased];
+    GetReservationErrors = Read + [Forbidden, MalformedRequest, ReservationNotFound];
+}
+
+/// A stock reservation.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = Reservation)]
-struct View {
-    /// The id of the reservation.
+struct ReservationView {
+    /// The reservation id.
     reservation_id: String,
     #[schema(schema_with = STATUS)]
     status: &'static str,
-    /// What is put aside.
+    /// The reserved lines.
     items: Vec<Item>,
-    /// The order that it is for, where there is one.
+    /// The order that the stock is reserved for, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     order_id: Option<String>,
-    /// When the stock is free again, where there is an end.
+    /// When the reservation expires. Absent if it never does.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(format = DateTime, nullable = false)]
     expires_at: Option<String>,
-    /// The operation that made the reservation.
+    /// The operation that created the reservation.
     operation_id: String,
-    /// When it was made, in UTC.
+    /// When the reservation was created, in UTC.
     #[schema(format = DateTime)]
     created_at: String,
     #[schema(schema_with = LINKS)]
@@ -73,28 +178,27 @@ struct Item {
     qty: String,
 }
 
-const STATUS: Shown = || one_of(&ReservationState::NAMES, "Whether the stock is still put aside.");
-const QUANTITY: Shown = || decimal_text("The quantity.");
-const LINKS: Shown = || schemas::links(&["self", "operation"]);
+const STATUS: SchemaFn = || one_of(&ReservationState::NAMES, "Whether the stock is still reserved.");
+const QUANTITY: SchemaFn = || decimal_text("The quantity.");
+const LINKS: SchemaFn = || schemas::links(&["self", "operation"]);
 
-async fn get(reader: Reader) -> Result<HttpResponse, Problem> {
-    let reservation =
-        reader.find(reservation::find, Code::ReservationNotFound, "There is no reservation with this id.").await?;
-    let mut links = Links::default()
-        .with("self", reservation_path(&reservation.reservation_id))
-        .with("operation", operation_path(&reservation.operation_id));
-    if let Some(order_id) = &reservation.order_id {
-        links = links.with("order", order_path(order_id));
-    }
-    let items = reservation.lines.into_iter().map(|line| Item { sku: line.sku, qty: line.qty.to_string() });
-    Ok(HttpResponse::Ok().json(View {
-        reservation_id: reservation.reservation_id,
-        status: reservation.state.name(),
-        items: items.collect(),
-        order_id: reservation.order_id,
-        expires_at: reservation.expires_at.map(db::rfc3339),
-        operation_id: reservation.operation_id,
-        created_at: db::rfc3339(reservation.created_at),
-        links,
-    }))
+const EXAMPLE_ID: &str = "rsv_019adb5a34c27f10b6c9f1b0d5a1e9c4";
+
+fn reserved_example() -> Value {
+    command_result("reserved", "reservationId", EXAMPLE_ID, &reservation_path(EXAMPLE_ID))
+}
+
+fn released_example() -> Value {
+    command_result("released", "reservationId", EXAMPLE_ID, &reservation_path(EXAMPLE_ID))
+}
+
+fn reservation_example() -> Value {
+    json!({
+        "reservationId": EXAMPLE_ID,
+        "status": "reserved",
+        "items": [{ "sku": "ABC", "qty": "2" }],
+        "operationId": OPERATION_ID,
+        "createdAt": TIMESTAMP,
+        "links": { "self": reservation_path(EXAMPLE_ID), "operation": OPERATION_PATH },
+    })
 }

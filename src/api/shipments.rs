@@ -1,87 +1,185 @@
-//! `GET /v1/shipments/{shipmentId}`: a shipment as it stands. Its order tells it in the same words.
+//! Shipments: record, update tracking, and read.
 
 use actix_web::HttpResponse;
+use actix_web::web::Data;
 use serde::Serialize;
+use serde_json::{Value, json};
 use utoipa::ToSchema;
-use utoipa::openapi::Ref;
+use utoipa::openapi::ObjectBuilder;
 
-use super::document::schemas::{self, Schemas, Shown, one_of};
-use super::error::problem_of;
-use super::read::{Access, Read, Reader};
+use super::error::{ApiError, problem_of};
+use super::idempotent::{CommandResponse, Idempotent};
+use super::openapi::errors::error_responses;
+use super::openapi::examples::{OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result};
+use super::openapi::headers::IdempotencyHeaders;
+use super::openapi::schemas::{self, SchemaFn, Schemas, command_schemas, impl_schema, one_of};
+use super::reader::Reader;
+use super::state::AppState;
 use crate::body::Body;
-use crate::commands::create_shipment::shipment_path;
+use crate::commands::create_shipment::{CreateShipment, shipment_path};
+use crate::commands::put_shipment::PutShipment;
 use crate::db::{self, DbError};
 use crate::idempotency::response::operation_path;
-use crate::json::{self, Json};
+use crate::json::Json;
 use crate::order::rows::{self, order_path};
 use crate::order::{Fulfilment, OrderLine};
-use crate::problem::{Code, Links, Problem};
+use crate::problem::{Code, Links};
 use crate::shipment::{self, Shipment, ShipmentRow};
 
-/// `GET /v1/shipments/{shipmentId}`.
-pub static GET: Read = Read {
-    path: "/v1/shipments/{shipmentId}",
-    route: |read| read.to(get),
-    name: "shipmentsGet",
-    tag: "shipments",
-    access: Access::Scope("shipments:read"),
-    summary: "Read a shipment",
-    description: "The shipment as it was sent, normalised, with all that it holds, and beside that what the service knows. `items` \
-        lists the lines of the order that have a `lineId`.",
-    query: &[],
-    headers: &[],
-    answer: |schemas| schema(schemas).into(),
-    example: || {
-        r#"{"shipmentId":"shp_019adb5a34c27f10b6c9f1b0d5a1e9c4","status":"shipped",
-        "operationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","createdAt":"2026-12-04T16:20:02.402611Z",
-        "updatedAt":"2026-12-04T16:20:02.402611Z","orderId":"ord_019adb5a34c27f10b6c9f1b0d5a1e9c4",
-        "externalShipmentId":"OUT/00017","carrier":"DHL","trackingNumber":"JD014600003SE","items":[{"lineId":"1","qty":"1"}],
-        "links":{"self":"/v1/shipments/shp_019adb5a34c27f10b6c9f1b0d5a1e9c4",
-        "order":"/v1/orders/ord_019adb5a34c27f10b6c9f1b0d5a1e9c4",
-        "operation":"/v1/operations/op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b"}}"#
-            .to_owned()
-    },
-    problems: &[Code::ShipmentNotFound],
-};
+/// Record a shipment
+///
+/// Adds the shipment to the order and updates its `fulfilment` (`open`, `partly` or `shipped`).
+/// Without `items`, the shipment contains everything that is still open. An order in any status
+/// accepts shipments. If the order's shop is connected, the operation completes once the shop has
+/// been notified.
+///
+/// `externalShipmentId` is permanently unique per order, whatever the idempotency key.
+///
+/// `ShippedTooMuch` lists in `details` each line whose open quantity would be exceeded. It is also
+/// returned for a 100th shipment that does not complete the order.
+#[utoipa::path(
+    post,
+    path = "/v1/shipments",
+    operation_id = "shipmentsCreate",
+    tag = "shipments",
+    params(IdempotencyHeaders),
+    request_body(
+        content = CreateShipment,
+        examples(
+            ("1-partial" = (
+                summary = "Partial",
+                value = json!({
+                    "orderId": ORDER_ID,
+                    "externalShipmentId": "OUT/00017",
+                    "carrier": "DHL",
+                    "trackingNumber": "JD014600003SE",
+                    "trackingUrl": "https://carrier.example/JD014600003SE",
+                    "shippedAt": "2026-03-04T16:20:00Z",
+                    "items": [{"lineId": "1", "qty": 1}],
+                }),
+            )),
+            ("2-all-open-items" = (
+                summary = "All open items",
+                value = json!({"orderId": ORDER_ID, "externalShipmentId": "OUT/00018"}),
+            )),
+        ),
+    ),
+    responses(
+        (status = 201, description = "Shipment recorded.", body = ShipmentsCreateDone, example = result_example),
+        CreateShipmentErrors,
+    ),
+    security(("apiKey" = ["shipments:write"])),
+)]
+pub async fn create_shipment(
+    app: Data<AppState>,
+    request: Idempotent<CreateShipment>,
+) -> Result<CommandResponse, ApiError> {
+    request.submit(&app).await
+}
 
-/// A shipment as the API tells it.
+/// Replace a shipment's tracking data
+///
+/// Replaces the carrier, tracking number, tracking URL and shipping time. Omitted fields are
+/// cleared. `items` and `externalShipmentId` cannot change. If anything changed, the order gets a
+/// new `ETag` and a connected shop is notified.
+#[utoipa::path(
+    put,
+    path = "/v1/shipments/{shipmentId}",
+    operation_id = "shipmentsPut",
+    tag = "shipments",
+    params(("shipmentId" = String, Path, description = "The shipment id."), IdempotencyHeaders),
+    request_body(
+        content = PutShipment,
+        example = json!({
+            "carrier": "DHL",
+            "trackingNumber": "JD014600003SE",
+            "trackingUrl": "https://carrier.example/JD014600003SE",
+        }),
+    ),
+    responses(
+        (status = 200, description = "Tracking data stored.", body = ShipmentsPutDone, example = result_example),
+        PutShipmentErrors,
+    ),
+    security(("apiKey" = ["shipments:write"])),
+)]
+pub async fn put_shipment(app: Data<AppState>, request: Idempotent<PutShipment>) -> Result<CommandResponse, ApiError> {
+    request.submit(&app).await
+}
+
+/// Get a shipment
+///
+/// Returns the shipment in normalized form. `items` lists the shipped order lines that have a
+/// `lineId`.
+#[utoipa::path(
+    get,
+    path = "/v1/shipments/{shipmentId}",
+    operation_id = "shipmentsGet",
+    tag = "shipments",
+    params(("shipmentId" = String, Path, description = "The shipment id.")),
+    responses(
+        (status = 200, description = "The shipment.", body = ShipmentSchema, example = shipment_example),
+        GetShipmentErrors,
+    ),
+    security(("apiKey" = ["shipments:read"])),
+)]
+pub async fn get_shipment(reader: Reader) -> Result<HttpResponse, ApiError> {
+    reader.require("shipments:read")?;
+    let found = reader.find(shipment::find, Code::ShipmentNotFound, "There is no shipment with this id.").await?;
+    let view = ShipmentView::from_row(found).map_err(|error| problem_of(&reader.request, &error))?;
+    Ok(HttpResponse::Ok().json(view))
+}
+
+command_schemas! {
+    CreateShipment => ShipmentsCreateDone("shipmentId");
+    PutShipment => ShipmentsPutDone("shipmentId");
+}
+
+error_responses! {
+    CreateShipmentErrors = Command + [OrderNotFound, DuplicateShipment, ShippedTooMuch];
+    PutShipmentErrors = Command + [ShipmentNotFound, OrderClosed];
+    GetShipmentErrors = Read + [Forbidden, MalformedRequest, ShipmentNotFound];
+}
+
+/// A shipment of an order.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct View {
-    /// The id of the shipment.
+pub struct ShipmentView {
+    /// The shipment id.
     shipment_id: String,
     #[schema(schema_with = STATUS)]
     status: &'static str,
-    /// The operation that wrote the shipment.
+    /// The operation that recorded the shipment.
     operation_id: String,
-    /// When the shipment was written down, in UTC.
+    /// When the shipment was recorded, in UTC.
     #[schema(format = DateTime)]
     created_at: String,
-    /// When the shipment changed last, in UTC.
+    /// When the shipment last changed, in UTC.
     #[schema(format = DateTime)]
     updated_at: String,
-    /// What is known of the shipment: [`Shipment`] tells the contract document of it.
+    /// The submitted fields. Their schema comes from [`Shipment`].
     #[serde(flatten)]
     #[schema(ignore)]
-    known: Json,
+    content: Json,
     #[schema(schema_with = LINKS)]
     links: Links,
 }
 
-const STATUS: Shown = || one_of(&["shipped"], "Always `shipped`.");
-const LINKS: Shown = || schemas::links(&["self", "order", "operation"]);
+const STATUS: SchemaFn = || one_of(&["shipped"], "Always `shipped`.");
+const LINKS: SchemaFn = || schemas::links(&["self", "order", "operation"]);
 
-/// The schema of a shipment.
-pub fn schema(schemas: &mut Schemas) -> Ref {
-    schemas.named("Shipment", |schemas| schemas.beside::<View>(Shipment::TABLE, &[]))
+struct ShipmentSchema;
+impl_schema!(ShipmentSchema, "Shipment", shipment_schema);
+
+pub(super) fn shipment_schema(schemas: &mut Schemas) -> ObjectBuilder {
+    schemas.flattened::<ShipmentView>(Shipment::TABLE, &[])
 }
 
-impl View {
-    /// Shows a stored shipment.
-    pub fn of(row: ShipmentRow) -> Result<View, DbError> {
-        let unreadable = |_| DbError::Bug("a stored shipment cannot be read".to_owned());
-        Ok(View {
-            known: json::parse(row.document.as_bytes()).map_err(unreadable)?,
+impl ShipmentView {
+    /// Builds the view of a stored shipment.
+    pub fn from_row(row: ShipmentRow) -> Result<ShipmentView, DbError> {
+        let unreadable = |_| DbError::Bug("a stored shipment is not valid JSON".to_owned());
+        Ok(ShipmentView {
+            content: crate::json::parse(row.document.as_bytes()).map_err(unreadable)?,
             links: Links::default()
                 .with("self", shipment_path(&row.shipment_id))
                 .with("order", order_path(&row.order_id))
@@ -95,27 +193,21 @@ impl View {
     }
 }
 
-async fn get(reader: Reader) -> Result<HttpResponse, Problem> {
-    let found = reader.find(shipment::find, Code::ShipmentNotFound, "There is no shipment with this id.").await?;
-    let view = View::of(found).map_err(|fault| problem_of(&reader.request, &fault))?;
-    Ok(HttpResponse::Ok().json(view))
-}
-
-/// What is still to be shipped of a line.
+/// The unshipped quantity of an order line.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct OpenItem {
-    /// The `lineId` of the line, where it has one.
+    /// The line's `lineId`, if it has one.
     #[schema(required)]
     line_id: Option<String>,
-    /// Its `sku`, where it has one.
+    /// The line's `sku`, if it has one.
     #[schema(required)]
     sku: Option<String>,
-    /// How much, as a decimal.
+    /// The quantity, as a decimal string.
     qty: String,
 }
 
-/// What is open of the stored lines of an order that has left in part.
+/// The unshipped quantities of a partly shipped order, from its stored lines.
 pub(super) fn open_items(lines: &[String], shipped: &[ShipmentRow]) -> Result<Vec<OpenItem>, DbError> {
     let (shipped, mut open) = (shipment::read(shipped)?, Vec::new());
     for line in lines {
@@ -126,4 +218,26 @@ pub(super) fn open_items(lines: &[String], shipped: &[ShipmentRow]) -> Result<Ve
         }
     }
     Ok(open)
+}
+
+const EXAMPLE_ID: &str = "shp_019adb5a34c27f10b6c9f1b0d5a1e9c4";
+
+fn result_example() -> Value {
+    command_result("shipped", "shipmentId", EXAMPLE_ID, &shipment_path(EXAMPLE_ID))
+}
+
+fn shipment_example() -> Value {
+    json!({
+        "shipmentId": EXAMPLE_ID,
+        "status": "shipped",
+        "operationId": OPERATION_ID,
+        "createdAt": TIMESTAMP,
+        "updatedAt": TIMESTAMP,
+        "orderId": ORDER_ID,
+        "externalShipmentId": "OUT/00017",
+        "carrier": "DHL",
+        "trackingNumber": "JD014600003SE",
+        "items": [{ "lineId": "1", "qty": "1" }],
+        "links": { "self": shipment_path(EXAMPLE_ID), "order": ORDER_PATH, "operation": OPERATION_PATH },
+    })
 }

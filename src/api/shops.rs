@@ -1,8 +1,5 @@
 //! `POST /v1/shops/{path}`: what shops send by themselves. It is kept, the shop hears 200 at once, and the rest happens
 //! afterwards: a shop sends one delivery after the other, sends none twice, and stops altogether after a few that failed.
-//!
-//! The path cannot be guessed, and the signature is the proof. A shop speaks its own language here, and no client calls this:
-//! so it is in `docs/shops.md` and not in the contract document.
 
 use std::time::Duration;
 
@@ -10,6 +7,7 @@ use actix_web::{HttpRequest, HttpResponse, web};
 
 use super::caller::caller_is_shop;
 use super::error::{ApiError, problem_of};
+use super::openapi::errors::error_responses;
 use super::state::AppState;
 use super::{body, path, server};
 use crate::connection::outcome::shortened;
@@ -21,11 +19,31 @@ use crate::shop::{self, Shop, Way, woocommerce};
 /// How long the answer to a webhook that is kept waits until the shop's fault is cleared.
 const CLEARING: Duration = Duration::from_secs(2);
 
-/// Keeps what a shop sent.
+error_responses! {
+    ReceiveErrors = Public + [
+        MalformedRequest, SignatureInvalid, RouteNotFound, RequestTimeout, PayloadTooLarge, RateLimited, InternalError,
+        ServiceUnavailable,
+    ];
+}
+
+/// Receive a shop's webhook
 ///
-/// # Errors
-/// 404 for an unknown path, 401 `SignatureInvalid`, those of [`body::read_any`], 429 over the quota, and 503 where the secret or the database is
-/// missing.
+/// Called by a shop, not by API clients; `order-service shop set` prints the URL. The request is
+/// authenticated by the shop's signature instead of an API key. The event is stored before the 200
+/// and processed afterwards. A duplicate event has no further effect.
+#[utoipa::path(
+    post,
+    path = "/v1/shops/{path}",
+    operation_id = "shopsReceive",
+    tag = "deliveries",
+    params(
+        ("path" = String, Path, description = "The shop's unguessable URL segment."),
+        ("X-WC-Webhook-Signature" = String, Header, description = "The Base64 HMAC-SHA256 of the body."),
+    ),
+    request_body(content = Object, example = json!({"id": 1042, "status": "processing"})),
+    responses((status = 200, description = "Event accepted."), ReceiveErrors),
+    security(()),
+)]
 pub async fn receive(
     request: HttpRequest,
     payload: web::Payload,

@@ -2,11 +2,10 @@
 
 use std::any::TypeId;
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use actix_web::body::{BodySize, MessageBody};
 use actix_web::http::header::TRANSFER_ENCODING;
-use actix_web::web::Bytes;
 use actix_web::{HttpRequest, HttpResponse};
 
 use super::health::Readiness;
@@ -70,8 +69,6 @@ pub struct AppState {
     pub downloads: Shares,
     /// The requests of a tenant that may wait for an operation at a time.
     pub long_polls: Shares,
-    /// The contract document with the times of the settings, once somebody has asked for it.
-    pub(super) contract: OnceLock<Bytes>,
 }
 
 impl AppState {
@@ -103,7 +100,6 @@ impl AppState {
             pages: Shares::new(2),
             downloads: Shares::new(DOWNLOADS),
             long_polls: Shares::new(outgoing::MOST_CONNECTIONS / 5),
-            contract: OnceLock::new(),
             config,
         })
     }

@@ -1,16 +1,24 @@
-//! `GET /v1/stuck`: what waits for a person, since when, and why.
+//! Issues that need an operator: undeliverable messages, and shop events that could not be applied.
 
 use std::collections::HashMap;
 
 use actix_web::HttpResponse;
+use actix_web::web::Data;
 use diesel::prelude::*;
 use serde::Serialize;
+use serde_json::{Value, json};
 use utoipa::ToSchema;
-use utoipa::openapi::schema::{SchemaType, Type};
 
-use super::document::schemas::{self, Shown, one_of};
-use super::page::{self, Query};
-use super::read::{Access, Read, Reader, ok, written};
+use super::error::ApiError;
+use super::idempotent::{CommandResponse, Idempotent};
+use super::openapi::errors::error_responses;
+use super::openapi::examples::{OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result};
+use super::openapi::headers::IdempotencyHeaders;
+use super::openapi::schemas::{self, SchemaFn, command_schemas, one_of, one_of_or_null};
+use super::page::{self, Query, query_parameters};
+use super::reader::{Reader, json_response, to_json};
+use super::state::AppState;
+use crate::commands::resolve_delivery::ResolveDelivery;
 use crate::connection::outcome::Outcome;
 use crate::db::schema::orders;
 use crate::db::{self, Cursor, Db, DbError, PlannedAnew};
@@ -20,137 +28,178 @@ use crate::order::Order;
 use crate::order::excerpt::{excerpt, fitting};
 use crate::order::rows::{self, order_path};
 use crate::outbox::stuck::{self, Reason, Stuck, StuckCursor};
-use crate::problem::{Code, Links, Problem};
+use crate::problem::Links;
 use crate::shop::delivery;
 
-/// `GET /v1/stuck`.
-pub static LIST: Read = Read {
-    path: "/v1/stuck",
-    route: |read| read.to(list),
-    name: "stuckList",
-    tag: "operations",
-    access: Access::Scope("operations:read"),
-    summary: "List what waits for a person",
-    description: "Newest first: each operation that is `unresolved`, and each order that the ERP refused and about which nobody has \
-        decided. Nothing here goes on by itself. `…/retry` and `…/resolve` of the operation decide; an order that was refused \
-        is also decided by a new `PUT` of it, or by its cancel. `deliveries` holds what shops sent by themselves and what could not be \
-        turned into a command; `POST /v1/deliveries/{deliveryId}/resolve` decides. The pages go through \
-        both lists together, so that one of them may be empty on a page. Where `unknownSince` is `null`, the other side surely does not \
-        have it, and a retry is safe. Elsewhere look there first.",
-    query: &[page::LIMIT, page::CURSOR],
-    headers: &[],
-    answer: |schemas| schemas.of::<Page>(),
-    example: || {
-        r#"{"stuck":[{"since":"2026-12-02T08:15:32.001Z","reason":"refused",
-        "orderId":"ord_019adb5a34c27f10b6c9f1b0d5a1e9c4","reference":"web/1042","externalOrderNumber":"2026-1042",
-        "operationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b",
-        "kind":"order.created","lastOutcome":"refused","detail":"there is no product ABC","unknownSince":null,
-        "links":{"operation":"/v1/operations/op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b",
-        "order":"/v1/orders/ord_019adb5a34c27f10b6c9f1b0d5a1e9c4"}}],"nextCursor":null,
-        "deliveries":[{"since":"2026-12-02T08:10:02.120Z","deliveryId":"dlv_019adb5a34c27f10b6c9f1b0d5a1e9c4",
-        "channel":"woocommerce/sk","externalOrderId":"1042","orderId":"ord_019adb5a34c27f10b6c9f1b0d5a1e9c4",
-        "detail":"The shop refunded 5.00 EUR: Damaged. Write a credit note in the ERP, which nothing tells of it.",
-        "externalOrderNumber":"2026-1042","customer":"Jana Vzorová","amount":"38.93 EUR",
-        "shopLink":"https://shop.example/wp-admin/post.php?post=1042&action=edit"}]}"#
-            .to_owned()
-    },
-    problems: &[Code::InvalidParameter],
-};
+/// List what needs attention
+///
+/// Lists, newest first, everything that will not proceed without an operator. Both lists are paged
+/// together, so either can be empty on a page.
+///
+/// - `stuck`: `unresolved` operations, and orders that the ERP rejected. Retry or resolve the
+///   operation; a rejected order can also be replaced or cancelled. A retry is safe if
+///   `unknownSince` is `null`. Otherwise check the receiver first.
+/// - `deliveries`: webhook events from shops that could not be applied. Resolve them with `POST
+///   /v1/deliveries/{deliveryId}/resolve`.
+#[utoipa::path(
+    get,
+    path = "/v1/stuck",
+    operation_id = "stuckList",
+    tag = "operations",
+    params(Paging),
+    responses((status = 200, description = "A page of issues.", body = Page, example = page_example), ListStuckErrors),
+    security(("apiKey" = ["operations:read"])),
+)]
+pub async fn list_stuck(reader: Reader) -> Result<HttpResponse, ApiError> {
+    reader.require("operations:read")?;
+    let query = Query::parse(&reader.request, Paging::ALL).validate()?;
+    let page = reader.query(move |db, tenant_id| Ok(to_json(&db.snapshot(|db| read_page(db, tenant_id, &query))?)));
+    Ok(json_response(page.await?))
+}
 
-/// Something that waits for a person.
+/// Resolve a shop's webhook event
+///
+/// Resolves an entry of `deliveries` in `GET /v1/stuck`.
+///
+/// - `again`: process the event again, after fixing the cause.
+/// - `take`: create the order as the shop has it, when it was unclear whether the purchase was
+///   completed.
+/// - `done`: close the issue, because it was handled manually.
+#[utoipa::path(
+    post,
+    path = "/v1/deliveries/{deliveryId}/resolve",
+    operation_id = "deliveriesResolve",
+    tag = "deliveries",
+    params(("deliveryId" = String, Path, description = "The `deliveryId` from `GET /v1/stuck`."), IdempotencyHeaders),
+    request_body(
+        content = ResolveDelivery,
+        examples(
+            ("1-done" = (
+                summary = "Done",
+                value = json!({"outcome": "done", "reason": "Booked in the ERP as credit note 2026-118."}),
+            )),
+            ("2-again" = (summary = "Again", value = json!({"outcome": "again"}))),
+            ("3-take" = (summary = "Take", value = json!({"outcome": "take"}))),
+        ),
+    ),
+    responses(
+        (
+            status = 200,
+            description = "Decision recorded.",
+            body = DeliveriesResolveDone,
+            example = json!(command_result("done", "deliveryId", EXAMPLE_ID, "/v1/stuck")),
+        ),
+        ResolveDeliveryErrors,
+    ),
+    security(("apiKey" = ["operations:manage"])),
+)]
+pub async fn resolve_delivery(
+    app: Data<AppState>,
+    request: Idempotent<ResolveDelivery>,
+) -> Result<CommandResponse, ApiError> {
+    request.submit(&app).await
+}
+
+command_schemas! {
+    ResolveDelivery => DeliveriesResolveDone("deliveryId");
+}
+
+error_responses! {
+    ListStuckErrors = Read + [Forbidden, InvalidParameter];
+    ResolveDeliveryErrors = Command + [DeliveryNotStuck];
+}
+
+query_parameters! {
+    Paging = [page::LIMIT, page::CURSOR]
+}
+
+/// An outbox message that needs attention.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = Stuck)]
 struct View {
-    /// Since when it waits.
+    /// When it started to need attention.
     #[schema(format = DateTime)]
     since: String,
     #[schema(schema_with = REASON)]
     reason: &'static str,
-    /// The order that it is about.
+    /// The order id.
     order_id: String,
-    /// Our permanent name of the order inside the ERP.
+    /// The permanent reference under which the ERP stores the order.
     reference: String,
-    /// The number that people see, where the shop sent one.
+    /// The shop's customer-facing order number, if it sent one.
     #[schema(required)]
     external_order_number: Option<String>,
     /// The operation to retry or to resolve.
     operation_id: String,
-    /// What was to be told, such as `order.created`, `payment.received`, or `message.requested` for a mail.
+    /// The message type, such as `order.created`. `message.requested` is an email.
     kind: &'static str,
     #[schema(required, schema_with = OUTCOME)]
     last_outcome: Option<&'static str>,
-    /// A short sentence for people, in the other side's own words where it said something.
+    /// A human-readable reason, quoting the receiver if it gave one.
     detail: String,
-    /// Since when the other side may have it without our knowing; `null`: it surely has not.
+    /// Since when the outcome is unknown, or `null` if the receiver certainly does not have the
+    /// message.
     #[schema(format = DateTime, required)]
     unknown_since: Option<String>,
     #[schema(schema_with = LINKS)]
     links: Links,
 }
 
-/// Something that a shop sent by itself, and that waits for a person.
+/// A shop's webhook event that needs attention.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = StuckDelivery)]
 struct Sent {
-    /// Since when it waits.
+    /// When it started to need attention.
     #[schema(format = DateTime)]
     since: String,
-    /// What to resolve.
+    /// The id to resolve.
     delivery_id: String,
     /// The channel of the shop.
     channel: String,
-    /// The shop's id of the order that it is about; `null` where it names none.
+    /// The shop's order id, or `null` if the event has none.
     #[schema(required)]
     external_order_id: Option<String>,
-    /// The order that it is about; `null` where there is none here.
+    /// The order id, or `null` if the service has no such order.
     #[schema(required)]
     order_id: Option<String>,
     /// What happened, and what to do now.
     detail: String,
-    /// The order number that people see in the shop; `null` where it is not known.
+    /// The shop's customer-facing order number, or `null` if unknown.
     #[schema(required)]
     external_order_number: Option<String>,
-    /// Who ordered.
+    /// The customer's name.
     #[schema(required)]
     customer: Option<String>,
-    /// What the customer pays, such as `38.93 EUR`.
+    /// The order total, such as `38.93 EUR`.
     #[schema(required)]
     amount: Option<String>,
-    /// Where the order is in the shop's admin.
+    /// The URL of the order in the shop's admin.
     #[schema(required)]
     shop_link: Option<String>,
 }
 
-const REASON: Shown = || {
-    let doc = "`refused`: the ERP refused the order. `unresolved`: nobody knows whether it arrived, or it cannot go on by itself.";
+const REASON: SchemaFn = || {
+    let doc = "`refused`: the ERP rejected the order. `unresolved`: the outcome is unknown, or retries have stopped.";
     one_of(Reason::TEXTS, doc)
 };
-const OUTCOME: Shown = || {
-    one_of(Outcome::TEXTS, "How the last attempt ended; `null` where there was none.")
-        .schema_type(SchemaType::from_iter([Type::String, Type::Null]))
-};
-const LINKS: Shown = || schemas::links(&["operation", "order"]);
+const OUTCOME: SchemaFn =
+    || one_of_or_null(Outcome::TEXTS, "The outcome of the last attempt, or `null` if there was none.");
+const LINKS: SchemaFn = || schemas::links(&["operation", "order"]);
 
-/// A page of what waits for people, newest first.
+/// A page of issues, newest first.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = StuckPage)]
 struct Page {
-    /// The entries of the page. They are fewer than `limit` where their orders are very large.
+    /// Outbox messages. A page has fewer than `limit` if their orders are very large.
     stuck: Vec<View>,
-    /// The cursor of the next page; `null` on the last.
+    /// The cursor of the next page, or `null` on the last.
     #[schema(required)]
     next_cursor: Option<String>,
-    /// What shops sent, newest first. It counts for `limit`, too.
+    /// Shop events. They count towards `limit` too.
     deliveries: Vec<Sent>,
-}
-
-async fn list(reader: Reader) -> Result<HttpResponse, Problem> {
-    let query = Query::read(&reader.request, LIST.query).checked()?;
-    let page = reader.run(move |db, tenant_id| Ok(written(&db.snapshot(|db| read_page(db, tenant_id, &query))?)));
-    Ok(ok(page.await?))
 }
 
 fn read_page(db: &mut Db, tenant_id: &str, query: &Query) -> Result<Page, DbError> {
@@ -189,10 +238,10 @@ fn view_sent(delivery: delivery::Stuck) -> Sent {
     }
 }
 
-/// What the ERP and people call an order.
+/// An order's ERP reference and its customer-facing number.
 type Names = (String, Option<String>);
 
-/// The names of these orders, by their ids.
+/// Loads the [`Names`] of orders, by order id.
 fn names(db: &mut Db, tenant_id: &str, ids: &[&str]) -> Result<HashMap<String, Names>, DbError> {
     let excerpt = excerpt(db);
     let found: Vec<(String, String, String)> = on_db!(db, conn => PlannedAnew(orders::table
@@ -224,4 +273,37 @@ fn view(names: &HashMap<String, Names>, stuck: Stuck) -> View {
         unknown_since: stuck.unknown_since.map(db::rfc3339),
         links,
     }
+}
+
+const EXAMPLE_ID: &str = "dlv_019adb5a34c27f10b6c9f1b0d5a1e9c4";
+
+fn page_example() -> Value {
+    json!({
+        "stuck": [{
+            "since": TIMESTAMP,
+            "reason": "refused",
+            "orderId": ORDER_ID,
+            "reference": "web/1042",
+            "externalOrderNumber": "2026-1042",
+            "operationId": OPERATION_ID,
+            "kind": "order.created",
+            "lastOutcome": "refused",
+            "detail": "there is no product ABC",
+            "unknownSince": null,
+            "links": { "operation": OPERATION_PATH, "order": ORDER_PATH },
+        }],
+        "nextCursor": null,
+        "deliveries": [{
+            "since": TIMESTAMP,
+            "deliveryId": EXAMPLE_ID,
+            "channel": "woocommerce/sk",
+            "externalOrderId": "1042",
+            "orderId": ORDER_ID,
+            "detail": "The shop refunded 5.00 EUR. Create the credit note in the ERP manually.",
+            "externalOrderNumber": "2026-1042",
+            "customer": "Jana Vzorová",
+            "amount": "38.93 EUR",
+            "shopLink": "https://shop.example/wp-admin/post.php?post=1042&action=edit",
+        }],
+    })
 }

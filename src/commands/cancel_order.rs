@@ -1,7 +1,7 @@
 //! `orders.cancel`: the shop does not want the order any more. While the ERP was not asked, the hand-over is withdrawn in
 //! the same transaction; later the ERP has to be asked, and may say that it is too late.
 
-use super::{Command, Method, Spec, Success, cause, lock_order};
+use super::{Command, Method, Spec, cause, lock_order};
 use crate::body::{Body, Text};
 use crate::connection;
 use crate::db::DbError;
@@ -44,21 +44,6 @@ impl Command for CancelOrder {
         scope: "orders:write",
         body: Cancellation::TABLE,
         body_may_be_empty: true,
-        summary: "Cancel an order",
-        description: "Before the ERP was asked for the order, the hand-over is withdrawn and the order is `cancelled` at \
-            once; the operation that created it ends as `failed` with `OrderWithdrawn` if it was still on its way. An order \
-            that the ERP refused, or of which no ERP hears, is `cancelled` at once, too. Later \
-            the order becomes `cancelling` and the ERP is asked: it may agree, or say that it is too late. What the order \
-            had reserved is free again at once. \
-            For a replay window after the service was restored from a backup, the ERP is asked also about an order that it seems not to have yet.",
-        examples: &[("reason", r#"{"reason":"The customer changed their mind."}"#), ("empty", "{}")],
-        successes: &[Success {
-            status: 200,
-            meaning: "The order is cancelled, or the ERP is being asked.",
-            id_member: "orderId",
-            example: r#"{"status":"cancelled","orderId":"ord_019adb5a34c27f10b6c9f1b0d5a1e9c4","operationId":"op_0c5be3a94d7f8a2b4c6d8e0f1a2b6f1d","links":{"self":"/v1/orders/ord_019adb5a34c27f10b6c9f1b0d5a1e9c4","operation":"/v1/operations/op_0c5be3a94d7f8a2b4c6d8e0f1a2b6f1d"}}"#,
-        }],
-        refusals: &[Code::OrderNotFound, Code::OrderAlreadyCancelled, Code::OrderNotCancellable],
     };
 
     fn parse(intent: &Intent) -> Result<CancelOrder, Problem> {

@@ -28,11 +28,6 @@ impl Command for CancelledAtErp {
         scope: "orders:write",
         body: Nothing::TABLE,
         body_may_be_empty: true,
-        summary: "Cancel an order that people have cancelled in the ERP",
-        description: "What was reserved for the order is free again.",
-        examples: &[("empty", "{}")],
-        successes: &[],
-        refusals: &[Code::OrderNotFound, Code::OrderAlreadyCancelled],
     };
 
     fn parse(intent: &Intent) -> Result<CancelledAtErp, Problem> {

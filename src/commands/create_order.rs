@@ -1,7 +1,7 @@
 //! `orders.create`: an e-shop hands an order over. The order, its lines and its message to the ERP are written in the
 //! transaction that claimed the key.
 
-use super::{Command, Method, Spec, Success, cause};
+use super::{Command, Method, Spec, cause};
 use crate::body::Body;
 use crate::db::DbError;
 use crate::erp::Notice;
@@ -12,7 +12,7 @@ use crate::order::id::new_order_id;
 use crate::order::rows::{self, NewOrder};
 use crate::order::{Order, Status};
 use crate::outbox;
-use crate::problem::{Code, Problem};
+use crate::problem::Problem;
 
 /// The order that the client wants to exist. Boxed: it takes a kilobyte, which each future on its way would copy.
 #[derive(Clone, Debug)]
@@ -26,25 +26,6 @@ impl Command for CreateOrder {
         scope: "orders:write",
         body: Order::TABLE,
         body_may_be_empty: false,
-        summary: "Create an order",
-        description: "Hands an order over to the ERP side. The answer says that it is written down; how far it is on its \
-            way to the ERP is told by the operation. `externalOrderId` is the shop's own technical id: within \
-            (tenant, channel) it makes an order for ever unique, whatever key it comes with. An order without one is \
-            guarded by its idempotency key alone, for as long as that is remembered.",
-        examples: &[
-            (
-                "smallest",
-                r#"{"channel":"web","externalOrderId":"48211","customerId":"cus_123","items":[{"sku":"ABC","qty":2}],"currency":"EUR"}"#,
-            ),
-            ("shop", include_str!("create_order_example.json")),
-        ],
-        successes: &[Success {
-            status: 201,
-            meaning: "The order is written down, once.",
-            id_member: "orderId",
-            example: r#"{"status":"accepted","orderId":"ord_019adb5a34c27f10b6c9f1b0d5a1e9c4","operationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","links":{"self":"/v1/orders/ord_019adb5a34c27f10b6c9f1b0d5a1e9c4","operation":"/v1/operations/op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b"}}"#,
-        }],
-        refusals: &[Code::DuplicateOrder],
     };
 
     fn parse(intent: &Intent) -> Result<CreateOrder, Problem> {

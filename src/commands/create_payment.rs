@@ -3,7 +3,7 @@
 
 use rust_decimal::Decimal;
 
-use super::{Command, Method, Spec, Success, cause, lock_order, require_room};
+use super::{Command, Method, Spec, cause, lock_order, require_room};
 use crate::body::Body;
 use crate::db::DbError;
 use crate::erp::Notice;
@@ -30,29 +30,6 @@ impl Command for CreatePayment {
         scope: "payments:write",
         body: Payment::TABLE,
         body_may_be_empty: false,
-        summary: "Record a payment of an order",
-        description: "Writes a payment down, adds it to the order's `paidAmount` (its `ETag` changes) and tells the ERP. \
-            `reference` makes a payment for ever unique in its order, whatever key it comes with; a payment without one is \
-            guarded by its idempotency key alone, for as long as that is remembered. `Overpayment` is said only where the \
-            order was sent with `totals.gross`: more than that cannot be paid. A rejected or cancelled order takes no \
-            payment (`OrderClosed`); one that is being cancelled does, because the ERP may still say that it is too late.",
-        examples: &[(
-            "card",
-            r#"{"orderId":"ord_019adb5a34c27f10b6c9f1b0d5a1e9c4","amount":"39.90","currency":"EUR","method":"card","reference":"pi_3QK2","paidAt":"2026-03-02T08:15:31Z"}"#,
-        )],
-        successes: &[Success {
-            status: 201,
-            meaning: "The payment is written down.",
-            id_member: "paymentId",
-            example: r#"{"status":"received","paymentId":"pay_019adb5a34c27f10b6c9f1b0d5a1e9c4","operationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","links":{"self":"/v1/payments/pay_019adb5a34c27f10b6c9f1b0d5a1e9c4","operation":"/v1/operations/op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b"}}"#,
-        }],
-        refusals: &[
-            Code::OrderNotFound,
-            Code::OrderClosed,
-            Code::DuplicatePayment,
-            Code::CurrencyMismatch,
-            Code::Overpayment,
-        ],
     };
 
     fn parse(intent: &Intent) -> Result<CreatePayment, Problem> {

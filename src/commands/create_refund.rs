@@ -4,7 +4,7 @@
 use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
 
-use super::{Command, Method, Spec, Success, cause, lock_order};
+use super::{Command, Method, Spec, cause, lock_order};
 use crate::body::{Body, Violations, code};
 use crate::db::DbError;
 use crate::idempotency::Tx;
@@ -37,28 +37,6 @@ impl Command for CreateRefund {
         scope: "payments:write",
         body: Refund::TABLE,
         body_may_be_empty: false,
-        summary: "Record a refund of an order",
-        description: "Writes down that money went back to the customer, and adds it to the order's `refundedAmount` (its `ETag` \
-            changes), and tells the ERP once it has the order. It moves no money. An order in any state takes a refund: money goes back for cancelled orders above all. \
-            `externalRefundId` makes a refund for ever unique in its order, whatever key it comes with; a refund without one is \
-            guarded by its idempotency key alone, for as long as that is remembered. All refunds together are at most the \
-            order's `totals.gross`, or what was paid where the order has none (`RefundTooHigh`). A `lineId` that the order does \
-            not have is `InvalidRequest`. An order takes 100 refunds, which name 2,000 lines together (`RefundTooHigh`). \
-            A very large order takes fewer: each message to the ERP holds the order, and these have 8 MiB together.",
-        examples: &[
-            (
-                "a line",
-                r#"{"orderId":"ord_019adb5a34c27f10b6c9f1b0d5a1e9c4","amount":"19.95","currency":"EUR","externalRefundId":"87","reason":"Broken","items":[{"lineId":"1","qty":1,"amount":"19.95"}],"refundedAt":"2026-03-09T10:00:00Z"}"#,
-            ),
-            ("an amount", r#"{"orderId":"ord_019adb5a34c27f10b6c9f1b0d5a1e9c4","amount":"5","currency":"EUR"}"#),
-        ],
-        successes: &[Success {
-            status: 201,
-            meaning: "The refund is written down.",
-            id_member: "refundId",
-            example: r#"{"status":"refunded","refundId":"ref_019adb5a34c27f10b6c9f1b0d5a1e9c4","operationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","links":{"self":"/v1/refunds/ref_019adb5a34c27f10b6c9f1b0d5a1e9c4","operation":"/v1/operations/op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b"}}"#,
-        }],
-        refusals: &[Code::OrderNotFound, Code::DuplicateRefund, Code::CurrencyMismatch, Code::RefundTooHigh],
     };
 
     fn parse(intent: &Intent) -> Result<CreateRefund, Problem> {

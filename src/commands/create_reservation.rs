@@ -2,7 +2,7 @@
 
 use chrono::SubsecRound;
 
-use super::{Command, Method, Spec, Success, lock_order};
+use super::{Command, Method, Spec, lock_order};
 use crate::body::{Body, Instant, List, PositiveDecimal, Text, Violation, Violations, code};
 use crate::db;
 use crate::idempotency::Tx;
@@ -59,27 +59,6 @@ impl Command for CreateReservation {
         scope: "stock:write",
         body: Reservation::TABLE,
         body_may_be_empty: false,
-        summary: "Reserve stock",
-        description: "Puts stock aside: all lines or none. `InsufficientStock` names in `details` every line that lacks, and \
-            what is available. After `expiresAt` the stock is free again without anybody doing anything. Both are decided by \
-            the database's clock at the moment the key was claimed. An order that is rejected, cancelled or being cancelled \
-            takes no reservation (`OrderClosed`). A cancel gives back what its order had reserved; an order that the ERP \
-            rejects keeps it, because a corrected one may take its place, until it is released. An `expiresAt` that is not in the future is `InvalidRequest`. \
-            SKUs that stand on 500,000 reserved lines together (fewer where one has more than 32 bytes) take no further reservation (`InsufficientStock`, without `details`).",
-        examples: &[
-            (
-                "cart",
-                r#"{"items":[{"sku":"ABC","qty":2},{"sku":"DEF","qty":"0.5"}],"expiresAt":"2099-03-02T08:15:31Z"}"#,
-            ),
-            ("for good", r#"{"items":[{"sku":"ABC","qty":1}]}"#),
-        ],
-        successes: &[Success {
-            status: 201,
-            meaning: "All lines are reserved.",
-            id_member: "reservationId",
-            example: r#"{"status":"reserved","reservationId":"rsv_019adb5a34c27f10b6c9f1b0d5a1e9c4","operationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","links":{"self":"/v1/reservations/rsv_019adb5a34c27f10b6c9f1b0d5a1e9c4","operation":"/v1/operations/op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b"}}"#,
-        }],
-        refusals: &[Code::InsufficientStock, Code::OrderNotFound, Code::OrderClosed],
     };
 
     fn parse(intent: &Intent) -> Result<CreateReservation, Problem> {

@@ -1,6 +1,6 @@
 //! `shipments.create`: the ERP tells that an order, or a part of it, has left the warehouse.
 
-use super::{Command, Method, Spec, Success, cause, lock_order};
+use super::{Command, Method, Spec, cause, lock_order};
 use crate::body::Body;
 use crate::idempotency::Tx;
 use crate::idempotency::fingerprint::Intent;
@@ -29,31 +29,6 @@ impl Command for CreateShipment {
         scope: "shipments:write",
         body: Shipment::TABLE,
         body_may_be_empty: false,
-        summary: "Record a shipment of an order",
-        description: "Writes down that goods of an order have left the warehouse. The order's `shipments` and its `fulfilment` \
-            (`open`, `partly`, `shipped`) tell of it, and its `ETag` changes. Without `items` it is all that is open. \
-            `externalShipmentId` makes a shipment for ever unique in its order, whatever key it comes with. More of a line than \
-            is open is `ShippedTooMuch`, which names each such line in `details`. A tracking number that comes later is put to \
-            the shipment. An order in any state takes a shipment: what has left has left. Where the shop of the order is connected, \
-            the operation goes on until the shop has heard of it. An order has at most 100 shipments: the last one must hold all \
-            that is open, else it is `ShippedTooMuch`, too.",
-        examples: &[
-            (
-                "a part",
-                r#"{"orderId":"ord_019adb5a34c27f10b6c9f1b0d5a1e9c4","externalShipmentId":"OUT/00017","carrier":"DHL","trackingNumber":"JD014600003SE","trackingUrl":"https://carrier.example/JD014600003SE","shippedAt":"2026-03-04T16:20:00Z","items":[{"lineId":"1","qty":1}]}"#,
-            ),
-            (
-                "all that is open",
-                r#"{"orderId":"ord_019adb5a34c27f10b6c9f1b0d5a1e9c4","externalShipmentId":"OUT/00018"}"#,
-            ),
-        ],
-        successes: &[Success {
-            status: 201,
-            meaning: "The shipment is written down.",
-            id_member: "shipmentId",
-            example: r#"{"status":"shipped","shipmentId":"shp_019adb5a34c27f10b6c9f1b0d5a1e9c4","operationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","links":{"self":"/v1/shipments/shp_019adb5a34c27f10b6c9f1b0d5a1e9c4","operation":"/v1/operations/op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b"}}"#,
-        }],
-        refusals: &[Code::OrderNotFound, Code::DuplicateShipment, Code::ShippedTooMuch],
     };
 
     fn parse(intent: &Intent) -> Result<CreateShipment, Problem> {

@@ -2,7 +2,7 @@
 //! meant, so that nobody overwrites what they have not seen.
 
 use super::create_order::{new_order, refuse_duplicate, write_order};
-use super::{Command, Method, Spec, Success, cause, require_room};
+use super::{Command, Method, Spec, cause, require_room};
 use crate::body::precondition::Precondition;
 use crate::body::{Body, Violation};
 use crate::connection;
@@ -36,39 +36,6 @@ impl Command for PutOrder {
         scope: "orders:write",
         body: Order::TABLE,
         body_may_be_empty: false,
-        summary: "Create or replace an order under an id of your own",
-        description: "`If-None-Match: *` creates the order under the id in the path: `[A-Za-z0-9][A-Za-z0-9._-]{0,63}`, not \
-            beginning with `ord_`. `If-Match: <etag>` replaces it, while the ERP was not asked for it or after the ERP \
-            refused it: then the order is handed over again, also where it is the same as before. `channel` and `externalOrderId` never change. Without a precondition the answer is 428. A stale \
-            `If-Match` is 412, but 200 when the order already is what was sent (RFC 9110, section 13.1.1) and was not refused. \
-            For a replay window after the service was restored from a backup, an order that waits for the ERP is not replaced: the ERP may have it.",
-        examples: &[(
-            "smallest",
-            r#"{"channel":"web","externalOrderId":"48212","customerId":"cus_123","items":[{"sku":"ABC","qty":2}],"currency":"EUR"}"#,
-        )],
-        successes: &[
-            Success {
-                status: 201,
-                meaning: "The order is written down, once.",
-                id_member: "orderId",
-                example: r#"{"status":"accepted","orderId":"web-48211","operationId":"op_5be3a94d7f8a2b4c6d8e0f1a2b6f1d0c","links":{"self":"/v1/orders/web-48211","operation":"/v1/operations/op_5be3a94d7f8a2b4c6d8e0f1a2b6f1d0c"}}"#,
-            },
-            Success {
-                status: 200,
-                meaning: "The order is replaced, or is already what was sent.",
-                id_member: "orderId",
-                example: r#"{"status":"accepted","orderId":"web-48211","operationId":"op_94d7f8a2b4c6d8e0f1a2b6f1d0c5be3a","links":{"self":"/v1/orders/web-48211","operation":"/v1/operations/op_94d7f8a2b4c6d8e0f1a2b6f1d0c5be3a"}}"#,
-            },
-        ],
-        refusals: &[
-            Code::PreconditionFailed,
-            Code::DuplicateOrder,
-            Code::OrderIdentityFixed,
-            Code::OrderNotReplaceable,
-            Code::OrderClosed,
-            Code::CurrencyMismatch,
-            Code::Overpayment,
-        ],
     };
 
     fn parse(intent: &Intent) -> Result<PutOrder, Problem> {

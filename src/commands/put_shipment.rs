@@ -1,7 +1,7 @@
 //! `shipments.put`: the ERP tells how a shipment can be followed. Often the carrier gives the number only later.
 
 use super::create_shipment::done;
-use super::{Command, Method, Spec, Success, cause, lock_order, require_room};
+use super::{Command, Method, Spec, cause, lock_order, require_room};
 use crate::body::Body;
 use crate::idempotency::Tx;
 use crate::idempotency::fingerprint::Intent;
@@ -30,21 +30,6 @@ impl Command for PutShipment {
         scope: "shipments:write",
         body: Tracking::TABLE,
         body_may_be_empty: false,
-        summary: "Say how a shipment can be followed",
-        description: "Replaces carrier, tracking number, tracking address and time of a shipment: send all that you know, because \
-            what is left out is gone. Its `items` and its `externalShipmentId` never change. The order's `ETag` changes, and a \
-            connected shop is told, unless the shipment already is what was sent.",
-        examples: &[(
-            "number",
-            r#"{"carrier":"DHL","trackingNumber":"JD014600003SE","trackingUrl":"https://carrier.example/JD014600003SE"}"#,
-        )],
-        successes: &[Success {
-            status: 200,
-            meaning: "The shipment is what was sent.",
-            id_member: "shipmentId",
-            example: r#"{"status":"shipped","shipmentId":"shp_019adb5a34c27f10b6c9f1b0d5a1e9c4","operationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","links":{"self":"/v1/shipments/shp_019adb5a34c27f10b6c9f1b0d5a1e9c4","operation":"/v1/operations/op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b"}}"#,
-        }],
-        refusals: &[Code::OrderClosed, Code::ShipmentNotFound],
     };
 
     fn parse(intent: &Intent) -> Result<PutShipment, Problem> {

@@ -2,7 +2,7 @@
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-use super::{Command, Method, Spec, Success};
+use super::{Command, Method, Spec};
 use crate::body::{Body, UnsignedDecimal, Violation, code};
 use crate::idempotency::Tx;
 use crate::idempotency::fingerprint::Intent;
@@ -33,26 +33,6 @@ impl Command for PutStock {
         scope: "stock:write",
         body: StockOnHand::TABLE,
         body_may_be_empty: false,
-        summary: "Say what is on hand of a SKU",
-        description: "Replaces the quantity on hand. A SKU is 1 to 255 characters of any script, percent-encoded in the \
-            path; the first time makes it (201), later ones change it (200). What is reserved stays reserved: less than \
-            that cannot be on hand.",
-        examples: &[("pieces", r#"{"onHand":12}"#), ("weight", r#"{"onHand":"1.5"}"#)],
-        successes: &[
-            Success {
-                status: 201,
-                meaning: "The SKU is new.",
-                id_member: "sku",
-                example: r#"{"status":"stored","sku":"ABC","operationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","links":{"self":"/v1/stock/ABC","operation":"/v1/operations/op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b"}}"#,
-            },
-            Success {
-                status: 200,
-                meaning: "What is on hand was replaced.",
-                id_member: "sku",
-                example: r#"{"status":"stored","sku":"ABC","operationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","links":{"self":"/v1/stock/ABC","operation":"/v1/operations/op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b"}}"#,
-            },
-        ],
-        refusals: &[Code::StockBelowReserved],
     };
 
     fn parse(intent: &Intent) -> Result<PutStock, Problem> {

@@ -1,7 +1,7 @@
 //! `reservations.release`: the stock of a reservation is given back, once.
 
 use super::create_reservation::reservation_path;
-use super::{Command, Method, Spec, Success};
+use super::{Command, Method, Spec};
 use crate::body::{Body, Nothing};
 use crate::db;
 use crate::idempotency::Tx;
@@ -24,17 +24,6 @@ impl Command for ReleaseReservation {
         scope: "stock:write",
         body: Nothing::TABLE,
         body_may_be_empty: true,
-        summary: "Release a reservation",
-        description: "Gives the stock of a reservation back. A reservation that was released before, by this command or by \
-            the cancel of its order, or that has expired, holds nothing any more: `ReservationAlreadyReleased` says which.",
-        examples: &[("all of it", "{}")],
-        successes: &[Success {
-            status: 200,
-            meaning: "The stock is free again.",
-            id_member: "reservationId",
-            example: r#"{"status":"released","reservationId":"rsv_019adb5a34c27f10b6c9f1b0d5a1e9c4","operationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","links":{"self":"/v1/reservations/rsv_019adb5a34c27f10b6c9f1b0d5a1e9c4","operation":"/v1/operations/op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b"}}"#,
-        }],
-        refusals: &[Code::ReservationNotFound, Code::ReservationAlreadyReleased],
     };
 
     fn parse(intent: &Intent) -> Result<ReleaseReservation, Problem> {

@@ -1,7 +1,7 @@
 //! `deliveries.resolve`: a person has looked at something that a shop sent and that no machine understood or could do. Who
 //! decided what, when and why is written down, as of an operation.
 
-use super::{Command, Method, Spec, Success};
+use super::{Command, Method, Spec};
 use crate::body::{Body, Text, Violations, code};
 use crate::idempotency::Tx;
 use crate::idempotency::fingerprint::Intent;
@@ -58,22 +58,6 @@ impl Command for ResolveDelivery {
         scope: "operations:manage",
         body: DeliveryResolution::TABLE,
         body_may_be_empty: false,
-        summary: "Decide about something that a shop sent",
-        description: "What a shop sent by itself and what cannot be turned into a command waits for a person; `GET /v1/stuck` lists it \
-            with its reason. `again` deals with it once more, after the cause was mended. `take` makes an order of it as it is in the shop, where nobody \
-            knew whether it was bought. `done` ends it.",
-        examples: &[
-            ("done", r#"{"outcome":"done","reason":"The refund is in the ERP: credit note 2026-118."}"#),
-            ("again", r#"{"outcome":"again"}"#),
-            ("take", r#"{"outcome":"take"}"#),
-        ],
-        successes: &[Success {
-            status: 200,
-            meaning: "It is decided.",
-            id_member: DELIVERY_ID,
-            example: r#"{"status":"done","deliveryId":"dlv_019adb5a34c27f10b6c9f1b0d5a1e9c4","operationId":"op_5be3a94d7f8a2b4c6d8e0f1a2b6f1d0c","links":{"self":"/v1/stuck","operation":"/v1/operations/op_5be3a94d7f8a2b4c6d8e0f1a2b6f1d0c"}}"#,
-        }],
-        refusals: &[Code::DeliveryNotStuck],
     };
 
     fn parse(intent: &Intent) -> Result<ResolveDelivery, Problem> {

@@ -1,7 +1,7 @@
 //! `operations.resolve`: a person has looked at the ERP, and says how an unresolved operation ended. Who said so, when
 //! and why is written down.
 
-use super::{Command, Method, Spec, Success};
+use super::{Command, Method, Spec};
 use crate::body::{Body, Text, Violation, Violations, code};
 use crate::idempotency::Tx;
 use crate::idempotency::fingerprint::Intent;
@@ -9,7 +9,7 @@ use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::json::Json;
 use crate::outbox;
 use crate::outbox::resolution::{self, Decision};
-use crate::problem::{Code, Problem};
+use crate::problem::Problem;
 
 /// The operation that is to end, and how.
 #[derive(Clone, Debug)]
@@ -60,23 +60,6 @@ impl Command for ResolveOperation {
         scope: "operations:manage",
         body: Resolution::TABLE,
         body_may_be_empty: false,
-        summary: "End an unresolved operation",
-        description: "Ends an `unresolved` operation by what a person found at the ERP. `delivered`: the ERP has it; the order \
-            becomes what it would have become (`confirmed`, `cancelled`); a mail was sent. `abandoned`: it is given up; an order that was to be \
-            handed over becomes `rejected`, one that was to be cancelled is `confirmed` again. Nothing is sent to the ERP. An operation whose order the ERP refused \
-            stays `failed`; its order becomes `confirmed`, or stays `rejected` and waits for nobody any more.",
-        examples: &[
-            ("delivered", r#"{"outcome":"delivered","erpReference":"SO-1042"}"#),
-            ("mail", r#"{"outcome":"delivered","reason":"The log of the mail server has it."}"#),
-            ("abandoned", r#"{"outcome":"abandoned","reason":"The customer ordered by telephone."}"#),
-        ],
-        successes: &[Success {
-            status: 200,
-            meaning: "The operation has ended.",
-            id_member: resolution::TARGET_MEMBER,
-            example: r#"{"status":"succeeded","targetOperationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","operationId":"op_5be3a94d7f8a2b4c6d8e0f1a2b6f1d0c","links":{"self":"/v1/operations/op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","operation":"/v1/operations/op_5be3a94d7f8a2b4c6d8e0f1a2b6f1d0c"}}"#,
-        }],
-        refusals: &[Code::OperationNotFound, Code::OperationNotUnresolved],
     };
 
     fn parse(intent: &Intent) -> Result<ResolveOperation, Problem> {

@@ -3,7 +3,7 @@
 
 use chrono::SubsecRound;
 
-use super::{Command, Method, Spec, Success, require_room};
+use super::{Command, Method, Spec, require_room};
 use crate::body::{Body, Instant, Text};
 use crate::idempotency::Tx;
 use crate::idempotency::fingerprint::Intent;
@@ -37,19 +37,6 @@ impl Command for RetryOperation {
         scope: "operations:manage",
         body: Retry::TABLE,
         body_may_be_empty: true,
-        summary: "Try an unresolved operation again",
-        description: "Makes an `unresolved` operation `processing` again, with a new budget of attempts and time. Where the \
-            ERP can be asked whether it has the order, it is asked first. Where it cannot, and always with a mail, the message \
-            is sent once more: look at the ERP, or at the mail server, before you do this. An operation whose order the ERP refused \
-            stays `failed`; its order is handed over again, and the operation of this command tells what comes of it.",
-        examples: &[("reason", r#"{"reason":"The ERP knows the article now."}"#), ("empty", "{}")],
-        successes: &[Success {
-            status: 200,
-            meaning: "The operation goes on.",
-            id_member: resolution::TARGET_MEMBER,
-            example: r#"{"status":"processing","targetOperationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","operationId":"op_5be3a94d7f8a2b4c6d8e0f1a2b6f1d0c","links":{"self":"/v1/operations/op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","operation":"/v1/operations/op_5be3a94d7f8a2b4c6d8e0f1a2b6f1d0c"}}"#,
-        }],
-        refusals: &[Code::OperationNotFound, Code::OperationNotUnresolved, Code::OrderClosed],
     };
 
     fn parse(intent: &Intent) -> Result<RetryOperation, Problem> {

@@ -1,7 +1,7 @@
 //! `messages.send`: the shop wants a mail sent to the order's customer. It is written here, from a template and the order as
 //! it stands, so that every attempt sends the same mail; the relay hands it to the mail server.
 
-use super::{Command, Method, Spec, Success, cause, lock_order, require_room};
+use super::{Command, Method, Spec, cause, lock_order, require_room};
 use crate::body::{Body, Text};
 use crate::idempotency::Tx;
 use crate::idempotency::fingerprint::Intent;
@@ -39,25 +39,6 @@ impl Command for SendMessage {
         scope: "messages:write",
         body: MessageRequest::TABLE,
         body_may_be_empty: false,
-        summary: "Send a message to the order's customer",
-        description: "Sends an e-mail to the `customer.email` of the order, from a template and the order as it stands now. The \
-            operation tells how far it is; a tenant that has no mail server yet has messages that wait. The same key never \
-            sends a second mail. Where the answer of the mail server is lost nobody can tell whether the mail was sent: the \
-            operation is then `unresolved`, and only a person has it sent again, under the same `Message-ID`.",
-        examples: &[
-            (
-                "confirmation",
-                r#"{"orderId":"ord_019adb5a34c27f10b6c9f1b0d5a1e9c4","template":"order-confirmation","locale":"de"}"#,
-            ),
-            ("smallest", r#"{"orderId":"ord_019adb5a34c27f10b6c9f1b0d5a1e9c4","template":"payment-received"}"#),
-        ],
-        successes: &[Success {
-            status: 201,
-            meaning: "The message is written down, and goes to the mail server.",
-            id_member: "messageId",
-            example: r#"{"status":"processing","messageId":"msg_019adb5a34c27f10b6c9f1b0d5a1e9c4","operationId":"op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b","links":{"self":"/v1/messages/msg_019adb5a34c27f10b6c9f1b0d5a1e9c4","operation":"/v1/operations/op_6f1d0c5be3a94d7f8a2b4c6d8e0f1a2b"}}"#,
-        }],
-        refusals: &[Code::OrderNotFound, Code::OrderClosed, Code::NoRecipient, Code::NothingPaid],
     };
 
     fn parse(intent: &Intent) -> Result<SendMessage, Problem> {

@@ -14,7 +14,7 @@ use super::csv;
 use super::door::{Visit, go_to, html};
 use super::frame::Frame;
 use super::queries::{self, Entry};
-use crate::api::page::read_instant;
+use crate::api::page::parse_timestamp;
 use crate::db::{self, Cursor, Db, DbError};
 use crate::order::Status;
 use crate::problem::{Code, Problem};
@@ -102,7 +102,7 @@ impl Asked {
                 let wrong = || Problem::new(Code::InvalidParameter, format!("'{name}' is no day such as 2026-12-17."));
                 let (day, offset) = text.split_at_checked(DAY).ok_or_else(wrong)?;
                 let offset = if offset.is_empty() { anywhere } else { offset };
-                read_instant(&format!("{day}T{time}{offset}")).ok_or_else(wrong)
+                parse_timestamp(&format!("{day}T{time}{offset}")).ok_or_else(wrong)
             };
             text(name).map(read).transpose()
         };

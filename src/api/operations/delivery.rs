@@ -1,4 +1,4 @@
-//! How far an operation's message is: the members `erp`, `mail` and `shop` of an operation.
+//! The delivery state of an operation's outbox message: the `erp`, `mail` and `shop` fields.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -6,9 +6,8 @@ use std::collections::hash_map::Entry;
 use diesel::prelude::*;
 use serde::Serialize;
 use utoipa::ToSchema;
-use utoipa::openapi::schema::{SchemaType, Type};
 
-use crate::api::document::schemas::{Shown, one_of};
+use crate::api::openapi::schemas::{SchemaFn, one_of, one_of_or_null};
 use crate::connection::outcome::Outcome;
 use crate::connection::{self, Destination};
 use crate::db::schema::{orders, outbox};
@@ -18,28 +17,28 @@ use crate::outbox::attempt::{self, Attempt};
 use crate::{on_db, text_enum};
 
 text_enum! {
-    /// How far a message is, as clients see it.
+    /// The delivery state as the API reports it.
     enum Progress {
-        /// Nobody has tried it yet.
+        /// Not attempted yet.
         Waiting = "waiting",
-        /// An attempt is under way.
+        /// An attempt is in progress.
         Delivering = "delivering",
-        /// It waits for another attempt.
+        /// Waiting for the next attempt.
         Retrying = "retrying",
-        /// It waits for a person.
+        /// Needs an operator.
         Unresolved = "unresolved",
-        /// It has arrived.
+        /// Delivered.
         Delivered = "delivered",
-        /// The other side said no for good.
+        /// Permanently rejected by the receiver.
         Refused = "refused",
-        /// A person gave it up.
+        /// Given up by an operator.
         Abandoned = "abandoned",
-        /// A command took it back.
+        /// Withdrawn by a later command.
         Withdrawn = "withdrawn",
     }
 }
 
-/// How far an operation's message is, by the way that it takes.
+/// The delivery state of a message, by destination.
 pub enum Delivery {
     /// To the ERP.
     Erp(ErpDelivery),
@@ -50,7 +49,7 @@ pub enum Delivery {
 }
 
 impl Delivery {
-    /// Whether nothing was ever tried: what a tenant without a connection shows.
+    /// Whether no attempt was ever made, as when the tenant has no connection.
     pub fn is_untouched(&self) -> bool {
         let (Delivery::Erp(ErpDelivery { state, .. })
         | Delivery::Mail(MessageDelivery { state, .. })
@@ -59,65 +58,66 @@ impl Delivery {
     }
 }
 
-/// How far the message to the ERP is.
+/// The delivery of a message to the ERP.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = Delivery)]
 pub struct ErpDelivery {
     #[schema(schema_with = STATE)]
     state: &'static str,
-    /// Our permanent name of the order inside the ERP.
+    /// The permanent reference under which the ERP stores the order.
     reference: String,
-    /// The ERP's own name of the order, where it told one.
+    /// The ERP's order number, if it returned one.
     #[schema(required)]
     erp_reference: Option<String>,
-    /// When it is tried next, while it waits: at its own time, or when the connection's pause is over.
+    /// When the next attempt is due, allowing for an open circuit breaker. `null` unless the
+    /// message is queued.
     #[schema(format = DateTime, required)]
     next_attempt_at: Option<String>,
-    /// The newest 100 attempts, the oldest first. The operations of a page share 500.
+    /// The last 100 attempts, oldest first. A page of operations has at most 500 in total.
     attempts: Vec<AttemptView>,
 }
 
-/// How far a message to the customer or to the shop is.
+/// The delivery of a message to the customer or the shop.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct MessageDelivery {
     #[schema(schema_with = STATE)]
     state: &'static str,
-    /// The message. The `Message-ID` of a mail is this name at the sender's domain; a shop gets it as `webhook-id`.
+    /// The message id. It is the local part of an email's `Message-ID`, and the `webhook-id` sent
+    /// to a shop.
     pub message_id: String,
-    /// When it is tried next, while it waits: at its own time, or when the connection's pause is over.
+    /// When the next attempt is due, allowing for an open circuit breaker. `null` unless the
+    /// message is queued.
     #[schema(format = DateTime, required)]
     next_attempt_at: Option<String>,
-    /// The newest 100 attempts, the oldest first. The operations of a page share 500.
+    /// The last 100 attempts, oldest first. A page of operations has at most 500 in total.
     attempts: Vec<AttemptView>,
 }
 
-/// One attempt to bring a message to the ERP, the mail server or a shop.
+/// One attempt to deliver a message to the ERP, the mail server or a shop.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = Attempt)]
 struct AttemptView {
-    /// Counts from 1.
+    /// The attempt number, starting at 1.
     number: i32,
-    /// When it began.
+    /// When the attempt started.
     #[schema(format = DateTime)]
     started_at: String,
-    /// When it ended; `null` while it is under way.
+    /// When the attempt ended, or `null` while it is in progress.
     #[schema(format = DateTime, required)]
     ended_at: Option<String>,
     #[schema(required, schema_with = OUTCOME)]
     outcome: Option<&'static str>,
-    /// A short sentence for people, in the other side's own words where it said something.
+    /// A human-readable result, quoting the receiver if it gave a reason.
     #[schema(required)]
     detail: Option<String>,
 }
 
-const STATE: Shown = || one_of(Progress::TEXTS, "How far it is.");
-pub const OUTCOME: Shown = || {
-    one_of(Outcome::TEXTS, "How it ended; `null` while it is under way.")
-        .schema_type(SchemaType::from_iter([Type::String, Type::Null]))
-};
+const STATE: SchemaFn = || one_of(Progress::TEXTS, "The delivery state.");
+pub const OUTCOME: SchemaFn =
+    || one_of_or_null(Outcome::TEXTS, "The outcome, or `null` while the attempt is in progress.");
 
 #[derive(Queryable, Selectable)]
 #[diesel(table_name = outbox)]
@@ -145,7 +145,7 @@ impl MessageRow {
     }
 }
 
-/// What is to be told of these operations, by their ids. An operation without a message has nothing here.
+/// Loads the delivery state by operation id. An operation without a message has no entry.
 pub fn of_operations(
     db: &mut Db,
     tenant_id: &str,
@@ -178,7 +178,7 @@ pub fn of_operations(
         let attempts = attempts.remove(&message.message_id).unwrap_or_default();
         let progress = message.progress();
         let state = progress.as_str();
-        // Nothing is sent while the circuit breaker is open, whatever the message's own time. A pause that is over is the earlier one.
+        // Nothing is sent while the circuit breaker is open, so the later time applies.
         let next = pauses.get(&message.destination.connection()).copied().flatten().max(Some(message.next_attempt_at));
         let waits = matches!(progress, Progress::Waiting | Progress::Retrying);
         let next_attempt_at = next.filter(|_| waits).map(db::rfc3339);

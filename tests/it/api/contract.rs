@@ -1,20 +1,22 @@
-//! The contract document against the code, and the code against the document.
+//! Checks the OpenAPI spec against the code, and the running service against the spec.
 
 mod document;
 mod errors_page;
 mod examples;
 mod served;
+mod webhooks;
 
 use std::fs;
 use std::path::Path;
 
 use jsonschema::Validator;
 use order_service::api;
+use order_service::commands::Spec;
 use serde_json::{Value, json};
 
-/// The document that the code makes.
-fn made() -> Value {
-    serde_json::from_str(&api::document::default_text()).expect("the document is JSON")
+/// The spec that the code generates.
+pub fn made() -> Value {
+    serde_json::from_str(&api::openapi::default_text()).expect("the document is JSON")
 }
 
 /// A file of the repository.
@@ -23,7 +25,7 @@ fn stored(path: &str) -> String {
     fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// Every operation of the document: method in upper case, path, and what it says.
+/// Every operation in the spec: its upper-case method, its path and its definition.
 pub fn operations(document: &Value) -> Vec<(String, &str, &Value)> {
     let paths = document["paths"].as_object().expect("the document has paths");
     let mut operations = Vec::new();
@@ -35,7 +37,7 @@ pub fn operations(document: &Value) -> Vec<(String, &str, &Value)> {
     operations
 }
 
-/// What a value stands for: itself, or the component that it refers to.
+/// The component that `value` refers to, or `value` itself.
 pub fn resolved<'a>(document: &'a Value, value: &'a Value) -> &'a Value {
     match value["$ref"].as_str() {
         Some(reference) => {
@@ -46,7 +48,18 @@ pub fn resolved<'a>(document: &'a Value, value: &'a Value) -> &'a Value {
     }
 }
 
-/// The document with every object of its schemas closed: a member that no schema names is then a fault.
+/// The `example` and the `examples` of a media type, a parameter or a header.
+fn examples_of<'a>(document: &'a Value, described: &'a Value) -> Vec<&'a Value> {
+    let named = described["examples"].as_object().into_iter().flat_map(|named| named.values());
+    described.get("example").into_iter().chain(named.map(|example| &resolved(document, example)["value"])).collect()
+}
+
+/// The operation of a command.
+pub fn operation_of<'a>(document: &'a Value, command: &Spec) -> &'a Value {
+    &document["paths"][command.route][command.method.as_str().to_lowercase()]
+}
+
+/// The spec with all object schemas closed, so that an undocumented field is an error.
 pub fn closed(document: &Value) -> Value {
     fn close(value: &mut Value) {
         match value {
@@ -62,15 +75,16 @@ pub fn closed(document: &Value) -> Value {
     }
     let mut document = document.clone();
     close(&mut document["components"]["schemas"]);
+    close(&mut document["webhooks"]);
     document
 }
 
-/// What is wrong with `value`, by a schema of the document.
+/// The validation errors of `value` against a schema of the spec.
 fn faults(document: &Value, schema: &Value, value: &Value) -> Vec<String> {
     faults_by(&validator(document, schema), value)
 }
 
-/// A schema of the document, ready to be asked many times.
+/// Compiles a schema of the spec.
 pub fn validator(document: &Value, schema: &Value) -> Validator {
     let whole = json!({ "allOf": [schema], "components": { "schemas": document["components"]["schemas"] } });
     jsonschema::draft202012::options()
@@ -79,7 +93,7 @@ pub fn validator(document: &Value, schema: &Value) -> Validator {
         .unwrap_or_else(|error| panic!("a schema of the document is none: {error}"))
 }
 
-/// What is wrong with `value`, by this validator.
+/// The validation errors of `value`.
 pub fn faults_by(validator: &Validator, value: &Value) -> Vec<String> {
     validator.iter_errors(value).map(|error| format!("{}: {error}", error.instance_path())).collect()
 }

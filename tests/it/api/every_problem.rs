@@ -42,7 +42,8 @@ on_both_databases! {
         let document = world.stranger().get("/openapi.json").await.expect(200).json();
         let mut walk = Walk { client: client(&world), ledger: Ledger::of(&document), world };
         let mut all = Vec::new();
-        for operation in Operation::all(&document) {
+        // The shop webhook is authenticated by a signature, and the inbox tests cover its errors.
+        for operation in Operation::all(&document).into_iter().filter(|operation| operation.name != "shopsReceive") {
             all.push(walk.prepare(operation).await);
         }
         for working in &all {
@@ -62,7 +63,9 @@ on_both_databases! {
         let dialect = walk.world.dialect();
         walk.ledger.is_complete(&operations, |operation, code| {
             // Who only reads a SQLite file waits for nobody, so that there nobody can fill the pool of the readers.
-            code == Code::ServiceUnavailable && operation.command.is_none() && dialect == Dialect::Sqlite
+            let read_is_never_busy = code == Code::ServiceUnavailable && operation.command.is_none();
+            // Only PostgreSQL lets a test hold one key without locking the whole database.
+            dialect == Dialect::Sqlite && read_is_never_busy || code == Code::IdempotencyKeyInProgress
         });
         let declared: BTreeSet<Code> = operations.iter().flat_map(Operation::codes).collect();
         let idle: Vec<&Code> = OF_THE_REQUEST.iter().filter(|code| !declared.contains(code)).collect();

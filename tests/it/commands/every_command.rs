@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 
 use chrono::{DateTime, TimeDelta, Utc};
 use order_service::api_key::SCOPES;
-use order_service::commands::{Command, CommandVisitor, Spec, visit_commands};
+use order_service::commands::{SPECS, Spec};
 use order_service::idempotency::claim::operation_id;
 use reqwest::Method;
 use serde_json::{Value, json};
 
+use crate::api::contract::{made, operation_of};
 use crate::harness::database::Database;
 use crate::harness::http::{Answer, Caller, send};
 use crate::harness::rival::Rival;
@@ -19,19 +20,11 @@ use recipes::{Call, RECIPES, Recipe, Step};
 
 /// The commands of the program, each with its recipe.
 fn commands() -> Vec<(Spec, &'static Recipe)> {
-    struct Specs(Vec<Spec>);
-    impl CommandVisitor for Specs {
-        fn visit<C: Command + Clone>(&mut self) {
-            self.0.push(C::SPEC);
-        }
-    }
-    let mut specs = Specs(Vec::new());
-    visit_commands(&mut specs);
     let recipe = |name: &str| {
         let found = RECIPES.iter().find(|recipe| recipe.command == name);
         found.unwrap_or_else(|| panic!("{name} has no recipe: add one to tests/it/commands/every_command/recipes.rs"))
     };
-    specs.0.into_iter().map(|spec| (spec, recipe(spec.name))).collect()
+    SPECS.iter().map(|spec| (*spec, recipe(spec.name))).collect()
 }
 
 /// A client that may do everything.
@@ -181,12 +174,12 @@ on_both_databases! {
     }
 
     async fn a_repeat_gets_the_same_bytes_and_changes_nothing(world: World) {
-        let client = client(&world);
+        let (client, document) = (client(&world), made());
         for (spec, recipe) in commands() {
             let names = prepare(recipe, &client, world.database()).await;
             let first = ask(&client, &recipe.call, &names, Some(spec.name)).await;
-            let declared = spec.successes.iter().any(|success| success.status == first.status.as_u16());
-            assert!(declared, "{}: {}", spec.name, first.text());
+            let declared = operation_of(&document, &spec)["responses"].get(first.status.as_str()).is_some();
+            assert!(declared && [200, 201].contains(&first.status.as_u16()), "{}: {}", spec.name, first.text());
             let body = first.json();
             assert_eq!(body["operationId"], operation_id(TENANT, CLIENT, spec.name, spec.name), "{}", spec.name);
             let location = (first.status == 201).then(|| body["links"]["self"].as_str().expect("a path"));

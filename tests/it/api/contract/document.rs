@@ -1,101 +1,102 @@
-//! The document is the one in the repository, and it is whole: every route, every command with every answer, every code.
+//! The stored spec is current and complete: every route, every command's responses, every code.
 
 use std::collections::BTreeSet;
 
 use order_service::api;
-use order_service::commands::{Command, CommandVisitor, Spec, visit_commands};
+use order_service::commands::SPECS;
 use order_service::idempotency::key::{IdempotencyKey, PATTERN};
 use order_service::problem::CATALOGUE;
 use serde_json::{Value, json};
 
-use super::{faults, made, operations, resolved, stored};
+use super::{examples_of, faults, made, operation_of, operations, resolved, stored};
 
-/// The specs of all commands.
-#[derive(Default)]
-pub struct Specs(pub Vec<Spec>);
-
-impl CommandVisitor for Specs {
-    fn visit<C: Command + Clone>(&mut self) {
-        self.0.push(C::SPEC);
-    }
-}
-
-impl Specs {
-    pub fn all() -> Vec<Spec> {
-        let mut specs = Specs::default();
-        visit_commands(&mut specs);
-        specs.0
-    }
+#[test]
+fn the_stored_spec_is_up_to_date() {
+    let same = stored("openapi/openapi.json") == api::openapi::default_text();
+    assert!(same, "openapi/openapi.json is out of date: run `make openapi` and review the diff");
 }
 
 #[test]
-fn the_document_in_the_repository_is_the_one_that_the_code_makes() {
-    let same = stored("openapi/openapi.json") == api::document::default_text();
-    assert!(same, "openapi/openapi.json is not what the code makes: run `make openapi` and look at the difference");
-}
-
-#[test]
-fn every_route_is_in_the_document_and_nothing_else() {
+fn the_spec_and_the_route_list_are_equal() {
     let document = made();
-    let described: BTreeSet<(String, &str)> =
-        operations(&document).into_iter().map(|(method, path, _)| (method, path)).collect();
-    // HEAD is GET without the body (RFC 9110, section 9.3.2), and is not described on its own.
-    let routes: BTreeSet<(String, &str)> = api::routes().into_iter().filter(|(method, _)| method != "HEAD").collect();
-    assert_eq!(described, routes);
-    assert!(routes.len() > Specs::all().len());
+    let mut documented: Vec<_> = operations(&document).into_iter().map(|(method, path, _)| (method, path)).collect();
+    let mut routes: Vec<_> = api::routes::list().into_iter().map(|(method, path)| (method.to_string(), path)).collect();
+    documented.sort();
+    routes.sort();
+    assert_eq!(documented, routes);
 }
 
 #[test]
-fn every_command_tells_every_answer_that_can_come() {
+fn every_route_that_writes_is_a_listed_command_or_the_shop_webhook() {
+    let routes = api::routes::list();
+    let writes = routes.iter().map(|(method, path)| (method.as_str(), *path)).filter(|(method, _)| *method != "GET");
+    let commands = SPECS.iter().map(|spec| (spec.method.as_str(), spec.route)).chain([("POST", "/v1/shops/{path}")]);
+    assert_eq!(writes.collect::<BTreeSet<_>>(), commands.collect());
+}
+
+#[test]
+fn every_command_documents_its_key_ttl_and_conflicts() {
     let document = made();
-    for spec in Specs::all() {
-        let operation = &document["paths"][spec.route][spec.method.as_str().to_lowercase()];
-        let responses = operation["responses"].as_object().unwrap_or_else(|| panic!("{} has no answers", spec.name));
+    for spec in SPECS {
+        let operation = operation_of(&document, spec);
         for status in ["202", "400", "401", "403", "408", "409", "413", "415", "429", "500", "503"] {
-            assert!(responses.contains_key(status), "{}: {status} is not described", spec.name);
-        }
-        for success in spec.successes {
-            assert!(responses.contains_key(&success.status.to_string()), "{}: {}", spec.name, success.status);
-        }
-        for entry in spec.refusals.iter().map(|code| code.entry()) {
-            let response = &responses[&entry.status.to_string()];
-            let examples = &response["content"]["application/problem+json"]["examples"];
-            assert!(examples.get(entry.name).is_some(), "{}: no example of {}", spec.name, entry.name);
-            assert!(response["description"].as_str().is_some_and(|text| text.contains(entry.name)), "{}", spec.name);
+            assert!(operation["responses"][status].is_object(), "{}: {status} is not documented", spec.name);
         }
         let parameters = operation["parameters"].as_array().expect("a command has parameters");
         let key = parameters.iter().map(|parameter| resolved(&document, parameter));
         let key = key.filter(|parameter| parameter["name"] == "Idempotency-Key").collect::<Vec<_>>();
         assert!(matches!(key.as_slice(), [key] if key["required"] == true), "{}", spec.name);
+
         let description = operation["description"].as_str().expect("a command has a description");
-        assert!(description.contains(&format!("`{}`", spec.scope)), "{}: its scope is not named", spec.name);
+        for expected in ["TTL", "7 days by default", "IdempotencyKeyConflict", spec.scope] {
+            assert!(description.contains(expected), "{}: the description lacks {expected}", spec.name);
+        }
+        let conflicts = examples_of(&document, &operation["responses"]["409"]["content"]["application/problem+json"]);
+        assert_eq!(conflicts[0]["error"], "IdempotencyKeyConflict", "{}", spec.name);
+
+        let body = &operation["requestBody"];
+        let schema = format!("#/components/schemas/{}Input", spec.body.name);
+        assert_eq!(body["content"]["application/json"]["schema"]["$ref"], schema, "{}", spec.name);
+        assert_eq!(body["required"], !spec.body_may_be_empty, "{}", spec.name);
     }
 }
 
 #[test]
-fn the_enumeration_of_problems_is_the_catalogue() {
+fn common_errors_are_defined_once() {
+    let document = made();
+    for (method, path, operation) in operations(&document).into_iter().filter(|(_, path, _)| !is_public(path)) {
+        for status in ["401", "406", "429", "500", "503"] {
+            assert!(operation["responses"][status]["$ref"].is_string(), "{method} {path} {status}");
+        }
+    }
+}
+
+fn is_public(path: &str) -> bool {
+    ["/healthz", "/readyz", "/openapi.json", "/v1/shops/{path}"].contains(&path)
+}
+
+#[test]
+fn the_error_enum_equals_the_catalogue() {
     let listed = &made()["components"]["schemas"]["Problem"]["properties"]["error"]["enum"];
     let names: Vec<&str> = CATALOGUE.iter().map(|entry| entry.name).collect();
     assert_eq!(*listed, json!(names));
 }
 
 #[test]
-fn names_are_unique_and_everything_needs_a_key_but_the_open_reads() {
+fn operation_ids_are_unique_and_only_public_routes_need_no_api_key() {
     let document = made();
     let mut names = BTreeSet::new();
     for (_, path, operation) in operations(&document) {
         let name = operation["operationId"].as_str().expect("an operation has an id");
         assert!(names.insert(name), "{name} names two operations");
-        let open = ["/healthz", "/readyz", "/openapi.json"].contains(&path);
         let needs = operation["security"].as_array().expect("an operation says what it needs");
-        assert_eq!(needs.iter().all(|need| need.get("apiKey").is_some()), !open, "{path}");
-        assert_eq!(operation["responses"].get("401").is_some(), !open, "{path}");
+        assert_eq!(needs.iter().all(|need| need.get("apiKey").is_some()), !is_public(path), "{path}");
     }
     assert_eq!(document["components"]["securitySchemes"]["apiKey"]["scheme"], "bearer");
 }
 
 #[test]
-fn every_reference_leads_somewhere() {
+fn every_reference_resolves() {
     fn follow(document: &Value, value: &Value, followed: &mut usize) {
         match value {
             Value::Object(members) => {
@@ -115,7 +116,7 @@ fn every_reference_leads_somewhere() {
 }
 
 #[test]
-fn the_pattern_of_a_key_takes_what_the_service_takes() {
+fn the_key_pattern_accepts_what_the_service_accepts() {
     let schema = json!({ "type": "string", "pattern": PATTERN });
     let longest = "x".repeat(255);
     let (too_long, quoted) = (format!("{longest}x"), format!("\"{longest}\""));

@@ -1,15 +1,12 @@
-//! Every example of the document is valid by the schema that stands beside it, and so are the bodies that shops send.
+//! Every example in the spec, and the payloads of real shops, match their schemas.
 
 use serde_json::{Value, json};
 
-use super::{closed, faults, made, operations, resolved, stored};
+use super::{closed, examples_of, faults, made, operations, resolved, stored};
 
 /// Checks the example or examples of a media type, a parameter or a header; returns how many there were.
 fn check(document: &Value, place: &str, described: &Value) -> usize {
-    let mut examples: Vec<&Value> = described.get("example").into_iter().collect();
-    if let Some(named) = described["examples"].as_object() {
-        examples.extend(named.values().map(|example| &resolved(document, example)["value"]));
-    }
+    let examples = examples_of(document, described);
     for example in &examples {
         let faults = faults(document, &described["schema"], example);
         assert!(faults.is_empty(), "{place}: {faults:#?}\n{example:#}");
@@ -32,7 +29,7 @@ fn every_example_is_valid() {
             checked += found;
         }
         for (status, response) in operation["responses"].as_object().expect("an operation has answers") {
-            let place = format!("{method} {path} {status}");
+            let (place, response) = (format!("{method} {path} {status}"), resolved(&document, response));
             for media_type in response["content"].as_object().into_iter().flat_map(|content| content.values()) {
                 let found = check(&document, &place, media_type);
                 assert!(found > 0, "{place}: no example");
@@ -47,7 +44,7 @@ fn every_example_is_valid() {
 }
 
 #[test]
-fn an_example_that_is_wrong_is_found() {
+fn an_invalid_example_is_detected() {
     let document = closed(&made());
     let schema = json!({ "$ref": "#/components/schemas/OrdersCreateDone" });
     let good = json!({
@@ -63,7 +60,7 @@ fn an_example_that_is_wrong_is_found() {
 }
 
 #[test]
-fn the_orders_of_real_shops_are_valid_by_the_schema() {
+fn orders_from_real_shops_match_the_schema() {
     let document = made();
     let schema = json!({ "$ref": "#/components/schemas/OrderInput" });
     for name in ["rich_order", "order_in_yen", "order_including_tax", "order_with_promotion", "order_with_six_decimals"]
@@ -74,7 +71,7 @@ fn the_orders_of_real_shops_are_valid_by_the_schema() {
 }
 
 #[test]
-fn the_schema_of_a_decimal_takes_what_the_service_takes() {
+fn the_decimal_schema_accepts_what_the_service_accepts() {
     let document = made();
     let schema = json!({ "$ref": "#/components/schemas/OrderLineInput/properties/qty" });
     for (text, valid) in [

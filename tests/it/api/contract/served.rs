@@ -1,10 +1,14 @@
-//! What the running service answers is what the document declares: status, media type, headers and body.
+//! The running service matches the spec in status, media type, headers and body.
 
+use std::io::Read;
+
+use flate2::read::GzDecoder;
+use order_service::api_key::SCOPES;
+use order_service::commands::{SPECS, Spec};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::document::Specs;
-use super::{closed, faults, made, operations};
+use super::{closed, examples_of, faults, made, operation_of, operations, resolved};
 use crate::harness::database::Dialect;
 use crate::harness::http::{Answer, Caller, send};
 use crate::harness::world::{World, prove};
@@ -17,7 +21,7 @@ const OF_EVERY_ANSWER: &[&str] = &["content-type", "content-length", "date", "va
 fn assert_declared(document: &Value, method: &str, path: &str, answer: &Answer) {
     let place = format!("{method} {path} {}", answer.status);
     let responses = &document["paths"][path][method.to_lowercase()]["responses"];
-    let response = &responses[answer.status.as_str()];
+    let response = resolved(document, &responses[answer.status.as_str()]);
     assert!(response.is_object(), "{place} is not declared: {}", answer.text());
     let ours = |name: &str| !OF_EVERY_ANSWER.contains(&name) && !name.starts_with("access-control-");
     for name in answer.headers.keys().filter(|name| ours(name.as_str())) {
@@ -42,7 +46,7 @@ fn on_sqlite<F: Future<Output = ()>>(body: impl FnOnce(World) -> F) {
 }
 
 fn everybody(world: &World) -> Caller {
-    let scopes: Vec<&str> = order_service::api_key::SCOPES.iter().map(|(scope, _)| *scope).collect();
+    let scopes: Vec<&str> = SCOPES.iter().map(|(scope, _)| *scope).collect();
     world.caller("acme", "shop", &scopes)
 }
 
@@ -52,7 +56,7 @@ fn filled(path: &str) -> String {
 }
 
 #[test]
-fn the_answers_about_an_order_are_declared() {
+fn order_responses_match_the_spec() {
     on_sqlite(|world| async move {
         let (document, shop) = (closed(&made()), everybody(&world));
         let order: Value = serde_json::from_str(&super::stored("tests/payloads/rich_order.json")).expect("JSON");
@@ -79,22 +83,27 @@ fn the_answers_about_an_order_are_declared() {
     });
 }
 
+fn body_examples<'a>(document: &'a Value, command: &Spec) -> Vec<&'a Value> {
+    examples_of(document, &operation_of(document, command)["requestBody"]["content"]["application/json"])
+}
+
 fn text(value: &Value) -> &str {
     value.as_str().expect("a link is text")
 }
 
 #[test]
-fn every_operation_is_served_and_answers_as_declared() {
+fn every_operation_is_served_as_documented() {
     on_sqlite(|world| async move {
         let (document, shop) = (closed(&made()), everybody(&world));
         for (method, path, _) in operations(&document) {
             let verb: Method = method.parse().expect("a method of HTTP");
-            let stranger = send(world.stranger().request(verb.clone(), &filled(path))).await;
-            assert_declared(&document, &method, path, &stranger);
+            let anonymous = send(world.stranger().request(verb.clone(), &filled(path))).await;
+            assert_declared(&document, &method, path, &anonymous);
             // Without a key a command is refused before anything happens, so that this asks nothing of the others' state.
             let known = send(shop.request(verb, &filled(path))).await;
             assert_declared(&document, &method, path, &known);
-            if known.status.is_client_error() {
+            // An unknown shop is `RouteNotFound` on purpose.
+            if known.status.is_client_error() && path != "/v1/shops/{path}" {
                 assert!(!["RouteNotFound", "MethodNotAllowed"].contains(&known.error().as_str()), "{method} {path}");
             }
         }
@@ -102,41 +111,40 @@ fn every_operation_is_served_and_answers_as_declared() {
 }
 
 #[test]
-fn every_example_of_a_body_is_one_that_the_service_takes() {
+fn the_service_accepts_every_request_example() {
     on_sqlite(|world| async move {
         let (document, shop) = (closed(&made()), everybody(&world));
-        for spec in Specs::all() {
-            for (number, (name, body)) in spec.examples.iter().enumerate() {
+        for spec in SPECS {
+            for (number, body) in body_examples(&document, spec).into_iter().enumerate() {
                 let method: Method = spec.method.as_str().parse().expect("a method of HTTP");
                 let request = shop
                     .request(method, &filled(spec.route))
                     .header("Idempotency-Key", format!("{}-{number}", spec.name))
                     .header("If-None-Match", "*")
                     .header("Content-Type", "application/json");
-                let answer = send(request.body(*body)).await;
+                let answer = send(request.body(body.to_string())).await;
                 assert_declared(&document, spec.method.as_str(), spec.route, &answer);
-                // Refused for the state of things it may be: there is no order called `nothing`. The body itself is good.
-                assert_ne!(answer.status, 400, "{} {name}: {}", spec.name, answer.text());
+                // A 404 or 409 is fine, because the ids in the examples do not exist.
+                assert_ne!(answer.status, 400, "{} example {number}: {}", spec.name, answer.text());
             }
         }
     });
 }
 
 #[test]
-fn swagger_ui_finds_the_examples_that_it_makes_new_for_each_visit() {
+fn swagger_ui_can_replace_the_example_key_and_order_ids() {
     let document = made();
-    let script = include_str!("../../../../src/api/document/swagger-initializer.js");
+    let script = include_str!("../../../../src/api/openapi/swagger-initializer.js");
     assert!(document["components"]["parameters"]["Idempotency-Key"]["example"].is_string());
-    let orders = Specs::all().into_iter().filter(|spec| ["orders.create", "orders.put"].contains(&spec.name));
-    for (name, example) in orders.flat_map(|spec| spec.examples) {
-        let order: Value = serde_json::from_str(example).expect("JSON");
-        assert!(text(&order["externalOrderId"]).starts_with("4821") && order["channel"].is_string(), "{name}");
+    let orders = SPECS.iter().filter(|spec| ["orders.create", "orders.put"].contains(&spec.name));
+    for order in orders.flat_map(|spec| body_examples(&document, spec)) {
+        assert!(text(&order["externalOrderId"]).starts_with("4821") && order["channel"].is_string(), "{order}");
     }
     assert!(script.contains(r#"replaceAll("4821", orders)"#), "{script}");
 }
 
 #[test]
-fn the_served_document_and_the_policy_tell_the_configured_times() {
+fn the_served_spec_and_the_policy_state_the_configured_durations() {
     on_sqlite(|world| async move {
         world.restart(&[("ORDERS_REPLAY_WINDOW", "3d"), ("ORDERS_WAIT_LIMIT", "1500ms")]).await;
         let policy = world.shop().get("/v1/idempotency-policy").await.expect(200).json();
@@ -146,28 +154,79 @@ fn the_served_document_and_the_policy_tell_the_configured_times() {
         assert_eq!(policy["waitLimit"], "PT1.5S");
         let served = world.stranger().get("/openapi.json").await.expect(200).json();
         assert_eq!(served["x-idempotency"], policy);
-        let (told, by_default) = (served["info"]["description"].to_string(), made()["info"]["description"].to_string());
-        assert!(told.contains("**3 days**") && told.contains("**1s 500ms**"), "{told}");
-        assert!(by_default.contains("**7 days**") && by_default.contains("These are the defaults"), "{by_default}");
+        let (configured, by_default) =
+            (served["info"]["description"].to_string(), made()["info"]["description"].to_string());
+        assert!(
+            configured.contains("TTL (3 days on this server)") && configured.contains("1s 500ms on this server"),
+            "{configured}"
+        );
+        assert!(by_default.contains("TTL (7 days by default)"), "{by_default}");
+        let create = text(&served["paths"]["/v1/orders"]["post"]["description"]);
+        assert!(create.contains("3 days on this server"), "{create}");
     });
 }
 
 #[test]
-fn the_page_of_the_documentation_is_served_with_everything_it_needs() {
+fn swagger_ui_is_served_with_all_its_assets() {
     on_sqlite(|world| async move {
-        let stranger = world.stranger();
-        let redirect = stranger.get("/docs").await.expect(308);
+        let anonymous = world.stranger();
+        let redirect = anonymous.get("/docs").await.expect(308);
         assert_eq!(redirect.header("location"), Some("/docs/"));
-        let page = stranger.get("/docs/").await.expect(200).text();
+        assert_eq!(anonymous.get("/").await.expect(307).header("location"), Some("/docs/"));
+        let page = anonymous.get("/docs/").await.expect(200).text();
         let parts = page.split('"').filter(|part| part.starts_with("./"));
         let mut found = 0;
         for part in parts {
-            stranger.get(&format!("/docs/{}", part.trim_start_matches("./"))).await.expect(200);
+            anonymous.get(&format!("/docs/{}", part.trim_start_matches("./"))).await.expect(200);
             found += 1;
         }
         assert!(found >= 4, "{found} parts in {page}");
-        let initializer = stranger.get("/docs/swagger-initializer.js").await.expect(200).text();
+        let initializer = anonymous.get("/docs/swagger-initializer.js").await.expect(200).text();
         assert!(initializer.contains("\"/openapi.json\""), "{initializer}");
-        stranger.get("/docs/nothing.js").await.expect(404);
+        anonymous.get("/docs/nothing.js").await.expect(404);
+    });
+}
+
+#[test]
+fn the_documented_scope_is_the_enforced_scope() {
+    on_sqlite(|world| async move {
+        let document = made();
+        for (method, path, operation) in operations(&document) {
+            let status_with = async |scopes: &[&str]| {
+                let caller = world.caller("acme", "shop", scopes);
+                let request = caller.request(method.parse().expect("an HTTP method"), &filled(path));
+                send(request.header("Idempotency-Key", "k").json(&json!({}))).await.status
+            };
+            let documented = operation["security"][0]["apiKey"][0].as_str();
+            let others: Vec<&str> =
+                SCOPES.iter().map(|(name, _)| *name).filter(|name| Some(*name) != documented).collect();
+            if let Some(scope) = documented {
+                assert_eq!(status_with(&others).await, 403, "{method} {path} without {scope}");
+                assert_ne!(status_with(&[scope]).await, 403, "{method} {path} with only {scope}");
+            } else {
+                // Any required scope would be missing from one of the two halves.
+                for half in others.chunks(others.len().div_ceil(2)) {
+                    assert_ne!(status_with(half).await, 403, "{method} {path} documents no scope");
+                }
+            }
+        }
+    });
+}
+
+#[test]
+fn the_spec_is_compressed_for_clients_that_accept_gzip() {
+    on_sqlite(|world| async move {
+        let fetch = |encodings| {
+            send(world.stranger().request(Method::GET, "/openapi.json").header("Accept-Encoding", encodings))
+        };
+        let plain = fetch("br, gzip;q=0").await.expect(200);
+        assert_eq!(plain.header("content-encoding"), None);
+
+        let compressed = fetch("gzip, deflate, br").await.expect(200);
+        assert_eq!(compressed.header("content-encoding"), Some("gzip"));
+        assert!(compressed.header("vary").is_some_and(|vary| vary.contains("Accept-Encoding")));
+        let mut decoded = String::new();
+        GzDecoder::new(&compressed.body[..]).read_to_string(&mut decoded).expect("valid gzip");
+        assert_eq!(decoded, plain.text());
     });
 }

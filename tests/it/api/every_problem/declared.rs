@@ -67,7 +67,8 @@ fn text(value: &Value) -> Option<String> {
 
 fn problems(document: &Value, responses: &Value) -> BTreeMap<u16, Declared> {
     let responses = responses.as_object().expect("an operation has answers").iter();
-    let numbered = responses.map(|(status, response)| (status.parse().expect("a status"), response));
+    let numbered =
+        responses.map(|(status, response)| (status.parse().expect("a status"), resolved(document, response)));
     numbered.filter(|(status, _)| *status >= 400).map(|(status, it)| (status, declared(document, status, it))).collect()
 }
 

@@ -72,10 +72,10 @@ impl Ledger {
         for operation in operations {
             for (status, declared) in &operation.problems {
                 let place = (operation.name.clone(), *status);
-                let due = declared.codes.iter().filter(|code| !exempt(operation, **code));
-                let absent: Vec<Code> =
-                    due.copied().filter(|code| !self.met.contains(&(operation.name.clone(), *code))).collect();
-                missing.extend(absent.iter().map(|code| format!("{} {code:?}", operation.name)));
+                let is_absent = |code: &Code| !self.met.contains(&(operation.name.clone(), *code));
+                let absent: Vec<Code> = declared.codes.iter().copied().filter(is_absent).collect();
+                let due = absent.iter().filter(|code| !exempt(operation, **code));
+                missing.extend(due.map(|code| format!("{} {code:?}", operation.name)));
                 if let Some(seen) = self.headers.get(&place) {
                     assert!(
                         !absent.is_empty() || seen == &declared.headers,

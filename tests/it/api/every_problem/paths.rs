@@ -57,11 +57,9 @@ on_both_databases! {
     async fn every_code_of_the_catalogue_is_declared_or_belongs_to_a_path(world: World) {
         let document = world.stranger().get("/openapi.json").await.expect(200).json();
         let mut declared: BTreeSet<Code> = Operation::all(&document).iter().flat_map(Operation::codes).collect();
-        // Shops hear the third. The last four are ends of an operation, not answers.
+        // The last four appear only in the `error` field of an operation.
         let elsewhere = [
-            Code::RouteNotFound,
             Code::MethodNotAllowed,
-            Code::SignatureInvalid,
             Code::OrderWithdrawn,
             Code::RefusedByErp,
             Code::RefusedByMailServer,

@@ -1,0 +1,35 @@
+// Starts Swagger UI. Every page load puts a fresh idempotency key and fresh shop order ids into the
+// examples. Otherwise "Execute" would only replay the order of an earlier visit.
+window.onload = () => {
+  const key = Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, "0")).join("");
+  const orders = crypto.getRandomValues(new Uint32Array(1))[0].toString();
+
+  // Keeps the behaviour table, the Authorize button and the first endpoint on the first screen.
+  document.head.appendChild(document.createElement("style")).textContent = `
+    .swagger-ui .info { margin: 24px 0 16px; }
+    .swagger-ui .info table :is(th, td) { padding: 8px 16px 8px 0; border-bottom: 1px solid #8884; text-align: left; vertical-align: baseline; }
+    .swagger-ui .info table td:first-of-type { padding-right: 16px; }
+    .swagger-ui .info summary { margin: 14px 0; cursor: pointer; font-size: 14px; color: #4990e2; }
+    .swagger-ui .scheme-container { padding: 12px 0; }`;
+
+  // Within a path, the command comes before the read.
+  const sortKey = (operation) => `${operation.get("path")} ${operation.get("method") === "get" ? 1 : 0}`;
+
+  window.ui = SwaggerUIBundle({
+    url: "/openapi.json",
+    dom_id: "#swagger-ui",
+    deepLinking: true,
+    tryItOutEnabled: true,
+    persistAuthorization: true,
+    displayRequestDuration: true,
+    operationsSorter: (a, b) => (sortKey(a) < sortKey(b) ? -1 : 1),
+    responseInterceptor: (response) => {
+      if (response.url.endsWith("/openapi.json")) {
+        const { example } = JSON.parse(response.text).components.parameters["Idempotency-Key"];
+        // Every externalOrderId in the examples starts with 4821.
+        response.text = response.text.replaceAll(example, key).replaceAll("4821", orders);
+      }
+      return response;
+    },
+  });
+};

@@ -1,0 +1,122 @@
+//! The route list. A test keeps it equal to the OpenAPI spec.
+
+use std::collections::BTreeMap;
+
+use actix_web::http::Method;
+use actix_web::http::header::{ALLOW, HeaderValue};
+use actix_web::{FromRequest, Handler, HttpRequest, HttpResponse, Responder, Route, guard, web};
+
+use super::error::{ApiError, problem_response};
+use super::{
+    connections, docs, health, history, messages, operations, orders, payments, policy, refunds, reservations,
+    shipments, shops, stock, stuck,
+};
+use crate::problem::{Code, Problem};
+
+fn endpoints() -> Vec<Endpoint> {
+    vec![
+        post("/v1/orders", orders::create_order),
+        get("/v1/orders", orders::list_orders),
+        put("/v1/orders/{orderId}", orders::put_order),
+        get("/v1/orders/{orderId}", orders::get_order),
+        post("/v1/orders/{orderId}/cancel", orders::cancel_order),
+        get("/v1/orders/{orderId}/history", history::get_order_history),
+        get("/v1/operations", operations::list_operations),
+        get("/v1/operations/{operationId}", operations::get_operation),
+        post("/v1/operations/{operationId}/retry", operations::retry_operation),
+        post("/v1/operations/{operationId}/resolve", operations::resolve_operation),
+        post("/v1/payments", payments::create_payment),
+        get("/v1/payments/{paymentId}", payments::get_payment),
+        post("/v1/refunds", refunds::create_refund),
+        get("/v1/refunds/{refundId}", refunds::get_refund),
+        post("/v1/shipments", shipments::create_shipment),
+        put("/v1/shipments/{shipmentId}", shipments::put_shipment),
+        get("/v1/shipments/{shipmentId}", shipments::get_shipment),
+        put("/v1/stock/{sku}", stock::put_stock),
+        get("/v1/stock/{sku}", stock::get_stock),
+        post("/v1/reservations", reservations::create_reservation),
+        get("/v1/reservations/{reservationId}", reservations::get_reservation),
+        post("/v1/reservations/{reservationId}/release", reservations::release_reservation),
+        post("/v1/messages", messages::send_message),
+        get("/v1/messages/{messageId}", messages::get_message),
+        get("/v1/stuck", stuck::list_stuck),
+        post("/v1/deliveries/{deliveryId}/resolve", stuck::resolve_delivery),
+        get("/v1/connections", connections::list_connections),
+        post("/v1/shops/{path}", shops::receive),
+        get("/v1/idempotency-policy", policy::get_policy),
+        get("/healthz", health::liveness),
+        get("/readyz", health::readiness),
+        get("/openapi.json", docs::get_spec),
+    ]
+}
+
+/// Registers the API and Swagger UI. An unknown path gets a 404 problem, and an unsupported method
+/// a 405 problem with `Allow`.
+pub fn configure(config: &mut web::ServiceConfig) {
+    let mut by_path: BTreeMap<&str, Vec<Endpoint>> = BTreeMap::new();
+    for endpoint in endpoints() {
+        by_path.entry(endpoint.path).or_default().push(endpoint);
+    }
+    for (path, endpoints) in by_path {
+        let allow = allow_header(&endpoints);
+        let fallback = move |request: HttpRequest| std::future::ready(method_not_allowed(&request, &allow));
+        let resource = web::resource(path).default_service(web::to(fallback));
+        config.service(endpoints.into_iter().fold(resource, |resource, endpoint| resource.route(endpoint.route)));
+    }
+    docs::configure(config);
+    config.default_service(web::to(not_found));
+}
+
+/// The method and path template of every route. Each `GET` route also serves `HEAD`.
+#[must_use]
+pub fn list() -> Vec<(Method, &'static str)> {
+    endpoints().into_iter().map(|endpoint| (endpoint.method, endpoint.path)).collect()
+}
+
+struct Endpoint {
+    method: Method,
+    path: &'static str,
+    route: Route,
+}
+
+fn get<A: FromRequest + 'static>(
+    path: &'static str,
+    handler: impl Handler<A, Output: Responder + 'static>,
+) -> Endpoint {
+    let route = web::route().guard(guard::Any(guard::Get()).or(guard::Head())).to(handler);
+    Endpoint { method: Method::GET, path, route }
+}
+
+fn post<A: FromRequest + 'static>(
+    path: &'static str,
+    handler: impl Handler<A, Output: Responder + 'static>,
+) -> Endpoint {
+    Endpoint { method: Method::POST, path, route: web::post().to(handler) }
+}
+
+fn put<A: FromRequest + 'static>(
+    path: &'static str,
+    handler: impl Handler<A, Output: Responder + 'static>,
+) -> Endpoint {
+    Endpoint { method: Method::PUT, path, route: web::put().to(handler) }
+}
+
+fn allow_header(endpoints: &[Endpoint]) -> String {
+    let methods = endpoints.iter().map(|endpoint| match endpoint.method.as_str() {
+        "GET" => "GET, HEAD",
+        other => other,
+    });
+    methods.collect::<Vec<_>>().join(", ")
+}
+
+fn method_not_allowed(request: &HttpRequest, allow: &str) -> HttpResponse {
+    let problem = Problem::new(Code::MethodNotAllowed, format!("This path supports {allow}."));
+    let mut response = problem_response(request, &problem, None);
+    let allow = HeaderValue::from_str(allow).expect("method names are valid in a header");
+    response.headers_mut().insert(ALLOW, allow);
+    response
+}
+
+async fn not_found() -> Result<HttpResponse, ApiError> {
+    Err(Problem::new(Code::RouteNotFound, "No route matches this path.").into())
+}
