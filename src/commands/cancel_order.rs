@@ -1,5 +1,6 @@
-//! `orders.cancel`: the shop does not want the order any more. While the ERP was not asked, the hand-over is withdrawn in
-//! the same transaction; later the ERP has to be asked, and may say that it is too late.
+//! `orders.cancel`: cancels an order. If it has not been sent to the ERP, its outbox messages are
+//! withdrawn in the same transaction. Otherwise a cancellation is queued, which the ERP may
+//! decline.
 
 use super::{Command, Method, Spec, cause, lock_order};
 use crate::body::{Body, Text};
@@ -18,10 +19,11 @@ use crate::outbox;
 use crate::problem::{Code, Problem};
 use crate::stock::reservation;
 
-/// Each cancel that the ERP refuses leaves a message. Other commands end at half of this number, so that a cancel has room after them.
+/// Every declined cancellation leaves an outbox message. Other commands stop at half this limit, so
+/// that an order can still be cancelled after them.
 const MAX_MESSAGES: i64 = 2_000;
 
-/// The order that is to be cancelled, and why.
+/// The order to cancel, and the reason.
 #[derive(Clone, Debug)]
 pub struct CancelOrder {
     order_id: String,
@@ -31,7 +33,7 @@ pub struct CancelOrder {
 crate::body! {
     /// The body of the command.
     struct Cancellation {
-        /// Why, for the people at the ERP.
+        /// The reason, shown to the ERP's users.
         reason: Option<Text<1, 500>>,
     }
 }
@@ -57,28 +59,27 @@ impl Command for CancelOrder {
             Status::Confirmed
                 if outbox::count_of_order(tx.db, &tx.call.tenant_id, &order.order_id)? >= MAX_MESSAGES =>
             {
-                let detail =
-                    format!("The order has caused {MAX_MESSAGES} messages, and the ERP keeps it. Cancel it there.");
+                let detail = format!("The order has reached {MAX_MESSAGES} outbox messages. Cancel it in the ERP.");
                 return Err(Problem::about_order(Code::OrderNotCancellable, detail, &order.order_id).into());
             }
             Status::Accepted | Status::Confirmed => {}
-            // Nobody has decided about it yet, and this does.
+            // The rejection is still open, and cancelling resolves it.
             Status::Rejected if order.is_refused() => {}
             Status::Cancelled | Status::Cancelling => {
-                let detail = format!("The order is {} already; another command asked for it.", order.status);
+                let detail = format!("The order is already {}.", order.status);
                 return Err(Problem::about_order(Code::OrderAlreadyCancelled, detail, &order.order_id).into());
             }
             Status::Rejected => {
-                let detail = "A person has given the order up already; the ERP does not have it.";
+                let detail = "An operator has already abandoned the order, and the ERP does not have it.";
                 return Err(Problem::about_order(Code::OrderNotCancellable, detail, &order.order_id).into());
             }
         }
         let reason = self.reason.map(Json::Text);
         let content = reason.as_ref().map(|reason| ("reason", reason));
-        let is_asked = !withdraw(tx, &order)?
+        let is_queued = !withdraw(tx, &order)?
             && outbox::enqueue_notice(tx.db, cause(tx), Notice::OrderCancelled, &order, content.as_slice())?;
-        if is_asked && order.paid_amount != "0" {
-            // A payment before the cancel may be in a long pause.
+        if is_queued && order.paid_amount != "0" {
+            // A payment queued ahead of the cancellation may be in a long backoff.
             outbox::make_next_due(
                 tx.db,
                 (&tx.call.tenant_id, connection::Destination::Erp),
@@ -86,7 +87,7 @@ impl Command for CancelOrder {
                 tx.now,
             )?;
         }
-        let state = if is_asked { Status::Cancelling } else { Status::Cancelled };
+        let state = if is_queued { Status::Cancelling } else { Status::Cancelled };
         let change = Change { status: Some(state), ..Change::default() };
         rows::change(tx.db, &tx.call.tenant_id, &order, &change, tx.now)?;
         reservation::release_of_order(tx.db, &tx.call.tenant_id, &order.order_id, tx.now)?;
@@ -102,21 +103,22 @@ impl Command for CancelOrder {
     }
 }
 
-/// Takes back all that the ERP was to be told of the order, provided that it surely does not have it.
+/// Withdraws the order's queued messages if the ERP certainly does not have the order. Returns
+/// whether it did.
 fn withdraw(tx: &mut Tx<'_>, order: &OrderRow) -> Result<bool, DbError> {
     let (tenant_id, retention) = (tx.call.tenant_id.as_str(), tx.call.retention);
-    // After a restore the ERP may have the order from before, under the shop's name of it.
-    let may_be_known = order.external_order_id.is_some() && order.status != Status::Rejected;
-    if may_be_known && connection::restored_within(tx.db, tenant_id, retention.replay_window)?.is_some() {
+    // After a restore the ERP may already have the order, under the shop's id.
+    let erp_may_have_it = order.external_order_id.is_some() && order.status != Status::Rejected;
+    if erp_may_have_it && connection::restored_within(tx.db, tenant_id, retention.replay_window)?.is_some() {
         return Ok(false);
     }
-    let hand_over = outbox::withdraw_hand_over(tx.db, tenant_id, &order.order_id)?;
-    if hand_over.is_none() && order.status != Status::Rejected {
+    let export = outbox::withdraw_hand_over(tx.db, tenant_id, &order.order_id)?;
+    if export.is_none() && order.status != Status::Rejected {
         return Ok(false);
     }
     let rest = outbox::withdraw_rest(tx.db, tenant_id, &order.order_id)?;
     let mut operation_ids: Vec<String> = rest.into_iter().map(|(operation_id, _)| operation_id).collect();
-    operation_ids.extend(hand_over);
+    operation_ids.extend(export);
     operation::update(
         tx.db,
         (tenant_id, &operation_ids),

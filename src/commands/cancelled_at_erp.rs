@@ -1,6 +1,6 @@
-//! `orders.cancelled`: people at the ERP have cancelled the order there. It is cancelled here and in the shop, and the ERP is not asked.
+//! `orders.cancelled`: records that an order was cancelled in the ERP, and notifies the shop.
 //!
-//! No client can send this: what was found at the ERP becomes this command, by [`Service::submit`](super::Service::submit).
+//! This command has no route. The ERP poller submits it.
 
 use super::{Command, Method, Spec, cause, lock_order};
 use crate::body::{Body, Nothing};
@@ -14,7 +14,7 @@ use crate::outbox::{self, Kind};
 use crate::problem::{Code, Problem};
 use crate::stock::reservation;
 
-/// The order that the ERP has cancelled.
+/// The order that was cancelled in the ERP.
 #[derive(Clone, Debug)]
 pub struct CancelledAtErp {
     order_id: String,
@@ -38,10 +38,10 @@ impl Command for CancelledAtErp {
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let order = lock_order(tx, &self.order_id)?;
         if order.status == Status::Cancelled {
-            let detail = "The order is cancelled already; another command asked for it.";
+            let detail = "The order is already cancelled.";
             return Err(Problem::about_order(Code::OrderAlreadyCancelled, detail, &order.order_id).into());
         }
-        // A cancel that is still on its way to the ERP finds there that all is done.
+        // A cancellation that is still queued for the ERP will find nothing left to do.
         let change = Change { status: Some(Status::Cancelled), ..Change::default() };
         rows::change(tx.db, &tx.call.tenant_id, &order, &change, tx.now)?;
         reservation::release_of_order(tx.db, &tx.call.tenant_id, &order.order_id, tx.now)?;

@@ -1,5 +1,5 @@
-//! `orders.create`: an e-shop hands an order over. The order, its lines and its message to the ERP are written in the
-//! transaction that claimed the key.
+//! `orders.create`: stores an order, its lines and its outbox message for the ERP, in the
+//! transaction that claimed the idempotency key.
 
 use super::{Command, Method, Spec, cause};
 use crate::body::Body;
@@ -14,7 +14,8 @@ use crate::order::{Order, Status};
 use crate::outbox;
 use crate::problem::Problem;
 
-/// The order that the client wants to exist. Boxed: it takes a kilobyte, which each future on its way would copy.
+/// The order to create. It is boxed because it takes a kilobyte, which every future that holds it
+/// would copy.
 #[derive(Clone, Debug)]
 pub struct CreateOrder(Box<Order>);
 
@@ -34,16 +35,17 @@ impl Command for CreateOrder {
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let order_id = new_order_id();
-        // Nearly every shop order is new. Where one is not, its insert fails, and the next try looks for it.
+        // Duplicates are rare, so the first attempt just inserts. After a unique violation, the
+        // retry looks the existing order up.
         if tx.already_exists {
-            refuse_duplicate(tx, &self.0)?;
+            reject_duplicate(tx, &self.0)?;
         }
         let has_message = write_order(tx, &order_id, &self.0)?;
-        Ok(done(order_id, has_message))
+        Ok(output(order_id, has_message))
     }
 }
 
-fn done(order_id: String, has_message: bool) -> CommandOutput {
+fn output(order_id: String, has_message: bool) -> CommandOutput {
     CommandOutput {
         status: 201,
         state: Status::Accepted.as_str(),
@@ -55,22 +57,23 @@ fn done(order_id: String, has_message: bool) -> CommandOutput {
     }
 }
 
-/// Writes an order and its hand-over. Says whether the command goes on with that: without an ERP it is complete.
+/// Inserts an order and queues it for the ERP. Returns whether a message was queued: `false` if the
+/// tenant has no ERP.
 pub(super) fn write_order(tx: &mut Tx<'_>, order_id: &str, order: &Order) -> Result<bool, DbError> {
-    // A rival may be making the same order under another key.
+    // A concurrent request may be inserting the same shop order with another key.
     tx.extend_lock_timeout()?;
     rows::insert(tx.db, &new_order(tx, order_id, order))?;
     outbox::enqueue_order(tx.db, cause(tx), Notice::OrderCreated, order_id, order)
 }
 
-/// What the call writes of an order.
+/// The row of `order` as this request inserts it.
 pub(super) fn new_order<'a>(tx: &Tx<'a>, order_id: &'a str, order: &'a Order) -> NewOrder<'a> {
     let RequestContext { tenant_id, client_id, operation_id, .. } = tx.call;
     NewOrder { tenant_id, order_id, client_id, operation_id, order, now: tx.now }
 }
 
-/// Refuses a shop order that exists already, with the way to the order that it became.
-pub(super) fn refuse_duplicate(tx: &mut Tx<'_>, order: &Order) -> Result<(), CommandError> {
+/// Rejects a shop order that already exists, with a link to the existing order.
+pub(super) fn reject_duplicate(tx: &mut Tx<'_>, order: &Order) -> Result<(), CommandError> {
     let duplicate = rows::duplicate(tx.db, &tx.call.tenant_id, order)?;
     duplicate.map_or(Ok(()), |problem| Err(problem.into()))
 }

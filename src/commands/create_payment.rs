@@ -1,5 +1,5 @@
-//! `payments.create`: the shop tells that an order, or a part of it, was paid. The payment, the order's paid amount and the
-//! message to the ERP are written together.
+//! `payments.create`: records a full or partial payment. The payment, the order's paid amount and
+//! the outbox message for the ERP commit together.
 
 use rust_decimal::Decimal;
 
@@ -18,7 +18,7 @@ use crate::outbox;
 use crate::payment::{self, Payment, PaymentRow};
 use crate::problem::{Code, Links, Problem};
 
-/// The payment that was made.
+/// The payment to record.
 #[derive(Clone, Debug)]
 pub struct CreatePayment(Payment);
 
@@ -37,11 +37,11 @@ impl Command for CreatePayment {
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
-        // The lock makes payments of one order come one after the other: each sees what was paid before.
+        // The lock serializes the payments of one order, so each sees the earlier ones.
         let order = lock_order(tx, &self.0.order_id)?;
-        refuse_closed(&order)?;
-        self.refuse_duplicate(tx, &order)?;
-        self.refuse_other_currency(&order)?;
+        reject_closed(&order)?;
+        self.reject_duplicate(tx, &order)?;
+        self.reject_other_currency(&order)?;
         require_room(tx, &order)?;
         let paid = self.paid_with(&order)?;
         let payment_id = format!("pay_{}", uuid::Uuid::now_v7().simple());
@@ -59,7 +59,7 @@ impl Command for CreatePayment {
         let paid = paid.normalize().to_string();
         let change = Change { paid_amount: Some(&paid), ..Change::default() };
         rows::change(tx.db, &tx.call.tenant_id, &order, &change, tx.now)?;
-        let has_message = self.announce(tx, &order, &payment_id)?;
+        let has_message = self.enqueue_for_erp(tx, &order, &payment_id)?;
         Ok(CommandOutput {
             status: 201,
             state: "received",
@@ -78,29 +78,29 @@ pub fn payment_path(payment_id: &str) -> String {
     format!("/v1/payments/{payment_id}")
 }
 
-fn refuse_closed(order: &OrderRow) -> Result<(), CommandError> {
+fn reject_closed(order: &OrderRow) -> Result<(), CommandError> {
     match order.status {
         Status::Accepted | Status::Confirmed | Status::Cancelling => Ok(()),
         status @ (Status::Rejected | Status::Cancelled) => {
-            let detail = format!("The order is {status}; it takes no payment.");
+            let detail = format!("The order is {status}; it accepts no payments.");
             Err(Problem::about_order(Code::OrderClosed, detail, &order.order_id).into())
         }
     }
 }
 
 impl CreatePayment {
-    /// Looked at before the amount: a payment that is told twice would else be an overpayment.
-    fn refuse_duplicate(&self, tx: &mut Tx<'_>, order: &OrderRow) -> Result<(), CommandError> {
+    /// Checked before the amount, so that a duplicate is not reported as an overpayment.
+    fn reject_duplicate(&self, tx: &mut Tx<'_>, order: &OrderRow) -> Result<(), CommandError> {
         let Some(reference) = &self.0.reference else { return Ok(()) };
         let existing = payment::with_reference(tx.db, &tx.call.tenant_id, &order.order_id, reference)?;
         let Some(existing) = existing else { return Ok(()) };
-        let detail = "The order has a payment with this reference; it came with another idempotency key.";
+        let detail = "A payment with this reference was recorded with another idempotency key.";
         let problem = Problem::about_order(Code::DuplicatePayment, detail, &order.order_id);
         let links: Links = problem.links.clone().with("payment", payment_path(&existing));
         Err(Problem { links, ..problem }.into())
     }
 
-    fn refuse_other_currency(&self, order: &OrderRow) -> Result<(), CommandError> {
+    fn reject_other_currency(&self, order: &OrderRow) -> Result<(), CommandError> {
         if order.currency == self.0.currency {
             return Ok(());
         }
@@ -108,7 +108,8 @@ impl CreatePayment {
         Err(Problem::about_order(Code::CurrencyMismatch, detail, &order.order_id).into())
     }
 
-    /// What is paid of the order with this payment. More than its gross total is refused, where that is known.
+    /// The order's paid amount including this payment. Rejects more than the gross total, if the
+    /// order has one.
     fn paid_with(&self, order: &OrderRow) -> Result<Decimal, CommandError> {
         let unreadable = |what: &str| DbError::Bug(format!("the {what} of a stored order cannot be read"));
         let before = exact(&order.paid_amount).ok_or_else(|| unreadable("paid amount"))?;
@@ -117,15 +118,15 @@ impl CreatePayment {
         match gross {
             Some(gross) if paid > gross => {
                 let open = (gross - before).max(Decimal::ZERO).normalize();
-                let detail = format!("Of the order's total {open} {} is open.", order.currency);
+                let detail = format!("Only {open} {} of the order's total is unpaid.", order.currency);
                 Err(Problem::about_order(Code::Overpayment, detail, &order.order_id).into())
             }
             _ => Ok(paid),
         }
     }
 
-    /// Leaves the message for the ERP, where one hears of the order: what was sent, and our name of the payment.
-    fn announce(&self, tx: &mut Tx<'_>, order: &OrderRow, payment_id: &str) -> Result<bool, DbError> {
+    /// Queues the payment and its id for the ERP. Returns `false` if the order goes to no ERP.
+    fn enqueue_for_erp(&self, tx: &mut Tx<'_>, order: &OrderRow, payment_id: &str) -> Result<bool, DbError> {
         let mut payment = vec![("paymentId".into(), payment_id.into())];
         payment.extend(self.0.to_json().members_but("orderId"));
         let content = Json::Object(payment);

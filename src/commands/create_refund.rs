@@ -1,5 +1,5 @@
-//! `refunds.create`: the shop tells that money of an order went back to the customer. The refund, the order's refunded amount and the
-//! message to the ERP are written together.
+//! `refunds.create`: records money returned to the customer. The refund, the order's refunded
+//! amount and the outbox message for the ERP commit together.
 
 use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
@@ -18,14 +18,15 @@ use crate::outbox;
 use crate::problem::{Code, Links, Problem};
 use crate::refund::{self, Refund, RefundRow};
 
-/// The most refunds of an order, and the most lines that they name together: each message to the ERP holds the refunds before it.
+/// Limits per order, because each message to the ERP repeats all earlier refunds.
 const MAX_REFUNDS: usize = 100;
 const MAX_REFUNDED_LINES: usize = 2_000;
 
-/// The most mebibytes of the messages about an order's refunds. Each holds the whole order, and a cancel writes all of them anew.
+/// The limit on an order's refund messages, in MiB. Each contains the whole order, and a
+/// cancellation rewrites them all.
 const MAX_MESSAGES_MIB: i64 = 8;
 
-/// The refund that was made.
+/// The refund to record.
 #[derive(Clone, Debug)]
 pub struct CreateRefund(Refund);
 
@@ -44,14 +45,14 @@ impl Command for CreateRefund {
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
-        // The lock makes refunds of one order come one after the other: each sees what went back before.
+        // The lock serializes the refunds of one order, so each sees the earlier ones.
         let order = lock_order(tx, &self.0.order_id)?;
         let known = refund::of_order(tx.db, &tx.call.tenant_id, &order.order_id)?;
-        self.refuse_duplicate(&order, &known)?;
+        self.reject_duplicate(&order, &known)?;
         let earlier = self.earlier(&order, &known)?;
-        refuse_large_messages(tx, &order)?;
-        self.refuse_other_currency(&order)?;
-        self.refuse_unknown_lines(tx, &order)?;
+        reject_large_messages(tx, &order)?;
+        self.reject_other_currency(&order)?;
+        self.reject_unknown_lines(tx, &order)?;
         let refunded = self.refunded_with(&order)?;
         let refund_id = self.refund_id(&tx.call.tenant_id, &order);
         let row = RefundRow {
@@ -68,9 +69,9 @@ impl Command for CreateRefund {
         let refunded = refunded.normalize().to_string();
         let change = Change { refunded_amount: Some(&refunded), ..Change::default() };
         rows::change(tx.db, &tx.call.tenant_id, &order, &change, tx.now)?;
-        let mut told = vec![("refundId".into(), refund_id.as_str().into())];
-        told.extend(self.0.to_json().members_but("refundId"));
-        let has_message = outbox::enqueue_refund(tx.db, cause(tx), &order, &Json::Object(told), &earlier)?;
+        let mut payload = vec![("refundId".into(), refund_id.as_str().into())];
+        payload.extend(self.0.to_json().members_but("refundId"));
+        let has_message = outbox::enqueue_refund(tx.db, cause(tx), &order, &Json::Object(payload), &earlier)?;
         Ok(CommandOutput {
             status: 201,
             state: "refunded",
@@ -89,19 +90,18 @@ pub fn refund_path(refund_id: &str) -> String {
     format!("/v1/refunds/{refund_id}")
 }
 
-fn refuse_large_messages(tx: &mut Tx<'_>, OrderRow { order_id, .. }: &OrderRow) -> Result<(), CommandError> {
+fn reject_large_messages(tx: &mut Tx<'_>, OrderRow { order_id, .. }: &OrderRow) -> Result<(), CommandError> {
     if outbox::bytes_of_refunds(tx.db, &tx.call.tenant_id, order_id)? < MAX_MESSAGES_MIB << 20 {
         return Ok(());
     }
-    let detail = format!(
-        "The order is so large that the messages of its refunds have {MAX_MESSAGES_MIB} MiB. Write this credit note in the ERP."
-    );
+    let detail =
+        format!("This order's refund messages have reached {MAX_MESSAGES_MIB} MiB. Create the credit note in the ERP.");
     Err(Problem::about_order(Code::RefundTooHigh, detail, order_id).into())
 }
 
 impl CreateRefund {
-    /// An ERP knows a refund by this id. One that the shop has a name for gets the same id again after a restore from a backup, and so
-    /// no second credit note.
+    /// The ERP identifies a refund by this id. It is derived from `externalRefundId` if there is
+    /// one, so that a resubmission after a restore creates no second credit note.
     fn refund_id(&self, tenant_id: &str, order: &OrderRow) -> String {
         let Some(external_id) = &self.0.external_refund_id else {
             return format!("ref_{}", uuid::Uuid::now_v7().simple());
@@ -110,31 +110,32 @@ impl CreateRefund {
         format!("ref_{}", hex::encode(&Sha256::digest(name.to_string())[..16]))
     }
 
-    /// Looked at before the amount: a refund that is told twice would else be too high.
-    fn refuse_duplicate(&self, order: &OrderRow, known: &[RefundRow]) -> Result<(), CommandError> {
+    /// Checked before the amount, so that a duplicate is not reported as too high.
+    fn reject_duplicate(&self, order: &OrderRow, known: &[RefundRow]) -> Result<(), CommandError> {
         let Some(external_id) = &self.0.external_refund_id else { return Ok(()) };
         let existing = known.iter().find(|known| known.external_refund_id.as_ref() == Some(external_id));
         let Some(existing) = existing else { return Ok(()) };
-        let detail = "The order has a refund with this externalRefundId; it came with another idempotency key.";
+        let detail = "A refund with this externalRefundId was recorded with another idempotency key.";
         let problem = Problem::about_order(Code::DuplicateRefund, detail, &order.order_id);
         let links: Links = problem.links.clone().with("refund", refund_path(&existing.refund_id));
         Err(Problem { links, ..problem }.into())
     }
 
-    /// The refunds before this one, without their reasons, which may name a person. Refuses a refund for which the order has no room.
+    /// The earlier refunds, without their reasons, which may hold personal data. Rejects this
+    /// refund if the order has reached its limits.
     fn earlier(&self, order: &OrderRow, known: &[RefundRow]) -> Result<Json, CommandError> {
         let earlier = known.iter().map(|row| rows::read(&row.document)).collect::<Result<Vec<Refund>, DbError>>()?;
         let lines: usize = earlier.iter().chain([&self.0]).map(|refund| refund.items.len()).sum();
         if earlier.len() >= MAX_REFUNDS || lines > MAX_REFUNDED_LINES {
             let detail = format!(
-                "An order takes {MAX_REFUNDS} refunds, which name {MAX_REFUNDED_LINES} lines together. Write this credit note in the ERP."
+                "An order can have {MAX_REFUNDS} refunds with {MAX_REFUNDED_LINES} lines in total. Create the credit note in the ERP."
             );
             return Err(Problem::about_order(Code::RefundTooHigh, detail, &order.order_id).into());
         }
         Ok(Json::Array(earlier.into_iter().map(|refund| Refund { reason: None, ..refund }.to_json()).collect()))
     }
 
-    fn refuse_other_currency(&self, order: &OrderRow) -> Result<(), CommandError> {
+    fn reject_other_currency(&self, order: &OrderRow) -> Result<(), CommandError> {
         if order.currency == self.0.currency {
             return Ok(());
         }
@@ -142,7 +143,7 @@ impl CreateRefund {
         Err(Problem::about_order(Code::CurrencyMismatch, detail, &order.order_id).into())
     }
 
-    fn refuse_unknown_lines(&self, tx: &mut Tx<'_>, order: &OrderRow) -> Result<(), CommandError> {
+    fn reject_unknown_lines(&self, tx: &mut Tx<'_>, order: &OrderRow) -> Result<(), CommandError> {
         if self.0.items.is_empty() {
             return Ok(());
         }
@@ -157,20 +158,21 @@ impl CreateRefund {
         if violations.is_empty() { Ok(()) } else { Err(Problem::invalid(violations.into_vec()).into()) }
     }
 
-    /// What is refunded of the order with this refund: never more than its total, or than what was paid where no total is known.
+    /// The order's refunded amount including this refund. Rejects more than the gross total, or
+    /// more than the paid amount if the order has no total.
     fn refunded_with(&self, order: &OrderRow) -> Result<Decimal, CommandError> {
         let unreadable = || DbError::Bug("the amounts of a stored order cannot be read".to_owned());
         let before = exact(&order.refunded_amount).ok_or_else(unreadable)?;
         let refunded = sum([Some(before), Some(self.0.amount)]).ok_or_else(unreadable)?;
         let (limit, what) = match rows::read::<Order>(&order.document)?.gross() {
             Some(gross) => (gross, "the order's total"),
-            None => (exact(&order.paid_amount).ok_or_else(unreadable)?, "what was paid"),
+            None => (exact(&order.paid_amount).ok_or_else(unreadable)?, "the paid amount"),
         };
         if refunded <= limit {
             return Ok(refunded);
         }
         let rest = (limit - before).max(Decimal::ZERO).normalize();
-        let detail = format!("Of {what} {rest} {} can still be refunded.", order.currency);
+        let detail = format!("Only {rest} {} of {what} can still be refunded.", order.currency);
         Err(Problem::about_order(Code::RefundTooHigh, detail, &order.order_id).into())
     }
 }

@@ -1,4 +1,5 @@
-//! `reservations.create`: stock is put aside, all lines or none, for an order or for a cart, for good or until a moment.
+//! `reservations.create`: reserves stock for an order or a cart, all lines or none, with an
+//! optional expiry.
 
 use chrono::SubsecRound;
 
@@ -13,16 +14,17 @@ use crate::problem::{Code, Problem};
 use crate::stock::MAX_SKU;
 use crate::stock::reservation::{self, Line, Shortage, Wanted};
 
-/// With so many lines in its reservations an order takes no more: its cancel releases them all in one transaction.
+/// The limit per order, because a cancellation releases all its lines in one transaction.
 const MAX_RESERVED_LINES: i64 = 10_000;
 
-/// With so many reserved lines the SKUs of a reservation take no more: it adds them all up, and on SQLite every tenant waits meanwhile.
+/// The limit on the existing reserved lines of the requested SKUs. A reservation sums them all, and
+/// on SQLite that blocks every tenant.
 const MAX_HELD_LINES: usize = 500_000;
 
-/// Long SKUs get there earlier: the index has the SKU in each entry.
+/// Lowers that limit for long SKUs, because each index entry contains the SKU.
 const MAX_HELD_BYTES: usize = 16_000_000;
 
-/// The reservation that the client wants.
+/// The reservation to create.
 #[derive(Clone, Debug)]
 pub struct CreateReservation {
     lines: Vec<Line>,
@@ -33,18 +35,18 @@ pub struct CreateReservation {
 crate::body! {
     /// The body of the command.
     struct Reservation {
-        /// What is to be put aside: all of it or nothing.
+        /// The lines to reserve: all or none.
         items: List<ReservationLine, 1, MAX_LINES>,
-        /// The order that it is for. When that is cancelled, the stock is free again.
+        /// The order that the stock is for. Cancelling it releases the stock.
         order_id: Option<Text<1, 64>>,
-        /// When the stock is free again by itself, to the millisecond; a later part of it is dropped. It must lie in the
-        /// future by the database's clock. Absent: never.
+        /// When the reservation expires, truncated to milliseconds. Must be in the future by the
+        /// database clock. If absent, it never expires.
         expires_at: Option<Instant>,
     }
 
-    /// So much of a SKU.
+    /// A quantity of one SKU.
     struct ReservationLine {
-        /// The stock keeping unit. It may stand on several lines; what counts is their sum.
+        /// The stock keeping unit. Lines with the same SKU are added up.
         sku: Text<1, MAX_SKU>,
         /// The quantity: at most 9 digits before and 6 after the point.
         qty: PositiveDecimal<9, 6>,
@@ -64,22 +66,22 @@ impl Command for CreateReservation {
     fn parse(intent: &Intent) -> Result<CreateReservation, Problem> {
         let Reservation { items, order_id, expires_at } = intent.parse()?;
         let lines = items.into_iter().map(|line| Line { sku: line.sku, qty: line.qty.into() }).collect();
-        Ok(CreateReservation { lines, order_id, expires_at: expires_at.map(|moment| moment.trunc_subsecs(3)) })
+        Ok(CreateReservation { lines, order_id, expires_at: expires_at.map(|time| time.trunc_subsecs(3)) })
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
-        if self.expires_at.is_some_and(|moment| moment <= tx.now) {
+        if self.expires_at.is_some_and(|time| time <= tx.now) {
             return Err(not_in_the_future().into());
         }
-        // The order before the stock: every command that locks both does it in this order.
+        // To avoid deadlocks, every command locks the order before the stock.
         if let Some(order_id) = &self.order_id {
             require_open(tx, order_id)?;
         }
         let longest = self.lines.iter().map(|line| line.sku.len()).fold(1, usize::max);
-        let most = MAX_HELD_LINES.min(MAX_HELD_BYTES / longest);
-        if reservation::holds_lines(tx.db, &tx.call.tenant_id, &self.lines, most, tx.now)? {
+        let limit = MAX_HELD_LINES.min(MAX_HELD_BYTES / longest);
+        if reservation::holds_lines(tx.db, &tx.call.tenant_id, &self.lines, limit, tx.now)? {
             let detail = format!(
-                "These SKUs stand on {most} reserved lines. Release what has left the warehouse, or reserve fewer SKUs at once."
+                "These SKUs already have {limit} reserved lines. Release shipped reservations, or reserve fewer SKUs at once."
             );
             return Err(Problem { order_id: self.order_id, ..Problem::new(Code::InsufficientStock, detail) }.into());
         }
@@ -95,8 +97,8 @@ impl Command for CreateReservation {
             lines: &self.lines,
         };
         if let Err(shortage) = reservation::reserve(tx.db, &wanted, tx.now)? {
-            let refusal = insufficient(&self.lines, &shortage);
-            return Err(Problem { order_id: self.order_id, ..refusal }.into());
+            let rejection = insufficient(&self.lines, &shortage);
+            return Err(Problem { order_id: self.order_id, ..rejection }.into());
         }
         Ok(CommandOutput {
             status: 201,
@@ -116,13 +118,13 @@ pub fn reservation_path(reservation_id: &str) -> String {
     format!("/v1/reservations/{reservation_id}")
 }
 
-/// The validity of a body must not depend on the time at which it is read, so this is looked at where the time is known.
+/// Checked in `execute`, because `parse` must not depend on the current time.
 fn not_in_the_future() -> Problem {
-    let message = "This moment is over by the clock of the database; name a later one, or leave it out.";
+    let message = "This time has passed by the database clock. Use a later one, or omit it.";
     Problem::invalid(vec![Violation::new("/expiresAt", code::NOT_IN_THE_FUTURE, message)])
 }
 
-/// An order that is being cancelled takes nothing more: its cancel has already given back what was reserved for it.
+/// Also rejects a `cancelling` order, whose reservations have already been released.
 fn require_open(tx: &mut Tx<'_>, order_id: &str) -> Result<(), CommandError> {
     let order = lock_order(tx, order_id)?;
     if reservation::lines_of_order(tx.db, &tx.call.tenant_id, order_id)? >= MAX_RESERVED_LINES {
@@ -138,16 +140,16 @@ fn require_open(tx: &mut Tx<'_>, order_id: &str) -> Result<(), CommandError> {
     }
 }
 
-/// Names every line whose SKU lacks, by its place in the body: the answer is recorded, and repeats nothing that was sent.
+/// Lists every short line by its position, so that the stored response echoes no SKU.
 fn insufficient(lines: &[Line], shortage: &Shortage) -> Problem {
-    let asked = reservation::sums(lines);
+    let requested = reservation::sums(lines);
     let mut violations = Violations::default();
     for (index, line) in lines.iter().enumerate() {
         match shortage.get(&line.sku) {
             Some(Some(available)) => violations.add(
                 format!("/items/{index}/qty"),
                 code::NOT_AVAILABLE,
-                format!("{available} of this SKU is available, {} is asked for.", asked[line.sku.as_str()]),
+                format!("{available} of this SKU is available, {} was requested.", requested[line.sku.as_str()]),
             ),
             Some(None) => {
                 violations.add(format!("/items/{index}/sku"), code::UNKNOWN_SKU, "There is no stock of this SKU.");
@@ -155,6 +157,6 @@ fn insufficient(lines: &[Line], shortage: &Shortage) -> Problem {
             None => {}
         }
     }
-    let detail = "Nothing was reserved: the stock does not suffice for the lines in 'details'.";
+    let detail = "Nothing was reserved: the lines in 'details' are short of stock.";
     Problem { details: violations.into_vec(), ..Problem::new(Code::InsufficientStock, detail) }
 }

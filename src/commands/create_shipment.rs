@@ -1,4 +1,4 @@
-//! `shipments.create`: the ERP tells that an order, or a part of it, has left the warehouse.
+//! `shipments.create`: records that all or part of an order has shipped, and notifies the shop.
 
 use super::{Command, Method, Spec, cause, lock_order};
 use crate::body::Body;
@@ -11,13 +11,13 @@ use crate::outbox::{self, Kind};
 use crate::problem::{Code, Links, Problem};
 use crate::shipment::{self, Shipment, ShipmentRow};
 
-/// The most shipments of an order: each read of the order loads them all.
+/// The limit per order, because every read of an order loads all its shipments.
 const MAX_SHIPMENTS: usize = 100;
 
-/// The most items of the shipments before the last one together.
+/// The limit on the total items of an order's partial shipments.
 const MAX_ITEMS: usize = 2_000;
 
-/// The shipment that has left.
+/// The shipment to record.
 #[derive(Clone, Debug)]
 pub struct CreateShipment(Shipment);
 
@@ -39,7 +39,7 @@ impl Command for CreateShipment {
         let order = lock_order(tx, &self.0.order_id)?;
         let tenant_id = tx.call.tenant_id.as_str();
         let known = shipment::of_orders(tx.db, tenant_id, &[&order.order_id])?;
-        self.refuse_duplicate(&order, &known)?;
+        self.reject_duplicate(&order, &known)?;
         let (shipment, fulfilment) = self.with_items(tx, &order, &known)?;
         let shipment_id = format!("shp_{}", uuid::Uuid::now_v7().simple());
         let row = ShipmentRow {
@@ -59,7 +59,7 @@ impl Command for CreateShipment {
         rows::change(tx.db, tenant_id, &order, &change, tx.now)?;
         let content = [("fulfilment", &fulfilment.as_str().into()), ("shipment", &shipment.to_json())];
         let has_message = outbox::tell_shop(tx.db, cause(tx), Kind::Shipped, &order, &content)?;
-        Ok(CommandOutput { has_message, ..done(201, shipment_id, order.order_id) })
+        Ok(CommandOutput { has_message, ..output(201, shipment_id, order.order_id) })
     }
 }
 
@@ -69,8 +69,8 @@ pub fn shipment_path(shipment_id: &str) -> String {
     format!("/v1/shipments/{shipment_id}")
 }
 
-/// What is said of a shipment that is written down.
-pub(super) fn done(status: u16, shipment_id: String, order_id: String) -> CommandOutput {
+/// The output of a command that stored a shipment.
+pub(super) fn output(status: u16, shipment_id: String, order_id: String) -> CommandOutput {
     CommandOutput {
         status,
         state: "shipped",
@@ -83,17 +83,17 @@ pub(super) fn done(status: u16, shipment_id: String, order_id: String) -> Comman
 }
 
 impl CreateShipment {
-    /// Looked at before the quantities: a shipment that is told twice would else be too much.
-    fn refuse_duplicate(&self, order: &OrderRow, known: &[ShipmentRow]) -> Result<(), CommandError> {
+    /// Checked before the quantities, so that a duplicate is not reported as too much.
+    fn reject_duplicate(&self, order: &OrderRow, known: &[ShipmentRow]) -> Result<(), CommandError> {
         let existing = known.iter().find(|known| known.external_shipment_id == self.0.external_shipment_id);
         let Some(existing) = existing else { return Ok(()) };
-        let detail = "The order has a shipment with this externalShipmentId; it came with another idempotency key.";
+        let detail = "A shipment with this externalShipmentId was recorded with another idempotency key.";
         let problem = Problem::about_order(Code::DuplicateShipment, detail, &order.order_id);
         let links: Links = problem.links.clone().with("shipment", shipment_path(&existing.shipment_id));
         Err(Problem { links, ..problem }.into())
     }
 
-    /// The shipment with all that it holds, and how much of the order is shipped with it.
+    /// The shipment with its items filled in, and the order's resulting fulfilment.
     fn with_items(
         self,
         tx: &mut Tx<'_>,
@@ -102,19 +102,19 @@ impl CreateShipment {
     ) -> Result<(Shipment, Fulfilment), CommandError> {
         let too_much = |detail: &str| Problem::about_order(Code::ShippedTooMuch, detail, &order.order_id);
         if order.fulfilment == Fulfilment::Shipped {
-            return Err(too_much("All of the order is shipped already.").into());
+            return Err(too_much("The order has already shipped in full.").into());
         }
         let sent = rows::whole(tx.db, &tx.call.tenant_id, order)?;
         let before = shipment::read(known)?;
         let taken = shipment::taken(&sent, &before, self.0.items);
         let (items, fulfilment) = taken.map_err(|details| {
-            let detail = "More of the lines in 'details' would be shipped than is open.";
+            let detail = "The lines in 'details' exceed their open quantity.";
             Problem { details, ..too_much(detail) }
         })?;
         let all_items = items.len() + before.iter().map(|shipment| shipment.items.len()).sum::<usize>();
         if fulfilment != Fulfilment::Shipped && (known.len() + 1 >= MAX_SHIPMENTS || all_items > MAX_ITEMS) {
             let detail = format!(
-                "An order has at most {MAX_SHIPMENTS} shipments with {MAX_ITEMS} items. Tell of the rest as one, without 'items'."
+                "An order can have {MAX_SHIPMENTS} shipments with {MAX_ITEMS} items. Record the rest as one shipment without 'items'."
             );
             return Err(too_much(&detail).into());
         }

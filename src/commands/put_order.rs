@@ -1,7 +1,7 @@
-//! `orders.put`: create or replace an order under an id that the client chose. A precondition says which of the two is
-//! meant, so that nobody overwrites what they have not seen.
+//! `orders.put`: creates or replaces an order with an id that the client chose. A required
+//! precondition says which, so that no client overwrites a version it has not seen.
 
-use super::create_order::{new_order, refuse_duplicate, write_order};
+use super::create_order::{new_order, reject_duplicate, write_order};
 use super::{Command, Method, Spec, cause, require_room};
 use crate::body::precondition::Precondition;
 use crate::body::{Body, Violation};
@@ -20,7 +20,7 @@ use crate::outbox;
 use crate::outbox::refused;
 use crate::problem::{Code, Problem};
 
-/// The order as the client wants it, and when it may be written.
+/// The desired order, and the precondition for storing it.
 #[derive(Clone, Debug)]
 pub struct PutOrder {
     order_id: String,
@@ -46,8 +46,8 @@ impl Command for PutOrder {
         match (bad_id, intent.parse()) {
             (None, Ok(order)) => Ok(PutOrder { order_id, precondition, order }),
             (bad_id, order) => {
-                let of_body = order.err().into_iter().flat_map(|problem| problem.details);
-                Err(Problem::invalid(bad_id.into_iter().chain(of_body).collect()))
+                let body_violations = order.err().into_iter().flat_map(|problem| problem.details);
+                Err(Problem::invalid(bad_id.into_iter().chain(body_violations).collect()))
             }
         }
     }
@@ -60,20 +60,20 @@ impl Command for PutOrder {
     }
 }
 
-const BAD_ORDER_ID: &str = "The order id in the path has to be 1 to 64 letters, digits, '.', '_' or '-', begin with a letter \
-    or digit, and not begin with 'ord_'.";
+const BAD_ORDER_ID: &str = "The order id in the path must be 1 to 64 letters, digits, '.', '_' or '-', start with a letter \
+    or digit, and not start with 'ord_'.";
 
 impl PutOrder {
     fn create(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
-        // As in `orders.create`: the insert finds out whether the order is new, and the next try says what it is not.
+        // As in `orders.create`, the insert detects a duplicate and the retry identifies it.
         if tx.already_exists {
             if rows::lock(tx.db, &tx.call.tenant_id, &self.order_id)?.is_some() {
-                return Err(self.failed("There is an order with this id already."));
+                return Err(self.failed("An order with this id already exists."));
             }
-            refuse_duplicate(tx, &self.order)?;
+            reject_duplicate(tx, &self.order)?;
         }
         let has_message = write_order(tx, &self.order_id, &self.order)?;
-        Ok(done(self.order_id, 201, Status::Accepted, has_message))
+        Ok(output(self.order_id, 201, Status::Accepted, has_message))
     }
 
     fn replace(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
@@ -81,35 +81,38 @@ impl PutOrder {
         let Some(old) = rows::lock(tx.db, &tx.call.tenant_id, &self.order_id)? else {
             return Err(self.failed("There is no order with this id."));
         };
-        // An order that the ERP refused is not what was wanted, though it says the same: to send it again decides about it.
-        if old.status != Status::Rejected && self.is_what_stands(tx, &old)? {
-            return Ok(done(self.order_id, 200, old.status, false));
+        // Resubmitting a rejected order is a request to send it again, even if it is unchanged.
+        if old.status != Status::Rejected && self.is_unchanged(tx, &old)? {
+            return Ok(output(self.order_id, 200, old.status, false));
         }
-        if !self.knows(&old) {
-            return Err(self.failed("The order has changed since you read it; If-Match names another version."));
+        if !self.version_matches(&old) {
+            return Err(self.failed(self.mismatch_reason()));
         }
-        self.may_replace(&old)?;
+        self.check_replaceable(&old)?;
         require_room(tx, &old)?;
         let has_message = if old.status == Status::Rejected {
             refused::hand_over(tx, &old, &self.order)?
         } else {
-            self.hand_over_instead(tx, &old)?
+            self.replace_before_export(tx, &old)?
         };
-        Ok(done(self.order_id, 200, Status::Accepted, has_message))
+        Ok(output(self.order_id, 200, Status::Accepted, has_message))
     }
 
-    /// Replaces an order of which the ERP surely has not heard. Says whether it will.
-    fn hand_over_instead(&self, tx: &mut Tx<'_>, old: &OrderRow) -> Result<bool, CommandError> {
+    /// Replaces an order that has certainly not reached the ERP. Returns whether a message was
+    /// queued.
+    fn replace_before_export(&self, tx: &mut Tx<'_>, old: &OrderRow) -> Result<bool, CommandError> {
         let tenant_id = tx.call.tenant_id.as_str();
-        // After a restore the ERP may have the order from before. The relay would find that, and take it for the new content.
-        let may_be_known = old.external_order_id.is_some()
+        // After a restore the ERP may already have the old version. The relay's lookup would find
+        // it and mistake it for the new one.
+        let erp_may_have_it = old.external_order_id.is_some()
             && connection::restored_within(tx.db, tenant_id, tx.call.retention.replay_window)?.is_some();
-        let withdrawn = if may_be_known { None } else { outbox::withdraw_hand_over(tx.db, tenant_id, &old.order_id)? };
+        let withdrawn =
+            if erp_may_have_it { None } else { outbox::withdraw_hand_over(tx.db, tenant_id, &old.order_id)? };
         if withdrawn.is_none() && outbox::has_open_hand_over(tx.db, tenant_id, &old.order_id)? {
             return Err(Problem::about_order(Code::OrderNotReplaceable, outbox::MAY_BE_THERE, &old.order_id).into());
         }
         rows::replace(tx.db, old, &new_order(tx, &old.order_id, &self.order))?;
-        // An order that was made while the tenant had no ERP is none of the ERP's that it has now.
+        // An order created while the tenant had no ERP is not sent to one that was connected later.
         let Some(operation_id) = withdrawn else { return Ok(false) };
         operation::update(
             tx.db,
@@ -121,8 +124,8 @@ impl PutOrder {
         Ok(outbox::enqueue_order(tx.db, cause(tx), Notice::OrderCreated, &old.order_id, &self.order)?)
     }
 
-    /// Whether the client knows the version that stands.
-    fn knows(&self, old: &OrderRow) -> bool {
+    /// Whether `If-Match` matches the stored order.
+    fn version_matches(&self, old: &OrderRow) -> bool {
         match &self.precondition {
             Precondition::Version(tags) => tags.contains(&old.version.to_string()),
             Precondition::Present => true,
@@ -130,40 +133,51 @@ impl PutOrder {
         }
     }
 
-    /// Whether the order that stands is what was sent, by the rules of the fingerprint: in the open bag too, which is kept as it
-    /// came, the order of the members and the spelling of numbers say nothing.
-    fn is_what_stands(&self, tx: &mut Tx<'_>, old: &OrderRow) -> Result<bool, DbError> {
-        let stands = rows::whole(tx.db, &tx.call.tenant_id, old)?;
-        Ok(stands.to_json().canonical() == self.order.to_json().canonical())
+    fn mismatch_reason(&self) -> &'static str {
+        match &self.precondition {
+            // nginx and Cloudflare, among others, weaken the ETag of a response that they compress.
+            Precondition::Version(strong_tags) if strong_tags.is_empty() => {
+                "If-Match has a weak ETag, which never matches. A proxy that compresses responses probably added the \
+                 'W/' prefix: remove it."
+            }
+            _ => "The order has changed since you read it: If-Match does not have its current ETag.",
+        }
     }
 
-    /// What never changes, and what states allow.
-    fn may_replace(&self, old: &OrderRow) -> Result<(), Problem> {
-        let refuse = |code, detail: &str| Err(Problem::about_order(code, detail, &old.order_id));
+    /// Whether the stored order equals the submitted one. Canonical JSON makes field order and
+    /// number notation irrelevant, also inside `extensions`.
+    fn is_unchanged(&self, tx: &mut Tx<'_>, old: &OrderRow) -> Result<bool, DbError> {
+        let stored = rows::whole(tx.db, &tx.call.tenant_id, old)?;
+        Ok(stored.to_json().canonical() == self.order.to_json().canonical())
+    }
+
+    /// Checks the immutable fields, and that the order's state allows a replacement.
+    fn check_replaceable(&self, old: &OrderRow) -> Result<(), Problem> {
+        let reject = |code, detail: &str| Err(Problem::about_order(code, detail, &old.order_id));
         if old.channel != self.order.channel_or_empty() || old.external_order_id != self.order.external_order_id {
-            return refuse(Code::OrderIdentityFixed, "The order has another channel or externalOrderId.");
+            return reject(Code::OrderIdentityFixed, "The order has a different channel or externalOrderId.");
         }
         if old.erased_at.is_some() {
-            return refuse(
+            return reject(
                 Code::OrderNotReplaceable,
-                "What named a person was erased from the order; it stays as it is.",
+                "The order's personal data was erased, so it can no longer change.",
             );
         }
         if !matches!(old.status, Status::Accepted | Status::Rejected) {
             let detail = format!("The order is {}; only accepted and rejected orders can be replaced.", old.status);
-            return refuse(Code::OrderNotReplaceable, &detail);
+            return reject(Code::OrderNotReplaceable, &detail);
         }
         if old.fulfilment != Fulfilment::Open {
-            return refuse(Code::OrderNotReplaceable, "Goods of the order have left the warehouse already.");
+            return reject(Code::OrderNotReplaceable, "The order has already shipped, in part or in full.");
         }
         if (old.paid_amount != "0" || old.refunded_amount != "0") && old.currency != self.order.currency {
-            return refuse(Code::CurrencyMismatch, "The order has payments or refunds in another currency.");
+            return reject(Code::CurrencyMismatch, "The order has payments or refunds in another currency.");
         }
         let (gross, paid) = (self.order.gross(), exact(&old.paid_amount));
         if gross.zip(paid).is_some_and(|(gross, paid)| gross < paid) {
             let detail =
-                format!("{} {} of the order is paid already; its total cannot be less.", old.paid_amount, old.currency);
-            return refuse(Code::Overpayment, &detail);
+                format!("The total cannot be less than the {} {} already paid.", old.paid_amount, old.currency);
+            return reject(Code::Overpayment, &detail);
         }
         Ok(())
     }
@@ -173,7 +187,7 @@ impl PutOrder {
     }
 }
 
-fn done(order_id: String, status: u16, state: Status, has_message: bool) -> CommandOutput {
+fn output(order_id: String, status: u16, state: Status, has_message: bool) -> CommandOutput {
     CommandOutput {
         status,
         state: state.as_str(),

@@ -1,6 +1,6 @@
-//! `shipments.put`: the ERP tells how a shipment can be followed. Often the carrier gives the number only later.
+//! `shipments.put`: replaces a shipment's tracking data, which carriers often provide later.
 
-use super::create_shipment::done;
+use super::create_shipment::output;
 use super::{Command, Method, Spec, cause, lock_order, require_room};
 use crate::body::Body;
 use crate::idempotency::Tx;
@@ -12,10 +12,10 @@ use crate::outbox::{self, Kind};
 use crate::problem::{Code, Problem};
 use crate::shipment::{self, Shipment, Tracking};
 
-/// The path parameter that names the shipment.
+/// The path parameter with the shipment id.
 pub const SHIPMENT_ID: &str = "shipmentId";
 
-/// How a shipment can be followed from now on.
+/// A shipment's new tracking data.
 #[derive(Clone, Debug)]
 pub struct PutShipment {
     shipment_id: String,
@@ -42,24 +42,24 @@ impl Command for PutShipment {
         let found = shipment::find(tx.db, tenant_id, &self.shipment_id)?.ok_or_else(not_found)?;
         let order = lock_order(tx, &found.order_id)?;
         require_room(tx, &order)?;
-        // Only behind the lock of its order a shipment stands still.
+        // Read again: the shipment can change until its order is locked.
         let known = shipment::find(tx.db, tenant_id, &self.shipment_id)?.ok_or_else(not_found)?;
         let before: Shipment = rows::read(&known.document)?;
         let after = before.clone().followed_by(self.tracking);
         if after == before {
-            return Ok(done(200, self.shipment_id, order.order_id));
+            return Ok(output(200, self.shipment_id, order.order_id));
         }
         // PostgreSQL writes all items anew, and keeps the old row until its next vacuum.
         tx.count(known.document.len());
         shipment::replace(tx.db, &known, &after, tx.now)?;
         rows::change(tx.db, tenant_id, &order, &Change::default(), tx.now)?;
-        // A wrong number may be the right one of another parcel.
+        // The old number may still be valid for another shipment of the order.
         let all = shipment::read(&shipment::of_orders(tx.db, tenant_id, &[&order.order_id])?)?;
         let replaced =
             before.tracking_number.filter(|number| all.iter().all(|one| one.tracking_number.as_ref() != Some(number)));
         let content =
             [("shipment", &after.to_json()), ("replacedTrackingNumber", &replaced.map_or(Json::Null, Json::Text))];
         let has_message = outbox::tell_shop(tx.db, cause(tx), Kind::Shipped, &order, &content)?;
-        Ok(CommandOutput { has_message, ..done(200, self.shipment_id, order.order_id) })
+        Ok(CommandOutput { has_message, ..output(200, self.shipment_id, order.order_id) })
     }
 }

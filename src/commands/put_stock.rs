@@ -1,4 +1,4 @@
-//! `stock.put`: the warehouse says what is on hand of a SKU. Never less than what is reserved of it.
+//! `stock.put`: sets the on-hand quantity of a SKU, which cannot be below the reserved quantity.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
@@ -10,7 +10,7 @@ use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::problem::{Code, Links, Problem};
 use crate::stock::{self, MAX_SKU, Put, Quantity};
 
-/// What is to be on hand of a SKU.
+/// A SKU and its new on-hand quantity.
 #[derive(Clone, Debug)]
 pub struct PutStock {
     sku: String,
@@ -20,7 +20,8 @@ pub struct PutStock {
 crate::body! {
     /// The body of the command.
     struct StockOnHand {
-        /// What is in the warehouse, reserved or not: at most 9 digits before and 6 after the point.
+        /// The quantity in the warehouse, including reserved stock. At most 9 digits before and 6
+        /// after the decimal point.
         on_hand: UnsignedDecimal<9, 6>,
     }
 }
@@ -43,8 +44,8 @@ impl Command for PutStock {
         match (intent.parse(), too_long) {
             (Ok(StockOnHand { on_hand }), None) => Ok(PutStock { sku: sku.to_owned(), on_hand: on_hand.into() }),
             (body, too_long) => {
-                let of_body = body.err().into_iter().flat_map(|problem| problem.details);
-                Err(Problem::invalid(of_body.chain(too_long).collect()))
+                let body_violations = body.err().into_iter().flat_map(|problem| problem.details);
+                Err(Problem::invalid(body_violations.chain(too_long).collect()))
             }
         }
     }
@@ -56,7 +57,7 @@ impl Command for PutStock {
             Put::Created => 201,
             Put::Changed => 200,
             Put::BelowReserved(reserved) => {
-                let detail = format!("{reserved} of this SKU is reserved; that much at least has to be on hand.");
+                let detail = format!("{reserved} of this SKU is reserved, so at least that much must be on hand.");
                 let links = Links::default().with("stock", path);
                 return Err(Problem { links, ..Problem::new(Code::StockBelowReserved, detail) }.into());
             }
@@ -73,7 +74,7 @@ impl Command for PutStock {
     }
 }
 
-/// The path of a SKU's stock: one segment, whatever characters the SKU has.
+/// The path of a SKU's stock, with the SKU percent-encoded as one segment.
 #[must_use]
 pub fn stock_path(sku: &str) -> String {
     format!("/v1/stock/{}", utf8_percent_encode(sku, &OTHER_THAN_UNRESERVED))
@@ -87,7 +88,7 @@ mod tests {
     use super::stock_path;
 
     #[test]
-    fn a_sku_of_any_script_is_one_segment_of_the_path() {
+    fn any_sku_is_encoded_as_one_path_segment() {
         assert_eq!(stock_path("A-1_b.c~d"), "/v1/stock/A-1_b.c~d");
         assert_eq!(stock_path("A/B c?%+"), "/v1/stock/A%2FB%20c%3F%25%2B");
         assert_eq!(stock_path("ľ🧀"), "/v1/stock/%C4%BE%F0%9F%A7%80");

@@ -1,4 +1,4 @@
-//! `reservations.release`: the stock of a reservation is given back, once.
+//! `reservations.release`: makes a reservation's stock available again.
 
 use super::create_reservation::reservation_path;
 use super::{Command, Method, Spec};
@@ -10,7 +10,7 @@ use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::problem::{Code, Links, Problem};
 use crate::stock::reservation::{self, Found, ReservationState};
 
-/// The reservation that is to be given back.
+/// The reservation to release.
 #[derive(Clone, Debug)]
 pub struct ReleaseReservation {
     reservation_id: String,
@@ -55,8 +55,8 @@ impl Command for ReleaseReservation {
 
 fn already_released(found: Found, path: String) -> Problem {
     let detail = match found.state {
-        ReservationState::Expired(moment) => format!("The reservation expired at {}.", db::rfc3339(moment)),
-        ReservationState::Released(moment) => format!("The reservation was released at {}.", db::rfc3339(moment)),
+        ReservationState::Expired(time) => format!("The reservation expired at {}.", db::rfc3339(time)),
+        ReservationState::Released(time) => format!("The reservation was released at {}.", db::rfc3339(time)),
         ReservationState::Reserved => "The reservation holds nothing.".to_owned(),
     };
     Problem {

@@ -1,5 +1,5 @@
-//! `operations.resolve`: a person has looked at the ERP, and says how an unresolved operation ended. Who said so, when
-//! and why is written down.
+//! `operations.resolve`: an operator records the verified outcome of an unresolved operation. The
+//! decision goes into the audit log.
 
 use super::{Command, Method, Spec};
 use crate::body::{Body, Text, Violation, Violations, code};
@@ -11,7 +11,7 @@ use crate::outbox;
 use crate::outbox::resolution::{self, Decision};
 use crate::problem::Problem;
 
-/// The operation that is to end, and how.
+/// The operation to resolve, and its outcome.
 #[derive(Clone, Debug)]
 pub struct ResolveOperation {
     operation_id: String,
@@ -19,36 +19,37 @@ pub struct ResolveOperation {
 }
 
 crate::token_enum! {
-    /// How it ends.
+    /// The outcome that the operator chose.
     enum OperationEnd {
-        /// The ERP has it, under a name of its own; or the mail was sent, which has none.
+        /// The receiver has the message.
         Delivered = "delivered",
-        /// It is given up.
+        /// The message will not be delivered.
         Abandoned = "abandoned",
     }
 }
 
 crate::body! {
     /// The body of the command.
-    #[rules(fit_the_outcome)]
+    #[rules(check_fields_for_outcome)]
     struct Resolution {
-        /// What a person found, or decided.
+        /// The outcome that the operator verified or chose.
         outcome: OperationEnd,
-        /// The ERP's own name of the order; required with `delivered`, not allowed with `abandoned` nor of a message to a customer or a shop.
+        /// The ERP's order number. Required when a message to the ERP is `delivered`, and not
+        /// allowed otherwise.
         erp_reference: Option<Text<1, 255>>,
-        /// Why it is given up, for those who ask later; required with `abandoned`, allowed with `delivered`.
+        /// The reason, for the audit log. Required with `abandoned`.
         reason: Option<Text<1, 500>>,
     }
 }
 
-fn fit_the_outcome(body: &Json, violations: &mut Violations) {
+fn check_fields_for_outcome(body: &Json, violations: &mut Violations) {
     if body.text("outcome") != Some(OperationEnd::Abandoned.as_str()) {
         return;
     }
     if body.get("erpReference").is_some() {
-        violations.add("/erpReference", code::UNKNOWN_MEMBER, "What is given up has no name at the ERP.");
+        violations.add("/erpReference", code::UNKNOWN_MEMBER, "An abandoned message has no ERP reference.");
     } else if body.get("reason").is_none() {
-        violations.add("/reason", code::REQUIRED, "Say why it is given up.");
+        violations.add("/reason", code::REQUIRED, "A reason is required to abandon a message.");
     }
 }
 
@@ -71,7 +72,7 @@ impl Command for ResolveOperation {
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let target = resolution::lock_undecided(tx, &self.operation_id)?;
-        self.resolution.check_name(target.message.kind)?;
+        self.resolution.check_erp_reference(target.message.kind)?;
         let Resolution { outcome, erp_reference, reason } = &self.resolution;
         let decision = match outcome {
             OperationEnd::Delivered => Decision::Delivered(erp_reference.as_deref()),
@@ -82,13 +83,14 @@ impl Command for ResolveOperation {
 }
 
 impl Resolution {
-    /// An order that the ERP has is known there by a name; other messages have none. Which it is, only the target tells.
-    fn check_name(&self, kind: outbox::Kind) -> Result<(), Problem> {
+    /// Only messages to the ERP have an `erpReference`. `parse` cannot check that, because it
+    /// depends on the target operation.
+    fn check_erp_reference(&self, kind: outbox::Kind) -> Result<(), Problem> {
         let is_for_erp = matches!(kind, outbox::Kind::Erp(_));
         let (code, message) = match (self.outcome, &self.erp_reference) {
-            (OperationEnd::Delivered, None) if is_for_erp => (code::REQUIRED, "Say under which name the ERP has it."),
+            (OperationEnd::Delivered, None) if is_for_erp => (code::REQUIRED, "The ERP's order number is required."),
             (OperationEnd::Delivered, Some(_)) if !is_for_erp => {
-                (code::UNKNOWN_MEMBER, "What a customer or a shop is told has no name at the ERP.")
+                (code::UNKNOWN_MEMBER, "A message to a customer or a shop has no ERP reference.")
             }
             (OperationEnd::Delivered | OperationEnd::Abandoned, _) => return Ok(()),
         };

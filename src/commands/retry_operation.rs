@@ -1,5 +1,5 @@
-//! `operations.retry`: a person wants an unresolved operation tried again, with a new budget. Who asked
-//! and why is written down.
+//! `operations.retry`: an operator retries an unresolved operation with a new retry budget. The
+//! decision goes into the audit log.
 
 use chrono::SubsecRound;
 
@@ -11,20 +11,21 @@ use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::outbox::resolution::{self, Decision};
 use crate::problem::{Code, Problem};
 
-/// The operation that is to be tried again.
+/// The operation to retry.
 #[derive(Clone, Debug)]
 pub struct RetryOperation {
     operation_id: String,
-    why: Retry,
+    request: Retry,
 }
 
 crate::body! {
     /// The body of the command.
     struct Retry {
-        /// Why it is tried again, for those who ask later.
+        /// The reason, for the audit log.
         reason: Option<Text<1, 500>>,
-        /// The `since` of the entry in `GET /v1/stuck` by which you have decided. Where somebody has tried it again meanwhile, it may have
-        /// arrived: then this retry is refused.
+        /// The `since` of the `GET /v1/stuck` entry that this decision is based on. If someone has
+        /// retried the operation since then, the message may have arrived, and this retry is
+        /// rejected.
         since: Option<Instant>,
     }
 }
@@ -40,18 +41,21 @@ impl Command for RetryOperation {
     };
 
     fn parse(intent: &Intent) -> Result<RetryOperation, Problem> {
-        Ok(RetryOperation { operation_id: intent.parameter(resolution::OPERATION_ID).to_owned(), why: intent.parse()? })
+        Ok(RetryOperation {
+            operation_id: intent.parameter(resolution::OPERATION_ID).to_owned(),
+            request: intent.parse()?,
+        })
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let target = resolution::lock_undecided(tx, &self.operation_id)?;
         if let Some(order) = target.refused_order() {
             require_room(tx, order)?;
-        } else if self.why.since.is_some_and(|seen| seen != target.since.trunc_subsecs(3)) {
+        } else if self.request.since.is_some_and(|seen| seen != target.since.trunc_subsecs(3)) {
             let detail =
-                "Somebody has tried it again since you looked. It waits anew, and may have arrived: read it again.";
+                "The operation was retried after you read it, and the message may have arrived. Read it again.";
             return Err(Problem::new(Code::OperationNotUnresolved, detail).into());
         }
-        Ok(target.decide(tx, Decision::Retry, self.why.reason.as_deref())?)
+        Ok(target.decide(tx, Decision::Retry, self.request.reason.as_deref())?)
     }
 }

@@ -1,5 +1,5 @@
-//! `messages.send`: the shop wants a mail sent to the order's customer. It is written here, from a template and the order as
-//! it stands, so that every attempt sends the same mail; the relay hands it to the mail server.
+//! `messages.send`: queues an email to an order's customer. It is rendered here and not by the
+//! relay, so that every attempt sends the same content.
 
 use super::{Command, Method, Spec, cause, lock_order, require_room};
 use crate::body::{Body, Text};
@@ -15,18 +15,19 @@ use crate::order::rows;
 use crate::outbox;
 use crate::problem::{Code, Problem};
 
-/// The message that is to be sent.
+/// The message to send.
 #[derive(Clone, Debug)]
 pub struct SendMessage(MessageRequest);
 
 crate::body! {
     /// The body of the command.
     struct MessageRequest {
-        /// The order whose customer is written to.
+        /// The order whose customer receives the email.
         order_id: Text<1, 64>,
-        /// What the message says.
+        /// The template.
         template: Template,
-        /// In which language. Absent: the one of the order's `customer.locale` where it is known, else `en`.
+        /// The language. Defaults to the order's `customer.locale` if that is supported, otherwise
+        /// `en`.
         locale: Option<Locale>,
     }
 }
@@ -46,17 +47,17 @@ impl Command for SendMessage {
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
-        // The lock keeps the order as it is while it is written about.
+        // The lock keeps the order unchanged while the email is rendered.
         let order = lock_order(tx, &self.0.order_id)?;
         require_room(tx, &order)?;
         let sent = rows::whole(tx.db, &tx.call.tenant_id, &order)?;
         let Some(recipient) = recipient::of_order(&sent) else {
-            let detail = "The order has no customer.email, or it is no address to which mail can be sent.";
+            let detail = "The order's customer.email is missing or invalid.";
             return Err(Problem::about_order(Code::NoRecipient, detail, &order.order_id).into());
         };
         let nothing_paid = exact(&order.paid_amount).is_none_or(|paid| paid.is_zero());
         if self.0.template == Template::PaymentReceived && nothing_paid {
-            let detail = "The order's paidAmount is 0, so there is no payment to tell of.";
+            let detail = "The order's paidAmount is 0, so there is no payment to confirm.";
             return Err(Problem::about_order(Code::NothingPaid, detail, &order.order_id).into());
         }
         let locale = self.0.locale.unwrap_or_else(|| Locale::of_order(&sent));
@@ -83,7 +84,8 @@ impl Command for SendMessage {
             path: message_path(&message_id),
             id: message_id,
             order_id: Some(order.order_id),
-            // Without a mail server it waits for one: to write a mail down is not to send it.
+            // Queued even without a mail server: the operation completes only once the email is
+            // sent.
             has_message: true,
         })
     }
@@ -95,10 +97,10 @@ pub fn message_path(message_id: &str) -> String {
     format!("/v1/messages/{message_id}")
 }
 
-/// The mail as every attempt sends it.
+/// The outbox payload of an email.
 fn mail(recipient: &Recipient, text: template::Text) -> Json {
     let name = recipient.name.clone().map(|name| ("name", name));
-    let members = [("address", recipient.address.clone()), ("subject", text.subject), ("text", text.body)];
-    let members = name.into_iter().chain(members).map(|(name, value)| (name.into(), Json::Text(value)));
-    Json::Object(members.collect())
+    let fields = [("address", recipient.address.clone()), ("subject", text.subject), ("text", text.body)];
+    let fields = name.into_iter().chain(fields).map(|(name, value)| (name.into(), Json::Text(value)));
+    Json::Object(fields.collect())
 }

@@ -145,6 +145,16 @@ on_both_databases! {
         }
     }
 
+    async fn a_weakened_etag_is_named_as_the_cause_of_a_412(world: World) {
+        let shop = world.shop();
+        put(&shop, "create", NEW, &of(1)).await.expect(201);
+        let weak = put(&shop, "weak", Some(("If-Match", "W/\"1\"")), &of(2)).await.expect(412);
+        assert!(weak.text().contains("weak ETag"), "{}", weak.text());
+        let stale = put(&shop, "stale", Some(("If-Match", "\"0\"")), &of(2)).await.expect(412);
+        assert!(stale.text().contains("has changed"), "{}", stale.text());
+        put(&shop, "strong", Some(("If-Match", "\"1\"")), &of(2)).await.expect(200);
+    }
+
     async fn what_is_not_there_cannot_be_replaced(world: World) {
         let shop = world.shop();
         for tags in ["*", "\"1\""] {

@@ -93,7 +93,7 @@ on_both_databases! {
 
         let over = pay(&teller, "p2", &order_id, "9.91", None).await.expect(409);
         assert_eq!(over.error(), "Overpayment");
-        assert_eq!(over.json()["detail"], "Of the order's total 9.9 EUR is open.");
+        assert_eq!(over.json()["detail"], "Only 9.9 EUR of the order's total is unpaid.");
         assert_eq!(over.json()["links"]["order"], format!("/v1/orders/{order_id}"));
         // A payment that is told twice is a duplicate, though it would be too much too.
         let twice = pay(&teller, "p3", &order_id, "30", Some("pi_1")).await.expect(409);

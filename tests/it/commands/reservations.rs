@@ -68,7 +68,7 @@ on_both_databases! {
         reserve("2", &[("DEF", "1")]).await.expect(201);
         assert_eq!(reserve("3", &[("ABC", "1"), ("DEF", "1")]).await.expect(409).error(), "InsufficientStock");
         let long = reserve("long", &[("ABC", "1"), (&"x".repeat(160), "1")]).await.expect(409);
-        assert!(long.text().contains("stand on 100000 reserved lines"), "{}", long.text());
+        assert!(long.text().contains("already have 100000 reserved lines"), "{}", long.text());
         reserve("4", &[("ABC", "1")]).await.expect(201);
         assert_eq!(world.count("reservations"), 3);
     }
