@@ -1,54 +1,54 @@
-//! The catalogue of problems: every code a client can meet, with its status, its title, whether to try again and what to
-//! do about it. One table makes the answers, the documentation page and the enumeration in the OpenAPI document.
+//! The error catalogue: every code that a client can receive, with its status, title, retry
+//! behaviour and remedy. Responses, `docs/errors.md` and the OpenAPI spec are generated from it.
 
 use serde::{Serialize, Serializer};
 
 use crate::body::Violation;
 
-/// Whether sending again can help, and how.
+/// Whether a retry can succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Retry {
-    /// The same request gets the same answer; something has to change first.
+    /// The same request would get the same error.
     No,
-    /// Nothing happened, or it is not known what happened: send the same request with the same key again.
+    /// The command was not executed, or its outcome is unknown. Retry with the same key.
     SameKey,
 }
 
-/// What becomes of the answer and of the idempotency key it came with.
+/// Whether a command's error response is stored under its idempotency key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kept {
-    /// A refusal: recorded under the key, and replayed byte for byte.
+    /// A business rejection: stored, and replayed byte for byte.
     Recorded,
-    /// Nothing is recorded; the key is as free or as taken as it was.
+    /// Not stored. The state of the key is unchanged.
     NotRecorded,
 }
 
-/// What the catalogue says about one code.
+/// One row of the catalogue.
 #[derive(Clone, Copy, Debug)]
 pub struct Entry {
-    /// The code this row is about.
+    /// The code.
     pub code: Code,
-    /// Its stable name, the member `error` of the answer.
+    /// The stable name, sent in the `error` field.
     pub name: &'static str,
     /// HTTP status code.
     pub status: u16,
-    /// One line for people, the same for every occurrence (RFC 9457, section 3.1.3).
+    /// A summary that is the same for every occurrence (RFC 9457, section 3.1.3).
     pub title: &'static str,
-    /// What the client should do now; the member `message` of the answer.
+    /// What the client should do next, sent in the `message` field.
     pub advice: &'static str,
-    /// Whether sending again can help.
+    /// Whether a retry can succeed.
     pub retry: Retry,
-    /// Whether the answer is recorded under the key.
+    /// Whether the response is stored under the idempotency key.
     pub kept: Kept,
 }
 
 macro_rules! catalogue {
     ($($(#[$doc:meta])* $code:ident: $status:literal, $retry:ident, $kept:ident, $title:literal, $advice:literal;)*) => {
-        /// The stable code of a problem. A code keeps its meaning and its status for ever; new codes may be added.
+        /// A stable error code. Its meaning and status never change; new codes may be added.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
         pub enum Code { $($(#[$doc])* #[doc = $title] $code,)* }
 
-        /// Every problem of the service, in the order of the documentation page.
+        /// Every error, in the order of `docs/errors.md`.
         pub const CATALOGUE: &[Entry] = &[$(Entry {
             code: Code::$code, name: stringify!($code), status: $status, title: $title, advice: $advice,
             retry: Retry::$retry, kept: Kept::$kept,
@@ -59,176 +59,176 @@ macro_rules! catalogue {
 catalogue! {
     Unauthenticated: 401, No, NotRecorded,
         "The API key is missing, unknown or revoked",
-        "Send 'Authorization: Bearer <api key>' with a key that is valid now. The idempotency key stays as it was.";
+        "Send a valid API key in 'Authorization: Bearer API_KEY'. You can keep the idempotency key.";
     SignatureInvalid: 401, No, NotRecorded,
-        "The signature is missing or not valid",
-        "Enter the same secret in the shop's webhook and in the variable that 'order-service shop set' named, and start the service anew.";
+        "The signature is missing or invalid",
+        "Set the same secret in the shop's webhook and in the variable given to 'order-service shop set', then restart the service.";
     Forbidden: 403, No, NotRecorded,
-        "The API key may not do this",
-        "Ask the operator for a key with the scope named in 'detail'. The idempotency key stays as it was.";
+        "The API key lacks a required scope",
+        "Ask the operator for an API key with the scope named in 'detail'. You can keep the idempotency key.";
     IdempotencyKeyMissing: 400, No, NotRecorded,
         "The Idempotency-Key header is missing",
-        "Make one key per intent (a UUID), store it with the intent before the first send, and send it with every try.";
+        "Generate a UUID for this request, persist it before the first attempt, and send it with every retry.";
     IdempotencyKeyInvalid: 400, No, NotRecorded,
-        "The Idempotency-Key header is not valid",
+        "The Idempotency-Key header is invalid",
         "Send the header once, with 1 to 255 visible ASCII characters. A UUID is recommended.";
     UnsupportedMediaType: 415, No, NotRecorded,
-        "The body is not plain application/json",
+        "The body is not uncompressed application/json",
         "Send 'Content-Type: application/json' and no 'Content-Encoding'.";
     PayloadTooLarge: 413, No, NotRecorded,
         "The body is too large",
-        "Send at most the number of bytes named in 'detail'.";
+        "Stay within the limit given in 'detail'.";
     RequestTimeout: 408, SameKey, NotRecorded,
         "The body did not arrive in time",
-        "Nothing happened. Send the same request with the same key again.";
+        "Nothing was executed. Retry the same request with the same key.";
     MalformedRequest: 400, No, NotRecorded,
-        "The request cannot be read",
-        "Correct what 'detail' names and send it again; the key is still free.";
+        "The request is malformed",
+        "Fix the error described in 'detail' and resend. You can keep the idempotency key.";
     InvalidParameter: 400, No, NotRecorded,
-        "A query parameter is not valid",
-        "Correct every parameter listed in 'details'.";
+        "A query parameter is invalid",
+        "Fix the parameters listed in 'details'.";
     NotAcceptable: 406, No, NotRecorded,
-        "No representation fits the Accept header",
-        "Accept application/json (problems are application/problem+json), or leave the header out.";
+        "The Accept header excludes JSON",
+        "Accept application/json, or omit the header. Errors are application/problem+json.";
     RouteNotFound: 404, No, NotRecorded,
-        "There is nothing at this path",
-        "See /openapi.json for the paths of this service.";
+        "Route not found",
+        "See /openapi.json for the available paths.";
     MethodNotAllowed: 405, No, NotRecorded,
-        "The path does not know this method",
-        "Use a method that the Allow header of this answer lists.";
+        "Method not allowed",
+        "Use a method listed in the Allow header.";
     RateLimited: 429, SameKey, NotRecorded,
         "Too many requests",
-        "Wait for the seconds of the Retry-After header, then send the same request with the same key.";
+        "Wait for Retry-After, then retry the same request with the same key.";
     PreconditionRequired: 428, No, NotRecorded,
-        "A precondition header is needed",
-        "Send 'If-None-Match: *' to create or 'If-Match: <etag>' to replace.";
+        "A precondition header is required",
+        "Send 'If-None-Match: *' to create, or 'If-Match' with the ETag to replace.";
     InvalidRequest: 400, No, Recorded,
-        "The body is not valid",
-        "Correct every member listed in 'details'. A corrected body is a new intent and needs a new key.";
+        "The body is invalid",
+        "Fix the fields listed in 'details'. Then use a new idempotency key, because this response is stored.";
     OrderNotFound: 404, No, Recorded,
-        "There is no such order",
-        "Check the order id. To a command this answer is recorded: a new try needs a new key.";
+        "Order not found",
+        "Check the order id. A corrected command needs a new idempotency key.";
     OperationNotFound: 404, No, Recorded,
-        "There is no such operation",
-        "Until its first try has committed an operation cannot be seen: send the command again with the same key.";
+        "Operation not found",
+        "Check the operation id. An operation is visible only after its command has committed; resend that command with its original key.";
     DuplicateOrder: 409, No, Recorded,
-        "This shop order exists already",
-        "Use the order named in 'links'. A purchase of its own needs an externalOrderId of its own.";
+        "The shop order already exists",
+        "Use the order in 'links'. A different purchase needs a different externalOrderId.";
     PreconditionFailed: 412, No, Recorded,
-        "The precondition does not hold",
-        "Read the order, decide anew, and send the new intent with its ETag and a new key.";
+        "The precondition failed",
+        "Read the order again. If the change still applies, send it with the current ETag and a new idempotency key.";
     OrderAlreadyCancelled: 409, No, Recorded,
-        "The order is cancelled already",
-        "Nothing is left to do; see the order named in 'links'.";
+        "The order is already cancelled",
+        "No action is needed. See the order in 'links'.";
     OrderNotCancellable: 409, No, Recorded,
         "The order cannot be cancelled",
-        "See the order's status; what the ERP has carried out is undone there.";
+        "Check the order's status. What the ERP has already processed must be reversed in the ERP.";
     OrderNotReplaceable: 409, No, Recorded,
         "The order cannot be replaced",
-        "Cancel the order and send a new one, with an externalOrderId of its own.";
+        "Cancel the order, and create a new one with a different externalOrderId.";
     OrderIdentityFixed: 409, No, Recorded,
-        "The channel and the shop's id of an order never change",
-        "Send the channel and externalOrderId that the order has, or create another order.";
+        "The channel and externalOrderId cannot change",
+        "Send the order's existing channel and externalOrderId, or create a new order.";
     OrderWithdrawn: 409, No, Recorded,
-        "The hand-over was withdrawn before the ERP was asked",
-        "Nothing is left to do: a later command cancelled or replaced the order. Seen only in operations.";
+        "The order was withdrawn before it was sent to the ERP",
+        "No action is needed: a later command cancelled or replaced the order. Appears only in operations.";
     RefusedByErp: 409, No, Recorded,
-        "The ERP refused it for good",
-        "The last attempt of the operation says why. Correct the order and replace it, or send a new one. Seen only in operations.";
+        "The ERP rejected it permanently",
+        "The operation's last attempt has the reason. Correct and replace the order, or create a new one. Appears only in operations.";
     RefusedByMailServer: 409, No, Recorded,
-        "The mail server refused it for good",
-        "The last attempt of the operation says why. Correct the order's customer.email if that is wrong, and send a new message. Seen only in operations.";
+        "The mail server rejected it permanently",
+        "The operation's last attempt has the reason. Correct the order's customer.email if necessary, and send a new message. Appears only in operations.";
     Abandoned: 409, No, Recorded,
-        "The duty desk gave it up",
-        "Ask the operator why; the order is not in the ERP, or the mail not sent. Seen only in operations.";
+        "An operator abandoned it",
+        "The order is not in the ERP, or the email was not sent. The order's history has the reason. Appears only in operations.";
     OperationNotUnresolved: 409, No, Recorded,
-        "The operation does not wait for a person",
-        "Only an unresolved operation can be retried or resolved; read it to see how it stands.";
+        "The operation does not need attention",
+        "Only an unresolved operation can be retried or resolved. Read it to see its current status.";
     CurrencyMismatch: 409, No, Recorded,
-        "The currency is not that of the order",
-        "Use the currency of the order.";
+        "The currency differs from the order's",
+        "Use the order's currency. Then use a new idempotency key, because this response is stored.";
     OrderClosed: 409, No, Recorded,
-        "The order takes nothing more",
-        "The order is rejected or cancelled, or has too many messages or reservations. Follow 'links' to see how it stands.";
+        "The order is closed to this command",
+        "The order is rejected or cancelled, or has too many messages or reservations. See the order in 'links'.";
     Overpayment: 409, No, Recorded,
-        "More than the order's total would be paid",
-        "Check the amount; 'detail' says what is open. To a command this answer is recorded: a new try needs a new key.";
+        "Payments would exceed the order's total",
+        "Check the amounts against 'detail'. Then use a new idempotency key, because this response is stored.";
     DuplicatePayment: 409, No, Recorded,
-        "The order has a payment with this reference",
-        "Nothing is left to do: the payment named in 'links' is it. A payment of its own needs a reference of its own.";
+        "The order already has a payment with this reference",
+        "No action is needed: see the payment in 'links'. A different payment needs a different reference.";
     DuplicateRefund: 409, No, Recorded,
-        "The order has a refund with this externalRefundId",
-        "Nothing is left to do: the refund named in 'links' is it. A refund of its own needs an externalRefundId of its own.";
+        "The order already has a refund with this externalRefundId",
+        "No action is needed: see the refund in 'links'. A different refund needs a different externalRefundId.";
     RefundTooHigh: 409, No, Recorded,
-        "More than the order's total would be refunded",
-        "Check the amount; 'detail' says what can still be refunded. To a command this answer is recorded: a new try needs a new key.";
+        "Refunds would exceed the order's limit",
+        "Check the amount against the limit in 'detail'. Then use a new idempotency key, because this response is stored.";
     DuplicateShipment: 409, No, Recorded,
-        "The order has a shipment with this externalShipmentId",
-        "Nothing is left to do: the shipment named in 'links' is it. A shipment of its own needs an externalShipmentId of its own.";
+        "The order already has a shipment with this externalShipmentId",
+        "No action is needed: see the shipment in 'links'. A different shipment needs a different externalShipmentId.";
     ShippedTooMuch: 409, No, Recorded,
-        "More would be shipped than is open",
-        "Send at most what 'details' names as open. To a command this answer is recorded: a new try needs a new key.";
+        "The shipment exceeds the open quantity",
+        "Ship at most the open quantities in 'details'. Then use a new idempotency key, because this response is stored.";
     RefundNotFound: 404, No, NotRecorded,
-        "There is no such refund",
+        "Refund not found",
         "Check the refund id.";
     ShipmentNotFound: 404, No, Recorded,
-        "There is no such shipment",
-        "Check the shipment id. To a command this answer is recorded: a new try needs a new key.";
+        "Shipment not found",
+        "Check the shipment id. A corrected command needs a new idempotency key.";
     PaymentNotFound: 404, No, NotRecorded,
-        "There is no such payment",
+        "Payment not found",
         "Check the payment id.";
     SkuNotFound: 404, No, NotRecorded,
-        "There is no stock of this SKU",
-        "Check the SKU and its percent-encoding. PUT the stock to make it known.";
+        "SKU not found",
+        "Check the SKU and its percent-encoding. PUT /v1/stock/{sku} creates it.";
     StockBelowReserved: 409, No, Recorded,
-        "More is reserved than would be on hand",
-        "Release reservations first, or send at least what 'detail' names. A new try needs a new key.";
+        "The on-hand quantity would be below the reserved quantity",
+        "Release reservations first, or set at least the quantity in 'detail'. Then use a new idempotency key, because this response is stored.";
     InsufficientStock: 409, No, Recorded,
-        "The stock does not suffice",
-        "Ask for less of what 'details' names, or wait for stock. To a command this answer is recorded: a new try needs a new key.";
+        "Insufficient stock",
+        "Reduce the lines listed in 'details', or wait for new stock. Then use a new idempotency key, because this response is stored.";
     ReservationNotFound: 404, No, Recorded,
-        "There is no such reservation",
-        "Check the reservation id. To a command this answer is recorded: a new try needs a new key.";
+        "Reservation not found",
+        "Check the reservation id. A corrected command needs a new idempotency key.";
     ReservationAlreadyReleased: 409, No, Recorded,
-        "The reservation holds no stock any more",
-        "Nothing is left to do: it was released or has expired, as 'detail' says.";
+        "The reservation is already released or expired",
+        "No action is needed.";
     NoRecipient: 409, No, Recorded,
-        "The order has no customer to whom a mail can be sent",
-        "Send the order with a customer.email to which mail can be sent. To a command this answer is recorded: a new try needs a new key.";
+        "The order has no usable customer email address",
+        "Only an order with a valid customer.email can receive messages. A later attempt needs a new idempotency key.";
     NothingPaid: 409, No, Recorded,
-        "Nothing of the order is paid",
-        "Send the payment first: the message tells of it. To a command this answer is recorded: a new try needs a new key.";
+        "The order has no payments",
+        "Record the payment first. Then use a new idempotency key, because this response is stored.";
     MessageNotFound: 404, No, NotRecorded,
-        "There is no such message",
+        "Message not found",
         "Check the message id.";
     DeliveryNotStuck: 404, No, Recorded,
-        "Nothing that a shop sent waits under this id",
-        "Look at GET /v1/stuck: somebody may have decided already. To a command this answer is recorded: a new try needs a new key.";
+        "No shop event with this id needs attention",
+        "Check GET /v1/stuck: someone may have resolved it already.";
     IdempotencyKeyConflict: 409, No, NotRecorded,
-        "The key was used for another request",
-        "Send the first request unchanged to get its answer. A changed request is a new intent and needs a new key; never repair a conflict by sending the same purchase under a new key.";
+        "The idempotency key was used with a different payload",
+        "To get the first request's response, resend that request unchanged. Use a new key only if it was rejected, or if this is a separate action.";
     IdempotencyKeyInProgress: 409, SameKey, NotRecorded,
-        "A request with this key is still in progress",
+        "A request with this idempotency key is still in progress",
         "Wait for Retry-After, then retry the same request with the same key.";
     IdempotencyKeyExpired: 409, No, NotRecorded,
-        "The key is spent",
-        "The command was executed long ago and its answer is no longer kept. Follow 'links' to what it made; do not send it under a new key.";
+        "The stored response has passed its TTL",
+        "The command was already processed. Follow 'links' to its result; resending it with a new key could duplicate it.";
     ServiceUnavailable: 503, SameKey, NotRecorded,
-        "The service cannot answer right now",
-        "Wait for the seconds of the Retry-After header, then send the same request with the same key.";
+        "The service is temporarily unavailable",
+        "Wait for Retry-After, then retry the same request with the same key.";
     InternalError: 500, SameKey, NotRecorded,
-        "The service made a mistake",
-        "Nothing was kept. Send the same request with the same key again; if it stays, report the traceId.";
+        "Internal error",
+        "Nothing was committed. Retry the same request with the same key. If the error persists, report the traceId.";
 }
 
 impl Code {
-    /// The row of the catalogue.
+    /// This code's row in the catalogue.
     #[must_use]
     pub fn entry(self) -> &'static Entry {
         &CATALOGUE[self as usize]
     }
 
-    /// The code with this stable name.
+    /// Looks up a code by its name.
     #[must_use]
     pub fn named(name: &str) -> Option<Code> {
         CATALOGUE.iter().find(|entry| entry.name == name).map(|entry| entry.code)
@@ -241,7 +241,7 @@ impl Serialize for Code {
     }
 }
 
-/// Named links to resources, in the order in which they were added: absolute paths of this service.
+/// Absolute paths of related resources by name, in insertion order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Links(Vec<(&'static str, String)>);
 
@@ -264,25 +264,26 @@ impl Serialize for Links {
     }
 }
 
-/// One "no" to one request (RFC 9457): what the edge or a command says, before it becomes bytes.
+/// An error response (RFC 9457) before it is serialized.
 #[derive(Clone, Debug)]
 pub struct Problem {
-    /// Which problem it is.
+    /// The error code.
     pub code: Code,
-    /// What is wrong with this very request. Never holds internal text, SQL, paths or personal data.
+    /// What went wrong with this request. Never contains internal errors, SQL, file paths or
+    /// personal data.
     pub detail: String,
-    /// The violations of the body, or the differences of a conflict.
+    /// The validation errors, or the fields that differ in a key conflict.
     pub details: Vec<Violation>,
-    /// The order that the problem is about, where there is one.
+    /// The order concerned, if any.
     pub order_id: Option<String>,
-    /// Where to go from here.
+    /// Related resources.
     pub links: Links,
-    /// Seconds to wait before the next try; only with [`Retry::SameKey`].
+    /// The `Retry-After` in seconds. Only for codes with [`Retry::SameKey`].
     pub after_seconds: Option<u64>,
 }
 
 impl Problem {
-    /// A problem of `code`; `detail` says what is wrong with this very request.
+    /// Creates a problem. `detail` says what went wrong with this request.
     #[must_use]
     pub fn new(code: Code, detail: impl Into<String>) -> Problem {
         Problem {
@@ -295,7 +296,7 @@ impl Problem {
         }
     }
 
-    /// A problem about an order, with the way to it.
+    /// Creates a problem with an order's id and a link to it.
     #[must_use]
     pub fn about_order(code: Code, detail: impl Into<String>, order_id: &str) -> Problem {
         Problem {
@@ -305,17 +306,17 @@ impl Problem {
         }
     }
 
-    /// The refusal of a body that is not valid, with all its violations.
+    /// Creates a 400 `InvalidRequest` that lists all `violations`.
     #[must_use]
     pub fn invalid(violations: Vec<Violation>) -> Problem {
         let detail = match violations.len() {
-            1 => "The body has 1 fault.".to_owned(),
-            n => format!("The body has {n} faults."),
+            1 => "The body has 1 validation error.".to_owned(),
+            n => format!("The body has {n} validation errors."),
         };
         Problem { details: violations, ..Problem::new(Code::InvalidRequest, detail) }
     }
 
-    /// A fault of the service itself that will pass: 503 with the advice to come back after `seconds`.
+    /// Creates a 503 for a transient failure, with a `Retry-After` of `seconds`.
     #[must_use]
     pub fn unavailable(detail: impl Into<String>, seconds: u64) -> Problem {
         Problem { after_seconds: Some(seconds), ..Problem::new(Code::ServiceUnavailable, detail) }
@@ -327,11 +328,8 @@ impl Problem {
         self.code.entry().status
     }
 
-    /// The JSON document that is sent, and recorded when the problem is a refusal. `trace_id` is the trace of the request
-    /// that met the problem first; `idempotency_key` is the key it came with, if it had a valid one.
-    ///
-    /// # Panics
-    /// Never: a problem holds only text, numbers and lists.
+    /// Serializes the response body. `trace_id` and `idempotency_key` are those of the request that
+    /// got the error; a replay repeats them unchanged.
     #[must_use]
     pub fn body(&self, trace_id: &str, idempotency_key: Option<&str>) -> String {
         let entry = self.code.entry();
@@ -353,11 +351,11 @@ impl Problem {
             order_id: self.order_id.as_deref(),
             links: &self.links,
         };
-        serde_json::to_string(&document).expect("a problem holds only text, numbers and lists")
+        serde_json::to_string(&document).expect("a problem serializes to JSON")
     }
 }
 
-/// The members of a problem document, in the order in which they are written.
+/// The fields of a problem, in wire order.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Document<'a> {
