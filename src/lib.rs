@@ -67,8 +67,6 @@ pub mod share;
 
 pub mod quota;
 
-pub mod bulkhead;
-
 pub mod problem;
 
 pub mod body;

@@ -20,7 +20,6 @@ use super::lease::{self, LeasePolicy, Leased};
 use super::record::{self, Committed};
 use super::report::{FinishedAttempt, Report};
 use super::{connect, due, ordering, retry};
-use crate::bulkhead::Bulkheads;
 use crate::config::Config;
 use crate::connection::Destination;
 use crate::connection::outcome::{self, Failure, Outcome};
@@ -96,9 +95,9 @@ impl Relay {
     /// the database is logged and waited out; no message is lost to it, because its lease ends.
     pub async fn run(self: Arc<Relay>, stop: impl Future<Output = ()>) {
         self.try_misconfigured().await;
-        let (mut serving, bulkheads) = (JoinSet::new(), Bulkheads::default());
-        // How each `serve` hears of more work, and whether it is on the spare thread.
-        let mut served: HashMap<Queue, (mpsc::Sender<()>, bool)> = HashMap::new();
+        let mut serving = JoinSet::new();
+        // How each `serve` hears of more work.
+        let mut served: HashMap<Queue, mpsc::Sender<()>> = HashMap::new();
         let mut ticks = tokio::time::interval(self.interval);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut stop = pin!(stop);
@@ -107,24 +106,22 @@ impl Relay {
                 () = &mut stop => break,
                 due = ticks.tick().then(|_| self.due()) => due,
             };
-            while serving.try_join_next().is_some() {}
-            served.retain(|_, (more, _)| !more.is_closed());
+            while let Some(ended) = serving.try_join_next() {
+                ended.unwrap_or_else(|panic| log::error!("a delivery task panicked and will be restarted: {panic}"));
+            }
+            served.retain(|_, more| !more.is_closed());
             let due = due.unwrap_or_else(|fault| {
                 self.outage.goes_on(None);
                 log::warn!("the relay cannot see what is due: {fault}");
                 Vec::new()
             });
             for queue in due {
-                let bulkhead = bulkheads.at_once();
-                // A queue that lags on the spare thread gets a new `serve` as soon as another thread is free.
-                if let Some((more, _)) = served.get(&queue).filter(|(_, is_spare)| !is_spare || bulkhead.is_spare()) {
+                if let Some(more) = served.get(&queue) {
                     let _ = more.try_send(());
                 } else {
                     let (more, hears) = mpsc::channel(1);
-                    let serve = Arc::clone(&self).serve(queue.clone(), hears);
-                    let name = format!("tenant={} destination={}", queue.0, queue.1);
-                    served.insert(queue, (more, bulkhead.is_spare()));
-                    serving.spawn(async move { bulkhead.run(&name, serve).await });
+                    serving.spawn(Arc::clone(&self).serve(queue.clone(), hears));
+                    served.insert(queue, more);
                 }
             }
         }

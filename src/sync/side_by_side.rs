@@ -1,12 +1,12 @@
 //! The loop of all work that waits for a shop or an ERP: a slow one holds up no other, and none is served twice at a time.
 
 use std::collections::HashSet;
+use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
-use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 
-use crate::bulkhead::Bulkheads;
 use crate::db::DbError;
 
 /// Asks at each `interval` what is `due`, and begins the `work` for each whose `name` is not at work. Runs until it is dropped.
@@ -16,7 +16,6 @@ pub(super) async fn run<T: Send + 'static>(
     name: fn(&T) -> String,
     work: impl AsyncFn(T) -> Result<(), DbError> + Clone + Send + 'static,
 ) {
-    let bulkheads = Bulkheads::default();
     let (mut at_work, mut names) = (FuturesUnordered::new(), HashSet::<String>::new());
     let next_due = async |pause: Duration| {
         tokio::time::sleep(pause).await;
@@ -26,11 +25,11 @@ pub(super) async fn run<T: Send + 'static>(
             .unwrap_or_default()
     };
     let contained = async |name: String, one: T| {
-        let (work, of) = (work.clone(), name.clone());
-        let logged = move || async move {
-            work(one).await.unwrap_or_else(|fault| log::warn!("{of}: it goes on later: {fault}"));
-        };
-        bulkheads.run(&name, logged).await;
+        match AssertUnwindSafe(Box::pin(work(one))).catch_unwind().await {
+            Ok(Ok(())) => {}
+            Ok(Err(fault)) => log::warn!("{name}: it goes on later: {fault}"),
+            Err(_) => log::error!("{name}: the task panicked and will be restarted"),
+        }
         name
     };
     let mut asking = Box::pin(next_due(Duration::ZERO));

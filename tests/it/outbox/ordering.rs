@@ -160,34 +160,6 @@ on_both_databases! {
         assert_eq!(erp.requests("POST").len(), 40);
         drop(relay);
     }
-
-    async fn a_queue_works_on_the_spare_thread_and_after_it(world: World) {
-        let (slow, erp) = (FakeErp::start(), FakeErp::start());
-        slow.script(&[Step::HangThenAccept; 64]);
-        for number in 0..64 {
-            let tenant = format!("slow-{number}");
-            let shop = world.caller(&tenant, "shop", &["orders:write"]);
-            crate::harness::relay::connect(&world, &tenant, &slow, "lookup");
-            create(&shop, &tenant).await;
-        }
-        let patient = [SECRET, ("ORDERS_ERP_TIMEOUT", "2m"), ("ORDERS_LEASE", "5m")];
-        let _relay = Process::relay(world.database().url(), &[&FAST[..], &patient].concat());
-        let delivered = || world.count("outbox WHERE state = 'delivered'");
-        slow.wait_for_posts(64);
-        let shop = shop_with(&world, &erp, "lookup");
-        erp.script(&[Step::HangThenAccept]);
-        create(&shop, "meanwhile").await;
-        erp.wait_for_posts(1);
-        create(&shop, "before").await;
-        until(SOON, "the spare thread has sent it", || delivered() == 1);
-        slow.release();
-        until(SOON, "threads are free", || delivered() == 65);
-        create(&shop, "after").await;
-        until(SOON, "another thread has sent it", || delivered() == 66);
-        erp.release();
-        until(SOON, "the spare thread has recorded its last", || delivered() == 67);
-        assert_eq!((slow.requests("POST").len(), erp.requests("POST").len()), (64, 3));
-    }
 }
 
 on_postgres! {

@@ -43,7 +43,6 @@ const HEIGHTS: &[(&str, u8)] = &[
     ("metrics", 2),
     ("share", 2),
     ("quota", 2),
-    ("bulkhead", 2),
     // The values: parsed, compared and written, without any outside.
     ("body", VALUE),
     ("email", VALUE),
