@@ -16,7 +16,6 @@ use crate::{locked_on_db, on_db};
 pub(crate) mod address;
 pub(crate) mod deadline;
 mod destination;
-pub(crate) mod dial;
 pub mod outcome;
 pub mod poll;
 pub(crate) mod public_address;

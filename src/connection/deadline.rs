@@ -17,7 +17,7 @@ const LATE: Duration = Duration::from_millis(250);
 
 /// Waits for the answer to one request. A timer that fires late gives the answer as much more time as it was late, up to [`LAST_LOOK`].
 ///
-/// `answer` must only read in that time: its socket [writes until](super::socket::Socket::writes_until) the deadline.
+/// `answer` must only read in that time: a [`Socket`](super::socket::Socket) writes nothing after its deadline.
 pub async fn answer_by<T>(until: Instant, answer: impl Future<Output = T>) -> Result<T, Elapsed> {
     let mut answer = pin!(answer);
     match timeout_at(until.into(), &mut answer).await {

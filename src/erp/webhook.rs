@@ -7,7 +7,7 @@ use clap::{ArgMatches, Args, Command, ValueEnum};
 use serde::{Deserialize, Serialize};
 use url::Url;
 
-use super::http::{Access, Answer, Client, Request, retry_after};
+use super::http::{Access, Client, Request, Response, retry_after};
 use super::options::GatewayOptions;
 use super::signature::SigningKey;
 use super::{Driver, Failure, Gateway, Notice, Outgoing, Pending, Receipt, Verification};
@@ -102,7 +102,7 @@ impl Webhook {
         Ok(url)
     }
 
-    async fn post(&self, delivery: &Outgoing) -> Result<Answer, Failure> {
+    async fn post(&self, delivery: &Outgoing) -> Result<Response, Failure> {
         let (id, timestamp) = (delivery.message_id.as_str(), delivery.now.and_utc().timestamp());
         let request = Request::new("POST", self.url.clone())
             .header("content-type", "application/json")
@@ -112,7 +112,7 @@ impl Webhook {
             .header("idempotency-key", id)
             .header("traceparent", traceparent(&delivery.trace_id))
             .body(delivery.payload.clone())
-            .with_a_late_answer();
+            .accept_late_response();
         self.client.send(request).await
     }
 
@@ -137,7 +137,7 @@ impl Webhook {
             502 | 504 | 520..=530 => {
                 Err(Failure::Unavailable { detail: failure_of(&answer, delivery.now).to_string(), retry_after: None })
             }
-            _ if answer.is_page() => Err(failure_of(&answer, delivery.now)),
+            _ if answer.is_html() => Err(failure_of(&answer, delivery.now)),
             200 => Ok(Some(Receipt::already_there(erp_reference(&answer)))),
             // It may be the answer to an earlier look-up, from before the order arrived.
             404 if is_too_old(&answer, delivery) => {
@@ -150,7 +150,7 @@ impl Webhook {
 
     /// What a 409 means. A proxy says it too, and so does a receiver that has met a lock. So an order has to be shown: by its number in the
     /// answer, or by a look-up where one is promised.
-    async fn had_it(&self, answer: &Answer, delivery: &Outgoing) -> Result<Receipt, Failure> {
+    async fn had_it(&self, answer: &Response, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let told = erp_reference(answer);
         if told.is_some() || self.verification(delivery.notice) != Verification::LookAndWait {
             return Ok(Receipt::already_there(told));
@@ -164,10 +164,10 @@ impl Webhook {
         let answer = self.post(delivery).await?;
         let is_cancel = delivery.notice == Notice::OrderCancelled;
         match answer.status {
-            503 if answer.may_have_got_through() => {
+            503 if answer.may_have_reached_upstream() => {
                 Err(Failure::Unknown("a proxy answered 503, perhaps after the ERP had taken the request".to_owned()))
             }
-            _ if answer.is_page() => Err(failure_of(&answer, delivery.now)),
+            _ if answer.is_html() => Err(failure_of(&answer, delivery.now)),
             200..=299 if is_cancel => Ok(Receipt::CANCELLED),
             200..=299 => Ok(Receipt::created(erp_reference(&answer))),
             409 if is_cancel => Ok(Receipt::CANCELLED_BEFORE),
@@ -183,20 +183,20 @@ fn answers(status: u16) -> String {
 
 /// Whether the settle window is over, and an answer was made before its end (RFC 9111, section 5.1). An `Age` alone proves no copy: a fresh
 /// answer has one, too, where it was slow or the receiver's clock is behind.
-fn is_too_old(answer: &Answer, delivery: &Outgoing) -> bool {
+fn is_too_old(answer: &Response, delivery: &Outgoing) -> bool {
     let age = answer.headers.get("age").and_then(|value| value.to_str().ok()?.parse().ok()).map(Duration::from_secs);
     let settled_for = delivery.settled_at.and_then(|at| (delivery.now - at).to_std().ok());
     age.zip(settled_for).is_some_and(|(age, settled_for)| age > settled_for)
 }
 
 /// The member `erpReference` of an answer, where there is one.
-fn erp_reference(answer: &Answer) -> Option<String> {
+fn erp_reference(answer: &Response) -> Option<String> {
     let body = json::parse(answer.body.as_bytes()).ok()?;
     body.text("erpReference").filter(|text| (1..=255).contains(&text.chars().count())).map(str::to_owned)
 }
 
 /// What an answer says that is neither "taken" nor "already there".
-fn failure_of(answer: &Answer, now: db::Timestamp) -> Failure {
+fn failure_of(answer: &Response, now: db::Timestamp) -> Failure {
     let detail = format!("the ERP answered {}{}", answer.status, said(answer));
     let unavailable = |detail| Failure::Unavailable { detail, retry_after: retry_after(&answer.headers, now) };
     match answer.status {
@@ -206,7 +206,7 @@ fn failure_of(answer: &Answer, now: db::Timestamp) -> Failure {
         303 => Failure::Unknown(detail),
         // 407 and 421 tell of the way, such as a certificate that a CDN has yet to renew (RFC 9110, sections 15.5.8 and 15.5.20).
         300..=399 | 407 | 408 | 421 | 425 | 429 | 503 => unavailable(detail),
-        400..=499 if answer.is_page() => unavailable(detail),
+        400..=499 if answer.is_html() => unavailable(detail),
         // So a proxy answers that has no route during a deploy. It says nothing about the message.
         403..=405 if has_no_route(answer) => unavailable(detail),
         400..=499 => Failure::Refused(detail),
@@ -215,7 +215,7 @@ fn failure_of(answer: &Answer, now: db::Timestamp) -> Failure {
 }
 
 /// Whether an answer gives no reason of its own. So API gateways and web frameworks answer for a route that they lack.
-fn has_no_route(answer: &Answer) -> bool {
+fn has_no_route(answer: &Response) -> bool {
     const BARE: [&str; 4] = ["forbidden", "not found", "resource not found", "method not allowed"];
     // Of NestJS; of Spring; of Amazon.
     const PARTS: [&str; 3] = ["cannot post", "no static resource", "missing authentication token"];
@@ -230,8 +230,8 @@ fn has_no_route(answer: &Answer) -> bool {
 }
 
 /// What the ERP said for people: the member `message` or `detail` of a JSON answer.
-fn said(answer: &Answer) -> String {
-    if answer.is_page() {
+fn said(answer: &Response) -> String {
+    if answer.is_html() {
         return " with an HTML page: a login, a maintenance notice or a firewall before it".to_owned();
     }
     let Ok(body) = json::parse(answer.body.as_bytes()) else { return String::new() };
@@ -269,7 +269,7 @@ impl Gateway for Webhook {
                 300..=399 => wrong("it is a redirect; set the address it leads to"),
                 500..=599 => wrong("it fails itself; look into its log"),
                 // Who promises no look-up may answer it with a page of its own for "not found".
-                _ if answer.is_page() && (looks_up || status < 300) => wrong(
+                _ if answer.is_html() && (looks_up || status < 300) => wrong(
                     "it is an HTML page, and no answer to a program; look for a login or a firewall before the ERP. \
                      Apache needs 'AllowEncodedSlashes NoDecode'",
                 ),

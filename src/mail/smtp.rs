@@ -5,13 +5,12 @@ use std::error::Error as _;
 use std::future::Future;
 use std::io;
 use std::iter::successors;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use lettre::message::Mailbox;
 use lettre::transport::smtp::authentication::{Credentials, Mechanism};
-use lettre::transport::smtp::client::{AsyncSmtpConnection, AsyncTokioStream, TlsParameters};
+use lettre::transport::smtp::client::{AsyncSmtpConnection, TlsParameters};
 use lettre::transport::smtp::commands::{Data, Mail, Rcpt};
 use lettre::transport::smtp::extension::{ClientId, Extension, MailParameter};
 use lettre::transport::smtp::{Error, response::Response};
@@ -20,17 +19,18 @@ use rustls::pki_types::ServerName;
 use tokio_rustls::TlsConnector;
 use url::Url;
 
-use super::bounded::{Bounded, Encrypted};
+use super::bounded::Bounded;
 use super::{Letter, words};
 use crate::config::Secrets;
 use crate::connection::deadline::answer_by;
 use crate::connection::outcome::{Failure, shortened};
-use crate::connection::{Connection, address, dial};
+use crate::connection::socket::{self, Socket};
+use crate::connection::{Connection, address};
 use crate::email;
 use crate::json::{self, Json};
 
-/// The most time until a connection stands.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Covers DNS and TCP. A resolver falls back to its second server only after five seconds.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long we wait to be seen off. It changes nothing any more.
 const FAREWELL: Duration = Duration::from_secs(1);
@@ -143,7 +143,7 @@ impl Smtp {
     }
 
     pub(super) async fn ping(&self, timeout: Duration) -> Result<String, Failure> {
-        let entered = tokio::time::timeout(timeout, self.enter(None)).await;
+        let entered = tokio::time::timeout(timeout, self.enter(Instant::now() + timeout)).await;
         let connection =
             entered.map_err(|_| Failure::NotDelivered("the mail server did not answer in time".to_owned()))??;
         let is_encrypted = self.encryption == Encryption::Always || connection.is_encrypted();
@@ -154,7 +154,7 @@ impl Smtp {
 
     /// All that comes before the mail itself. Whatever goes wrong here, the mail was not sent.
     async fn ask(&self, letter: &Letter, mail: &Message, until: Instant) -> Result<AsyncSmtpConnection, Failure> {
-        let mut connection = self.enter(Some(until)).await?;
+        let mut connection = self.enter(until).await?;
         let asked = self.ask_on(&mut connection, letter, mail).await;
         match asked {
             Ok(()) => Ok(connection),
@@ -197,11 +197,10 @@ impl Smtp {
     }
 
     /// A connection that is encrypted where it has to be, and logged in.
-    async fn enter(&self, until: Option<Instant>) -> Result<AsyncSmtpConnection, Failure> {
-        let addresses = dial::resolve(&self.host, self.port, self.allow_private).await?;
+    async fn enter(&self, until: Instant) -> Result<AsyncSmtpConnection, Failure> {
         let fail = |error: Error| self.failure(&error, Stage::Entrance, None);
         let hello = ClientId::Domain(self.from.email.domain().to_owned());
-        let stream = self.connect(&addresses, until).await?;
+        let stream = Box::new(self.connect(until).await?);
         let mut connection = AsyncSmtpConnection::connect_with_transport(stream, &hello).await.map_err(fail)?;
         if self.encryption == Encryption::Always {
             // Nothing is left to do.
@@ -232,19 +231,18 @@ impl Smtp {
     }
 
     /// A connection on which the mail server can say only so much, encrypted where it has to be from its first byte.
-    async fn connect(
-        &self,
-        addresses: &[SocketAddr],
-        until: Option<Instant>,
-    ) -> Result<Box<dyn AsyncTokioStream>, Failure> {
-        let stream = Bounded::connect(addresses, CONNECT_TIMEOUT, until).await.ok_or_else(|| self.broken_off())?;
+    async fn connect(&self, until: Instant) -> Result<Bounded, Failure> {
+        let connect = Socket::connect(&self.host, self.port, self.allow_private, until);
+        let socket = tokio::time::timeout(CONNECT_TIMEOUT, connect).await;
+        let socket = socket.map_err(|_| self.broken_off())??.ok_or_else(|| self.broken_off())?;
+        let peer = socket.peer_addr().map_err(|_| self.broken_off())?;
         if self.encryption == Encryption::Upgraded {
-            return Ok(Box::new(stream));
+            return Ok(Bounded::new(socket, peer));
         }
-        let tls = dial::encryption().map_err(|_| not_accepted())?;
+        let tls = socket::tls_config().map_err(|_| not_accepted())?;
         let name = ServerName::try_from(self.host.clone()).map_err(|_| not_accepted())?;
-        match TlsConnector::from(Arc::new(tls)).connect(name, stream).await {
-            Ok(stream) => Ok(Box::new(Encrypted(stream))),
+        match TlsConnector::from(Arc::new(tls)).connect(name, socket).await {
+            Ok(stream) => Ok(Bounded::new(stream, peer)),
             Err(error) if is_invalid(&error) => Err(not_accepted()),
             Err(_) => Err(self.broken_off()),
         }
@@ -366,7 +364,7 @@ async fn in_time<T>(until: Instant, work: impl Future<Output = Result<T, Failure
     }
 }
 
-/// Says goodbye, as one should (RFC 5321, section 4.1.1.10), and does not mind the answer.
+/// Sends QUIT (RFC 5321, section 4.1.1.10) and closes the connection, ignoring errors.
 async fn part(mut connection: AsyncSmtpConnection) {
-    let _ = tokio::time::timeout(FAREWELL, connection.quit()).await;
+    let _ = tokio::time::timeout(FAREWELL, connection.abort()).await;
 }

@@ -8,7 +8,7 @@ use url::Url;
 use crate::config::{Config, Secrets};
 use crate::connection::outcome::shortened;
 use crate::db::{self, DbError};
-use crate::erp::http::{Answer, Client};
+use crate::erp::http::{Client, Response};
 use crate::erp::{Failure, retry_after};
 use crate::json::Json;
 use crate::quota::Quota;
@@ -203,7 +203,7 @@ impl Asker {
     }
 }
 
-fn read(asked: &Url, answer: Answer) -> Result<String, NoAnswer> {
+fn read(asked: &Url, answer: Response) -> Result<String, NoAnswer> {
     let header = |name: &str| answer.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let is_unseen = asked.scheme() == "https" && header("link").starts_with("<http://");
     match answer.status {
@@ -292,11 +292,11 @@ mod tests {
             ),
         ] {
             let (name, value) = (header.0.parse().expect("it is a name"), header.1.parse().expect("it is a value"));
-            let answer = Answer {
+            let answer = Response {
                 status,
                 headers: [(name, value)].into_iter().collect(),
                 body: body.to_owned(),
-                ..Answer::default()
+                ..Response::default()
             };
             let url = Url::parse("https://shop.example/wp-json/wc/v3/orders").expect("it is an address");
             let said = read(&url, answer).expect_err("it is no list").to_string();
@@ -315,7 +315,7 @@ mod tests {
             (429, ("retry-after", "18446744073709551615"), [86_400; 2]),
         ] {
             let headers = [(header.0.parse().unwrap(), header.1.parse().unwrap())].into_iter().collect();
-            let answer = Answer { status, headers, ..Answer::default() };
+            let answer = Response { status, headers, ..Response::default() };
             let error = read(&"https://shop.example".parse().unwrap(), answer).unwrap_err();
             let after = |seconds| error.pause(Duration::from_secs(seconds)).unwrap().as_secs();
             assert_eq!([after(0), after(80)], pauses, "{status}");
@@ -325,7 +325,7 @@ mod tests {
     #[test]
     fn a_long_redirect_is_a_short_reason() {
         let headers = [("location".parse().unwrap(), "x".repeat(100_000).parse().unwrap())].into_iter().collect();
-        let answer = Answer { status: 302, headers, ..Answer::default() };
+        let answer = Response { status: 302, headers, ..Response::default() };
         assert!(read(&"https://shop.example".parse().unwrap(), answer).unwrap_err().to_string().len() < 500);
     }
 }

@@ -7,7 +7,7 @@ use url::Url;
 use super::passing::is_crash;
 use crate::connection::outcome::shortened;
 use crate::db;
-use crate::erp::http::{Answer, Client, Request, bearer_key, nothing_changed, retry_after};
+use crate::erp::http::{Client, Request, Response, bearer_key, nothing_changed, retry_after};
 use crate::erp::{Failure, value};
 use crate::json::{self, Json};
 
@@ -65,7 +65,7 @@ impl Api {
     /// `base` is where a browser finds Odoo.
     pub(super) fn new(client: &Client, base: Url, database: &str, key: (&str, &str)) -> Result<Api, Failure> {
         let (database, key_name) = (database.to_owned(), key.0.to_owned());
-        Ok(Api { client: client.for_one_host(), base, database, key: bearer_key(key, "Odoo")?, key_name, now: None })
+        Ok(Api { client: client.clone(), base, database, key: bearer_key(key, "Odoo")?, key_name, now: None })
     }
 
     /// The same, at the time of an attempt.
@@ -92,7 +92,7 @@ impl Api {
             .header("content-type", "application/json")
             .header("x-odoo-database", &self.database)
             .body(arguments.to_string());
-        let answer = self.client.send_up_to(request, MAX_ANSWER).await?;
+        let answer = self.client.send(request.max_response(MAX_ANSWER)).await?;
         Ok((self.meaning(&answer, (model, method))?, answer.date()))
     }
 
@@ -153,7 +153,7 @@ impl Api {
     }
 
     /// A page is never Odoo's answer to a call: its database is away or has another name, or a proxy speaks in its place.
-    fn meaning(&self, answer: &Answer, (model, method): (&str, &str)) -> Result<Said, Failure> {
+    fn meaning(&self, answer: &Response, (model, method): (&str, &str)) -> Result<Said, Failure> {
         let status = answer.status;
         if status == 429 {
             let retry_after = self.now.and_then(|now| retry_after(&answer.headers, now));

@@ -11,7 +11,7 @@ use super::value;
 use crate::connection::outcome::shortened;
 use crate::db;
 use crate::erp::Failure;
-use crate::erp::http::{Answer, Client, Request, bearer_key, nothing_changed, retry_after};
+use crate::erp::http::{Client, Request, Response, bearer_key, nothing_changed, retry_after};
 use crate::json::{self, Json};
 
 /// The most bytes of an answer. A page of changed sales fits, with a thousand lines each.
@@ -54,7 +54,7 @@ impl Rest {
             ));
         }
         let (key, key_name) = (bearer_key((key_name, key), "Tryton")?, key_name.to_owned());
-        Ok(Rest { client: client.for_one_host(), base: url, key, key_name, context: Vec::new(), now: None })
+        Ok(Rest { client: client.clone(), base: url, key, key_name, context: Vec::new(), now: None })
     }
 
     /// The same, with one more member in the context of its requests, such as the company whose accounts and prices count.
@@ -151,7 +151,7 @@ impl Rest {
     }
 
     async fn ask(&self, request: Request) -> Result<(Said, Option<db::Timestamp>), Failure> {
-        let answer = self.client.send_up_to(self.signed(request), MAX_ANSWER).await.map_err(nothing_changed)?;
+        let answer = self.client.send(self.signed(request).max_response(MAX_ANSWER)).await.map_err(nothing_changed)?;
         match answer.status {
             // After a question it is plain that nothing was done.
             503 => Err(Failure::Unavailable { detail: status_of(&answer), retry_after: self.retry_after(&answer) }),
@@ -161,7 +161,7 @@ impl Rest {
 
     async fn send(&self, request: Request, values: &Json) -> Result<Said, Failure> {
         let request = self.signed(request).header("content-type", "application/json").body(values.to_string());
-        let answer = self.client.send_up_to(request, MAX_ANSWER).await?;
+        let answer = self.client.send(request.max_response(MAX_ANSWER)).await?;
         self.meaning(&answer)
     }
 
@@ -184,7 +184,7 @@ impl Rest {
 
     /// What an answer says of a request that could change something. Tryton answers 400 both when it refuses, with JSON, and
     /// when it fails in the middle or its database is away, with a page of markup: then nobody knows.
-    fn meaning(&self, answer: &Answer) -> Result<Said, Failure> {
+    fn meaning(&self, answer: &Response) -> Result<Said, Failure> {
         let said = json::parse_answer(&answer.body).ok();
         // A gateway's errors have a `message`, too. Tryton's refusal (`JSONBadRequest`) has two more members.
         let is_trytons = |said: &&Json| said.get("status").is_some() && said.get("description").is_some();
@@ -217,7 +217,7 @@ impl Rest {
         }
     }
 
-    fn retry_after(&self, answer: &Answer) -> Option<std::time::Duration> {
+    fn retry_after(&self, answer: &Response) -> Option<std::time::Duration> {
         retry_after(&answer.headers, self.now?)
     }
 }
@@ -232,7 +232,7 @@ fn as_record(said: Said) -> Result<Said, Failure> {
     }
 }
 
-fn status_of(answer: &Answer) -> String {
+fn status_of(answer: &Response) -> String {
     format!("the ERP answered {}", answer.status)
 }
 

@@ -180,7 +180,7 @@ impl Woocommerce {
         let (key, secret) = key.trim().split_once(':').ok_or_else(no_key)?;
         let options: Value = serde_json::from_str(&connection.options).unwrap_or_default();
         Ok(Woocommerce {
-            client: gateways.access.client.for_one_host(),
+            client: gateways.access.client.clone(),
             home: url.as_str().trim_end_matches('/').to_owned(),
             key: (key.to_owned(), secret.to_owned()),
             heading: options["note"].as_str().unwrap_or("Shipped").to_owned(),
@@ -302,7 +302,7 @@ impl Woocommerce {
             (400..=407 | 409..=428 | 430..=499, Some(said)) if said.text("code").is_some() => {
                 Err(Failure::Refused(detail()))
             }
-            (503, _) if method != "GET" && answer.may_have_got_through() => Err(Failure::Unknown(detail())),
+            (503, _) if method != "GET" && answer.may_have_reached_upstream() => Err(Failure::Unknown(detail())),
             // A 4xx without a code of WordPress comes from a firewall or a gateway.
             (400..=499 | 503, _) => {
                 let is_meant = |wish: &Duration| (answer.status, *wish) != (503, DURING_AN_UPDATE);
