@@ -6,7 +6,6 @@ mod bad;
 mod cors;
 mod database;
 mod environment;
-mod secrets;
 mod settings;
 
 use std::io::{self, IsTerminal};
@@ -15,17 +14,13 @@ use std::thread;
 use std::time::Duration;
 
 pub use bad::BadSetting;
+pub use connector::{SECRET_PREFIX, Secrets};
 pub use cors::CorsOrigins;
 pub use database::DatabaseUrl;
 pub use environment::refuse_unknown;
-pub use secrets::Secrets;
 pub use settings::settings;
 
 use settings::{Variables, address, allowing, duration, duration_from, log_filter, number, switch, word_or};
-
-/// The prefix of the variables that hold secrets of connections. They are no settings: their names are free, and only
-/// what bears this prefix can be named as the secret of a connection, so that no other variable can be sent out.
-pub const SECRET_PREFIX: &str = "ORDERS_SECRET_";
 
 const DATABASE_URLS: &str = "sqlite://<path of a file> or postgres://<user>:<password>@<host>:<port>/<database>, with '@', '/', '%' \
     and blanks in a password percent-encoded, and several servers as @db1,db2/ and not as host=";
@@ -155,7 +150,7 @@ impl Config {
     pub fn from_env() -> Result<Config, BadSetting> {
         let variables = environment::variables()?;
         refuse_unknown(variables.keys().map(String::as_str))?;
-        let secrets = Secrets::among(&variables);
+        let secrets = variables.clone().into_iter().collect();
         let config = Config::read(|name| variables.get(name).cloned())?;
         // As with `?host=a,b`, the service would not choose among those servers itself.
         if let Some(hosts) =

@@ -1,8 +1,5 @@
 //! The connection of a tenant to its ERP, its mail server or one of its shops: a row for each, so that it can be changed while
 //! the service runs. It names the variable that holds the secret, and never holds the secret.
-//!
-//! Below it is what an ERP and a mail server have in common: the address that may be connected to, and the
-//! [`outcome`] of a message.
 
 use std::time::Duration;
 
@@ -13,14 +10,12 @@ use crate::db::schema::connections;
 use crate::db::{self, Clock, Db, DbError};
 use crate::{locked_on_db, on_db};
 
-pub(crate) mod address;
-pub(crate) mod deadline;
 mod destination;
 pub mod outcome;
 pub mod poll;
-pub(crate) mod public_address;
-pub(crate) mod socket;
 
+pub(crate) use connector::deadline;
+pub use connector::erp::none::KIND as NO_ERP;
 pub use destination::Destination;
 
 /// Runs a statement about `connections`, or the same about `shop_connections`, which has the same columns. Shops have that table because
@@ -98,8 +93,17 @@ pub struct Connection {
     pub created_at: db::Timestamp,
 }
 
-/// The connection kind of a tenant without an ERP. A missing connection is different: messages then wait until an ERP is connected.
-pub const NO_ERP: &str = "none";
+impl<'a> From<&'a Connection> for connector::Settings<'a> {
+    fn from(connection: &'a Connection) -> Self {
+        connector::Settings {
+            tenant_id: &connection.tenant_id,
+            kind: &connection.kind,
+            url: connection.url.as_deref(),
+            secret_name: connection.secret_name.as_deref(),
+            options: &connection.options,
+        }
+    }
+}
 
 /// The connection of the tenant.
 pub fn find(db: &mut Db, tenant_id: &str, destination: Destination) -> Result<Option<Connection>, DbError> {

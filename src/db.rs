@@ -42,8 +42,7 @@ pub use postgres::Postgres;
 /// itself how long it waits.
 pub const LOCK_WAIT: Duration = Duration::from_secs(1);
 
-/// An instant of the database's clock, in UTC.
-pub type Timestamp = chrono::NaiveDateTime;
+pub use model::time::{Timestamp, from_rfc3339, rfc3339};
 
 /// One connection to one of the two databases.
 #[allow(missing_debug_implementations, reason = "connections of Diesel have no Debug")]
@@ -269,19 +268,4 @@ impl Db {
             TransactionManagerStatus::Valid(status) if status.transaction_depth().is_none()
         ))
     }
-}
-
-/// An instant as the API writes it: RFC 3339 in UTC, with milliseconds.
-#[must_use]
-pub fn rfc3339(instant: Timestamp) -> String {
-    instant.and_utc().to_rfc3339_opts(chrono::SecondsFormat::Millis, true)
-}
-
-/// The instant in a text of RFC 3339 in UTC, to the millisecond: as
-/// precise as [`rfc3339`] shows it, and as both databases keep it. `None` for any other text.
-#[must_use]
-pub fn from_rfc3339(text: &str) -> Option<Timestamp> {
-    use chrono::SubsecRound;
-    let instant = Timestamp::parse_from_str(text, "%Y-%m-%dT%H:%M:%S%.fZ").ok()?;
-    Some(instant.trunc_subsecs(3))
 }

@@ -37,9 +37,8 @@ pub mod outbox;
 
 pub mod idempotency;
 
-pub mod erp;
-
-pub mod mail;
+pub mod connectors;
+pub use {connectors as erp, connectors as mail};
 
 pub mod connection;
 
@@ -69,10 +68,6 @@ pub mod quota;
 
 pub mod problem;
 
-pub mod body;
+pub mod precondition;
 
-pub mod email;
-
-pub mod json;
-
-pub mod money;
+pub use model::{body, email, json, money, token_enum};

@@ -7,8 +7,9 @@ use crate::db::schema::messages;
 use crate::db::{self, Db, DbError};
 use crate::{on_db, text_enum};
 
-pub mod recipient;
 pub mod template;
+
+pub use model::recipient;
 
 text_enum! {
     /// How far a message is.

@@ -1,39 +1,11 @@
-//! Payments: what was paid for an order, as the shop tells it; how it is stored, and found again by its reference.
+//! The `payments` table.
 
 use diesel::prelude::*;
+pub use model::payment::Payment;
 
-use crate::body::{CurrencyCode, Instant, PositiveDecimal, Text, Violations};
 use crate::db::schema::payments;
 use crate::db::{self, Db, DbError};
-use crate::json::Json;
-use crate::money::{Currency, exact};
 use crate::on_db;
-
-crate::body! {
-    /// A payment of an order.
-    #[rules(the_amount_fits_the_currency)]
-    pub struct Payment {
-        /// The order that was paid.
-        order_id: Text<1, 64>,
-        /// What was paid: greater than 0, with at most the currency's minor digits (JPY 0, EUR 2, KWD 3).
-        amount: PositiveDecimal<15, 6>,
-        /// The currency of the order: ISO 4217, either case in.
-        currency: CurrencyCode,
-        /// The shop's name of the method, such as `card`, `bank_transfer` or `cod`.
-        method: Text<1, 255>,
-        /// The payment provider's name of the payment, unique in the order for ever.
-        reference: Option<Text<1, 255>>,
-        /// When it was paid.
-        paid_at: Option<Instant>,
-    }
-}
-
-fn the_amount_fits_the_currency(body: &Json, violations: &mut Violations) {
-    let (amount, currency) = (body.text("amount").and_then(exact), body.text("currency").and_then(Currency::from_code));
-    if let Some((amount, currency)) = amount.zip(currency) {
-        violations.check_digits("/amount", amount, currency);
-    }
-}
 
 /// A payment as it is stored.
 #[derive(Clone, Debug, Queryable, Selectable, Insertable)]

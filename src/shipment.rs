@@ -3,91 +3,14 @@
 use std::collections::HashMap;
 
 use diesel::prelude::*;
+pub use model::shipment::*;
 use rust_decimal::Decimal;
-use url::Url;
 
-use crate::body::{Body, Instant, List, PositiveDecimal, Text, Violation, Violations, code};
+use crate::body::{Body, Violation, Violations, code};
 use crate::db::schema::shipments;
 use crate::db::{self, Db, DbError, PlannedAnew};
-use crate::json::Json;
 use crate::on_db;
-use crate::order::{Fulfilment, LineKind, MAX_LINES, Order, OrderLine, rows};
-
-/// The most characters of the ERP's name of a shipment.
-pub const MAX_SHIPMENT_NAME: usize = 64;
-
-/// The most characters of a carrier's name, and of its number of a parcel.
-pub const MAX_TRACKING_TEXT: usize = 255;
-
-/// The most characters of the address at which a parcel is followed.
-pub const MAX_TRACKING_URL: usize = 2_000;
-
-type Carrier = Text<1, MAX_TRACKING_TEXT>;
-type TrackingNumber = Text<1, MAX_TRACKING_TEXT>;
-type TrackingUrl = Text<1, MAX_TRACKING_URL>;
-
-crate::body! {
-    /// A shipment of an order, or of a part of it.
-    #[rules(the_parcel_can_be_followed)]
-    pub struct Shipment {
-        /// The order that was shipped.
-        order_id: Text<1, 64>,
-        /// The ERP's own name of the shipment, such as the number of the delivery note; unique in the order for ever.
-        external_shipment_id: Text<1, MAX_SHIPMENT_NAME>,
-        /// Who carries it, such as `DHL`.
-        carrier: Option<Carrier>,
-        /// The carrier's number of the parcel.
-        tracking_number: Option<TrackingNumber>,
-        /// Where the customer can follow the parcel: an address with `https://` or `http://`.
-        tracking_url: Option<TrackingUrl>,
-        /// When it left the warehouse.
-        shipped_at: Option<Instant>,
-        /// What is in it. Without items it is all that is open of the order.
-        items: List<ShippedLine, 0, MAX_LINES>,
-    }
-
-    /// What was shipped of a line of the order.
-    pub struct ShippedLine {
-        /// The `lineId` of the order's line.
-        line_id: Text<1, 64>,
-        /// How much of the line: at most 9 digits before and 6 after the point.
-        qty: PositiveDecimal<9, 6>,
-    }
-
-    /// How a shipment can be followed.
-    #[rules(the_parcel_can_be_followed)]
-    pub struct Tracking {
-        /// Who carries it, such as `DHL`.
-        carrier: Option<Carrier>,
-        /// The carrier's number of the parcel.
-        tracking_number: Option<TrackingNumber>,
-        /// Where the customer can follow the parcel: an address with `https://` or `http://`.
-        tracking_url: Option<TrackingUrl>,
-        /// When it left the warehouse.
-        shipped_at: Option<Instant>,
-    }
-}
-
-/// The address is shown to people as a link, so that nothing else may stand there.
-fn the_parcel_can_be_followed(body: &Json, violations: &mut Violations) {
-    let is_address = |text: &str| Url::parse(text).is_ok_and(|url| ["https", "http"].contains(&url.scheme()));
-    if body.text("trackingUrl").is_some_and(|text| !is_address(text)) {
-        violations.add(
-            "/trackingUrl",
-            code::NOT_A_URL,
-            "This must be an address that begins with https:// or http://.",
-        );
-    }
-}
-
-impl Shipment {
-    /// The same shipment with this tracking in the place of its own.
-    #[must_use]
-    pub fn followed_by(self, tracking: Tracking) -> Shipment {
-        let Tracking { carrier, tracking_number, tracking_url, shipped_at } = tracking;
-        Shipment { carrier, tracking_number, tracking_url, shipped_at, ..self }
-    }
-}
+use crate::order::{Fulfilment, LineKind, Order, OrderLine, rows};
 
 /// How much of a line has left the warehouse already.
 fn shipped_of(line: &OrderLine, before: &[Shipment]) -> Decimal {

@@ -3,7 +3,6 @@
 
 use super::create_order::{new_order, reject_duplicate, write_order};
 use super::{Command, Method, Spec, cause, require_room};
-use crate::body::precondition::Precondition;
 use crate::body::{Body, Violation};
 use crate::connection;
 use crate::db::DbError;
@@ -18,6 +17,7 @@ use crate::order::rows::{self, OrderRow};
 use crate::order::{Fulfilment, Order, Status};
 use crate::outbox;
 use crate::outbox::refused;
+use crate::precondition::Precondition;
 use crate::problem::{Code, Problem};
 
 /// The desired order, and the precondition for storing it.

@@ -44,7 +44,7 @@ fn rules() -> impl Iterator<Item = &'static Rule> {
 fn the_sources_keep_every_rule() {
     let mut sources = source::read("src");
     assert!(sources.len() > 5, "the sources were not found");
-    sources.extend(source::read("tests"));
+    sources.extend(["crates", "tests"].into_iter().flat_map(source::read));
 
     let mut report = Vec::new();
     for rule in rules() {
@@ -66,7 +66,8 @@ fn each_test_that_the_page_on_security_names_is_there() {
     let named: Vec<&str> =
         last_cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).filter(|name| name.contains('_')).collect();
     assert!(named.len() > 20, "the tables were not found: {named:?}");
-    let sources: Vec<String> = ["src", "tests"].into_iter().flat_map(source::read).map(|source| source.text).collect();
+    let sources: Vec<String> =
+        ["src", "crates", "tests"].into_iter().flat_map(source::read).map(|source| source.text).collect();
     for name in named {
         let begin = format!("fn {name}(");
         assert!(sources.iter().any(|text| text.contains(&begin)), "there is no test {name}");

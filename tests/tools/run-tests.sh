@@ -36,6 +36,8 @@ fi
 
 awk '
     $1 == "Running" { program = $2 == "unittests" ? $3 : $2 }
+    # Every crate has a src/lib.rs, so take the name of the crate from the path of the test binary.
+    $1 == "Running" && $3 == "src/lib.rs" { program = $4; sub(/.*\//, "", program); sub(/-.*/, "", program) }
     /^test .* \.\.\. FAILED$/ { names = names "\n  " program ": " $2 }
     /^test .*::sqlite \.\.\. ok$/ { sqlite++ }
     /^test .*::postgres \.\.\. ok$/ { postgres++ }

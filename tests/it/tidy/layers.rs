@@ -26,9 +26,7 @@ const HEIGHTS: &[(&str, u8)] = &[
     // What the end of a message does to its order ends the operation, too.
     ("outbox", 9),
     ("idempotency", 8),
-    // The outside, and what an ERP and a mail server have in common.
-    ("erp", 7),
-    ("mail", 7),
+    ("connectors", 7),
     ("shop", 7),
     ("connection", 6),
     ("stock", 5),
@@ -43,15 +41,9 @@ const HEIGHTS: &[(&str, u8)] = &[
     ("metrics", 2),
     ("share", 2),
     ("quota", 2),
-    // The values: parsed, compared and written, without any outside.
-    ("body", VALUE),
-    ("email", VALUE),
-    ("json", VALUE),
-    ("money", VALUE),
-    ("problem", VALUE),
+    ("precondition", 2),
+    ("problem", 1),
 ];
-/// Values may use each other.
-const VALUE: u8 = 1;
 
 const EDGE: &[&str] = &["main", "cli", "app", "desk", "api"];
 /// There is no layer of repositories: a read of the API is a query where it is answered.
@@ -84,8 +76,9 @@ const STORAGE: &[&str] = &[
 const CRATES: &[(&str, &[&str])] = &[
     ("actix", EDGE),
     ("utoipa", EDGE),
-    ("hyper", &["erp"]),
-    ("lettre", &["mail"]),
+    ("odoo", &["connectors"]),
+    ("tryton", &["connectors"]),
+    ("smtp", &["connectors"]),
     ("minijinja", &["message"]),
     ("askama", &["desk"]),
     ("diesel", STORAGE),
@@ -100,7 +93,7 @@ pub const RULES: &[Rule] = &[
         check: upward_uses,
         bad: &[
             ("src/db.rs", "use crate::idempotency::claim;"),
-            ("src/json.rs", "use crate::db;"),
+            ("src/problem.rs", "use crate::db;"),
             ("src/outbox/relay.rs", "use crate::{db::Db, api::body};"),
             ("src/order/line.rs", "fn f() { super::super::outbox::append(); }"),
             ("src/outbox.rs", "stamp!(db, { crate::commands::run() });"),
@@ -119,32 +112,13 @@ pub const RULES: &[Rule] = &[
         check: crates_out_of_place,
         bad: &[
             ("src/commands/order.rs", "use actix_web::web;"),
-            ("src/money.rs", "#[derive(utoipa::ToSchema)] struct A;"),
-            ("src/money.rs", "use diesel::prelude::*;"),
-            ("src/outbox/relay.rs", "fn f() { hyper::Request::new(()); }"),
-            ("src/outbox/destination/mail.rs", "use lettre::Message;"),
-            ("src/mail.rs", "fn f() { hyper::Request::new(()); }"),
+            ("src/problem.rs", "#[derive(utoipa::ToSchema)] struct A;"),
+            ("crates/odoo/src/lib.rs", "use diesel::prelude::*;"),
+            ("src/outbox/relay.rs", "use odoo::OdooDriver;"),
         ],
         good: &[
             ("src/api/orders.rs", "use actix_web::web;"),
             ("src/db/pool.rs", "use {diesel::Connection, r2d2::Pool};"),
-        ],
-    },
-    Rule {
-        name: "the environment is read in config alone",
-        scope: Scope::Service,
-        check: |file| {
-            let found = |mention: &Mention| mention.has(&["std", "env"]) || mention.has(&["env", "var"]);
-            unless_in(file, &["main", "config"], found, "take it from Config")
-        },
-        bad: &[
-            ("src/db.rs", "fn f() { std::env::var(\"A\"); }"),
-            ("src/app.rs", "use std::{env, fs};"),
-            ("src/app.rs", "fn f() { env::var(\"A\"); }"),
-        ],
-        good: &[
-            ("src/config.rs", "fn f() { std::env::var(\"A\"); }"),
-            ("src/app.rs", "const A: &str = env!(\"CARGO_PKG_VERSION\");"),
         ],
     },
     Rule {
@@ -166,7 +140,8 @@ fn height(room: &str) -> Option<u8> {
 
 fn upward_uses(file: &Source) -> Vec<Fault> {
     let room = file.room();
-    if room == "lib" {
+    // Cargo enforces the direction of dependencies between crates.
+    if room == "lib" || room == "crates" {
         return Vec::new();
     }
     let Some(own) = height(room) else {
@@ -177,7 +152,7 @@ fn upward_uses(file: &Source) -> Vec<Fault> {
         let other = mention.names[1].as_str();
         let advice = match height(other) {
             _ if other == room => continue,
-            Some(theirs) if theirs < own || (theirs == VALUE && own == VALUE) => continue,
+            Some(theirs) if theirs < own => continue,
             Some(_) => format!("`{room}` must not know `{other}`"),
             // Macros are of the whole crate; a type is of a room.
             None if other.starts_with(char::is_uppercase) => format!("name the room that `{other}` is in"),

@@ -1,0 +1,47 @@
+//! No ERP: what a person says of a tenant that has none. Its commands then leave no messages. Those that waited for an ERP until
+//! it was said end here, without anybody being told.
+
+use model::time::Timestamp;
+
+use super::{Access, Driver, Failure, Gateway, Notice, Outgoing, Pending, Receipt, Verification};
+use crate::Settings;
+
+/// The connection kind of a tenant without an ERP. Without any connection, messages wait instead.
+pub const KIND: &str = "none";
+
+/// The tenants without an ERP.
+pub struct NoErpDriver;
+
+impl Driver for NoErpDriver {
+    fn name(&self) -> &'static str {
+        KIND
+    }
+
+    fn is_remote(&self) -> bool {
+        false
+    }
+
+    fn open(&self, _: Settings<'_>, _: &Access) -> Result<Box<dyn Gateway>, Failure> {
+        Ok(Box::new(NoErp))
+    }
+}
+
+struct NoErp;
+
+impl Gateway for NoErp {
+    fn verification(&self, _: Notice) -> Verification {
+        Verification::AskAPerson
+    }
+
+    fn ping(&self, _: Timestamp) -> Pending<'_, String> {
+        Box::pin(async { Ok("this tenant has no ERP, as somebody said; its orders are told to nobody".to_owned()) })
+    }
+
+    fn find<'a>(&'a self, _: &'a Outgoing) -> Pending<'a, Option<Receipt>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    fn tell<'a>(&'a self, _: &'a Outgoing) -> Pending<'a, Receipt> {
+        Box::pin(async { Err(Failure::NoDestination) })
+    }
+}

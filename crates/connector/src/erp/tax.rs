@@ -1,0 +1,249 @@
+//! Which tax of the ERP's stands for a rate of an order. Where several fit, a person chooses, for every country or for one: a rate of
+//! 21 % is that of six countries, and each wants its own tax. Nothing is guessed.
+
+use std::cell::RefCell;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::body::is_country;
+use model::money::exact;
+use model::order::Order;
+use rust_decimal::Decimal;
+
+use super::Failure;
+use super::options::Named;
+
+/// The most taxes of an ERP: each rate of an order is compared with all of them.
+const MAX_TAXES: usize = 5_000;
+
+/// A tax on sales.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Tax {
+    pub id: i64,
+    pub name: String,
+    /// In percent.
+    pub rate: Decimal,
+    /// Whether prices include it.
+    pub included: bool,
+    /// The country that its name tells, such as `21.0% ES VAT`: so Odoo calls those of the one-stop shop. It may make an order wait for a
+    /// person, but it chooses no tax.
+    country: Option<String>,
+}
+
+impl Tax {
+    pub fn new(id: i64, name: String, rate: Decimal, included: bool) -> Tax {
+        let country = name.split_whitespace().find(|word| is_country(word)).map(str::to_owned);
+        Tax { id, name, rate: rate.normalize(), included, country }
+    }
+}
+
+/// What a choice is for: `21`, or `ES:21`.
+pub fn key(name: &str) -> (Option<&str>, &str) {
+    name.split_once(':').map_or((None, name), |(country, rate)| (Some(country), rate))
+}
+
+/// Makes sure that each choice can be read, and that none is there twice, however its rate is written.
+pub fn check(choices: &[Named]) -> Result<(), String> {
+    let mut known = BTreeMap::new();
+    for Named(name, _) in choices {
+        let (country, rate) = key(name);
+        let rate = exact(rate).ok_or_else(|| format!("'{rate}' is no rate in percent; write it like 19 or 5.5"))?;
+        if let Some(country) = country.filter(|country| !is_country(country)) {
+            return Err(format!("'{country}' is no country; write the tax of one like ES:21=57"));
+        }
+        if let Some(before) = known.insert((country, rate), name) {
+            return Err(format!("the rate {before} is there twice, also as {name}; one tax belongs to it"));
+        }
+    }
+    Ok(())
+}
+
+/// The tax that was named for a rate, in one country or in all.
+fn chosen(choices: &[Named], country: Option<&str>, rate: Decimal) -> Option<i64> {
+    let fits = |name: &str| key(name) == (country, key(name).1) && exact(key(name).1) == Some(rate);
+    choices.iter().find(|Named(name, _)| fits(name)).map(|Named(_, id)| i64::from(*id))
+}
+
+/// Where the goods of an order go, which decides about its taxes; else where the invoice goes.
+fn country(order: &Order) -> Option<&str> {
+    let addresses = [&order.shipping_address, &order.billing_address];
+    addresses.into_iter().flatten().find_map(|address| address.country.as_deref())
+}
+
+/// The taxes for the rates of one order. Each rate is looked for once: an order may name it 50,000 times.
+pub struct OfOrder<'a> {
+    taxes: &'a [Tax],
+    included: bool,
+    country: Option<&'a str>,
+    choices: &'a [Named],
+    found: RefCell<BTreeMap<Decimal, Option<&'a Tax>>>,
+}
+
+impl<'a> OfOrder<'a> {
+    /// `included`: the prices that the ERP gets may include tax.
+    pub fn new(order: &'a Order, included: bool, taxes: &'a [Tax], choices: &'a [Named]) -> OfOrder<'a> {
+        OfOrder { taxes, included, country: country(order), choices, found: RefCell::default() }
+    }
+
+    /// The tax for a rate. `None`: the ERP has none.
+    pub fn of_rate(&self, rate: Decimal) -> Result<Option<&'a Tax>, Failure> {
+        Ok(match self.found.borrow_mut().entry(rate) {
+            Entry::Occupied(known) => *known.get(),
+            Entry::Vacant(new) => *new.insert(of_rate(self.taxes, (rate, self.included), self.country, self.choices)?),
+        })
+    }
+}
+
+fn of_rate<'a>(
+    taxes: &'a [Tax],
+    (rate, included): (Decimal, bool),
+    country: Option<&str>,
+    choices: &[Named],
+) -> Result<Option<&'a Tax>, Failure> {
+    if taxes.len() > MAX_TAXES {
+        return Err(Failure::Misconfigured(format!(
+            "the ERP has more than {MAX_TAXES} taxes on sales; archive those of the past"
+        )));
+    }
+    // A price with tax can be said without it, but not the other way. A tax of nothing is in every price.
+    let of_rate: Vec<&Tax> =
+        taxes.iter().filter(|tax| tax.rate == rate && (included || !tax.included || rate.is_zero())).collect();
+    if let Some(id) = country.and_then(|country| chosen(choices, Some(country), rate)) {
+        let none = || Failure::Conflict(format!("the ERP's tax {id} is none of {rate} % that fits; choose another"));
+        return of_rate.into_iter().find(|tax| tax.id == id).map(Some).ok_or_else(none);
+    }
+    let alike: Vec<&Tax> = of_rate.iter().copied().filter(|tax| tax.included == included).collect();
+    let of_country = |taxes: &[&Tax]| country.is_some() && taxes.iter().any(|tax| tax.country.as_deref() == country);
+    let is_alike = !alike.is_empty() && !rate.is_zero() && (of_country(&alike) || !of_country(&of_rate));
+    let fitting = if is_alike { alike } else { of_rate };
+    let general = chosen(choices, None, rate);
+    let is_foreign = |tax: &Tax| tax.country.as_deref().zip(country).is_some_and(|(named, ours)| named != ours);
+    match (fitting.iter().find(|tax| Some(tax.id) == general), fitting.as_slice()) {
+        // Odoo's one-stop shop may have 13 % for Greece alone, though Austria has this rate, too.
+        (None, [tax]) if is_foreign(tax) && !rate.is_zero() => Err(Failure::Conflict(format!(
+            "the only tax that fits has the name of another country; make one for {}, or choose it all the same: {}",
+            country.unwrap_or_default(),
+            written(tax, country)
+        ))),
+        (Some(tax), _) | (None, [tax]) => Ok(Some(tax)),
+        (None, []) => Ok(None),
+        // No tax is as much as one of nothing; an accountant who wants one named names it.
+        (None, _) if rate.is_zero() => Ok(None),
+        (None, several) => {
+            let each = several.iter().map(|tax| written(tax, None)).collect::<Vec<_>>().join(", ");
+            let alone = country.map(|country| format!("; for {country} alone write --tax {country}:{rate}=ID"));
+            let alone = alone.unwrap_or_default();
+            Err(Failure::Conflict(format!("the ERP has several taxes that fit; choose one: {each}{alone}")))
+        }
+    }
+}
+
+/// A tax as a person chooses it.
+fn written(Tax { id, name, rate, .. }: &Tax, country: Option<&str>) -> String {
+    let country = country.map(|country| format!("{country}:")).unwrap_or_default();
+    format!("--tax {country}{rate}={id} ('{name}')")
+}
+
+/// What a person still has to choose: a line for each rate that several taxes have.
+pub fn choices(taxes: &[Tax], choices: &[Named]) -> Vec<String> {
+    let rates: BTreeSet<(Decimal, bool)> =
+        taxes.iter().filter(|tax| !tax.rate.is_zero()).map(|tax| (tax.rate, tax.included)).collect();
+    let of = |(rate, included): (Decimal, bool)| {
+        let fitting: Vec<&Tax> = taxes.iter().filter(|tax| (tax.rate, tax.included) == (rate, included)).collect();
+        let is_named = |tax: &&&Tax| choices.iter().any(|Named(_, id)| i64::from(*id) == tax.id);
+        let general = chosen(choices, None, rate).is_some_and(|id| fitting.iter().any(|tax| tax.id == id));
+        let open = fitting.iter().filter(|tax| !is_named(tax) && (!general || tax.country.is_some()));
+        let open = open.map(|tax| written(tax, tax.country.as_deref())).collect::<Vec<_>>().join(" ");
+        let question = if general {
+            format!("a country may have a tax of {rate} % of its own")
+        } else {
+            format!("the ERP has several taxes of {rate} %; choose one, or one for each country")
+        };
+        (fitting.len() > 1 && !open.is_empty()).then(|| format!("{question}: {open}"))
+    };
+    rates.into_iter().filter_map(of).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use rust_decimal::Decimal;
+
+    use super::{Tax, check, choices, of_rate};
+    use crate::erp::options::Named;
+
+    fn taxes() -> Vec<Tax> {
+        let tax = |id, name: &str, rate: i64, included| Tax::new(id, name.to_owned(), rate.into(), included);
+        vec![
+            tax(14, "21%", 21, false),
+            tax(57, "21.0% ES VAT", 21, false),
+            tax(58, "21.0% NL VAT", 21, false),
+            tax(16, "21% incl", 21, true),
+            tax(10, "0% export", 0, false),
+            tax(11, "0% EU", 0, false),
+            tax(17, "12%", 12, false),
+        ]
+    }
+
+    fn named(all: &[&str]) -> Vec<Named> {
+        all.iter().map(|text| text.parse().expect("it can be read")).collect()
+    }
+
+    #[test]
+    fn a_choice_for_a_country_comes_first_and_the_general_one_holds_for_the_rest() {
+        let both = ["21=14", "ES:21.0=57"];
+        for (rate, included, country, choices, found) in [
+            (21, false, Some("ES"), &both[..], Ok(Some(57))),
+            (21, true, Some("ES"), &both, Ok(Some(57))),
+            (21, false, Some("NL"), &both, Ok(Some(14))),
+            (21, false, None, &both, Ok(Some(14))),
+            (21, false, Some("ES"), &[], Err(())),
+            // The only one that prices include; but not for a country that has a tax of its own.
+            (21, true, Some("CZ"), &[], Ok(Some(16))),
+            (21, true, Some("ES"), &[], Err(())),
+            (21, false, Some("ES"), &["ES:21=17"], Err(())),
+            (12, true, Some("ES"), &[], Ok(Some(17))),
+            (0, true, Some("ES"), &["0=10"], Ok(Some(10))),
+            (0, true, Some("ES"), &[], Ok(None)),
+            (19, false, None, &[], Ok(None)),
+        ] {
+            let taxes = taxes();
+            let tax = of_rate(&taxes, (Decimal::from(rate), included), country, &named(choices));
+            let tax = tax.map(|tax| tax.map(|tax| tax.id)).map_err(drop);
+            assert_eq!(tax, found, "{rate} {included} {country:?} {choices:?}");
+        }
+    }
+
+    #[test]
+    fn the_only_tax_of_a_rate_needs_a_choice_when_it_is_that_of_another_country() {
+        let rate = Decimal::from(13);
+        let taxes = [Tax::new(73, "13.0% GR VAT".to_owned(), rate, false)];
+        let found = |country: Option<&str>, choices: &[&str]| {
+            of_rate(&taxes, (rate, true), country, &named(choices)).map(|tax| tax.map(|tax| tax.id)).map_err(drop)
+        };
+        assert_eq!(found(Some("AT"), &[]), Err(()));
+        assert_eq!(found(Some("AT"), &["GR:13=73"]), Err(()));
+        assert_eq!(found(Some("AT"), &["AT:13=73"]), Ok(Some(73)));
+        assert_eq!(found(Some("AT"), &["13=73"]), Ok(Some(73)));
+        assert_eq!(found(Some("GR"), &[]), Ok(Some(73)));
+        assert_eq!(found(None, &[]), Ok(Some(73)));
+    }
+
+    #[test]
+    fn a_person_is_shown_what_is_open_as_it_is_written() {
+        let all = "--tax 21=14 ('21%') --tax ES:21=57 ('21.0% ES VAT') --tax NL:21=58 ('21.0% NL VAT')";
+        let open = format!("the ERP has several taxes of 21 %; choose one, or one for each country: {all}");
+        assert_eq!(choices(&taxes(), &[]), [open]);
+        let rest = "a country may have a tax of 21 % of its own: --tax NL:21=58 ('21.0% NL VAT')";
+        assert_eq!(choices(&taxes(), &named(&["21=14", "ES:21=57"])), [rest]);
+        assert_eq!(choices(&taxes(), &named(&["21=14", "ES:21=57", "NL:21=58"])), [""; 0]);
+    }
+
+    #[test]
+    fn a_choice_is_a_rate_and_perhaps_a_country_each_once() {
+        assert_eq!(check(&named(&["21=1", "ES:21=2", "5.5=3"])), Ok(()));
+        for wrong in [&["nineteen=1"][..], &["es:21=1"], &["XX:21=1"], &["21=1", "21.0=2"], &["ES:21=1", "ES:21.00=2"]]
+        {
+            assert!(check(&named(wrong)).is_err(), "{wrong:?}");
+        }
+    }
+}

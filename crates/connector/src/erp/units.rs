@@ -1,0 +1,49 @@
+//! Units of measure: how ERPs call what has a code in UN/ECE recommendation 20.
+
+/// The units that are known: their code, the symbol that Tryton shows, and the name that Odoo gives them in every language. Pieces are
+/// not among them: they are counted in the unit of the product.
+const KNOWN: &[(&str, &str, &str)] = &[
+    ("KGM", "kg", "product_uom_kgm"),
+    ("GRM", "g", "product_uom_gram"),
+    ("TNE", "t", "product_uom_ton"),
+    ("LBR", "lb", "product_uom_lb"),
+    ("ONZ", "oz", "product_uom_oz"),
+    ("SEC", "s", ""),
+    ("MIN", "min", ""),
+    ("HUR", "h", "product_uom_hour"),
+    ("DAY", "d", "product_uom_day"),
+    ("MTR", "m", "product_uom_meter"),
+    ("KMT", "km", "product_uom_km"),
+    ("CMT", "cm", "product_uom_cm"),
+    ("MMT", "mm", "product_uom_millimeter"),
+    ("FOT", "ft", "product_uom_foot"),
+    ("YRD", "yd", "product_uom_yard"),
+    ("INH", "in", "product_uom_inch"),
+    ("LTR", "l", "product_uom_litre"),
+    ("MTQ", "m³", "product_uom_cubic_meter"),
+    ("CMQ", "cm³", ""),
+    ("MTK", "m²", "uom_square_meter"),
+    ("CMK", "cm²", ""),
+    ("HAR", "ha", ""),
+    ("JOU", "J", ""),
+    ("KWH", "kW⋅h", ""),
+    ("MWH", "MW⋅h", ""),
+];
+
+/// The codes for pieces.
+const PIECES: [&str; 3] = ["C62", "H87", "EA"];
+
+/// Whether a unit counts pieces, which every product does in its own unit.
+pub fn counts_pieces(code: &str) -> bool {
+    PIECES.contains(&code)
+}
+
+/// The symbol of a unit, where it is known.
+pub fn symbol(code: &str) -> Option<&'static str> {
+    KNOWN.iter().find(|(known, ..)| *known == code).map(|(_, symbol, _)| *symbol)
+}
+
+/// The name of a unit in Odoo's own data, where it is there.
+pub fn odoo_name(code: &str) -> Option<&'static str> {
+    KNOWN.iter().find(|(known, ..)| *known == code).map(|(.., name)| *name).filter(|name| !name.is_empty())
+}

@@ -1,0 +1,305 @@
+//! The HTTP client for ERPs and shops: one connection per request, no retries, redirects or
+//! proxies. A failure says whether the request was not sent or its outcome is unknown.
+//!
+//! It uses hyper directly, because reqwest cannot stop writing at a deadline: see
+//! `docs/decisions/0030-no-write-after-the-deadline.md`.
+
+use std::fmt::Display;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use futures_util::future::{Either, FutureExt, select};
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use hyper::client::conn::http1;
+use hyper::header::{ACCEPT, HOST, HeaderValue, USER_AGENT};
+use hyper::http::request::Builder;
+use hyper_util::rt::TokioIo;
+use rustls::pki_types::ServerName;
+use tokio::io::AsyncWriteExt;
+use tokio::time::timeout_at;
+use tokio_rustls::TlsConnector;
+use url::{Position, Url};
+
+use super::Failure;
+use crate::address;
+use crate::deadline::answer_by;
+use crate::socket::{self, Socket, Stream};
+
+mod response;
+#[cfg(test)]
+mod tests;
+
+pub use response::{Response, retry_after};
+
+/// Covers DNS, TCP and TLS. A resolver falls back to its second server only after five seconds.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(7);
+
+/// The default limit of a response body, in bytes.
+const MAX_RESPONSE: usize = 64 * 1024;
+
+/// An HTTP request. It has no `Debug`, because its headers hold secrets.
+#[must_use]
+pub struct Request {
+    url: Url,
+    head: Builder,
+    body: String,
+    timeout: Option<Duration>,
+    max_response: usize,
+    accepts_late_response: bool,
+}
+
+impl Request {
+    /// A request without a body.
+    pub fn new(method: &str, url: Url) -> Request {
+        let head = Builder::new()
+            .method(method)
+            .uri(&url[Position::BeforePath..Position::AfterQuery])
+            .header(HOST, &url[Position::BeforeHost..Position::AfterPort])
+            .header(USER_AGENT, concat!("order-service/", env!("CARGO_PKG_VERSION")));
+        Request {
+            url,
+            head,
+            body: String::new(),
+            timeout: None,
+            max_response: MAX_RESPONSE,
+            accepts_late_response: false,
+        }
+    }
+
+    /// Adds a header. An invalid name or value fails when the request is sent.
+    pub fn header(self, name: &str, value: impl Display) -> Request {
+        Request { head: self.head.header(name, value.to_string()), ..self }
+    }
+
+    /// Sets the body.
+    pub fn body(self, body: String) -> Request {
+        Request { body, ..self }
+    }
+
+    /// Overrides the client's timeout.
+    pub fn timeout(self, timeout: Duration) -> Request {
+        Request { timeout: Some(timeout), ..self }
+    }
+
+    /// Truncates the response body to this many bytes, instead of 64 KiB.
+    pub fn max_response(self, bytes: usize) -> Request {
+        Request { max_response: bytes, ..self }
+    }
+
+    /// Accepts a response that arrived while this process was frozen past the timeout. That is
+    /// right for a write, whose result stays true, but not for a lookup, which may be stale.
+    pub fn accept_late_response(self) -> Request {
+        Request { accepts_late_response: true, ..self }
+    }
+}
+
+/// The HTTP client. Cheap to clone.
+#[derive(Clone)]
+pub struct Client {
+    tls: TlsConnector,
+    timeout: Duration,
+    allow_private: bool,
+}
+
+impl Client {
+    /// `timeout` covers a whole request. `allow_private` permits private addresses and `http://`.
+    ///
+    /// # Panics
+    /// If the system has no root certificates: see [`require_root_certificates`].
+    #[must_use]
+    pub fn new(timeout: Duration, allow_private: bool) -> Client {
+        let mut tls = socket::tls_config().expect("the system has root certificates; if not, install ca-certificates");
+        tls.alpn_protocols = vec![b"http/1.1".to_vec()];
+        Client { tls: Arc::new(tls).into(), timeout, allow_private }
+    }
+
+    /// Parses a configured URL and validates its scheme and host, without resolving it.
+    pub fn check(&self, url: &str) -> Result<Url, Failure> {
+        let misconfigured = |text: &str| Failure::Misconfigured(text.to_owned());
+        let url = Url::parse(url).map_err(|_| misconfigured("the URL of the connection cannot be read"))?;
+        let allowed = url.scheme() == "https" || (self.allow_private && url.scheme() == "http");
+        if !allowed {
+            return Err(misconfigured(
+                "the URL has to begin with https://; http:// is for ORDERS_ERP_ALLOW_PRIVATE=on",
+            ));
+        }
+        address::host(&url, self.allow_private)?;
+        Ok(url)
+    }
+
+    /// Sends the request once. Nothing is written after the timeout, or once the future is dropped.
+    ///
+    /// # Errors
+    /// [`Failure::Unknown`] if the request may have arrived. With any other failure it was not sent.
+    pub async fn send(&self, request: Request) -> Result<Response, Failure> {
+        let deadline = Instant::now() + request.timeout.unwrap_or(self.timeout);
+        let accepts_late_response = request.accepts_late_response;
+        let response = Box::pin(self.connect_and_send(request, deadline));
+        let response = if accepts_late_response {
+            answer_by(deadline, response).await
+        } else {
+            timeout_at(deadline.into(), response).await
+        };
+        response.unwrap_or_else(|_| Err(no_answer()))
+    }
+
+    async fn connect_and_send(&self, request: Request, deadline: Instant) -> Result<Response, Failure> {
+        let Request { url, head, body, max_response, .. } = request;
+        let body_length = body.len();
+        let invalid = |_| Failure::Misconfigured("the request cannot be made of these settings".to_owned());
+        let mut request = head.body(body).map_err(invalid)?;
+        // Some firewalls block clients that send no `Accept`.
+        request.headers_mut().entry(ACCEPT).or_insert(HeaderValue::from_static("*/*"));
+
+        // Connecting times out before the request does, so that it is reported as "not sent".
+        let connect_by = (Instant::now() + CONNECT_TIMEOUT.min(self.timeout / 2)).into();
+        let host = address::host(&url, self.allow_private)?;
+        let port = url.port_or_known_default().unwrap_or_default();
+        let socket = timeout_at(connect_by, Socket::connect(&host, port, self.allow_private, deadline)).await;
+        let mut socket = socket.map_err(|_| not_connected())??.ok_or_else(not_connected)?;
+        let stream: Box<dyn Stream + '_> = if url.scheme() == "http" {
+            Box::new(&mut socket)
+        } else {
+            let name = ServerName::try_from(host).map_err(|reason| tls_rejected(&reason))?;
+            let handshake = timeout_at(connect_by, self.tls.connect(name, &mut socket)).await;
+            Box::new(handshake.map_err(|_| not_connected())?.map_err(|error| handshake_failure(&error))?)
+        };
+        // After a freeze, a connection that is ready wins against a timer that has expired.
+        if Instant::now() >= deadline {
+            return Err(not_connected());
+        }
+
+        let response = exchange(stream, request, max_response).await;
+        let response = response
+            .map_err(|_| Failure::Unknown("the connection ended before the ERP's answer was complete".to_owned()))?;
+        if (200..300).contains(&response.status) {
+            if socket.flushed_bytes() <= body_length {
+                return Err(Failure::Unknown("the ERP said yes, but did not take the whole message".to_owned()));
+            }
+            // An orderly close lets the kernel deliver what it still holds.
+            let _ = socket.shutdown().await;
+        }
+        Ok(response)
+    }
+
+    /// Sends a request, with an optional JSON body, authenticated by a WooCommerce consumer key.
+    ///
+    /// Some hosts strip the `Authorization` header. After a 401, which had no effect, the request is
+    /// therefore repeated with the key in the query string.
+    pub async fn send_with_consumer_key(
+        &self,
+        (method, mut url, json): (&str, Url, Option<String>),
+        (key, secret): (&str, &str),
+        max_response: usize,
+    ) -> Result<Response, Failure> {
+        let request = |url: Url| {
+            let request = Request::new(method, url).max_response(max_response);
+            match &json {
+                Some(json) => request.header("content-type", "application/json").body(json.clone()),
+                None => request,
+            }
+        };
+        let basic = format!("Basic {}", STANDARD.encode(format!("{key}:{secret}")));
+        let response = self.send(request(url.clone()).header("authorization", basic)).await?;
+        if response.status != 401 {
+            return Ok(response);
+        }
+        url.query_pairs_mut().append_pair("consumer_key", key).append_pair("consumer_secret", secret);
+        let mut response = self.send(request(url)).await?;
+        if !(200..300).contains(&response.status) {
+            // An error page may quote the URL, and its text ends up in logs and operations.
+            response.body = response.body.replace(secret, "…");
+        }
+        Ok(response)
+    }
+}
+
+/// Sends the request and reads the response. The connection is polled here instead of being
+/// spawned, so it ends with this future.
+async fn exchange(stream: impl Stream, request: hyper::Request<String>, limit: usize) -> hyper::Result<Response> {
+    let started = Instant::now();
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+    let response = pin!(async move { read_response(sender.send_request(request).await?, limit, started).await });
+    match select(response, connection).await {
+        // A server may acknowledge a request before it has read the body. It still needs the rest.
+        Either::Left((Ok(response), connection)) if (200..300).contains(&response.status) => {
+            let _ = connection.await;
+            Ok(response)
+        }
+        Either::Left((response, connection)) => {
+            // Closes the connection in an orderly way if that needs no waiting.
+            drop(connection.now_or_never());
+            response
+        }
+        Either::Right((_, response)) => response.await,
+    }
+}
+
+async fn read_response(response: hyper::Response<Incoming>, limit: usize, started: Instant) -> hyper::Result<Response> {
+    let (head, mut frames) = response.into_parts();
+    let status = head.status.as_u16();
+    let mut body = Vec::new();
+    while body.len() < limit {
+        match frames.frame().await {
+            None => break,
+            // An overloaded server often closes the connection early, and the status says enough.
+            Some(Err(_)) if matches!(status, 429 | 503) => break,
+            Some(frame) => body.extend_from_slice(&frame?.into_data().unwrap_or_default()),
+        }
+    }
+    body.truncate(limit);
+    let body = String::from_utf8(body).unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned());
+    Ok(Response { status, headers: head.headers, body, elapsed: started.elapsed() })
+}
+
+fn not_connected() -> Failure {
+    Failure::NotDelivered("no connection to the ERP could be made".to_owned())
+}
+
+fn tls_rejected(reason: &dyn Display) -> Failure {
+    Failure::Unreachable(format!("the certificate or the TLS of the ERP is not accepted: {reason}"))
+}
+
+/// A handshake that was merely interrupted carries no rustls error, and may succeed next time.
+fn handshake_failure(error: &std::io::Error) -> Failure {
+    let reason = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
+    reason.map_or_else(not_connected, |reason| tls_rejected(reason))
+}
+
+/// The failure of a request that timed out and may have arrived.
+#[must_use]
+pub fn no_answer() -> Failure {
+    Failure::Unknown("the ERP did not answer in time".to_owned())
+}
+
+/// Turns "outcome unknown" into "not delivered", for a request that cannot have delivered the
+/// message: a read, or a preparatory step.
+#[must_use]
+pub fn nothing_changed(failure: Failure) -> Failure {
+    match failure {
+        Failure::Unknown(detail) => Failure::NotDelivered(detail),
+        known => known,
+    }
+}
+
+/// Validates the API key in the variable `name` as a bearer token (RFC 6750, section 2.1).
+pub fn bearer_key((name, key): (&str, &str), erp: &str) -> Result<String, Failure> {
+    let key = key.trim();
+    if key.is_empty() || !key.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err(Failure::Misconfigured(format!(
+            "{name} holds no key of {erp}'s: it is one word of ASCII characters, and not empty"
+        )));
+    }
+    Ok(key.to_owned())
+}
+
+/// Checks at startup that TLS can work. The error says how to fix it.
+pub fn require_root_certificates() -> Result<(), &'static str> {
+    socket::tls_config()
+        .map(drop)
+        .map_err(|_| "the system has no root certificates; install ca-certificates, or set SSL_CERT_FILE")
+}

@@ -1,0 +1,18 @@
+//! What all connectors share: the ERP traits, the failure kinds, and the outbound network code.
+//!
+//! A connector makes one attempt and reports what happened. It never retries and has no access to
+//! the database: both are the job of the application's outbox.
+
+pub mod address;
+pub mod deadline;
+pub mod erp;
+pub mod http;
+pub mod outcome;
+mod public_address;
+mod secrets;
+mod settings;
+pub mod socket;
+
+pub use outcome::{Failure, Receipt};
+pub use secrets::{SECRET_PREFIX, Secrets};
+pub use settings::{Access, Settings};

@@ -1,0 +1,137 @@
+//! The declaration of a body, and what every declared body can do.
+
+use super::{Field, Object, Violation, Violations};
+use crate::json::Json;
+
+/// Declares bodies as structs. A field has a [`Rule`](crate::body::Rule) for its type, and is what that rule says: a
+/// `Text<1, 64>` is a `String`. In JSON its name is written in camel case. Its doc comment is shown in the contract document.
+///
+/// `= value` is the default of a member that may be left out. `= required` is for a member that became required later: it has to
+/// be sent now, and stays an `Option`, because older documents lack it.
+///
+/// ```
+/// use model::body::{Body, PositiveDecimal, Text};
+/// use model::json::parse;
+///
+/// model::body! {
+///     /// What is sent.
+///     pub struct Parcel {
+///         /// The weight in kilograms.
+///         weight: PositiveDecimal<5, 3>,
+///         /// Whether somebody has to sign.
+///         signature: bool = false,
+///         /// The name at the door.
+///         door_name: Option<Text<1, 100>> = required,
+///     }
+/// }
+///
+/// let sent = parse(br#"{"weight": 2.50, "doorName": "Novak"}"#).unwrap();
+/// assert_eq!(Parcel::parse(&sent).unwrap().door_name.as_deref(), Some("Novak"));
+/// let without_name = parse(br#"{"weight": "2.5"}"#).unwrap();
+/// assert_eq!(Parcel::parse(&without_name).unwrap_err()[0].pointer, "/doorName");
+/// assert_eq!(Parcel::read(&without_name).unwrap().door_name, None);
+/// ```
+#[macro_export]
+macro_rules! body {
+    (@presence $rule:ty) => { <$rule as $crate::body::Rule>::PRESENCE };
+    (@presence $rule:ty = required) => { $crate::body::Presence::Required };
+    (@presence $rule:ty = $default:literal) => { $crate::body::Presence::Default(concat!($default)) };
+    ($(
+        $(#[doc = $about:literal])+
+        $(#[rules($rules:path)])?
+        $vis:vis struct $name:ident {
+            $($(#[doc = $doc:literal])+ $field:ident: $rule:ty $(= $absent:tt)?,)*
+        }
+    )+) => {$(
+        $(#[doc = $about])+
+        #[derive(Clone, Debug, PartialEq, Eq)]
+        $vis struct $name {
+            $($(#[doc = $doc])+ pub $field: <$rule as $crate::body::Rule>::Field,)*
+        }
+
+        impl $crate::body::Body for $name {
+            const TABLE: &'static $crate::body::Object = &$crate::body::Object {
+                name: stringify!($name),
+                members: &[$($crate::body::Member {
+                    name: $crate::const_str::convert_ascii_case!(lower_camel, stringify!($field)),
+                    kind: <$rule as $crate::body::Rule>::KIND,
+                    presence: $crate::body!(@presence $rule $(= $absent)?),
+                    doc: concat!($($doc),+).trim_ascii(),
+                }),*],
+            };
+            $(const JOINED_RULES: ::std::option::Option<$crate::body::JoinedRules> = Some($rules);)?
+            const FIELDS: &'static [fn(&$name) -> ::std::option::Option<$crate::json::Json>] =
+                &[$(|body| $crate::body::Field::store(&body.$field)),*];
+        }
+
+        impl $crate::body::Rule for $name {
+            type Field = $name;
+            const KIND: $crate::body::Kind = $crate::body::Kind::Object(<$name as $crate::body::Body>::TABLE);
+        }
+
+        impl $crate::body::Field for $name {
+            #[allow(unused_mut, unused_variables, reason = "a body may have no members")]
+            fn load(stored: ::std::option::Option<&$crate::json::Json>) -> ::std::option::Option<$name> {
+                let mut members = <$name as $crate::body::Body>::TABLE.members.iter();
+                Some($name { $($field: members.next()?.load(stored)?,)* })
+            }
+
+            fn store(&self) -> ::std::option::Option<$crate::json::Json> {
+                Some($crate::body::Body::to_json(self))
+            }
+        }
+    )+};
+}
+
+/// Rules that join several members. They see the normal form of any body, valid or not, and add what they find.
+pub type JoinedRules = fn(&Json, &mut Violations);
+
+/// A struct that [`body!`](crate::body!) has declared.
+pub trait Body: Field + 'static {
+    /// The table of its members.
+    const TABLE: &'static Object;
+
+    /// What is stored of each member, in the order of the table.
+    const FIELDS: &'static [fn(&Self) -> Option<Json>];
+
+    /// The rules beside those of single members.
+    const JOINED_RULES: Option<JoinedRules> = None;
+
+    /// Reads what a client sent, and checks every rule.
+    ///
+    /// # Errors
+    /// Every violation at once, by JSON Pointer. The list is never empty.
+    fn parse(body: &Json) -> Result<Self, Vec<Violation>> {
+        Self::parse_normalised(body, &Self::TABLE.normal(body))
+    }
+
+    /// As [`parse`](Body::parse), where the normal form of the body is known.
+    fn parse_normalised(body: &Json, normal: &Json) -> Result<Self, Vec<Violation>> {
+        let mut violations = Violations::default();
+        Self::TABLE.check(body, &mut violations);
+        if let Some(check) = Self::JOINED_RULES {
+            check(normal, &mut violations);
+        }
+        if !violations.is_empty() {
+            return Err(violations.into_vec());
+        }
+        Ok(Self::read(normal).expect("a valid body has every field"))
+    }
+
+    /// Reads what was stored, and checks no rule: what was taken yesterday is read today, whatever the rules are by now.
+    /// `None` when it is no such document at all.
+    #[must_use]
+    fn read(stored: &Json) -> Option<Self> {
+        Self::load(Some(stored))
+    }
+
+    /// The form that is stored and given back: decimals as text, instants in UTC, codes in upper case, defaults filled in, absent
+    /// members absent.
+    #[must_use]
+    fn to_json(&self) -> Json {
+        let fields = Self::TABLE.members.iter().zip(Self::FIELDS);
+        let mut stored = Vec::with_capacity(Self::FIELDS.len());
+        stored.extend(fields.filter_map(|(member, store)| Some((member.name.into(), store(self)?))));
+        Json::Object(stored)
+    }
+}

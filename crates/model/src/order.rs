@@ -1,0 +1,248 @@
+//! An order: what a shop says of it, and how far it is.
+//!
+//! [`Order::parse`](crate::body::Body::parse) is for what a client sends, and reports every violation at once.
+//! [`Order::read`](crate::body::Body::read) is for what was stored, and checks no rule. The sender's figures are never changed.
+//! Limits that the contract leaves open are chosen wide: names 255 characters, codes 64, amounts 15 digits before the point.
+
+use rust_decimal::Decimal;
+
+use crate::body::{
+    Bag, CountryCode, CurrencyCode, Instant, List, PositiveDecimal, SignedDecimal, Text, UnitCode, UnsignedDecimal,
+};
+use crate::token_enum;
+
+pub mod id;
+mod rules;
+mod totals;
+
+/// The most lines of an order.
+pub const MAX_LINES: usize = 1_000;
+
+type Id = Text<1, 64>;
+type Code = Text<0, 64>;
+type Name = Text<0, 255>;
+/// Of any sign and up to 6 decimals: what is narrower depends on other members (the kind of the line, the currency).
+type Amount = SignedDecimal<15, 6>;
+type Quantity = PositiveDecimal<9, 6>;
+
+crate::body! {
+    /// An order, as a shop hands it over.
+    #[rules(rules::check)]
+    pub struct Order {
+        /// The shop's id of the customer; required unless `customer` is given.
+        customer_id: Option<Id>,
+        /// Who orders; required unless `customerId` is given.
+        customer: Option<Customer>,
+        /// The currency of all amounts: ISO 4217, either case in, upper case out.
+        currency: CurrencyCode,
+        /// The lines. Their order is content; lines never merge.
+        items: List<OrderLine, 1, MAX_LINES>,
+        /// Whether `unitPrice` and `total` of the lines include tax.
+        prices_include_tax: bool = false,
+        /// The sender's totals: kept, never recomputed, and checked against the lines where every line has a `total`.
+        totals: Option<Totals>,
+        /// Discounts, for information: the totals of the lines are after discounts.
+        discounts: List<Discount, 0, 1_000>,
+        /// Where the invoice goes.
+        billing_address: Option<Address>,
+        /// Where the goods go.
+        shipping_address: Option<Address>,
+        /// How the customer pays.
+        payment: Option<OrderPayment>,
+        /// The shop or sales channel within the tenant, such as `woocommerce/sk-eshop`.
+        channel: Option<Id>,
+        /// The shop's technical id of the order: unique for ever within tenant and channel.
+        external_order_id: Option<Id>,
+        /// The order number that people see.
+        external_order_number: Option<Id>,
+        /// When the customer placed the order.
+        placed_at: Option<Instant>,
+        /// The customer's note; markup in it is text.
+        note: Option<Text<0, 5_000>>,
+        /// Data of the sender's own; kept as sent.
+        extensions: Option<Bag<{ 16 * 1024 }>>,
+    }
+
+    /// Who orders.
+    pub struct Customer {
+        /// Whether the customer has no account in the shop.
+        guest: Option<bool>,
+        /// The full name, where it is not split.
+        name: Option<Name>,
+        /// The given name.
+        first_name: Option<Name>,
+        /// The family name.
+        last_name: Option<Name>,
+        /// The e-mail address.
+        email: Option<Text<0, 320>>,
+        /// The telephone number.
+        phone: Option<Code>,
+        /// The language of messages to the customer, such as `sk-SK`.
+        locale: Option<Code>,
+        /// The firm, where a firm orders.
+        business: Option<Business>,
+    }
+
+    /// A firm that orders.
+    pub struct Business {
+        /// The registered name.
+        name: Option<Name>,
+        /// The company number, as text: leading zeros stay.
+        registration_number: Option<Code>,
+        /// The tax number, as text; no checksum is enforced.
+        tax_number: Option<Code>,
+        /// The VAT number with its country prefix; no checksum is enforced.
+        vat_number: Option<Code>,
+    }
+
+    /// A line of an order. Where lines have a `lineId`, it and not the SKU is the line's identity.
+    pub struct OrderLine {
+        /// The shop's id of the line, unique in the order.
+        line_id: Option<Id>,
+        /// The `lineId` of the line that this one belongs to, such as a set.
+        parent_line_id: Option<Id>,
+        /// What the line is.
+        kind: LineKind = "product",
+        /// The stock keeping unit, in any script; may repeat. A product line needs `sku` or `name`.
+        sku: Option<Text<1, 255>>,
+        /// What the customer saw.
+        name: Option<Text<0, 500>>,
+        /// The quantity: at most 9 digits before and 6 after the point.
+        qty: Quantity,
+        /// The unit of `qty`: a UN/ECE code, such as C62 (piece) or KGM.
+        unit: UnitCode = "C62",
+        /// The quantity that `unitPrice` is the price of.
+        price_base_qty: Quantity = 1,
+        /// The price of `priceBaseQty` units.
+        unit_price: Option<Amount>,
+        /// The total of the line after discounts.
+        total: Option<Amount>,
+        /// The taxes on the line.
+        taxes: List<Tax, 0, 50>,
+        /// What the customer chose or wrote for this line, such as an engraving.
+        attributes: List<Attribute, 0, 50>,
+    }
+
+    /// A tax on a line.
+    pub struct Tax {
+        /// The rate in percent: 23 is 23 %.
+        rate: Option<UnsignedDecimal<3, 6>>,
+        /// The amount of tax on the line.
+        amount: Option<Amount>,
+        /// The tax category, such as the code list UN/ECE 5305.
+        category: Option<Code>,
+    }
+
+    /// What the customer chose or wrote for a line.
+    pub struct Attribute {
+        /// The name of the attribute.
+        name: Text<1, 255>,
+        /// Its value, as text.
+        value: Text<0, 5_000>,
+    }
+
+    /// The sender's totals.
+    pub struct Totals {
+        /// The total without tax.
+        net: Option<Amount>,
+        /// The total tax.
+        tax: Option<Amount>,
+        /// What the customer pays.
+        gross: Option<Amount>,
+        /// The rounding that is part of `gross`; absent is 0.
+        rounding: Option<Amount>,
+    }
+
+    /// A discount, for information.
+    pub struct Discount {
+        /// The coupon's code.
+        code: Option<Name>,
+        /// What kind of discount it is, in the shop's words.
+        kind: Option<Code>,
+        /// The discount, in the sense of `pricesIncludeTax`.
+        amount: Option<Amount>,
+        /// The tax on the discount.
+        tax_amount: Option<Amount>,
+        /// The `lineId`s of the lines that it lowered. All discounts together name 20,000 at most.
+        applies_to: List<Id, 0, MAX_LINES>,
+    }
+
+    /// Where something goes.
+    pub struct Address {
+        /// The given name.
+        first_name: Option<Name>,
+        /// The family name.
+        last_name: Option<Name>,
+        /// The firm.
+        company: Option<Name>,
+        /// Street, house, entrance: one to four lines.
+        lines: List<Name, 0, 4>,
+        /// The city.
+        city: Option<Name>,
+        /// The postal code, as text: leading zeros and blanks stay.
+        postal_code: Option<Code>,
+        /// The state, province or county.
+        region: Option<Name>,
+        /// The country: ISO 3166-1 alpha-2.
+        country: Option<CountryCode>,
+        /// The carrier's id of the pick-up point.
+        pickup_point_id: Option<Code>,
+    }
+
+    /// How the customer pays.
+    pub struct OrderPayment {
+        /// The shop's name of the method, such as `cod`.
+        method: Option<Name>,
+        /// The shop's word for where the payment stands, such as `pending`.
+        status: Option<Code>,
+        /// The payment provider's reference.
+        reference: Option<Name>,
+        /// The amount of the payment.
+        amount: Option<Amount>,
+    }
+}
+
+impl Order {
+    /// The sales channel; `""` when the order names none, as in the permanent identity (tenant, channel, external id).
+    #[must_use]
+    pub fn channel_or_empty(&self) -> &str {
+        self.channel.as_deref().unwrap_or_default()
+    }
+
+    /// What the customer has to pay, where the shop has told it.
+    #[must_use]
+    pub fn gross(&self) -> Option<Decimal> {
+        self.totals.as_ref()?.gross
+    }
+}
+
+token_enum! {
+    /// What a line of an order is.
+    pub enum LineKind {
+        /// Goods or a service.
+        Product = "product",
+        /// What the delivery costs.
+        Shipping = "shipping",
+        /// Any other fee, such as for a payment on delivery.
+        Fee = "fee",
+        /// A reduction of the price.
+        Discount = "discount",
+        /// A gift card that pays a part.
+        GiftCard = "gift_card",
+        /// A deposit, such as on bottles.
+        Deposit = "deposit",
+        /// What rounds the total.
+        Rounding = "rounding",
+    }
+}
+
+impl LineKind {
+    /// Whether such a line may lower the order: only then may its price, total and taxes be negative.
+    #[must_use]
+    pub fn may_be_negative(self) -> bool {
+        match self {
+            LineKind::Discount | LineKind::GiftCard | LineKind::Rounding => true,
+            LineKind::Product | LineKind::Shipping | LineKind::Fee | LineKind::Deposit => false,
+        }
+    }
+}

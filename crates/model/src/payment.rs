@@ -1,0 +1,31 @@
+//! A payment of an order, as the shop reports it.
+
+use crate::body::{CurrencyCode, Instant, PositiveDecimal, Text, Violations};
+use crate::json::Json;
+use crate::money::{Currency, exact};
+
+crate::body! {
+    /// A payment of an order.
+    #[rules(the_amount_fits_the_currency)]
+    pub struct Payment {
+        /// The order that was paid.
+        order_id: Text<1, 64>,
+        /// What was paid: greater than 0, with at most the currency's minor digits (JPY 0, EUR 2, KWD 3).
+        amount: PositiveDecimal<15, 6>,
+        /// The currency of the order: ISO 4217, either case in.
+        currency: CurrencyCode,
+        /// The shop's name of the method, such as `card`, `bank_transfer` or `cod`.
+        method: Text<1, 255>,
+        /// The payment provider's name of the payment, unique in the order for ever.
+        reference: Option<Text<1, 255>>,
+        /// When it was paid.
+        paid_at: Option<Instant>,
+    }
+}
+
+fn the_amount_fits_the_currency(body: &Json, violations: &mut Violations) {
+    let (amount, currency) = (body.text("amount").and_then(exact), body.text("currency").and_then(Currency::from_code));
+    if let Some((amount, currency)) = amount.zip(currency) {
+        violations.check_digits("/amount", amount, currency);
+    }
+}

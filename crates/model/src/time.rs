@@ -1,0 +1,20 @@
+//! Timestamps and their text form in the API.
+
+use chrono::{SecondsFormat, SubsecRound};
+
+/// A point in time, in UTC.
+pub type Timestamp = chrono::NaiveDateTime;
+
+/// Formats a timestamp as RFC 3339 in UTC, with milliseconds.
+#[must_use]
+pub fn rfc3339(timestamp: Timestamp) -> String {
+    timestamp.and_utc().to_rfc3339_opts(SecondsFormat::Millis, true)
+}
+
+/// Parses RFC 3339 with the offset `Z`, truncated to milliseconds: the precision of [`rfc3339`] and
+/// of both databases.
+#[must_use]
+pub fn from_rfc3339(text: &str) -> Option<Timestamp> {
+    let timestamp = Timestamp::parse_from_str(text, "%Y-%m-%dT%H:%M:%S%.fZ").ok()?;
+    Some(timestamp.trunc_subsecs(3))
+}

@@ -1,0 +1,193 @@
+//! What Odoo knows and an order speaks of: products, units, taxes, price lists. Where several fit, a person chooses: nothing is guessed.
+
+use std::collections::{BTreeSet, HashMap};
+
+use connector::Failure;
+use connector::erp::options::Named;
+use connector::erp::tax::{self, Tax};
+use connector::erp::units::{counts_pieces, odoo_name};
+use connector::erp::value;
+use connector::outcome::shortened;
+use model::json::Json;
+use model::order::Order;
+use rust_decimal::Decimal;
+use serde_json::json;
+
+use super::api::{Api, Cached};
+use super::options::Options;
+use super::{decimal, linked_id, linked_name};
+
+/// A product.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Product {
+    pub(super) id: i64,
+    /// The unit that it is sold in, by id and by name.
+    pub(super) unit: (i64, String),
+}
+
+/// A price list. It decides about the currency of an order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Pricelist {
+    pub(super) id: i64,
+    pub(super) name: String,
+    pub(super) currency: String,
+}
+
+/// The taxes and price lists of an Odoo.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Catalogue {
+    pub(super) taxes: Vec<Tax>,
+    pub(super) pricelists: Vec<Pricelist>,
+}
+
+impl Catalogue {
+    pub(super) async fn ask(api: &Api) -> Result<Catalogue, Failure> {
+        let on_sales = json!([["type_tax_use", "=", "sale"], ["amount_type", "=", "percent"]]);
+        let taxes = api.search("account.tax", on_sales, &["name", "amount", "price_include"]).await?;
+        let pricelists = api.search("product.pricelist", json!([]), &["name", "currency_id"]).await?;
+        let tax = |row: &Json| {
+            let (id, name) = (value::id(row, &["id"])?, shortened(row.text("name")?));
+            let included = row.get("price_include").and_then(Json::as_bool).unwrap_or_default();
+            Some(Tax::new(id, name, decimal(row, "amount")?, included))
+        };
+        let pricelist = |row: &Json| {
+            let (id, name) = (value::id(row, &["id"])?, row.text("name")?.to_owned());
+            Some(Pricelist { id, name, currency: linked_name(row, "currency_id")?.to_owned() })
+        };
+        Ok(Catalogue {
+            taxes: taxes.iter().filter_map(tax).collect(),
+            pricelists: pricelists.iter().filter_map(pricelist).collect(),
+        })
+    }
+
+    /// The price list of a currency. `None`: there is none.
+    pub(super) fn pricelist(&self, currency: &str, options: &Options) -> Result<Option<i64>, String> {
+        let fitting: Vec<&Pricelist> = self.pricelists.iter().filter(|list| list.currency == currency).collect();
+        let chosen = options.pricelists.iter().find(|Named(known, _)| known == currency).map(|Named(_, id)| *id);
+        let chosen = fitting.iter().find(|list| chosen.is_some_and(|chosen| list.id == i64::from(chosen)));
+        match (chosen, fitting.as_slice()) {
+            (Some(list), _) | (None, [list]) => Ok(Some(list.id)),
+            (None, []) => Ok(None),
+            (None, several) => {
+                let each = several.iter().map(|list| format!("--pricelist {currency}={} ('{}')", list.id, list.name));
+                let each = each.collect::<Vec<_>>().join(", ");
+                Err(format!("the ERP has several price lists that fit; choose one: {each}"))
+            }
+        }
+    }
+
+    /// What a person still has to choose.
+    pub(super) fn choices(&self, options: &Options) -> Vec<String> {
+        let currencies: BTreeSet<&str> = self.pricelists.iter().map(|list| list.currency.as_str()).collect();
+        let pricelists = currencies.into_iter().filter_map(|currency| self.pricelist(currency, options).err());
+        pricelists.chain(tax::choices(&self.taxes, &options.sales.taxes)).collect()
+    }
+}
+
+/// The products of an order, by their code; a code is not unique in Odoo.
+pub(super) async fn products(
+    api: &Api,
+    order: &Order,
+    options: &Options,
+) -> Result<HashMap<String, Vec<Product>>, Failure> {
+    let codes: BTreeSet<&str> = order.items.iter().filter_map(|line| options.sales.skus.code_of(line)).collect();
+    let rows =
+        api.search("product.product", json!([["default_code", "in", codes]]), &["default_code", "uom_id"]).await?;
+    let mut products = HashMap::<String, Vec<Product>>::new();
+    for row in &rows {
+        if let (Some(code), Some(id)) = (row.text("default_code"), value::id(row, &["id"])) {
+            let unit = linked_id(row, "uom_id").zip(linked_name(row, "uom_id"));
+            let unit = unit.map(|(id, name)| (id, name.to_owned())).unwrap_or_default();
+            products.entry(code.to_owned()).or_default().push(Product { id, unit });
+        }
+    }
+    Ok(products)
+}
+
+/// A unit of measure.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Unit {
+    /// The unit that it is a multiple of, in the end.
+    root: String,
+    /// How many of the root it is.
+    factor: Decimal,
+    /// The decimals that a quantity in it may have.
+    digits: u32,
+}
+
+/// The units of an order and of its products.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Units {
+    /// By their id.
+    known: HashMap<i64, Unit>,
+    /// The ids of the order's units, by their UN/ECE code.
+    codes: HashMap<String, i64>,
+}
+
+/// The decimals that Odoo has for quantities unless somebody has changed them.
+const QUANTITY_DIGITS: u32 = 2;
+
+impl Units {
+    /// Asks for the units of an order. Whole pieces need none.
+    pub(super) async fn ask(
+        api: &Api,
+        order: &Order,
+        products: &HashMap<String, Vec<Product>>,
+        options: &Options,
+    ) -> Result<Units, Failure> {
+        let is_plain = |unit: &str, qty: Decimal| counts_pieces(unit) && qty.normalize().scale() == 0;
+        if order.items.iter().all(|line| is_plain(&line.unit, line.qty)) {
+            return Ok(Units::default());
+        }
+        let mut codes = HashMap::new();
+        for code in order.items.iter().map(|line| &line.unit).filter(|code| !counts_pieces(code)) {
+            let named = options.sales.units.iter().find(|Named(known, _)| known == code).map(|Named(_, id)| *id);
+            let id = match (named, odoo_name(code)) {
+                (Some(id), _) => Some(i64::from(id)),
+                (None, Some(name)) if !codes.contains_key(code) => match api.cached(("uom", name)).await? {
+                    Cached::Id(id) => Some(id),
+                    Cached::OnlyTheName => {
+                        return Err(Failure::NotDelivered(format!("the ERP does not show its unit {name}")));
+                    }
+                    Cached::Nothing => None,
+                },
+                (None, _) => None,
+            };
+            codes.extend(id.map(|id| (code.clone(), id)));
+        }
+        let ids: BTreeSet<i64> =
+            products.values().flatten().map(|product| product.unit.0).chain(codes.values().copied()).collect();
+        let rows = api.search("uom.uom", json!([["id", "in", ids]]), &["factor", "rounding", "parent_path"]).await?;
+        let unit = |row: &Json| {
+            let root = row.text("parent_path")?.split('/').next()?.to_owned();
+            let digits = decimal(row, "rounding")?.normalize().scale();
+            Some((value::id(row, &["id"])?, Unit { root, factor: decimal(row, "factor")?, digits }))
+        };
+        Ok(Units { known: rows.iter().filter_map(unit).collect(), codes })
+    }
+
+    /// A quantity in the unit of the product.
+    pub(super) fn quantity(&self, (qty, code): (Decimal, &str), product: &Product) -> Result<Decimal, String> {
+        let theirs = self.known.get(&product.unit.0);
+        let converted = if counts_pieces(code) {
+            Some(qty)
+        } else {
+            let ours = self.codes.get(code).and_then(|id| self.known.get(id)).zip(theirs);
+            let ours = ours.filter(|(ours, theirs)| ours.root == theirs.root);
+            ours.and_then(|(ours, theirs)| qty.checked_mul(ours.factor)?.checked_div(theirs.factor))
+        };
+        let unit = &product.unit.1;
+        let advice = format!("if the two are the same, name it with --unit {code}={}", product.unit.0);
+        let qty = converted.ok_or_else(|| format!("its unit is {code}, and the ERP sells it in '{unit}'; {advice}"))?;
+        // A factor of Odoo's is a binary float, which shows digits that nobody meant.
+        let qty = qty.round_dp(9).normalize();
+        let digits = theirs.map_or(QUANTITY_DIGITS, |unit| unit.digits);
+        if qty.scale() <= digits {
+            return Ok(qty);
+        }
+        Err(format!(
+            "{qty} has more decimals than the ERP takes ({digits}); it takes more with more digits for 'Product Unit' under \
+             Settings, Technical, Decimal Accuracy"
+        ))
+    }
+}

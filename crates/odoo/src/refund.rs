@@ -1,0 +1,115 @@
+//! Refunds as credit notes: drafts, which an accountant posts. A credit note names the sales order as its origin and is not linked to its
+//! lines, because Odoo would want to invoice the pieces again. Its external id makes one credit note of one refund.
+//!
+//! This user of Odoo's may have no right to it. That stops refunds, one by one, and never the orders.
+
+use connector::erp::comparison;
+use connector::erp::refund::{self, CreditNote};
+use connector::erp::{Outgoing, value};
+use connector::{Failure, Receipt};
+use rust_decimal::Decimal;
+use serde_json::json;
+
+use super::api::Row;
+use super::catalogue::{self, Catalogue, Units};
+use super::external_id::ExternalId;
+use super::sale::{self, Mapping};
+use super::{Session, html, imported, linked_id, not_shown};
+
+const MODEL: &str = "account.move";
+
+/// What is asked of a credit note.
+const FIELDS: &[&str] = &["name", "state", "amount_untaxed", "amount_total", "currency_id", "invoice_line_ids"];
+
+impl Session<'_> {
+    /// The credit note of a refund, once it has the amount of the shop.
+    pub(super) async fn find_refund(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
+        self.check_accounting_right(MODEL, "credit notes").await?;
+        let found = self.credit_note(&refund::read(delivery)?).await?;
+        Ok(found.filter(|(.., lacks)| lacks.is_none()).map(|(_, taken, _)| taken))
+    }
+
+    pub(super) async fn refund(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
+        self.check_accounting_right(MODEL, "credit notes").await?;
+        let credit = refund::read(delivery)?;
+        let taken = match self.credit_note(&credit).await? {
+            Some((_, taken, _)) => taken,
+            None => self.make_credit_note(delivery, &credit).await?,
+        };
+        if let (id, _, Some(lacks)) = self.credit_note(&credit).await?.ok_or_else(not_shown)? {
+            let (name, line) = (format!("credit note (id {id})"), comparison::rounding_line(&credit.order, lacks));
+            self.add_rounding((MODEL, id, &name), &refund::reference(&credit.refund_id), &line).await?;
+            if let Some((_, _, Some(lacks))) = self.credit_note(&credit).await? {
+                return Err(Failure::Conflict(format!("the ERP's {name} still lacks {lacks} of its total")));
+            }
+        }
+        Ok(taken)
+    }
+
+    async fn make_credit_note(&self, delivery: &Outgoing, credit: &CreditNote) -> Result<Receipt, Failure> {
+        let sale = self
+            .find(&delivery.reference, &["name", "state", "invoice_ids", "partner_invoice_id", "currency_id"])
+            .await?;
+        let sale = sale.ok_or_else(|| Failure::Refused("the ERP has no sale of this order any more".to_owned()))?;
+        let order = &credit.order;
+        let (catalogue, products) =
+            (Catalogue::ask(&self.api).await?, catalogue::products(&self.api, order, self.options).await?);
+        let units = Units::default();
+        let mapping =
+            Mapping { order, products: &products, units: &units, catalogue: &catalogue, options: self.options };
+        let mut rows: Vec<Row> = mapping.lines()?.into_iter().map(of_credit_note).collect();
+        let text = |field: &str| sale.text(field).unwrap_or_default().to_owned();
+        let linked = |field: &str| linked_id(&sale, field).map(|id| id.to_string()).unwrap_or_default();
+        let is_void = text("state") == "cancel" && value::records(&sale, "invoice_ids").is_empty();
+        let warning = if is_void { "The sale was cancelled and never invoiced: do not post this draft.\n" } else { "" };
+        let head = [
+            ("id", self.refund_id(credit).to_string()),
+            ("move_type", "out_refund".to_owned()),
+            ("partner_id/.id", linked("partner_invoice_id")),
+            ("currency_id/.id", linked("currency_id")),
+            ("invoice_origin", text("name")),
+            ("ref", shop_name(credit).to_owned()),
+            ("narration", html(&format!("{warning}{}", order.note.as_deref().unwrap_or_default()))),
+        ];
+        // The first line stands in the row of the credit note.
+        rows[0].splice(0..0, head);
+        let said = self.api.load(MODEL, &rows).await?;
+        imported(delivery, said, self.credit_note(credit).await.map(|found| found.map(|(_, taken, _)| taken)))
+    }
+
+    fn refund_id(&self, credit: &CreditNote) -> ExternalId {
+        ExternalId::of(&[self.tenant, "refund", &credit.refund_id])
+    }
+
+    /// Finds the credit note of a refund, and makes sure that it is the same. Returns its id, too, and what a draft lacks by rounding.
+    async fn credit_note(&self, credit: &CreditNote) -> Result<Option<(i64, Receipt, Option<Decimal>)>, Failure> {
+        let likely = json!([["ref", "=", shop_name(credit)]]);
+        let Some(id) = self.look_up(MODEL, &self.refund_id(credit), likely).await?.shown() else { return Ok(None) };
+        let Some(note) = self.api.read(MODEL, id, FIELDS).await? else { return Ok(None) };
+        let theirs = sale::totals(&note, "invoice_line_ids", &credit.order);
+        // A draft has no number yet.
+        let name = note.text("name").filter(|name| !["", "/"].contains(name)).map(str::to_owned);
+        let differs = |difference| Failure::Conflict(format!("the ERP's credit note (id {id}) has {difference}"));
+        let lacks = comparison::rounding(&theirs, &credit.order).map_err(differs)?;
+        Ok(Some((id, Receipt::already_there(name), lacks)))
+    }
+}
+
+/// What people know a refund by: the shop's name of it, else ours.
+fn shop_name(credit: &CreditNote) -> &str {
+    credit.refund.external_refund_id.as_deref().unwrap_or(&credit.refund_id)
+}
+
+/// The columns of a sales order's line as those of a credit note's.
+pub(super) fn of_credit_note(line: Row) -> Row {
+    let column = |column| match column {
+        "order_line/product_id/.id" => "invoice_line_ids/product_id/.id",
+        "order_line/name" => "invoice_line_ids/name",
+        "order_line/product_uom_qty" => "invoice_line_ids/quantity",
+        "order_line/price_unit" => "invoice_line_ids/price_unit",
+        "order_line/discount" => "invoice_line_ids/discount",
+        "order_line/tax_ids/.id" => "invoice_line_ids/tax_ids/.id",
+        other => other,
+    };
+    line.into_iter().map(|(name, text)| (column(name), text)).collect()
+}

@@ -1,0 +1,54 @@
+//! Cancels a sale, unless it is too late, and knows one that the staff have cancelled.
+
+use connector::erp::value::records;
+use connector::{Failure, Receipt};
+use model::json::Json;
+
+use super::rest::Said;
+use super::sale::{self, FIELDS};
+use super::{SALE, Session, no_id, state, value};
+
+/// A confirmed sale has no button to cancel it. The staff cancel all its shipments, and tell Tryton not to make them again.
+pub(super) fn is_given_up(sale: &Json) -> bool {
+    sale.text("shipment_state") == Some("none")
+        && records(sale, "lines").iter().any(|line| !records(line, "moves_ignored").is_empty())
+}
+
+impl Session<'_> {
+    /// Whether a sale that was read with [`FIELDS`] is cancelled, by its button or as in [`is_given_up`].
+    pub(super) async fn is_cancelled(&self, sale: &Json) -> Result<bool, Failure> {
+        if !["processing", "done"].contains(&state(sale)) || sale.text("shipment_state") != Some("none") {
+            return Ok(state(sale) == "cancelled");
+        }
+        let id = value::id(sale, &["id"]).ok_or_else(no_id)?;
+        let sale = self.rest.record(SALE, id, &["shipment_state", "lines.moves_ignored"]).await?;
+        Ok(is_given_up(&sale.ok_or_else(super::not_shown)?))
+    }
+
+    pub(super) async fn cancel(&self, reference: &str) -> Result<Receipt, Failure> {
+        let Some(sale) = self.find(reference).await? else { return Ok(Receipt::NOTHING_TO_CANCEL) };
+        let id = value::id(&sale, &["id"]).ok_or_else(no_id)?;
+        let too_late = |sale: &Json, text: &str| {
+            let name = sale::name(sale).unwrap_or_default();
+            Err(Failure::Refused(format!("the sale {name} is {} in the ERP{text}", state(sale))))
+        };
+        match state(&sale) {
+            "draft" | "quotation" => {}
+            _ if self.is_cancelled(&sale).await? => return Ok(Receipt::CANCELLED_BEFORE),
+            _ => return too_late(&sale, ""),
+        }
+        match self.rest.press((SALE, id), "cancel", FIELDS).await? {
+            Said::Done(_) => Ok(Receipt::CANCELLED),
+            Said::Refused(text) => match self.find(reference).await? {
+                Some(sale) if state(&sale) == "cancelled" => Ok(Receipt::CANCELLED),
+                Some(sale) => too_late(&sale, &format!(": {text}")),
+                None => Ok(Receipt::NOTHING_TO_CANCEL),
+            },
+            // It has just been deleted, or a page before the ERP says "not found".
+            Said::Missing => match self.find(reference).await? {
+                Some(_) => Err(Failure::NotDelivered("the ERP shows the sale and does not find it".to_owned())),
+                None => Ok(Receipt::NOTHING_TO_CANCEL),
+            },
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! The sales of the web shop that were shipped or cancelled since a moment, each with its lines and shipments in one answer.
+
+use connector::Failure;
+use connector::erp::changes::{self, PAGE, Parcel, SoldLine};
+use connector::erp::{ChangedSale, Changes};
+use model::json::Json;
+use model::time::Timestamp;
+
+use super::cancel::is_given_up;
+use super::value::{self, condition, id, list, quantity, records, text};
+use super::{SALE, Session, state};
+
+const SHIPMENT: &str = "stock.shipment.out";
+
+/// The states of a shipment that has left the warehouse.
+const LEFT: [&str; 2] = ["shipped", "done"];
+
+const FIELDS: &[&str] = &[
+    "web_id",
+    "state",
+    "shipment_state",
+    "lines.quantity",
+    "lines.product.code",
+    "lines.product.type",
+    "lines.moves_ignored",
+    "lines.moves.quantity",
+    "lines.moves.shipment",
+    "lines.moves.state",
+    "shipments.number",
+    "shipments.state",
+];
+
+/// The fields that the module `stock_package_shipping` brings.
+const TRACKING: &[&str] = &[
+    "shipments.carrier.party.name",
+    "shipments.shipping_reference",
+    "shipments.packages.shipping_reference",
+    "shipments.packages.shipping_tracking_url",
+];
+
+impl Session<'_> {
+    pub(super) async fn changes(&self, since: Timestamp, after: i64) -> Result<Changes, Failure> {
+        // Tryton leaves out in silence what the user may not read.
+        self.require(&[SHIPMENT, "stock.move"], &["read"], "Sales").await?;
+        let changed = |field| condition(field, ">=", value::instant(since));
+        let (mut fields, mut touched) = (FIELDS.to_vec(), vec![Json::from("OR"), changed("shipments.write_date")]);
+        if self.rest.has_field(SHIPMENT, "shipping_reference").await? {
+            self.require(&["stock.package"], &["read"], "Stock").await?;
+            fields.extend(TRACKING);
+            touched.push(changed("shipments.packages.write_date"));
+        }
+        let shipped = list([condition("shipments.state", "in", list(LEFT.map(Json::from))), list(touched)]);
+        let nothing_to_ship = list([condition("shipment_state", "=", Json::from("none")), changed("write_date")]);
+        let domain = list([
+            condition("web_shop", "=", value::integer(i64::from(self.options.web_shop))),
+            condition("id", ">", value::integer(after)),
+            list([Json::from("OR"), shipped, nothing_to_ship]),
+        ]);
+        let (rows, erp_time) = self.rest.page(SALE, domain, &fields, Some(PAGE)).await?;
+        Ok(Changes::page(&rows, rows.iter().filter_map(changed_sale).collect(), erp_time))
+    }
+}
+
+fn changed_sale(sale: &Json) -> Option<ChangedSale> {
+    let lines = records(sale, "lines");
+    Some(ChangedSale {
+        reference: sale.text("web_id")?.to_owned(),
+        cancelled: state(sale) == "cancelled" || is_given_up(sale),
+        is_shipped: sale.text("shipment_state") == Some("sent"),
+        lines: lines.iter().filter_map(sold_line).collect(),
+        parcels: records(sale, "shipments")
+            .iter()
+            .filter(|one| LEFT.contains(&state(one)))
+            .filter_map(parcel)
+            .collect(),
+    })
+}
+
+fn sold_line(line: &Json) -> Option<SoldLine> {
+    let shipment = |one: &Json| one.text("shipment")?.strip_prefix(SHIPMENT)?.strip_prefix(',')?.parse::<i64>().ok();
+    let moves = records(line, "moves").iter().filter(|one| state(one) != "cancelled");
+    Some(SoldLine {
+        id: id(line, &["id"])?,
+        sku: text(line, &["product", "code"])?.to_owned(),
+        qty: quantity(line, "quantity")?,
+        is_service: text(line, &["product", "type"]) == Some("service"),
+        moves: moves.filter_map(|one| shipment(one).zip(quantity(one, "quantity"))).collect(),
+    })
+}
+
+/// The tracking numbers are those of the packages, else that of the shipment. Tryton knows only the day on which it left.
+fn parcel(shipment: &Json) -> Option<Parcel> {
+    let packages = records(shipment, "packages");
+    let mut numbers: Vec<&str> = packages.iter().filter_map(|one| text(one, &["shipping_reference"])).collect();
+    if numbers.is_empty() {
+        numbers.extend(text(shipment, &["shipping_reference"]));
+    }
+    let url = packages.iter().find_map(|one| text(one, &["shipping_tracking_url"]));
+    let tracking = changes::tracking(text(shipment, &["carrier", "party", "name"]), &numbers, url, None);
+    Some(Parcel { id: id(shipment, &["id"])?, number: shipment.text("number")?.to_owned(), tracking })
+}

@@ -1,0 +1,55 @@
+//! Values as Tryton's JSON writes them, both ways, beside those of any ERP. An amount is an exact decimal in text.
+
+use chrono::{Datelike, NaiveDate, Timelike};
+pub(super) use connector::erp::value::*;
+use model::json::Json;
+use model::money;
+use model::time::Timestamp;
+use rust_decimal::Decimal;
+
+pub(super) fn amount(value: Decimal) -> Json {
+    Json::object([("__class__", Json::from("Decimal")), ("decimal", Json::from(value.to_string()))])
+}
+
+pub(super) fn date(day: NaiveDate) -> Json {
+    Json::object([
+        ("__class__", Json::from("date")),
+        ("year", integer(i64::from(day.year()))),
+        ("month", integer(i64::from(day.month()))),
+        ("day", integer(i64::from(day.day()))),
+    ])
+}
+
+pub(super) fn instant(moment: Timestamp) -> Json {
+    Json::object([
+        ("__class__", Json::from("datetime")),
+        ("year", integer(i64::from(moment.year()))),
+        ("month", integer(i64::from(moment.month()))),
+        ("day", integer(i64::from(moment.day()))),
+        ("hour", integer(i64::from(moment.hour()))),
+        ("minute", integer(i64::from(moment.minute()))),
+        ("second", integer(i64::from(moment.second()))),
+        ("microsecond", integer(i64::from(moment.nanosecond() / 1_000))),
+    ])
+}
+
+/// New records inside another.
+pub(super) fn made(records: impl IntoIterator<Item = Json>) -> Json {
+    list([list([Json::from("create"), list(records)])])
+}
+
+/// Links to records that exist.
+pub(super) fn linked(ids: &[i64]) -> Json {
+    list([list([Json::from("add"), list(ids.iter().copied().map(integer))])])
+}
+
+/// The ids at the end of a path: of records, or of themselves.
+pub(super) fn ids(record: &Json, path: &[&str]) -> Option<Vec<i64>> {
+    let each = at(record, path)?.as_array()?.iter();
+    each.map(|value| id(value, &[]).or_else(|| id(value, &["id"]))).collect()
+}
+
+/// The exact amount at the end of a path.
+pub(super) fn decimal(record: &Json, path: &[&str]) -> Option<Decimal> {
+    money::told(at(record, path)?.text("decimal")?)
+}

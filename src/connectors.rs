@@ -1,0 +1,50 @@
+//! The registry of connectors: the only module that names the crates that implement them.
+
+use std::time::Duration;
+
+pub use connector::erp::*;
+pub use connector::http::{self, require_root_certificates, retry_after};
+pub use connector::{Access, Failure, Receipt};
+use connector::{Secrets, Settings};
+pub use smtp::{KINDS, Letter, Mailer, Mailers, SANDBOX, SMTP, Sender};
+
+/// The drivers of all supported ERPs.
+#[must_use]
+pub fn drivers() -> Vec<Box<dyn Driver>> {
+    vec![
+        Box::new(sandbox::SandboxDriver::default()),
+        Box::new(tryton::TrytonDriver::default()),
+        Box::new(odoo::OdooDriver),
+        Box::new(webhook::WebhookDriver),
+        Box::new(none::NoErpDriver),
+    ]
+}
+
+/// Opens the ERP gateway of a connection, with the driver of its kind.
+pub struct Gateways {
+    pub(crate) access: Access,
+    drivers: Vec<Box<dyn Driver>>,
+}
+
+impl Gateways {
+    /// `timeout` covers one whole request. `allow_private` permits private addresses and `http://`.
+    #[must_use]
+    pub fn new(secrets: Secrets, timeout: Duration, allow_private: bool) -> Gateways {
+        let access = Access { client: http::Client::new(timeout, allow_private), secrets };
+        Gateways { access, drivers: drivers() }
+    }
+
+    /// Validates the settings and returns the gateway, without contacting the ERP.
+    ///
+    /// # Errors
+    /// [`Failure::Misconfigured`], with a message that says what to change.
+    pub fn open<'a>(&self, settings: impl Into<Settings<'a>>) -> Result<Box<dyn Gateway>, Failure> {
+        let settings = settings.into();
+        let Some(driver) = self.drivers.iter().find(|driver| driver.name() == settings.kind) else {
+            let known: Vec<&str> = self.drivers.iter().map(|driver| driver.name()).collect();
+            let message = format!("there is no gateway '{}'; known are {}", settings.kind, known.join(", "));
+            return Err(Failure::Misconfigured(message));
+        };
+        driver.open(settings, &self.access)
+    }
+}
