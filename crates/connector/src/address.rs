@@ -1,5 +1,5 @@
-//! The address that a tenant's connection names: what can never be connected to, or must not be, is refused before it is
-//! written down. A name is looked at once more when it is resolved.
+//! Validates a connection's URL before it is stored. A hostname is checked again when it is
+//! resolved.
 
 use std::net::IpAddr;
 
@@ -8,38 +8,40 @@ use url::{Host, Url};
 use super::outcome::Failure;
 use super::public_address::is_public;
 
-/// The most characters of a host name, and of each of its labels (RFC 1035, section 2.3.4).
+/// The maximum length of a hostname and of each label (RFC 1035, section 2.3.4).
 const MAX_NAME: usize = 253;
 const MAX_LABEL: usize = 63;
 
-/// The host of an address, as it is resolved: a name in ASCII without brackets, or an IP address.
+/// The host to resolve: an ASCII hostname, or an IP address without brackets.
 ///
 /// # Errors
-/// [`Failure::Misconfigured`] in words that say what to change. They never repeat the address: it may hold a secret.
+/// [`Failure::Misconfigured`]. The message never quotes the URL, which may contain a secret.
 pub fn host(url: &Url, allow_private: bool) -> Result<String, Failure> {
-    let wrong = |text: &str| Err(Failure::Misconfigured(text.to_owned()));
+    let misconfigured = |text: &str| Err(Failure::Misconfigured(text.to_owned()));
     if !url.username().is_empty() || url.password().is_some() {
-        return wrong(
+        return misconfigured(
             "the URL holds a name or a password, which would be stored with it; a secret goes into --secret-env",
         );
     }
     if url.fragment().is_some() {
-        return wrong("the URL has a part behind '#', which is never sent; leave it out");
+        return misconfigured("the URL has a part behind '#', which is never sent; leave it out");
     }
     if url.port() == Some(0) {
-        return wrong("the URL has the port 0, at which nothing listens");
+        return misconfigured("the URL has the port 0, at which nothing listens");
     }
-    let Some(written) = url.host_str().filter(|host| !host.is_empty()) else { return wrong("the URL has no host") };
-    // For other schemes than those of the web the host is still as it was written.
+    let Some(written) = url.host_str().filter(|host| !host.is_empty()) else {
+        return misconfigured("the URL has no host");
+    };
+    // `Url` normalises the host only for web schemes.
     match Host::parse(written) {
         Ok(Host::Ipv4(address)) => reachable(IpAddr::V4(address), allow_private),
         Ok(Host::Ipv6(address)) => reachable(IpAddr::V6(address), allow_private),
         Ok(Host::Domain(name)) if is_name(&name) => Ok(name),
-        Ok(Host::Domain(_)) | Err(_) => wrong("the host of the URL is no host name and no IP address"),
+        Ok(Host::Domain(_)) | Err(_) => misconfigured("the host of the URL is no host name and no IP address"),
     }
 }
 
-/// What is said of a host that must not be connected to.
+/// The error message for a host in a private network.
 pub(crate) fn in_a_private_network(host: &str) -> String {
     format!("'{host}' is in a private network; only ORDERS_ERP_ALLOW_PRIVATE=on lets the service connect to it")
 }
@@ -53,8 +55,7 @@ fn reachable(address: IpAddr, allow_private: bool) -> Result<String, Failure> {
     }
 }
 
-/// Whether it is a host name (RFC 1123, section 2.1), with the underscores that some networks have, and perhaps with a dot
-/// behind it.
+/// RFC 1123, section 2.1, also allowing underscores and a trailing dot.
 fn is_name(name: &str) -> bool {
     let name = name.strip_suffix('.').unwrap_or(name);
     let is_letter = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
@@ -93,9 +94,9 @@ mod tests {
     }
 
     #[test]
-    fn what_can_never_work_is_refused_in_words_without_a_secret() {
+    fn an_invalid_url_is_rejected_without_quoting_it() {
         let long = format!("https://{}.example", "a".repeat(64));
-        for (url, words) in [
+        for (url, expected) in [
             ("https://user:topsecret@erp.example/o", "a name or a password"),
             ("https://topsecret@erp.example/o", "a name or a password"),
             ("smtp://:topsecret@mail.example", "a name or a password"),
@@ -112,8 +113,8 @@ mod tests {
             ("smtp://a!b.example", "no host name"),
             (&long, "no host name"),
         ] {
-            let said = read(url, true).expect_err(url);
-            assert!(said.contains(words) && !said.contains("topsecret"), "{url}: {said}");
+            let message = read(url, true).expect_err(url);
+            assert!(message.contains(expected) && !message.contains("topsecret"), "{url}: {message}");
         }
         for url in [
             "smtp://127.0.0.1:25",

@@ -1,8 +1,7 @@
-//! The ERP as we see it: tell it of an order, and look for what it was told. Each kind of ERP is a file below this module, and a
-//! line in [`drivers`].
+//! The traits that an ERP connector implements, and the mapping code that ERPs share.
 //!
-//! A gateway never tries twice and never waits to try again; the relay alone decides that. What it must get right is the
-//! failure it reports, above all whether the ERP may have done something ([`Failure::Unknown`]).
+//! A gateway never retries; the outbox does. What it must get right is the kind of failure, above
+//! all whether the ERP may have acted ([`Failure::Unknown`]).
 
 use std::future::Future;
 use std::pin::Pin;
@@ -27,38 +26,38 @@ pub mod sale_options;
 pub mod sandbox;
 mod signature;
 pub mod tax;
+pub mod text;
 pub mod units;
 pub mod value;
 pub mod webhook;
-pub mod words;
 
 pub use changes::{ChangedSale, Changes, Contents};
 pub use listing::{Listed, Listing};
 pub use sale_options::Target;
 pub use webhook::FROM_A_CACHE;
 
-/// One kind of ERP: declares its `erp set` options and opens gateways. A driver lives as long as the process and holds the shared state
-/// of its gateways.
+/// One kind of ERP: declares its `erp set` options and opens gateways. A driver lives as long as
+/// the process and holds the shared state of its gateways.
 pub trait Driver: Send + Sync {
-    /// Its name: `erp set --kind <name>`.
+    /// The kind's name, as in `erp set --kind <name>`.
     fn name(&self) -> &'static str;
 
-    /// Whether a tenant reaches it at a URL of its own, with a secret.
+    /// Whether a connection needs a URL and a secret.
     fn is_remote(&self) -> bool {
         true
     }
 
-    /// Whether its gateway answers [`Gateway::changes`]. Any other ERP sends its shipments as commands.
+    /// Whether the gateway implements [`Gateway::changes`]. Other ERPs send shipments as commands.
     fn is_polled(&self) -> bool {
         false
     }
 
-    /// Whether a cancel and a payment end the same, whichever comes first. Then a cancel waits for no payment.
+    /// Whether a cancellation and a payment commute, so that a cancellation need not wait.
     fn cancels_beside_payments(&self) -> bool {
         false
     }
 
-    /// Adds its own options to those of `erp set`: the arguments of a struct that derives [`clap::Args`].
+    /// Adds the driver's options, a struct that derives [`clap::Args`], to `erp set`.
     fn declare(&self, command: Command) -> Command {
         command
     }
@@ -69,52 +68,53 @@ pub trait Driver: Send + Sync {
         Ok("{}".to_owned())
     }
 
-    /// The gateway of a connection.
+    /// Validates the settings and returns the gateway, without contacting the ERP.
     ///
     /// # Errors
-    /// [`Failure::Misconfigured`], in words that say what to change.
+    /// [`Failure::Misconfigured`], with a message that says what to change.
     fn open(&self, settings: Settings<'_>, access: &Access) -> Result<Box<dyn Gateway>, Failure>;
 }
 
 /// The boxed future of a call to a gateway.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, Failure>> + Send + 'a>>;
 
-/// The ERP of one tenant.
+/// The connection to one tenant's ERP.
 pub trait Gateway: Send + Sync {
-    /// What follows when nobody knows whether the ERP has heard of this.
+    /// How an unknown outcome is resolved for this type of message.
     fn verification(&self, notice: Notice) -> Verification;
 
-    /// Asks whether the ERP is there and lets us in. Changes nothing. Says in words what it found. `now` is for what it signs.
+    /// Checks the connection and credentials without side effects, and describes the result. `now`
+    /// is used for signatures.
     fn ping(&self, now: Timestamp) -> Pending<'_, String>;
 
-    /// What a person still has to choose, because several records of the ERP fit: a line for each, with the options that
-    /// choose. Changes nothing.
+    /// The ambiguities in the ERP's master data that an operator has to resolve, each with the
+    /// options that do so.
     fn choices(&self) -> Pending<'_, Vec<String>> {
         Box::pin(async { Ok(Vec::new()) })
     }
 
-    /// Looks for what the message would make. `None`: it is not there, as far as the ERP knows now.
+    /// Looks up the effect of a message. `None` means that the ERP does not show it yet or at all.
     fn find<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<Receipt>>;
 
-    /// Tells the ERP, once. That it is too late to cancel an order is [`Failure::Refused`].
+    /// Sends the message once. A cancellation that comes too late is rejected.
     fn tell<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Receipt>;
 
-    /// Moves the order to its target state in the ERP, unless the ERP does so itself. Returns the ERP's order number if this step assigns
-    /// one.
+    /// Moves the order to its target state in the ERP, unless the ERP does so itself. Returns the
+    /// ERP's order number if this step assigns one.
     fn advance<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<String>> {
         let _ = delivery;
         Box::pin(async { Ok(None) })
     }
 
-    /// Lists one page of the orders that this service has created in the ERP from `since` on, in any state. `after` is the cursor from
-    /// the previous page.
+    /// Lists one page of the orders that this service has created in the ERP from `since` on, in
+    /// any state. `after` is the cursor from the previous page.
     fn list<'a>(&'a self, since: Timestamp, after: Option<&'a str>) -> Pending<'a, Listing> {
         let _ = (since, after);
         Box::pin(async { Ok(Listing::CannotList) })
     }
 
-    /// Lists our sales that were shipped or cancelled since a moment, page by page: `after` is 0, or what the page before named as the
-    /// next. Changes nothing.
+    /// Lists one page of our sales that were shipped or cancelled from `since` on. `after` is 0, or
+    /// [`Changes::next`] of the previous page.
     fn changes(&self, since: Timestamp, after: i64) -> Pending<'_, Changes> {
         let _ = (since, after);
         Box::pin(async { Ok(Changes::default()) })
@@ -122,23 +122,23 @@ pub trait Gateway: Send + Sync {
 }
 
 model::token_enum! {
-    /// What an ERP is told. The text is the member `type` of the payload.
+    /// The type of a message to an ERP: the payload's `type` field.
     pub enum Notice {
-        /// A new order: the hand-over.
+        /// A new order.
         OrderCreated = "order.created",
-        /// The order that stands in the place of one that the ERP refused: a hand-over too.
+        /// A corrected order that replaces one the ERP rejected.
         OrderReplaced = "order.replaced",
-        /// The shop does not want the order any more.
+        /// The order was cancelled.
         OrderCancelled = "order.cancelled",
-        /// The order, or a part of it, was paid.
+        /// The order was paid in full or in part.
         PaymentReceived = "payment.received",
-        /// Money of the order went back to the customer. The message holds the order, too, as a hand-over does.
+        /// The order was refunded in full or in part. The payload includes the order.
         RefundCreated = "refund.created",
     }
 }
 
 impl Notice {
-    /// Whether it hands a whole order over.
+    /// Whether the message exports a whole order.
     #[must_use]
     pub fn is_hand_over(self) -> bool {
         match self {
@@ -148,54 +148,54 @@ impl Notice {
     }
 }
 
-/// How a doubt about an earlier attempt is removed.
+/// How the unknown outcome of an earlier attempt is resolved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verification {
-    /// By a look. The ERP itself refuses a second one of the same reference, so that "not found" allows another try at once.
+    /// Look it up. The ERP rejects duplicates, so after "not found" it can be resent at once.
     LookThenSend,
-    /// By a look; but "not found" counts only when the ERP has had the time to finish what it may still be doing.
+    /// Look it up, and trust "not found" only after the settle window.
     LookAndWait,
-    /// By sending again: the ERP makes no second one of it.
+    /// Resend it: the receiver is idempotent.
     SendAgain,
-    /// Not at all: a person has to look.
+    /// An operator has to check.
     AskAPerson,
 }
 
-/// An order of so many lines may keep an ERP busy for longer than we wait for its answer.
+/// An order with this many lines may keep an ERP busy beyond our timeout.
 const MANY_LINES: usize = 100;
 
-/// A message on its way.
+/// A message in one delivery attempt.
 #[derive(Clone, Debug)]
 pub struct Outgoing {
-    /// Its stable name, the same in every attempt.
+    /// The message id, the same in every attempt.
     pub message_id: String,
-    /// What it tells.
+    /// The message type.
     pub notice: Notice,
-    /// Our permanent name of the order inside the ERP.
+    /// The order's permanent reference in the ERP.
     pub reference: String,
     /// The bytes that are sent, the same in every attempt.
     pub payload: String,
     /// The payload, parsed.
     pub document: Json,
-    /// The W3C trace that it belongs to.
+    /// The W3C trace id.
     pub trace_id: String,
     /// The number of this attempt, from 1.
     pub number: i32,
-    /// How many earlier attempts have counted against its budget. The probes of an outage do not.
+    /// The earlier attempts that counted against the retry budget. Probes during an outage do not.
     pub spent: i32,
     /// The time of this attempt.
     pub now: Timestamp,
-    /// When our database was last restored from a backup. It may have forgotten what the ERP was told before.
+    /// When our database was last restored from a backup, which may have lost earlier deliveries.
     pub restored_at: Option<Timestamp>,
-    /// From when on no request that was sent before is expected to arrive. A "not found" from before that proves nothing.
+    /// The end of the settle window. A "not found" from before it proves nothing.
     pub settled_at: Option<Timestamp>,
 }
 
 impl Outgoing {
-    /// Reads what is needed of a payload.
+    /// Parses a stored payload.
     ///
     /// # Errors
-    /// [`Failure::Conflict`] for a payload that cannot be read: a person has to look.
+    /// [`Failure::Conflict`] if it is unreadable.
     pub fn new(
         message_id: &str,
         payload: &str,
@@ -220,8 +220,8 @@ impl Outgoing {
         })
     }
 
-    /// How a doubt about an earlier attempt is removed. A long order is not sent again while the first request may still run: both would
-    /// take even longer.
+    /// The gateway's verification, except that a long order is not resent while the first request
+    /// may still be running: both would take even longer.
     #[must_use]
     pub fn verification(&self, gateway: &dyn Gateway) -> Verification {
         let lines = self.document.get("order").and_then(|order| order.get("items")).and_then(Json::as_array);
@@ -233,10 +233,10 @@ impl Outgoing {
         }
     }
 
-    /// The order of a hand-over.
+    /// The order in the payload.
     ///
     /// # Errors
-    /// [`Failure::Conflict`] for a message without one: a person has to look.
+    /// [`Failure::Conflict`] if there is none.
     pub fn order(&self) -> Result<Order, Failure> {
         let order = self.document.get("order").and_then(Order::read);
         order.ok_or_else(|| Failure::Conflict("the stored message has no order that can be read".to_owned()))

@@ -134,7 +134,8 @@ impl Client {
     /// Sends the request once. Nothing is written after the timeout, or once the future is dropped.
     ///
     /// # Errors
-    /// [`Failure::Unknown`] if the request may have arrived. With any other failure it was not sent.
+    /// [`Failure::Unknown`] if the request may have arrived. With any other failure it was not
+    /// sent.
     pub async fn send(&self, request: Request) -> Result<Response, Failure> {
         let deadline = Instant::now() + request.timeout.unwrap_or(self.timeout);
         let accepts_late_response = request.accepts_late_response;
@@ -188,8 +189,8 @@ impl Client {
 
     /// Sends a request, with an optional JSON body, authenticated by a WooCommerce consumer key.
     ///
-    /// Some hosts strip the `Authorization` header. After a 401, which had no effect, the request is
-    /// therefore repeated with the key in the query string.
+    /// Some hosts strip the `Authorization` header. After a 401, which had no effect, the request
+    /// is therefore repeated with the key in the query string.
     pub async fn send_with_consumer_key(
         &self,
         (method, mut url, json): (&str, Url, Option<String>),

@@ -1,9 +1,8 @@
-//! Which addresses are of the public Internet. A tenant's URL must not reach what only this machine or its network can
-//! reach: other services, routers, the metadata of a cloud.
+//! The SSRF rules: a tenant's URL must not reach internal services or cloud metadata.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// Whether the address is one of the public Internet (the registries of RFC 6890 say which are not).
+/// Whether the address is outside the special-purpose ranges of RFC 6890.
 pub(crate) fn is_public(address: IpAddr) -> bool {
     match address {
         IpAddr::V4(address) => is_public_v4(address),
@@ -24,7 +23,7 @@ fn is_public_v4(address: Ipv4Addr) -> bool {
         || (a == 192 && b == 0 && c == 0)
         || (a == 192 && b == 88 && c == 99)
         || (a == 198 && (18..20).contains(&b))
-        // The wire server of Azure answers every machine there with its metadata.
+        // Azure's metadata service (WireServer).
         || address == Ipv4Addr::new(168, 63, 129, 16);
     !special
 }
@@ -34,8 +33,8 @@ fn is_public_v6(address: Ipv6Addr) -> bool {
         return is_public_v4(mapped);
     }
     let [first, second, ..] = address.segments();
-    // Only 2000::/3 is given out. In it, tunnels (2001::/23 with Teredo, 2002::/16) carry any IPv4 address, and two ranges are
-    // for documentation.
+    // Only 2000::/3 is allocated. Within it, Teredo (in 2001::/23) and 6to4 (2002::/16) can tunnel
+    // to any IPv4 address, and two ranges are for documentation.
     let unicast = (0x2000..0x4000).contains(&first);
     let special = (first == 0x2001 && (second < 0x200 || second == 0x0db8))
         || first == 0x2002

@@ -1,8 +1,9 @@
-//! What a body may hold. One declaration, [`body!`](crate::body!), reads like a struct and makes everything of it: the Rust type, the
-//! rules, what of a body is content, the form that is stored, and the schema in the contract document.
+//! Request body schemas. One [`body!`](crate::body!) declaration yields the Rust type, validation,
+//! normalisation, the stored form and the OpenAPI schema.
 //!
-//! The declaration becomes a table, an [`Object`]. The table normalises ([`Object::normal`]) and validates ([`Object::check`]),
-//! and the edge shows it. Only the stored form is read and written by the types of the fields ([`Field`]), which know no rule.
+//! The declaration becomes a static [`Object`], which normalises ([`Object::normal`]) and validates
+//! ([`Object::check`]). The stored form is read and written by the [`Field`] types, without
+//! validation.
 
 mod country;
 mod decimal;
@@ -28,50 +29,51 @@ pub use violation::{Violation, Violations, code};
 
 use crate::json::Json;
 
-/// The members that an object may have, in the order in which they are stored and given back.
+/// The schema of an object. Its fields are stored and returned in this order.
 #[derive(Debug)]
 pub struct Object {
-    /// What one such object is called in the contract document, such as `Address`.
+    /// The schema's name in the OpenAPI spec, such as `Address`.
     pub name: &'static str,
-    /// The members; any other is refused, so that nothing is silently dropped.
+    /// The fields. Unknown ones are rejected, so that nothing is silently dropped.
     pub members: &'static [Member],
 }
 
-/// One member of an object.
+/// The schema of one field.
 #[derive(Debug)]
 pub struct Member {
-    /// The name in the JSON text.
+    /// Its name in JSON.
     pub name: &'static str,
-    /// What values it takes.
+    /// Its type and limits.
     pub kind: Kind,
-    /// Whether it may be left out, and what that means.
+    /// Whether it is required, optional or has a default.
     pub presence: Presence,
-    /// What it means, for the reader of the API's documentation.
+    /// Its description in the OpenAPI spec.
     pub doc: &'static str,
 }
 
-/// Whether a member may be left out. For every member `null` is the same as absent.
+/// Whether a field may be omitted. `null` always means the same as absent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Presence {
-    /// It must be there.
+    /// It must be present.
     Required,
-    /// It may be absent; `""` and `{}` are content.
+    /// It may be absent. `""` and `{}` count as values.
     Optional,
-    /// Absent means this value, written as normalised text (`true` or `false` for a [`Kind::Bool`]).
+    /// Absent means this value, written as normalised text (`true` or `false` for a
+    /// [`Kind::Bool`]).
     Default(&'static str),
 }
 
-/// What values a member takes. Lengths of text are in characters (Unicode scalar values), not bytes.
+/// The type and limits of a field. Text lengths are in Unicode scalar values, not bytes.
 #[derive(Debug)]
 pub enum Kind {
     /// Text, compared and stored as sent: no trimming, no Unicode normalisation.
     Text {
-        /// The fewest characters.
+        /// The minimum length.
         min: usize,
-        /// The most characters.
+        /// The maximum length.
         max: usize,
     },
-    /// One of these texts, in exactly this case.
+    /// One of these strings, case-sensitive.
     Token(&'static [&'static str]),
     /// An exact decimal, as a number or as text; stored as text without trailing zeros.
     Decimal(DecimalRule),
@@ -81,24 +83,25 @@ pub enum Kind {
     Country,
     /// An RFC 3339 date and time with offset; stored in UTC.
     Instant,
-    /// A unit of measure of UN/ECE Recommendation 20 or 21: one to three capital letters and digits.
+    /// A unit of measure of UN/ECE Recommendation 20 or 21: one to three capital letters and
+    /// digits.
     Unit,
     /// `true` or `false`.
     Bool,
-    /// An array whose order is content.
+    /// An array whose order is significant.
     List {
-        /// What every element is.
+        /// The type of the elements.
         of: &'static Kind,
-        /// The fewest elements. Where that is 0, an empty array is the same as no array.
+        /// The minimum length. If it is 0, an empty array equals an absent one.
         min: usize,
-        /// The most elements.
+        /// The maximum length.
         max: usize,
     },
-    /// An object with a table of its own.
+    /// A nested object.
     Object(&'static Object),
-    /// An object of any content, kept as sent: in it `null` is content, and `2` is not `"2"`.
+    /// A free-form object, kept as sent: inside it `null` is significant, and `2` is not `"2"`.
     Bag {
-        /// The most bytes of its canonical text.
+        /// The maximum size of its canonical JSON.
         max_bytes: usize,
     },
 }
@@ -120,7 +123,7 @@ impl Kind {
 }
 
 impl Object {
-    /// The member called `name`.
+    /// The field called `name`.
     #[must_use]
     pub fn member(&self, name: &str) -> Option<&'static Member> {
         self.members.iter().find(|member| member.name == name)
@@ -128,7 +131,8 @@ impl Object {
 }
 
 impl Member {
-    /// Reads the member of a stored object. A default is what a document says that is older than the member.
+    /// Reads this field from a stored object. The default applies to documents older than the
+    /// field.
     #[must_use]
     pub fn load<T: Field>(&self, object: Option<&Json>) -> Option<T> {
         let members = object.map_or(Some(&[][..]), Json::as_object)?;
@@ -139,7 +143,8 @@ impl Member {
         }
     }
 
-    /// Whether a normalised value says no more than its absence: `null`, the default, and `[]` where a list may be empty.
+    /// Whether a normalised value is equivalent to absence: `null`, the default, or `[]` for an
+    /// optional list.
     fn counts_as_absent(&self, value: &Json) -> bool {
         match (&self.kind, value) {
             (_, Json::Null) => true,

@@ -1,17 +1,17 @@
-//! The two ways to write an e-mail address whose domain has other letters than ASCII: `jana@müller.example` as people write it, and
-//! `jana@xn--mller-kva.example` as the network knows it (RFC 5890).
+//! The Unicode and ASCII forms of an email address: `jana@müller.example` and
+//! `jana@xn--mller-kva.example` (RFC 5890).
 
 use std::collections::BTreeSet;
 
 use url::quirks::{domain_to_ascii, domain_to_unicode};
 
-/// The address as a mail server finds it. Of an address that no server could have, nothing is changed.
+/// The address with its domain in ASCII form. An invalid address is returned unchanged.
 #[must_use]
 pub fn in_ascii(address: &str) -> String {
     with_domain(address, domain_to_ascii).unwrap_or_else(|| address.to_owned())
 }
 
-/// The address in lower case, in each way to write it: mostly there is one.
+/// The lower-case address in both forms, which are usually the same.
 #[must_use]
 pub fn spellings(address: &str) -> BTreeSet<String> {
     let address = address.to_lowercase();

@@ -1,8 +1,8 @@
-//! JSON as the service reads it: strict, exact, and in the order of arrival.
+//! Strict, exact JSON that preserves field order.
 //!
-//! A fingerprint must see what the client sent. A general JSON tree has by then lost duplicate members, the digits of
-//! large numbers and the difference between two spellings; so this room keeps a tree of its own. Numbers are exact
-//! decimals and never pass through binary floats; what is ambiguous is refused (RFC 8259 with the limits of RFC 7493).
+//! A fingerprint must see what the client sent, but a general JSON tree loses duplicate fields and
+//! the digits of large numbers. Here numbers are exact decimals, and ambiguous input is rejected
+//! (RFC 8259 with the limits of RFC 7493).
 
 mod number;
 mod parse;
@@ -16,7 +16,8 @@ use std::fmt;
 use serde::ser::{Error as _, Serialize, Serializer};
 use serde_json::value::RawValue;
 
-/// A JSON value. An object keeps its members in the order of arrival and, when it came from [`parse()`], has no name twice.
+/// A JSON value. An object keeps its field order, and has no duplicates if it came from
+/// [`parse()`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Json {
     /// `null`.
@@ -27,29 +28,29 @@ pub enum Json {
     Number(Number),
     /// Text, exactly as sent; escapes are decoded, nothing is normalised.
     Text(String),
-    /// Elements in their order, which is content.
+    /// Elements, whose order is significant.
     Array(Vec<Json>),
-    /// Members in the order of arrival, which is not content.
+    /// Fields in the order received, which is not significant.
     Object(Vec<(Name, Json)>),
 }
 
-/// The name of a member. One that is written in the program needs no memory of its own.
+/// A field name. Static names need no allocation.
 pub type Name = Cow<'static, str>;
 
 impl Json {
-    /// An object with these members.
+    /// An object with these fields.
     #[must_use]
     pub fn object<const N: usize>(members: [(&'static str, Json); N]) -> Json {
         Json::Object(members.map(|(name, value)| (name.into(), value)).into())
     }
 
-    /// The value of the member `name`, when this is an object that has it.
+    /// The value of the field `name`, when this is an object that has it.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&Json> {
         self.as_object()?.iter().find(|(known, _)| known == name).map(|(_, value)| value)
     }
 
-    /// The text of the member `name`, when this is an object whose member is text.
+    /// The text of the field `name`, when this is an object whose field is text.
     #[must_use]
     pub fn text(&self, name: &str) -> Option<&str> {
         self.get(name)?.as_text()
@@ -61,7 +62,7 @@ impl Json {
         if let Json::Text(text) = self { Some(text) } else { None }
     }
 
-    /// The truth value, when this is one.
+    /// The value, if this is a boolean.
     #[must_use]
     pub fn as_bool(&self) -> Option<bool> {
         if let Json::Bool(value) = self { Some(*value) } else { None }
@@ -79,13 +80,13 @@ impl Json {
         if let Json::Array(elements) = self { Some(elements) } else { None }
     }
 
-    /// The members in the order of arrival, when this is an object.
+    /// The fields in the order of arrival, when this is an object.
     #[must_use]
     pub fn as_object(&self) -> Option<&[(Name, Json)]> {
         if let Json::Object(members) = self { Some(members) } else { None }
     }
 
-    /// The members of this object without the one called `name`; none when this is no object.
+    /// The fields of this object without the one called `name`; none when this is no object.
     #[must_use]
     pub fn members_but(self, name: &str) -> Vec<(Name, Json)> {
         let Json::Object(mut members) = self else { return Vec::new() };
@@ -99,8 +100,8 @@ impl Json {
         matches!(self, Json::Null)
     }
 
-    /// The one text that all spellings of this value share: structure, strings and member order (by UTF-16 code
-    /// units) follow RFC 8785; numbers are exact decimals without an exponent, which RFC 8785 would round.
+    /// The canonical text. Structure, strings and field order (by UTF-16 code units) follow RFC
+    /// 8785. Numbers are exact decimals without an exponent, where RFC 8785 would round.
     #[must_use]
     pub fn canonical(&self) -> String {
         text(&Written { value: self, sorted: true })
@@ -119,26 +120,28 @@ impl From<&str> for Json {
     }
 }
 
-/// Compact JSON text, members in the order they are held.
+/// Compact JSON text, fields in the order they are held.
 impl fmt::Display for Json {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(&text(self))
     }
 }
 
-/// For `serde_json`'s text output, where numbers keep every digit. A conversion to `serde_json::Value` would round them.
+/// For `serde_json`'s text output, where numbers keep every digit. A conversion to
+/// `serde_json::Value` would round them.
 impl Serialize for Json {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         Written { value: self, sorted: false }.serialize(serializer)
     }
 }
 
-/// `serde_json` escapes exactly what RFC 8785 section 3.2.2.2 asks for; the golden vectors would show a change.
+/// `serde_json` escapes exactly what RFC 8785 section 3.2.2.2 asks for; the golden vectors would
+/// show a change.
 fn text(value: &impl Serialize) -> String {
     serde_json::to_string(value).expect("a tree of JSON always has a JSON text")
 }
 
-/// A value on its way out, with its members sorted or in the order they are held.
+/// A value to serialise, with its fields sorted or in their current order.
 struct Written<'a> {
     value: &'a Json,
     sorted: bool,

@@ -1,16 +1,17 @@
 //! Money: exact decimals, and currencies with their minor units.
 //!
-//! Amounts are `rust_decimal` values, which hold 28 digits. The schemas admit 15 digits before the point and 6 after it,
-//! so that even the sum of a thousand lines is exact. Nothing here rounds: the sender's figures are kept.
+//! Amounts are `rust_decimal` values, which hold 28 digits. The schemas admit 15 digits before the
+//! point and 6 after it, so that even the sum of a thousand lines is exact. Nothing here rounds:
+//! the sender's figures are kept.
 
 use iso_currency::Flag;
 use rust_decimal::Decimal;
 
-/// A currency of ISO 4217 in which something can be paid.
+/// An ISO 4217 currency that orders can be paid in.
 ///
-/// Codes without a minor unit are not taken: metals (`XAU`), units of account (`XDR`, `XUA`), the test code `XTS` and the
-/// non-currency `XXX`. An amount in them could not be checked, and no shop sells in them. Funds codes (`CHE`) and currencies
-/// that another has replaced (`HRK`, `BGN`) are taken: old orders are sent too, and the ERP knows what it accepts.
+/// Codes without a minor unit are rejected: metals (`XAU`), units of account (`XDR`, `XUA`), `XTS`
+/// and `XXX`. Funds codes (`CHE`) and withdrawn currencies (`HRK`, `BGN`) are accepted, because old
+/// orders are sent too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Currency {
     code: iso_currency::Currency,
@@ -44,7 +45,8 @@ impl Currency {
         Decimal::new(1, self.minor_digits)
     }
 
-    /// An amount with its currency: at least the currency's minor digits, and never fewer than the shop sent.
+    /// Formats an amount with its currency code, with at least the minor digits and without
+    /// rounding.
     #[must_use]
     pub fn written(self, amount: Decimal) -> String {
         let mut amount = amount.normalize();
@@ -52,26 +54,28 @@ impl Currency {
         format!("{amount} {}", self.code())
     }
 
-    /// Whether `amount` has no more digits after the point than the currency; trailing zeros do not count.
+    /// Whether `amount` has no more digits after the point than the currency; trailing zeros do not
+    /// count.
     #[must_use]
     pub fn can_express(self, amount: Decimal) -> bool {
         amount.normalize().scale() <= self.minor_digits
     }
 
-    /// The difference that rounding line by line may leave in a sum: one minor unit a line.
+    /// The rounding error allowed in a sum: one minor unit per line.
     #[must_use]
     pub fn tolerance(self, lines: usize) -> Decimal {
         self.minor_unit() * Decimal::from(lines)
     }
 }
 
-/// The exact value of a decimal text; `None` when it is none, or has more digits than can be held exactly (28).
+/// Parses a decimal exactly. `None` if it is invalid or has more than 28 digits.
 #[must_use]
 pub fn exact(text: &str) -> Option<Decimal> {
     Decimal::from_str_exact(text).ok()
 }
 
-/// As [`exact`], for a number that an ERP tells. `None` also from 10^24 on: sums and percents of such numbers would overflow.
+/// Like [`exact`], for a number from an ERP. Also `None` from 10^24 on, where sums and percentages
+/// would overflow.
 #[must_use]
 pub fn told(text: &str) -> Option<Decimal> {
     exact(text).filter(|number| number.abs() < Decimal::from(10_u128.pow(24)))

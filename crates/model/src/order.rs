@@ -1,8 +1,8 @@
-//! An order: what a shop says of it, and how far it is.
+//! An order as a shop sends it. The sender's figures are never changed.
 //!
-//! [`Order::parse`](crate::body::Body::parse) is for what a client sends, and reports every violation at once.
-//! [`Order::read`](crate::body::Body::read) is for what was stored, and checks no rule. The sender's figures are never changed.
-//! Limits that the contract leaves open are chosen wide: names 255 characters, codes 64, amounts 15 digits before the point.
+//! [`Order::parse`](crate::body::Body::parse) validates a request, and
+//! [`Order::read`](crate::body::Body::read) loads a stored order without validation. Limits are
+//! generous: 255 characters for names, 64 for codes, 15 digits before the point for amounts.
 
 use rust_decimal::Decimal;
 
@@ -15,13 +15,13 @@ pub mod id;
 mod rules;
 mod totals;
 
-/// The most lines of an order.
+/// The maximum number of lines in an order.
 pub const MAX_LINES: usize = 1_000;
 
 type Id = Text<1, 64>;
 type Code = Text<0, 64>;
 type Name = Text<0, 255>;
-/// Of any sign and up to 6 decimals: what is narrower depends on other members (the kind of the line, the currency).
+/// Narrower limits depend on the line's kind and the currency, and are cross-field rules.
 type Amount = SignedDecimal<15, 6>;
 type Quantity = PositiveDecimal<9, 6>;
 
@@ -203,13 +203,14 @@ crate::body! {
 }
 
 impl Order {
-    /// The sales channel; `""` when the order names none, as in the permanent identity (tenant, channel, external id).
+    /// The sales channel; `""` when the order names none, as in the permanent identity (tenant,
+    /// channel, external id).
     #[must_use]
     pub fn channel_or_empty(&self) -> &str {
         self.channel.as_deref().unwrap_or_default()
     }
 
-    /// What the customer has to pay, where the shop has told it.
+    /// The total to pay, if the shop sent it.
     #[must_use]
     pub fn gross(&self) -> Option<Decimal> {
         self.totals.as_ref()?.gross
@@ -217,27 +218,27 @@ impl Order {
 }
 
 token_enum! {
-    /// What a line of an order is.
+    /// The kind of an order line.
     pub enum LineKind {
         /// Goods or a service.
         Product = "product",
-        /// What the delivery costs.
+        /// Shipping costs.
         Shipping = "shipping",
-        /// Any other fee, such as for a payment on delivery.
+        /// Any other fee, such as for cash on delivery.
         Fee = "fee",
         /// A reduction of the price.
         Discount = "discount",
-        /// A gift card that pays a part.
+        /// A redeemed gift card.
         GiftCard = "gift_card",
         /// A deposit, such as on bottles.
         Deposit = "deposit",
-        /// What rounds the total.
+        /// Cash rounding of the total.
         Rounding = "rounding",
     }
 }
 
 impl LineKind {
-    /// Whether such a line may lower the order: only then may its price, total and taxes be negative.
+    /// Whether the line's price, total and taxes may be negative.
     #[must_use]
     pub fn may_be_negative(self) -> bool {
         match self {

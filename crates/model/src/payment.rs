@@ -6,7 +6,7 @@ use crate::money::{Currency, exact};
 
 crate::body! {
     /// A payment of an order.
-    #[rules(the_amount_fits_the_currency)]
+    #[rules(check_amount)]
     pub struct Payment {
         /// The order that was paid.
         order_id: Text<1, 64>,
@@ -23,7 +23,7 @@ crate::body! {
     }
 }
 
-fn the_amount_fits_the_currency(body: &Json, violations: &mut Violations) {
+fn check_amount(body: &Json, violations: &mut Violations) {
     let (amount, currency) = (body.text("amount").and_then(exact), body.text("currency").and_then(Currency::from_code));
     if let Some((amount, currency)) = amount.zip(currency) {
         violations.check_digits("/amount", amount, currency);

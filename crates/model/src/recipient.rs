@@ -1,35 +1,34 @@
-//! Who an order's messages go to: the customer's name and address, as far as mail can be sent there.
+//! The recipient of an order's mails.
 
 use email_address::{EmailAddress, Options};
 
 use crate::order::{Customer, Order};
 
-/// The customer of an order, as a mail names them.
+/// A customer's name and email address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recipient {
-    /// The name, on one line; `None` where the order has none.
+    /// The name on one line, if the order has one.
     pub name: Option<String>,
-    /// The address: one, without a name, and without anything that could begin another line.
+    /// A single bare address, without control characters.
     pub address: String,
 }
 
-/// The recipient of the messages about an order, `None` where `customer.email` is absent or is no
-/// address (RFC 5321, section 4.1.2; an address literal such as `a@[192.0.2.1]` is none that a shop has customers at).
+/// The recipient, or `None` if `customer.email` is absent or invalid (RFC 5321, section 4.1.2).
+/// Address literals such as `a@[192.0.2.1]` count as invalid.
 #[must_use]
 pub fn of_order(order: &Order) -> Option<Recipient> {
     let customer = order.customer.as_ref()?;
     let address = customer.email.as_deref()?.trim();
     let options = Options::default().without_domain_literal().without_display_text();
     EmailAddress::parse_with_options(address, options).ok()?;
-    // A quoted local part may hold anything by the letter of the standard, and mailers disagree about it. No customer has such
-    // an address.
+    // Quoted local parts are legal, but mailers disagree about them.
     if address.chars().any(|character| character == '"' || character.is_whitespace() || character.is_control()) {
         return None;
     }
     Some(Recipient { name: name(customer), address: address.to_owned() })
 }
 
-/// The full name: as it was sent, or of its parts.
+/// The full name as sent, or else joined from its parts.
 #[must_use]
 pub fn name(customer: &Customer) -> Option<String> {
     let part = |part: &Option<String>| part.as_deref().map(one_line).filter(|part| !part.is_empty());
@@ -39,7 +38,7 @@ pub fn name(customer: &Customer) -> Option<String> {
     })
 }
 
-/// A text that came from outside, on one line: what breaks lines, and other control characters, become single blanks.
+/// Replaces each run of whitespace and control characters with one space.
 #[must_use]
 pub fn one_line(text: &str) -> String {
     let words = text.split(|character: char| character.is_control() || character.is_whitespace());

@@ -7,7 +7,7 @@ use crate::order::MAX_LINES;
 
 crate::body! {
     /// A refund of an order, or of a part of it.
-    #[rules(amounts_fit_the_currency)]
+    #[rules(check_amounts)]
     pub struct Refund {
         /// The order whose money went back.
         order_id: Text<1, 64>,
@@ -36,7 +36,7 @@ crate::body! {
     }
 }
 
-fn amounts_fit_the_currency(body: &Json, violations: &mut Violations) {
+fn check_amounts(body: &Json, violations: &mut Violations) {
     let Some(currency) = body.text("currency").and_then(Currency::from_code) else { return };
     let mut check = |pointer: &str, of: &Json| {
         if let Some(amount) = of.text("amount").and_then(exact) {

@@ -6,13 +6,13 @@ use crate::body::{Instant, List, PositiveDecimal, Text, Violations, code};
 use crate::json::Json;
 use crate::order::MAX_LINES;
 
-/// The most characters of the ERP's name of a shipment.
+/// The maximum characters of `externalShipmentId`.
 pub const MAX_SHIPMENT_NAME: usize = 64;
 
-/// The most characters of a carrier's name, and of its number of a parcel.
+/// The maximum characters of a carrier's name or a tracking number.
 pub const MAX_TRACKING_TEXT: usize = 255;
 
-/// The most characters of the address at which a parcel is followed.
+/// The maximum characters of a tracking URL.
 pub const MAX_TRACKING_URL: usize = 2_000;
 
 type Carrier = Text<1, MAX_TRACKING_TEXT>;
@@ -21,7 +21,7 @@ type TrackingUrl = Text<1, MAX_TRACKING_URL>;
 
 crate::body! {
     /// A shipment of an order, or of a part of it.
-    #[rules(the_parcel_can_be_followed)]
+    #[rules(check_tracking_url)]
     pub struct Shipment {
         /// The order that was shipped.
         order_id: Text<1, 64>,
@@ -48,7 +48,7 @@ crate::body! {
     }
 
     /// How a shipment can be followed.
-    #[rules(the_parcel_can_be_followed)]
+    #[rules(check_tracking_url)]
     pub struct Tracking {
         /// Who carries it, such as `DHL`.
         carrier: Option<Carrier>,
@@ -61,8 +61,8 @@ crate::body! {
     }
 }
 
-/// The address is shown to people as a link, so that nothing else may stand there.
-fn the_parcel_can_be_followed(body: &Json, violations: &mut Violations) {
+/// The URL is rendered as a link, so only HTTP and HTTPS are allowed.
+fn check_tracking_url(body: &Json, violations: &mut Violations) {
     let is_address = |text: &str| Url::parse(text).is_ok_and(|url| ["https", "http"].contains(&url.scheme()));
     if body.text("trackingUrl").is_some_and(|text| !is_address(text)) {
         violations.add(
@@ -74,7 +74,7 @@ fn the_parcel_can_be_followed(body: &Json, violations: &mut Violations) {
 }
 
 impl Shipment {
-    /// The same shipment with this tracking in the place of its own.
+    /// Replaces the tracking data.
     #[must_use]
     pub fn followed_by(self, tracking: Tracking) -> Shipment {
         let Tracking { carrier, tracking_number, tracking_url, shipped_at } = tracking;

@@ -1,26 +1,27 @@
-//! Cancels a sales order, unless it is too late.
+//! Cancelling a sales order.
 
 use connector::{Failure, Receipt};
 use model::json::Json;
 use serde_json::json;
 
-use super::{IS_TOO_LATE, SALE, Session, sale, state};
+use super::{CANCEL_FIELDS, SALE, Session, sale, state};
 
 const SHIPPED: &str = "on its way to the customer";
 
 impl Session<'_> {
-    /// Finds a cancel whose outcome is unknown. The look after it was missed, so it is made here.
+    /// Looks up a cancellation whose outcome is unknown, and makes the check that should have
+    /// followed it.
     pub(super) async fn find_cancel(&self, reference: &str) -> Result<Option<Receipt>, Failure> {
-        let Some(sale) = self.find(reference, IS_TOO_LATE).await?.filter(|sale| state(sale) == "cancel") else {
+        let Some(sale) = self.find(reference, CANCEL_FIELDS).await?.filter(|sale| state(sale) == "cancel") else {
             return Ok(None);
         };
         cancelled_before(&sale).map(Some)
     }
 
-    /// Odoo cancels what is shipped or invoiced, too, and says that all is well: it is looked at before and after.
+    /// Odoo also cancels shipped and invoiced orders without an error, so check before and after.
     pub(super) async fn cancel(&self, reference: &str) -> Result<Receipt, Failure> {
         let Some(id) = self.id_of(reference).await? else { return Ok(Receipt::NOTHING_TO_CANCEL) };
-        let Some(sale) = self.api.read(SALE, id, IS_TOO_LATE).await? else { return Ok(Receipt::NOTHING_TO_CANCEL) };
+        let Some(sale) = self.api.read(SALE, id, CANCEL_FIELDS).await? else { return Ok(Receipt::NOTHING_TO_CANCEL) };
         let name = sale::name(&sale).unwrap_or_default();
         if state(&sale) == "cancel" {
             return cancelled_before(&sale);
@@ -28,12 +29,14 @@ impl Session<'_> {
         if let Some(why) = too_late(&sale) {
             return Err(Failure::Refused(format!("the sale {name} is {why} in the ERP")));
         }
-        let said = self.api.call((SALE, "action_cancel"), &json!({"ids": [id]})).await?;
-        let now = self.api.read(SALE, id, IS_TOO_LATE).await;
+        let reply = self.api.call((SALE, "action_cancel"), &json!({"ids": [id]})).await?;
+        let now = self.api.read(SALE, id, CANCEL_FIELDS).await;
         let now = now.map_err(|failure| Failure::Unknown(failure.to_string()))?;
         let Some(now) = now.filter(|sale| state(sale) == "cancel") else {
-            let words = super::why_not(said)?;
-            return Err(super::refused_unless_passing(format!("the ERP does not cancel the sale {name}: {words}")));
+            let message = super::why_not(reply)?;
+            return Err(super::rejected_unless_transient(format!(
+                "the ERP does not cancel the sale {name}: {message}"
+            )));
         };
         match too_late(&now) {
             None => Ok(Receipt::CANCELLED),
@@ -42,7 +45,7 @@ impl Session<'_> {
     }
 }
 
-/// People who cancel a sale deal with its invoice. But nobody may believe that goods stay at home which have left.
+/// Whoever cancelled the sale handles its invoice. Shipped goods, however, must be reported.
 fn cancelled_before(sale: &Json) -> Result<Receipt, Failure> {
     if too_late(sale) == Some(SHIPPED) { Err(cancelled_too_late(sale, SHIPPED)) } else { Ok(Receipt::CANCELLED_BEFORE) }
 }
@@ -52,7 +55,7 @@ fn cancelled_too_late(sale: &Json, why: &str) -> Failure {
     Failure::Conflict(format!("the sale {name} was cancelled, but it is {why} in the ERP"))
 }
 
-/// Why an order cannot be cancelled any more.
+/// Why the order can no longer be cancelled.
 fn too_late(sale: &Json) -> Option<&'static str> {
     let has_invoice = sale.get("invoice_ids").and_then(Json::as_array).is_some_and(|invoices| !invoices.is_empty());
     match (sale.text("delivery_status"), sale.text("invoice_status")) {

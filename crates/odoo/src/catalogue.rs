@@ -1,4 +1,5 @@
-//! What Odoo knows and an order speaks of: products, units, taxes, price lists. Where several fit, a person chooses: nothing is guessed.
+//! Odoo's master data for an order: products, units, taxes and price lists. If several match, an
+//! operator has to choose.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -17,15 +18,14 @@ use super::api::{Api, Cached};
 use super::options::Options;
 use super::{decimal, linked_id, linked_name};
 
-/// A product.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Product {
     pub(super) id: i64,
-    /// The unit that it is sold in, by id and by name.
+    /// The id and name of its sales unit.
     pub(super) unit: (i64, String),
 }
 
-/// A price list. It decides about the currency of an order.
+/// A price list, which determines the currency of an order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Pricelist {
     pub(super) id: i64,
@@ -33,7 +33,7 @@ pub(super) struct Pricelist {
     pub(super) currency: String,
 }
 
-/// The taxes and price lists of an Odoo.
+/// The sales taxes and price lists.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Catalogue {
     pub(super) taxes: Vec<Tax>,
@@ -41,7 +41,7 @@ pub(super) struct Catalogue {
 }
 
 impl Catalogue {
-    pub(super) async fn ask(api: &Api) -> Result<Catalogue, Failure> {
+    pub(super) async fn fetch(api: &Api) -> Result<Catalogue, Failure> {
         let on_sales = json!([["type_tax_use", "=", "sale"], ["amount_type", "=", "percent"]]);
         let taxes = api.search("account.tax", on_sales, &["name", "amount", "price_include"]).await?;
         let pricelists = api.search("product.pricelist", json!([]), &["name", "currency_id"]).await?;
@@ -60,7 +60,7 @@ impl Catalogue {
         })
     }
 
-    /// The price list of a currency. `None`: there is none.
+    /// The price list of a currency, if any. Fails if the choice is ambiguous.
     pub(super) fn pricelist(&self, currency: &str, options: &Options) -> Result<Option<i64>, String> {
         let fitting: Vec<&Pricelist> = self.pricelists.iter().filter(|list| list.currency == currency).collect();
         let chosen = options.pricelists.iter().find(|Named(known, _)| known == currency).map(|Named(_, id)| *id);
@@ -76,7 +76,7 @@ impl Catalogue {
         }
     }
 
-    /// What a person still has to choose.
+    /// The ambiguities that an operator still has to resolve.
     pub(super) fn choices(&self, options: &Options) -> Vec<String> {
         let currencies: BTreeSet<&str> = self.pricelists.iter().map(|list| list.currency.as_str()).collect();
         let pricelists = currencies.into_iter().filter_map(|currency| self.pricelist(currency, options).err());
@@ -84,7 +84,7 @@ impl Catalogue {
     }
 }
 
-/// The products of an order, by their code; a code is not unique in Odoo.
+/// The products of an order, by code. Codes are not unique in Odoo.
 pub(super) async fn products(
     api: &Api,
     order: &Order,
@@ -107,29 +107,29 @@ pub(super) async fn products(
 /// A unit of measure.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Unit {
-    /// The unit that it is a multiple of, in the end.
+    /// The base unit of its category.
     root: String,
-    /// How many of the root it is.
+    /// Its size in base units.
     factor: Decimal,
-    /// The decimals that a quantity in it may have.
+    /// The decimal places allowed in a quantity.
     digits: u32,
 }
 
 /// The units of an order and of its products.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Units {
-    /// By their id.
+    /// By id.
     known: HashMap<i64, Unit>,
-    /// The ids of the order's units, by their UN/ECE code.
+    /// The ids of the order's units, by UN/ECE code.
     codes: HashMap<String, i64>,
 }
 
-/// The decimals that Odoo has for quantities unless somebody has changed them.
+/// Odoo's default number of decimal places for quantities.
 const QUANTITY_DIGITS: u32 = 2;
 
 impl Units {
-    /// Asks for the units of an order. Whole pieces need none.
-    pub(super) async fn ask(
+    /// Fetches the units of an order, unless it has only whole pieces.
+    pub(super) async fn fetch(
         api: &Api,
         order: &Order,
         products: &HashMap<String, Vec<Product>>,
@@ -146,7 +146,7 @@ impl Units {
                 (Some(id), _) => Some(i64::from(id)),
                 (None, Some(name)) if !codes.contains_key(code) => match api.cached(("uom", name)).await? {
                     Cached::Id(id) => Some(id),
-                    Cached::OnlyTheName => {
+                    Cached::Hidden => {
                         return Err(Failure::NotDelivered(format!("the ERP does not show its unit {name}")));
                     }
                     Cached::Nothing => None,
@@ -166,7 +166,7 @@ impl Units {
         Ok(Units { known: rows.iter().filter_map(unit).collect(), codes })
     }
 
-    /// A quantity in the unit of the product.
+    /// Converts a quantity to the product's unit.
     pub(super) fn quantity(&self, (qty, code): (Decimal, &str), product: &Product) -> Result<Decimal, String> {
         let theirs = self.known.get(&product.unit.0);
         let converted = if counts_pieces(code) {
@@ -179,7 +179,7 @@ impl Units {
         let unit = &product.unit.1;
         let advice = format!("if the two are the same, name it with --unit {code}={}", product.unit.0);
         let qty = converted.ok_or_else(|| format!("its unit is {code}, and the ERP sells it in '{unit}'; {advice}"))?;
-        // A factor of Odoo's is a binary float, which shows digits that nobody meant.
+        // Odoo's factors are floats, so remove the representation error.
         let qty = qty.round_dp(9).normalize();
         let digits = theirs.map_or(QUANTITY_DIGITS, |unit| unit.digits);
         if qty.scale() <= digits {

@@ -1,23 +1,23 @@
-//! The sales orders that were shipped or cancelled since a moment, each with its lines and deliveries in one answer.
+//! Polling for sales orders that were shipped or cancelled.
 
 use connector::Failure;
 use connector::erp::changes::{self, PAGE, Parcel, SoldLine};
 use connector::erp::value::{id, quantity, records, text};
-use connector::erp::{ChangedSale, Changes, words};
+use connector::erp::{ChangedSale, Changes, text};
 use model::json::Json;
 use model::time::Timestamp;
 use serde_json::{Value, json};
 
-use super::api::Said;
-use super::look_up::{ids, is_named};
+use super::api::Reply;
+use super::lookup::{ids, is_named};
 use super::{SALE, Session, state};
 
-/// How Odoo writes a time, in UTC.
+/// Odoo's datetime format, in UTC.
 const TIME: &str = "%Y-%m-%d %H:%M:%S";
 
 impl Session<'_> {
     pub(super) async fn changes(&self, since: Timestamp, after: i64) -> Result<Changes, Failure> {
-        // Else the list is shorter without a sign of it, and the next poll begins behind what it lacks.
+        // Without this right the list is silently incomplete, and the cursor would skip the rest.
         self.check_sees_all_sales().await?;
         let changed = json!(["write_date", ">=", since.format(TIME).to_string()]);
         let shipped = json!(["picking_ids", "any", [["state", "=", "done"], changed]]);
@@ -26,17 +26,16 @@ impl Session<'_> {
         let line = json!({"product_uom_qty": {}, "product_id": {"fields": {"default_code": {}, "type": {}}},
             "move_ids": {"fields": {"picking_id": {}, "quantity": {}, "state": {}}}});
         let sale = json!({"origin": {}, "delivery_status": {}, "state": {}, "order_line": {"fields": line}, "picking_ids": {"fields": self.parcel_fields().await?}});
-        let question =
-            json!({"domain": domain, "specification": sale, "order": "id", "limit": PAGE, "count_limit": PAGE});
-        let (answer, erp_time) = self.shown((SALE, "web_search_read"), &question).await?;
-        let rows = answer.get("records").and_then(Json::as_array).filter(|rows| rows.len() <= PAGE);
+        let query = json!({"domain": domain, "specification": sale, "order": "id", "limit": PAGE, "count_limit": PAGE});
+        let (response, erp_time) = self.shown((SALE, "web_search_read"), &query).await?;
+        let rows = response.get("records").and_then(Json::as_array).filter(|rows| rows.len() <= PAGE);
         let rows =
             rows.ok_or_else(|| Failure::NotDelivered("the ERP did not answer with a list of sales".to_owned()))?;
         let names = self.names_of(SALE, &ids(rows)).await?;
         let mut sales = Vec::new();
         for row in rows {
             let reference = row.text("origin").unwrap_or_default();
-            // A copy of the sale has the same origin, and so may the sale of another tenant. The external id decides.
+            // A copy of the sale, or another tenant's sale, can have the same origin.
             if id(row, &["id"]).is_some_and(|id| is_named(&names, id, &self.external_id(reference))) {
                 sales.push(ChangedSale {
                     reference: reference.to_owned(),
@@ -50,23 +49,23 @@ impl Session<'_> {
         Ok(Changes::page(rows, sales, erp_time))
     }
 
-    /// What is asked of a delivery. It has a carrier only where Odoo's delivery methods are switched on.
+    /// The fields to fetch of a delivery. The carrier exists only if delivery methods are enabled.
     async fn parcel_fields(&self) -> Result<Value, Failure> {
         let mut fields =
             json!({"name": {}, "state": {}, "date_done": {}, "location_dest_id": {"fields": {"usage": {}}}});
-        let question = json!({"allfields": ["carrier_id"], "attributes": ["type"]});
-        if self.shown(("stock.picking", "fields_get"), &question).await?.0.get("carrier_id").is_some() {
+        let query = json!({"allfields": ["carrier_id"], "attributes": ["type"]});
+        if self.shown(("stock.picking", "fields_get"), &query).await?.0.get("carrier_id").is_some() {
             fields["carrier_id"] = json!({"fields": {"name": {}}});
             (fields["carrier_tracking_ref"], fields["carrier_tracking_url"]) = (json!({}), json!({}));
         }
         Ok(fields)
     }
 
-    async fn shown(&self, method: (&str, &str), question: &Value) -> Result<(Json, Option<Timestamp>), Failure> {
-        match self.api.call_dated(method, question).await? {
-            (Said::Done(answer), erp_time) => Ok((answer, erp_time)),
-            (Said::Refused(words), _) => {
-                Err(Failure::Misconfigured(format!("the ERP does not show its deliveries: {words}")))
+    async fn shown(&self, method: (&str, &str), query: &Value) -> Result<(Json, Option<Timestamp>), Failure> {
+        match self.api.call_dated(method, query).await? {
+            (Reply::Done(response), erp_time) => Ok((response, erp_time)),
+            (Reply::Rejected(message), _) => {
+                Err(Failure::Misconfigured(format!("the ERP does not show its deliveries: {message}")))
             }
         }
     }
@@ -83,13 +82,13 @@ fn sold_line(line: &Json) -> Option<SoldLine> {
     })
 }
 
-/// A transfer that has gone to the customer. Odoo also lists returns, and the steps inside the warehouse.
+/// Keeps only completed transfers to the customer; Odoo also lists returns and internal moves.
 fn parcel(picking: &Json) -> Option<Parcel> {
     if state(picking) != "done" || text(picking, &["location_dest_id", "usage"]) != Some("customer") {
         return None;
     }
     let numbers = picking.text("carrier_tracking_ref").unwrap_or_default();
-    let numbers: Vec<&str> = numbers.split(',').filter_map(words::said).collect();
+    let numbers: Vec<&str> = numbers.split(',').filter_map(text::non_blank).collect();
     let left = picking.text("date_done").and_then(|time| Timestamp::parse_from_str(time, TIME).ok());
     let (carrier, url) = (text(picking, &["carrier_id", "name"]), picking.text("carrier_tracking_url"));
     let tracking = changes::tracking(carrier, &numbers, url, left);

@@ -1,32 +1,31 @@
-//! The names under which Odoo keeps our records: external ids. A constraint of Odoo's database keeps each unique, and that alone
-//! makes one order one sale.
+//! External ids, by which Odoo knows our records. A database constraint keeps them unique, which is
+//! what prevents duplicate sales. The format must never change.
 
 use std::fmt::{self, Write};
 
-/// What stands before the point of each name. It must not be the name of a module of Odoo's.
+/// The prefix of every external id. It must not be the name of an Odoo module.
 pub(super) const MODULE: &str = "order_service";
 
-/// Between two parts. No escaped part contains it, as hexadecimal digits follow each of its underscores.
-const BETWEEN: &str = "__";
+/// Cannot occur in an escaped part, where every underscore is followed by hex digits.
+const SEPARATOR: &str = "__";
 
 /// An external id, without [`MODULE`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ExternalId(String);
 
 impl ExternalId {
-    /// The name that is made of these parts, and of no others: ASCII letters and digits stay, any other byte is `_` and two
-    /// hexadecimal digits.
+    /// Joins the parts unambiguously. Bytes other than ASCII letters and digits become `_XX`.
     pub(super) fn of(parts: &[&str]) -> ExternalId {
-        ExternalId(parts.iter().map(|part| escaped(part)).collect::<Vec<_>>().join(BETWEEN))
+        ExternalId(parts.iter().map(|part| escaped(part)).collect::<Vec<_>>().join(SEPARATOR))
     }
 
-    /// The name as [`MODULE`]'s.
+    /// The id without the module prefix.
     pub(super) fn name(&self) -> &str {
         &self.0
     }
 }
 
-/// The whole name, as a cell of an import has it.
+/// The qualified form that an import expects.
 impl fmt::Display for ExternalId {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{MODULE}.{}", self.0)
@@ -50,7 +49,7 @@ mod tests {
 
     use super::ExternalId;
 
-    /// The parts that a name was made of. That there is one answer for every name proves that no two lists of parts share one.
+    /// The inverse of [`ExternalId::of`]. Its existence proves that the encoding is injective.
     fn parts(name: &str) -> Vec<String> {
         let (mut parts, mut rest) = (vec![Vec::new()], name);
         while let Some(letter) = rest.bytes().next() {

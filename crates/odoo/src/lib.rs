@@ -1,8 +1,8 @@
-//! Odoo (19 and later), reached by its JSON-2 API. An order is a sales order with an external id made of our reference, which a
-//! constraint of Odoo's database keeps unique: Odoo makes it once, and answers a repeated request with the existing record.
+//! The connector for Odoo 19 and later.
 //!
-//! So every attempt is the same: look, make, compare, confirm. Questions and the customer come before the order, so that a failure
-//! there has surely made none.
+//! An order becomes a sales order with an external id derived from our reference, so a repeated
+//! request returns the existing record. Every attempt is therefore the same: look up, create,
+//! compare, confirm. Reads and the customer come first, so a failure there has created no order.
 
 use clap::{ArgMatches, Args, Command};
 use connector::erp::options::GatewayOptions;
@@ -23,33 +23,34 @@ mod changes;
 mod check;
 mod customer;
 mod external_id;
-mod look_up;
+mod lookup;
 mod options;
-mod passing;
 mod payment;
 mod price;
 mod refund;
 mod sale;
+mod transient;
 
-use api::{Api, Said};
+use api::{Api, Reply};
 use catalogue::{Catalogue, Units};
 use external_id::ExternalId;
 use options::Options;
-use passing::is_passing;
 use sale::{FIELDS, Mapping};
+use transient::is_transient;
 
 const SALE: &str = "sale.order";
 
-/// What says that it is too late to cancel an order.
-const IS_TOO_LATE: &[&str] = &["name", "state", "locked", "delivery_status", "invoice_status", "invoice_ids"];
+/// The fields that show whether an order can still be cancelled.
+const CANCEL_FIELDS: &[&str] = &["name", "state", "locked", "delivery_status", "invoice_status", "invoice_ids"];
 
-/// The attempts in which Odoo may refuse to confirm because an earlier one has, and its replica still shows the draft.
+/// Attempts in which a rejected confirmation may mean that an earlier attempt confirmed the order
+/// and a read replica still shows the draft.
 const MAY_BE_CONFIRMED: std::ops::Range<i32> = 2..8;
 
-/// The attempt from which on Odoo's "no" is the last word. It says no in the same way when another request was only faster.
-const LAST_WORD: i32 = 3;
+/// The first attempt in which a rejection is final. Odoo reports a lost race the same way.
+const FINAL_ATTEMPT: i32 = 3;
 
-/// The OdooDriver that a process knows.
+/// The driver of the ERP kind `odoo`.
 pub struct OdooDriver;
 
 impl Driver for OdooDriver {
@@ -81,15 +82,15 @@ impl Driver for OdooDriver {
     }
 }
 
-/// The Odoo of one tenant.
+/// The gateway to one tenant's Odoo.
 struct Odoo {
     api: Api,
     options: Options,
-    /// Part of every external id, so that two tenants may share an Odoo.
+    /// Part of every external id, so that tenants can share an Odoo.
     tenant: String,
 }
 
-/// Odoo at the time of one attempt.
+/// The state of one attempt.
 struct Session<'a> {
     api: Api,
     options: &'a Options,
@@ -103,9 +104,9 @@ impl Odoo {
 }
 
 impl Session<'_> {
-    /// Finds the sales order of an order, and makes sure that it is the same, but for the rounding of a draft.
+    /// Finds the sales order and verifies that it matches, allowing for rounding in a draft.
     async fn find_order(&self, reference: &str, order: &Order) -> Result<Option<Receipt>, Failure> {
-        let Some(id) = self.look_up_sale(reference).await?.shown() else { return Ok(None) };
+        let Some(id) = self.lookup_sale(reference).await?.shown() else { return Ok(None) };
         let Some(sale) = self.api.read(SALE, id, FIELDS).await? else { return Ok(None) };
         if state(&sale) == "cancel" {
             return Err(cancelled(&sale));
@@ -115,37 +116,37 @@ impl Session<'_> {
     }
 
     async fn create(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
-        let made = self.make(delivery).await;
-        if let Err(Failure::Refused(_)) = made {
+        let created = self.create_once(delivery).await;
+        if let Err(Failure::Refused(_)) = created {
             self.check_rights().await?;
-            // A right may have come back between Odoo's "no" and that question.
-            if delivery.number >= LAST_WORD {
-                return self.make(delivery).await;
+            // A permission may have been restored between the rejection and the check.
+            if delivery.number >= FINAL_ATTEMPT {
+                return self.create_once(delivery).await;
             }
         }
-        made
+        created
     }
 
-    async fn make(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
+    async fn create_once(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let (order, reference) = (delivery.order()?, &delivery.reference);
-        if let Some(taken) = self.find_order(reference, &order).await? {
-            return Ok(taken);
+        if let Some(receipt) = self.find_order(reference, &order).await? {
+            return Ok(receipt);
         }
-        let catalogue = Catalogue::ask(&self.api).await?;
+        let catalogue = Catalogue::fetch(&self.api).await?;
         let products = catalogue::products(&self.api, &order, self.options).await?;
-        let units = Units::ask(&self.api, &order, &products, self.options).await?;
+        let units = Units::fetch(&self.api, &order, &products, self.options).await?;
         let (products, units, catalogue) = (&products, &units, &catalogue);
         let mapping = Mapping { order: &order, products, units, catalogue, options: self.options };
-        // What cannot become a sales order leaves no customer behind.
+        // Map the lines first, so that an invalid order leaves no customer behind.
         let (pricelist, mut rows) = (self.pricelist(catalogue, &order.currency).await?, mapping.lines()?);
         let buyer = customer::buyer(&self.api, &order, self.tenant, delivery).await?;
-        // The first line stands in the row of the order.
+        // The first line shares the order's row.
         rows[0].splice(0..0, mapping.head(&self.external_id(reference), delivery, &buyer, pricelist));
-        let said = self.api.load(SALE, &rows).await?;
-        imported(delivery, said, self.find_order(reference, &order).await)
+        let reply = self.api.load(SALE, &rows).await?;
+        imported(delivery, reply, self.find_order(reference, &order).await)
     }
 
-    /// The price list of a currency; `None` where the company's own currency needs none.
+    /// The price list of a currency; `None` for the company's currency if it has no list.
     async fn pricelist(&self, catalogue: &Catalogue, currency: &str) -> Result<Option<i64>, Failure> {
         if let Some(id) = catalogue.pricelist(currency, self.options).map_err(Failure::Conflict)? {
             return Ok(Some(id));
@@ -157,32 +158,32 @@ impl Session<'_> {
         Err(Failure::Refused(format!("the ERP has no price list in {currency}")))
     }
 
-    /// Gives a draft its line for the rounding where it needs one, confirms it where that is wanted, and returns its name. A draft is
-    /// what Odoo calls a quotation.
+    /// Adds a rounding line if needed, confirms the draft (Odoo's "quotation") if configured, and
+    /// returns the order's name.
     async fn advance(&self, delivery: &Outgoing) -> Result<Option<String>, Failure> {
         let (order, target) = (delivery.order()?, self.options.sales.target);
         let id = self.id_of(&delivery.reference).await?.ok_or_else(not_shown)?;
         let read = async || self.api.read(SALE, id, FIELDS).await?.ok_or_else(not_shown);
         let mut sale = read().await?;
-        if let Some(lacks) = sale::rounding(&sale, &order)? {
+        if let Some(remainder) = sale::rounding(&sale, &order)? {
             let name = format!("sale ({})", sale::name(&sale).unwrap_or_default());
-            self.add_rounding((SALE, id, &name), &delivery.reference, &comparison::rounding_line(&order, lacks))
+            self.add_rounding((SALE, id, &name), &delivery.reference, &comparison::rounding_line(&order, remainder))
                 .await?;
             sale = read().await?;
-            if let Some(lacks) = sale::rounding(&sale, &order)? {
+            if let Some(remainder) = sale::rounding(&sale, &order)? {
                 let name = sale::name(&sale).unwrap_or_default();
-                return Err(Failure::Conflict(format!("the ERP's sale ({name}) still lacks {lacks} of its total")));
+                return Err(Failure::Conflict(format!("the ERP's sale ({name}) still lacks {remainder} of its total")));
             }
         }
-        let mut words = String::new();
+        let mut message = String::new();
         if target == Target::Confirmed && is_draft(&sale) {
-            // Somebody else may confirm it in this moment, and then Odoo refuses: the order itself is asked.
-            let said = self.api.call((SALE, "action_confirm"), &json!({"ids": [id]})).await?;
+            // Odoo rejects this if someone else has just confirmed it, so read the state back.
+            let reply = self.api.call((SALE, "action_confirm"), &json!({"ids": [id]})).await?;
             sale = read().await?;
             if is_draft(&sale) {
-                words = why_not(said)?;
+                message = why_not(reply)?;
                 if MAY_BE_CONFIRMED.contains(&delivery.number) {
-                    return Err(Failure::Unknown(format!("the ERP shows a draft, and does not confirm it: {words}")));
+                    return Err(Failure::Unknown(format!("the ERP shows a draft, and does not confirm it: {message}")));
                 }
             }
         }
@@ -191,14 +192,14 @@ impl Session<'_> {
             "cancel" => Err(cancelled(&sale)),
             _ if target == Target::Confirmed && is_draft(&sale) => {
                 let shown = name.unwrap_or_default();
-                Err(Failure::Conflict(format!("the ERP has the sale ({shown}) and does not confirm it: {words}")))
+                Err(Failure::Conflict(format!("the ERP has the sale ({shown}) and does not confirm it: {message}")))
             }
             _ => Ok(name),
         }
     }
 
-    /// Adds the only line of `rounding` to a sales order or a credit note. The line has an external id made of `reference`, so that a
-    /// lost answer makes no second one.
+    /// Adds the single line of `rounding` to a sales order or credit note. Its external id makes a
+    /// retry safe.
     async fn add_rounding(
         &self,
         (model, id, name): (&str, i64, &str),
@@ -224,39 +225,40 @@ impl Session<'_> {
         let of_line = |column: &'static str| column.split_once('/').map_or(column, |(_, own)| own);
         row.extend(line.into_iter().map(|(column, text)| (of_line(column), text)));
         match self.api.load(&format!("{model}.line"), &[row]).await? {
-            Said::Done(_) => Ok(()),
-            Said::Refused(text) if is_passing(&text) => Err(not_now(text)),
-            Said::Refused(text) => Err(why(&text)),
+            Reply::Done(_) => Ok(()),
+            Reply::Rejected(text) if is_transient(&text) => Err(unavailable(text)),
+            Reply::Rejected(text) => Err(why(&text)),
         }
     }
 }
 
-/// What an import came to, by Odoo's answer and by the look for the record after it.
-fn imported(delivery: &Outgoing, said: Said, found: Result<Option<Receipt>, Failure>) -> Result<Receipt, Failure> {
-    match (found, said) {
-        (Ok(Some(taken)), Said::Done(_)) => Ok(Receipt::created(taken.erp_reference)),
-        // Another request was faster.
-        (Ok(Some(taken)), Said::Refused(_)) => Ok(taken),
-        (Ok(None), Said::Refused(text)) => Err(refused_at_last(delivery, text)),
-        (Err(failure @ Failure::Conflict(_)), _) | (Err(failure), Said::Refused(_)) => Err(failure),
-        // It is there, whatever keeps us from seeing it.
-        (Err(failure), Said::Done(_)) => Err(Failure::Unknown(failure.to_string())),
-        (Ok(None), Said::Done(_)) => Err(not_shown()),
+/// Combines the reply to an import with the lookup that followed it.
+fn imported(delivery: &Outgoing, reply: Reply, found: Result<Option<Receipt>, Failure>) -> Result<Receipt, Failure> {
+    match (found, reply) {
+        (Ok(Some(receipt)), Reply::Done(_)) => Ok(Receipt::created(receipt.erp_reference)),
+        // A concurrent request created it.
+        (Ok(Some(receipt)), Reply::Rejected(_)) => Ok(receipt),
+        (Ok(None), Reply::Rejected(text)) => Err(rejected_if_final(delivery, text)),
+        (Err(failure @ Failure::Conflict(_)), _) | (Err(failure), Reply::Rejected(_)) => Err(failure),
+        // It was created, even though the lookup failed.
+        (Err(failure), Reply::Done(_)) => Err(Failure::Unknown(failure.to_string())),
+        (Ok(None), Reply::Done(_)) => Err(not_shown()),
     }
 }
 
-/// Odoo's "no" to an import. What passes by itself looks the same: where it is known it never counts, and else only the
-/// last one does.
-fn refused_at_last(delivery: &Outgoing, text: String) -> Failure {
-    if delivery.number < LAST_WORD { Failure::NotDelivered(text) } else { refused_unless_passing(text) }
+/// Transient errors look like rejections. Known ones never count, and others only from
+/// [`FINAL_ATTEMPT`] on.
+fn rejected_if_final(delivery: &Outgoing, text: String) -> Failure {
+    if delivery.number < FINAL_ATTEMPT { Failure::NotDelivered(text) } else { rejected_unless_transient(text) }
 }
 
-fn refused_unless_passing(text: String) -> Failure {
-    if is_passing(&text) { not_now(text) } else { Failure::Refused(text) }
+fn rejected_unless_transient(text: String) -> Failure {
+    if is_transient(&text) { unavailable(text) } else { Failure::Refused(text) }
 }
 
-/// One huge order may meet a time-out again and again. As `unavailable` it does not make the pause of all orders long.
-fn not_now(detail: String) -> Failure {
+/// One huge order may time out repeatedly. As "unavailable" it does not lengthen the pause of all
+/// other orders.
+fn unavailable(detail: String) -> Failure {
     Failure::Unavailable { detail, retry_after: None }
 }
 
@@ -268,12 +270,12 @@ fn not_shown() -> Failure {
     Failure::Unknown("the ERP does not show the record that it has taken".to_owned())
 }
 
-/// Why a button has changed nothing. After `true` it has: Odoo may answer reads from a replica, which is behind.
-fn why_not(said: Said) -> Result<String, Failure> {
-    match said {
-        Said::Done(Json::Bool(true)) => Err(Failure::Unknown("the ERP does not show yet what it has done".to_owned())),
-        Said::Done(_) => Ok("it gave no reason".to_owned()),
-        Said::Refused(text) => Ok(text),
+/// Why an action had no visible effect. After `true` it did have one, and a replica is lagging.
+fn why_not(reply: Reply) -> Result<String, Failure> {
+    match reply {
+        Reply::Done(Json::Bool(true)) => Err(Failure::Unknown("the ERP does not show yet what it has done".to_owned())),
+        Reply::Done(_) => Ok("it gave no reason".to_owned()),
+        Reply::Rejected(text) => Ok(text),
     }
 }
 
@@ -285,12 +287,12 @@ fn is_draft(sale: &Json) -> bool {
     ["draft", "sent"].contains(&state(sale))
 }
 
-/// The id of a linked record, which Odoo shows as its id and its name.
+/// The id in a many2one field, which Odoo returns as `[id, name]`.
 fn linked_id(record: &Json, field: &str) -> Option<i64> {
     value::id(record.get(field)?.as_array()?.first()?, &[])
 }
 
-/// The name of a linked record.
+/// The name in a many2one field.
 fn linked_name<'a>(record: &'a Json, field: &str) -> Option<&'a str> {
     record.get(field)?.as_array()?.get(1)?.as_text()
 }
@@ -299,7 +301,7 @@ fn decimal(record: &Json, field: &str) -> Option<Decimal> {
     money::told(record.get(field)?.as_number()?.as_str())
 }
 
-/// Text for a field of Odoo's that holds markup.
+/// Escapes text for an HTML field.
 fn html(text: &str) -> String {
     let escaped = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
     escaped.lines().collect::<Vec<_>>().join("<br>")
@@ -308,7 +310,7 @@ fn html(text: &str) -> String {
 impl Gateway for Odoo {
     fn verification(&self, notice: Notice) -> Verification {
         match notice {
-            // Odoo makes one record of an external id, and cancels an order once.
+            // External ids are unique, and cancelling is idempotent.
             Notice::OrderCreated | Notice::OrderReplaced | Notice::OrderCancelled | Notice::RefundCreated => {
                 Verification::LookThenSend
             }
@@ -317,12 +319,12 @@ impl Gateway for Odoo {
     }
 
     fn ping(&self, now: Timestamp) -> Pending<'_, String> {
-        Box::pin(async move { self.session(now).greet().await })
+        Box::pin(async move { self.session(now).check_connection().await })
     }
 
     fn choices(&self) -> Pending<'_, Vec<String>> {
         Box::pin(async {
-            let mut choices = Catalogue::ask(&self.api).await?.choices(&self.options);
+            let mut choices = Catalogue::fetch(&self.api).await?.choices(&self.options);
             if !self.options.sales.skus.has_rounding() {
                 let advice = "name a product for the rounding with --rounding-sku: without it an order waits for a person when the ERP \
                      rounds it otherwise than the shop";

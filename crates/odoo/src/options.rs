@@ -1,22 +1,23 @@
-//! How a tenant's orders become sales orders of Odoo's: the options of a connection. Everything but the database has a default.
+//! The options of an Odoo connection.
 
 use clap::Args;
 use connector::erp::options::{GatewayOptions, Named};
 use connector::erp::sale_options::{SaleOptions, check_names};
 use serde::{Deserialize, Serialize};
 
-/// The options of a connection.
+/// Only the database is required.
 #[derive(Clone, Debug, PartialEq, Eq, Args, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct Options {
     /// The name of Odoo's database.
     #[arg(long, value_name = "NAME")]
     pub(super) database: String,
-    /// A price list for a currency, such as EUR=1; may be repeated. Default: the only one in this currency.
+    /// A price list for a currency, such as EUR=1; may be repeated. Default: the only one in this
+    /// currency.
     #[arg(long = "pricelist", value_name = "CURRENCY=ID")]
     #[serde(default, skip_serializing_if = "Vec::is_empty", with = "Named")]
     pub(super) pricelists: Vec<Named>,
-    /// What every ERP with sales is told.
+    /// Options shared by all ERPs that have sales.
     #[command(flatten)]
     #[serde(flatten)]
     pub(super) sales: SaleOptions,

@@ -1,20 +1,20 @@
-//! Payments. One that has a journal becomes a posted payment of the customer, once by its external id. Any other is a note at the order;
-//! nothing keeps a second note away, so that each is looked for by the name of its message.
+//! Payments. With a journal, a payment is posted, and its external id makes that idempotent.
+//! Otherwise it becomes a note on the order. Notes are not unique, so they are looked up first.
 
-use connector::erp::payment::{Booking, Entry, entry, may_be_renamed, not_booked, perhaps_there};
-use connector::erp::{Outgoing, value, words};
+use connector::erp::payment::{Booking, Entry, entry, may_be_renamed, not_booked, possible_duplicate};
+use connector::erp::{Outgoing, text, value};
 use connector::{Failure, Receipt};
 use model::json::Json;
 use serde_json::json;
 
-use super::api::Said;
+use super::api::Reply;
 use super::external_id::ExternalId;
-use super::{SALE, Session, html, is_passing, linked_id, not_shown, state};
+use super::{SALE, Session, html, is_transient, linked_id, not_shown, state};
 
 const PAYMENT: &str = "account.payment";
 
 impl Session<'_> {
-    /// The posted payment, or its note.
+    /// Looks up the posted payment or its note.
     pub(super) async fn find_payment(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
         match (entry(delivery, &self.options.sales)?, self.id_of(&delivery.reference).await?) {
             (Entry::Booking(booking), _) => {
@@ -37,7 +37,7 @@ impl Session<'_> {
                     && self.payment(&id, &booking).await?.is_none()
                     && self.has_payments(&sale, &booking).await?
                 {
-                    return Err(perhaps_there());
+                    return Err(possible_duplicate());
                 }
                 self.book(&sale, &id, &booking).await
             }
@@ -52,23 +52,23 @@ impl Session<'_> {
 
     async fn payment(&self, id: &ExternalId, booking: &Booking) -> Result<Option<Json>, Failure> {
         let likely = json!([["journal_id", "=", booking.journal], ["date", "=", booking.day.to_string()]]);
-        let Some(id) = self.look_up(PAYMENT, id, likely).await?.shown() else { return Ok(None) };
+        let Some(id) = self.lookup(PAYMENT, id, likely).await?.shown() else { return Ok(None) };
         self.api.read(PAYMENT, id, &["state"]).await
     }
 
-    /// Only its memo ties a payment to the sale. Another company may have a sale of that name, but not this journal.
+    /// Only the memo links a payment to its sale. The journal excludes other companies' sales.
     async fn has_payments(&self, sale: &Json, booking: &Booking) -> Result<bool, Failure> {
         let domain = json!([["journal_id", "=", booking.journal], ["memo", "=like", memo(sale, "%")]]);
         let payments = self.api.search(PAYMENT, domain, &["state"]).await?;
         Ok(payments.iter().any(|payment| !matches!(state(payment), "canceled" | "rejected")))
     }
 
-    /// Makes the payment unless it is there, and posts it unless it is posted.
+    /// Creates and posts the payment, skipping the steps that are already done.
     async fn book(&self, sale: &Json, id: &ExternalId, booking: &Booking) -> Result<Receipt, Failure> {
-        let done = |said| match said {
-            Said::Done(_) => Ok(Receipt::created(None)),
-            Said::Refused(text) if is_passing(&text) => Err(super::not_now(text)),
-            Said::Refused(text) => Err(not_booked(&text)),
+        let done = |reply| match reply {
+            Reply::Done(_) => Ok(Receipt::created(None)),
+            Reply::Rejected(text) if is_transient(&text) => Err(super::unavailable(text)),
+            Reply::Rejected(text) => Err(not_booked(&text)),
         };
         let linked = |field| linked_id(sale, field).map(|id| id.to_string()).unwrap_or_default();
         let row = vec![
@@ -82,52 +82,55 @@ impl Session<'_> {
             ("memo", memo(sale, &booking.name)),
         ];
         done(self.api.load(PAYMENT, &[row]).await?)?;
-        let payment = self.payment(id, booking).await.map_err(in_doubt)?.ok_or_else(not_shown)?;
+        let payment = self.payment(id, booking).await.map_err(outcome_unknown)?.ok_or_else(not_shown)?;
         if state(&payment) != "draft" {
             return Ok(Receipt::already_there(None));
         }
-        let said = self.api.call((PAYMENT, "action_post"), &json!({"ids": [value::id(&payment, &["id"])]})).await;
-        // An earlier request of ours may have been faster, and a crash may have come after the commit.
-        if matches!(said, Ok(Said::Refused(_)) | Err(Failure::Crashed(_)))
-            && self.payment(id, booking).await.map_err(in_doubt)?.is_some_and(|now| state(&now) != "draft")
+        let reply = self.api.call((PAYMENT, "action_post"), &json!({"ids": [value::id(&payment, &["id"])]})).await;
+        // An earlier request may have posted it, or Odoo may have crashed after committing.
+        if matches!(reply, Ok(Reply::Rejected(_)) | Err(Failure::Crashed(_)))
+            && self.payment(id, booking).await.map_err(outcome_unknown)?.is_some_and(|now| state(&now) != "draft")
         {
             return Ok(Receipt::already_there(None));
         }
-        done(said?)
+        done(reply?)
     }
 
     async fn note(&self, sale: i64, delivery: &Outgoing) -> Result<Receipt, Failure> {
-        if let Some(taken) = self.note_of(sale, delivery).await? {
-            return Ok(taken);
+        if let Some(receipt) = self.note_of(sale, delivery).await? {
+            return Ok(receipt);
         }
         if may_be_renamed(delivery)? && !self.payment_notes(sale).await?.is_empty() {
-            return Err(perhaps_there());
+            return Err(possible_duplicate());
         }
-        let note = json!({"ids": [sale], "body": html(&words::payment(delivery)?), "body_is_html": true});
+        let note = json!({"ids": [sale], "body": html(&text::payment(delivery)?), "body_is_html": true});
         match self.api.call((SALE, "message_post"), &note).await {
-            Ok(Said::Done(_)) => Ok(Receipt::created(None)),
-            Ok(Said::Refused(text)) => Err(super::refused_unless_passing(text)),
-            Err(crash @ Failure::Crashed(_)) => self.note_of(sale, delivery).await.map_err(in_doubt)?.ok_or(crash),
+            Ok(Reply::Done(_)) => Ok(Receipt::created(None)),
+            Ok(Reply::Rejected(text)) => Err(super::rejected_unless_transient(text)),
+            Err(crash @ Failure::Crashed(_)) => {
+                self.note_of(sale, delivery).await.map_err(outcome_unknown)?.ok_or(crash)
+            }
             Err(failure) => Err(failure),
         }
     }
 
     async fn payment_notes(&self, sale: i64) -> Result<Vec<Json>, Failure> {
-        let domain = json!([["model", "=", SALE], ["res_id", "=", sale], ["body", "like", words::PAYMENT]]);
+        let domain = json!([["model", "=", SALE], ["res_id", "=", sale], ["body", "like", text::PAYMENT]]);
         self.api.search("mail.message", domain, &["body"]).await
     }
 
     async fn note_of(&self, sale: i64, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
-        let (notes, marks) = (self.payment_notes(sale).await?, words::marks(delivery)?);
-        let is_it =
-            |note: &Json| note.text("body").is_some_and(|text| marks.iter().any(|mark| text.contains(&html(mark))));
+        let (notes, markers) = (self.payment_notes(sale).await?, text::markers(delivery)?);
+        let is_it = |note: &Json| {
+            note.text("body").is_some_and(|text| markers.iter().any(|marker| text.contains(&html(marker))))
+        };
         Ok(notes.iter().any(is_it).then(|| Receipt::already_there(None)))
     }
 }
 
-/// A read has failed that was to show what a call has done.
+/// A failed read-back leaves the outcome of the preceding write unknown.
 #[expect(clippy::needless_pass_by_value, reason = "it is for `map_err`")]
-fn in_doubt(failure: Failure) -> Failure {
+fn outcome_unknown(failure: Failure) -> Failure {
     Failure::Unknown(failure.to_string())
 }
 

@@ -1,7 +1,7 @@
-//! Refunds as credit notes: drafts, which an accountant posts. A credit note names the sales order as its origin and is not linked to its
-//! lines, because Odoo would want to invoice the pieces again. Its external id makes one credit note of one refund.
+//! Refunds become draft credit notes, which an accountant posts. External ids make that idempotent.
 //!
-//! This user of Odoo's may have no right to it. That stops refunds, one by one, and never the orders.
+//! A credit note names the sales order as its origin but is not linked to its lines, because Odoo
+//! would then invoice them again. A missing permission stops refunds only, never orders.
 
 use connector::erp::comparison;
 use connector::erp::refund::{self, CreditNote};
@@ -18,42 +18,42 @@ use super::{Session, html, imported, linked_id, not_shown};
 
 const MODEL: &str = "account.move";
 
-/// What is asked of a credit note.
+/// The fields to fetch of a credit note.
 const FIELDS: &[&str] = &["name", "state", "amount_untaxed", "amount_total", "currency_id", "invoice_line_ids"];
 
 impl Session<'_> {
-    /// The credit note of a refund, once it has the amount of the shop.
+    /// Looks up the credit note. It counts as delivered once its total matches the refund.
     pub(super) async fn find_refund(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
         self.check_accounting_right(MODEL, "credit notes").await?;
         let found = self.credit_note(&refund::read(delivery)?).await?;
-        Ok(found.filter(|(.., lacks)| lacks.is_none()).map(|(_, taken, _)| taken))
+        Ok(found.filter(|(.., remainder)| remainder.is_none()).map(|(_, receipt, _)| receipt))
     }
 
     pub(super) async fn refund(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         self.check_accounting_right(MODEL, "credit notes").await?;
         let credit = refund::read(delivery)?;
-        let taken = match self.credit_note(&credit).await? {
-            Some((_, taken, _)) => taken,
-            None => self.make_credit_note(delivery, &credit).await?,
+        let receipt = match self.credit_note(&credit).await? {
+            Some((_, receipt, _)) => receipt,
+            None => self.create_credit_note(delivery, &credit).await?,
         };
-        if let (id, _, Some(lacks)) = self.credit_note(&credit).await?.ok_or_else(not_shown)? {
-            let (name, line) = (format!("credit note (id {id})"), comparison::rounding_line(&credit.order, lacks));
+        if let (id, _, Some(remainder)) = self.credit_note(&credit).await?.ok_or_else(not_shown)? {
+            let (name, line) = (format!("credit note (id {id})"), comparison::rounding_line(&credit.order, remainder));
             self.add_rounding((MODEL, id, &name), &refund::reference(&credit.refund_id), &line).await?;
-            if let Some((_, _, Some(lacks))) = self.credit_note(&credit).await? {
-                return Err(Failure::Conflict(format!("the ERP's {name} still lacks {lacks} of its total")));
+            if let Some((_, _, Some(remainder))) = self.credit_note(&credit).await? {
+                return Err(Failure::Conflict(format!("the ERP's {name} still lacks {remainder} of its total")));
             }
         }
-        Ok(taken)
+        Ok(receipt)
     }
 
-    async fn make_credit_note(&self, delivery: &Outgoing, credit: &CreditNote) -> Result<Receipt, Failure> {
+    async fn create_credit_note(&self, delivery: &Outgoing, credit: &CreditNote) -> Result<Receipt, Failure> {
         let sale = self
             .find(&delivery.reference, &["name", "state", "invoice_ids", "partner_invoice_id", "currency_id"])
             .await?;
         let sale = sale.ok_or_else(|| Failure::Refused("the ERP has no sale of this order any more".to_owned()))?;
         let order = &credit.order;
         let (catalogue, products) =
-            (Catalogue::ask(&self.api).await?, catalogue::products(&self.api, order, self.options).await?);
+            (Catalogue::fetch(&self.api).await?, catalogue::products(&self.api, order, self.options).await?);
         let units = Units::default();
         let mapping =
             Mapping { order, products: &products, units: &units, catalogue: &catalogue, options: self.options };
@@ -71,36 +71,37 @@ impl Session<'_> {
             ("ref", shop_name(credit).to_owned()),
             ("narration", html(&format!("{warning}{}", order.note.as_deref().unwrap_or_default()))),
         ];
-        // The first line stands in the row of the credit note.
+        // The first line shares the credit note's row.
         rows[0].splice(0..0, head);
-        let said = self.api.load(MODEL, &rows).await?;
-        imported(delivery, said, self.credit_note(credit).await.map(|found| found.map(|(_, taken, _)| taken)))
+        let reply = self.api.load(MODEL, &rows).await?;
+        imported(delivery, reply, self.credit_note(credit).await.map(|found| found.map(|(_, receipt, _)| receipt)))
     }
 
     fn refund_id(&self, credit: &CreditNote) -> ExternalId {
         ExternalId::of(&[self.tenant, "refund", &credit.refund_id])
     }
 
-    /// Finds the credit note of a refund, and makes sure that it is the same. Returns its id, too, and what a draft lacks by rounding.
+    /// Finds the credit note and verifies that it matches. Also returns its id, and the rounding
+    /// difference of a draft.
     async fn credit_note(&self, credit: &CreditNote) -> Result<Option<(i64, Receipt, Option<Decimal>)>, Failure> {
         let likely = json!([["ref", "=", shop_name(credit)]]);
-        let Some(id) = self.look_up(MODEL, &self.refund_id(credit), likely).await?.shown() else { return Ok(None) };
+        let Some(id) = self.lookup(MODEL, &self.refund_id(credit), likely).await?.shown() else { return Ok(None) };
         let Some(note) = self.api.read(MODEL, id, FIELDS).await? else { return Ok(None) };
         let theirs = sale::totals(&note, "invoice_line_ids", &credit.order);
         // A draft has no number yet.
         let name = note.text("name").filter(|name| !["", "/"].contains(name)).map(str::to_owned);
         let differs = |difference| Failure::Conflict(format!("the ERP's credit note (id {id}) has {difference}"));
-        let lacks = comparison::rounding(&theirs, &credit.order).map_err(differs)?;
-        Ok(Some((id, Receipt::already_there(name), lacks)))
+        let remainder = comparison::rounding(&theirs, &credit.order).map_err(differs)?;
+        Ok(Some((id, Receipt::already_there(name), remainder)))
     }
 }
 
-/// What people know a refund by: the shop's name of it, else ours.
+/// The refund's id in the shop, or else ours.
 fn shop_name(credit: &CreditNote) -> &str {
     credit.refund.external_refund_id.as_deref().unwrap_or(&credit.refund_id)
 }
 
-/// The columns of a sales order's line as those of a credit note's.
+/// Renames the columns of a sales order line to those of a credit note line.
 pub(super) fn of_credit_note(line: Row) -> Row {
     let column = |column| match column {
         "order_line/product_id/.id" => "invoice_line_ids/product_id/.id",

@@ -1,5 +1,6 @@
-//! A mail before it is sent: made of a stored message alone, so that every attempt sends the same mail, its date and its
-//! `Message-ID` included. What came from outside only ever becomes a value of lettre's types, which cannot break a header.
+//! Builds a mail from the stored message alone, so that every attempt sends the same bytes.
+//!
+//! External input goes only into lettre's typed values, which prevents header injection.
 
 use std::time::SystemTime;
 
@@ -10,7 +11,7 @@ use lettre::{Address, message};
 use model::time::{Timestamp, from_rfc3339};
 use model::{email, json};
 
-/// What is to be sent, and to whom.
+/// The content and recipient of a mail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Letter {
     message_id: String,
@@ -21,16 +22,16 @@ pub struct Letter {
 }
 
 impl Letter {
-    /// Reads a stored message.
+    /// Parses a stored message.
     ///
     /// # Errors
-    /// [`Failure::Conflict`] for a payload that cannot be read: a person has to look.
+    /// [`Failure::Conflict`] if the payload is unreadable.
     pub fn read(message_id: &str, payload: &str) -> Result<Letter, Failure> {
         let unreadable = || Failure::Conflict("the stored mail cannot be read".to_owned());
         let document = json::parse(payload.as_bytes()).map_err(|_| unreadable())?;
         let mail = document.get("mail").ok_or_else(unreadable)?;
-        let text = |member: &str| mail.text(member).map(str::to_owned).ok_or_else(unreadable);
-        // The command has checked it; lettre would rather panic than write a header of two lines.
+        let text = |field: &str| mail.text(field).map(str::to_owned).ok_or_else(unreadable);
+        // The command has already checked this, but lettre would panic on a line break.
         let line = |text: &str| if text.contains(char::is_control) { Err(unreadable()) } else { Ok(text.to_owned()) };
         let address: Address = email::in_ascii(&text("address")?).parse().map_err(|_| unreadable())?;
         Ok(Letter {
@@ -42,12 +43,11 @@ impl Letter {
         })
     }
 
-    /// The address it goes to.
     pub(super) fn recipient(&self) -> &Address {
         &self.to.email
     }
 
-    /// The mail as it is sent (RFC 5322). Its `Message-ID` is our name of the message at the sender's domain.
+    /// Composes the mail (RFC 5322). The `Message-ID` is our message id at the sender's domain.
     pub(super) fn compose(&self, from: &Mailbox) -> Result<Message, Failure> {
         let headers = message::Message::builder()
             .message_id(Some(format!("<{}@{}>", self.message_id, from.email.domain())))
@@ -59,7 +59,7 @@ impl Letter {
             .header(ContentType::TEXT_PLAIN);
         let unfit = |_| Failure::Conflict("no mail can be made of the stored one".to_owned());
         let mut mail = headers.body(self.text.clone()).map_err(unfit)?;
-        // Nobody's holiday notice has to answer it (RFC 3834, section 5).
+        // Suppresses auto-replies (RFC 3834, section 5).
         let automatic = HeaderName::new_from_ascii_str("Auto-Submitted");
         mail.headers_mut().insert_raw(HeaderValue::new(automatic, "auto-generated".to_owned()));
         Ok(mail)
@@ -77,14 +77,11 @@ mod tests {
     use super::Letter;
 
     fn payload(name: Option<&str>, address: &str, subject: &str) -> String {
-        let member = |name: &'static str, text: &str| (name.into(), text.into());
-        let mut mail = vec![
-            member("address", address),
-            member("subject", subject),
-            member("text", "Grüße 😀\nund so weiter\n.\n"),
-        ];
-        mail.extend(name.map(|name| member("name", name)));
-        let occurred = member("occurredAt", "2026-03-02T08:15:31.402Z");
+        let field = |name: &'static str, text: &str| (name.into(), text.into());
+        let mut mail =
+            vec![field("address", address), field("subject", subject), field("text", "Grüße 😀\nund so weiter\n.\n")];
+        mail.extend(name.map(|name| field("name", name)));
+        let occurred = field("occurredAt", "2026-03-02T08:15:31.402Z");
         Json::Object(vec![occurred, ("mail".into(), Json::Object(mail))]).to_string()
     }
 
@@ -111,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_from_outside_becomes_a_header() {
+    fn input_cannot_inject_a_header() {
         let evil = "a\r\nBcc: victim@shop.example\r\n\r\nbody";
         for payload in [payload(Some(evil), "j@shop.example", "s"), payload(None, "j@shop.example", evil)] {
             assert!(matches!(Letter::read("msg_1", &payload), Err(Failure::Conflict(_))), "{payload}");
@@ -128,14 +125,14 @@ mod tests {
         assert_eq!(names.len(), 9, "{head}");
     }
 
-    /// The address that a command would take from an order with this one.
-    fn taken(address: &str) -> Option<String> {
+    /// The address, if a command accepts it from an order.
+    fn accepted(address: &str) -> Option<String> {
         let customer = Json::object([("email", address.into())]);
         let order = Json::object([("customer", customer)]);
         recipient::of_order(&Order::read(&order)?).map(|recipient| recipient.address)
     }
 
-    /// The address that the envelope of a mail to this one has.
+    /// The envelope recipient of a mail to this address.
     fn sent_to(address: &str) -> Option<String> {
         let letter = Letter::read("msg_1", &payload(Some("Jana"), address, "s")).ok()?;
         let mail = letter.compose(&"orders@shop.example".parse().expect("a mailbox")).ok()?;
@@ -143,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_that_a_command_takes_is_one_that_a_mail_can_be_sent_to() {
+    fn every_accepted_address_can_be_mailed() {
         let long = format!("{}@shop.example", "a".repeat(64));
         for (address, envelope) in [
             ("jana@shop.example", "jana@shop.example"),
@@ -156,7 +153,7 @@ mod tests {
             ("a@b.c.d.shop.example", "a@b.c.d.shop.example"),
             (&long, &long),
         ] {
-            assert_eq!((taken(address), sent_to(address)), (Some(address.into()), Some(envelope.into())));
+            assert_eq!((accepted(address), sent_to(address)), (Some(address.into()), Some(envelope.into())));
         }
         let longer = format!("a{long}");
         for address in [
@@ -177,15 +174,15 @@ mod tests {
             "jana@[192.0.2.1]",
             &longer,
         ] {
-            assert_eq!((taken(address), sent_to(address)), (None, None), "{address}");
+            assert_eq!((accepted(address), sent_to(address)), (None, None), "{address}");
         }
-        // Quotes that are not needed are taken off on the way, so that the address would not be the one that was sent to us.
+        // lettre strips needless quotes, which would change the address.
         let quoted = r#""jana"@shop.example"#;
-        assert_eq!((taken(quoted), sent_to(quoted)), (None, Some("jana@shop.example".to_owned())));
+        assert_eq!((accepted(quoted), sent_to(quoted)), (None, Some("jana@shop.example".to_owned())));
     }
 
     #[test]
-    fn what_cannot_be_read_waits_for_a_person() {
+    fn an_unreadable_payload_is_a_conflict() {
         for bad in
             ["", "{}", r#"{"mail":{}}"#, &payload(None, "no address", "s"), &payload(None, "a@b.example\r\nx", "s")]
         {

@@ -1,7 +1,7 @@
-//! The mail server as we see it: it takes a mail, refuses it, or leaves us in doubt. SMTP has no look-up, so that a doubt is a
-//! matter for a person, and nothing here ever sends twice.
+//! The connector for mail servers.
 //!
-//! What must be right is the failure that is reported: until the last dot of a mail was sent, it surely was not taken.
+//! Until the final dot of a mail is sent, the mail was certainly not accepted. After that, a lost
+//! reply is an unknown outcome. SMTP has no lookup, so only an operator can resolve it.
 
 use std::time::{Duration, Instant};
 
@@ -18,16 +18,16 @@ pub use session::Sender;
 
 use session::Smtp;
 
-/// Takes every mail and sends none: for the first run and for demonstrations.
+/// The kind that accepts every mail and sends none, for trials and demos.
 pub const SANDBOX: &str = "sandbox";
 
-/// Hands mails to a mail server (RFC 5321).
+/// The kind that sends mails to a mail server (RFC 5321).
 pub const SMTP: &str = "smtp";
 
-/// The ways to send mails.
+/// All kinds of mail connection.
 pub const KINDS: &[&str] = &[SANDBOX, SMTP];
 
-/// What all mailers of a process share.
+/// Opens the mailer of a connection.
 #[derive(Clone, Debug)]
 pub struct Mailers {
     secrets: Secrets,
@@ -35,17 +35,16 @@ pub struct Mailers {
 }
 
 impl Mailers {
-    /// Prepares the mailers. Private addresses are reached, and mails sent without encryption, only where `allow_private`
-    /// says so.
+    /// `allow_private` permits private addresses and unencrypted connections.
     #[must_use]
     pub fn new(secrets: Secrets, allow_private: bool) -> Mailers {
         Mailers { secrets, allow_private }
     }
 
-    /// The mailer of a connection.
+    /// Validates the settings and returns the mailer, without contacting the server.
     ///
     /// # Errors
-    /// [`Failure::Misconfigured`], in words that say what to change.
+    /// [`Failure::Misconfigured`], with a message that says what to change.
     pub fn open<'a>(&self, settings: impl Into<Settings<'a>>) -> Result<Mailer, Failure> {
         let settings = settings.into();
         match settings.kind {
@@ -59,7 +58,7 @@ impl Mailers {
     }
 }
 
-/// The way of one tenant to send mails.
+/// One tenant's mail connection.
 #[allow(missing_debug_implementations, reason = "it holds a secret")]
 pub enum Mailer {
     /// See [`SANDBOX`].
@@ -69,10 +68,10 @@ pub enum Mailer {
 }
 
 impl Mailer {
-    /// Hands a mail over, once; by `until` it has ended, one way or the other. It calls `before_content` before the first byte of the mail.
+    /// Sends the mail once, ending by `until`. Calls `before_content` before its first byte.
     ///
     /// # Errors
-    /// A [`Failure`]; only [`Failure::Unknown`] leaves it open whether the mail was taken.
+    /// [`Failure::Unknown`] if the mail may have been accepted. With any other failure it was not.
     pub async fn send(
         &self,
         letter: &Letter,
@@ -86,7 +85,7 @@ impl Mailer {
         Ok(Receipt { erp_reference: None, before: false, detail: "the mail server has taken it" })
     }
 
-    /// Asks whether the mail server is there and lets us in. Sends nothing. Says in words what it found.
+    /// Connects and logs in without sending anything, and describes the result.
     pub async fn ping(&self, timeout: Duration) -> Result<String, Failure> {
         match self {
             Mailer::Sandbox => Ok("the sandbox is part of this program; it takes every mail and sends none".to_owned()),

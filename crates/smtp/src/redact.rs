@@ -1,28 +1,26 @@
-//! What a mail server says, without the customer's address: servers like to repeat it, often in another spelling, and the log
-//! and the operation have no business with it.
+//! Removes the customer's address from a server's reply before it is logged or stored.
 
 use lettre::Address;
 use url::Host;
 
-/// What stands in the place of the address.
-const INSTEAD: &str = "the recipient";
+const PLACEHOLDER: &str = "the recipient";
 
-/// The words without the address of the recipient, whatever the case of its letters, and whether its domain is spelt with
-/// letters of all scripts or in ASCII (RFC 5890, section 2.3.2.1).
-pub(super) fn without(words: &str, recipient: &Address) -> String {
-    let words = replaced(words, recipient.as_ref());
+/// Replaces the recipient's address, ignoring case, with its domain in Unicode or ASCII form (RFC
+/// 5890, section 2.3.2.1).
+pub(super) fn without(reply: &str, recipient: &Address) -> String {
+    let reply = replaced(reply, recipient.as_ref());
     match Host::parse(recipient.domain()) {
-        Ok(ascii) => replaced(&words, &format!("{}@{ascii}", recipient.user())),
-        Err(_) => words,
+        Ok(ascii) => replaced(&reply, &format!("{}@{ascii}", recipient.user())),
+        Err(_) => reply,
     }
 }
 
-fn replaced(words: &str, address: &str) -> String {
-    let mut result = String::with_capacity(words.len());
-    let mut rest = words;
+fn replaced(reply: &str, address: &str) -> String {
+    let mut result = String::with_capacity(reply.len());
+    let mut rest = reply;
     while let Some(first) = rest.chars().next() {
-        if let Some(after) = behind(rest, address) {
-            result.push_str(INSTEAD);
+        if let Some(after) = strip_prefix(rest, address) {
+            result.push_str(PLACEHOLDER);
             rest = after;
         } else {
             result.push(first);
@@ -32,8 +30,8 @@ fn replaced(words: &str, address: &str) -> String {
     result
 }
 
-/// What follows the address that a text begins with; `None` where it begins with something else.
-fn behind<'a>(text: &'a str, address: &str) -> Option<&'a str> {
+/// Like `strip_prefix`, ignoring case.
+fn strip_prefix<'a>(text: &'a str, address: &str) -> Option<&'a str> {
     let mut rest = text.chars();
     let begins = address.chars().all(|wanted| rest.next().is_some_and(|found| is_same(found, wanted)));
     begins.then_some(rest.as_str())
@@ -48,8 +46,8 @@ mod tests {
     use super::without;
 
     #[test]
-    fn an_address_is_taken_out_in_every_spelling_and_nothing_else_is() {
-        for (address, said, kept) in [
+    fn only_the_address_is_redacted_in_every_spelling() {
+        for (address, reply, expected) in [
             ("jana@shop.example", "<jana@shop.example>: unknown", "<the recipient>: unknown"),
             ("Jana@shop.example", "<JANA@Shop.Example>: unknown", "<the recipient>: unknown"),
             ("jana@shop.example", "jana@shop.example, JANA@SHOP.EXAMPLE", "the recipient, the recipient"),
@@ -58,7 +56,7 @@ mod tests {
             ("jana@shop.example", "no ana@shop.example, ľ 😀 jana@shop", "no ana@shop.example, ľ 😀 jana@shop"),
             ("jana@shop.example", "", ""),
         ] {
-            assert_eq!(without(said, &address.parse().expect("an address")), kept, "{said}");
+            assert_eq!(without(reply, &address.parse().expect("an address")), expected, "{reply}");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! A conversation with a mail server, step by step, so that it is known how far it got: only what is lost after the whole mail
-//! was sent leaves a doubt (RFC 5321, section 4.2.5). It connects only to addresses that were checked.
+//! An SMTP session, command by command, so that the stage of a failure is known. Only a failure
+//! while or after the content is sent has an unknown outcome (RFC 5321, section 4.2.5).
 
 use std::error::Error as _;
 use std::future::Future;
@@ -32,23 +32,24 @@ use super::{Letter, redact};
 /// Covers DNS and TCP. A resolver falls back to its second server only after five seconds.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long we wait to be seen off. It changes nothing any more.
-const FAREWELL: Duration = Duration::from_secs(1);
+/// How long to wait for the reply to QUIT.
+const QUIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The codes of RFC 3463 for a mailbox that is not there, or does not take the mail. Its quota or limit is none of ours.
-const OF_THE_MAILBOX: [&str; 7] = ["5.1.1", "5.1.2", "5.1.3", "5.2.1", "5.2.2", "5.2.3", "5.3.4"];
+/// The RFC 3463 codes for a mailbox that is missing, full or disabled. Their texts may mention a
+/// quota, but it is not ours.
+const MAILBOX_CODES: [&str; 7] = ["5.1.1", "5.1.2", "5.1.3", "5.2.1", "5.2.2", "5.2.3", "5.3.4"];
 
-/// Who mails come from: what `mail set` asks for beside the address of the server.
+/// The options of `mail set` that identify the sender.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sender<'a> {
-    /// The address, with or without a name before it.
+    /// The From address, with an optional display name.
     pub from: &'a str,
-    /// Under which name we log in; `None` where the server wants no login.
+    /// The login name, if the server requires one.
     pub user: Option<&'a str>,
 }
 
 impl Sender<'_> {
-    /// The options of a connection with this sender: a JSON object.
+    /// The JSON object that the connection stores.
     #[must_use]
     pub fn options(&self) -> String {
         match self.user {
@@ -59,7 +60,7 @@ impl Sender<'_> {
     }
 }
 
-/// The mail server of one tenant.
+/// The settings of one tenant's mail server.
 #[allow(missing_debug_implementations, reason = "it holds a secret")]
 pub struct Smtp {
     host: String,
@@ -70,41 +71,42 @@ pub struct Smtp {
     from: Mailbox,
 }
 
-/// When a connection becomes encrypted.
+/// When TLS starts.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Encryption {
     /// From the first byte (`smtps`, RFC 8314).
-    Always,
-    /// By STARTTLS, before anything of ours is said (`smtp`, RFC 3207).
-    Upgraded,
+    Implicit,
+    /// By STARTTLS, before the login (`smtp`, RFC 3207).
+    StartTls,
 }
 
-/// How far a conversation was.
+/// The stage of a session.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    /// The greeting, encryption, the login and the sender: nothing that a single mail can change.
-    Entrance,
-    /// The recipient.
+    /// Greeting, TLS, login and MAIL FROM, which are the same for every mail.
+    Setup,
+    /// RCPT TO.
     Recipient,
-    /// The question whether the mail may come. The server has taken the recipient, and has not seen the mail.
+    /// DATA: the recipient is accepted, and the content not yet sent.
     Data,
-    /// The mail itself, to its last dot, and the answer to it.
+    /// The content up to the final dot, and the reply to it.
     Content,
 }
 
 impl Smtp {
     pub(super) fn open(settings: Settings<'_>, secrets: &Secrets, allow_private: bool) -> Result<Smtp, Failure> {
-        let wrong = |text: &str| Failure::Misconfigured(text.to_owned());
+        let misconfigured = |text: &str| Failure::Misconfigured(text.to_owned());
         let url = settings.url.and_then(|url| Url::parse(url).ok());
-        let url = url.ok_or_else(|| wrong("the mail server's URL has to be like smtp://mail.shop.example:587"))?;
+        let url =
+            url.ok_or_else(|| misconfigured("the mail server's URL has to be like smtp://mail.shop.example:587"))?;
         let (encryption, port) = match url.scheme() {
-            "smtps" => (Encryption::Always, 465),
-            "smtp" => (Encryption::Upgraded, 587),
-            _ => return Err(wrong("the mail server's URL has to begin with smtps:// or smtp://")),
+            "smtps" => (Encryption::Implicit, 465),
+            "smtp" => (Encryption::StartTls, 587),
+            _ => return Err(misconfigured("the mail server's URL has to begin with smtps:// or smtp://")),
         };
         let host = address::host(&url, allow_private)?;
         if url.query().is_some() || !matches!(url.path(), "" | "/") {
-            return Err(wrong("the mail server's URL holds a host and a port only"));
+            return Err(misconfigured("the mail server's URL holds a host and a port only"));
         }
         let options = json::parse(settings.options.as_bytes()).ok();
         let option = |name: &str| options.as_ref().and_then(|options| options.text(name));
@@ -117,7 +119,8 @@ impl Smtp {
             encryption,
             allow_private,
             login: login(option("user"), settings.secret_name, secrets)?,
-            from: from.ok_or_else(|| wrong("--from has to be an address, such as 'Shop <orders@shop.example>'"))?,
+            from: from
+                .ok_or_else(|| misconfigured("--from has to be an address, such as 'Shop <orders@shop.example>'"))?,
         })
     }
 
@@ -128,44 +131,54 @@ impl Smtp {
         before_content: impl FnOnce(),
     ) -> Result<(), Failure> {
         let mail = letter.compose(&self.from)?;
-        let mut connection = in_time(until, self.ask(letter, &mail, until)).await?;
+        let mut connection = before_deadline(until, self.begin_mail(letter, &mail, until)).await?;
         before_content();
-        let taken = answer_by(until, connection.message(&mail.formatted())).await;
-        let taken = match taken {
+        let accepted = answer_by(until, connection.message(&mail.formatted())).await;
+        let accepted = match accepted {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(self.failure(&error, Stage::Content, Some(letter.recipient()))),
             Err(_) => {
                 Err(Failure::Unknown("the mail server did not answer in time after it was sent the mail".to_owned()))
             }
         };
-        part(connection).await;
-        taken
+        quit(connection).await;
+        accepted
     }
 
     pub(super) async fn ping(&self, timeout: Duration) -> Result<String, Failure> {
-        let entered = tokio::time::timeout(timeout, self.enter(Instant::now() + timeout)).await;
+        let opened = tokio::time::timeout(timeout, self.open_session(Instant::now() + timeout)).await;
         let connection =
-            entered.map_err(|_| Failure::NotDelivered("the mail server did not answer in time".to_owned()))??;
-        let is_encrypted = self.encryption == Encryption::Always || connection.is_encrypted();
+            opened.map_err(|_| Failure::NotDelivered("the mail server did not answer in time".to_owned()))??;
+        let is_encrypted = self.encryption == Encryption::Implicit || connection.is_encrypted();
         let encrypted = if is_encrypted { "encrypted" } else { "not encrypted" };
-        part(connection).await;
+        quit(connection).await;
         Ok(format!("the mail server lets us in; the connection is {encrypted}"))
     }
 
-    /// All that comes before the mail itself. Whatever goes wrong here, the mail was not sent.
-    async fn ask(&self, letter: &Letter, mail: &Message, until: Instant) -> Result<AsyncSmtpConnection, Failure> {
-        let mut connection = self.enter(until).await?;
-        let asked = self.ask_on(&mut connection, letter, mail).await;
-        match asked {
+    /// Everything before the content. On failure the mail was not sent.
+    async fn begin_mail(
+        &self,
+        letter: &Letter,
+        mail: &Message,
+        until: Instant,
+    ) -> Result<AsyncSmtpConnection, Failure> {
+        let mut connection = self.open_session(until).await?;
+        let begun = self.send_envelope(&mut connection, letter, mail).await;
+        match begun {
             Ok(()) => Ok(connection),
             Err(failure) => {
-                part(connection).await;
+                quit(connection).await;
                 Err(failure)
             }
         }
     }
 
-    async fn ask_on(&self, server: &mut AsyncSmtpConnection, letter: &Letter, mail: &Message) -> Result<(), Failure> {
+    async fn send_envelope(
+        &self,
+        server: &mut AsyncSmtpConnection,
+        letter: &Letter,
+        mail: &Message,
+    ) -> Result<(), Failure> {
         let recipient = letter.recipient();
         let envelope = mail.envelope();
         let ascii = envelope.from().into_iter().chain(envelope.to()).all(|address| address.to_string().is_ascii());
@@ -177,37 +190,38 @@ impl Smtp {
             }
             parameters.push(MailParameter::SmtpUtfEight);
         }
-        let said = |stage, answer: Result<Response, Error>| match answer {
+        let check = |stage, reply: Result<Response, Error>| match reply {
             Ok(_) => Ok(()),
             Err(error) => Err(self.failure(&error, stage, Some(recipient))),
         };
-        said(Stage::Entrance, server.command(Mail::new(envelope.from().cloned(), parameters)).await)?;
+        check(Stage::Setup, server.command(Mail::new(envelope.from().cloned(), parameters)).await)?;
         for address in envelope.to() {
-            said(Stage::Recipient, server.command(Rcpt::new(address.clone(), Vec::new())).await)?;
+            check(Stage::Recipient, server.command(Rcpt::new(address.clone(), Vec::new())).await)?;
         }
-        let answer = server.command(Data).await;
-        // Only 354 asks for the mail (RFC 5321, section 4.1.1.4). After any other the server would take its lines for commands.
-        if let Ok(answer) = &answer
-            && !answer.has_code(354)
+        let reply = server.command(Data).await;
+        // After any reply but 354 the server would read the content as commands (RFC 5321, section
+        // 4.1.1.4).
+        if let Ok(reply) = &reply
+            && !reply.has_code(354)
         {
-            let detail = format!("the mail server answered {} to DATA, where 354 asks for the mail", answer.code());
+            let detail = format!("the mail server answered {} to DATA, where 354 asks for the mail", reply.code());
             return Err(Failure::NotDelivered(detail));
         }
-        said(Stage::Data, answer)
+        check(Stage::Data, reply)
     }
 
-    /// A connection that is encrypted where it has to be, and logged in.
-    async fn enter(&self, until: Instant) -> Result<AsyncSmtpConnection, Failure> {
-        let fail = |error: Error| self.failure(&error, Stage::Entrance, None);
+    /// Connects, starts TLS as required, and logs in.
+    async fn open_session(&self, until: Instant) -> Result<AsyncSmtpConnection, Failure> {
+        let fail = |error: Error| self.failure(&error, Stage::Setup, None);
         let hello = ClientId::Domain(self.from.email.domain().to_owned());
         let stream = Box::new(self.connect(until).await?);
         let mut connection = AsyncSmtpConnection::connect_with_transport(stream, &hello).await.map_err(fail)?;
-        if self.encryption == Encryption::Always {
-            // Nothing is left to do.
+        if self.encryption == Encryption::Implicit {
+            // Already encrypted.
         } else if connection.can_starttls() {
             let tls = TlsParameters::new_rustls(self.host.clone()).map_err(fail)?;
             connection.starttls(tls, &hello).await.map_err(|error| match fail(error) {
-                // The server has seen no password yet, so to ask again soon locks no account.
+                // No password was sent yet, so an early retry cannot lock the account.
                 Failure::Unauthorized(detail) => Failure::Unreachable(detail),
                 failure => failure,
             })?;
@@ -219,7 +233,7 @@ impl Smtp {
         if let Some(login) = &self.login {
             let mechanisms = [Mechanism::Plain, Mechanism::Login];
             connection.auth(&mechanisms, login).await.map_err(|error| {
-                // Nothing was answered where the server knows none of the mechanisms.
+                // A client error means that the server offers none of these mechanisms.
                 let none_fits = error.is_client();
                 if none_fits {
                     return Failure::Misconfigured("the mail server takes no login by name and password".to_owned());
@@ -230,71 +244,74 @@ impl Smtp {
         Ok(connection)
     }
 
-    /// A connection on which the mail server can say only so much, encrypted where it has to be from its first byte.
+    /// Opens a size-limited connection, with implicit TLS if configured.
     async fn connect(&self, until: Instant) -> Result<Bounded, Failure> {
         let connect = Socket::connect(&self.host, self.port, self.allow_private, until);
         let socket = tokio::time::timeout(CONNECT_TIMEOUT, connect).await;
-        let socket = socket.map_err(|_| self.broken_off())??.ok_or_else(|| self.broken_off())?;
-        let peer = socket.peer_addr().map_err(|_| self.broken_off())?;
-        if self.encryption == Encryption::Upgraded {
+        let socket = socket.map_err(|_| self.connection_failed())??.ok_or_else(|| self.connection_failed())?;
+        let peer = socket.peer_addr().map_err(|_| self.connection_failed())?;
+        if self.encryption == Encryption::StartTls {
             return Ok(Bounded::new(socket, peer));
         }
-        let tls = socket::tls_config().map_err(|_| not_accepted())?;
-        let name = ServerName::try_from(self.host.clone()).map_err(|_| not_accepted())?;
+        let tls = socket::tls_config().map_err(|_| tls_rejected())?;
+        let name = ServerName::try_from(self.host.clone()).map_err(|_| tls_rejected())?;
         match TlsConnector::from(Arc::new(tls)).connect(name, socket).await {
             Ok(stream) => Ok(Bounded::new(stream, peer)),
-            Err(error) if is_invalid(&error) => Err(not_accepted()),
-            Err(_) => Err(self.broken_off()),
+            Err(error) if is_invalid(&error) => Err(tls_rejected()),
+            Err(_) => Err(self.connection_failed()),
         }
     }
 
-    fn broken_off(&self) -> Failure {
+    fn connection_failed(&self) -> Failure {
         Failure::NotDelivered(format!("the connection to '{}' failed before the mail was sent", self.host))
     }
 
-    /// What an error says about the mail: surely not taken, or perhaps taken.
+    /// Classifies an error by its reply code and the stage of the session.
     fn failure(&self, error: &Error, stage: Stage, recipient: Option<&Address>) -> Failure {
         let Some(code) = error.status() else {
-            return self.silence(error, stage);
+            return self.transport_failure(error, stage);
         };
-        let words = error.source().map(ToString::to_string).unwrap_or_default();
-        let words = recipient.map_or_else(|| words.clone(), |recipient| redact::without(&words, recipient));
-        let detail = format!("the mail server answered {code}: {}", shortened(&words));
-        // 530 and 535: the server wants a login, or another one (RFC 4954, section 6).
+        let text = error.source().map(ToString::to_string).unwrap_or_default();
+        let text = recipient.map_or_else(|| text.clone(), |recipient| redact::without(&text, recipient));
+        let detail = format!("the mail server answered {code}: {}", shortened(&text));
+        // Authentication required, or failed (RFC 4954, section 6).
         let wants_login = ["530", "535"].contains(&code.to_string().as_str());
         match stage {
             _ if error.is_transient() => Failure::Unavailable { detail, retry_after: None },
-            // "No service here", in place of a greeting (RFC 5321, section 3.1).
-            Stage::Entrance if code.to_string() == "554" => Failure::Unreachable(detail),
-            // It passes by itself, and to ask again locks no account.
-            Stage::Entrance if !wants_login && is_about_us(&words) => Failure::Unreachable(detail),
-            Stage::Entrance => Failure::Unauthorized(detail),
+            // "No SMTP service here" instead of a greeting (RFC 5321, section 3.1).
+            Stage::Setup if code.to_string() == "554" => Failure::Unreachable(detail),
+            // Transient, and a retry cannot lock the account.
+            Stage::Setup if !wants_login && is_about_sender(&text) => Failure::Unreachable(detail),
+            Stage::Setup => Failure::Unauthorized(detail),
             _ if wants_login => Failure::Unauthorized(detail),
-            Stage::Recipient if says(&words, &OF_THE_MAILBOX, &[]) || !is_about_us(&words) => Failure::Refused(detail),
-            // All mails are made of the same templates. So behind the recipient, the fault is ours unless the server says otherwise.
-            Stage::Data | Stage::Content if is_about_the_mail(&words) && !is_about_us(&words) => {
+            Stage::Recipient if mentions(&text, &MAILBOX_CODES, &[]) || !is_about_sender(&text) => {
+                Failure::Refused(detail)
+            }
+            // All mails use the same templates, so blame this mail only if the server does.
+            Stage::Data | Stage::Content if is_about_the_mail(&text) && !is_about_sender(&text) => {
                 Failure::Refused(detail)
             }
             Stage::Recipient | Stage::Data | Stage::Content => Failure::Unavailable { detail, retry_after: None },
         }
     }
 
-    /// What an error means that is no answer.
-    fn silence(&self, error: &Error, stage: Stage) -> Failure {
+    /// Classifies an error that has no reply code.
+    fn transport_failure(&self, error: &Error, stage: Stage) -> Failure {
         if stage == Stage::Content {
             return Failure::Unknown("the connection ended before the mail server's answer to the mail".to_owned());
         }
         let mut causes = successors(error.source(), |cause: &&(dyn std::error::Error + 'static)| (*cause).source());
         if error.is_tls() || causes.any(|cause| cause.downcast_ref().is_some_and(is_invalid)) {
-            return not_accepted();
+            return tls_rejected();
         }
-        self.broken_off()
+        self.connection_failed()
     }
 }
 
-/// Whether a refusal is about the sender or the server. No mail is to blame, and none must be lost to it. The codes of RFC 3463 do not
-/// tell a sender who is barred from a recipient who is, so these are the words of the common servers, too.
-fn is_about_us(words: &str) -> bool {
+/// Whether a rejection concerns the sender or the server, so that the mail must not be dropped. RFC
+/// 3463 codes do not distinguish a blocked sender from a blocked recipient, hence the phrases of
+/// common servers.
+fn is_about_sender(text: &str) -> bool {
     let known = [
         "sender",
         "sending",
@@ -313,58 +330,58 @@ fn is_about_us(words: &str) -> bool {
         "server error",
         "authentication required",
     ];
-    says(words, &["5.1.7", "5.1.8", "5.3.1", "5.3.2", "5.3.5", "5.4.5"], &known)
+    mentions(text, &["5.1.7", "5.1.8", "5.3.1", "5.3.2", "5.3.5", "5.4.5"], &known)
 }
 
-/// Whether a refusal names the recipient or the content (RFC 3463, section 3: address, mailbox, size, content).
-fn is_about_the_mail(words: &str) -> bool {
-    says(
-        words,
+/// Whether a rejection concerns the recipient or the content (RFC 3463, section 3).
+fn is_about_the_mail(text: &str) -> bool {
+    mentions(
+        text,
         &["5.1.", "5.2.", "5.3.4", "5.6."],
         &["recipient", "address", "mailbox", "spam", "virus", "content", "policy"],
     )
 }
 
-fn says(words: &str, codes: &[&str], known: &[&str]) -> bool {
-    let words = words.to_lowercase();
-    codes.iter().any(|code| words.starts_with(code)) || known.iter().any(|known| words.contains(known))
+fn mentions(text: &str, codes: &[&str], known: &[&str]) -> bool {
+    let text = text.to_lowercase();
+    codes.iter().any(|code| text.starts_with(code)) || known.iter().any(|known| text.contains(known))
 }
 
-/// Whether the certificate or the TLS is at fault: rustls reports what it does not accept as invalid data.
+/// rustls reports a rejected certificate or handshake as invalid data.
 fn is_invalid(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::InvalidData
 }
 
-fn not_accepted() -> Failure {
+fn tls_rejected() -> Failure {
     Failure::Unreachable("the certificate or the TLS of the mail server is not accepted".to_owned())
 }
 
 fn login(user: Option<&str>, secret_name: Option<&str>, secrets: &Secrets) -> Result<Option<Credentials>, Failure> {
-    let wrong = |text: String| Failure::Misconfigured(text);
+    let misconfigured = |text: String| Failure::Misconfigured(text);
     match (user, secret_name) {
         (None, None) => Ok(None),
         (Some(user), Some(_)) if user.is_empty() || user.contains(char::is_control) => {
-            Err(wrong("--user is the name to log in with: one line, and not empty".to_owned()))
+            Err(misconfigured("--user is the name to log in with: one line, and not empty".to_owned()))
         }
         (Some(user), Some(name)) => match secrets.get(name) {
-            None => Err(wrong(format!("the variable {name} is not set"))),
-            Some("") => Err(wrong(format!("the variable {name} is empty"))),
+            None => Err(misconfigured(format!("the variable {name} is not set"))),
+            Some("") => Err(misconfigured(format!("the variable {name} is empty"))),
             Some(secret) => Ok(Some(Credentials::new(user.to_owned(), secret.to_owned()))),
         },
-        _ => Err(wrong("a login needs both --user and --secret-env".to_owned())),
+        _ => Err(misconfigured("a login needs both --user and --secret-env".to_owned())),
     }
 }
 
-/// What comes before the mail, bounded by the time that there is for all of it.
-async fn in_time<T>(until: Instant, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+/// Applies the deadline to the steps before the content.
+async fn before_deadline<T>(until: Instant, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     match tokio::time::timeout_at(until.into(), work).await {
-        // A timer fires only after what is ready. If this process was frozen, another one may have sent the mail by now.
-        Ok(answered) if until.elapsed().is_zero() => answered,
+        // After a freeze, ready work wins against an expired timer, so check the clock too.
+        Ok(result) if until.elapsed().is_zero() => result,
         _ => Err(Failure::NotDelivered("the mail server did not answer in time, before the mail was sent".to_owned())),
     }
 }
 
 /// Sends QUIT (RFC 5321, section 4.1.1.10) and closes the connection, ignoring errors.
-async fn part(mut connection: AsyncSmtpConnection) {
-    let _ = tokio::time::timeout(FAREWELL, connection.abort()).await;
+async fn quit(mut connection: AsyncSmtpConnection) {
+    let _ = tokio::time::timeout(QUIT_TIMEOUT, connection.abort()).await;
 }

@@ -1,4 +1,4 @@
-//! A sale that Tryton has, driven to the state that is wanted of it: first it has to be the order, to the cent.
+//! Advances a sale to its target state, after verifying that its total matches the order.
 
 use connector::Failure;
 use connector::erp::comparison;
@@ -7,33 +7,33 @@ use model::json::Json;
 use model::order::Order;
 
 use super::catalogue;
-use super::rest::Said;
+use super::rest::Reply;
 use super::sale::{self, FIELDS, Mapping};
 use super::{SALE, Session, cancelled, gone, no_id, state, value};
 
-/// From this attempt on a sale that stays unprocessed is work for a person. Before, the request that confirmed it may still be at work.
+/// From this attempt on, an unprocessed sale needs an operator. Until then, the request that
+/// confirmed it may still be running.
 const PROCESSED_BY_ATTEMPT: i32 = 5;
 
 impl Session<'_> {
-    /// Adds the only line of `rounding` to a draft, and returns what the sale is then. Nothing keeps a second one away: should an earlier
-    /// request have added it, too, the sale is not the order, and a line the other way makes it right at the next attempt or retry.
+    /// Adds the single line of `rounding` to a draft and returns the updated sale. This is not
+    /// idempotent: if it is added twice, the next attempt adds a line that compensates.
     async fn add_rounding(&self, sale: &Json, rounding: &Order) -> Result<Json, Failure> {
-        let catalogue = catalogue::gather(&self.asking(), rounding).await?;
+        let catalogue = catalogue::fetch(&self.fetcher(), rounding).await?;
         let mapping = Mapping { order: rounding, catalogue: &catalogue, options: self.options, shop: &self.shop };
-        let change = Json::object([("lines", value::made(mapping.lines()?))]);
+        let change = Json::object([("lines", value::create(mapping.lines()?))]);
         let id = value::id(sale, &["id"]).ok_or_else(no_id)?;
         match self.rest.update((SALE, id), &change, FIELDS).await? {
-            Said::Done(sale) => Ok(sale),
-            Said::Refused(text) => {
+            Reply::Done(sale) => Ok(sale),
+            Reply::Rejected(text) => {
                 let name = sale::name(sale).unwrap_or_default();
                 Err(Failure::Conflict(format!("the ERP's sale ({name}) takes no line for the rounding: {text}")))
             }
-            Said::Missing => Err(super::not_shown()),
+            Reply::Missing => Err(super::not_shown()),
         }
     }
 
-    /// Gives a draft its line for the rounding where it needs one, and drives it on, one step after the other. Returns its name at the
-    /// end.
+    /// Adds a rounding line if needed, advances the sale state by state, and returns its name.
     pub(super) async fn advance(
         &self,
         reference: &str,
@@ -44,26 +44,26 @@ impl Session<'_> {
             .find(reference)
             .await?
             .ok_or_else(|| Failure::Unknown("the ERP does not show the sale that it has taken".to_owned()))?;
-        if let Some(lacks) = sale::rounding(&sale, order)? {
-            sale = self.add_rounding(&sale, &comparison::rounding_line(order, lacks)).await?;
-            if let Some(lacks) = sale::rounding(&sale, order)? {
+        if let Some(remainder) = sale::rounding(&sale, order)? {
+            sale = self.add_rounding(&sale, &comparison::rounding_line(order, remainder)).await?;
+            if let Some(remainder) = sale::rounding(&sale, order)? {
                 let name = sale::name(&sale).unwrap_or_default();
-                return Err(Failure::Conflict(format!("the ERP's sale ({name}) still lacks {lacks} of its total")));
+                return Err(Failure::Conflict(format!("the ERP's sale ({name}) still lacks {remainder} of its total")));
             }
         }
         while let Some(button) = next_step(&sale, self.options.sales.target)? {
             let id = value::id(&sale, &["id"]).ok_or_else(no_id)?;
-            let said = self.rest.press((SALE, id), button, FIELDS).await?;
+            let reply = self.rest.press((SALE, id), button, FIELDS).await?;
             let before = state(&sale).to_owned();
-            // The answer to a button is of before the processing that it starts; the sale itself is asked.
+            // A button's response predates the processing that it triggers, so read the sale back.
             let now = self.find(reference).await?;
             sale = now.ok_or_else(gone)?;
             if state(&sale) == before {
                 let name = sale::name(&sale).unwrap_or_default();
-                let text = match said {
-                    Said::Refused(text) => text,
-                    Said::Done(_) => "it gave no reason".to_owned(),
-                    Said::Missing => return Err(super::not_shown()),
+                let text = match reply {
+                    Reply::Rejected(text) => text,
+                    Reply::Done(_) => "it gave no reason".to_owned(),
+                    Reply::Missing => return Err(super::not_shown()),
                 };
                 let detail = format!("the ERP has the sale ({name}, {before}) and does not {button} it: {text}");
                 return Err(match button {
@@ -74,8 +74,9 @@ impl Session<'_> {
                     _ => Failure::Conflict(detail),
                 });
             }
-            // A sale that is still confirmed now waits for Tryton's worker, or its processing has failed: the answer is the same.
-            // A press would run beside the worker for most orders, and cut a delay short.
+            // A sale that is still confirmed is waiting for Tryton's worker or has failed
+            // processing; both look the same. Pressing "process" now would race with the worker and
+            // skip its delay.
             if button == "confirm" {
                 break;
             }
@@ -84,13 +85,14 @@ impl Session<'_> {
     }
 }
 
-/// The button that brings a sale nearer to what is wanted of it; `None` when it is there, or further.
+/// The next button to press, or `None` if the sale has reached or passed the target.
 pub(super) fn next_step(sale: &Json, target: Target) -> Result<Option<&'static str>, Failure> {
     match (state(sale), target) {
         ("cancelled", _) => Err(cancelled(sale)),
         ("draft", Target::Quotation | Target::Confirmed) => Ok(Some("quote")),
         ("quotation", Target::Confirmed) => Ok(Some("confirm")),
-        // Tryton makes the shipment and the invoice in a second transaction. If it is stopped between the two, only a worker makes up for it.
+        // Shipment and invoice are created in a second transaction. If Tryton stops in between,
+        // only a worker would catch up.
         ("confirmed", Target::Confirmed) => Ok(Some("process")),
         _ => Ok(None),
     }

@@ -1,21 +1,21 @@
-//! Cancels a sale, unless it is too late, and knows one that the staff have cancelled.
+//! Cancelling a sale, and detecting that staff have cancelled one.
 
 use connector::erp::value::records;
 use connector::{Failure, Receipt};
 use model::json::Json;
 
-use super::rest::Said;
+use super::rest::Reply;
 use super::sale::{self, FIELDS};
 use super::{SALE, Session, no_id, state, value};
 
-/// A confirmed sale has no button to cancel it. The staff cancel all its shipments, and tell Tryton not to make them again.
+/// A confirmed sale cannot be cancelled. Staff instead cancel its shipments and ignore the moves.
 pub(super) fn is_given_up(sale: &Json) -> bool {
     sale.text("shipment_state") == Some("none")
         && records(sale, "lines").iter().any(|line| !records(line, "moves_ignored").is_empty())
 }
 
 impl Session<'_> {
-    /// Whether a sale that was read with [`FIELDS`] is cancelled, by its button or as in [`is_given_up`].
+    /// Whether a sale, read with [`FIELDS`], is cancelled or [given up](is_given_up).
     pub(super) async fn is_cancelled(&self, sale: &Json) -> Result<bool, Failure> {
         if !["processing", "done"].contains(&state(sale)) || sale.text("shipment_state") != Some("none") {
             return Ok(state(sale) == "cancelled");
@@ -38,14 +38,14 @@ impl Session<'_> {
             _ => return too_late(&sale, ""),
         }
         match self.rest.press((SALE, id), "cancel", FIELDS).await? {
-            Said::Done(_) => Ok(Receipt::CANCELLED),
-            Said::Refused(text) => match self.find(reference).await? {
+            Reply::Done(_) => Ok(Receipt::CANCELLED),
+            Reply::Rejected(text) => match self.find(reference).await? {
                 Some(sale) if state(&sale) == "cancelled" => Ok(Receipt::CANCELLED),
                 Some(sale) => too_late(&sale, &format!(": {text}")),
                 None => Ok(Receipt::NOTHING_TO_CANCEL),
             },
-            // It has just been deleted, or a page before the ERP says "not found".
-            Said::Missing => match self.find(reference).await? {
+            // It was just deleted, or the 404 came from a proxy.
+            Reply::Missing => match self.find(reference).await? {
                 Some(_) => Err(Failure::NotDelivered("the ERP shows the sale and does not find it".to_owned())),
                 None => Ok(Receipt::NOTHING_TO_CANCEL),
             },

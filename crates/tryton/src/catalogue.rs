@@ -1,5 +1,6 @@
-//! What Tryton knows and an order speaks of: products, units, taxes, countries, currencies. It is asked once for an order and
-//! remembered for minutes; what was not found is asked for anew, because somebody may just have made it.
+//! Tryton's master data for an order: products, units, taxes, countries and currencies.
+//!
+//! Results are cached. Misses are not, because the record may just have been created.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,58 +21,58 @@ use super::options::Options;
 use super::rest::{Fields, Rest};
 use super::{NO_RIGHT, Shop, value};
 
-/// How long an answer is remembered. A price or a tax that was changed in Tryton counts after this time at the latest.
-const REMEMBERED: Duration = Duration::from_mins(5);
+/// A changed price or tax takes effect after this time at the latest.
+const CACHE_TTL: Duration = Duration::from_mins(5);
 
-/// The most bytes that are remembered of one connection: some ten thousand products.
-const SHELF_BYTES: usize = 4 * 1024 * 1024;
+/// The cache size per connection: enough for some ten thousand products.
+const CACHE_BYTES: usize = 4 * 1024 * 1024;
 
-/// The most bytes that Tryton may say of the products of one order.
+/// The limit on the master data of one model for one order.
 const ORDER_BYTES: usize = 1024 * 1024;
 
-/// The most bytes of codes in one question, which is a URL: gunicorn takes no line of 4,094 bytes, and Base64 adds a third. A
-/// single code is shorter.
-const CODES_AT_ONCE: usize = 1_500;
+/// The bytes of codes in one query string. gunicorn limits the request line to 4,094 bytes, and
+/// Base64 adds a third. A single code always fits.
+const BATCH_BYTES: usize = 1_500;
 
-/// What a process remembers of every Tryton that it knows.
+/// The caches of all connections of this process.
 #[derive(Clone, Default)]
-pub(super) struct Memory(Arc<Mutex<HashMap<String, Arc<Shelf>>>>);
+pub(super) struct Caches(Arc<Mutex<HashMap<String, Arc<Cache>>>>);
 
-/// Answers as JSON text, by model and key, each with its time; and how many bytes were put there.
+/// JSON responses with their time, by model and key, and the total bytes stored.
 #[derive(Default)]
-pub(super) struct Shelf(Mutex<(Answers, usize)>);
-type Answers = HashMap<(&'static str, String), (Timestamp, String)>;
+pub(super) struct Cache(Mutex<(Entries, usize)>);
+type Entries = HashMap<(&'static str, String), (Timestamp, String)>;
 
-impl Memory {
-    /// What is remembered of a connection. Another address or other settings are another connection.
-    pub(super) fn of(&self, connection: &str) -> Arc<Shelf> {
-        let mut shelves = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        Arc::clone(shelves.entry(connection.to_owned()).or_default())
+impl Caches {
+    /// The cache of a connection. `connection` includes its URL and options.
+    pub(super) fn of(&self, connection: &str) -> Arc<Cache> {
+        let mut caches = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(caches.entry(connection.to_owned()).or_default())
     }
 }
 
-impl Shelf {
+impl Cache {
     pub(super) fn get(&self, model: &'static str, key: &str, now: Option<Timestamp>) -> Option<Json> {
-        let (answers, _) = &*self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (since, answer) = answers.get(&(model, key.to_owned()))?;
-        // A clock that was set back makes nothing last longer.
+        let (responses, _) = &*self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (since, response) = responses.get(&(model, key.to_owned()))?;
+        // If the clock was set back, treat the entry as expired.
         let age = (now? - *since).to_std().ok()?;
-        (age < REMEMBERED).then(|| json::parse_answer(answer).ok())?
+        (age < CACHE_TTL).then(|| json::parse_answer(response).ok())?
     }
 
-    pub(super) fn forget(&self) {
+    pub(super) fn clear(&self) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Default::default();
     }
 
-    pub(super) fn put(&self, model: &'static str, key: &str, answer: &Json, now: Option<Timestamp>) {
+    pub(super) fn put(&self, model: &'static str, key: &str, response: &Json, now: Option<Timestamp>) {
         let Some(now) = now else { return };
-        let answer = answer.to_string();
-        let (answers, bytes) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if *bytes >= SHELF_BYTES {
-            (*answers, *bytes) = Default::default();
+        let response = response.to_string();
+        let (responses, bytes) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if *bytes >= CACHE_BYTES {
+            (*responses, *bytes) = Default::default();
         }
-        *bytes += key.len() + answer.len();
-        answers.insert((model, key.to_owned()), (now, answer));
+        *bytes += key.len() + response.len();
+        responses.insert((model, key.to_owned()), (now, response));
     }
 }
 
@@ -79,80 +80,79 @@ impl Shelf {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Unit {
     pub(super) id: i64,
-    /// The decimals that a quantity in it may have.
+    /// The decimal places allowed in a quantity.
     pub(super) digits: u32,
 }
 
-/// A product.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Product {
     pub(super) id: i64,
-    /// The unit that it is sold in.
+    /// Its sales unit.
     pub(super) unit: Unit,
-    /// Its price in that unit, without tax, in the currency of the company.
+    /// The net price per sales unit, in the company's currency.
     pub(super) price: Option<Decimal>,
-    /// Its own taxes; `None` where Tryton does not show them to us.
+    /// Its default taxes, or `None` if the API user cannot read them.
     pub(super) taxes: Option<Vec<i64>>,
 }
 
-/// What Tryton knows of that which one order speaks of.
+/// The master data of one order.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Catalogue {
-    /// By their code; a code is not unique in Tryton.
+    /// By code. Codes are not unique in Tryton.
     pub(super) products: HashMap<String, Vec<Product>>,
-    /// By their UN/ECE code, without pieces.
+    /// By UN/ECE code, except pieces.
     pub(super) units: HashMap<String, Vec<Unit>>,
-    /// All on sales.
+    /// All sales taxes.
     pub(super) taxes: Vec<Tax>,
-    /// By their ISO 3166 code.
+    /// By ISO 3166 code.
     pub(super) countries: HashMap<String, i64>,
-    /// The currency of the order.
+    /// The id of the order's currency.
     pub(super) currency: Option<i64>,
 }
 
-/// Asks for all that an order speaks of. Changes nothing.
-pub(super) async fn gather(asking: &Asking<'_>, order: &Order) -> Result<Catalogue, Failure> {
-    let options = asking.options;
+/// Fetches the master data of an order.
+pub(super) async fn fetch(fetcher: &Fetcher<'_>, order: &Order) -> Result<Catalogue, Failure> {
+    let options = fetcher.options;
     let codes = order.items.iter().filter_map(|line| options.sales.skus.code_of(line)).map(str::to_owned).collect();
-    let mut catalogue = Catalogue { products: asking.products(codes).await?, ..Catalogue::default() };
+    let mut catalogue = Catalogue { products: fetcher.products(codes).await?, ..Catalogue::default() };
     for code in order.items.iter().map(|line| &line.unit).collect::<BTreeSet<_>>() {
-        catalogue.units.insert(code.clone(), asking.units(code).await?);
+        catalogue.units.insert(code.clone(), fetcher.units(code).await?);
     }
     if order.items.iter().any(|line| !line.taxes.is_empty()) {
-        catalogue.taxes = asking.taxes().await?;
+        catalogue.taxes = fetcher.taxes().await?;
     }
     let addresses = [&order.billing_address, &order.shipping_address].into_iter().flatten();
     let countries = addresses.filter_map(|address| address.country.clone()).collect();
-    let found = asking.by_text(("country.country", "code"), countries, &["code"]).await?;
+    let found = fetcher.by_text(("country.country", "code"), countries, &["code"]).await?;
     catalogue.countries =
         found.into_iter().filter_map(|(code, rows)| Some((code, value::id(rows.first()?, &["id"])?))).collect();
     let currency = BTreeSet::from([order.currency.clone()]);
-    let found = asking.by_text(("currency.currency", "code"), currency, &["code"]).await?;
+    let found = fetcher.by_text(("currency.currency", "code"), currency, &["code"]).await?;
     catalogue.currency = found.values().flatten().find_map(|row| value::id(row, &["id"]));
     Ok(catalogue)
 }
 
-/// Questions to one Tryton at one moment.
-pub(super) struct Asking<'a> {
+/// Reads master data through the cache.
+pub(super) struct Fetcher<'a> {
     pub(super) rest: &'a Rest,
     pub(super) options: &'a Options,
     pub(super) shop: &'a Shop,
-    pub(super) shelf: &'a Shelf,
+    pub(super) cache: &'a Cache,
     pub(super) now: Option<Timestamp>,
 }
 
-impl Asking<'_> {
+impl Fetcher<'_> {
     async fn products(&self, codes: BTreeSet<String>) -> Result<HashMap<String, Vec<Product>>, Failure> {
         let fields = ["code", "sale_price_uom", "sale_uom.digits", "template.account_category.customer_taxes_used"];
         let found = self.by_text(("product.product", "code"), codes, &fields).await?;
-        // Tryton leaves out what the user may not read. A product that is not for sale has the member, with null.
+        // Tryton omits fields that the user may not read. A product that is not for sale has null.
         if found.values().flatten().any(|row| row.get("sale_uom").is_none()) {
-            self.shelf.forget();
+            self.cache.clear();
             return Err(Failure::Misconfigured(format!("{NO_RIGHT} read the units of products (product.uom)")));
         }
         let product = |row: &Json| {
             let taxes = match value::at(row, &["template", "account_category"]) {
-                // A product without a category has no taxes, and one whose category is hidden has unknown ones.
+                // No category means no taxes. A hidden category means that they are unknown.
                 None => value::at(row, &["template"])
                     .and_then(|template| template.get("account_category"))
                     .map(|_| Vec::new()),
@@ -168,7 +168,7 @@ impl Asking<'_> {
         Ok(found.into_iter().map(|(code, rows)| (code, rows.iter().filter_map(product).collect())).collect())
     }
 
-    /// The units that a UN/ECE code may mean. Pieces have none of their own unless the settings say so.
+    /// The units that match a UN/ECE code. Pieces match none unless the options name one.
     async fn units(&self, code: &str) -> Result<Vec<Unit>, Failure> {
         const MODEL: &str = "product.uom";
         let domain = match self.options.sales.units.iter().find(|Named(known, _)| known == code) {
@@ -178,11 +178,11 @@ impl Asking<'_> {
                 None => return Ok(Vec::new()),
             },
         };
-        let rows = self.remembered(MODEL, code, domain, &["digits"]).await?;
+        let rows = self.cached_search(MODEL, code, domain, &["digits"]).await?;
         Ok(rows.iter().filter_map(unit).collect())
     }
 
-    /// The taxes on sales. Tryton's prices include none.
+    /// The sales taxes. Tryton's prices never include tax.
     pub(super) async fn taxes(&self) -> Result<Vec<Tax>, Failure> {
         let of_sales = value::list([
             Json::from("OR"),
@@ -195,13 +195,13 @@ impl Asking<'_> {
             value::condition("parent", "=", Json::Null),
             of_sales,
         ]);
-        let rows = self.remembered("account.tax", "", domain, &["name", "rate"]).await?;
+        let rows = self.cached_search("account.tax", "", domain, &["name", "rate"]).await?;
         let tax = |row: &Json| {
             let (id, name) = (value::id(row, &["id"])?, shortened(row.text("name").unwrap_or_default()));
             Some(Tax::new(id, name, value::decimal(row, &["rate"])?.checked_mul(Decimal::ONE_HUNDRED)?, false))
         };
         let mut taxes: Vec<Tax> = rows.iter().filter_map(tax).collect();
-        // Somebody may have named a tax that is made of several.
+        // The options may name a compound tax, which the search does not return.
         for Named(name, id) in &self.options.sales.taxes {
             let (id, (_, rate)) = (i64::from(*id), tax::key(name));
             if let Some(rate) = exact(rate).filter(|_| taxes.iter().all(|tax| tax.id != id)) {
@@ -211,7 +211,7 @@ impl Asking<'_> {
         Ok(taxes)
     }
 
-    /// The records whose field has one of these texts, by that text.
+    /// The records whose field has one of these values, grouped by value.
     async fn by_text(
         &self,
         (model, field): (&'static str, &str),
@@ -231,64 +231,64 @@ impl Asking<'_> {
             Ok(())
         };
         for text in texts {
-            match self.shelf.get(model, &text, self.now) {
+            match self.cache.get(model, &text, self.now) {
                 Some(Json::Array(rows)) => keep(text, rows)?,
                 _ => unknown.push(text),
             }
         }
-        for texts in portions(unknown) {
+        for texts in batches(unknown) {
             let names = value::list(texts.iter().map(|text| text.as_str().into()));
             let domain = value::list([value::condition(field, "in", names)]);
-            let mut answers = BTreeMap::<String, Vec<Json>>::new();
+            let mut responses = BTreeMap::<String, Vec<Json>>::new();
             for row in self.rest.search(model, domain, fields).await? {
                 if let Some(text) = row.text(field) {
-                    answers.entry(text.to_owned()).or_default().push(row);
+                    responses.entry(text.to_owned()).or_default().push(row);
                 }
             }
-            for (text, rows) in answers {
-                self.shelf.put(model, &text, &Json::Array(rows.clone()), self.now);
+            for (text, rows) in responses {
+                self.cache.put(model, &text, &Json::Array(rows.clone()), self.now);
                 keep(text, rows)?;
             }
         }
         Ok(found)
     }
 
-    async fn remembered(
+    async fn cached_search(
         &self,
         model: &'static str,
         key: &str,
         domain: Json,
         fields: Fields<'_>,
     ) -> Result<Vec<Json>, Failure> {
-        if let Some(Json::Array(rows)) = self.shelf.get(model, key, self.now) {
+        if let Some(Json::Array(rows)) = self.cache.get(model, key, self.now) {
             return Ok(rows);
         }
         let rows = self.rest.search(model, domain, fields).await?;
         if !rows.is_empty() {
-            self.shelf.put(model, key, &Json::Array(rows.clone()), self.now);
+            self.cache.put(model, key, &Json::Array(rows.clone()), self.now);
         }
         Ok(rows)
     }
 }
 
-/// Codes in as many questions as they need.
-fn portions(texts: Vec<String>) -> Vec<Vec<String>> {
-    let (mut portions, mut room) = (Vec::<Vec<String>>::new(), 0);
+/// Splits codes into batches that fit in a URL.
+fn batches(texts: Vec<String>) -> Vec<Vec<String>> {
+    let (mut batches, mut room) = (Vec::<Vec<String>>::new(), 0);
     for text in texts {
         // Two quotes and a comma.
         let size = text.len() + 3;
-        match portions.last_mut() {
-            Some(portion) if size <= room => {
+        match batches.last_mut() {
+            Some(batch) if size <= room => {
                 room -= size;
-                portion.push(text);
+                batch.push(text);
             }
             _ => {
-                room = CODES_AT_ONCE.saturating_sub(size);
-                portions.push(vec![text]);
+                room = BATCH_BYTES.saturating_sub(size);
+                batches.push(vec![text]);
             }
         }
     }
-    portions
+    batches
 }
 
 fn unit(row: &Json) -> Option<Unit> {
@@ -298,25 +298,25 @@ fn unit(row: &Json) -> Option<Unit> {
 
 #[cfg(test)]
 mod tests {
-    use super::portions;
+    use super::batches;
 
     #[test]
-    fn no_question_is_longer_than_a_url_may_be_and_no_code_is_left_out() {
+    fn batches_fit_in_a_url_and_lose_no_code() {
         let codes: Vec<String> = (0..1_000).map(|number| format!("SKU-{number:04}")).collect();
-        let asked = portions(codes.clone());
-        assert!(asked.iter().all(|portion| portion.iter().map(|code| code.len() + 3).sum::<usize>() <= 1_500));
+        let asked = batches(codes.clone());
+        assert!(asked.iter().all(|batch| batch.iter().map(|code| code.len() + 3).sum::<usize>() <= 1_500));
         assert_eq!(asked.concat(), codes);
         let longest = vec!["Ж".repeat(255), "😀".repeat(255), "A".to_owned()];
-        assert_eq!(portions(longest.clone()), [vec![longest[0].clone()], longest[1..].to_vec()]);
+        assert_eq!(batches(longest.clone()), [vec![longest[0].clone()], longest[1..].to_vec()]);
     }
 
     #[test]
-    fn what_is_remembered_of_a_tryton_has_a_size() {
-        let (shelf, now) = (super::Shelf::default(), Some(model::time::Timestamp::default()));
-        let answer = "x".repeat(super::SHELF_BYTES / 2).into();
+    fn the_master_data_cache_is_bounded() {
+        let (cache, now) = (super::Cache::default(), Some(model::time::Timestamp::default()));
+        let response = "x".repeat(super::CACHE_BYTES / 2).into();
         let known = ["a", "b", "c"].map(|key| {
-            shelf.put("product", key, &answer, now);
-            shelf.get("product", "a", now).is_some_and(|known| known == answer)
+            cache.put("product", key, &response, now);
+            cache.get("product", "a", now).is_some_and(|known| known == response)
         });
         assert_eq!(known, [true, true, false]);
     }

@@ -1,4 +1,4 @@
-//! The sales of the web shop that were shipped or cancelled since a moment, each with its lines and shipments in one answer.
+//! Polling for sales that were shipped or cancelled.
 
 use connector::Failure;
 use connector::erp::changes::{self, PAGE, Parcel, SoldLine};
@@ -13,7 +13,7 @@ use super::{SALE, Session, state};
 const SHIPMENT: &str = "stock.shipment.out";
 
 /// The states of a shipment that has left the warehouse.
-const LEFT: [&str; 2] = ["shipped", "done"];
+const SHIPPED_STATES: [&str; 2] = ["shipped", "done"];
 
 const FIELDS: &[&str] = &[
     "web_id",
@@ -30,7 +30,7 @@ const FIELDS: &[&str] = &[
     "shipments.state",
 ];
 
-/// The fields that the module `stock_package_shipping` brings.
+/// The fields added by the module `stock_package_shipping`.
 const TRACKING: &[&str] = &[
     "shipments.carrier.party.name",
     "shipments.shipping_reference",
@@ -40,7 +40,7 @@ const TRACKING: &[&str] = &[
 
 impl Session<'_> {
     pub(super) async fn changes(&self, since: Timestamp, after: i64) -> Result<Changes, Failure> {
-        // Tryton leaves out in silence what the user may not read.
+        // Tryton silently omits what the user may not read.
         self.require(&[SHIPMENT, "stock.move"], &["read"], "Sales").await?;
         let changed = |field| condition(field, ">=", value::instant(since));
         let (mut fields, mut touched) = (FIELDS.to_vec(), vec![Json::from("OR"), changed("shipments.write_date")]);
@@ -49,7 +49,7 @@ impl Session<'_> {
             fields.extend(TRACKING);
             touched.push(changed("shipments.packages.write_date"));
         }
-        let shipped = list([condition("shipments.state", "in", list(LEFT.map(Json::from))), list(touched)]);
+        let shipped = list([condition("shipments.state", "in", list(SHIPPED_STATES.map(Json::from))), list(touched)]);
         let nothing_to_ship = list([condition("shipment_state", "=", Json::from("none")), changed("write_date")]);
         let domain = list([
             condition("web_shop", "=", value::integer(i64::from(self.options.web_shop))),
@@ -70,7 +70,7 @@ fn changed_sale(sale: &Json) -> Option<ChangedSale> {
         lines: lines.iter().filter_map(sold_line).collect(),
         parcels: records(sale, "shipments")
             .iter()
-            .filter(|one| LEFT.contains(&state(one)))
+            .filter(|one| SHIPPED_STATES.contains(&state(one)))
             .filter_map(parcel)
             .collect(),
     })
@@ -88,7 +88,7 @@ fn sold_line(line: &Json) -> Option<SoldLine> {
     })
 }
 
-/// The tracking numbers are those of the packages, else that of the shipment. Tryton knows only the day on which it left.
+/// Prefers the packages' tracking numbers to the shipment's. Tryton stores no time of shipping.
 fn parcel(shipment: &Json) -> Option<Parcel> {
     let packages = records(shipment, "packages");
     let mut numbers: Vec<&str> = packages.iter().filter_map(|one| text(one, &["shipping_reference"])).collect();

@@ -1,8 +1,10 @@
-//! Tryton (8.0 and later, with its module `web_shop`), reached by its REST API. An order is a sale of a web shop: the pair
-//! of web shop and `web_id`, our reference, is unique in Tryton's database, and that alone makes one order one sale. A look
-//! proves presence and never absence, as an earlier request may still be waiting for a lock.
+//! The connector for Tryton 8.0 and later with the module `web_shop`.
 //!
-//! Questions and the customer's party come before the sale, so that a failure there has surely made none.
+//! An order becomes a sale whose `web_id` is our reference. That is unique per web shop in Tryton's
+//! database, which is what prevents duplicates. A lookup proves presence but never absence, because
+//! an earlier request may still be waiting for a lock.
+//!
+//! Reads and the customer's party come first, so a failure there has created no sale.
 
 use std::sync::Arc;
 
@@ -31,9 +33,9 @@ mod sale;
 mod tests;
 mod value;
 
-use catalogue::{Asking, Catalogue, Memory, Shelf};
+use catalogue::{Cache, Caches, Catalogue, Fetcher};
 use options::Options;
-use rest::{Rest, Said};
+use rest::{Reply, Rest};
 use sale::{FIELDS, Mapping};
 
 const SALE: &str = "sale.sale";
@@ -42,10 +44,10 @@ const SHOP: &str = "web.shop";
 /// The models that the gateway writes.
 const MODELS: [&str; 5] = [SALE, "sale.line", "party.party", "party.address", "ir.note"];
 
-/// The TrytonDriver that a process knows, and what it remembers of them.
+/// The driver of the ERP kind `tryton`. It holds the master data caches.
 #[derive(Default)]
 pub struct TrytonDriver {
-    memory: Memory,
+    caches: Caches,
 }
 
 impl Driver for TrytonDriver {
@@ -71,34 +73,34 @@ impl Driver for TrytonDriver {
         Ok(Box::new(Tryton {
             rest: Rest::new(&access.client, url, key)?,
             options: Options::read(settings.options)?,
-            shelf: self.memory.of(&place),
+            cache: self.caches.of(&place),
         }))
     }
 }
 
-/// The Tryton of one tenant.
+/// The gateway to one tenant's Tryton.
 struct Tryton {
     rest: Rest,
     options: Options,
-    shelf: Arc<Shelf>,
+    cache: Arc<Cache>,
 }
 
-/// The web shop whose sales they are.
+/// The web shop that owns the sales.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Shop {
     name: String,
     company: i64,
     company_name: String,
-    /// The currency of the company, in which Tryton's own prices are.
+    /// The company's currency, which Tryton's list prices are in.
     currency: String,
 }
 
-/// Tryton at the time of one attempt.
+/// The state of one attempt.
 struct Session<'a> {
     rest: Rest,
     shop: Shop,
     options: &'a Options,
-    shelf: &'a Shelf,
+    cache: &'a Cache,
     now: Option<Timestamp>,
 }
 
@@ -107,13 +109,13 @@ impl Tryton {
         let rest = now.map_or_else(|| self.rest.clone(), |now| self.rest.at(now));
         let shop = self.shop(&rest, now).await?;
         let rest = rest.with("company", value::integer(shop.company));
-        Ok(Session { rest, shop, options: &self.options, shelf: &self.shelf, now })
+        Ok(Session { rest, shop, options: &self.options, cache: &self.cache, now })
     }
 
     async fn shop(&self, rest: &Rest, now: Option<Timestamp>) -> Result<Shop, Failure> {
         let id = self.options.web_shop;
-        let known = self.shelf.get(SHOP, &id.to_string(), now);
-        let row = if let Some(row) = known { row } else { self.ask_for_shop(rest, now).await? };
+        let known = self.cache.get(SHOP, &id.to_string(), now);
+        let row = if let Some(row) = known { row } else { self.fetch_shop(rest, now).await? };
         let text = |path: &[&str]| value::at(&row, path).and_then(Json::as_text).unwrap_or_default().to_owned();
         let company = value::id(&row, &["company", "id"]);
         let company = company.ok_or_else(|| {
@@ -128,7 +130,7 @@ impl Tryton {
         Ok(Shop { name: text(&["name"]), company, company_name, currency: text(&["company", "currency", "code"]) })
     }
 
-    async fn ask_for_shop(&self, rest: &Rest, now: Option<Timestamp>) -> Result<Json, Failure> {
+    async fn fetch_shop(&self, rest: &Rest, now: Option<Timestamp>) -> Result<Json, Failure> {
         let id = self.options.web_shop;
         let row = rest.record(SHOP, i64::from(id), &["name", "company.party.name", "company.currency.code"]).await?;
         let Some(row) = row else {
@@ -140,26 +142,27 @@ impl Tryton {
                 if shops.is_empty() { "none; check the name of the database in the URL".to_owned() } else { shops };
             return Err(Failure::Unreachable(format!("there is no web shop {id}; the user of the key sees {shops}")));
         };
-        // Each company has a currency. What lacks it was read while a right was missing.
+        // Every company has a currency. Do not cache a row that lacks it for want of a permission.
         if value::at(&row, &["company", "currency", "code"]).is_some() {
-            self.shelf.put(SHOP, &id.to_string(), &row, now);
+            self.cache.put(SHOP, &id.to_string(), &row, now);
         }
         Ok(row)
     }
 
-    /// Lets a "no" count only while Tryton shows the web shop. It hides the sales of a company that the user lacks, and reports no error.
-    /// People who mend the cause add a tax or a price, so what is remembered goes.
-    async fn believe(&self, failure: Failure) -> Failure {
+    /// Trusts a rejection only if the web shop is still visible: Tryton silently hides the sales of
+    /// a company that the user lacks. Also clears the cache, since the fix is often a new tax or
+    /// price.
+    async fn verify_rejection(&self, failure: Failure) -> Failure {
         if !matches!(failure, Failure::Refused(_) | Failure::Conflict(_)) {
             return failure;
         }
-        self.shelf.forget();
+        self.cache.clear();
         self.session(None).await.err().unwrap_or(failure)
     }
 
-    /// Says who answers, and whether the user of the key may do what the gateway does.
-    async fn greet(&self) -> Result<String, Failure> {
-        // A model that is not there is a failure of Tryton's, and could be any other.
+    /// Verifies the connection and the permissions, and describes the instance.
+    async fn check_connection(&self) -> Result<String, Failure> {
+        // Tryton reports a missing model like any other internal error.
         let session = self.session(None).await.map_err(|failure| match failure {
             Failure::NotDelivered(detail) if detail.contains("answered") => Failure::NotDelivered(format!(
                 "{detail}; is the database up, and are its modules sale and web_shop activated?"
@@ -173,21 +176,21 @@ impl Tryton {
 }
 
 impl Session<'_> {
-    /// Makes sure that the user of the key may do what the gateway does. Tryton refuses what is not allowed as it refuses a bad
-    /// order, and no order must be lost to a right that lacks.
+    /// Tryton reports a missing permission like an invalid order, and no order may be rejected for
+    /// that.
     async fn check_rights(&self) -> Result<(), Failure> {
         self.require(&MODELS, &["read", "create", "write"], "Sales").await
     }
 
-    /// Makes sure that the user of the key has these rights on these models. `group` gives them.
+    /// Verifies that the API user has `rights` on `models`. `group` is suggested if not.
     async fn require(&self, models: &[&str], rights: &[&str], group: &str) -> Result<(), Failure> {
-        let question = Json::object([("models", value::list(models.iter().copied().map(Json::from)))]);
-        let Said::Done(access) = self.rest.call("ir.model.access", "get_access", &question).await? else {
+        let query = Json::object([("models", value::list(models.iter().copied().map(Json::from)))]);
+        let Reply::Done(access) = self.rest.call("ir.model.access", "get_access", &query).await? else {
             return Err(Failure::Misconfigured("the ERP does not tell the rights of the user of the key".to_owned()));
         };
-        // Tryton answers 1 where its database has no truth values.
-        let allowed = |answer: &Json| {
-            answer.as_bool().unwrap_or_else(|| answer.as_number().is_some_and(|number| number.as_str() != "0"))
+        // On a database without booleans, Tryton returns 1.
+        let allowed = |response: &Json| {
+            response.as_bool().unwrap_or_else(|| response.as_number().is_some_and(|number| number.as_str() != "0"))
         };
         for model in models {
             for right in rights {
@@ -201,7 +204,7 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// The sale of a reference, as far as Tryton shows it now.
+    /// Reads the sale of a reference.
     async fn find(&self, reference: &str) -> Result<Option<Json>, Failure> {
         let domain = value::list([
             value::condition("web_shop", "=", value::integer(i64::from(self.options.web_shop))),
@@ -210,7 +213,7 @@ impl Session<'_> {
         Ok(self.rest.search(SALE, domain, FIELDS).await?.into_iter().next())
     }
 
-    /// Finds the sale of an order, and makes sure that it is the same, but for the rounding of a draft.
+    /// Finds the sale and verifies that it matches, allowing for rounding in a draft.
     async fn find_order(&self, reference: &str, order: &Order) -> Result<Option<Receipt>, Failure> {
         let Some(sale) = self.find(reference).await? else { return Ok(None) };
         if self.is_cancelled(&sale).await? {
@@ -221,59 +224,59 @@ impl Session<'_> {
     }
 
     async fn create(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
-        let made = self.make(delivery).await;
-        if let Err(Failure::Refused(text)) = &made {
+        let created = self.create_once(delivery).await;
+        if let Err(Failure::Refused(text)) = &created {
             self.check_rights().await?;
-            // Only some orders need further rights, such as that to make a telephone number.
+            // Some orders need further permissions, such as creating a phone number.
             if text.contains("You are not allowed to access") {
                 return Err(Failure::Misconfigured(text.clone()));
             }
         }
-        made
+        created
     }
 
-    /// The loop that is safe: look, make, and look once more when it is refused.
-    async fn make(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
+    /// Looks up, creates, and looks up again after a rejection.
+    async fn create_once(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let order = delivery.order()?;
-        if let Some(taken) = self.find_order(&delivery.reference, &order).await? {
-            return Ok(taken);
+        if let Some(receipt) = self.find_order(&delivery.reference, &order).await? {
+            return Ok(receipt);
         }
-        // What cannot become a sale leaves no customer behind.
+        // Map the lines first, so that an invalid order leaves no customer behind.
         let catalogue = self.catalogue_for(&order).await?;
         let mapping = Mapping { order: &order, catalogue: &catalogue, options: self.options, shop: &self.shop };
         let code = party::code(&order, self.options.web_shop, &delivery.reference);
         let buyer = party::buyer(&self.rest, &order, &code, &catalogue.countries).await?;
         let sale = mapping.sale(&delivery.reference, delivery.document.text("occurredAt"), &buyer)?;
         match self.rest.create(SALE, &sale, FIELDS).await? {
-            Said::Done(sale) => {
+            Reply::Done(sale) => {
                 sale::rounding(&sale, &order)?;
                 Ok(Receipt::created(sale::name(&sale)))
             }
-            // It may be refused because it is there: an earlier request, or a rival's, has been faster.
-            Said::Refused(text) => match self.find_order(&delivery.reference, &order).await? {
-                Some(taken) => Ok(taken),
+            // It may be rejected as a duplicate of an earlier or concurrent request.
+            Reply::Rejected(text) => match self.find_order(&delivery.reference, &order).await? {
+                Some(receipt) => Ok(receipt),
                 None => Err(Failure::Refused(text)),
             },
-            Said::Missing => Err(Failure::Unreachable("the ERP has no sales at this address".to_owned())),
+            Reply::Missing => Err(Failure::Unreachable("the ERP has no sales at this address".to_owned())),
         }
     }
 
-    /// A catalogue with which the order can become a sale. That it cannot counts only by fresh answers: a remembered list may lack a
-    /// tax that is there by now.
+    /// Fetches master data that the order can be mapped with. A failure counts only on fresh data,
+    /// because the cache may lack a new tax.
     async fn catalogue_for(&self, order: &Order) -> Result<Catalogue, Failure> {
         let fitting = |catalogue: Catalogue| {
             let mapping = Mapping { order, catalogue: &catalogue, options: self.options, shop: &self.shop };
             mapping.currency().and_then(|_| mapping.lines()).map(|_| catalogue)
         };
-        if let Ok(catalogue) = fitting(catalogue::gather(&self.asking(), order).await?) {
+        if let Ok(catalogue) = fitting(catalogue::fetch(&self.fetcher(), order).await?) {
             return Ok(catalogue);
         }
-        self.shelf.forget();
-        fitting(catalogue::gather(&self.asking(), order).await?)
+        self.cache.clear();
+        fitting(catalogue::fetch(&self.fetcher(), order).await?)
     }
 
-    fn asking(&self) -> Asking<'_> {
-        Asking { rest: &self.rest, options: self.options, shop: &self.shop, shelf: self.shelf, now: self.now }
+    fn fetcher(&self) -> Fetcher<'_> {
+        Fetcher { rest: &self.rest, options: self.options, shop: &self.shop, cache: self.cache, now: self.now }
     }
 }
 
@@ -285,10 +288,10 @@ fn no_id() -> Failure {
     Failure::NotDelivered("the ERP's answer has no id".to_owned())
 }
 
-/// How the failure begins that tells of a missing right.
+/// The prefix of the message about a missing permission.
 const NO_RIGHT: &str = "the user of the key may not";
 
-/// A 404 for a sale that a search has just shown. A proxy says it during a deploy; the search of the next attempt tells the truth.
+/// A 404 for a sale that a search has just returned, as from a proxy during a deploy.
 fn not_shown() -> Failure {
     Failure::NotDelivered("the ERP answered 404 for a sale that it has just shown".to_owned())
 }
@@ -304,7 +307,7 @@ fn cancelled(sale: &Json) -> Failure {
 impl Gateway for Tryton {
     fn verification(&self, notice: Notice) -> Verification {
         match notice {
-            // Tryton makes one sale of a reference, and cancels one once.
+            // References are unique, and cancelling is idempotent.
             Notice::OrderCreated | Notice::OrderReplaced | Notice::OrderCancelled | Notice::RefundCreated => {
                 Verification::LookThenSend
             }
@@ -314,13 +317,13 @@ impl Gateway for Tryton {
 
     fn ping(&self, now: Timestamp) -> Pending<'_, String> {
         let _ = now;
-        Box::pin(self.greet())
+        Box::pin(self.check_connection())
     }
 
     fn choices(&self) -> Pending<'_, Vec<String>> {
         Box::pin(async {
             let session = self.session(None).await?;
-            Ok(tax::choices(&session.asking().taxes().await?, &self.options.sales.taxes))
+            Ok(tax::choices(&session.fetcher().taxes().await?, &self.options.sales.taxes))
         })
     }
 
@@ -349,16 +352,16 @@ impl Gateway for Tryton {
                 return Ok(Receipt::created(None));
             }
             let session = self.session(Some(delivery.now)).await?;
-            let told = match delivery.notice {
+            let result = match delivery.notice {
                 Notice::OrderCreated | Notice::OrderReplaced => session.create(delivery).await,
                 Notice::OrderCancelled => session.cancel(&delivery.reference).await,
                 Notice::PaymentReceived => session.pay(delivery).await,
                 Notice::RefundCreated => session.refund(delivery).await,
             };
-            match told {
-                Ok(taken) if taken == Receipt::NOTHING_TO_CANCEL => self.session(None).await.and(Ok(taken)),
-                Ok(taken) => Ok(taken),
-                Err(failure) => Err(self.believe(failure).await),
+            match result {
+                Ok(receipt) if receipt == Receipt::NOTHING_TO_CANCEL => self.session(None).await.and(Ok(receipt)),
+                Ok(receipt) => Ok(receipt),
+                Err(failure) => Err(self.verify_rejection(failure).await),
             }
         })
     }
@@ -373,7 +376,7 @@ impl Gateway for Tryton {
             let session = self.session(Some(delivery.now)).await?;
             session
                 .advance(&delivery.reference, &order, delivery.number)
-                .or_else(|failure| self.believe(failure).map(Err))
+                .or_else(|failure| self.verify_rejection(failure).map(Err))
                 .await
         })
     }

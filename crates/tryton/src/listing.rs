@@ -1,4 +1,4 @@
-//! The sales of the web shop, page by page, for the comparison with our orders.
+//! Listing the web shop's sales, for reconciliation.
 
 use connector::Failure;
 use connector::erp::{Listed, Listing, refund};
@@ -7,12 +7,12 @@ use model::time::Timestamp;
 
 use super::{SALE, Session, value};
 
-/// The sales of one page. A sale tells the ids of its lines, so that a page of the largest orders still fits an answer.
+/// A sale includes the ids of its lines; a page of the largest orders must fit in a response.
 const PAGE: usize = 50;
 
 impl Session<'_> {
-    /// The sales that Tryton made since a moment, by its own clock, in the order of their ids. `after` is the last id of the
-    /// page before.
+    /// The sales created from `since` on by Tryton's clock, ordered by id. `after` is the last id
+    /// of the previous page.
     pub(super) async fn list(&self, since: Timestamp, after: Option<&str>) -> Result<Listing, Failure> {
         let after = after.map_or(Ok(0), str::parse::<i64>);
         let after = after.map_err(|_| Failure::Misconfigured("this is no place in a list of the ERP's".to_owned()))?;
@@ -20,7 +20,7 @@ impl Session<'_> {
             value::condition("web_shop", "=", value::integer(i64::from(self.options.web_shop))),
             value::condition("create_date", ">=", value::instant(since)),
             value::condition("id", ">", value::integer(after)),
-            // Refunds are no orders.
+            // Refunds are sales too.
             value::condition("web_id", "not like", Json::from(format!("{}%", refund::reference("")))),
         ]);
         let (rows, _) = self.rest.page(SALE, domain, super::FIELDS, Some(PAGE)).await?;

@@ -1,23 +1,23 @@
-//! How a tenant's orders become sales: the options of a connection to Tryton. Everything but the web shop has a default.
+//! The options of a Tryton connection.
 
 use clap::Args;
 use connector::erp::options::GatewayOptions;
 use connector::erp::sale_options::{SaleOptions, Target};
 use serde::{Deserialize, Serialize};
 
-/// The options of a connection.
+/// Only the web shop is required.
 #[derive(Clone, Debug, PartialEq, Eq, Args, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct Options {
-    /// The id of the web shop in Tryton whose sales the orders become.
-    // With `web_id` it is unique in Tryton, which is what makes one order one sale; without it nothing would.
+    /// The id of the web shop in Tryton that the sales belong to.
+    // Required, because the unique key that prevents duplicates is (web shop, `web_id`).
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u32).range(1..))]
     pub(super) web_shop: u32,
-    /// The id of the company that sells. Default: that of the web shop.
+    /// The id of the selling company. Default: the web shop's.
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u32).range(1..))]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) company: Option<u32>,
-    /// What every ERP with sales is told.
+    /// Options shared by all ERPs that have sales.
     #[command(flatten)]
     #[serde(flatten)]
     pub(super) sales: SaleOptions,

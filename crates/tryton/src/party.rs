@@ -1,27 +1,27 @@
-//! Who buys: a party of Tryton's for each customer of the shop, and for each order of a guest one of its own. The code of a
-//! party is unique in Tryton, so that two orders of one customer at the same time make one.
+//! Maps customers to parties: one per shop customer or guest order. Party codes are unique in
+//! Tryton, so concurrent orders of one customer create one party.
 //!
-//! An existing party is never changed, but for an address that it does not have yet. Tryton prints the VAT number of the party, so that a
-//! customer who buys with one is another party.
+//! An existing party only ever gains addresses. A different VAT number becomes a new party, because
+//! Tryton prints it from the party.
 
 use std::collections::HashMap;
 
 use connector::Failure;
-use connector::erp::words::{customer_name, person, returning_customer, said, vat_number};
+use connector::erp::text::{customer_name, non_blank, person, returning_customer, vat_number};
 use connector::http::nothing_changed;
 use model::json::Json;
 use model::order::{Address, Business, Customer, Order};
 
-use super::rest::{Rest, Said};
+use super::rest::{Reply, Rest};
 use super::sale::Buyer;
 use super::value;
 
 const MODEL: &str = "party.party";
 
-/// The fields of an address that make it the one that we mean.
+/// The fields by which addresses are compared.
 const ADDRESS: [&str; 6] = ["party_name", "attn", "street_unstructured", "postal_code", "city", "country"];
 
-/// What is asked of a party.
+/// The fields to fetch of a party.
 const FIELDS: &[&str] = &[
     "code",
     "addresses.party_name",
@@ -32,7 +32,7 @@ const FIELDS: &[&str] = &[
     "addresses.country",
 ];
 
-/// Finds or makes the party of an order, with its addresses. Whatever fails here, the sale was not sent.
+/// Finds or creates the party and addresses of an order. On failure the sale was not sent.
 pub(super) async fn buyer(
     rest: &Rest,
     order: &Order,
@@ -46,13 +46,13 @@ pub(super) async fn buyer(
     let addresses: Vec<Json> = [invoice.clone(), shipment.clone()].into_iter().flatten().collect();
     let party = match find(rest, code).await? {
         Some(party) => with_addresses(rest, party, &addresses).await?,
-        None => made(rest, order, code, &addresses).await?,
+        None => create(rest, order, code, &addresses).await?,
     };
-    // Should Tryton have written the address in another way, it is the newest.
+    // If Tryton normalised the address so that it no longer matches, it is the newest one.
     let newest = || all(&party).iter().filter_map(|address| value::id(address, &["id"])).max();
     let place = |address: &Option<Json>| match address {
         Some(address) => has(&party, address).or_else(newest),
-        // An order without an address goes to the first that the party has.
+        // An order without an address uses the party's first.
         None => all(&party).first().and_then(|address| value::id(address, &["id"])),
     };
     let no_address = || Failure::Misconfigured("the user of the key may not read addresses of parties".to_owned());
@@ -63,7 +63,7 @@ pub(super) async fn buyer(
     })
 }
 
-/// The code of an order's party. A customer's id is the shop's own, so that those of two channels do not mix.
+/// The party's code. It includes the channel, because customer ids are unique only within one.
 pub(super) fn code(order: &Order, web_shop: u32, reference: &str) -> String {
     let code = match returning_customer(order) {
         Some(customer) => {
@@ -86,73 +86,73 @@ async fn find(rest: &Rest, code: &str) -> Result<Option<Json>, Failure> {
     Ok(rest.search(MODEL, domain, FIELDS).await?.into_iter().next())
 }
 
-async fn made(rest: &Rest, order: &Order, code: &str, addresses: &[Json]) -> Result<Json, Failure> {
+async fn create(rest: &Rest, order: &Order, code: &str, addresses: &[Json]) -> Result<Json, Failure> {
     let once = async |checked| {
         rest.create(MODEL, &record(order, code, addresses, checked), FIELDS).await.map_err(nothing_changed)
     };
-    let mut said = once(true).await?;
-    // Tryton refuses a VAT number that fails its check, and no order must fail for that: then it is a number without a type.
-    if matches!(said, Said::Refused(_)) && vat_number(order).is_some() && find(rest, code).await?.is_none() {
-        said = once(false).await?;
+    let mut reply = once(true).await?;
+    // An invalid VAT number must not fail the order, so retry with an untyped identifier.
+    if matches!(reply, Reply::Rejected(_)) && vat_number(order).is_some() && find(rest, code).await?.is_none() {
+        reply = once(false).await?;
     }
-    match said {
-        Said::Done(party) => Ok(party),
-        // Another order of this customer may have been faster.
-        Said::Refused(text) => match find(rest, code).await? {
+    match reply {
+        Reply::Done(party) => Ok(party),
+        // A concurrent order of this customer may have created the party.
+        Reply::Rejected(text) => match find(rest, code).await? {
             Some(party) => with_addresses(rest, party, addresses).await,
             None => Err(Failure::Refused(format!("the ERP does not take the customer: {text}"))),
         },
-        Said::Missing => Err(Failure::Unreachable("the ERP has no parties at this address".to_owned())),
+        Reply::Missing => Err(Failure::Unreachable("the ERP has no parties at this address".to_owned())),
     }
 }
 
-/// The party with every address; one that it lacks is added.
+/// Adds the addresses that the party lacks.
 async fn with_addresses(rest: &Rest, party: Json, addresses: &[Json]) -> Result<Json, Failure> {
     let lacking: Vec<Json> = addresses.iter().filter(|address| has(&party, address).is_none()).cloned().collect();
     let lacking =
         if addresses.is_empty() && all(&party).is_empty() { vec![Json::Object(Vec::new())] } else { distinct(lacking) };
     let Some(id) = value::id(&party, &["id"]).filter(|_| !lacking.is_empty()) else { return Ok(party) };
-    let change = Json::object([("addresses", value::made(lacking))]);
+    let change = Json::object([("addresses", value::create(lacking))]);
     match rest.update((MODEL, id), &change, FIELDS).await.map_err(nothing_changed)? {
-        Said::Done(party) => Ok(party),
-        Said::Refused(text) => Err(Failure::Refused(format!("the ERP does not take the address: {text}"))),
-        Said::Missing => Err(Failure::NotDelivered("the ERP's party has just been deleted".to_owned())),
+        Reply::Done(party) => Ok(party),
+        Reply::Rejected(text) => Err(Failure::Refused(format!("the ERP does not take the address: {text}"))),
+        Reply::Missing => Err(Failure::NotDelivered("the ERP's party has just been deleted".to_owned())),
     }
 }
 
-/// A party as it is made. Each member of a customer stands here, so that a new one does not compile before somebody has decided about
-/// it. `checked`: Tryton is to check the VAT number, and prints it on invoices.
+/// The record of a new party. With `checked`, Tryton validates the VAT number and prints it on
+/// invoices. Destructured exhaustively, so that a new field forces a decision here.
 fn record(order: &Order, code: &str, addresses: &[Json], checked: bool) -> Json {
     let (email, phone, business) = match &order.customer {
-        // Names: `words::customer_name`. A guest is a party as any other, and Tryton has its own languages.
+        // Names are mapped by `text::customer_name`. `guest` and `locale` are not sent.
         Some(Customer { guest: _, name: _, first_name: _, last_name: _, locale: _, email, phone, business }) => {
-            (email.as_deref().and_then(said), phone.as_deref().and_then(said), business.as_ref())
+            (email.as_deref().and_then(non_blank), phone.as_deref().and_then(non_blank), business.as_ref())
         }
         None => (None, None, None),
     };
     let email = email.map(|email| contact(if is_plain_email(email) { "email" } else { "other" }, email));
-    // Tryton may check telephone numbers of the type "phone", and an order must not fail for one.
+    // Tryton may validate the type "phone", and an order must not fail for that.
     let phone = phone.map(|phone| contact("other", phone));
     let numbers = business.into_iter().flat_map(|firm| {
         let Business { name: _, registration_number, tax_number, vat_number } = firm;
-        // Without a type no checksum is enforced, as the contract promises.
+        // Untyped identifiers are not validated, and the API promises no checksum.
         [(vat_number, checked.then_some("eu_vat")), (tax_number, None), (registration_number, None)]
     });
     let numbers = numbers.filter_map(|(number, kind)| {
-        let number = said(number.as_deref()?)?;
+        let number = non_blank(number.as_deref()?)?;
         Some(Json::object([("type", value::optional(kind)), ("code", Json::from(number))]))
     });
     let addresses = if addresses.is_empty() { vec![Json::Object(Vec::new())] } else { distinct(addresses.to_vec()) };
     Json::object([
         ("name", Json::from(customer_name(order))),
         ("code", Json::from(code)),
-        ("addresses", value::made(addresses)),
-        ("contact_mechanisms", value::made(email.into_iter().chain(phone))),
-        ("identifiers", value::made(numbers)),
+        ("addresses", value::create(addresses)),
+        ("contact_mechanisms", value::create(email.into_iter().chain(phone))),
+        ("identifiers", value::create(numbers)),
     ])
 }
 
-/// The two addresses of an order may be one.
+/// The billing and shipping address may be equal.
 fn distinct(addresses: Vec<Json>) -> Vec<Json> {
     let mut different: Vec<Json> = Vec::new();
     for address in addresses {
@@ -167,7 +167,7 @@ fn contact(kind: &str, text: &str) -> Json {
     Json::object([("type", Json::from(kind)), ("value", Json::from(text))])
 }
 
-/// Whether every check of addresses that Tryton may run lets it pass.
+/// Whether the address passes any validation that Tryton may apply.
 fn is_plain_email(text: &str) -> bool {
     let plain = |part: &str| {
         !part.starts_with('.')
@@ -179,8 +179,8 @@ fn is_plain_email(text: &str) -> bool {
         .is_some_and(|(local, host)| !local.is_empty() && host.contains('.') && plain(local) && plain(host))
 }
 
-/// An address as Tryton keeps it, each member of it, blanks at the ends cut off as Tryton does. The region, which Tryton knows only from lists of
-/// its own, stays a line.
+/// An address as Tryton stores it, trimmed. The region becomes a street line, because Tryton
+/// accepts only its own subdivisions.
 fn wanted(address: &Address, countries: &HashMap<String, i64>) -> Result<Json, Failure> {
     let Address {
         first_name,
@@ -191,15 +191,15 @@ fn wanted(address: &Address, countries: &HashMap<String, i64>) -> Result<Json, F
         postal_code,
         region,
         country,
-        // What people read: `words::comment`.
+        // Mapped by `text::comment`.
         pickup_point_id: _,
     } = address;
     let person = person([first_name, last_name]);
-    let (party_name, attention) = match company.as_deref().and_then(said) {
+    let (party_name, attention) = match company.as_deref().and_then(non_blank) {
         Some(company) => (Some(company.to_owned()), person),
         None => (person, None),
     };
-    let lines = lines.iter().chain(region).filter_map(|line| said(line)).collect::<Vec<_>>();
+    let lines = lines.iter().chain(region).filter_map(|line| non_blank(line)).collect::<Vec<_>>();
     let street = (!lines.is_empty()).then(|| lines.join("\n"));
     let country = match country.as_deref() {
         None => Json::Null,
@@ -211,8 +211,8 @@ fn wanted(address: &Address, countries: &HashMap<String, i64>) -> Result<Json, F
         ("party_name", value::optional(party_name.as_deref())),
         ("attn", value::optional(attention.as_deref())),
         ("street_unstructured", value::optional(street.as_deref())),
-        ("postal_code", value::optional(postal_code.as_deref().and_then(said))),
-        ("city", value::optional(city.as_deref().and_then(said))),
+        ("postal_code", value::optional(postal_code.as_deref().and_then(non_blank))),
+        ("city", value::optional(city.as_deref().and_then(non_blank))),
         ("country", country),
     ]))
 }
@@ -221,7 +221,7 @@ fn all(party: &Json) -> &[Json] {
     party.get("addresses").and_then(Json::as_array).unwrap_or_default()
 }
 
-/// The id of the party's address with this content.
+/// The id of the party's address that equals `address`.
 fn has(party: &Json, address: &Json) -> Option<i64> {
     let blank = |value: Option<&Json>| value.cloned().filter(|value| value.as_text() != Some("")).unwrap_or(Json::Null);
     let same = |theirs: &&Json| ADDRESS.iter().all(|field| blank(theirs.get(field)) == blank(address.get(field)));

@@ -1,15 +1,16 @@
-//! Payments. One that has a journal becomes a succeeded payment of the sale (module `sale_payment`). Any other is a note at the sale: a
-//! comment would be printed for the customer. Tryton keeps neither unique, so that each is looked for before it is made.
+//! Payments. With a journal, a payment becomes a succeeded payment of the sale (module
+//! `sale_payment`). Otherwise it becomes a note, since a comment would be printed for the customer.
+//! Tryton keeps neither unique, so both are looked up first.
 
 use std::cmp::Reverse;
 
-use connector::erp::payment::{Booking, Entry, entry, may_be_renamed, not_booked, perhaps_there};
-use connector::erp::{Outgoing, words};
+use connector::erp::payment::{Booking, Entry, entry, may_be_renamed, not_booked, possible_duplicate};
+use connector::erp::{Outgoing, text};
 use connector::http::nothing_changed;
 use connector::{Failure, Receipt};
 use model::json::Json;
 
-use super::rest::Said;
+use super::rest::Reply;
 use super::{SALE, Session, no_id, state, value};
 
 const NOTE: &str = "ir.note";
@@ -17,7 +18,7 @@ const PAYMENT: &str = "account.payment";
 const GROUP: &str = "account.payment.group";
 
 impl Session<'_> {
-    /// The succeeded payment, or its note.
+    /// Looks up the succeeded payment or its note.
     pub(super) async fn find_payment(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
         let Some(sale) = self.sale_id(delivery).await? else { return Ok(None) };
         let Entry::Booking(booking) = entry(delivery, &self.options.sales)? else {
@@ -39,36 +40,37 @@ impl Session<'_> {
         let mut payments = self.payments(sale, &booking).await?;
         if payments.is_empty() {
             if may_be_renamed(delivery)? && self.has_payments(sale).await? {
-                return Err(perhaps_there());
+                return Err(possible_duplicate());
             }
-            let made = self.make_payment(sale, &booking).await?;
-            // Since the look, a request that a lock held may have committed, or another relay may have done it all.
+            let created = self.create_payment(sale, &booking).await?;
+            // Since the lookup, a blocked request may have committed, or another relay finished.
             payments = self.named(sale, &booking).await.map_err(|failure| Failure::Unknown(failure.to_string()))?;
-            payments.retain(|payment| id_of(payment) != id_of(&made));
-            payments.push(made);
+            payments.retain(|payment| id_of(payment) != id_of(&created));
+            payments.push(created);
         }
         let payment = self.keep_one(payments).await?;
         match state(&payment) {
             "succeeded" => Ok(Receipt::already_there(None)),
             "processing" => {
-                // Else Tryton books it on the day of the request.
+                // Otherwise Tryton books it on the day of the request.
                 let rest = self.rest.with("clearing_date", value::date(booking.day));
                 let id = id_of(&payment).ok_or_else(no_id)?;
-                let said = rest.press((PAYMENT, id), "succeed", &["state"]).await?;
-                // An earlier request of ours may have been faster.
-                if matches!(said, Said::Refused(_))
+                let reply = rest.press((PAYMENT, id), "succeed", &["state"]).await?;
+                // An earlier request may have completed it.
+                if matches!(reply, Reply::Rejected(_))
                     && let Some(booked) = self.find_payment(delivery).await?
                 {
                     return Ok(booked);
                 }
-                done(said).map(|_| Receipt::created(None))
+                done(reply).map(|_| Receipt::created(None))
             }
             other => Err(not_booked(&format!("its state there is '{other}'"))),
         }
     }
 
-    /// Writes the sale without a change. A database that has lost its synchronous standby still reads, and its commits wait for any time:
-    /// "not found" then says nothing of an earlier request. This commit waits behind that one. A refusal of it holds up no payment.
+    /// Makes an empty write to the sale. A database that has lost its synchronous standby still
+    /// serves reads while commits wait, so "not found" would prove nothing. This write queues
+    /// behind such a commit. A rejection of it is ignored.
     async fn await_earlier_commits(&self, sale: i64) -> Result<(), Failure> {
         match self.rest.update((SALE, sale), &Json::Object(Vec::new()), &["id"]).await.map_err(nothing_changed) {
             Err(failure @ (Failure::NotDelivered(_) | Failure::Unavailable { .. })) => Err(failure),
@@ -76,24 +78,26 @@ impl Session<'_> {
         }
     }
 
-    /// Keeps the payment that has come furthest, and sets its unbooked twins to failed. Of equals, every relay keeps the oldest.
+    /// Keeps the most advanced payment and fails its unbooked duplicates. Ties go to the oldest, so
+    /// that all relays agree.
     async fn keep_one(&self, mut payments: Vec<Json>) -> Result<Json, Failure> {
         payments.sort_by_key(|payment| (progress(payment), Reverse(id_of(payment))));
         let kept = payments.pop().ok_or_else(no_id)?;
-        for twin in payments.iter().filter(|payment| state(payment) == "processing").filter_map(id_of) {
-            let said = self.rest.press((PAYMENT, twin), "fail", &["state"]).await?;
-            // Another relay may have been faster.
-            if matches!(said, Said::Refused(_))
-                && self.rest.record(PAYMENT, twin, &["state"]).await?.is_some_and(|now| state(&now) == "failed")
+        for duplicate in payments.iter().filter(|payment| state(payment) == "processing").filter_map(id_of) {
+            let reply = self.rest.press((PAYMENT, duplicate), "fail", &["state"]).await?;
+            // Another relay may have failed it already.
+            if matches!(reply, Reply::Rejected(_))
+                && self.rest.record(PAYMENT, duplicate, &["state"]).await?.is_some_and(|now| state(&now) == "failed")
             {
                 continue;
             }
-            done(said)?;
+            done(reply)?;
         }
         Ok(kept)
     }
 
-    /// The payments of this name. Without the module or the right this message waits for a person, and orders go on.
+    /// The payments with this reference. A missing module or permission is a conflict of this
+    /// message only, so orders continue.
     async fn payments(&self, sale: i64, booking: &Booking) -> Result<Vec<Json>, Failure> {
         if !self.rest.has_field(SALE, "payments").await? {
             return Err(not_booked(
@@ -102,7 +106,7 @@ impl Session<'_> {
         }
         self.require(&[PAYMENT, GROUP], &["read", "create", "write"], "Payment").await.map_err(
             |failure| match failure {
-                // A name server or a key that is wrong for a moment is no missing right.
+                // Other configuration errors are not about this permission.
                 Failure::Misconfigured(text) if text.starts_with(super::NO_RIGHT) => {
                     not_booked(&format!("{text}, and let that group create {GROUP}"))
                 }
@@ -115,7 +119,7 @@ impl Session<'_> {
     async fn named(&self, sale: i64, booking: &Booking) -> Result<Vec<Json>, Failure> {
         let domain = value::list([
             value::condition("origin", "=", Json::from(resource(sale))),
-            // Tryton stores a text without the blanks at its ends.
+            // Tryton trims stored text.
             value::condition("reference", "=", Json::from(booking.name.trim())),
         ]);
         self.rest.search(PAYMENT, domain, &["state"]).await
@@ -126,8 +130,9 @@ impl Session<'_> {
         Ok(self.rest.search(PAYMENT, domain, &["state"]).await?.iter().any(|payment| state(payment) != "failed"))
     }
 
-    /// Makes a group with this payment in it, as the wizard "Process Payments" leaves them: the REST API has no wizards.
-    async fn make_payment(&self, sale: i64, booking: &Booking) -> Result<Json, Failure> {
+    /// Creates a group with this payment, as the wizard "Process Payments" would. The REST API has
+    /// no wizards.
+    async fn create_payment(&self, sale: i64, booking: &Booking) -> Result<Json, Failure> {
         let sold = self.rest.record(SALE, sale, &["party"]).await?.ok_or_else(super::not_shown)?;
         let (journal, kind) = (("journal", value::integer(booking.journal)), ("kind", Json::from("receivable")));
         let payment = Json::object([
@@ -140,26 +145,24 @@ impl Session<'_> {
             ("amount", value::amount(booking.amount)),
             ("date", value::date(booking.day)),
         ]);
-        let group = Json::object([journal, kind, ("payments", value::made([payment]))]);
+        let group = Json::object([journal, kind, ("payments", value::create([payment]))]);
         let group = done(self.rest.create(GROUP, &group, &["payments.state"]).await?)?;
         value::records(&group, "payments").first().cloned().ok_or_else(no_id)
     }
 
     async fn note(&self, sale: i64, delivery: &Outgoing) -> Result<Receipt, Failure> {
-        if let Some(taken) = self.note_of(sale, delivery).await? {
-            return Ok(taken);
+        if let Some(receipt) = self.note_of(sale, delivery).await? {
+            return Ok(receipt);
         }
         if may_be_renamed(delivery)? && !self.payment_notes(sale).await?.is_empty() {
-            return Err(perhaps_there());
+            return Err(possible_duplicate());
         }
-        let note = Json::object([
-            ("resource", Json::from(resource(sale))),
-            ("message", Json::from(words::payment(delivery)?)),
-        ]);
+        let note =
+            Json::object([("resource", Json::from(resource(sale))), ("message", Json::from(text::payment(delivery)?))]);
         match self.rest.create(NOTE, &note, &[]).await? {
-            Said::Done(_) => Ok(Receipt::created(None)),
-            Said::Refused(text) => Err(Failure::Refused(text)),
-            Said::Missing => Err(Failure::Unreachable("the ERP has no notes at this address".to_owned())),
+            Reply::Done(_) => Ok(Receipt::created(None)),
+            Reply::Rejected(text) => Err(Failure::Refused(text)),
+            Reply::Missing => Err(Failure::Unreachable("the ERP has no notes at this address".to_owned())),
         }
     }
 
@@ -170,30 +173,30 @@ impl Session<'_> {
     async fn payment_notes(&self, sale: i64) -> Result<Vec<Json>, Failure> {
         let domain = value::list([
             value::condition("resource", "=", Json::from(resource(sale))),
-            value::condition("message", "like", Json::from(format!("%{}%", words::PAYMENT))),
+            value::condition("message", "like", Json::from(format!("%{}%", text::PAYMENT))),
         ]);
         self.rest.search(NOTE, domain, &["message"]).await
     }
 
     async fn note_of(&self, sale: i64, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
-        let (notes, marks) = (self.payment_notes(sale).await?, words::marks(delivery)?);
+        let (notes, markers) = (self.payment_notes(sale).await?, text::markers(delivery)?);
         let found = notes
             .iter()
-            .any(|note| note.text("message").is_some_and(|text| marks.iter().any(|mark| text.contains(mark))));
+            .any(|note| note.text("message").is_some_and(|text| markers.iter().any(|marker| text.contains(marker))));
         Ok(found.then(|| Receipt::already_there(None)))
     }
 }
 
-fn done(said: Said) -> Result<Json, Failure> {
-    match said {
-        Said::Done(record) => Ok(record),
-        Said::Refused(text) => Err(not_booked(&text)),
-        // A proxy says the same during a deploy. The next attempt looks for the sale and the payment.
-        Said::Missing => Err(Failure::Unknown("the ERP answered 404 while the payment was booked".to_owned())),
+fn done(reply: Reply) -> Result<Json, Failure> {
+    match reply {
+        Reply::Done(record) => Ok(record),
+        Reply::Rejected(text) => Err(not_booked(&text)),
+        // A proxy also says this during a deploy. The next attempt looks the payment up.
+        Reply::Missing => Err(Failure::Unknown("the ERP answered 404 while the payment was booked".to_owned())),
     }
 }
 
-/// Of several payments with one name, the one that has come furthest is the greatest.
+/// Orders duplicate payments by how far they have advanced.
 fn progress(payment: &Json) -> (bool, bool) {
     (state(payment) == "succeeded", state(payment) == "processing")
 }

@@ -1,5 +1,7 @@
-//! Refunds as sales that give back: Tryton makes the credit note of such a sale by itself, as a draft, with its own accounts. The sale
-//! names that of the order as its origin. The web shop has each refund once, as it has each order once, and who may sell may do this.
+//! A refund becomes a sale with negative amounts, from which Tryton drafts the credit note.
+//!
+//! Its origin is the order's sale. It is unique by `web_id` like an order, and needs no accounting
+//! permission.
 
 use connector::erp::Outgoing;
 use connector::erp::refund::{self, CreditNote};
@@ -8,12 +10,12 @@ use model::json::Json;
 use model::order::{LineKind, Order, OrderLine, Totals};
 
 use super::advance::next_step;
-use super::rest::Said;
+use super::rest::Reply;
 use super::sale::{self, Buyer, Mapping};
 use super::{SALE, Session, no_id, value};
 
 impl Session<'_> {
-    /// The sale of a refund, once it is driven as far as it is wanted.
+    /// Looks up the refund's sale. It counts as delivered once it has reached the target state.
     pub(super) async fn find_refund(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
         let credit = refund::read(delivery)?;
         let sale = self.find(&refund::reference(&credit.refund_id)).await?;
@@ -27,13 +29,13 @@ impl Session<'_> {
         let (reference, order) = (refund::reference(&credit.refund_id), negative(&credit));
         let before = self.find(&reference).await?.is_some();
         if !before {
-            self.give_back(delivery, &reference, &order).await?;
+            self.create_refund_sale(delivery, &reference, &order).await?;
         }
         let name = self.advance(&reference, &order, delivery.number).await?;
         Ok(if before { Receipt::already_there(name) } else { Receipt::created(name) })
     }
 
-    async fn give_back(&self, delivery: &Outgoing, reference: &str, order: &Order) -> Result<(), Failure> {
+    async fn create_refund_sale(&self, delivery: &Outgoing, reference: &str, order: &Order) -> Result<(), Failure> {
         let gone = || Failure::Refused("the ERP has no sale of this order any more".to_owned());
         let origin = self.find(&delivery.reference).await?.ok_or_else(gone)?;
         let origin = value::id(&origin, &["id"]).ok_or_else(no_id)?;
@@ -53,18 +55,18 @@ impl Session<'_> {
             members.push(("origin".into(), Json::from(format!("{SALE},{origin}"))));
         }
         match self.rest.create(SALE, &sale, &["web_id"]).await? {
-            Said::Done(_) => Ok(()),
-            // It may be refused because it is there: an earlier request has been faster.
-            Said::Refused(text) => match self.find(reference).await? {
+            Reply::Done(_) => Ok(()),
+            // It may be rejected as a duplicate of an earlier request.
+            Reply::Rejected(text) => match self.find(reference).await? {
                 Some(_) => Ok(()),
                 None => Err(Failure::Refused(text)),
             },
-            Said::Missing => Err(Failure::Unreachable("the ERP has no sales at this address".to_owned())),
+            Reply::Missing => Err(Failure::Unreachable("the ERP has no sales at this address".to_owned())),
         }
     }
 }
 
-/// What is given back, as a sale has it: with amounts below zero, and without products, which would come back into the stock.
+/// The refund as a sale: negative amounts, and no products, which would be returned to stock.
 fn negative(credit: &CreditNote) -> Order {
     let line = |line: &OrderLine| OrderLine {
         kind: LineKind::Product,

@@ -1,4 +1,4 @@
-//! The mapping of an order to a sale, with what Tryton knows given by hand.
+//! Tests of the mapping from an order to a sale, with fixed master data.
 
 use std::collections::HashMap;
 
@@ -68,7 +68,7 @@ const RICH: &str = r#"{"customerId":"c","currency":"EUR","externalOrderNumber":"
  "discounts":[{"code":"SPRING","amount":"3.25"}],
  "shippingAddress":{"pickupPointId":"4711"},"payment":{"method":"cod","status":"pending"},"note":"2×.\r\n<b>"}"#;
 
-/// The whole request, pinned: what leaves the service changes only where somebody means it to.
+/// Pins the whole request, so that it cannot change by accident.
 #[test]
 fn an_order_becomes_this_sale() {
     let sale = mapped(&order(RICH)).expect("it can be said in Tryton").to_string();
@@ -96,9 +96,9 @@ fn the_smallest_order_takes_the_price_and_the_taxes_of_the_product() {
     let sale = mapped(&order(r#"{"customerId":"c","currency":"EUR","items":[{"sku":"TEE","qty":2}]}"#));
     let sale = sale.expect("it can be said in Tryton").to_string();
     assert!(sale.contains(r#""unit_price":{"__class__":"Decimal","decimal":"19.9"},"taxes":[["add",[7]]]"#), "{sale}");
-    // Without a day of its own it has the day on which it was written down; without a number our reference.
+    // The date falls back to when the order was stored, and the number to our reference.
     assert!(sale.contains(r#""year":2026,"month":3,"day":1},"reference":"web/1""#), "{sale}");
-    // Totals say that there is no tax.
+    // Totals without tax mean that the order is tax-free.
     let exempt =
         r#"{"customerId":"c","currency":"EUR","items":[{"sku":"TEE","qty":2,"total":"9"}],"totals":{"gross":"9"}}"#;
     let sale = mapped(&order(exempt)).expect("it can be said in Tryton").to_string();
@@ -108,7 +108,7 @@ fn the_smallest_order_takes_the_price_and_the_taxes_of_the_product() {
 #[test]
 fn what_cannot_be_said_in_tryton_is_refused_by_the_number_of_its_line() {
     let first = r#"{"sku":"TEE","qty":1,"unitPrice":"1"}"#;
-    for (line, said) in [
+    for (line, reply) in [
         (r#"{"sku":"NOPE","qty":1}"#, "unknown SKU NOPE: the ERP has no product of this code"),
         (r#"{"sku":"TWICE","qty":1}"#, "the ERP has 2 products of the code TWICE"),
         (r#"{"sku":"TEE","qty":"0.5"}"#, "0.5 has more decimals than the ERP's unit takes (0)"),
@@ -120,20 +120,20 @@ fn what_cannot_be_said_in_tryton_is_refused_by_the_number_of_its_line() {
         (r#"{"sku":"TEE","qty":1,"unitPrice":1,"taxes":[{"amount":1}]}"#, "it has a tax without a rate"),
     ] {
         let order = order(&format!(r#"{{"customerId":"c","currency":"EUR","items":[{first},{line}]}}"#));
-        assert_eq!(mapped(&order), Err(Failure::Refused(format!("item 2: {said}"))), "{line}");
+        assert_eq!(mapped(&order), Err(Failure::Refused(format!("item 2: {reply}"))), "{line}");
     }
     let several = order(
         r#"{"customerId":"c","currency":"EUR","items":[{"sku":"TEE","qty":1,"unitPrice":1,"taxes":[{"rate":"7.00"}]}]}"#,
     );
-    let said =
+    let reply =
         "item 1: the ERP has several taxes that fit; choose one: --tax 7=8 ('Tax 8'), --tax 7=9 ('Tax 9')".to_owned();
-    assert_eq!(mapped(&several), Err(Failure::Conflict(said)));
+    assert_eq!(mapped(&several), Err(Failure::Conflict(reply)));
     let foreign = order(r#"{"customerId":"c","currency":"CZK","items":[{"sku":"TEE","qty":1}]}"#);
-    let said = "item 1: it has no price, and the ERP's price is in EUR".to_owned();
-    assert_eq!(mapped(&foreign), Err(Failure::Refused(said)));
+    let reply = "item 1: it has no price, and the ERP's price is in EUR".to_owned();
+    assert_eq!(mapped(&foreign), Err(Failure::Refused(reply)));
     let header = r#"{"customerId":"c","currency":"EUR","items":[{"sku":"TEE","qty":1,"unitPrice":"1"}],"totals":{"tax":"0.19"}}"#;
-    let said = "the order has tax in its totals and none in its lines".to_owned();
-    assert_eq!(mapped(&order(header)), Err(Failure::Refused(said)));
+    let reply = "the order has tax in its totals and none in its lines".to_owned();
+    assert_eq!(mapped(&order(header)), Err(Failure::Refused(reply)));
     let hidden = order(r#"{"customerId":"c","currency":"EUR","items":[{"sku":"HIDDEN","qty":1}]}"#);
     assert!(matches!(mapped(&hidden), Err(Failure::Misconfigured(_))), "a right that lacks is nobody's order's fault");
 }

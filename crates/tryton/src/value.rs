@@ -1,4 +1,4 @@
-//! Values as Tryton's JSON writes them, both ways, beside those of any ERP. An amount is an exact decimal in text.
+//! Tryton's JSON encoding of decimals, dates and relations, on top of the shared helpers.
 
 use chrono::{Datelike, NaiveDate, Timelike};
 pub(super) use connector::erp::value::*;
@@ -33,23 +33,23 @@ pub(super) fn instant(moment: Timestamp) -> Json {
     ])
 }
 
-/// New records inside another.
-pub(super) fn made(records: impl IntoIterator<Item = Json>) -> Json {
+/// The action that creates nested records.
+pub(super) fn create(records: impl IntoIterator<Item = Json>) -> Json {
     list([list([Json::from("create"), list(records)])])
 }
 
-/// Links to records that exist.
+/// The action that links existing records.
 pub(super) fn linked(ids: &[i64]) -> Json {
     list([list([Json::from("add"), list(ids.iter().copied().map(integer))])])
 }
 
-/// The ids at the end of a path: of records, or of themselves.
+/// The ids at a path, which holds either ids or records.
 pub(super) fn ids(record: &Json, path: &[&str]) -> Option<Vec<i64>> {
     let each = at(record, path)?.as_array()?.iter();
     each.map(|value| id(value, &[]).or_else(|| id(value, &["id"]))).collect()
 }
 
-/// The exact amount at the end of a path.
+/// The decimal at a path.
 pub(super) fn decimal(record: &Json, path: &[&str]) -> Option<Decimal> {
     money::told(at(record, path)?.text("decimal")?)
 }

@@ -1,5 +1,5 @@
-//! What became of our sales in an ERP: their parcels, and whether the staff have cancelled them. A gateway reports them in the ERP's own
-//! lines; this file finds the lines of the order in them.
+//! Shipments and cancellations polled from an ERP. A gateway reports them in terms of the ERP's
+//! lines, and this module matches those to the order's.
 
 use model::json::Json;
 use model::order::{LineKind, Order, OrderLine};
@@ -11,35 +11,36 @@ use url::Url;
 use super::units::counts_pieces;
 use super::value;
 
-/// The sales of one page.
+/// The number of sales per page.
 pub const PAGE: usize = 10;
 
-/// The most parcels of a sale that are read: an order takes no more shipments.
+/// An order accepts no more shipments than this.
 const MAX_PARCELS: usize = 100;
 
-/// One page of the sales that have changed.
+/// One page of changed sales.
 #[derive(Clone, Debug, Default)]
 pub struct Changes {
     /// The sales of the page.
     pub sales: Vec<ChangedSale>,
-    /// What the next page is asked with; `None` after the last.
+    /// The cursor of the next page, or `None` after the last.
     pub next: Option<i64>,
-    /// The time of the answer by the ERP's clock, which also dates the changes.
+    /// The time of the response on the ERP's clock, which also dates the changes.
     pub erp_time: Option<Timestamp>,
 }
 
 impl Changes {
-    /// The page that an ERP has answered with these rows.
+    /// Builds a page from the ERP's rows, which give the cursor.
+    #[must_use]
     pub fn page(rows: &[Json], sales: Vec<ChangedSale>, erp_time: Option<Timestamp>) -> Changes {
         let next = rows.last().filter(|_| rows.len() >= PAGE).and_then(|row| value::id(row, &["id"]));
         Changes { sales, next, erp_time }
     }
 }
 
-/// A sale as it is now.
+/// The current state of a sale.
 #[derive(Clone, Debug)]
 pub struct ChangedSale {
-    /// Our permanent name of the order.
+    /// The order's reference.
     pub reference: String,
     /// Whether the sale is cancelled.
     pub cancelled: bool,
@@ -47,57 +48,62 @@ pub struct ChangedSale {
     pub is_shipped: bool,
     /// Its lines that have a product.
     pub lines: Vec<SoldLine>,
-    /// All that has left the warehouse.
+    /// Everything that has left the warehouse.
     pub parcels: Vec<Parcel>,
 }
 
 /// A line of a sale.
 #[derive(Clone, Debug)]
 pub struct SoldLine {
+    /// Its id in the ERP.
     pub id: i64,
-    /// The code of its product.
+    /// The product's code.
     pub sku: String,
+    /// The quantity sold, in the ERP's unit.
     pub qty: Decimal,
-    /// No parcel ever holds a service.
+    /// Services are never shipped.
     pub is_service: bool,
-    /// The id of a parcel, and how much of the line it holds.
+    /// The quantity in each parcel, by parcel id.
     pub moves: Vec<(i64, Decimal)>,
 }
 
-/// A shipment as the ERP has it.
+/// A shipment in the ERP.
 #[derive(Clone, Debug)]
 pub struct Parcel {
+    /// Its id in the ERP.
     pub id: i64,
-    /// The ERP's number of it.
+    /// The ERP's shipment number.
     pub number: String,
+    /// The carrier and tracking number.
     pub tracking: Tracking,
 }
 
 impl Parcel {
-    /// Its `externalShipmentId`: its number, or its id at the ERP where the staff have made that number empty or too long.
+    /// The `externalShipmentId`: the number, or the id if the number is empty or too long.
     fn name(&self) -> String {
         let fits = (1..=MAX_SHIPMENT_NAME).contains(&self.number.chars().count());
         if fits { self.number.clone() } else { self.id.to_string() }
     }
 }
 
-/// What a parcel holds of an order.
+/// The part of an order that a parcel contains.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Contents {
-    /// All that was open.
+    /// Everything that was still open.
     Rest,
-    /// These lines. A line without a `lineId` cannot be among them, nor can goods that nobody ordered.
+    /// These lines. Lines without a `lineId` and goods that were not ordered are left out.
     Lines(Vec<ShippedLine>),
 }
 
 impl ChangedSale {
-    /// The number, the tracking and the contents of each parcel, the oldest first. A parcel never holds more than was open.
+    /// The number, tracking and contents of each parcel, oldest first. Quantities are capped at
+    /// what was still open.
     #[must_use]
     pub fn shipments(mut self, order: &Order) -> Vec<(String, Tracking, Contents)> {
         self.lines.sort_by_key(|sold| sold.id);
         self.parcels.sort_by_key(|parcel| (parcel.tracking.shipped_at, parcel.id));
         self.parcels.truncate(MAX_PARCELS);
-        // The staff may add and delete lines, so places do not count: the second line of a SKU here is its second line there.
+        // Staff may add and delete lines, so match by SKU and occurrence, not by position.
         let mut goods = Vec::new();
         for line in order.items.iter().filter(|line| line.kind == LineKind::Product && line.sku.is_some()) {
             let place = self.lines.iter().position(|sold| line.sku.as_ref() == Some(&sold.sku));
@@ -116,7 +122,7 @@ impl ChangedSale {
                     items.extend(line.line_id.clone().map(|line_id| ShippedLine { line_id, qty }));
                 }
             }
-            // A last parcel without any of the ordered goods holds their substitutes.
+            // A last parcel without any ordered goods contains substitutes.
             let is_last =
                 (items.is_empty() && last == Some(parcel.id)) || goods.iter().all(|(.., open)| open.is_zero());
             (parcel.name(), parcel.tracking, if is_last { Contents::Rest } else { Contents::Lines(items) })
@@ -126,7 +132,8 @@ impl ChangedSale {
 }
 
 impl SoldLine {
-    /// How much a parcel holds, in the unit of the order's line: the ERP may count kilograms where the shop sold grams.
+    /// The quantity in a parcel, in the order line's unit: the ERP may count kg where the shop sold
+    /// g.
     fn shipped(&self, parcel: i64, line: &OrderLine) -> Option<Decimal> {
         let mut moves = self.moves.iter().filter(|(id, _)| *id == parcel);
         let qty = moves.try_fold(Decimal::ZERO, |sum, (_, qty)| sum.checked_add(*qty))?;
@@ -135,8 +142,9 @@ impl SoldLine {
     }
 }
 
-/// How a parcel can be followed. Of many packages it names as many as fit, and an address only where it is one that fits: the shop must hear of
-/// the parcel all the same.
+/// Builds tracking data within the API's limits. What is too long or invalid is cut or left out, so
+/// that the shop is still notified of the parcel.
+#[must_use]
 pub fn tracking(carrier: Option<&str>, numbers: &[&str], url: Option<&str>, shipped_at: Option<Timestamp>) -> Tracking {
     let first = (1..=numbers.len()).map(|count| numbers[..count].join(", "));
     let is_address = |text: &&str| Url::parse(text).is_ok_and(|url| ["https", "http"].contains(&url.scheme()));
@@ -153,10 +161,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_parcel_is_told_though_its_words_are_too_long() {
+    fn overlong_tracking_data_is_cut_or_dropped() {
         let long = format!("https://carrier.example/{}", "1".repeat(MAX_TRACKING_URL));
-        let told = tracking(Some(&long), &["1"], Some(&long), None);
-        assert_eq!((told.carrier.map(|name| name.len()), told.tracking_url), (Some(MAX_TRACKING_TEXT), None));
+        let parcel = tracking(Some(&long), &["1"], Some(&long), None);
+        assert_eq!((parcel.carrier.map(|name| name.len()), parcel.tracking_url), (Some(MAX_TRACKING_TEXT), None));
     }
 
     #[test]

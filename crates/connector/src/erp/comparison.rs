@@ -1,6 +1,7 @@
-//! Whether a sale in an ERP is the order that it should be, to the cent. An ERP rounds in its own way, and its prices have few
-//! decimals: a draft that lacks no more than that gets a line for the rounding. Of any other difference people hear before the sale is
-//! confirmed.
+//! Compares a sale in an ERP with its order, to the cent.
+//!
+//! ERPs round differently and store prices with few decimals. A draft that differs only by that
+//! gets a rounding line. Any other difference is reported before the sale is confirmed.
 
 use model::body::Body;
 use model::json::Json;
@@ -10,10 +11,10 @@ use rust_decimal::Decimal;
 
 use super::price::{PRICE_DIGITS, amount, leaves_taxes_to_the_erp, rounded, tax};
 
-/// The most minor units of a total that rounding explains, however many lines there are.
-const MOST_ROUNDING: usize = 10;
+/// The largest difference, in minor units, that counts as rounding.
+const MAX_ROUNDING: usize = 10;
 
-/// A sale as the ERP shows it.
+/// The figures of a sale in the ERP.
 #[derive(Clone, Copy, Debug)]
 pub struct Sale<'a> {
     /// ISO 4217.
@@ -24,41 +25,43 @@ pub struct Sale<'a> {
     pub untaxed: Option<Decimal>,
     /// Its total with tax.
     pub total: Option<Decimal>,
-    /// Whether it can still get a line for the rounding.
+    /// Whether it can still get a rounding line.
     pub is_draft: bool,
 }
 
-/// What a sale lacks of the order's total: a line for the rounding brings it there. `None`: it is the order. An error says in what the
-/// two differ.
+/// The amount of the rounding line that the sale needs, or `None` if it matches the order.
+///
+/// # Errors
+/// A description of a difference that rounding does not explain.
 pub fn rounding(sale: &Sale<'_>, order: &Order) -> Result<Option<Decimal>, String> {
     let ours = order.currency.as_str();
     if sale.currency != Some(ours) {
         return Err(format!("currency {}, ours is {ours}", sale.currency.unwrap_or("unknown")));
     }
     let minor_unit = Currency::from_code(ours).map(Currency::minor_unit).unwrap_or_default();
-    let most = minor_unit * Decimal::from(MOST_ROUNDING);
+    let tolerance = minor_unit * Decimal::from(MAX_ROUNDING);
     let Some((theirs, ours)) = totals(sale, order, minor_unit.scale()) else {
         let ours = order.items.len();
         let theirs = sale.lines;
         return if theirs == ours { Ok(None) } else { Err(format!("{theirs} lines, ours are {ours}")) };
     };
     let theirs = theirs.ok_or_else(|| format!("an unknown total, ours is {ours}"))?;
-    let lacks = ours - theirs;
-    let is_rounding = sale.is_draft && lacks.abs() <= most + unsaid(order);
-    if !lacks.is_zero() && !is_rounding {
+    let remainder = ours - theirs;
+    let is_rounding = sale.is_draft && remainder.abs() <= tolerance + price_precision_error(order);
+    if !remainder.is_zero() && !is_rounding {
         return Err(format!("a total of {theirs}, ours is {ours}"));
     }
-    // Shops and ERPs round tax by line or for the whole, and both are right: half a minor unit for each line. The total is exact all the same.
-    let of_tax = minor_unit * Decimal::from(MOST_ROUNDING.max(order.items.len() / 2));
+    // Tax may be rounded per line or per order, so allow half a minor unit per line.
+    let of_tax = minor_unit * Decimal::from(MAX_ROUNDING.max(order.items.len() / 2));
     match (sale.total.zip(sale.untaxed), tax_of(order)) {
         (Some((total, untaxed)), Some(ours)) if (total - untaxed - ours).abs() > of_tax => {
             Err(format!("a tax of {}, ours is {}", total - untaxed, rounded(ours, minor_unit.scale())))
         }
-        _ => Ok(Some(lacks).filter(|lacks| !lacks.is_zero())),
+        _ => Ok(Some(remainder).filter(|remainder| !remainder.is_zero())),
     }
 }
 
-/// The total that the sale has, and the one that it must have; `None` for an order that leaves its prices to the ERP.
+/// The sale's total and the expected one; `None` if the order leaves prices to the ERP.
 fn totals(sale: &Sale<'_>, order: &Order, digits: u32) -> Option<(Option<Decimal>, Decimal)> {
     if let Some(gross) = order.gross() {
         return Some((sale.total, gross));
@@ -67,14 +70,14 @@ fn totals(sale: &Sale<'_>, order: &Order, digits: u32) -> Option<(Option<Decimal
     Some((if order.prices_include_tax { sale.total } else { sale.untaxed }, lines))
 }
 
-/// What prices cannot say: half of their last decimal for each piece; and what the shop itself has rounded.
-fn unsaid(order: &Order) -> Decimal {
+/// Half of the last price decimal for each piece, plus the shop's own rounding.
+fn price_precision_error(order: &Order) -> Decimal {
     let pieces: Decimal = order.items.iter().map(|line| line.qty).sum();
     let rounding = order.totals.as_ref().and_then(|totals| totals.rounding).unwrap_or_default();
     pieces * Decimal::new(5, PRICE_DIGITS + 1) + rounding.abs()
 }
 
-/// The tax on the whole order, where the shop has told it.
+/// The order's total tax, if known.
 fn tax_of(order: &Order) -> Option<Decimal> {
     if let Some(Totals { tax: Some(tax), .. }) = order.totals {
         return Some(tax);
@@ -85,7 +88,8 @@ fn tax_of(order: &Order) -> Option<Decimal> {
     sum(order.items.iter().map(|line| tax(line, order.prices_include_tax)))
 }
 
-/// An order of one line, that for the rounding: an ERP gets it as any other line.
+/// An order that consists of just the rounding line, so that it can be mapped like any other.
+#[must_use]
 pub fn rounding_line(order: &Order, amount: Decimal) -> Order {
     let text = |text: &str| Json::from(text);
     let amount = amount.normalize().to_string();
@@ -93,7 +97,7 @@ pub fn rounding_line(order: &Order, amount: Decimal) -> Order {
     let members = [
         ("currency", text(&order.currency)),
         ("items", Json::Array(vec![Json::object(line)])),
-        // Totals say that there is no tax.
+        // With totals, a line without taxes is tax-free.
         ("totals", Json::object([("gross", text(&amount))])),
     ];
     Order::read(&Json::object(members)).expect("it has what an order needs")
@@ -113,48 +117,48 @@ mod tests {
         Order::read(&json::parse(text.as_bytes()).expect("JSON")).expect("it is an order")
     }
 
-    fn lacks(order: &Order, untaxed: &str, total: &str) -> Result<Option<String>, String> {
+    fn remainder(order: &Order, untaxed: &str, total: &str) -> Result<Option<String>, String> {
         let (untaxed, total) = (exact(untaxed), exact(total));
         let sale = Sale { currency: Some("EUR"), lines: order.items.len(), untaxed, total, is_draft: true };
         let of_draft = rounding(&sale, order);
-        // What is confirmed gets no more lines, so that it has to be the order.
+        // A confirmed sale gets no more lines, so it has to match exactly.
         let of_sale = rounding(&Sale { is_draft: false, ..sale }, order);
         assert_eq!(of_sale.is_ok(), of_draft == Ok(None), "{of_sale:?}");
-        of_draft.map(|lacks| lacks.map(|lacks| lacks.to_string()))
+        of_draft.map(|remainder| remainder.map(|remainder| remainder.to_string()))
     }
 
     #[test]
-    fn a_difference_that_rounding_explains_is_a_line_and_any_other_is_told() {
+    fn a_rounding_difference_becomes_a_line_and_any_other_is_an_error() {
         let some = |text: &str| Ok(Some(text.to_owned()));
         let differs = |text: &str| Err(text.to_owned());
         let taxed = |rate: u32| format!(r#"{{"sku":"A","qty":1,"unitPrice":"20","taxes":[{{"rate":{rate}}}]}}"#);
         let totals = r#""pricesIncludeTax":true,"items":[{"sku":"A","qty":300,"unitPrice":"0.99"}],"totals":{"gross":"297","tax":"47.42"}"#;
-        assert_eq!(lacks(&order(totals), "249.57", "296.99"), some("0.01"));
-        assert_eq!(lacks(&order(totals), "249.58", "297"), Ok(None));
-        assert_eq!(lacks(&order(totals), "267.30", "267.30"), differs("a total of 267.30, ours is 297"));
-        assert_eq!(lacks(&order(totals), "277.57", "297"), differs("a tax of 19.43, ours is 47.42"));
+        assert_eq!(remainder(&order(totals), "249.57", "296.99"), some("0.01"));
+        assert_eq!(remainder(&order(totals), "249.58", "297"), Ok(None));
+        assert_eq!(remainder(&order(totals), "267.30", "267.30"), differs("a total of 267.30, ours is 297"));
+        assert_eq!(remainder(&order(totals), "277.57", "297"), differs("a tax of 19.43, ours is 47.42"));
         // Only unit prices are known.
         let unit_prices = order(&format!(r#""items":[{},{}]"#, taxed(19), taxed(7)));
-        assert_eq!(lacks(&unit_prices, "40", "45.20"), Ok(None));
-        assert_eq!(lacks(&unit_prices, "36", "40.68"), differs("a total of 36, ours is 40"));
-        assert_eq!(lacks(&unit_prices, "40", "47.60"), differs("a tax of 7.60, ours is 5.20"));
-        // However many lines there are.
+        assert_eq!(remainder(&unit_prices, "40", "45.20"), Ok(None));
+        assert_eq!(remainder(&unit_prices, "36", "40.68"), differs("a total of 36, ours is 40"));
+        assert_eq!(remainder(&unit_prices, "40", "47.60"), differs("a tax of 7.60, ours is 5.20"));
+        // The tolerance does not grow with the number of lines.
         let line = r#"{"sku":"A","qty":1,"total":"2.005"}"#;
         let many = format!(r#""items":[{}],"totals":{{"gross":"399.01"}}"#, vec![line; 200].join(","));
-        assert_eq!(lacks(&order(&many), "401", "401"), differs("a total of 401, ours is 399.01"));
-        assert_eq!(lacks(&order(&many), "399.05", "399.05"), some("-0.04"));
+        assert_eq!(remainder(&order(&many), "401", "401"), differs("a total of 401, ours is 399.01"));
+        assert_eq!(remainder(&order(&many), "399.05", "399.05"), some("-0.04"));
         let taxed = r#"{"sku":"A","qty":1,"total":"1.99","taxes":[{"rate":19}]}"#;
         let taxed = order(&format!(r#""pricesIncludeTax":true,"items":[{}]"#, vec![taxed; 200].join(",")));
-        assert_eq!(lacks(&taxed, "334", "398"), Ok(None), "64.00 of tax by line, and 63.55 for the whole");
-        assert_eq!(lacks(&taxed, "332", "398"), differs("a tax of 66, ours is 63.55"));
-        // What the shop has rounded for the customer is on the invoice, too.
+        assert_eq!(remainder(&taxed, "334", "398"), Ok(None), "64.00 of tax by line, and 63.55 for the whole");
+        assert_eq!(remainder(&taxed, "332", "398"), differs("a tax of 66, ours is 63.55"));
+        // The shop's cash rounding appears on the invoice too.
         let whole = r#""items":[{"sku":"A","qty":1,"total":"9.60"}],"totals":{"gross":"10","rounding":"0.4"}"#;
-        assert_eq!(lacks(&order(whole), "9.60", "9.60"), some("0.40"));
-        assert_eq!(lacks(&order(r#""items":[{"sku":"A","qty":2}]"#), "9", "10.71"), Ok(None));
+        assert_eq!(remainder(&order(whole), "9.60", "9.60"), some("0.40"));
+        assert_eq!(remainder(&order(r#""items":[{"sku":"A","qty":2}]"#), "9", "10.71"), Ok(None));
     }
 
     #[test]
-    fn the_line_for_the_rounding_is_a_line_without_tax() {
+    fn the_rounding_line_has_no_tax() {
         let line = rounding_line(&order(r#""items":[{"sku":"A","qty":2}]"#), exact("-0.010").expect("a decimal"));
         let expected = r#"{"currency":"EUR","items":[{"kind":"rounding","name":"Rounding","qty":1,"total":"-0.01"}],"totals":{"gross":"-0.01"}}"#;
         assert_eq!(Some(line), Order::read(&json::parse(expected.as_bytes()).expect("JSON")));

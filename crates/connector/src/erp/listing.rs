@@ -1,34 +1,34 @@
-//! What an ERP has of ours, page by page, for the comparison of both sides. What it cannot tell of an order is absent.
+//! The orders that an ERP holds, for reconciliation.
 
 use rust_decimal::Decimal;
 
-/// One page of the orders that an ERP has of ours.
+/// One page of our orders in the ERP.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Listing {
-    /// This kind of ERP cannot list its orders. Perhaps one can be looked up.
+    /// This kind of ERP cannot list orders. Single lookups may still work.
     CannotList,
-    /// Some orders, in an order that does not change between two pages.
+    /// A page, in a stable order.
     Page {
         /// The orders of the page.
         orders: Vec<Listed>,
-        /// What the next page is asked with; `None` after the last.
+        /// The cursor of the next page, or `None` after the last.
         next: Option<String>,
     },
 }
 
-/// An order as the ERP has it.
+/// An order in the ERP. Fields that the ERP does not report are `None`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listed {
-    /// Our permanent name of it.
+    /// The order's reference.
     pub reference: String,
-    /// The ERP's own name of it.
+    /// The ERP's order number.
     pub erp_reference: Option<String>,
     /// ISO 4217, upper case.
     pub currency: Option<String>,
-    /// What the customer has to pay, tax included.
+    /// The total, including tax.
     pub total: Option<Decimal>,
     /// The number of its lines.
     pub lines: Option<usize>,
-    /// Whether it is cancelled there.
+    /// Whether it is cancelled in the ERP.
     pub cancelled: bool,
 }

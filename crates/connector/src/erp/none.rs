@@ -1,5 +1,5 @@
-//! No ERP: what a person says of a tenant that has none. Its commands then leave no messages. Those that waited for an ERP until
-//! it was said end here, without anybody being told.
+//! The kind `none`, for a tenant without an ERP. Its commands enqueue no messages, and those that
+//! were already waiting end here without being sent.
 
 use model::time::Timestamp;
 
@@ -9,7 +9,7 @@ use crate::Settings;
 /// The connection kind of a tenant without an ERP. Without any connection, messages wait instead.
 pub const KIND: &str = "none";
 
-/// The tenants without an ERP.
+/// The driver of the kind `none`.
 pub struct NoErpDriver;
 
 impl Driver for NoErpDriver {

@@ -1,5 +1,5 @@
-//! The options of a kind of ERP: one struct that derives [`clap::Args`] and serde. `erp set` asks for them, and the connection
-//! keeps them as a JSON object.
+//! A driver's options: one struct that `erp set` parses with clap and the connection stores as
+//! JSON.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -10,21 +10,21 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::Failure;
 
-/// A struct of options.
+/// The options of one kind of ERP.
 pub trait GatewayOptions: Args + Serialize + DeserializeOwned {
-    /// Says what is wrong where the types cannot tell.
+    /// Validation beyond the types.
     fn check(&self) -> Result<(), String> {
         Ok(())
     }
 
-    /// The options of a connection.
-    fn read(kept: &str) -> Result<Self, Failure> {
-        let options = serde_json::from_str(kept).map_err(|error| error.to_string());
+    /// Parses and validates stored options.
+    fn read(stored: &str) -> Result<Self, Failure> {
+        let options = serde_json::from_str(stored).map_err(|error| error.to_string());
         let checked = options.and_then(|options: Self| options.check().map(|()| options));
         checked.map_err(|text| Failure::Misconfigured(format!("the options of the connection: {text}")))
     }
 
-    /// What was said on the command line, as the connection keeps it.
+    /// Validates command-line options and returns the JSON to store.
     fn write(given: &ArgMatches) -> Result<String, Failure> {
         let options = Self::from_arg_matches(given).map_err(|error| Failure::Misconfigured(error.to_string()))?;
         options.check().map_err(Failure::Misconfigured)?;
@@ -32,8 +32,8 @@ pub trait GatewayOptions: Args + Serialize + DeserializeOwned {
     }
 }
 
-/// A name and the id of what it stands for in the ERP, such as `--tax 19=1`; an option that may be repeated. In JSON all of them
-/// are one object: `#[serde(with = "Named")]`.
+/// One value of a repeatable `NAME=ID` option, such as `--tax 19=1`. With `#[serde(with =
+/// "Named")]` a list of them is stored as one JSON object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Named(pub String, pub u32);
 
@@ -48,10 +48,12 @@ impl FromStr for Named {
 }
 
 impl Named {
+    /// Writes the list as an object.
     pub fn serialize<S: Serializer>(all: &[Named], serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_map(all.iter().map(|Named(name, id)| (name, id)))
     }
 
+    /// Reads the list from an object.
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Named>, D::Error> {
         let all = BTreeMap::deserialize(deserializer)?;
         Ok(all.into_iter().map(|(name, id)| Named(name, id)).collect())

@@ -1,4 +1,4 @@
-//! What an ERP with sales gets of a payment: a booking in the journal of its method, a note at the sale, or nothing.
+//! How a payment is recorded in an ERP: booked in its method's journal, as a note, or not at all.
 
 use chrono::NaiveDate;
 use model::body::Body;
@@ -10,30 +10,35 @@ use super::options::Named;
 use super::sale_options::{Payments, SaleOptions};
 use super::{Failure, Outgoing, value};
 
-/// What the ERP gets.
+/// How a payment is recorded.
 pub enum Entry {
+    /// Booked in a journal.
     Booking(Booking),
+    /// A note on the sale.
     Note,
+    /// Not recorded.
     Nothing,
 }
 
 /// A payment that is to be booked.
 pub struct Booking {
+    /// The journal's id in the ERP.
     pub journal: i64,
-    /// Its name, unique in the order: the provider's, which is on the bank statement, else ours.
+    /// Unique within the order: the provider's reference, as on the bank statement, or else our id.
     pub name: String,
+    /// The amount, in the order's currency.
     pub amount: Decimal,
-    /// The day in UTC.
+    /// The date in UTC.
     pub day: NaiveDate,
 }
 
-/// The payment of a message.
+/// The payment in a message.
 pub fn read(delivery: &Outgoing) -> Result<Payment, Failure> {
     let payment = delivery.document.get("payment").and_then(Payment::read);
     payment.ok_or_else(|| Failure::Conflict("the stored message has no payment that can be read".to_owned()))
 }
 
-/// What the options make of the payment of a message.
+/// Decides from the options how a message's payment is recorded.
 pub fn entry(delivery: &Outgoing, options: &SaleOptions) -> Result<Entry, Failure> {
     let Payment { amount, currency, method, reference, paid_at, order_id: _ } = read(delivery)?;
     let named = |key: &str| options.journals.iter().find(|Named(name, _)| name == key);
@@ -50,14 +55,15 @@ pub fn entry(delivery: &Outgoing, options: &SaleOptions) -> Result<Entry, Failur
     }))
 }
 
-/// Whether the ERP may have this payment under another `reference`: it was paid before a restore, so a shop tells it once more, and may
-/// have changed its transaction id since.
+/// Whether the ERP may have this payment under another `reference`. After a restore the shop
+/// resends older payments, and may have changed their transaction id since.
 pub fn may_be_renamed(delivery: &Outgoing) -> Result<bool, Failure> {
     Ok(read(delivery)?.paid_at.zip(delivery.restored_at).is_some_and(|(paid_at, restored_at)| paid_at <= restored_at))
 }
 
-/// Such a payment has met another one at its sale. Only a person can tell whether both are the same.
-pub fn perhaps_there() -> Failure {
+/// The sale already has a payment that may be this one. Only an operator can tell.
+#[must_use]
+pub fn possible_duplicate() -> Failure {
     Failure::Conflict(
         "the payment is older than the restore of the database, and the sale has one with another reference already: \
          if that is another payment, enter this one in the ERP by hand"
@@ -65,7 +71,8 @@ pub fn perhaps_there() -> Failure {
     )
 }
 
-/// The ERP's "no" to a booking. The money has come all the same, so a person decides.
+/// The ERP rejected a booking. The money has arrived regardless, so an operator decides.
+#[must_use]
 pub fn not_booked(why: &str) -> Failure {
     Failure::Conflict(format!("the ERP does not book the payment: {why}"))
 }

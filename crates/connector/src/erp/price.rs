@@ -1,5 +1,5 @@
-//! What a line costs, and the price of one unit as an ERP takes it: with at most four decimals, so that the line comes out at the
-//! sender's figure, or as near as four decimals can say. What then lacks of the total becomes a line for the rounding
+//! Line amounts and unit prices. A unit price has at most four decimals and is chosen so that the
+//! line total matches the shop's as closely as possible. The remainder becomes a rounding line
 //! ([`super::comparison`]).
 
 use model::money::sum;
@@ -8,31 +8,36 @@ use rust_decimal::{Decimal, RoundingStrategy};
 
 use super::Failure;
 
-/// The decimals of a price in Tryton, unless its configuration says otherwise (`price_decimal`).
+/// Tryton's default decimal places for prices (`price_decimal`).
 pub const PRICE_DIGITS: u32 = 4;
 
-/// Why a line has no price that an ERP takes.
+/// Why no unit price can be computed for a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoPrice {
+    /// The included tax cannot be computed.
     #[error("its prices include a tax that has neither a rate nor an amount")]
     UnknownTax,
+    /// The arithmetic would overflow.
     #[error("its figures are too large")]
     TooLarge,
 }
 
-/// Rounds money as shops do: the half upwards.
+/// Rounds half away from zero, as shops do.
+#[must_use]
 pub fn rounded(amount: Decimal, digits: u32) -> Decimal {
     amount.round_dp_with_strategy(digits, RoundingStrategy::MidpointAwayFromZero)
 }
 
-/// What a line costs, in the sense of the order's prices; `None` for a line that tells no price. What belongs to a set is paid with
-/// the set.
+/// The line total, net or gross like the order's prices, or `None` if the line has no price. A
+/// component of a set defaults to zero.
+#[must_use]
 pub fn amount(line: &OrderLine) -> Option<Decimal> {
     let stated = || line.unit_price?.checked_div(line.price_base_qty)?.checked_mul(line.qty);
     line.total.or_else(stated).or_else(|| line.parent_line_id.is_some().then_some(Decimal::ZERO))
 }
 
-/// The tax on a line: by the amounts of its taxes where each has one, else by their rates.
+/// The tax on a line: from the amounts if every tax has one, otherwise from the rates.
+#[must_use]
 pub fn tax(line: &OrderLine, includes_tax: bool) -> Option<Decimal> {
     let sum_of = |figure: fn(&Tax) -> Option<Decimal>| sum(line.taxes.iter().map(figure));
     sum_of(|tax| tax.amount).or_else(|| {
@@ -42,8 +47,10 @@ pub fn tax(line: &OrderLine, includes_tax: bool) -> Option<Decimal> {
     })
 }
 
-/// The price of one unit of a line, of which there are `qty`; `None` for a line that tells no price. `takes_tax_out`: the line's
-/// price includes tax, and that of the ERP does not. `minor_digits` are the currency's.
+/// The unit price of a line with quantity `qty`, or `None` if it has no price.
+///
+/// `takes_tax_out` means that the line's price includes tax and the ERP's does not. `minor_digits`
+/// are the currency's.
 pub fn unit_price(
     line: &OrderLine,
     qty: Decimal,
@@ -57,12 +64,12 @@ pub fn unit_price(
     let tax = if takes_tax_out { tax(line, true).ok_or(NoPrice::UnknownTax)? } else { Decimal::ZERO };
     let net = whole.checked_sub(tax).ok_or(NoPrice::TooLarge)?;
     let nearest = net.checked_div(qty).ok_or(NoPrice::TooLarge)?;
-    // The stated price comes first: people compare it. After a discount, or with tax in it, it is not what the line costs.
+    // Prefer the stated price, which staff will compare, unless a discount or tax changes it.
     let stated = line.unit_price.filter(|_| !takes_tax_out && qty == line.qty);
     let stated = stated.and_then(|price| price.checked_div(line.price_base_qty)).unwrap_or(nearest);
-    // An ERP adds the tax to the price again, and rounds both.
+    // The ERP adds the tax again, and rounds both parts.
     let rate = sum(line.taxes.iter().map(|tax| tax.rate)).filter(|_| takes_tax_out).unwrap_or_default();
-    let comes_out = |price: &Decimal| {
+    let matches_total = |price: &Decimal| {
         let net = price.checked_mul(qty)?;
         let tax = net.checked_mul(rate / Decimal::ONE_HUNDRED)?;
         Some(rounded(net, minor_digits) + rounded(tax, minor_digits) == rounded(whole, minor_digits))
@@ -70,11 +77,11 @@ pub fn unit_price(
     let last_digit = Decimal::new(1, PRICE_DIGITS);
     let [nearest, stated] = [nearest, stated].map(|price| rounded(price, PRICE_DIGITS).normalize());
     let candidates = [stated, nearest, nearest - last_digit, nearest + last_digit];
-    Ok(Some(candidates.into_iter().find(|price| comes_out(price) == Some(true)).unwrap_or(nearest)))
+    Ok(Some(candidates.into_iter().find(|price| matches_total(price) == Some(true)).unwrap_or(nearest)))
 }
 
-/// Whether an order leaves its taxes to the ERP. A shop that says nothing of tax does; one that tells totals has said that there
-/// is none.
+/// Whether the ERP should apply its default taxes: the order has neither taxes nor totals. Totals
+/// without taxes mean that it is tax-free.
 pub fn leaves_taxes_to_the_erp(order: &Order) -> Result<bool, Failure> {
     let untaxed = !order.prices_include_tax && order.items.iter().all(|line| line.taxes.is_empty());
     let tax = order.totals.as_ref().and_then(|totals| totals.tax);
@@ -84,7 +91,7 @@ pub fn leaves_taxes_to_the_erp(order: &Order) -> Result<bool, Failure> {
     Ok(untaxed && order.totals.is_none())
 }
 
-/// The rates of a line's taxes in percent. A tax of nothing needs none.
+/// The rates of a line's taxes, in percent. A tax with no amount needs no rate.
 pub fn tax_rates(line: &OrderLine) -> Result<Vec<Decimal>, Failure> {
     let costs = |tax: &&Tax| tax.rate.is_some() || tax.amount.is_some_and(|amount| !amount.is_zero());
     let rate = |tax: &Tax| tax.rate.map(|rate| rate.normalize());
@@ -109,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_price_comes_out_at_the_total_of_its_line() {
+    fn the_unit_price_reproduces_the_line_total() {
         for (line, expected) in [
             (r#"{"sku":"A","qty":2,"unitPrice":"19.90"}"#, "19.9"),
             (r#"{"sku":"A","qty":2,"unitPrice":"19.90","total":"39.80"}"#, "19.9"),
@@ -128,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn what_four_decimals_cannot_say_becomes_the_nearest_price() {
+    fn an_inexact_price_is_rounded_to_four_decimals() {
         for (line, includes_tax, expected) in [
             (r#"{"sku":"A","qty":1000,"total":"10.01"}"#, false, "0.01"),
             (r#"{"sku":"A","qty":300,"unitPrice":"0.99","total":"297","taxes":[{"rate":19}]}"#, true, "0.8319"),

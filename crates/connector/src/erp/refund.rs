@@ -1,5 +1,7 @@
-//! A refund as an ERP writes it down: as an order of what is given back. Its prices include tax, and its lines are those that the refund
-//! names; what it does not say of lines is spread over what earlier refunds have left of the order, one line for each tax.
+//! Expresses a refund as an order of what is credited, with prices including tax.
+//!
+//! It has the lines that the refund names. The remainder is spread over what earlier refunds have
+//! left of the order, with one line per tax rate.
 
 use std::collections::BTreeMap;
 
@@ -13,38 +15,37 @@ use super::price::{amount, leaves_taxes_to_the_erp, rounded, tax};
 use super::value::records;
 use super::{Failure, Outgoing};
 
-/// The most different taxes of an order whose refunds are spread: each earlier refund has a line for each.
+/// Bounds the work of spreading: every earlier refund has a line per tax.
 const MAX_TAXES: usize = 20;
 
-/// The credit note that an ERP is to write for a refund.
+/// The credit note for a refund.
 pub struct CreditNote {
-    /// Our name of it.
+    /// Our id of the refund.
     pub refund_id: String,
-    /// What was sent of it.
+    /// The refund as the shop reported it.
     pub refund: Refund,
-    /// What is given back.
+    /// What is credited.
     pub order: Order,
 }
 
-/// Reads the refund of a message. The message holds the order, too.
+/// Builds the credit note from a refund message, which includes the order and earlier refunds.
 pub fn read(delivery: &Outgoing) -> Result<CreditNote, Failure> {
-    let told = delivery.document.get("refund");
+    let stored = delivery.document.get("refund");
     let unreadable = || Failure::Conflict("the stored message has no refund that can be read".to_owned());
-    let refund = told.and_then(Refund::read).ok_or_else(unreadable)?;
-    let refund_id = told.and_then(|told| told.text("refundId")).ok_or_else(unreadable)?.to_owned();
+    let refund = stored.and_then(Refund::read).ok_or_else(unreadable)?;
+    let refund_id = stored.and_then(|stored| stored.text("refundId")).ok_or_else(unreadable)?.to_owned();
     let earlier: Option<Vec<Refund>> = records(&delivery.document, "earlierRefunds").iter().map(Refund::read).collect();
-    let order = given_back(&refund, &earlier.ok_or_else(unreadable)?, &delivery.order()?)?;
+    let order = credited_order(&refund, &earlier.ok_or_else(unreadable)?, &delivery.order()?)?;
     Ok(CreditNote { refund_id, refund, order })
 }
 
-/// What a line cost, tax included.
+/// The line total including tax.
 fn gross(line: &OrderLine, order: &Order) -> Option<Decimal> {
     let on_top = if order.prices_include_tax { Decimal::ZERO } else { tax(line, false)? };
     amount(line)?.checked_add(on_top)
 }
 
-/// The order of what is given back.
-fn given_back(refund: &Refund, earlier: &[Refund], order: &Order) -> Result<Order, Failure> {
+fn credited_order(refund: &Refund, earlier: &[Refund], order: &Order) -> Result<Order, Failure> {
     if leaves_taxes_to_the_erp(order)? {
         let text =
             "the order tells no taxes, and so nobody knows those of its refund; write the credit note in the ERP";
@@ -69,7 +70,7 @@ fn given_back(refund: &Refund, earlier: &[Refund], order: &Order) -> Result<Orde
         prices_include_tax: true,
         totals: Some(Totals { gross: Some(refund.amount), net: None, tax: None, rounding: None }),
         placed_at: refund.refunded_at.or(order.placed_at),
-        note: Some(words(refund)),
+        note: Some(note(refund)),
         payment: None,
         ..order.clone()
     })
@@ -79,7 +80,7 @@ fn total(lines: &[OrderLine]) -> Decimal {
     lines.iter().filter_map(|line| line.total).sum()
 }
 
-/// The lines of a refund's credit note. `credited` are those of the credit notes before it.
+/// The lines of a credit note. `credited` are those of earlier credit notes.
 fn lines(refund: &Refund, order: &Order, credited: &[OrderLine]) -> Vec<OrderLine> {
     let digits = Currency::from_code(&order.currency).map_or(2, Currency::minor_digits);
     let mut items = Vec::new();
@@ -88,13 +89,13 @@ fn lines(refund: &Refund, order: &Order, credited: &[OrderLine]) -> Vec<OrderLin
         let part = || gross(line, order)?.checked_mul(*qty)?.checked_div(line.qty);
         let name = line.name.as_deref().or(line.sku.as_deref()).unwrap_or(line.kind.as_str());
         let text = if qty.is_zero() { name.to_owned() } else { format!("{} × {name}", qty.normalize()) };
-        // A line without a price has cost nothing that is known; the rest is spread below.
+        // A line without a price is skipped; the remainder is spread below.
         if let Some(amount) = amount.or_else(part).map(|amount| rounded(amount, digits)).filter(|it| !it.is_zero()) {
-            items.push(back(line, text, amount));
+            items.push(credit_line(line, text, amount));
         }
     }
     let rest = refund.amount - total(&items);
-    // A cent or two that the shop has rounded.
+    // A few cents of rounding by the shop.
     if let Some(first) = items.first_mut().filter(|_| rest.abs() <= Decimal::new(5, digits)) {
         first.total = first.total.map(|total| total + rest);
         return items;
@@ -103,11 +104,11 @@ fn lines(refund: &Refund, order: &Order, credited: &[OrderLine]) -> Vec<OrderLin
     let open = by_tax(sold.chain(credited.iter().chain(&items).map(|line| (line, -line.total.unwrap_or_default()))));
     let card = open.iter().find(|(line, paid)| line.kind == LineKind::GiftCard && *paid <= rest);
     let parts = match card {
-        // The named goods cost more than the money that goes back: a gift card has paid the difference.
+        // The named goods cost more than the refund: a gift card paid the difference.
         Some((card, _)) if rest < Decimal::ZERO => vec![(*card, rest)],
-        // The last money undoes the sale with all its tax, and what a gift card has paid, too.
+        // The final refund reverses the whole sale, including tax and gift cards.
         _ if order.gross() == Some(total(credited) + refund.amount) && !open.is_empty() => open,
-        // The shop keeps a part of the price of the named goods.
+        // The shop keeps part of the price of the named goods.
         _ if rest < Decimal::ZERO => {
             spread(rest, by_tax(items.iter().map(|line| (line, line.total.unwrap_or_default()))))
         }
@@ -116,20 +117,20 @@ fn lines(refund: &Refund, order: &Order, credited: &[OrderLine]) -> Vec<OrderLin
     let name = format!("Refund {}", order.external_order_number.as_deref().unwrap_or_default());
     let line = |(line, part): Part<'_>| {
         let own = line.name.as_deref().filter(|_| line.kind == LineKind::GiftCard);
-        back(line, own.unwrap_or(name.trim_end()).to_owned(), rounded(part, digits))
+        credit_line(line, own.unwrap_or(name.trim_end()).to_owned(), rounded(part, digits))
     };
     let mut more: Vec<OrderLine> = parts.into_iter().map(line).collect();
-    // Nothing is lost to rounding.
-    let lacks = rest - total(&more);
+    // The largest line absorbs the rounding error.
+    let remainder = rest - total(&more);
     if let Some(largest) = more.iter_mut().max_by_key(|line| line.total) {
-        largest.total = largest.total.map(|total| total + lacks);
+        largest.total = largest.total.map(|total| total + remainder);
     }
     items.extend(more.into_iter().filter(|line| line.total != Some(Decimal::ZERO)));
     items
 }
 
-/// A line that gives an amount back, with the product and the taxes of a line of the order.
-fn back(line: &OrderLine, name: String, amount: Decimal) -> OrderLine {
+/// A line that credits `amount`, with the product and taxes of an order line.
+fn credit_line(line: &OrderLine, name: String, amount: Decimal) -> OrderLine {
     let taxes = line.taxes.iter().map(|tax| Tax { amount: None, ..tax.clone() }).collect();
     OrderLine {
         line_id: None,
@@ -146,10 +147,10 @@ fn back(line: &OrderLine, name: String, amount: Decimal) -> OrderLine {
     }
 }
 
-/// An amount with tax, and a line that has its product and its taxes.
+/// An order line that supplies product and taxes, and a gross amount.
 type Part<'a> = (&'a OrderLine, Decimal);
 
-/// Adds amounts up by their tax rates. Gift cards stay apart: they pay, and are not sold.
+/// Sums amounts by tax rates. Gift cards stay separate, because they are payments and not sales.
 fn by_tax<'a>(amounts: impl Iterator<Item = Part<'a>>) -> Vec<Part<'a>> {
     let mut parts = BTreeMap::new();
     for (line, amount) in amounts {
@@ -159,20 +160,22 @@ fn by_tax<'a>(amounts: impl Iterator<Item = Part<'a>>) -> Vec<Part<'a>> {
     parts.into_values().filter(|(_, amount)| !amount.is_zero()).collect()
 }
 
-/// Spreads an amount over the parts that cost something, in proportion.
+/// Spreads an amount proportionally over the positive parts.
 fn spread(amount: Decimal, mut parts: Vec<Part<'_>>) -> Vec<Part<'_>> {
     parts.retain(|(_, cost)| *cost > Decimal::ZERO);
     let whole: Decimal = parts.iter().map(|(_, cost)| *cost).sum();
     parts.into_iter().map(|(line, cost)| (line, cost / whole * amount)).collect()
 }
 
-/// The reference of a refund in an ERP that keeps it beside orders. No order has such a name: theirs have a slash, or no colon.
+/// The reference of a refund in an ERP that stores it among orders. It cannot collide with an
+/// order's, which has a slash or no colon.
+#[must_use]
 pub fn reference(refund_id: &str) -> String {
     format!("refund:{refund_id}")
 }
 
-/// What people read of a refund: why, and the shop's name of it.
-fn words(refund: &Refund) -> String {
+/// The credit note's text: the reason, and the shop's id of the refund.
+fn note(refund: &Refund) -> String {
     let named = refund.external_refund_id.as_ref().map(|id| format!("Refund in the shop: {id}"));
     [refund.reason.clone(), named].into_iter().flatten().collect::<Vec<_>>().join("\n")
 }
@@ -184,7 +187,7 @@ mod tests {
     use model::order::Order;
     use model::refund::Refund;
 
-    use super::given_back;
+    use super::credited_order;
 
     const ORDER: &str = r#"{"customerId":"c","currency":"EUR","externalOrderNumber":"7","pricesIncludeTax":false,"items":[
         {"lineId":"a","sku":"TEE","name":"T-shirt","qty":3,"total":"30","taxes":[{"rate":19,"amount":"5.70"}]},
@@ -195,7 +198,7 @@ mod tests {
         {"lineId":"a","sku":"TEE","qty":2,"total":"39.80","taxes":[{"rate":19}]},
         {"kind":"gift_card","name":"Card","qty":1,"total":"-15"}],"totals":{"gross":"24.80"}}"#;
 
-    /// The credit note of the last of these refunds, each an amount and its items: text, amount and rate of each line.
+    /// The credit note of the last of these `(amount, items)` refunds, one string per line.
     fn lines(order: &str, refunds: &[(&str, &str)]) -> Vec<String> {
         let refund = |(amount, items): &(&str, &str)| {
             let text = format!(r#"{{"orderId":"o","currency":"EUR","amount":"{amount}","items":[{items}]}}"#);
@@ -208,25 +211,25 @@ mod tests {
             let rate = line.taxes.first().and_then(|tax| tax.rate).unwrap_or_default();
             format!("{}: {} at {rate}", line.name.unwrap_or_default(), line.total.unwrap_or_default().normalize())
         };
-        given_back(last, earlier, &order).expect("it can be said").items.into_iter().map(text).collect()
+        credited_order(last, earlier, &order).expect("it can be said").items.into_iter().map(text).collect()
     }
 
     #[test]
-    fn what_is_given_back_has_the_taxes_of_what_was_sold() {
+    fn a_credit_note_has_the_taxes_of_the_sale() {
         let book = r#"{"lineId":"b","qty":1}"#;
         assert_eq!(lines(ORDER, &[("52.35", "")]), ["Refund 7: 10.7 at 7", "Refund 7: 41.65 at 19"]);
         assert_eq!(lines(ORDER, &[("10", "")]), ["Refund 7: 2.04 at 7", "Refund 7: 7.96 at 19"]);
         assert_eq!(lines(ORDER, &[("11.90", r#"{"lineId":"a","qty":1}"#)]), ["1 × T-shirt: 11.9 at 19"]);
-        // Of shipping alone, and a cent that the shop has rounded.
+        // Shipping only, with a cent of rounding by the shop.
         assert_eq!(lines(ORDER, &[("5.96", r#"{"lineId":"s","qty":1}"#)]), ["1 × DHL: 5.96 at 19"]);
         assert_eq!(lines(ORDER, &[("8.70", book)]), ["1 × BOOK: 10.7 at 7", "Refund 7: -2 at 7"]);
-        // The tax of the book goes back once.
+        // The book's tax is refunded only once.
         assert_eq!(lines(ORDER, &[("15.70", book)]), ["1 × BOOK: 10.7 at 7", "Refund 7: 5 at 19"]);
         assert_eq!(lines(ORDER, &[("10.70", book), ("41.65", "")]), ["Refund 7: 41.65 at 19"]);
     }
 
     #[test]
-    fn a_gift_card_takes_nothing_off_the_tax_that_goes_back() {
+    fn a_gift_card_does_not_reduce_the_refunded_tax() {
         let card = "Card: -15 at 0";
         assert_eq!(lines(WITH_CARD, &[("24.80", "")]), ["Refund: 39.8 at 19", card]);
         assert_eq!(lines(WITH_CARD, &[("24.80", r#"{"lineId":"a","qty":2}"#)]), ["2 × TEE: 39.8 at 19", card]);

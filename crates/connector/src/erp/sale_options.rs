@@ -1,4 +1,4 @@
-//! The options that every ERP with sales has, declared once, so that a person says them in one way.
+//! The options shared by all ERPs that have sales.
 
 use std::collections::BTreeSet;
 
@@ -9,39 +9,39 @@ use serde::{Deserialize, Serialize};
 use super::options::Named;
 use super::{Verification, tax};
 
-/// How a tenant's orders become sales. The driver of an ERP adds its own options.
+/// How orders become sales. Each driver adds its own options.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct SaleOptions {
-    /// How far a sale is driven.
+    /// The state to which a sale is advanced.
     #[arg(long, value_enum, default_value_t)]
     pub target: Target,
-    /// What becomes of payments without a journal: a note at the sale, or nothing.
+    /// What to do with payments that have no journal.
     #[arg(long, value_enum, default_value_t)]
     pub payments: Payments,
-    /// A journal of the ERP in which the payments of a method are booked, such as card=7, or those in one currency, such as
+    /// The journal for a payment method, such as card=7, or for a method and currency, such as
     /// USD:card=8; may be repeated.
     #[arg(long = "journal", value_name = "[CURRENCY:]METHOD=ID")]
     #[serde(skip_serializing_if = "Vec::is_empty", with = "Named")]
     pub journals: Vec<Named>,
-    /// A unit of the ERP for a UN/ECE code, such as KGM=2; may be repeated. Default: pieces in the unit of the product, common
-    /// units by themselves.
+    /// The ERP's unit for a UN/ECE code, such as KGM=2; may be repeated. Default: the product's
+    /// unit for pieces; common units are matched automatically.
     #[arg(long = "unit", value_name = "CODE=ID")]
     #[serde(skip_serializing_if = "Vec::is_empty", with = "Named")]
     pub units: Vec<Named>,
-    /// A tax of the ERP for a rate in percent, such as 21=14, or for a rate in one country, such as ES:21=57; may be repeated.
-    /// Default: the only tax on sales with this rate.
+    /// The ERP's tax for a rate in percent, such as 21=14, or for a rate in one country, such as
+    /// ES:21=57; may be repeated. Default: the only sales tax with this rate.
     #[arg(long = "tax", value_name = "[COUNTRY:]RATE=ID")]
     #[serde(skip_serializing_if = "Vec::is_empty", with = "Named")]
     pub taxes: Vec<Named>,
-    /// The products for lines that are no goods.
+    /// The products for lines that are not goods.
     #[command(flatten)]
     #[serde(skip_serializing_if = "Skus::is_empty")]
     pub skus: Skus,
 }
 
 impl SaleOptions {
-    /// Says what is wrong where the types cannot tell.
+    /// Validation beyond the types.
     pub fn check(&self) -> Result<(), String> {
         check_names("--journal", &self.journals)?;
         check_names("--unit", &self.units)?;
@@ -50,8 +50,9 @@ impl SaleOptions {
         self.skus.check()
     }
 
-    /// What follows when nobody knows whether the ERP has heard of a payment. Nothing keeps a second note away, nor a second payment in
-    /// Tryton, so that "not found" has to wait.
+    /// How an unknown outcome of a payment is resolved. Notes, and payments in Tryton, are not
+    /// unique, so "not found" counts only after the settle window.
+    #[must_use]
     pub fn payment_verification(&self) -> Verification {
         if self.payments == Payments::Ignore && self.journals.is_empty() {
             Verification::SendAgain
@@ -61,36 +62,36 @@ impl SaleOptions {
     }
 }
 
-/// How far a sale is driven.
+/// The state to which a sale is advanced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Target {
-    /// It stays a draft, for a person.
+    /// A draft, for staff to review.
     Draft,
-    /// It is a quotation, with a number.
+    /// A quotation with a number.
     Quotation,
-    /// It is confirmed; the ERP processes it.
+    /// Confirmed, so that the ERP processes it.
     #[default]
     Confirmed,
 }
 
-/// What becomes of payments whose method has no journal.
+/// What to do with payments whose method has no journal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Payments {
-    /// A note at the sale tells people of each.
+    /// Add a note to the sale.
     #[default]
     Note,
-    /// The ERP is told nothing of them.
+    /// Do not send them.
     Ignore,
 }
 
-/// Products by the kind of line: the codes of the ERP's products.
+/// The ERP's product codes, by kind of line.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Skus {
-    /// The code of the product for shipping lines. Default, as for the other kinds of lines: a line without a product, where
-    /// the ERP takes one.
+    /// The code of the product for shipping lines. Default, as for the other kinds: a line without
+    /// a product, if the ERP allows that.
     #[arg(long = "shipping-sku", value_name = "CODE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     shipping: Option<String>,
@@ -102,7 +103,7 @@ pub struct Skus {
     #[arg(long = "discount-sku", value_name = "CODE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     discount: Option<String>,
-    /// The code of the product for gift cards that pay.
+    /// The code of the product for redeemed gift cards.
     #[arg(long = "gift-card-sku", value_name = "CODE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     gift_card: Option<String>,
@@ -117,7 +118,8 @@ pub struct Skus {
 }
 
 impl Skus {
-    /// The code of the ERP's product for a line: of goods their SKU, of anything else the one that was named.
+    /// The product code of a line: the SKU for goods, otherwise the configured one.
+    #[must_use]
     pub fn code_of<'a>(&'a self, line: &'a OrderLine) -> Option<&'a str> {
         if line.kind == LineKind::Product {
             return line.sku.as_deref();
@@ -125,7 +127,8 @@ impl Skus {
         self.all().find(|(known, _)| *known == line.kind.as_str()).map(|(_, sku)| sku)
     }
 
-    /// Whether there is a product for a line for the rounding.
+    /// Whether a product for rounding lines is configured.
+    #[must_use]
     pub fn has_rounding(&self) -> bool {
         self.rounding.is_some()
     }
@@ -154,7 +157,7 @@ impl Skus {
     }
 }
 
-/// Makes sure that every name is there once, with an id that can be one.
+/// Checks that every name is unique and no id is 0.
 pub fn check_names(option: &str, all: &[Named]) -> Result<(), String> {
     let mut known = BTreeSet::new();
     if let Some(Named(name, _)) = all.iter().find(|Named(name, _)| !known.insert(name)) {

@@ -1,5 +1,5 @@
-//! An ERP inside this process, for the first run and for demonstrations. It takes every order and forgets it with the
-//! process. The member `extensions."sandbox.fault"` of an order makes it fail in a way that can be watched.
+//! An in-memory ERP for trials and demos. It accepts every order. The order's field
+//! `extensions."sandbox.fault"` injects a failure.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,22 +13,22 @@ use sha2::{Digest, Sha256};
 use super::{Access, Driver, Failure, Gateway, Notice, Outgoing, Pending, Receipt, Verification};
 use crate::Settings;
 
-/// The name of this kind of connection.
+/// The connection kind.
 pub const KIND: &str = "sandbox";
 
-/// The attempts that fail of an order with the fault `down`, before the sandbox is up again.
+/// The number of attempts that the fault `down` fails.
 const DOWN_FOR: i32 = 3;
 
-/// How long an order with the fault `slow` takes.
+/// The delay of the fault `slow`.
 const SLOW: Duration = Duration::from_secs(3);
 
-/// With so many orders the sandboxes begin anew, as at a restart.
+/// At this many orders the sandbox forgets them all, as at a restart.
 const MAX_ORDERS: usize = 100_000;
 
-/// The orders of every tenant: by tenant and reference, whether it is cancelled.
+/// Whether each order is cancelled, by tenant and reference.
 type Orders = Arc<Mutex<HashMap<(String, String), bool>>>;
 
-/// The sandboxes of a process.
+/// The driver of the kind `sandbox`. It holds the orders of all tenants.
 #[derive(Debug, Default)]
 pub struct SandboxDriver {
     orders: Orders,
@@ -55,36 +55,38 @@ struct Sandbox {
     orders: Orders,
 }
 
-/// The member of an order's `extensions` that names a mishap.
-const ASKS: &str = "sandbox.fault";
+/// The field of an order's `extensions` that selects a fault.
+const FAULT_FIELD: &str = "sandbox.fault";
 
 model::token_enum! {
-    /// How an order can ask to fail.
-    enum Mishap {
-        /// The order is taken and the answer is lost, once.
-        LostAnswer = "lost-answer",
-        /// The sandbox is away for the first attempts.
+    /// The failures that an order can request.
+    enum Fault {
+        /// The order is accepted, and the first response is lost.
+        LostResponse = "lost-answer",
+        /// The first attempts find the sandbox down.
         Down = "down",
-        /// The order is refused for good.
+        /// The order is rejected.
         Refuse = "refuse",
-        /// The answer takes its time.
+        /// The response is delayed.
         Slow = "slow",
-        /// The order is there already, as if an earlier attempt had arrived.
+        /// The order already exists, as if an earlier attempt had arrived.
         Duplicate = "duplicate",
     }
 }
 
-impl Mishap {
-    /// A misspelt mishap would never happen, so it is an error.
-    fn asked_for(delivery: &Outgoing) -> Result<Option<Mishap>, Failure> {
+impl Fault {
+    /// A misspelt fault is an error, so that it is not silently ignored.
+    fn requested_by(delivery: &Outgoing) -> Result<Option<Fault>, Failure> {
         let order = delivery.document.get("order").and_then(Order::read);
         let extensions = order.and_then(|order| order.extensions);
-        let Some(name) = extensions.as_ref().and_then(|extensions| extensions.get(ASKS)) else { return Ok(None) };
-        let mishap = name.as_text().and_then(Mishap::from_text);
-        let known = Mishap::TEXTS.join(", ");
-        mishap
+        let Some(name) = extensions.as_ref().and_then(|extensions| extensions.get(FAULT_FIELD)) else {
+            return Ok(None);
+        };
+        let fault = name.as_text().and_then(Fault::from_text);
+        let known = Fault::TEXTS.join(", ");
+        fault
             .map(Some)
-            .ok_or_else(|| Failure::Refused(format!("the sandbox knows no {ASKS} {name}; known are {known}")))
+            .ok_or_else(|| Failure::Refused(format!("the sandbox knows no {FAULT_FIELD} {name}; known are {known}")))
     }
 }
 
@@ -104,21 +106,21 @@ impl Sandbox {
     }
 
     async fn take(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
-        match Mishap::asked_for(delivery)? {
-            Some(Mishap::LostAnswer) => match self.store(delivery) {
+        match Fault::requested_by(delivery)? {
+            Some(Fault::LostResponse) => match self.store(delivery) {
                 known @ Receipt { before: true, .. } => Ok(known),
                 _ => Err(Failure::Unknown("the sandbox took the order and lost its answer, as asked".to_owned())),
             },
-            Some(Mishap::Down) if delivery.number <= DOWN_FOR => {
+            Some(Fault::Down) if delivery.number <= DOWN_FOR => {
                 Err(Failure::NotDelivered("the sandbox is down, as asked".to_owned()))
             }
-            Some(Mishap::Down) | None => Ok(self.store(delivery)),
-            Some(Mishap::Refuse) => Err(Failure::Refused("the sandbox refuses this order, as asked".to_owned())),
-            Some(Mishap::Slow) => {
+            Some(Fault::Down) | None => Ok(self.store(delivery)),
+            Some(Fault::Refuse) => Err(Failure::Refused("the sandbox refuses this order, as asked".to_owned())),
+            Some(Fault::Slow) => {
                 tokio::time::sleep(SLOW).await;
                 Ok(self.store(delivery))
             }
-            Some(Mishap::Duplicate) => Ok(Receipt::already_there(self.store(delivery).erp_reference)),
+            Some(Fault::Duplicate) => Ok(Receipt::already_there(self.store(delivery).erp_reference)),
         }
     }
 
@@ -138,7 +140,7 @@ impl Sandbox {
     }
 }
 
-/// The number that the sandbox gives an order: made of the reference, so that a restart gives the same one.
+/// Derived from the reference, so that it survives a restart.
 fn number_of(delivery: &Outgoing) -> String {
     let digest = hex::encode(Sha256::digest(&delivery.reference));
     format!("SANDBOX-{}", digest[..8].to_uppercase())

@@ -1,23 +1,23 @@
-//! The signature of a webhook, after Standard Webhooks: HMAC-SHA256 over id, time and body, so that the receiver knows who
-//! sent it, that nothing was changed, and when it was sent.
+//! Webhook signatures as in the Standard Webhooks specification: HMAC-SHA256 over id, timestamp and
+//! body.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
 
-/// The secret that sender and receiver share. It has no `Debug`, so that it cannot be logged.
+/// The shared secret. It has no `Debug`, so that it cannot be logged.
 pub(super) struct SigningKey(Vec<u8>);
 
 impl SigningKey {
-    /// Reads a secret: Base64 of 24 to 64 bytes, with or without `whsec_` before it. `None` for any other text.
+    /// Parses Base64 of 24 to 64 bytes, with an optional `whsec_` prefix.
     pub(super) fn read(secret: &str) -> Option<SigningKey> {
         let secret = secret.trim();
         let bytes = STANDARD.decode(secret.strip_prefix("whsec_").unwrap_or(secret)).ok()?;
         (24..=64).contains(&bytes.len()).then_some(SigningKey(bytes))
     }
 
-    /// The value of `webhook-signature`. `timestamp` counts seconds since 1970.
+    /// The value of `webhook-signature`. `timestamp` is Unix time in seconds.
     pub(super) fn sign(&self, id: &str, timestamp: i64, body: &str) -> String {
         let mut mac = Hmac::<Sha256>::new_from_slice(&self.0).expect("HMAC takes a key of any length");
         mac.update(format!("{id}.{timestamp}.{body}").as_bytes());

@@ -1,5 +1,5 @@
-//! Which tax of the ERP's stands for a rate of an order. Where several fit, a person chooses, for every country or for one: a rate of
-//! 21 % is that of six countries, and each wants its own tax. Nothing is guessed.
+//! Matches an order's tax rates to the ERP's taxes. If several match, an operator chooses, in
+//! general or per country: six countries use 21 %, and each needs its own tax.
 
 use std::cell::RefCell;
 use std::collections::btree_map::Entry;
@@ -13,36 +13,41 @@ use rust_decimal::Decimal;
 use super::Failure;
 use super::options::Named;
 
-/// The most taxes of an ERP: each rate of an order is compared with all of them.
+/// Bounds the work, since each rate of an order is compared with all taxes.
 const MAX_TAXES: usize = 5_000;
 
-/// A tax on sales.
+/// A sales tax in the ERP.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tax {
+    /// Its id in the ERP.
     pub id: i64,
+    /// Its name in the ERP.
     pub name: String,
     /// In percent.
     pub rate: Decimal,
     /// Whether prices include it.
     pub included: bool,
-    /// The country that its name tells, such as `21.0% ES VAT`: so Odoo calls those of the one-stop shop. It may make an order wait for a
-    /// person, but it chooses no tax.
+    /// The country in its name, as in Odoo's One Stop Shop taxes (`21.0% ES VAT`). It can raise an
+    /// issue, but never selects a tax.
     country: Option<String>,
 }
 
 impl Tax {
+    /// Normalises the rate, and takes the country from the name.
+    #[must_use]
     pub fn new(id: i64, name: String, rate: Decimal, included: bool) -> Tax {
         let country = name.split_whitespace().find(|word| is_country(word)).map(str::to_owned);
         Tax { id, name, rate: rate.normalize(), included, country }
     }
 }
 
-/// What a choice is for: `21`, or `ES:21`.
+/// Splits the name of a choice, `21` or `ES:21`, into country and rate.
+#[must_use]
 pub fn key(name: &str) -> (Option<&str>, &str) {
     name.split_once(':').map_or((None, name), |(country, rate)| (Some(country), rate))
 }
 
-/// Makes sure that each choice can be read, and that none is there twice, however its rate is written.
+/// Checks that each choice is valid and unique, however its rate is spelt.
 pub fn check(choices: &[Named]) -> Result<(), String> {
     let mut known = BTreeMap::new();
     for Named(name, _) in choices {
@@ -58,20 +63,20 @@ pub fn check(choices: &[Named]) -> Result<(), String> {
     Ok(())
 }
 
-/// The tax that was named for a rate, in one country or in all.
+/// The tax configured for a rate, in one country or in general.
 fn chosen(choices: &[Named], country: Option<&str>, rate: Decimal) -> Option<i64> {
     let fits = |name: &str| key(name) == (country, key(name).1) && exact(key(name).1) == Some(rate);
     choices.iter().find(|Named(name, _)| fits(name)).map(|Named(_, id)| i64::from(*id))
 }
 
-/// Where the goods of an order go, which decides about its taxes; else where the invoice goes.
+/// The country that determines the taxes: the shipping address's, or else the billing address's.
 fn country(order: &Order) -> Option<&str> {
     let addresses = [&order.shipping_address, &order.billing_address];
     addresses.into_iter().flatten().find_map(|address| address.country.as_deref())
 }
 
-/// The taxes for the rates of one order. Each rate is looked for once: an order may name it 50,000 times.
-pub struct OfOrder<'a> {
+/// Resolves the tax rates of one order. Memoised, because an order may name a rate 50,000 times.
+pub struct TaxResolver<'a> {
     taxes: &'a [Tax],
     included: bool,
     country: Option<&'a str>,
@@ -79,13 +84,14 @@ pub struct OfOrder<'a> {
     found: RefCell<BTreeMap<Decimal, Option<&'a Tax>>>,
 }
 
-impl<'a> OfOrder<'a> {
-    /// `included`: the prices that the ERP gets may include tax.
-    pub fn new(order: &'a Order, included: bool, taxes: &'a [Tax], choices: &'a [Named]) -> OfOrder<'a> {
-        OfOrder { taxes, included, country: country(order), choices, found: RefCell::default() }
+impl<'a> TaxResolver<'a> {
+    /// `included` says whether the prices sent to the ERP may include tax.
+    #[must_use]
+    pub fn new(order: &'a Order, included: bool, taxes: &'a [Tax], choices: &'a [Named]) -> TaxResolver<'a> {
+        TaxResolver { taxes, included, country: country(order), choices, found: RefCell::default() }
     }
 
-    /// The tax for a rate. `None`: the ERP has none.
+    /// The tax for a rate, or `None` if the ERP has none.
     pub fn of_rate(&self, rate: Decimal) -> Result<Option<&'a Tax>, Failure> {
         Ok(match self.found.borrow_mut().entry(rate) {
             Entry::Occupied(known) => *known.get(),
@@ -105,7 +111,7 @@ fn of_rate<'a>(
             "the ERP has more than {MAX_TAXES} taxes on sales; archive those of the past"
         )));
     }
-    // A price with tax can be said without it, but not the other way. A tax of nothing is in every price.
+    // A gross price can be converted to net, but not the reverse. A zero rate fits both.
     let of_rate: Vec<&Tax> =
         taxes.iter().filter(|tax| tax.rate == rate && (included || !tax.included || rate.is_zero())).collect();
     if let Some(id) = country.and_then(|country| chosen(choices, Some(country), rate)) {
@@ -119,18 +125,18 @@ fn of_rate<'a>(
     let general = chosen(choices, None, rate);
     let is_foreign = |tax: &Tax| tax.country.as_deref().zip(country).is_some_and(|(named, ours)| named != ours);
     match (fitting.iter().find(|tax| Some(tax.id) == general), fitting.as_slice()) {
-        // Odoo's one-stop shop may have 13 % for Greece alone, though Austria has this rate, too.
+        // Odoo's One Stop Shop may have 13 % for Greece only, although Austria also uses it.
         (None, [tax]) if is_foreign(tax) && !rate.is_zero() => Err(Failure::Conflict(format!(
             "the only tax that fits has the name of another country; make one for {}, or choose it all the same: {}",
             country.unwrap_or_default(),
-            written(tax, country)
+            as_option(tax, country)
         ))),
         (Some(tax), _) | (None, [tax]) => Ok(Some(tax)),
         (None, []) => Ok(None),
-        // No tax is as much as one of nothing; an accountant who wants one named names it.
+        // No tax is equivalent to a zero rate, unless one is configured.
         (None, _) if rate.is_zero() => Ok(None),
         (None, several) => {
-            let each = several.iter().map(|tax| written(tax, None)).collect::<Vec<_>>().join(", ");
+            let each = several.iter().map(|tax| as_option(tax, None)).collect::<Vec<_>>().join(", ");
             let alone = country.map(|country| format!("; for {country} alone write --tax {country}:{rate}=ID"));
             let alone = alone.unwrap_or_default();
             Err(Failure::Conflict(format!("the ERP has several taxes that fit; choose one: {each}{alone}")))
@@ -138,13 +144,14 @@ fn of_rate<'a>(
     }
 }
 
-/// A tax as a person chooses it.
-fn written(Tax { id, name, rate, .. }: &Tax, country: Option<&str>) -> String {
+/// The option that selects this tax.
+fn as_option(Tax { id, name, rate, .. }: &Tax, country: Option<&str>) -> String {
     let country = country.map(|country| format!("{country}:")).unwrap_or_default();
     format!("--tax {country}{rate}={id} ('{name}')")
 }
 
-/// What a person still has to choose: a line for each rate that several taxes have.
+/// The choices still to be made: one message per rate that several taxes share.
+#[must_use]
 pub fn choices(taxes: &[Tax], choices: &[Named]) -> Vec<String> {
     let rates: BTreeSet<(Decimal, bool)> =
         taxes.iter().filter(|tax| !tax.rate.is_zero()).map(|tax| (tax.rate, tax.included)).collect();
@@ -153,7 +160,7 @@ pub fn choices(taxes: &[Tax], choices: &[Named]) -> Vec<String> {
         let is_named = |tax: &&&Tax| choices.iter().any(|Named(_, id)| i64::from(*id) == tax.id);
         let general = chosen(choices, None, rate).is_some_and(|id| fitting.iter().any(|tax| tax.id == id));
         let open = fitting.iter().filter(|tax| !is_named(tax) && (!general || tax.country.is_some()));
-        let open = open.map(|tax| written(tax, tax.country.as_deref())).collect::<Vec<_>>().join(" ");
+        let open = open.map(|tax| as_option(tax, tax.country.as_deref())).collect::<Vec<_>>().join(" ");
         let question = if general {
             format!("a country may have a tax of {rate} % of its own")
         } else {
@@ -197,7 +204,7 @@ mod tests {
             (21, false, Some("NL"), &both, Ok(Some(14))),
             (21, false, None, &both, Ok(Some(14))),
             (21, false, Some("ES"), &[], Err(())),
-            // The only one that prices include; but not for a country that has a tax of its own.
+            // The only included tax is used, except for a country that has its own.
             (21, true, Some("CZ"), &[], Ok(Some(16))),
             (21, true, Some("ES"), &[], Err(())),
             (21, false, Some("ES"), &["ES:21=17"], Err(())),
@@ -229,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_person_is_shown_what_is_open_as_it_is_written() {
+    fn open_choices_are_shown_as_options() {
         let all = "--tax 21=14 ('21%') --tax ES:21=57 ('21.0% ES VAT') --tax NL:21=58 ('21.0% NL VAT')";
         let open = format!("the ERP has several taxes of 21 %; choose one, or one for each country: {all}");
         assert_eq!(choices(&taxes(), &[]), [open]);

@@ -1,7 +1,7 @@
-//! Units of measure: how ERPs call what has a code in UN/ECE recommendation 20.
+//! Maps UN/ECE Recommendation 20 unit codes to the ERPs' units.
 
-/// The units that are known: their code, the symbol that Tryton shows, and the name that Odoo gives them in every language. Pieces are
-/// not among them: they are counted in the unit of the product.
+/// The code, Tryton's symbol and Odoo's external id. Pieces are absent, because they are counted in
+/// the product's unit.
 const KNOWN: &[(&str, &str, &str)] = &[
     ("KGM", "kg", "product_uom_kgm"),
     ("GRM", "g", "product_uom_gram"),
@@ -33,17 +33,20 @@ const KNOWN: &[(&str, &str, &str)] = &[
 /// The codes for pieces.
 const PIECES: [&str; 3] = ["C62", "H87", "EA"];
 
-/// Whether a unit counts pieces, which every product does in its own unit.
+/// Whether the code means pieces, which are counted in the product's own unit.
+#[must_use]
 pub fn counts_pieces(code: &str) -> bool {
     PIECES.contains(&code)
 }
 
-/// The symbol of a unit, where it is known.
+/// Tryton's symbol of a unit.
+#[must_use]
 pub fn symbol(code: &str) -> Option<&'static str> {
     KNOWN.iter().find(|(known, ..)| *known == code).map(|(_, symbol, _)| *symbol)
 }
 
-/// The name of a unit in Odoo's own data, where it is there.
+/// Odoo's external id of a unit.
+#[must_use]
 pub fn odoo_name(code: &str) -> Option<&'static str> {
     KNOWN.iter().find(|(known, ..)| *known == code).map(|(.., name)| *name).filter(|name| !name.is_empty())
 }

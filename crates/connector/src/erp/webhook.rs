@@ -1,5 +1,5 @@
-//! An ERP, or what stands before one, that takes messages by HTTP: a signed POST to a URL of the tenant's (Standard
-//! Webhooks), the same bytes in every attempt. What follows an unknown outcome is set by `--unknown-outcome`.
+//! A generic ERP that receives signed POST requests (Standard Webhooks), with the same body in
+//! every attempt. `--unknown-outcome` says how an unknown outcome is resolved.
 
 use std::time::Duration;
 
@@ -17,26 +17,27 @@ use crate::outcome::shortened;
 use crate::{Access, Settings};
 
 /// The likely causes of a 401.
-const WHAT_401_MAY_MEAN: &str =
+const UNAUTHORIZED_HINT: &str =
     "that both sides hold the same secret, and that the clocks agree: the signature covers the time";
 
-/// What is said of a look-up that may not have reached the receiver.
+/// The message for a lookup that a cache may have served.
 pub const FROM_A_CACHE: &str = "the look-up's 404 is too old by its Age; if this repeats, let no cache keep look-ups";
 
-/// The reference that a check asks for. Both 200 and 404 pass the check. It has a slash as real ones have: Apache refuses `%2F`.
+/// The reference that `erp check` looks up; both 200 and 404 pass. It has a slash like real
+/// references, because Apache rejects `%2F` by default.
 const PING: &str = "check/ping";
 
-/// The `webhook-id` of a check.
+/// The `webhook-id` of `erp check`.
 const PING_ID: &str = "msg_check";
 
-/// How long a person waits for the answer to a check.
+/// The timeout of `erp check`.
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What a tenant promises of its webhook.
+/// What the tenant's receiver guarantees.
 #[derive(Args, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Options {
-    /// What follows when nobody knows whether a message arrived.
+    /// What to do when it is unknown whether a message arrived.
     #[arg(long, value_enum, default_value_t)]
     #[serde(default)]
     unknown_outcome: UnknownOutcome,
@@ -44,20 +45,20 @@ struct Options {
 
 impl GatewayOptions for Options {}
 
-/// What follows when nobody knows whether a message arrived.
+/// What to do when it is unknown whether a message arrived.
 #[derive(Clone, Copy, Default, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum UnknownOutcome {
-    /// GET URL/REFERENCE is asked: 200 it is there, 404 it is not, which counts only after the settle window.
+    /// Look it up with GET URL/REFERENCE: 200 means found; 404 counts only after the settle window.
     #[default]
     Lookup,
-    /// The message is sent again: the receiver promises to do nothing twice for one Idempotency-Key.
+    /// Resend it: the receiver deduplicates by Idempotency-Key.
     Resend,
-    /// A person has to look.
+    /// Hold it for an operator.
     Hold,
 }
 
-/// The webhooks of a process.
+/// The driver of the kind `webhook`.
 pub struct WebhookDriver;
 
 impl Driver for WebhookDriver {
@@ -84,7 +85,7 @@ impl Driver for WebhookDriver {
     }
 }
 
-/// The webhook of one tenant.
+/// The gateway to one tenant's receiver.
 struct Webhook {
     client: Client,
     url: Url,
@@ -93,8 +94,8 @@ struct Webhook {
 }
 
 impl Webhook {
-    /// `<url>/<reference>`; the reference is one segment, whatever it holds.
-    fn look_up_url(&self, reference: &str) -> Result<Url, Failure> {
+    /// `<url>/<reference>`, with the reference escaped as one path segment.
+    fn lookup_url(&self, reference: &str) -> Result<Url, Failure> {
         let mut url = self.url.clone();
         let no_path = || Failure::Misconfigured("the URL of the connection has no path".to_owned());
         url.path_segments_mut().map_err(|()| no_path())?.pop_if_empty().push(reference);
@@ -115,12 +116,12 @@ impl Webhook {
         self.client.send(request).await
     }
 
-    /// Builds the look-up of `reference`, with `id` as `webhook-id`. The signature covers an empty body.
-    fn look_up_request(&self, reference: &str, id: &str, now: Timestamp) -> Result<Request, Failure> {
+    /// The lookup of `reference`, with `id` as `webhook-id`. The signature covers an empty body.
+    fn lookup_request(&self, reference: &str, id: &str, now: Timestamp) -> Result<Request, Failure> {
         let timestamp = now.and_utc().timestamp();
-        let request = Request::new("GET", self.look_up_url(reference)?);
+        let request = Request::new("GET", self.lookup_url(reference)?);
         Ok(request
-            // RFC 9111, section 5.2.1.4. Varnish ignores that, but passes on what has a cookie.
+            // RFC 9111, section 5.2.1.4. Varnish ignores it, but bypasses its cache for cookies.
             .header("cache-control", "no-cache")
             .header("cookie", "no-cache=1")
             .header("webhook-id", id)
@@ -128,117 +129,119 @@ impl Webhook {
             .header("webhook-signature", self.key.sign(id, timestamp, "")))
     }
 
-    async fn look(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
-        let request = self.look_up_request(&delivery.reference, &delivery.message_id, delivery.now)?;
-        let answer = self.client.send(request.header("traceparent", traceparent(&delivery.trace_id))).await?;
-        match answer.status {
-            // A proxy says that the ERP is down (RFC 9110, sections 15.6.3 and 15.6.5; the others are Cloudflare's), and a look-up changes nothing.
+    async fn lookup_order(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
+        let request = self.lookup_request(&delivery.reference, &delivery.message_id, delivery.now)?;
+        let response = self.client.send(request.header("traceparent", traceparent(&delivery.trace_id))).await?;
+        match response.status {
+            // A proxy reports the ERP as down (520 to 530 are Cloudflare's). A lookup has no
+            // effect.
             502 | 504 | 520..=530 => {
-                Err(Failure::Unavailable { detail: failure_of(&answer, delivery.now).to_string(), retry_after: None })
+                Err(Failure::Unavailable { detail: classify(&response, delivery.now).to_string(), retry_after: None })
             }
-            _ if answer.is_html() => Err(failure_of(&answer, delivery.now)),
-            200 => Ok(Some(Receipt::already_there(erp_reference(&answer)))),
-            // It may be the answer to an earlier look-up, from before the order arrived.
-            404 if is_too_old(&answer, delivery) => {
+            _ if response.is_html() => Err(classify(&response, delivery.now)),
+            200 => Ok(Some(Receipt::already_there(erp_reference(&response)))),
+            // It may be a cached response from before the order arrived.
+            404 if is_too_old(&response, delivery) => {
                 Err(Failure::Unavailable { detail: FROM_A_CACHE.to_owned(), retry_after: None })
             }
             404 => Ok(None),
-            _ => Err(failure_of(&answer, delivery.now)),
+            _ => Err(classify(&response, delivery.now)),
         }
     }
 
-    /// What a 409 means. A proxy says it too, and so does a receiver that has met a lock. So an order has to be shown: by its number in the
-    /// answer, or by a look-up where one is promised.
-    async fn had_it(&self, answer: &Response, delivery: &Outgoing) -> Result<Receipt, Failure> {
-        let told = erp_reference(answer);
-        if told.is_some() || self.verification(delivery.notice) != Verification::LookAndWait {
-            return Ok(Receipt::already_there(told));
+    /// Interprets a 409. A proxy or a lock conflict can cause one too, so require proof: an order
+    /// number in the response, or a lookup if the receiver supports it.
+    async fn confirm_duplicate(&self, response: &Response, delivery: &Outgoing) -> Result<Receipt, Failure> {
+        let number = erp_reference(response);
+        if number.is_some() || self.verification(delivery.notice) != Verification::LookAndWait {
+            return Ok(Receipt::already_there(number));
         }
         let not_shown =
-            || format!("the ERP answered 409{}, but its look-up does not show that it has this", said(answer));
-        self.look(delivery).await.ok().flatten().ok_or_else(|| Failure::Unknown(not_shown()))
+            || format!("the ERP answered 409{}, but its look-up does not show that it has this", reason(response));
+        self.lookup_order(delivery).await.ok().flatten().ok_or_else(|| Failure::Unknown(not_shown()))
     }
 
-    async fn tell_once(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
-        let answer = self.post(delivery).await?;
+    async fn deliver(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
+        let response = self.post(delivery).await?;
         let is_cancel = delivery.notice == Notice::OrderCancelled;
-        match answer.status {
-            503 if answer.may_have_reached_upstream() => {
+        match response.status {
+            503 if response.may_have_reached_upstream() => {
                 Err(Failure::Unknown("a proxy answered 503, perhaps after the ERP had taken the request".to_owned()))
             }
-            _ if answer.is_html() => Err(failure_of(&answer, delivery.now)),
+            _ if response.is_html() => Err(classify(&response, delivery.now)),
             200..=299 if is_cancel => Ok(Receipt::CANCELLED),
-            200..=299 => Ok(Receipt::created(erp_reference(&answer))),
+            200..=299 => Ok(Receipt::created(erp_reference(&response))),
             409 if is_cancel => Ok(Receipt::CANCELLED_BEFORE),
-            409 => self.had_it(&answer, delivery).await,
-            _ => Err(failure_of(&answer, delivery.now)),
+            409 => self.confirm_duplicate(&response, delivery).await,
+            _ => Err(classify(&response, delivery.now)),
         }
     }
 }
 
-fn answers(status: u16) -> String {
+fn reachable(status: u16) -> String {
     format!("the ERP answers (status {status} for an order that is not there)")
 }
 
-/// Whether the settle window is over, and an answer was made before its end (RFC 9111, section 5.1). An `Age` alone proves no copy: a fresh
-/// answer has one, too, where it was slow or the receiver's clock is behind.
-fn is_too_old(answer: &Response, delivery: &Outgoing) -> bool {
-    let age = answer.headers.get("age").and_then(|value| value.to_str().ok()?.parse().ok()).map(Duration::from_secs);
+/// Whether the response predates the end of the settle window (RFC 9111, section 5.1). `Age` alone
+/// does not prove caching: a slow response or a skewed clock also produces one.
+fn is_too_old(response: &Response, delivery: &Outgoing) -> bool {
+    let age = response.headers.get("age").and_then(|value| value.to_str().ok()?.parse().ok()).map(Duration::from_secs);
     let settled_for = delivery.settled_at.and_then(|at| (delivery.now - at).to_std().ok());
     age.zip(settled_for).is_some_and(|(age, settled_for)| age > settled_for)
 }
 
-/// The member `erpReference` of an answer, where there is one.
-fn erp_reference(answer: &Response) -> Option<String> {
-    let body = json::parse(answer.body.as_bytes()).ok()?;
+/// The response's `erpReference` field.
+fn erp_reference(response: &Response) -> Option<String> {
+    let body = json::parse(response.body.as_bytes()).ok()?;
     body.text("erpReference").filter(|text| (1..=255).contains(&text.chars().count())).map(str::to_owned)
 }
 
-/// What an answer says that is neither "taken" nor "already there".
-fn failure_of(answer: &Response, now: Timestamp) -> Failure {
-    let detail = format!("the ERP answered {}{}", answer.status, said(answer));
-    let unavailable = |detail| Failure::Unavailable { detail, retry_after: retry_after(&answer.headers, now) };
-    match answer.status {
-        // The secret is wrong, for every message. No order is to blame, and none must be lost to it.
-        401 => Failure::Unauthorized(format!("{detail}; check {WHAT_401_MAY_MEAN}")),
-        // "See other" shows elsewhere what came of the request: it may have been carried out.
+/// Classifies a response that is neither a success nor a duplicate.
+fn classify(response: &Response, now: Timestamp) -> Failure {
+    let detail = format!("the ERP answered {}{}", response.status, reason(response));
+    let unavailable = |detail| Failure::Unavailable { detail, retry_after: retry_after(&response.headers, now) };
+    match response.status {
+        // A wrong secret affects every message, and no order may be rejected for it.
+        401 => Failure::Unauthorized(format!("{detail}; check {UNAUTHORIZED_HINT}")),
+        // "See Other" implies that the request may have been processed.
         303 => Failure::Unknown(detail),
-        // 407 and 421 tell of the way, such as a certificate that a CDN has yet to renew (RFC 9110, sections 15.5.8 and 15.5.20).
+        // 407 and 421 concern the route, such as a CDN's certificate (RFC 9110, sections 15.5.8 and
+        // 15.5.20).
         300..=399 | 407 | 408 | 421 | 425 | 429 | 503 => unavailable(detail),
-        400..=499 if answer.is_html() => unavailable(detail),
-        // So a proxy answers that has no route during a deploy. It says nothing about the message.
-        403..=405 if has_no_route(answer) => unavailable(detail),
+        400..=499 if response.is_html() => unavailable(detail),
+        // A proxy without a route, as during a deploy. It says nothing about the message.
+        403..=405 if has_no_route(response) => unavailable(detail),
         400..=499 => Failure::Refused(detail),
         _ => Failure::Unknown(detail),
     }
 }
 
-/// Whether an answer gives no reason of its own. So API gateways and web frameworks answer for a route that they lack.
-fn has_no_route(answer: &Response) -> bool {
+/// Whether the response is the generic one of an API gateway or framework for an unknown route.
+fn has_no_route(response: &Response) -> bool {
     const BARE: [&str; 4] = ["forbidden", "not found", "resource not found", "method not allowed"];
-    // Of NestJS; of Spring; of Amazon.
+    // From NestJS, Spring and Amazon API Gateway.
     const PARTS: [&str; 3] = ["cannot post", "no static resource", "missing authentication token"];
-    // Most others have this word.
-    let names_a_route = |said: &str| said.split([' ', ':']).any(|word| word == "route");
-    let Ok(body) = json::parse(answer.body.as_bytes()) else { return true };
-    let mut said = ["message", "detail", "error"].into_iter().filter_map(|name| body.text(name));
-    let said = said.find(|text| !text.is_empty()).map(|text| text.trim_end_matches('.').to_lowercase());
-    said.is_none_or(|said| {
-        BARE.contains(&said.as_str()) || names_a_route(&said) || PARTS.iter().any(|part| said.contains(part))
+    // Most others use this word.
+    let names_a_route = |reason: &str| reason.split([' ', ':']).any(|word| word == "route");
+    let Ok(body) = json::parse(response.body.as_bytes()) else { return true };
+    let mut reason = ["message", "detail", "error"].into_iter().filter_map(|name| body.text(name));
+    let reason = reason.find(|text| !text.is_empty()).map(|text| text.trim_end_matches('.').to_lowercase());
+    reason.is_none_or(|reason| {
+        BARE.contains(&reason.as_str()) || names_a_route(&reason) || PARTS.iter().any(|part| reason.contains(part))
     })
 }
 
-/// What the ERP said for people: the member `message` or `detail` of a JSON answer.
-fn said(answer: &Response) -> String {
-    if answer.is_html() {
+/// The `message` or `detail` field of a JSON response, as a suffix for an error message.
+fn reason(response: &Response) -> String {
+    if response.is_html() {
         return " with an HTML page: a login, a maintenance notice or a firewall before it".to_owned();
     }
-    let Ok(body) = json::parse(answer.body.as_bytes()) else { return String::new() };
+    let Ok(body) = json::parse(response.body.as_bytes()) else { return String::new() };
     let text = body.text("message").or_else(|| body.text("detail")).unwrap_or_default();
     if text.is_empty() { String::new() } else { format!(": {}", shortened(text)) }
 }
 
-/// The header of W3C Trace Context: the trace of the request that began it all, and a span of this attempt's own.
+/// The W3C `traceparent` header: the original request's trace, with a new span for this attempt.
 fn traceparent(trace_id: &str) -> String {
     let span = uuid::Uuid::new_v4().simple().to_string();
     format!("00-{trace_id}-{}-01", &span[..16])
@@ -247,10 +250,10 @@ fn traceparent(trace_id: &str) -> String {
 impl Gateway for Webhook {
     fn verification(&self, notice: Notice) -> Verification {
         match (self.unknown_outcome, notice) {
-            // To cancel twice is to cancel once, whatever the receiver promises.
+            // Cancelling is idempotent for any receiver.
             (_, Notice::OrderCancelled) | (UnknownOutcome::Resend, _) => Verification::SendAgain,
             (UnknownOutcome::Lookup, Notice::OrderCreated | Notice::OrderReplaced) => Verification::LookAndWait,
-            // The look-up tells of orders. Whether a payment or a refund arrived it does not say.
+            // The lookup finds orders, but not payments or refunds.
             (UnknownOutcome::Lookup, Notice::PaymentReceived | Notice::RefundCreated) | (UnknownOutcome::Hold, _) => {
                 Verification::AskAPerson
             }
@@ -259,33 +262,33 @@ impl Gateway for Webhook {
 
     fn ping(&self, now: Timestamp) -> Pending<'_, String> {
         Box::pin(async move {
-            let request = self.look_up_request(PING, PING_ID, now)?.timeout(PING_TIMEOUT);
-            let answer = self.client.send(request).await?;
-            let (status, looks_up) = (answer.status, self.unknown_outcome == UnknownOutcome::Lookup);
+            let request = self.lookup_request(PING, PING_ID, now)?.timeout(PING_TIMEOUT);
+            let response = self.client.send(request).await?;
+            let (status, looks_up) = (response.status, self.unknown_outcome == UnknownOutcome::Lookup);
             let wrong = |text: &str| Err(Failure::Misconfigured(format!("the ERP answered {status}: {text}")));
             match status {
-                401 | 403 => wrong(&format!("the secret is not accepted; check {WHAT_401_MAY_MEAN}")),
+                401 | 403 => wrong(&format!("the secret is not accepted; check {UNAUTHORIZED_HINT}")),
                 300..=399 => wrong("it is a redirect; set the address it leads to"),
                 500..=599 => wrong("it fails itself; look into its log"),
-                // Who promises no look-up may answer it with a page of its own for "not found".
-                _ if answer.is_html() && (looks_up || status < 300) => wrong(
+                // A receiver without lookups may serve its own "not found" page.
+                _ if response.is_html() && (looks_up || status < 300) => wrong(
                     "it is an HTML page, and no answer to a program; look for a login or a firewall before the ERP. \
                      Apache needs 'AllowEncodedSlashes NoDecode'",
                 ),
-                200 | 404 | 408 | 425 | 429 => Ok(answers(status)),
+                200 | 404 | 408 | 425 | 429 => Ok(reachable(status)),
                 _ if looks_up => {
                     wrong("a look-up is answered by 200 or 404; or set --unknown-outcome to resend or hold")
                 }
-                _ => Ok(answers(status)),
+                _ => Ok(reachable(status)),
             }
         })
     }
 
     fn find<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<Receipt>> {
-        Box::pin(self.look(delivery))
+        Box::pin(self.lookup_order(delivery))
     }
 
     fn tell<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Receipt> {
-        Box::pin(self.tell_once(delivery))
+        Box::pin(self.deliver(delivery))
     }
 }

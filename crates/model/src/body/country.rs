@@ -1,7 +1,7 @@
 //! The country codes of ISO 3166-1 alpha-2, and `XK`.
 //!
-//! The list changes about once in ten years, so a table is easier to trust than one more dependency. `XK` (Kosovo) is
-//! of the range that ISO leaves to its users; shops and carriers use it, and refusing it would refuse real orders.
+//! The list changes about once a decade, so a table is simpler than a dependency. `XK` (Kosovo) is
+//! user-assigned, but shops and carriers use it.
 
 /// Whether `code` is a country code in upper case.
 #[must_use]

@@ -2,14 +2,14 @@
 
 use crate::json::{Json, Number};
 
-/// What decimals a member takes.
+/// The limits of a decimal field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DecimalRule {
-    /// The most digits before the point, leading zeros not counted.
+    /// The maximum digits before the point, without leading zeros.
     pub whole_digits: usize,
-    /// The most digits after the point, trailing zeros not counted.
+    /// The maximum digits after the point, without trailing zeros.
     pub fraction_digits: usize,
-    /// Which signs it takes.
+    /// The allowed signs.
     pub sign: Sign,
 }
 

@@ -1,13 +1,15 @@
-//! The declaration of a body, and what every declared body can do.
+//! The `body!` macro, and the trait that it implements.
 
 use super::{Field, Object, Violation, Violations};
 use crate::json::Json;
 
-/// Declares bodies as structs. A field has a [`Rule`](crate::body::Rule) for its type, and is what that rule says: a
-/// `Text<1, 64>` is a `String`. In JSON its name is written in camel case. Its doc comment is shown in the contract document.
+/// Declares request bodies as structs.
 ///
-/// `= value` is the default of a member that may be left out. `= required` is for a member that became required later: it has to
-/// be sent now, and stays an `Option`, because older documents lack it.
+/// A field's type is a [`Rule`](crate::body::Rule), which names the real type: a `Text<1, 64>` is a
+/// `String`. Field names are camel case in JSON, and doc comments appear in the OpenAPI spec.
+///
+/// `= value` gives a default. `= required` is for a field that became required later: requests must
+/// have it, but it stays an `Option`, because older documents lack it.
 ///
 /// ```
 /// use model::body::{Body, PositiveDecimal, Text};
@@ -83,29 +85,29 @@ macro_rules! body {
     )+};
 }
 
-/// Rules that join several members. They see the normal form of any body, valid or not, and add what they find.
+/// Cross-field validation. It runs on the normal form of any body, valid or not.
 pub type JoinedRules = fn(&Json, &mut Violations);
 
-/// A struct that [`body!`](crate::body!) has declared.
+/// A struct declared with [`body!`](crate::body!).
 pub trait Body: Field + 'static {
-    /// The table of its members.
+    /// Its schema.
     const TABLE: &'static Object;
 
-    /// What is stored of each member, in the order of the table.
+    /// The serialiser of each field, in schema order.
     const FIELDS: &'static [fn(&Self) -> Option<Json>];
 
-    /// The rules beside those of single members.
+    /// Its cross-field validation.
     const JOINED_RULES: Option<JoinedRules> = None;
 
-    /// Reads what a client sent, and checks every rule.
+    /// Parses and validates a request body.
     ///
     /// # Errors
-    /// Every violation at once, by JSON Pointer. The list is never empty.
+    /// All violations, with JSON Pointers. The list is never empty.
     fn parse(body: &Json) -> Result<Self, Vec<Violation>> {
         Self::parse_normalised(body, &Self::TABLE.normal(body))
     }
 
-    /// As [`parse`](Body::parse), where the normal form of the body is known.
+    /// Like [`parse`](Body::parse), for a body that is already normalised.
     fn parse_normalised(body: &Json, normal: &Json) -> Result<Self, Vec<Violation>> {
         let mut violations = Violations::default();
         Self::TABLE.check(body, &mut violations);
@@ -118,15 +120,15 @@ pub trait Body: Field + 'static {
         Ok(Self::read(normal).expect("a valid body has every field"))
     }
 
-    /// Reads what was stored, and checks no rule: what was taken yesterday is read today, whatever the rules are by now.
-    /// `None` when it is no such document at all.
+    /// Reads a stored document without validation, so that it stays readable when limits change.
+    /// `None` if its shape is wrong.
     #[must_use]
     fn read(stored: &Json) -> Option<Self> {
         Self::load(Some(stored))
     }
 
-    /// The form that is stored and given back: decimals as text, instants in UTC, codes in upper case, defaults filled in, absent
-    /// members absent.
+    /// The stored and returned form: decimals as strings, timestamps in UTC, codes in upper case,
+    /// defaults filled in.
     #[must_use]
     fn to_json(&self) -> Json {
         let fields = Self::TABLE.members.iter().zip(Self::FIELDS);

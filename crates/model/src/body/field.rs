@@ -1,7 +1,8 @@
-//! The types of fields: how each is read from a stored document, and how it is written there. Nothing here knows a limit.
+//! How each field type is read from and written to a stored document, without validation.
 //!
-//! A document may be older than a member that is required today. Then text is empty and a list has no elements; a number, a
-//! moment or a word is not guessed, and the document cannot be read. Such a member is declared as `Option<…> = required`.
+//! A document may be older than a field that is now required. A missing string or list is then
+//! empty. Other types are not guessed, and the document is unreadable; declare such a field as
+//! `Option<…> = required`.
 
 use chrono::{DateTime, NaiveDateTime};
 use rust_decimal::Decimal;
@@ -10,12 +11,12 @@ use super::instant;
 use crate::json::{Json, Number};
 use crate::money::exact;
 
-/// A type that the field of a member can have.
+/// A Rust type that a field can have.
 pub trait Field: Sized {
-    /// Reads what is stored of the member, if anything is. `None` when it is no value of this type.
+    /// Reads the stored value, which may be absent. `None` if it does not fit this type.
     fn load(stored: Option<&Json>) -> Option<Self>;
 
-    /// What is stored of it; `None` for a member that is left out.
+    /// The value to store, or `None` to omit the field.
     fn store(&self) -> Option<Json>;
 }
 
@@ -29,7 +30,7 @@ impl Field for String {
     }
 }
 
-/// Values that are there or cannot be guessed: how each is read and written.
+/// Implements [`Field`] for types that have no empty value.
 macro_rules! fields {
     ($($type:ty: $load:expr, $store:expr;)+) => {$(
         impl Field for $type {

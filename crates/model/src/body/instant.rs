@@ -1,15 +1,15 @@
-//! Instants: RFC 3339 with an offset, compared and stored in UTC.
+//! Timestamps: RFC 3339 with an offset, compared and stored in UTC.
 //!
-//! The grammar is checked here and not by the calendar library, because the result is part of the fingerprint: what the
-//! library tolerates may change with its version. The library does the arithmetic only.
+//! The grammar is checked here because the result is part of the fingerprint, and what chrono
+//! accepts may change between versions.
 
 use chrono::{Datelike, NaiveDate, NaiveDateTime, TimeDelta, Timelike};
 
-/// The most digits of a fraction of a second: nanoseconds.
+/// Nanosecond precision.
 const FRACTION_DIGITS: usize = 9;
 
-/// The instant in UTC. `None` when `text` is not a date and time of RFC 3339 section 5.6 with an offset. Not taken: a space in
-/// place of the `T`, the second 60, fractions finer than a nanosecond, and what lies outside the years 1 to 9999 in UTC.
+/// Parses RFC 3339 (section 5.6) into UTC. Rejects a space for the `T`, leap seconds, fractions
+/// finer than a nanosecond, and years outside 1 to 9999.
 pub(super) fn read(text: &str) -> Option<NaiveDateTime> {
     if !text.is_ascii() || text.len() < "2026-03-02T08:15:31Z".len() {
         return None;
@@ -20,7 +20,7 @@ pub(super) fn read(text: &str) -> Option<NaiveDateTime> {
     (1..=9999).contains(&utc.year()).then_some(utc)
 }
 
-/// The one text of an instant in UTC, `2026-03-02T08:15:31.48Z`, without trailing zeros in the fraction.
+/// The canonical form, such as `2026-03-02T08:15:31.48Z`, without trailing zeros.
 pub(super) fn write(utc: NaiveDateTime) -> String {
     let text = format!("{}T{}", utc.date(), utc.time());
     format!("{}Z", if utc.nanosecond() == 0 { &text } else { text.trim_end_matches('0') })
@@ -71,7 +71,7 @@ fn read_offset(text: &str) -> Option<TimeDelta> {
     }
 }
 
-/// A number of digits only; the library would also take a sign.
+/// Digits only; `str::parse` would also accept a sign.
 fn digits(text: &str) -> Option<u32> {
     text.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse().ok())?
 }

@@ -1,19 +1,19 @@
-//! Normalisation, version 1: what of a body is content and what is spelling. **Frozen.**
+//! Normalisation, version 1: which differences between bodies are significant. **Frozen.**
 //!
-//! Fingerprints of version 1 are stored with these rules in them; a change here would turn honest retries into
-//! conflicts, so another rule is another version beside this one. The rules are total: they never fail, and treat a
-//! valid and an invalid body alike, so that a change of a validation rule changes no fingerprint.
+//! Stored fingerprints depend on these rules, so a change would turn retries into conflicts; add a
+//! new version instead. Normalisation never fails and treats invalid bodies like valid ones, so
+//! changing a validation rule changes no fingerprint.
 
 use super::{Kind, Object, decimal, instant};
 use crate::json::Json;
 
 impl Object {
-    /// The body with every insignificant difference removed; two bodies are the same intent when the
+    /// Removes insignificant differences. Two bodies are the same request if the
     /// [`canonical`](Json::canonical) texts of their normal forms are equal.
     ///
-    /// Of the members in the table: `null` is dropped, and so are a value equal to the default and an empty optional
-    /// array. Decimals become canonical text, whether they came as number or as text. Codes become upper case, instants
-    /// UTC. Everything else (text, members not in the table, values of a wrong kind, the inside of a bag) is kept as sent.
+    /// In declared fields, `null`, default values and empty optional arrays are dropped. Decimals
+    /// become canonical strings, codes upper case, and timestamps UTC. Everything else (text,
+    /// unknown fields, values of the wrong type, free-form objects) is kept as sent.
     #[must_use]
     pub fn normal(&self, body: &Json) -> Json {
         let Json::Object(sent) = body else {
@@ -31,7 +31,7 @@ impl Object {
 fn normalise(kind: &Kind, value: &Json) -> Json {
     let normal = match (kind, value) {
         (Kind::Decimal(_), value) => decimal::read(value).map(|number| Json::Text(number.as_str().to_owned())),
-        // ASCII only: the mapping of other letters depends on the Unicode version of the day.
+        // ASCII only, because other case mappings depend on the Unicode version.
         (Kind::Currency | Kind::Country, Json::Text(code)) => Some(Json::Text(code.to_ascii_uppercase())),
         (Kind::Instant, Json::Text(text)) => instant::read(text).map(|moment| Json::Text(instant::write(moment))),
         (Kind::Object(table), value) => Some(table.normal(value)),

@@ -1,5 +1,5 @@
-//! The rules that a declaration can give a member, written as its type. Each names the Rust type that the field gets: the limits
-//! belong to what is sent, so that a stored value may be older than they are.
+//! The marker types that declare a field's validation and name its Rust type. Limits apply to
+//! requests only, because a stored value may be older than they are.
 
 use std::marker::PhantomData;
 
@@ -9,17 +9,17 @@ use rust_decimal::Decimal;
 use super::{DecimalRule, Field, Kind, Presence, Sign};
 use crate::json::Json;
 
-/// What a body may say in a member, and what its field holds.
+/// A field's validation rule and Rust type.
 pub trait Rule {
     /// The type of the field.
     type Field: Field;
-    /// The rule as the table has it.
+    /// The rule in the schema.
     const KIND: Kind;
-    /// Whether the member may be left out.
+    /// Whether the field may be left out.
     const PRESENCE: Presence = Presence::Required;
 }
 
-/// Declares rules: their parameters, the type of the field, and the kind.
+/// Declares rules by their parameters, Rust type and kind.
 macro_rules! rules {
     ($($(#[$doc:meta])+ $name:ident $([$($parameter:ident),+])?: $field:ty = $kind:expr;)+) => {$(
         $(#[$doc])+
@@ -36,9 +36,9 @@ macro_rules! rules {
 rules! {
     /// Text of `MIN` to `MAX` characters, kept as sent.
     Text[MIN, MAX]: String = Kind::Text { min: MIN, max: MAX };
-    /// An exact decimal of any sign, with at most so many digits before and after the point.
+    /// An exact decimal with at most `WHOLE` digits before the point and `FRACTION` after it.
     SignedDecimal[WHOLE, FRACTION]: Decimal = Kind::Decimal(DecimalRule::new(WHOLE, FRACTION, Sign::Any));
-    /// An exact decimal from zero on.
+    /// An exact decimal that is not negative.
     UnsignedDecimal[WHOLE, FRACTION]: Decimal = Kind::Decimal(DecimalRule::new(WHOLE, FRACTION, Sign::NotNegative));
     /// An exact decimal greater than zero.
     PositiveDecimal[WHOLE, FRACTION]: Decimal = Kind::Decimal(DecimalRule::new(WHOLE, FRACTION, Sign::Positive));
@@ -50,7 +50,7 @@ rules! {
     UnitCode: String = Kind::Unit;
     /// A date and time with offset; the field holds it in UTC.
     Instant: NaiveDateTime = Kind::Instant;
-    /// An object of any content, up to `BYTES` of canonical JSON.
+    /// A free-form object of up to `BYTES` of canonical JSON.
     Bag[BYTES]: Json = Kind::Bag { max_bytes: BYTES };
 }
 
@@ -59,7 +59,7 @@ impl Rule for bool {
     const KIND: Kind = Kind::Bool;
 }
 
-/// `MIN` to `MAX` elements in an order that is content. A list that may be empty may be absent, which is the same.
+/// An ordered list of `MIN` to `MAX` elements. If it may be empty, it may be absent.
 #[derive(Debug)]
 pub struct List<T, const MIN: usize, const MAX: usize>(PhantomData<T>);
 

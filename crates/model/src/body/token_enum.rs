@@ -1,8 +1,9 @@
-//! Enums whose variants have a text: what a member says in one word. The text stands in one place, its declaration.
+//! Enums whose variants are represented by strings.
 
-/// Declares an enum of which every variant has a text, such as the kind of a line of an order.
+/// Declares an enum with a string for each variant.
 ///
-/// It gets `ALL`, `TEXTS`, `as_str`, `from_text` and `Display`, and a [`body!`](crate::body!) can have a member of it.
+/// It gets `ALL`, `TEXTS`, `as_str`, `from_text` and `Display`, and can be a field of a
+/// [`body!`](crate::body!).
 #[macro_export]
 macro_rules! token_enum {
     ($(#[$meta:meta])* $vis:vis enum $name:ident { $($(#[$doc:meta])* $variant:ident = $text:literal,)+ }) => {

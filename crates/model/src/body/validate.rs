@@ -1,24 +1,24 @@
-//! Validation of a body by its table: every violation at once, each with a JSON Pointer.
+//! Validates a body against its schema, and reports all violations with JSON Pointers.
 //!
-//! A violation in one member never hides a violation in another. Rules that join several members (totals, references between
-//! lines) are the command's own, and run beside these.
+//! A violation in one field never hides another. Cross-field rules run separately.
 
 use super::decimal::{self, Breach};
 use super::{DecimalRule, Field, Kind, Member, Object, Presence, Rule, Sign, Violations, code, instant, is_country};
 use crate::json::Json;
 use crate::money::Currency;
 
-/// The longest member name, in bytes, that a pointer repeats; a longer unknown name is reported at its object.
+/// The longest field name, in bytes, that a pointer repeats. A longer unknown name is reported at
+/// its parent.
 const NAME_IN_POINTER: usize = 200;
 
 impl Object {
-    /// Adds everything that is wrong with `body` and its members, each for itself.
+    /// Adds the violations of each field of `body`.
     pub fn check(&self, body: &Json, violations: &mut Violations) {
         Walk { pointer: String::new(), violations }.object(self, body);
     }
 }
 
-/// The value of a member that keeps its own rule, for the rules that join it with others.
+/// A field's value if it is valid by itself, for use in cross-field rules.
 #[must_use]
 pub fn valid<T: Rule>(value: &Json) -> Option<T::Field> {
     let mut violations = Violations::default();
@@ -26,7 +26,7 @@ pub fn valid<T: Rule>(value: &Json) -> Option<T::Field> {
     if violations.is_empty() { Field::load(Some(value)) } else { None }
 }
 
-/// The walk over a body: where it stands, and what it has found.
+/// The current position in a body, and the violations so far.
 struct Walk<'a> {
     pointer: String,
     violations: &'a mut Violations,
@@ -37,7 +37,7 @@ impl Walk<'_> {
         self.violations.add(self.pointer.as_str(), code, message);
     }
 
-    /// Runs `check` one step further down, at the member or element `step`.
+    /// Runs `check` at the child field or element `step`.
     fn within(&mut self, step: &str, check: impl FnOnce(&mut Self)) {
         let length = self.pointer.len();
         self.pointer.push('/');

@@ -1,30 +1,30 @@
-//! Violations of a body: what is wrong, where, and what would be right.
+//! Validation errors of a request body.
 
 use rust_decimal::Decimal;
 use serde::Serialize;
 
 use crate::money::Currency;
 
-/// One violation of a body. It never repeats the value that was sent, which may be personal.
+/// One validation error. It never quotes the value, which may be personal data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Violation {
     /// Where: a JSON Pointer (RFC 6901) into the body as it was sent; `""` is the whole body.
     pub pointer: String,
     /// Which rule is broken: one of the stable codes in [`code`].
     pub code: &'static str,
-    /// What is allowed, in words for a person.
+    /// A description of what is allowed.
     pub message: String,
 }
 
 impl Violation {
-    /// A broken rule, and where.
+    /// A violation at `pointer`.
     #[must_use]
     pub fn new(pointer: impl Into<String>, code: &'static str, message: impl Into<String>) -> Violation {
         Violation { pointer: pointer.into(), code, message: message.into() }
     }
 }
 
-/// The codes of violations. Clients branch on them, so they are few and never renamed.
+/// The violation codes. Clients branch on them, so they are never renamed.
 pub mod code {
     macro_rules! codes {
         ($($(#[$doc:meta])+ $name:ident = $text:literal;)+) => {
@@ -35,9 +35,9 @@ pub mod code {
     }
 
     codes! {
-        /// A member that must be there is absent or `null`.
+        /// A required field is absent or `null`.
         REQUIRED = "Required";
-        /// A member that is not in the table.
+        /// A field that is not in the schema.
         UNKNOWN_MEMBER = "UnknownMember";
         /// A value of another JSON type.
         WRONG_TYPE = "WrongType";
@@ -51,7 +51,7 @@ pub mod code {
         NOT_A_DECIMAL = "NotADecimal";
         /// A decimal with too many digits before or after the point.
         TOO_MANY_DIGITS = "TooManyDigits";
-        /// A decimal below the least that is allowed.
+        /// A decimal below the minimum.
         TOO_SMALL = "TooSmall";
         /// Not a currency code of ISO 4217 that has a minor unit.
         NOT_A_CURRENCY = "NotACurrency";
@@ -59,7 +59,7 @@ pub mod code {
         NOT_A_COUNTRY = "NotACountry";
         /// Not a date and time of RFC 3339 with an offset.
         NOT_AN_INSTANT = "NotAnInstant";
-        /// Not an address that a browser opens.
+        /// Not an HTTP or HTTPS URL.
         NOT_A_URL = "NotAUrl";
         /// Not a unit of measure code.
         NOT_A_UNIT = "NotAUnit";
@@ -67,9 +67,9 @@ pub mod code {
         TOO_FEW = "TooFew";
         /// An array with too many elements.
         TOO_MANY = "TooMany";
-        /// An open bag with too many bytes.
+        /// A free-form object that is too large.
         TOO_LARGE = "TooLarge";
-        /// A value that must be unique stands twice.
+        /// A duplicate of a value that must be unique.
         NOT_UNIQUE = "NotUnique";
         /// A line id that no line of the order has.
         UNKNOWN_LINE = "UnknownLine";
@@ -77,18 +77,18 @@ pub mod code {
         CYCLIC_PARENT = "CyclicParent";
         /// A total that differs from what the lines add up to.
         TOTALS_DIFFER = "TotalsDiffer";
-        /// A moment that is over by the clock of the database.
+        /// A time that has passed on the database's clock.
         NOT_IN_THE_FUTURE = "NotInTheFuture";
-        /// A quantity of which less is available.
+        /// More than the available quantity.
         NOT_AVAILABLE = "NotAvailable";
-        /// A SKU of which nobody has said what is on hand.
+        /// A SKU without a stock level.
         UNKNOWN_SKU = "UnknownSku";
         /// More violations were found than are listed.
         MORE_FAULTS = "MoreFaults";
     }
 }
 
-/// Violations as they are found, at most [`Violations::LISTED`] of them, so that a bad body of a megabyte has a short answer.
+/// Collects up to [`Violations::LISTED`] violations, so that the error response stays small.
 #[derive(Debug, Default)]
 pub struct Violations {
     listed: Vec<Violation>,
@@ -96,7 +96,7 @@ pub struct Violations {
 }
 
 impl Violations {
-    /// The most violations that are listed one by one.
+    /// The maximum number of violations listed.
     pub const LISTED: usize = 100;
 
     /// Adds a violation; past the limit it is only counted.
@@ -123,7 +123,8 @@ impl Violations {
         self.listed.is_empty()
     }
 
-    /// All violations, in the order found. When there were more than are listed, the last says how many.
+    /// All violations, in the order found. When there were more than are listed, the last says how
+    /// many.
     #[must_use]
     pub fn into_vec(mut self) -> Vec<Violation> {
         if self.unlisted > 0 {

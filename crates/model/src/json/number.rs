@@ -1,27 +1,30 @@
 //! Exact decimal numbers: every spelling of one number has one canonical text.
 //!
-//! The canonical text has no exponent, no trailing zeros after the point, no needless leading zeros and no `-0`. It is
-//! part of the fingerprint, version 1, and therefore frozen. No digit is ever lost: nothing here is a binary float.
+//! The canonical text has no exponent, no trailing zeros after the point, no needless leading zeros
+//! and no `-0`. It is part of the fingerprint, version 1, and therefore frozen. No digit is ever
+//! lost: nothing here is a binary float.
 
 /// An exact decimal, held as its canonical text: `2`, `-0.05`, `1200`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Number(String);
 
 impl Number {
-    /// The most digits of a number, before and after the point together, when written out without an exponent.
-    /// It keeps `1e999999999` from costing a gigabyte, and is far beyond any quantity or amount.
+    /// The maximum digits of a number written without an exponent, so that `1e999999999` cannot
+    /// allocate a gigabyte.
     pub const MAX_DIGITS: i64 = 1_000;
 
-    /// Reads a literal of the grammar of JSON (RFC 8259 section 6). `None` when it has more than [`Number::MAX_DIGITS`].
+    /// Reads a literal of the grammar of JSON (RFC 8259 section 6). `None` when it has more than
+    /// [`Number::MAX_DIGITS`].
     pub(super) fn from_literal(literal: &str) -> Option<Number> {
         let (mantissa, exponent) = literal.split_once(['e', 'E']).unwrap_or((literal, "0"));
-        // An exponent too long for an `i32` is as good as the largest one: the number is zero, or has too many digits.
+        // An exponent that overflows `i32` is saturated: the number is zero, or too long anyway.
         let largest = if exponent.starts_with('-') { i32::MIN } else { i32::MAX };
         written_out(mantissa, exponent.parse().unwrap_or(largest).into(), Self::MAX_DIGITS)
     }
 
-    /// Reads a decimal written as text, `-?[0-9]+(\.[0-9]+)?`: here leading zeros are allowed and an exponent is not.
-    /// Its length is not limited, as it is already written out. `None` for any other text.
+    /// Reads a decimal written as text, `-?[0-9]+(\.[0-9]+)?`: here leading zeros are allowed and
+    /// an exponent is not. Its length is not limited, as it is already written out. `None` for any
+    /// other text.
     #[must_use]
     pub fn from_decimal(text: &str) -> Option<Number> {
         let unsigned = text.strip_prefix('-').unwrap_or(text);
@@ -43,7 +46,8 @@ impl From<u32> for Number {
     }
 }
 
-/// The canonical text of `mantissa` with its point moved by `exponent` digits; `None` when it has more than `limit` digits.
+/// The canonical text of `mantissa` with its point moved by `exponent` digits; `None` when it has
+/// more than `limit` digits.
 fn written_out(mantissa: &str, exponent: i64, limit: i64) -> Option<Number> {
     let (sign, unsigned) = mantissa.strip_prefix('-').map_or(("", mantissa), |unsigned| ("-", unsigned));
     let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));

@@ -1,7 +1,7 @@
-//! The strict parser: one pass, no recursion beyond 64 levels, and a message that says where and what to do.
+//! The strict parser: one pass, bounded depth, and error messages with a position.
 //!
-//! Only the structure is walked here; escapes and the grammar of numbers are left to `serde_json`. No library was found that
-//! refuses duplicate names, bounds the depth and keeps numbers exact whichever features of it are switched on.
+//! Escapes and the number grammar are left to `serde_json`. No library was found that rejects
+//! duplicate names, bounds the depth and keeps numbers exact regardless of its enabled features.
 
 use std::collections::HashSet;
 
@@ -9,52 +9,52 @@ use serde::de::IgnoredAny;
 
 use super::{Json, Name, Number};
 
-/// The most levels of objects and arrays within each other. A deeper body is malformed: no order needs it.
+/// The maximum nesting depth.
 pub const MAX_LEVELS: usize = 64;
 
-/// The most digits that all exponents of a body together may stand for beyond what was sent. A few bytes such as `1e990` are
-/// a thousand digits, and a body of them would be a thousand times as large in memory as on the wire.
-/// A short body may add its own length, or the smaller of these: the limits of a tenant count the bytes on the wire.
+/// Limits how many digits the exponents of one body may expand to. `1e990` is a thousand digits,
+/// while tenant limits count bytes on the wire. A short body may add its own length or the smaller
+/// of these.
 const MAX_DIGITS_ADDED: (usize, usize) = (2 * 1024, 64 * 1024);
 
-/// The most values of a text: as many as fit into a mebibyte. In memory each takes some forty times its two bytes.
+/// The maximum number of values: as many as fit in a mebibyte. Each takes about 80 bytes in memory.
 const MAX_VALUES: usize = 512 * 1024;
 
-/// How much of a member name a message repeats, in characters.
+/// How much of a field name a message repeats, in characters.
 const SHOWN_NAME: usize = 64;
 
-/// Up to so many members of an object their names are compared one by one, which is faster than a set.
+/// Up to this many fields, a linear search for duplicates is faster than a set.
 const FEW_MEMBERS: usize = 32;
 
-/// The bytes are not one unambiguous JSON value. The text says where, what is wrong, and what to do.
+/// The input is not exactly one unambiguous JSON value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}, column {column}: {problem}")]
 pub struct Malformed {
-    /// The line of the fault, from 1.
+    /// The line of the error, from 1.
     pub line: usize,
-    /// The column of the fault in characters, from 1.
+    /// The column of the error in characters, from 1.
     pub column: usize,
-    /// What is wrong and what to do; never a value that was sent, at most the start of a member's name.
+    /// What is wrong and how to fix it. It quotes no value, at most the start of a field name.
     pub problem: String,
 }
 
 /// Reads exactly one JSON value.
 ///
 /// # Errors
-/// [`Malformed`] for bytes that are not UTF-8 or not JSON, a byte order mark, an empty body, anything after the value,
-/// a member name twice in one object, U+0000 or a lone surrogate in any text, numbers of more than
-/// [`Number::MAX_DIGITS`] digits, and more than [`MAX_LEVELS`] levels.
+/// [`Malformed`] for bytes that are not UTF-8 or not JSON, a byte order mark, an empty body,
+/// anything after the value, a field name twice in one object, U+0000 or a lone surrogate in any
+/// text, numbers of more than [`Number::MAX_DIGITS`] digits, and more than [`MAX_LEVELS`] levels.
 pub fn parse(bytes: &[u8]) -> Result<Json, Malformed> {
     parse_up_to(bytes, MAX_VALUES)
 }
 
-/// As [`parse`], for the answer of an ERP or a shop. Several are in memory at a time, so it may have only 200,000 values: enough for
-/// ten sales of a thousand lines.
+/// Like [`parse`], for a response of an ERP or shop. Several are in memory at once, so the limit is
+/// 200,000 values: ten sales of a thousand lines.
 pub fn parse_answer(text: &str) -> Result<Json, Malformed> {
     parse_up_to(text.as_bytes(), 200_000)
 }
 
-/// As [`parse`], for a text with at most so many values.
+/// Like [`parse`], with a limit on the number of values.
 pub fn parse_up_to(bytes: &[u8], max_values: usize) -> Result<Json, Malformed> {
     let text = str::from_utf8(bytes).map_err(|error| {
         let valid = String::from_utf8_lossy(&bytes[..error.valid_up_to()]);
@@ -83,21 +83,21 @@ struct Parser<'a> {
 }
 
 impl Parser<'_> {
-    /// Steps over blanks, and looks at what comes then.
+    /// Skips whitespace and peeks at the next byte.
     fn next(&mut self) -> Option<u8> {
         let rest = &self.text.as_bytes()[self.at..];
         self.at += rest.iter().take_while(|byte| matches!(byte, b' ' | b'\t' | b'\n' | b'\r')).count();
         self.text.as_bytes().get(self.at).copied()
     }
 
-    /// Steps over blanks and over `expected`, and says whether it was there.
+    /// Skips whitespace and consumes `expected` if it is next.
     fn take(&mut self, expected: u8) -> bool {
         let there = self.next() == Some(expected);
         self.at += usize::from(there);
         there
     }
 
-    /// A value that stands inside `levels` objects and arrays.
+    /// Parses a value at nesting depth `levels`.
     fn value(&mut self, levels: usize) -> Result<Json, Malformed> {
         self.values += 1;
         match self.next() {
@@ -128,7 +128,7 @@ impl Parser<'_> {
             }
             let start = self.at;
             let name = self.string()?;
-            if is_twice(&members, &mut names, &name) {
+            if is_duplicate(&members, &mut names, &name) {
                 self.at = start;
                 let shown: String = name.chars().take(SHOWN_NAME).collect();
                 return Err(self.malformed(format!(
@@ -238,8 +238,8 @@ impl Parser<'_> {
     }
 }
 
-/// Whether `members` has the name already. `names` is filled when there are too many to look at each.
-fn is_twice(members: &[(Name, Json)], names: &mut HashSet<String>, name: &str) -> bool {
+/// Whether `members` already has the name. `names` is an index, filled once there are many.
+fn is_duplicate(members: &[(Name, Json)], names: &mut HashSet<String>, name: &str) -> bool {
     if members.len() < FEW_MEMBERS {
         return members.iter().any(|(known, _)| known == name);
     }
@@ -259,7 +259,8 @@ fn malformed_at(text: &str, at: usize, problem: impl Into<String>) -> Malformed 
     }
 }
 
-/// A vector begins with room for four. Nested lists of one would take four times the memory that they need.
+/// A vector starts with capacity four, which would quadruple the memory of nested single-element
+/// arrays.
 fn tight<T>(mut values: Vec<T>) -> Vec<T> {
     if values.len() < 3 {
         values.shrink_to_fit();

@@ -1,7 +1,8 @@
-//! The rules that join several members of an order. Each looks only at members that are well formed themselves, so that
-//! it can run beside the table's own checks and all violations are reported at once.
+//! The cross-field rules of an order. Each considers only fields that are valid by themselves, so
+//! that all violations can be reported at once.
 //!
-//! The rules read the normal form; its pointers are those of the body, as no element of an array is dropped or moved.
+//! The rules read the normal form. Its pointers match the body's, because no array element is
+//! dropped or moved.
 
 use std::collections::{HashMap, HashSet};
 
@@ -9,7 +10,8 @@ use super::{Amount, LineKind, totals};
 use crate::body::{Violations, code, valid};
 use crate::json::Json;
 
-/// The most lines that all discounts name together. Each takes four bytes in a body, and a hundred in each command about the order.
+/// The maximum line references of all discounts together. Each is four bytes on the wire but about
+/// a hundred in memory.
 const MAX_DISCOUNTED: usize = 20_000;
 
 /// Adds the violations of all rules.
@@ -26,7 +28,7 @@ pub(super) fn check(body: &Json, violations: &mut Violations) {
     totals::check(body, lines, violations);
 }
 
-/// Which ids the lines have, and where each stands first and again.
+/// The line ids, with the first and the repeated positions of each.
 struct LineIds<'a> {
     first: HashMap<&'a str, usize>,
     repeated: Vec<usize>,
@@ -52,7 +54,7 @@ impl<'a> LineIds<'a> {
     }
 }
 
-/// What the line is; `None` when it is no line at all, or says something that is not known.
+/// The line's kind, or `None` if the line or its kind is invalid.
 fn kind_of(line: &Json) -> Option<LineKind> {
     line.as_object()?;
     line.get("kind").map_or(Some(LineKind::Product), valid::<LineKind>)
@@ -96,8 +98,7 @@ fn parents_exist(lines: &[Json], ids: &LineIds, violations: &mut Violations) {
     }
 }
 
-/// Follows the parents upwards from every line. A line that was followed once is not followed again, so the whole walk
-/// takes as many steps as there are lines. One violation is reported for each circle.
+/// Reports each cycle of parents once. Every line is visited once, so this is linear.
 fn no_line_is_its_own_parent(lines: &[Json], ids: &LineIds, violations: &mut Violations) {
     let parent_of = |index: usize| ids.first.get(lines[index].text("parentLineId")?).copied();
     let mut followed = HashSet::new();

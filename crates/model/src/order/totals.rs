@@ -1,7 +1,7 @@
-//! The totals of an order against its lines. The sender's figures are kept; they only must not contradict each other.
+//! Checks an order's totals against its lines.
 //!
-//! Every comparison allows one minor unit a line, because shops round line by line or once at the end, and both are right.
-//! A total is checked only where all figures that it is compared with are there.
+//! Each comparison allows one minor unit per line, because shops round per line or per order. A
+//! total is checked only if all figures that it depends on are present.
 
 use rust_decimal::Decimal;
 
@@ -38,7 +38,8 @@ fn digits_fit_the_currency(totals: &Json, currency: Currency, violations: &mut V
     }
 }
 
-/// The tax of all lines. A line without `taxes` has none; a tax without an amount makes the sum unknown.
+/// The tax of all lines. A line without `taxes` has none; a tax without an amount makes the sum
+/// unknown.
 fn tax_of(lines: &[Json]) -> Option<Decimal> {
     let taxes = lines.iter().flat_map(|line| line.get("taxes").and_then(Json::as_array).unwrap_or_default());
     sum(taxes.map(|tax| tax.get("amount").and_then(valid::<Amount>)))

@@ -1,10 +1,11 @@
-//! The faults behind Odoo that are not about the record. An import tells only their words; those of PostgreSQL are in its language.
+//! Recognises errors that are not caused by the record. An import reports only message texts, and
+//! those of PostgreSQL are localised.
 
-/// For each fault, a part of its words in English, German, French, Spanish and Italian.
-const FAULTS: [&[&str]; 9] = [
-    // Two requests met.
+/// Fragments of each transient error in English, German, French, Spanish and Italian.
+const TRANSIENT_ERRORS: [&[&str]; 9] = [
+    // Serialisation failure or deadlock.
     &["serialize access", "serialisieren", "sérialiser", "serializar", "serializzare", "deadlock"],
-    // The disk is full. In every language the words name a file of the database.
+    // Disk full. In every language the message names a database file.
     &["could not extend file", "no space left", "\"base/", "»base/", "« base/", "«base/"],
     &[
         "read-only transaction",
@@ -13,7 +14,7 @@ const FAULTS: [&[&str]; 9] = [
         "de sólo lectura",
         "transazione a sola lettura",
     ],
-    // A statement, or its wait for a lock, took too long.
+    // Statement or lock timeout.
     &[
         "canceling statement",
         "storniere anfrage",
@@ -34,25 +35,26 @@ const FAULTS: [&[&str]; 9] = [
         "memoria esaurita",
         "condivisa esaurita",
     ],
-    // The numbers of transactions have run out, until a vacuum.
+    // Transaction id wraparound.
     &["wraparound", "transaktionsnummernüberlauf", "n'accepte plus de requêtes", "reciclaje de transacciones"],
-    // New code runs before the upgrade of its module has made a column. The statement follows on the next line.
+    // New code runs before its module upgrade has added a column. The SQL follows the newline.
     &["does not exist\n", "existiert nicht\n", "n'existe pas\n", "no existe la columna", "non esiste\n"],
-    // An add-on does not reach a service. These are the ends of Python's classes. Any other error of an add-on is a crash.
+    // An add-on cannot reach a service: suffixes of Python's exception classes.
     &["connectionerror'>", "connectionrefusederror'>", "connectionreseterror'>", "timeouterror'>", "timeout'>"],
 ];
 
-/// Odoo's own code fails: an error of Python's, or a new required column that the running code does not fill yet. Odoo 19 translates
-/// neither.
+/// A Python exception, or a new required column that the running code does not fill yet. Odoo 19
+/// translates neither.
 const CRASHES: [&str; 2] = ["<class '", "Missing required value for the field"];
 
-/// Whether these are the words of a crash. A deploy ends most of them, but one may also come for some orders only and for ever.
-pub(super) fn is_crash(words: &str) -> bool {
-    CRASHES.iter().any(|part| words.contains(part)) && !is_passing(words)
+/// Whether Odoo's own code crashed. A deploy fixes most crashes, but some are permanent for certain
+/// orders.
+pub(super) fn is_crash(message: &str) -> bool {
+    CRASHES.iter().any(|part| message.contains(part)) && !is_transient(message)
 }
 
-/// Whether these are the words of a fault that passes by itself.
-pub(super) fn is_passing(words: &str) -> bool {
-    let words = words.to_lowercase();
-    FAULTS.into_iter().flatten().any(|part| words.contains(part))
+/// Whether the error goes away by itself.
+pub(super) fn is_transient(message: &str) -> bool {
+    let message = message.to_lowercase();
+    TRANSIENT_ERRORS.into_iter().flatten().any(|part| message.contains(part))
 }
