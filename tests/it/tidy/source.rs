@@ -72,11 +72,6 @@ impl Source {
 }
 
 impl Mention {
-    /// Whether these names stand next to each other in it.
-    pub fn has(&self, names: &[&str]) -> bool {
-        self.names.windows(names.len()).any(|window| window == names)
-    }
-
     /// The path as it would be written.
     pub fn text(&self) -> String {
         self.names.join("::")
