@@ -18,46 +18,9 @@ pub(crate) use connector::deadline;
 pub use connector::erp::none::KIND as NO_ERP;
 pub use destination::Destination;
 
-/// Runs a statement about `connections`, or the same about `shop_connections`, which has the same columns. Shops have that table because
-/// version 0.1.0 fails on a row of `connections` whose destination it does not know.
-macro_rules! in_table {
-    ($of_shops:expr, $statement:expr) => {
-        if $of_shops {
-            use crate::db::schema::shop_connections as connections;
-            $statement
-        } else {
-            $statement
-        }
-    };
-}
-
-/// The columns of a [`Connection`], in either table.
-macro_rules! columns {
-    () => {
-        (
-            connections::tenant_id,
-            connections::destination,
-            connections::kind,
-            connections::url,
-            connections::secret_name,
-            connections::options,
-            connections::failures,
-            connections::paused_until,
-            connections::pause_reason,
-            connections::pause_outcome,
-            connections::resting_since,
-            connections::stalled_at,
-            connections::restored_at,
-            connections::polled_until,
-            connections::poll_fault,
-            connections::created_at,
-        )
-    };
-}
-use columns;
-
 /// A destination's settings and circuit breaker.
-#[derive(Clone, Debug, PartialEq, Eq, Queryable)]
+#[derive(Clone, Debug, PartialEq, Eq, Queryable, Selectable)]
+#[diesel(table_name = connections)]
 pub struct Connection {
     /// The tenant whose connection it is.
     pub tenant_id: String,
@@ -107,33 +70,24 @@ impl<'a> From<&'a Connection> for connector::Settings<'a> {
 
 /// The connection of the tenant.
 pub fn find(db: &mut Db, tenant_id: &str, destination: Destination) -> Result<Option<Connection>, DbError> {
-    let found = in_table!(
-        destination.is_shop(),
-        on_db!(db, conn => connections::table
+    let found = on_db!(db, conn => connections::table
         .find((tenant_id, destination))
-        .select(columns!())
+        .select(Connection::as_select())
         .first(conn)
-        .optional())
-    );
+        .optional());
     Ok(found?)
 }
 
 /// The connections of the tenant: to the ERP, to the mail server, then to its shops.
 pub fn all(db: &mut Db, tenant_id: &str) -> Result<Vec<Connection>, DbError> {
-    let mut found = Vec::new();
-    for of_shops in [false, true] {
-        found.extend(in_table!(
-            of_shops,
-            on_db!(&mut *db, conn => connections::table
-            .filter(connections::tenant_id.eq(tenant_id))
-            // A newer version may know another destination.
-            .filter(connections::destination.eq_any(Destination::FIXED).or(connections::destination.like("shop:%")))
-            .order(connections::destination)
-            .select(columns!())
-            .load::<Connection>(conn))
-        )?);
-    }
-    Ok(found)
+    let found = on_db!(db, conn => connections::table
+        .filter(connections::tenant_id.eq(tenant_id))
+        // A newer version may know other destinations.
+        .filter(connections::destination.eq_any(Destination::FIXED).or(connections::destination.like("shop:%")))
+        .order(connections::destination)
+        .select(Connection::as_select())
+        .load(conn));
+    Ok(found?)
 }
 
 /// The destinations that people are shown, given [`all`] connections: ERP and mail server, connected or not, and the shops that are told.
@@ -147,23 +101,17 @@ pub type Resting = (String, String, Option<db::Timestamp>, db::Timestamp, Option
 
 /// The connections of all tenants that send nothing for now.
 pub fn resting(db: &mut Db) -> Result<Vec<Resting>, DbError> {
-    let mut found = Vec::new();
-    for of_shops in [false, true] {
-        found.extend(in_table!(
-            of_shops,
-            on_db!(&mut *db, conn => connections::table
-            .filter(connections::paused_until.is_not_null())
-            .select((
-                connections::tenant_id,
-                connections::destination,
-                connections::resting_since,
-                connections::updated_at,
-                connections::pause_outcome,
-            ))
-            .load::<Resting>(conn))
-        )?);
-    }
-    Ok(found)
+    let found = on_db!(db, conn => connections::table
+        .filter(connections::paused_until.is_not_null())
+        .select((
+            connections::tenant_id,
+            connections::destination,
+            connections::resting_since,
+            connections::updated_at,
+            connections::pause_outcome,
+        ))
+        .load(conn));
+    Ok(found?)
 }
 
 /// Locks the connection of `destination`, and returns it with the database's time. Other relays wait until the transaction ends.
@@ -172,13 +120,10 @@ pub fn lock(
     tenant_id: &str,
     destination: Destination,
 ) -> Result<Option<(Connection, db::Timestamp)>, DbError> {
-    let found = in_table!(
-        destination.is_shop(),
-        locked_on_db!(
-            db,
-            connections::table.find((tenant_id, destination.connection())).select((columns!(), Clock)),
-            (conn, rows) => rows.first(conn).optional()
-        )
+    let found = locked_on_db!(
+        db,
+        connections::table.find((tenant_id, destination.connection())).select((Connection::as_select(), Clock)),
+        (conn, rows) => rows.first(conn).optional()
     );
     Ok(found?.map(|(connection, now): (Connection, _)| (Connection { destination, ..connection }, now)))
 }
@@ -227,19 +172,11 @@ impl Connection {
 /// Replaces the connection in the caller's transaction, with a closed circuit breaker. Returns whether the old connection led elsewhere.
 pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, DbError> {
     // Only a transaction that begins with a write keeps its place on SQLite; the clock is asked for after it.
-    let before: Option<Connection> = in_table!(
-        wanted.destination.is_shop(),
-        on_db!(&mut *db, conn => diesel::delete(
-        connections::table.find((&wanted.tenant_id, wanted.destination)))
-        .returning(columns!())
-        .get_result(conn)
-        .optional())
-    )?;
+    let row = connections::table.find((&wanted.tenant_id, wanted.destination));
+    let before: Option<Connection> = on_db!(&mut *db, conn => diesel::delete(row).returning(Connection::as_returning()).get_result(conn).optional())?;
     let now = db.now()?;
     let same_kind = before.as_ref().filter(|before| before.kind == wanted.kind);
-    in_table!(
-        wanted.destination.is_shop(),
-        on_db!(db, conn => diesel::insert_into(connections::table).values((
+    on_db!(db, conn => diesel::insert_into(connections::table).values((
         connections::tenant_id.eq(&wanted.tenant_id),
         connections::destination.eq(wanted.destination),
         connections::kind.eq(&wanted.kind),
@@ -252,8 +189,7 @@ pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, DbError> {
         connections::polled_until.eq(same_kind.and_then(|before| before.polled_until)),
         connections::created_at.eq(now),
         connections::updated_at.eq(now),
-    )).execute(conn))
-    )?;
+    )).execute(conn))?;
     let leads_to = |one: &Connection| (one.kind.clone(), one.url.clone(), database(&one.options));
     Ok(before.is_some_and(|before| leads_to(&before) != leads_to(wanted)))
 }
@@ -267,9 +203,7 @@ fn database(options: &str) -> Option<String> {
 /// Writes down how the connection does after an attempt: its failures and its pause.
 pub fn save_breaker(db: &mut Db, connection: &Connection, now: db::Timestamp) -> Result<(), DbError> {
     let its_row = (&connection.tenant_id, connection.destination.connection());
-    in_table!(
-        connection.destination.is_shop(),
-        on_db!(db, conn => diesel::update(connections::table.find(its_row))
+    on_db!(db, conn => diesel::update(connections::table.find(its_row))
         .set((
             connections::failures.eq(connection.failures),
             connections::paused_until.eq(connection.paused_until),
@@ -279,24 +213,18 @@ pub fn save_breaker(db: &mut Db, connection: &Connection, now: db::Timestamp) ->
             connections::stalled_at.eq(connection.stalled_at),
             connections::updated_at.eq(now),
         ))
-        .execute(conn))
-    )?;
+        .execute(conn))?;
     Ok(())
 }
 
 /// Ends the pause of every misconfigured connection. What was wrong may have been a setting, and a process that has just started
 /// has read the settings anew. The count of `failures` begins anew, or each such try would double the next pause.
 pub fn try_misconfigured(db: &mut Db, failures: i32) -> Result<(), DbError> {
-    for of_shops in [false, true] {
-        in_table!(
-            of_shops,
-            on_db!(&mut *db, conn => diesel::update(connections::table
+    on_db!(db, conn => diesel::update(connections::table
         .filter(connections::pause_outcome.eq(Outcome::Misconfigured))
         .filter(connections::paused_until.gt(Clock.nullable())))
         .set((connections::paused_until.eq(Clock.nullable()), connections::failures.eq(failures)))
-        .execute(conn))
-        )?;
-    }
+        .execute(conn))?;
     Ok(())
 }
 

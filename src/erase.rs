@@ -123,7 +123,7 @@ fn what_is_open(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<Option
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(&order.order_id))
         .filter(outbox::state.eq_any(State::open()))
-        .select((messages::kind(), outbox::state))
+        .select((outbox::kind, outbox::state))
         .first(conn)
         .optional())?;
     Ok(open.map(|(kind, state)| format!("its message '{kind}' is {state}")))
@@ -231,7 +231,7 @@ fn erase_words(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<(), DbE
     let told: Vec<(String, String, db::Timestamp)> = on_db!(&mut *db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(&order.order_id))
-        .select((outbox::message_id, messages::kind(), outbox::created_at))
+        .select((outbox::message_id, outbox::kind, outbox::created_at))
         .load(conn))?;
     for (message_id, kind, created_at) in told {
         // What only a newer version knows, it alone can write without the person.

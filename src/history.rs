@@ -16,7 +16,7 @@ use crate::message::{self, Message};
 use crate::on_db;
 use crate::order::rows;
 use crate::outbox::audit_log::{self, Decision};
-use crate::outbox::{Kind, attempt, kind};
+use crate::outbox::{Kind, attempt};
 use crate::payment::{Payment, PaymentRow};
 use crate::refund::{self, Refund};
 use crate::shipment::{self, Shipment};
@@ -225,7 +225,7 @@ fn attempts(db: &mut Db, tenant_id: &str, operation_ids: &[String]) -> Result<Ve
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::operation_id.eq_any(operation_ids))
         .filter(outbox::kind.eq_any(Kind::known()))
-        .select((outbox::message_id, outbox::operation_id, kind()))
+        .select((outbox::message_id, outbox::operation_id, outbox::kind))
         .load(conn))?;
     let message_ids: Vec<String> = sent.iter().map(|(message_id, ..)| message_id.clone()).collect();
     let attempts = attempt::of_messages(db, tenant_id, &message_ids)?;

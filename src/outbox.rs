@@ -92,7 +92,7 @@ impl State {
 /// What a message tells, and whom.
 ///
 /// A newer version of the program may write kinds and destinations that this one does not know. They are passed over: this version
-/// reads `kind` and `channel` as types only of rows that it has filtered, as by [`Kind::known`].
+/// reads `kind` and `destination` as types only of rows that it has filtered, as by [`Kind::known`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, AsExpression, FromSqlRow)]
 #[diesel(sql_type = Text)]
 pub enum Kind {
@@ -141,16 +141,6 @@ impl Kind {
         }
     }
 
-    /// The text of the column `kind`. Version 0.1.0 cannot list unknown kinds, so a newer kind is stored as an older kind that changes no
-    /// order. [`kind`] restores the real kind from the destination.
-    fn column(self) -> &'static str {
-        match self {
-            Kind::Erp(Notice::RefundCreated) | Kind::Shipped => Notice::PaymentReceived.as_str(),
-            Kind::CancelledAtErp => Kind::Mail.as_str(),
-            other => other.as_str(),
-        }
-    }
-
     /// The kind that has this text.
     #[must_use]
     pub fn from_text(text: &str) -> Option<Kind> {
@@ -167,12 +157,4 @@ impl Kind {
 /// SQL for the bytes of a message. Neither database reads the text for that.
 fn size() -> SqlLiteral<Integer> {
     sql("octet_length(outbox.payload)")
-}
-
-/// SQL for the real [`Kind`] of a message, from the columns `kind` and `channel`.
-pub fn kind() -> SqlLiteral<Text> {
-    sql(
-        "CASE WHEN outbox.channel = 'erp.refund' THEN 'refund.created' WHEN outbox.channel NOT LIKE 'shop:%' THEN outbox.kind \
-         WHEN outbox.kind = 'payment.received' THEN 'order.shipped' ELSE 'order.cancelled_at_erp' END",
-    )
 }

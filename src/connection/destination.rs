@@ -22,7 +22,7 @@ pub enum Destination {
     /// The customer, by e-mail.
     Mail,
     /// The tenant's ERP, for refunds alone: an ERP that takes no credit notes takes orders all the same. They go by its
-    /// connection. Version 0.1.0 ignores these messages.
+    /// connection.
     Refunds,
     /// One of the tenant's shops, such as `shop:woocommerce/sk`.
     Shop(ArrayString<{ SHOP.len() + 64 }>),

@@ -29,7 +29,7 @@ fn is_due(now: Timestamp) -> _ {
 pub fn due(db: &mut Db, kinds: &[&str]) -> Result<Vec<Connection>, DbError> {
     let now = db.now()?;
     let all = table.filter(destination.eq(Destination::Erp)).filter(kind.eq_any(kinds)).filter(is_due(now));
-    Ok(on_db!(db, conn => all.select(super::columns!()).load(conn))?)
+    Ok(on_db!(db, conn => all.select(Connection::as_select()).load(conn))?)
 }
 
 /// Begins a poll, unless another process was faster. Returns until when the changes are known, and the time. The first poll begins at

@@ -126,7 +126,6 @@ diesel::table! {
         tenant_id -> Text,
         message_id -> Text,
         operation_id -> Text,
-        #[sql_name = "channel"]
         destination -> Text,
         kind -> Text,
         order_id -> Text,
@@ -163,7 +162,6 @@ diesel::table! {
 diesel::table! {
     connections (tenant_id, destination) {
         tenant_id -> Text,
-        #[sql_name = "channel"]
         destination -> Text,
         kind -> Text,
         url -> Nullable<Text>,
@@ -178,29 +176,6 @@ diesel::table! {
         pause_outcome -> Nullable<Text>,
         restored_at -> Nullable<Timestamp>,
         next_poll_at -> Nullable<Timestamp>,
-        polled_until -> Nullable<Timestamp>,
-        poll_fault -> Nullable<Text>,
-        stalled_at -> Nullable<Timestamp>,
-    }
-}
-
-diesel::table! {
-    shop_connections (tenant_id, destination) {
-        tenant_id -> Text,
-        #[sql_name = "channel"]
-        destination -> Text,
-        kind -> Text,
-        url -> Nullable<Text>,
-        secret_name -> Nullable<Text>,
-        options -> Text,
-        failures -> Integer,
-        paused_until -> Nullable<Timestamp>,
-        pause_reason -> Nullable<Text>,
-        created_at -> Timestamp,
-        updated_at -> Timestamp,
-        resting_since -> Nullable<Timestamp>,
-        pause_outcome -> Nullable<Text>,
-        restored_at -> Nullable<Timestamp>,
         polled_until -> Nullable<Timestamp>,
         poll_fault -> Nullable<Text>,
         stalled_at -> Nullable<Timestamp>,

@@ -24,21 +24,17 @@ struct DueConnection {
 /// `max_delay` is that of [`LeasePolicy`](super::lease::LeasePolicy).
 pub fn connections(db: &mut Db, max_delay: Duration) -> Result<Vec<(String, Destination)>, DbError> {
     let (now, too_far) = (db.clock(Duration::ZERO), db.clock(max_delay));
-    let due_at = |destination: &str, table: &str, is_its_row: &str| {
+    let due_at = |destination: &str, is_its_row: &str| {
         let [is_due, is_too_far] = conditions(("connections.tenant_id", destination), &now, &too_far);
         format!(
-            "SELECT connections.tenant_id, {destination} AS destination FROM {table} AS connections \
+            "SELECT connections.tenant_id, {destination} AS destination FROM connections \
              WHERE {is_its_row} \
              AND (connections.paused_until IS NULL OR connections.paused_until <= {now} OR connections.paused_until > {too_far}) \
              AND ({is_due} OR {is_too_far})"
         )
     };
-    let fixed = Destination::FIXED.iter().map(|destination| {
-        let is_its_row = format!("connections.channel = '{}'", destination.connection());
-        due_at(&format!("'{destination}'"), "connections", &is_its_row)
-    });
-    let shops = due_at("connections.channel", "shop_connections", "1 = 1");
-    let query = fixed.chain([shops]).collect::<Vec<_>>().join(" UNION ALL ");
+    let refunds = due_at(&format!("'{}'", Destination::Refunds), "connections.destination = 'erp'");
+    let query = format!("{} UNION ALL {refunds}", due_at("connections.destination", "1 = 1"));
     let rows: Vec<DueConnection> = on_db!(db, conn => diesel::sql_query(query).load(conn))?;
     let known = |row: DueConnection| Some((row.tenant_id, Destination::from_text(&row.destination)?));
     Ok(rows.into_iter().filter_map(known).collect())
@@ -77,7 +73,7 @@ fn conditions((tenant_id, destination): (&str, &str), now: &str, too_far: &str) 
         let looks = [State::Waiting, State::Leased].map(|state| {
             format!(
                 "(SELECT {end}(outbox.next_attempt_at) FROM outbox WHERE outbox.tenant_id = {tenant_id} \
-                 AND outbox.channel = {destination} AND {PENDING} AND outbox.state = '{}') {bound}",
+                 AND outbox.destination = {destination} AND {PENDING} AND outbox.state = '{}') {bound}",
                 state.as_str()
             )
         });

@@ -8,7 +8,7 @@ use diesel::prelude::*;
 use diesel::sql_types::Bool;
 
 use super::lease::PENDING;
-use super::{Kind, State, kind};
+use super::{Kind, State};
 use crate::body::Body;
 use crate::connection::{self, Destination, NO_ERP};
 use crate::db::schema::outbox;
@@ -183,7 +183,7 @@ struct NewMessage {
     message_id: String,
     operation_id: String,
     destination: Destination,
-    kind: &'static str,
+    kind: Kind,
     order_id: String,
     position: i64,
     state: State,
@@ -210,7 +210,7 @@ fn append(
         message_id: message_id.clone(),
         operation_id: cause.operation_id.to_owned(),
         destination,
-        kind: kind.column(),
+        kind,
         order_id: order_id.to_owned(),
         position,
         state: State::Waiting,
@@ -358,14 +358,14 @@ pub fn backlog(db: &mut Db) -> Result<Vec<Backlog>, DbError> {
 pub fn repeat(db: &mut Db, cause: Cause<'_>, message_id: &str) -> Result<(), DbError> {
     let (kind, destination, order_id, position, payload): (Kind, Destination, String, i64, String) = on_db!(&mut *db, conn => outbox::table
         .find((cause.tenant_id, message_id))
-        .select((self::kind(), outbox::destination, outbox::order_id, outbox::position, outbox::payload))
+        .select((outbox::kind, outbox::destination, outbox::order_id, outbox::position, outbox::payload))
         .first(conn))?;
     let row = NewMessage {
         tenant_id: cause.tenant_id.to_owned(),
         message_id: new_message_id(),
         operation_id: cause.operation_id.to_owned(),
         destination,
-        kind: kind.column(),
+        kind,
         order_id,
         position,
         state: State::Waiting,

@@ -12,12 +12,11 @@ use std::time::Duration;
 use std::{mem, slice};
 
 use diesel::dsl::{case_when, sql};
-use diesel::expression::SqlLiteral;
 use diesel::prelude::*;
 use diesel::sql_types::{BigInt, Bool, Integer, Text};
 
 use super::circuit_breaker::{self, Breaker, Probe};
-use super::{Kind, State, attempt, due, kind, ordering};
+use super::{Kind, State, attempt, due, ordering};
 use crate::connection::outcome::Outcome;
 use crate::connection::{self, Connection, Destination};
 use crate::db::schema::outbox;
@@ -67,7 +66,6 @@ pub struct LeasePolicy {
 struct Due {
     message_id: String,
     operation_id: String,
-    #[diesel(select_expression = kind(), select_expression_type = SqlLiteral<Text>)]
     kind: Kind,
     order_id: String,
     state: State,

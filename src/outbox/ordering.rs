@@ -7,11 +7,9 @@
 use std::time::Duration;
 
 use diesel::dsl::sum;
-use diesel::expression::SqlLiteral;
 use diesel::prelude::*;
-use diesel::sql_types::Text;
 
-use super::{State, kind};
+use super::State;
 use crate::connection::outcome::Outcome;
 use crate::connection::{self, Destination};
 use crate::db::schema::{orders, outbox};
@@ -30,7 +28,6 @@ struct OpenMessage {
     order_id: String,
     message_id: String,
     /// As text: a newer version of the program may have kinds of its own, and only that version can deliver them.
-    #[diesel(select_expression = kind(), select_expression_type = SqlLiteral<Text>)]
     kind: String,
     state: State,
     last_outcome: Option<Outcome>,

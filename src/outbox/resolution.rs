@@ -1,13 +1,11 @@
 //! Manual resolution: a person decides about an operation that waits for one. Find and lock it, decide about its message or its refused
 //! order, and write into the audit log who decided what, when and why.
 
-use diesel::expression::SqlLiteral;
 use diesel::prelude::*;
-use diesel::sql_types::Text;
 
 use super::audit_log::{self, Entry};
 use super::transition::{self, Transition};
-use super::{Kind, State, kind, refused};
+use super::{Kind, State, refused};
 use crate::connection::Destination;
 use crate::db::schema::{operations, outbox};
 use crate::db::{self, Db, DbError};
@@ -180,7 +178,6 @@ pub struct Undelivered {
     /// Its name.
     pub message_id: String,
     /// What it tells.
-    #[diesel(select_expression = kind(), select_expression_type = SqlLiteral<Text>)]
     pub kind: Kind,
     destination: Destination,
 }

@@ -10,7 +10,7 @@ use diesel::dsl::sql;
 use diesel::prelude::*;
 use diesel::sql_types::Bool;
 
-use super::{Kind, kind};
+use super::Kind;
 use crate::connection::outcome::Outcome;
 use crate::db::schema::{attempts, operations, orders, outbox};
 use crate::db::{self, Db, DbError};
@@ -212,7 +212,7 @@ fn messages(db: &mut Db, tenant_id: &str, operation_ids: &[&str]) -> Result<Hash
         .filter(outbox::kind.eq_any(Kind::known()))
         .select((
             outbox::operation_id,
-            (kind(), outbox::unknown_since, outbox::elsewhere, attempts::outcome.nullable(), attempts::detail.nullable()),
+            (outbox::kind, outbox::unknown_since, outbox::elsewhere, attempts::outcome.nullable(), attempts::detail.nullable()),
         ))
         .load(conn))?;
     Ok(rows.into_iter().collect())

@@ -5,4 +5,4 @@ mod citus;
 mod failover;
 mod pooler;
 mod statistics;
-mod upgrade;
+pub mod upgrade;

@@ -76,7 +76,7 @@ fn sell(dialect: Dialect) {
 fn ship_and_cancel((tryton, to_erp): (&Tryton, &Wire), database: &Database, shop: &Shop, [mugs, other]: [&str; 2]) {
     let to_shop = Wire::to(shop.address());
     tell(database, to_shop.address());
-    let heard = || database.count("outbox WHERE channel = 'shop:shop' AND state = 'delivered'");
+    let heard = || database.count("outbox WHERE destination = 'shop:shop' AND state = 'delivered'");
     let reaches_the_shop = |act: &mut dyn FnMut()| {
         let (before, lost) = (heard(), to_erp.lost());
         to_shop.lose_the_answer_to("/order-service");

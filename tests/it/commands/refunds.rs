@@ -76,7 +76,7 @@ on_both_databases! {
         let order_id = order(&world, "o1", "39.90").await;
         for (key, bytes) in [("1", (8 << 20) - 1), ("2", 4 << 20)] {
             refund(&teller, key, &order_id, "0.01", None).await.expect(201);
-            world.database().execute(&format!("UPDATE outbox SET payload = '{}' WHERE channel = 'erp.refund'", "x".repeat(bytes)));
+            world.database().execute(&format!("UPDATE outbox SET payload = '{}' WHERE destination = 'erp.refund'", "x".repeat(bytes)));
         }
         assert_eq!(refund(&teller, "more", &order_id, "0.01", None).await.expect(409).error(), "RefundTooHigh");
         assert_eq!(world.count("refunds"), 2);

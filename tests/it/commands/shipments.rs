@@ -176,7 +176,7 @@ on_both_databases! {
 
     async fn an_order_of_which_something_has_left_is_not_replaced(world: World) {
         let warehouse = warehouse(&world);
-        world.database().execute("INSERT INTO connections (tenant_id, channel, kind, options, failures, created_at, updated_at) \
+        world.database().execute("INSERT INTO connections (tenant_id, destination, kind, options, failures, created_at, updated_at) \
             SELECT tenant_id, 'erp', 'none', '{}', 0, created_at, created_at FROM tenants WHERE tenant_id = 'acme'");
         let order_id = order(&world).await;
         ship(&warehouse, "s1", &order_id, "OUT/1", &json!([{"lineId": "a", "qty": 1}])).await.expect(201);

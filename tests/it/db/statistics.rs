@@ -25,10 +25,7 @@ fn each_index_of_a_table_that_grows_has_statistics() {
          AND tbl_name NOT LIKE '%diesel%' ORDER BY 1",
     );
     let without: Vec<&str> = without.iter().filter_map(|row| row["tbl_name"].as_str()).collect();
-    assert_eq!(
-        without,
-        ["api_keys", "clients", "connections", "desk_sessions", "shop_connections", "shops", "tenants"]
-    );
+    assert_eq!(without, ["api_keys", "clients", "connections", "desk_sessions", "shops", "tenants"]);
 }
 
 #[test]
@@ -61,7 +58,7 @@ on_postgres! {
         let without: Vec<&str> = without.iter().filter_map(|row| row["relname"].as_str()).collect();
         assert_eq!(
             without,
-            ["api_keys", "clients", "connections", "desk_sessions", "orders_to_name", "shop_connections", "shops", "tenants"]
+            ["api_keys", "clients", "connections", "desk_sessions", "shops", "tenants"]
         );
     }
 }

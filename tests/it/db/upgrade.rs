@@ -1,72 +1,129 @@
-//! A database that the version before has written: it is served as it is, what was recorded is replayed, and what waits is
-//! delivered. `upgrade/version_before.sql` has one order that waits for the ERP with a payment behind it, and one refusal.
-//!
-//! And a database that the version after has changed, while this one serves it.
+//! Upgrades: databases written by version 0.1 (see `upgrade/README.md`) are replayed and delivered
+//! after the migrations, and this version keeps serving while a newer one adds to the schema.
 
 use order_service::db::migrate;
+use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::harness::database::{Database, Dialect};
 use crate::harness::erp::FakeErp;
-use crate::harness::http::Caller;
+use crate::harness::http::{Caller, send};
 use crate::harness::orders::Tally;
 use crate::harness::process::Process;
-use crate::harness::relay::{HandRelay, create, shop_with};
+use crate::harness::relay::{HandRelay, create, make_due_on, shop_with};
 use crate::harness::rival::Rival;
 use crate::harness::settings::config;
+use crate::harness::smtp::FakeSmtp;
 use crate::harness::wait::until;
 use crate::harness::world::{World, on_both_databases, on_postgres};
 
-const WRITTEN_BEFORE: &str = include_str!("upgrade/version_before.sql");
+const DIALECTS: [Dialect; 2] = [Dialect::Sqlite, Dialect::Postgres];
 
-/// The API key that the file knows.
-const API_KEY: &str = "osk_9ed6381f1ffb63bc3b594d2085acc7fa9ae5d9d2e3611dba7b8252d2a7c17740";
-
-/// What the version before answered to the order.
-const ANSWER: &str = r#"{"status":"accepted","orderId":"ord_01a28356fdb873b6aa3d285f3118a72a","operationId":"op_5097a670eef514b76316615d5527c278","links":{"self":"/v1/orders/ord_01a28356fdb873b6aa3d285f3118a72a","operation":"/v1/operations/op_5097a670eef514b76316615d5527c278"}}"#;
-
-#[tokio::test]
-async fn a_database_of_the_version_before_is_served_replayed_and_delivered() {
-    let database = Database::empty(Dialect::Sqlite);
-    database.execute(WRITTEN_BEFORE);
-    let erp = FakeErp::start();
-    database.execute(&format!(
-        "UPDATE operations SET replay_until = '2999-01-01 00:00:00', remember_until = '2999-01-01 00:00:00' WHERE completed_at IS NOT NULL; \
-         UPDATE connections SET url = '{}'",
-        erp.url()
-    ));
-    let process = Process::serve(database.url(), &[("ORDERS_RELAY", "off")]);
-    let shop = Caller::new(process.address(), Some(API_KEY.to_owned()));
-
-    let order: Value = serde_json::from_str(include_str!("../../payloads/rich_order.json")).expect("it is JSON");
-    let again = shop.post("/v1/orders", "rich", &order).await.expect(201);
-    assert_eq!((again.text().as_str(), again.header("idempotent-replayed")), (ANSWER, Some("true")));
-    let refused = shop.post("/v1/orders", "refused", &json!({"currency": "EUR"})).await.expect(400);
-    assert_eq!((refused.error().as_str(), refused.header("idempotent-replayed")), ("InvalidRequest", Some("true")));
-    assert_eq!(database.count("orders"), 1);
-
-    process.terminate();
-    let relay = HandRelay::on(&database, &[]);
-    assert_eq!((relay.step().await, relay.step().await), (1, 1));
-    assert_eq!((erp.orders().len(), erp.payments().len()), (1, 1));
-    assert_eq!(database.rows("SELECT status FROM orders")[0]["status"], "confirmed");
+/// Loads the saved database of version 0.1 and migrates it. Also returns the recording of the
+/// requests that produced it. Stored responses are made to last, so today's date does not matter.
+pub fn upgraded(dialect: Dialect) -> (Database, Value) {
+    let (dump, recording) = match dialect {
+        Dialect::Sqlite => (include_str!("upgrade/sqlite.sql"), include_str!("upgrade/sqlite.json")),
+        Dialect::Postgres => (include_str!("upgrade/postgres.sql"), include_str!("upgrade/postgres.json")),
+    };
+    let database = Database::empty(dialect);
+    database.execute(dump);
+    database.execute(
+        "UPDATE operations SET replay_until = '2999-01-01 00:00:00', remember_until = '2999-01-01 00:00:00' \
+         WHERE completed_at IS NOT NULL",
+    );
+    migrate(&config(database.url(), &[]).database).expect("the migrations apply to a 0.1 database");
+    (database, serde_json::from_str(recording).expect("the recording is JSON"))
 }
 
-/// The version before called an order done that waited for an ERP to come. It is not, and can still turn out otherwise.
+fn text(value: &Value) -> &str {
+    value.as_str().expect("a string")
+}
+
+#[tokio::test]
+async fn stored_responses_replay_byte_for_byte() {
+    for dialect in DIALECTS {
+        let (database, recording) = upgraded(dialect);
+        let process = Process::serve(database.url(), &[]);
+        let effects = || ["operations", "orders", "outbox"].map(|table| database.count(table));
+        let before = effects();
+        for recorded in recording["requests"].as_array().expect("a list") {
+            let api_key = text(&recording["apiKeys"][text(&recorded["tenant"])]);
+            let method: Method = text(&recorded["method"]).parse().expect("an HTTP method");
+            let mut request = Caller::new(process.address(), Some(api_key.to_owned()))
+                .request(method, text(&recorded["path"]))
+                .header("Content-Type", "application/json")
+                .header("Idempotency-Key", text(&recorded["idempotencyKey"]))
+                .body(text(&recorded["body"]).to_owned());
+            for (name, value) in recorded["headers"].as_object().expect("an object") {
+                request = request.header(name, text(value));
+            }
+            let replay = send(request).await;
+            let response = json!({
+                "status": replay.status.as_u16(),
+                "contentType": replay.header("content-type"),
+                "location": replay.header("location"),
+                "body": replay.text(),
+            });
+            assert_eq!(response, recorded["response"], "{dialect:?}");
+            assert_eq!(replay.header("idempotent-replayed"), Some("true"), "{recorded}");
+        }
+        assert_eq!(effects(), before);
+    }
+}
+
+#[tokio::test]
+async fn each_waiting_message_is_delivered_once() {
+    for dialect in DIALECTS {
+        let (database, _) = upgraded(dialect);
+        let (erp, mail) = (FakeErp::start(), FakeSmtp::start());
+        database.execute(&format!(
+            "UPDATE connections SET url = CASE kind WHEN 'smtp' THEN '{}' ELSE '{}' END; \
+             UPDATE outbox SET next_attempt_at = '2000-01-01 00:00:00' WHERE state = 'leased'",
+            mail.url(),
+            erp.url(),
+        ));
+        let parked = || database.rows("SELECT message_id FROM outbox WHERE state = 'parked' ORDER BY 1");
+        let parked_before = parked();
+        let pending = "outbox WHERE state IN ('waiting', 'leased')";
+        let webhooks =
+            database.rows(&format!("SELECT message_id, payload FROM {pending} AND destination <> 'mail' ORDER BY 1"));
+
+        // Version 0.1 sent this order and never saw the response. A second POST would be a duplicate.
+        let arrived = webhooks.iter().find(|row| text(&row["payload"]).contains("web/unknown-arrived"));
+        let arrived = arrived.expect("the fixture has this order");
+        let address = erp.url().split('/').nth(2).and_then(|host| host.parse().ok()).expect("an address");
+        let payload = text(&arrived["payload"]).to_owned();
+        Caller::new(address, None).post_bytes("/", text(&arrived["message_id"]), payload).await.expect(200);
+
+        let relay = HandRelay::on(&database, &[("ORDERS_ERP_SETTLE", "0s")]);
+        while database.count(pending) > 0 {
+            make_due_on(&database);
+            assert_ne!(relay.step().await, 0, "{dialect:?}: the relay skips a waiting message");
+        }
+
+        let posts = erp.requests("POST").into_iter();
+        let mut sent: Vec<Value> =
+            posts.map(|post| json!({"message_id": post.header("idempotency-key"), "payload": post.body})).collect();
+        sent.sort_by_key(|post| post["message_id"].to_string());
+        assert_eq!(sent, webhooks, "{dialect:?}");
+        assert_eq!(mail.mails().len(), 1);
+        assert_eq!(parked(), parked_before);
+        assert_eq!(database.count("operations WHERE status = 'processing'"), 0);
+    }
+}
+
 #[test]
-fn an_operation_that_was_final_before_its_message_is_open_again() {
-    let database = Database::empty(Dialect::Sqlite);
-    database.execute(WRITTEN_BEFORE);
-    database.execute(
-        "DELETE FROM connections; UPDATE operations SET status = 'succeeded', completed_at = created_at, \
-         replay_until = created_at, remember_until = created_at WHERE status = 'processing'",
-    );
-    migrate(&config(database.url(), &[]).database)
-        .expect("the migrations apply to what the version before has written");
-    let open =
-        "SELECT status, completed_at, remember_until FROM operations WHERE command <> 'orders.create' OR error IS NULL";
-    let waits = json!({"status": "processing", "completed_at": null, "remember_until": null});
-    assert_eq!(database.rows(open), [waits.clone(), waits]);
+fn messages_are_stored_under_their_own_kind() {
+    for dialect in DIALECTS {
+        let (database, _) = upgraded(dialect);
+        for row in database.rows("SELECT kind, payload FROM outbox") {
+            let payload: Value = serde_json::from_str(text(&row["payload"])).expect("a payload is JSON");
+            assert_eq!(row["kind"], payload["type"]);
+        }
+        let waiting = database.rows("SELECT DISTINCT kind FROM outbox WHERE state = 'waiting'");
+        assert_eq!(waiting.len(), 8, "the fixture has a waiting message of every kind: {waiting:?}");
+    }
 }
 
 on_both_databases! {

@@ -114,10 +114,10 @@ on_both_databases! {
             create(&caller, "1").await;
         }
         world.database().execute(
-            "UPDATE connections SET channel = 'fax' WHERE tenant_id = 'd-channel'; \
-             UPDATE outbox SET channel = 'fax' WHERE tenant_id = 'd-channel'; \
-             INSERT INTO connections (tenant_id, channel, kind, options, created_at, updated_at) \
-             SELECT 'acme', channel, kind, options, created_at, updated_at FROM connections WHERE channel = 'fax'",
+            "UPDATE connections SET destination = 'fax' WHERE tenant_id = 'd-channel'; \
+             UPDATE outbox SET destination = 'fax' WHERE tenant_id = 'd-channel'; \
+             INSERT INTO connections (tenant_id, destination, kind, options, created_at, updated_at) \
+             SELECT 'acme', destination, kind, options, created_at, updated_at FROM connections WHERE destination = 'fax'",
         );
         let (_, operation_id) = create(&shop, "1").await;
         let settings: Vec<(&str, &str)> = FAST.iter().copied().chain([SECRET, ("ORDERS_RETRY_BASE", "1h"), ("ORDERS_RETRY_CAP", "1h")]).collect();

@@ -127,7 +127,7 @@ pub fn make_due(world: &World) {
 pub fn make_due_on(database: &Database) {
     database.execute(
         "UPDATE outbox SET next_attempt_at = '2000-01-01 00:00:00' WHERE state = 'waiting'; \
-         UPDATE connections SET paused_until = NULL; UPDATE shop_connections SET paused_until = NULL",
+         UPDATE connections SET paused_until = NULL",
     );
 }
 

@@ -238,8 +238,8 @@ on_both_databases! {
         let (message_id, operation_id) = ask(&shop, "m", &order_id, "order-confirmation").await;
         relay.step().await;
         assert_eq!(relay.step().await, 0, "while it is paused nothing is sent");
-        let paused = world.rows("SELECT channel, pause_reason FROM connections WHERE paused_until IS NOT NULL");
-        assert_eq!(paused, [json!({"channel": "mail", "pause_reason": "the mail server answered 535: wrong password"})]);
+        let paused = world.rows("SELECT destination, pause_reason FROM connections WHERE paused_until IS NOT NULL");
+        assert_eq!(paused, [json!({"destination": "mail", "pause_reason": "the mail server answered 535: wrong password"})]);
         make_due(&world);
         assert_eq!(relay.step().await, 1);
         assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("sent".into(), "succeeded".into()));

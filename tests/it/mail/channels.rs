@@ -80,8 +80,8 @@ on_both_databases! {
         let (message_id, operation_id) = ask(&shop, "m", &order_id, "order-cancelled").await;
         let answer = shop.post(&format!("/v1/orders/{order_id}/cancel"), "c", &json!({})).await.expect(200).json();
         assert_eq!(answer["status"], "cancelled");
-        let states = world.rows("SELECT channel, state FROM outbox ORDER BY channel");
-        assert_eq!(states, [json!({"channel": "erp", "state": "withdrawn"}), json!({"channel": "mail", "state": "waiting"})]);
+        let states = world.rows("SELECT destination, state FROM outbox ORDER BY destination");
+        assert_eq!(states, [json!({"destination": "erp", "state": "withdrawn"}), json!({"destination": "mail", "state": "waiting"})]);
         crate::harness::smtp::connect_mail(&world, TENANT, &server);
         relay.drain(&world).await;
         assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("sent".into(), "succeeded".into()));

@@ -89,7 +89,7 @@ on_both_databases! {
         let again = shop.post("/v1/messages", "to-5", &body).await.expect(409);
         assert_eq!((&again.body, again.header("idempotent-replayed")), (&refused.body, Some("true")));
         assert_eq!(world.count("messages"), 0);
-        assert_eq!(world.rows("SELECT count(*) AS mails FROM outbox WHERE channel = 'mail'"), [json!({"mails": 0})]);
+        assert_eq!(world.rows("SELECT count(*) AS mails FROM outbox WHERE destination = 'mail'"), [json!({"mails": 0})]);
     }
 
     async fn nothing_that_a_customer_writes_becomes_a_header(world: World) {

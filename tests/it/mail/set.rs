@@ -26,7 +26,7 @@ on_both_databases! {
         let (done, said) = run(&check, &settings);
         assert!(!done && said.contains("the mail server answered 535: wrong password") && !said.contains(SECRET.1), "{said}");
         assert_eq!((server.conversations(), server.mails().len()), (2, 0));
-        let rows = format!("{:?}", world.rows("SELECT channel, kind, url, secret_name, options FROM connections"));
+        let rows = format!("{:?}", world.rows("SELECT destination, kind, url, secret_name, options FROM connections"));
         assert!(rows.contains(SECRET.0) && rows.contains("orders@shop.example") && !rows.contains(SECRET.1), "{rows}");
         for (arguments, settings, wrong) in [
             (&set[..], &settings[1..], "the variable ORDERS_SECRET_HOOK is not set"),

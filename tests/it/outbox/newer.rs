@@ -12,12 +12,12 @@ on_both_databases! {
         let shop = shop_with(&world, &erp, "lookup");
         let (first, first_operation) = create(&shop, "1").await;
         relay.drain(&world).await;
-        let newer = |name: &str, kind: &str, channel: &str| format!(
-            "INSERT INTO outbox (tenant_id, message_id, operation_id, channel, kind, order_id, position, state, payload, created_at) \
-             SELECT tenant_id, '{name}', operation_id, '{channel}', '{kind}', order_id, 2, 'waiting', '{{}}', created_at \
+        let newer = |name: &str, kind: &str, destination: &str| format!(
+            "INSERT INTO outbox (tenant_id, message_id, operation_id, destination, kind, order_id, position, state, payload, created_at) \
+             SELECT tenant_id, '{name}', operation_id, '{destination}', '{kind}', order_id, 2, 'waiting', '{{}}', created_at \
              FROM outbox WHERE kind = 'order.created'; "
         );
-        let connected = "INSERT INTO connections (tenant_id, channel, kind, options, created_at, updated_at) \
+        let connected = "INSERT INTO connections (tenant_id, destination, kind, options, created_at, updated_at) \
             SELECT tenant_id, 'fax', 'fax', '{}', created_at, updated_at FROM connections";
         let rows = [newer("to the ERP", "order.dreamt", "erp"), newer("elsewhere", "parcel.dreamt", "fax")].concat();
         world.database().execute(&(rows + connected));

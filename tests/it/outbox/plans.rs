@@ -29,7 +29,7 @@ fn fill(database: &Database) {
     };
     database.execute(&format!(
         "{few} INSERT INTO tenants (tenant_id) SELECT 'idle' || n FROM n; INSERT INTO tenants (tenant_id) VALUES ('busy'); \
-         INSERT INTO connections (tenant_id, channel, kind, options, created_at, updated_at) \
+         INSERT INTO connections (tenant_id, destination, kind, options, created_at, updated_at) \
          SELECT tenant_id, 'erp', 'sandbox', '{{}}', {now}, {now} FROM tenants; \
          {many} {waiting}; {many} {paid}; {many} {done}",
         few = numbers(1_000),

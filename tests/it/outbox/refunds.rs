@@ -47,8 +47,8 @@ on_both_databases! {
         let refund_id = world.rows("SELECT refund_id FROM refunds")[0]["refund_id"].clone();
         assert_eq!(message, json!({"type": "refund.created", "reference": "web/one", "orderId": order_id, "earlierRefunds": [],
             "refund": {"refundId": refund_id, "orderId": order_id, "amount": "5", "currency": "EUR", "externalRefundId": "r1"}}));
-        // The version before passes over this destination, and can read this kind.
-        assert_eq!(world.rows("SELECT channel, kind FROM outbox WHERE channel <> 'erp'"), [json!({"channel": "erp.refund", "kind": "payment.received"})]);
+        let stored = world.rows("SELECT destination, kind FROM outbox WHERE destination <> 'erp'");
+        assert_eq!(stored, [json!({"destination": "erp.refund", "kind": "refund.created"})]);
     }
 
     async fn an_erp_that_lets_no_refund_in_still_gets_orders(world: World) {

@@ -131,8 +131,7 @@ on_both_databases! {
             json!(["OUT/2", "N2", "", "", [{"item_id": 108, "qty": 2}, {"item_id": 109, "qty": 1}, {"item_id": 110, "qty": 1}]]),
         ]);
         assert_eq!(["PUT fulfillments", "POST shipment-trackings", "POST notes"].map(|name| sold.shop.requests(name)), [2, 0, 0]);
-        // What version 0.1.0 reads holds nothing that it does not know.
-        assert_eq!((world.count("connections"), world.count("outbox WHERE kind NOT IN ('order.created', 'payment.received')")), (1, 0));
+        assert_eq!(world.rows("SELECT DISTINCT kind FROM outbox WHERE destination LIKE 'shop:%'"), [json!({"kind": "order.shipped"})]);
     }
 
     async fn an_older_shop_that_wraps_its_fulfillments_shows_each_parcel_once(world: World) {
@@ -257,7 +256,7 @@ on_both_databases! {
         sold.shop.with(|shop| shop.only_reads = true);
         sold.ship("OUT/1", json!({})).await;
         // As if the parcels of other orders had just failed.
-        world.database().execute("UPDATE shop_connections SET failures = 4");
+        world.database().execute("UPDATE connections SET failures = 4 WHERE destination LIKE 'shop:%'");
         for _ in 0..3 {
             sold.step().await;
         }

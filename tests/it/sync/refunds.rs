@@ -71,7 +71,7 @@ on_both_databases! {
             ["11.25", "1 kus späť", [{"lineId": "108", "qty": "1", "amount": "11.24"}]],
         ]));
         relay.drain(&world).await;
-        assert_eq!(world.rows("SELECT state FROM outbox WHERE channel = 'erp.refund'"), vec![json!({"state": "delivered"}); 2]);
+        assert_eq!(world.rows("SELECT state FROM outbox WHERE destination = 'erp.refund'"), vec![json!({"state": "delivered"}); 2]);
     }
 
     async fn all_refunds_that_wait_for_a_shop_follow_its_first_answer_and_one_without_an_answer_keeps_nobody_asking(world: World) {
