@@ -53,6 +53,7 @@ pub use enqueue::{
 pub use ordering::{bytes_of_refunds, count_of_order, make_next_due};
 pub use relay::Relay;
 pub use retry::Plan;
+pub use stuck::IssueCode;
 
 /// Why an order is not replaced while its hand-over is under way or in doubt.
 pub const MAY_BE_THERE: &str = "The ERP may have this order already; cancel it and send a new one.";

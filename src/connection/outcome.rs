@@ -17,7 +17,7 @@ text_enum! {
         Conflict = "conflict",
         /// [`Failure::NotDelivered`], [`Failure::Crashed`] and [`Failure::NoDestination`].
         NotDelivered = "not_delivered",
-        /// [`Failure::Unavailable`].
+        /// [`Failure::Unavailable`] and [`Failure::StaleLookup`].
         Unavailable = "unavailable",
         /// [`Failure::Misconfigured`], [`Failure::Unauthorized`] and [`Failure::Unreachable`].
         Misconfigured = "misconfigured",
@@ -39,7 +39,7 @@ impl Outcome {
                 Outcome::Misconfigured
             }
             Err(Failure::NotDelivered(_) | Failure::Crashed(_) | Failure::NoDestination) => Outcome::NotDelivered,
-            Err(Failure::Unavailable { .. }) => Outcome::Unavailable,
+            Err(Failure::Unavailable { .. } | Failure::StaleLookup) => Outcome::Unavailable,
             Err(Failure::Unknown(_)) => Outcome::Unknown,
         }
     }

@@ -6,9 +6,7 @@ use std::time::Duration;
 use diesel::prelude::*;
 
 use super::{Connection, Destination};
-use crate::db::schema::connections::{
-    self, destination, kind, next_poll_at, poll_fault, polled_until, table, tenant_id,
-};
+use crate::db::schema::connections::{destination, kind, next_poll_at, poll_fault, polled_until, table, tenant_id};
 use crate::db::{Db, DbError, Timestamp};
 use crate::on_db;
 

@@ -156,6 +156,7 @@ diesel::table! {
         outcome -> Nullable<Text>,
         detail -> Nullable<Text>,
         trace_id -> Text,
+        code -> Nullable<Text>,
     }
 }
 

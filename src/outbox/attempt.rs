@@ -12,11 +12,15 @@ use crate::on_db;
 /// How many attempts of a message people see.
 const SHOWN: i32 = 100;
 
-/// The `detail` of an attempt whose look-up has found nothing within the settle window.
-pub(super) const NOT_FOUND_YET: &str = "not found yet, but the other side may still be working on it";
-
-/// The `detail` of an attempt whose lease another relay has taken over.
-pub(super) const TAKEN_OVER: &str = "the relay stopped before it knew the outcome";
+crate::text_enum! {
+    /// Marks the attempts with an unknown outcome that later attempts depend on.
+    pub(super) enum AttemptCode {
+        /// A lookup found nothing. The first such attempt starts the settle window.
+        NotFound = "not_found",
+        /// The lease expired, and another relay took the message over.
+        TakenOver = "taken_over",
+    }
+}
 
 /// One attempt as it stands.
 #[derive(Clone, Debug, Queryable, Selectable)]
@@ -58,7 +62,7 @@ pub(super) fn begin(db: &mut Db, tenant_id: &str, message_ids: &[String], now: d
 pub(super) fn end(
     db: &mut Db,
     (tenant_id, message_ids): (&str, &[String]),
-    outcome: Outcome,
+    (outcome, code): (Outcome, Option<AttemptCode>),
     detail: &str,
     now: db::Timestamp,
 ) -> Result<(), DbError> {
@@ -73,44 +77,26 @@ pub(super) fn end(
         .set((
             attempts::ended_at.eq(now),
             attempts::outcome.eq(outcome),
+            attempts::code.eq(code),
             attempts::detail.eq(&detail),
         ))
         .execute(conn))?;
     Ok(())
 }
 
-/// Whether this attempt stands as [`TAKEN_OVER`].
+/// Whether this attempt stands as [`AttemptCode::TakenOver`].
 pub(super) fn is_taken_over(db: &mut Db, leased: &Leased) -> Result<bool, DbError> {
     let attempt = attempts::table.find((&leased.tenant_id, &leased.message_id, leased.number));
-    Ok(on_db!(db, conn => attempt.filter(attempts::detail.eq(TAKEN_OVER)).count().get_result::<i64>(conn))? == 1)
+    Ok(on_db!(db, conn => attempt.filter(attempts::code.eq(AttemptCode::TakenOver)).count().get_result::<i64>(conn))?
+        == 1)
 }
 
 /// Replaces the `unknown` that another relay has written for this attempt.
 pub(super) fn correct(db: &mut Db, leased: &Leased, outcome: Outcome, detail: &str) -> Result<(), DbError> {
     on_db!(db, conn => diesel::update(attempts::table.find((&leased.tenant_id, &leased.message_id, leased.number)))
-        .set((attempts::outcome.eq(outcome), attempts::detail.eq(detail)))
+        .set((attempts::outcome.eq(outcome), attempts::code.eq(None::<AttemptCode>), attempts::detail.eq(detail)))
         .execute(conn))?;
     Ok(())
-}
-
-/// How many of the last attempts of a message were `misconfigured` in the way of `detail`. Its first words tell a refused key from a
-/// wrong name or certificate, whose quick tries must not make a pause long.
-pub(super) fn misconfigured_like(
-    db: &mut Db,
-    (tenant_id, message_id): (&str, &str),
-    detail: &str,
-) -> Result<u32, DbError> {
-    let details: Vec<Option<String>> = on_db!(db, conn => attempts::table
-        .filter(attempts::tenant_id.eq(tenant_id))
-        .filter(attempts::message_id.eq(message_id))
-        .filter(attempts::outcome.eq(Outcome::Misconfigured))
-        .order(attempts::number.desc())
-        // More doublings reach any cap.
-        .limit(32)
-        .select(attempts::detail)
-        .load(conn))?;
-    let is_alike = |earlier: &&String| earlier.split(' ').take(2).eq(detail.split(' ').take(2));
-    Ok(u32::try_from(details.iter().flatten().take_while(is_alike).count()).unwrap_or_default())
 }
 
 /// When a look-up first found nothing, since the outcome of a message is unknown. A time in the future was written by a wrong clock.
@@ -120,7 +106,7 @@ pub(super) fn not_found_since(db: &mut Db, leased: &Leased) -> Result<Option<db:
     let times: Vec<Option<db::Timestamp>> = on_db!(db, conn => attempts::table
         .filter(attempts::tenant_id.eq(&leased.tenant_id))
         .filter(attempts::message_id.eq(&leased.message_id))
-        .filter(attempts::detail.eq(NOT_FOUND_YET))
+        .filter(attempts::code.eq(AttemptCode::NotFound))
         .select(attempts::ended_at)
         .load(conn))?;
     Ok(times.into_iter().flatten().filter(|at| (unknown_since..=leased.leased_at).contains(at)).min())

@@ -4,14 +4,13 @@ use std::future::{Future, ready};
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
-use super::attempt::NOT_FOUND_YET;
 use super::lease::Leased;
 use super::report::Report;
 use crate::config::RetryPolicy;
 use crate::connection::outcome::{Failure, Receipt};
 use crate::db;
+use crate::erp::Verification;
 use crate::erp::http::nothing_changed;
-use crate::erp::{FROM_A_CACHE, Verification};
 use crate::idempotency::Retention;
 
 /// Looks up and sends messages at one destination. Only the relay retries. Each request ends by `until`.
@@ -183,7 +182,7 @@ async fn knock<T: Transport>(transport: &T, message: &T::Message, time: Time<'_>
         return Ok(());
     }
     match transport.look(message, time.request_deadline()).await.map_err(nothing_changed) {
-        Err(failure @ (Failure::NotDelivered(_) | Failure::Unavailable { .. })) => Err(failure),
+        Err(failure @ (Failure::NotDelivered(_) | Failure::Unavailable { .. } | Failure::StaleLookup)) => Err(failure),
         _ => Ok(()),
     }
 }
@@ -257,15 +256,13 @@ async fn look_first<T: Transport>(
         }
         Ok(None) if verification == Verification::LookThenSend || window_ends <= leased.leased_at => Ok(()),
         Ok(None) => {
-            let report = Report::still_unknown(leased, NOT_FOUND_YET);
+            let report = Report::still_unknown(leased, "not found yet, but the other side may still be working on it");
             // The window begins when the first such answer is written down, in a moment.
             let first_ends = leased.not_found_since.is_none().then(|| time.now() + MOMENT + time.policy.settle_window);
-            Err(Box::new(Report { not_before: first_ends.max(Some(window_ends)), ..report }))
+            Err(Box::new(Report { not_before: first_ends.max(Some(window_ends)), not_found: true, ..report }))
         }
         // It is no sign of a frozen ERP. A new window would meet the next such answer at its end, for ever.
-        Err(Failure::Unavailable { detail, .. }) if detail == FROM_A_CACHE => {
-            Err(Box::new(Report::still_unknown(leased, detail)))
-        }
+        Err(stale @ Failure::StaleLookup) => Err(Box::new(Report::still_unknown(leased, stale.to_string()))),
         // The other side's time for the first request begins anew. A balancer may say anything for an ERP that is frozen.
         Err(failure) => {
             let (has_stalled, since) = (time.has_stalled(&failure), leased.unknown_since.map(|_| time.now()));

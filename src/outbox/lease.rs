@@ -289,7 +289,8 @@ fn take_over(db: &mut Db, connection: &Connection, due: Due, now: db::Timestamp)
     // window begins now, and not at the end of the lease.
     let lost_at = due.next_attempt_at;
     let key = (connection.tenant_id.as_str(), slice::from_ref(&due.message_id));
-    attempt::end(db, key, Outcome::Unknown, attempt::TAKEN_OVER, lost_at)?;
+    let result = (Outcome::Unknown, Some(attempt::AttemptCode::TakenOver));
+    attempt::end(db, key, result, "the relay stopped before it knew the outcome", lost_at)?;
     let due =
         Due { spent: due.spent + 1, spent_since: due.spent_since.or(Some(lost_at)), unknown_since: Some(now), ..due };
     on_db!(db, conn => diesel::update(outbox::table.find((&connection.tenant_id, &due.message_id)))

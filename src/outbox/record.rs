@@ -99,13 +99,7 @@ fn record<'a>(
     let mut plans = Vec::new();
     for FinishedAttempt { leased, report } in &ended {
         attempt::forget_unseen(db, (tenant_id, &leased.message_id), leased.number)?;
-        let misconfigured = match &report.answer {
-            Err(Failure::Misconfigured(detail) | Failure::Unauthorized(detail)) => {
-                attempt::misconfigured_like(db, (tenant_id, &leased.message_id), detail)?
-            }
-            _ => 0,
-        };
-        let plan = retry::plan(report, (leased, misconfigured), &policy.retry, random()?, now);
+        let plan = retry::plan(report, leased, &policy.retry, random()?, now);
         plans.push((leased, &report.answer, plan));
     }
     let mut written = write(db, tenant_id, &plans, now)?;
@@ -184,6 +178,7 @@ fn surely_did_not_arrive(answer: &Result<Receipt, Failure>) -> bool {
             | Failure::Misconfigured(_)
             | Failure::Unauthorized(_)
             | Failure::Unreachable(_)
+            | Failure::StaleLookup
             | Failure::NoDestination,
         ) => true,
         Ok(_) | Err(Failure::Refused(_) | Failure::Conflict(_) | Failure::Unknown(_)) => false,
@@ -199,16 +194,17 @@ pub fn write(
     ended: &[(&Leased, &Result<Receipt, Failure>, Plan)],
     now: db::Timestamp,
 ) -> Result<Vec<String>, DbError> {
-    let mut alike: Vec<(MessageChange, String, Vec<&Leased>)> = Vec::new();
+    let mut alike: Vec<(MessageChange, (Option<attempt::AttemptCode>, String), Vec<&Leased>)> = Vec::new();
     for (leased, answer, plan) in ended {
-        let (change, detail) = (MessageChange::by(leased, answer, plan, now), outcome::detail(answer));
+        let code = plan.not_found.then_some(attempt::AttemptCode::NotFound);
+        let (change, detail) = (MessageChange::by(leased, answer, plan, now), (code, outcome::detail(answer)));
         match alike.iter_mut().find(|(other, said, _)| (*other, said) == (change, &detail)) {
             Some((.., leases)) => leases.push(leased),
             None => alike.push((change, detail, vec![leased])),
         }
     }
     let mut written = Vec::new();
-    for (change, detail, leases) in alike {
+    for (change, (code, detail), leases) in alike {
         let message_ids: Vec<String> = on_db!(&mut *db, conn => diesel::update(outbox::table
             .filter(outbox::tenant_id.eq(tenant_id))
             .filter(outbox::message_id.eq_any(leases.iter().map(|leased| &leased.message_id)))
@@ -217,7 +213,7 @@ pub fn write(
             .set(change)
             .returning(outbox::message_id)
             .get_results(conn))?;
-        attempt::end(db, (tenant_id, &message_ids), change.last_outcome, &detail, now)?;
+        attempt::end(db, (tenant_id, &message_ids), (change.last_outcome, code), &detail, now)?;
         written.extend(message_ids);
     }
     Ok(written)
@@ -244,7 +240,13 @@ fn end_doubt(
     if ended == 1 {
         attempt::correct(db, leased, Outcome::of(answer), &outcome::detail(answer))?;
         let under_way = (leased.tenant_id.as_str(), slice::from_ref(&leased.message_id));
-        attempt::end(db, under_way, Outcome::Unknown, "the outcome of the attempt before has become known", now)?;
+        attempt::end(
+            db,
+            under_way,
+            (Outcome::Unknown, None),
+            "the outcome of the attempt before has become known",
+            now,
+        )?;
     }
     Ok(ended == 1)
 }
@@ -261,8 +263,13 @@ pub(super) fn give_back(
         // Their transaction holds this lock until it has ended.
         connection::lock(db, tenant_id, *destination)?;
         let now = db.now()?;
-        let waiting =
-            |unknown_since| Plan { state: State::Waiting, next_attempt_at: now, unknown_since, counts: false };
+        let waiting = |unknown_since| Plan {
+            state: State::Waiting,
+            next_attempt_at: now,
+            unknown_since,
+            counts: false,
+            not_found: false,
+        };
         let plans: Vec<_> = unsent.iter().map(|leased| (leased, &answer, waiting(leased.unknown_since))).collect();
         write(db, tenant_id, &plans, now).map(drop)
     })

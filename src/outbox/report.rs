@@ -8,6 +8,7 @@ use crate::db;
 
 /// The result of an attempt.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Report {
     /// What the other side said; or why it was not asked.
     pub(super) answer: Result<Receipt, Failure>,
@@ -15,6 +16,8 @@ pub(super) struct Report {
     pub(super) unknown_since: Option<db::Timestamp>,
     /// The end of the settle window, after a look-up that has found nothing: do not retry earlier.
     pub(super) not_before: Option<db::Timestamp>,
+    /// Whether a lookup found nothing inside the settle window.
+    pub(super) not_found: bool,
     /// The shortest pause after this failure.
     pub(super) least_pause: Duration,
     /// Nobody but a person can find out.
@@ -31,6 +34,7 @@ impl Report {
             answer,
             unknown_since,
             not_before: None,
+            not_found: false,
             least_pause: Duration::ZERO,
             ask_a_person: false,
             is_only_proof: false,
@@ -52,6 +56,7 @@ impl Report {
                 | Failure::NotDelivered(_)
                 | Failure::Crashed(_)
                 | Failure::Unavailable { .. }
+                | Failure::StaleLookup
                 | Failure::NoDestination,
             ) => before,
         };

@@ -30,17 +30,19 @@ pub struct Plan {
     pub unknown_since: Option<db::Timestamp>,
     /// Whether the attempt counts against the message's budget.
     pub counts: bool,
+    /// Whether a lookup found nothing inside the settle window.
+    pub not_found: bool,
 }
 
-/// What follows an attempt. `misconfigured`: how many earlier attempts of the message ended so, if this one did.
-pub(super) fn plan(
-    report: &Report,
-    (leased, misconfigured): (&Leased, u32),
-    retry: &RetryPolicy,
-    random: u64,
-    now: db::Timestamp,
-) -> Plan {
-    let in_state = |state| Plan { state, next_attempt_at: now, unknown_since: report.unknown_since, counts: false };
+/// What follows an attempt.
+pub(super) fn plan(report: &Report, leased: &Leased, retry: &RetryPolicy, random: u64, now: db::Timestamp) -> Plan {
+    let in_state = |state| Plan {
+        state,
+        next_attempt_at: now,
+        unknown_since: report.unknown_since,
+        counts: false,
+        not_found: report.not_found,
+    };
     match &report.answer {
         Ok(_) => in_state(State::Delivered),
         // What happened in the ERP stays true whatever the shop says, and no client is there to hear of a refusal.
@@ -60,15 +62,15 @@ pub(super) fn plan(
             in_state(State::Waiting)
         }
         // Perhaps only the permission for credit notes is missing, so only the refund waits.
-        Err(failure @ (Failure::Misconfigured(_) | Failure::Unauthorized(_))) => {
-            let per_doubling = if matches!(failure, Failure::Unauthorized(_)) { 1 } else { PROBES_PER_DOUBLING };
-            let pause = probe_after(retry, misconfigured / per_doubling + 1, random);
+        Err(Failure::Misconfigured(_) | Failure::Unauthorized(_)) => {
+            let pause = probe_after(retry, leased.number.unsigned_abs(), random);
             Plan { next_attempt_at: now + pause, ..in_state(State::Waiting) }
         }
         Err(
             failure @ (Failure::NotDelivered(_)
             | Failure::Crashed(_)
             | Failure::Unavailable { .. }
+            | Failure::StaleLookup
             | Failure::Unknown(_)),
         ) => {
             // The connection was known to be down, or says when it will be back. So this failure does not count as an attempt; only the

@@ -27,6 +27,26 @@ crate::token_enum! {
     }
 }
 
+crate::token_enum! {
+    /// Why a message needs attention. It follows from the message's row, so it is not stored.
+    pub enum IssueCode {
+        /// The ERP rejected the order.
+        OrderRejected = "order_rejected",
+        /// The ERP rejected a payment or a refund, or a shop rejected a notification.
+        MessageRejected = "message_rejected",
+        /// The message is held back because the ERP does not have its order.
+        OrderNotExported = "order_not_exported",
+        /// The destination holds conflicting data, or the stored message cannot be read.
+        Conflict = "delivery_conflict",
+        /// The message may have arrived, and the service cannot find out.
+        OutcomeUnknown = "outcome_unknown",
+        /// The message may have arrived at the address that the connection had before.
+        DestinationChanged = "destination_changed",
+        /// The retry budget is used up. The message certainly did not arrive.
+        RetriesExhausted = "retries_exhausted",
+    }
+}
+
 /// Something that waits for a person.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stuck {
@@ -48,6 +68,22 @@ pub struct Stuck {
     pub unknown_since: Option<db::Timestamp>,
     /// Whether it may have arrived at an ERP that was connected before: then nobody but a person can look.
     pub elsewhere: bool,
+}
+
+impl Stuck {
+    /// The stable code of this issue.
+    #[must_use]
+    pub fn code(&self) -> IssueCode {
+        match self.last_outcome {
+            _ if self.reason == Reason::Refused => IssueCode::OrderRejected,
+            _ if self.unknown_since.is_some() && self.elsewhere => IssueCode::DestinationChanged,
+            Some(Outcome::Conflict) => IssueCode::Conflict,
+            _ if self.unknown_since.is_some() => IssueCode::OutcomeUnknown,
+            Some(Outcome::Refused) => IssueCode::MessageRejected,
+            Some(_) => IssueCode::RetriesExhausted,
+            None => IssueCode::OrderNotExported,
+        }
+    }
 }
 
 /// A place in the list.

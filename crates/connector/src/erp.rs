@@ -34,7 +34,6 @@ pub mod webhook;
 pub use changes::{ChangedSale, Changes, Contents};
 pub use listing::{Listed, Listing};
 pub use sale_options::Target;
-pub use webhook::FROM_A_CACHE;
 
 /// One kind of ERP: declares its `erp set` options and opens gateways. A driver lives as long as
 /// the process and holds the shared state of its gateways.

@@ -1,106 +1,147 @@
-//! What becomes of a message that was sent: `Result<Receipt, Failure>`, of every gateway and of the mail server alike. The relay
-//! decides by it, and the attempt is written down from it.
+//! The result of sending a message, for every connector: `Result<Receipt, Failure>`.
 
 use std::time::Duration;
 
-/// The other side has it.
+/// The destination has the message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Receipt {
-    /// The ERP's own name of the order, where it told one.
+    /// The ERP's number for the order, if it returned one.
     pub erp_reference: Option<String>,
     /// Whether it was there before this attempt.
     pub before: bool,
-    /// A short sentence for people.
+    /// A short explanation for operators.
     pub detail: &'static str,
 }
 
 impl Receipt {
-    /// The ERP has cancelled the order, as it was told.
+    /// The ERP has cancelled the order.
     pub const CANCELLED: Receipt = Receipt { erp_reference: None, before: false, detail: "the ERP has cancelled it" };
 
     /// The ERP had cancelled the order before.
     pub const CANCELLED_BEFORE: Receipt =
         Receipt { before: true, detail: "the ERP had cancelled it already", ..Receipt::CANCELLED };
 
-    /// The ERP has no such order, so that there is nothing to cancel.
+    /// The ERP has no such order, so there is nothing to cancel.
     pub const NOTHING_TO_CANCEL: Receipt =
         Receipt { before: true, detail: "the ERP has no such order", ..Receipt::CANCELLED };
 
-    /// The ERP has taken it in this attempt.
+    /// The ERP accepted it in this attempt.
     #[must_use]
     pub fn created(erp_reference: Option<String>) -> Receipt {
         Receipt { erp_reference, before: false, detail: "the ERP has taken it" }
     }
 
-    /// The ERP had it before, from an earlier attempt whose answer was lost.
+    /// The ERP had it before, from an earlier attempt whose response was lost.
     #[must_use]
     pub fn already_there(erp_reference: Option<String>) -> Receipt {
         Receipt { erp_reference, before: true, detail: "the ERP had it already" }
     }
 }
 
-/// Why something did not come about. The text is for people, one short sentence, without secrets.
+/// The five kinds of failure. The relay's retry policy is a table over them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FailureKind {
+    /// The destination rejected the message, and would do so again.
+    Rejected,
+    /// The destination's data contradicts the message. An operator has to look.
+    Conflict,
+    /// The connection is set up wrongly. Nothing happened, and the message is not at fault.
+    Misconfigured,
+    /// The message certainly had no effect, so it is safe to send again.
+    NotSent,
+    /// The message may have had its effect.
+    Unknown,
+}
+
+/// Why a request failed. The text is for operators, and must not contain secrets.
+///
+/// Variants of one [`FailureKind`] differ in how soon the relay tries again, never in whether that
+/// is safe. Report [`Failure::Unknown`] whenever the request may have had an effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
-    /// The other side said no, and will say no again.
+    /// The destination rejected the message, and would do so again.
     #[error("{0}")]
     Refused(String),
-    /// The ERP has something else under our name or does not take the next step, or the stored message cannot be read. A person has to look.
+    /// The ERP has something else under our reference or does not take the next step, or the stored
+    /// message is unreadable.
     #[error("{0}")]
     Conflict(String),
-    /// A setting or a permission is wrong, here or there. Surely nothing was done.
+    /// A setting or a permission is wrong, on either side.
     #[error("{0}")]
     Misconfigured(String),
-    /// The other side does not accept the key or the password. Surely nothing was done, but further tries may lock the account.
+    /// The credentials were rejected. Further attempts may lock the account.
     #[error("{0}")]
     Unauthorized(String),
-    /// The host name leads nowhere, the certificate is not accepted, or something else answers at the address, as a proxy does during a
-    /// deploy; or a mail server takes no mail of this sender for now. Surely nothing was done.
+    /// The hostname does not resolve, the certificate is invalid, something else responds at the
+    /// address, or a mail server does not accept this sender at the moment.
     #[error("{0}")]
     Unreachable(String),
-    /// Surely not arrived.
+    /// The request certainly did not arrive.
     #[error("{0}")]
     NotDelivered(String),
-    /// The other side is there, but its own code has failed at this message. Surely nothing was done. Other messages may get through, so
-    /// only this one pauses.
+    /// The destination is up, but its code failed on this message without any effect. Other messages
+    /// may get through.
     #[error("{0}")]
     Crashed(String),
-    /// The other side did nothing and asks us to come back.
+    /// The destination did nothing, and asks for a later retry.
     #[error("{detail}")]
     Unavailable {
         /// What it said.
         detail: String,
-        /// When it wants to be asked again, as it said it.
+        /// Its `Retry-After`, if any.
         retry_after: Option<Duration>,
     },
-    /// The tenant has no ERP, and is to have none; or a shop is not to be told.
+    /// A lookup's "not found" came from a cache, and may predate the order. It proves nothing.
+    #[error("the lookup's 404 is too old by its Age header; if this repeats, disable caching of lookups")]
+    StaleLookup,
+    /// The connection is of the kind `none`: the tenant has no ERP, or the shop is not notified.
     #[error("the connection is of the kind 'none', so nobody is told")]
     NoDestination,
-    /// Nobody here knows whether it was done.
+    /// The request may have had its effect.
     #[error("{0}")]
     Unknown(String),
 }
 
-/// The sentence for people about it.
-#[must_use]
-pub fn detail(answer: &Result<Receipt, Failure>) -> String {
-    answer.as_ref().map_or_else(|failure| storable(&failure.to_string()), |taken| taken.detail.to_owned())
+impl Failure {
+    /// What the failure means for the message.
+    #[must_use]
+    pub fn kind(&self) -> FailureKind {
+        match self {
+            Failure::Refused(_) => FailureKind::Rejected,
+            Failure::Conflict(_) => FailureKind::Conflict,
+            Failure::Misconfigured(_) | Failure::Unauthorized(_) | Failure::Unreachable(_) => {
+                FailureKind::Misconfigured
+            }
+            Failure::NotDelivered(_)
+            | Failure::Crashed(_)
+            | Failure::Unavailable { .. }
+            | Failure::StaleLookup
+            | Failure::NoDestination => FailureKind::NotSent,
+            Failure::Unknown(_) => FailureKind::Unknown,
+        }
+    }
 }
 
-/// A text with words of the other side, as a row and a line of the log can hold it: 2,000 characters at most, and without U+0000,
-/// which PostgreSQL refuses.
+/// The explanation of a result, for operators.
 #[must_use]
-pub fn storable(words: &str) -> String {
-    words.chars().filter(|character| *character != '\0').take(2_000).collect()
+pub fn detail(result: &Result<Receipt, Failure>) -> String {
+    result.as_ref().map_or_else(|failure| storable(&failure.to_string()), |receipt| receipt.detail.to_owned())
 }
 
-/// The most characters of such a sentence that an attempt keeps.
+/// Makes a destination's text fit for a row or a log line: at most 2,000 characters, and without
+/// U+0000, which PostgreSQL rejects.
+#[must_use]
+pub fn storable(text: &str) -> String {
+    text.chars().filter(|character| *character != '\0').take(2_000).collect()
+}
+
+/// The most characters of an explanation that are stored with an attempt.
 pub const MAX_DETAIL: usize = 500;
 
 /// Truncates the destination's text to half of [`MAX_DETAIL`].
 #[must_use]
-pub fn shortened(words: &str) -> String {
-    words.chars().take(MAX_DETAIL / 2).collect()
+pub fn shortened(text: &str) -> String {
+    text.chars().take(MAX_DETAIL / 2).collect()
 }
 
 #[cfg(test)]
@@ -108,7 +149,7 @@ mod tests {
     use super::{Failure, detail};
 
     #[test]
-    fn the_words_of_the_other_side_fit_into_a_row() {
+    fn a_destinations_text_fits_into_a_row() {
         assert_eq!(detail(&Err(Failure::Misconfigured("\0č".repeat(100_000)))), "č".repeat(2_000));
     }
 }

@@ -156,7 +156,7 @@ fn of_the_shop(mut failure: Failure) -> Failure {
         | Failure::Crashed(detail)
         | Failure::Unavailable { detail, .. }
         | Failure::Unknown(detail) => *detail = detail.replace("the ERP", "the shop"),
-        Failure::NoDestination => {}
+        Failure::NoDestination | Failure::StaleLookup => {}
     }
     failure
 }

@@ -1,7 +1,8 @@
 //! Upgrades: databases written by version 0.1 (see `upgrade/README.md`) are replayed and delivered
 //! after the migrations, and this version keeps serving while a newer one adds to the schema.
 
-use order_service::db::migrate;
+use order_service::db::{Db, migrate};
+use order_service::outbox::stuck;
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -123,6 +124,36 @@ fn messages_are_stored_under_their_own_kind() {
         }
         let waiting = database.rows("SELECT DISTINCT kind FROM outbox WHERE state = 'waiting'");
         assert_eq!(waiting.len(), 8, "the fixture has a waiting message of every kind: {waiting:?}");
+    }
+}
+
+#[test]
+fn stored_sentences_become_codes() {
+    for dialect in DIALECTS {
+        let (database, _) = upgraded(dialect);
+        let counts = ["not_found", "taken_over"].map(|code| database.count(&format!("attempts WHERE code = '{code}'")));
+        assert_eq!(counts, [5, 1]);
+
+        let mut db = Db::open(&config(database.url(), &[]).database).expect("the database opens");
+        let issues = ["acme", "globex"].map(|tenant| stuck::list(&mut db, tenant, None, 100).expect("a list"));
+        let mut codes: Vec<String> =
+            issues.concat().iter().map(|issue| format!("{} {}", issue.code(), issue.kind.as_str())).collect();
+        codes.sort();
+        assert_eq!(
+            codes,
+            [
+                "destination_changed order.created",
+                "message_rejected order.shipped",
+                "message_rejected payment.received",
+                "order_not_exported payment.received",
+                "order_rejected order.created",
+                "order_rejected order.created",
+                "outcome_unknown message.requested",
+                "outcome_unknown payment.received",
+                "outcome_unknown refund.created",
+                "retries_exhausted order.created",
+            ]
+        );
     }
 }
 

@@ -141,6 +141,7 @@ async fn each_answer_of_a_webhook_means_one_thing() {
             Err(Failure::Unavailable { .. }) => "unavailable",
             Err(Failure::Unknown(_)) => "unknown",
             Err(Failure::NoDestination) => "nobody there",
+            Err(Failure::StaleLookup) => "stale lookup",
         };
         assert_eq!(said, meaning, "{step:?}");
     }

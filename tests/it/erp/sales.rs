@@ -59,6 +59,7 @@ pub fn name_of(failure: &Failure) -> &'static str {
         Failure::Unavailable { .. } => "unavailable",
         Failure::Unknown(_) => "unknown",
         Failure::NoDestination => "nobody there",
+        Failure::StaleLookup => "stale lookup",
     }
 }
 

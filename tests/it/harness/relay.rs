@@ -140,7 +140,7 @@ pub fn end_settle_window(world: &World) {
 pub fn end_settle_window_on(database: &Database) {
     database.execute(
         "UPDATE outbox SET unknown_since = '2000-01-01 00:00:00' WHERE unknown_since IS NOT NULL; \
-         UPDATE attempts SET ended_at = '2000-01-01 00:00:00' WHERE detail LIKE 'not found yet%'; \
+         UPDATE attempts SET ended_at = '2000-01-01 00:00:00' WHERE code = 'not_found'; \
          UPDATE connections SET stalled_at = NULL",
     );
 }

@@ -46,7 +46,7 @@ on_both_databases! {
         let answer = Err(Failure::Refused(String::new()));
         let written = db.transaction(SOON, |db| {
             let now = db.now()?;
-            let refused = Plan { state: State::Refused, next_attempt_at: now, unknown_since: None, counts: false };
+            let refused = Plan { state: State::Refused, next_attempt_at: now, unknown_since: None, counts: false, not_found: false };
             record::write(db, TENANT, &[(&stale, &answer, refused)], now)
         });
         assert!(written.expect("it works").is_empty(), "who lost the lease changes nothing");
@@ -119,7 +119,7 @@ on_both_databases! {
         for (name, change, status) in [
             ("1", "SELECT 1", "processing"),
             ("2", "UPDATE outbox SET attempts = 3", "unresolved"),
-            ("3", "UPDATE attempts SET detail = 'as its own relay has written it'", "unresolved"),
+            ("3", "UPDATE attempts SET code = NULL", "unresolved"),
         ] {
             let (erp, slow) = (TcpListener::bind("127.0.0.1:0").await.expect("a free port"), HandRelay::new(&world, &[]));
             let shop = world.shop();

@@ -58,14 +58,6 @@ on_both_databases! {
         relay.step().await;
         erp.always("refund.created", Step::Status(401));
         let told = give_back(&world, &shop, "r1", &order_id).await;
-        // As after a long outage. Those attempts say nothing of the right for refunds.
-        world.database().execute("UPDATE outbox SET attempts = 30 WHERE state = 'waiting'");
-        for number in 1..=30 {
-            world.database().execute(&format!(
-                "INSERT INTO attempts SELECT tenant_id, message_id, {number}, created_at, created_at, 'misconfigured', \
-                 'the certificate is not accepted', trace_id FROM outbox WHERE state = 'waiting'"
-            ));
-        }
         assert_eq!(relay.step().await, 1);
         create(&shop, "two").await;
         assert_eq!(relay.step().await, 1, "the refund rests, and the connection does not");

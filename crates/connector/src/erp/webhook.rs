@@ -20,9 +20,6 @@ use crate::{Access, Settings};
 const UNAUTHORIZED_HINT: &str =
     "that both sides hold the same secret, and that the clocks agree: the signature covers the time";
 
-/// The message for a lookup that a cache may have served.
-pub const FROM_A_CACHE: &str = "the look-up's 404 is too old by its Age; if this repeats, let no cache keep look-ups";
-
 /// The reference that `erp check` looks up; both 200 and 404 pass. It has a slash like real
 /// references, because Apache rejects `%2F` by default.
 const PING: &str = "check/ping";
@@ -142,7 +139,7 @@ impl Webhook {
             200 => Ok(Some(Receipt::already_there(erp_reference(&response)))),
             // It may be a cached response from before the order arrived.
             404 if is_too_old(&response, delivery) => {
-                Err(Failure::Unavailable { detail: FROM_A_CACHE.to_owned(), retry_after: None })
+                Err(Failure::StaleLookup)
             }
             404 => Ok(None),
             _ => Err(classify(&response, delivery.now)),
