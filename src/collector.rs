@@ -17,7 +17,7 @@ use crate::db::{self, Db, DbError, Pool};
 use crate::metrics::Metrics;
 use crate::metrics::figure::{self, Figure, Reading};
 use crate::outbox::{self, stuck};
-use crate::{connection, on_db, search, shop};
+use crate::{connection, on_db, search, shop, worker};
 
 /// How long the figures are shown before they are read again.
 const INTERVAL: Duration = Duration::from_mins(1);
@@ -33,15 +33,8 @@ const CHANNELS: usize = 2 * NAMED;
 
 /// Reads the figures now and once a minute, until the future is dropped. While the database is away, the figures stay as they are.
 pub async fn run(pool: Pool, metrics: Arc<Metrics>) {
-    let mut ticks = tokio::time::interval(INTERVAL);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    loop {
-        ticks.tick().await;
-        match pool.run(read).await {
-            Ok(readings) => metrics.show(&readings),
-            Err(fault) => log::warn!("the figures for the metrics cannot be read: {fault}"),
-        }
-    }
+    let collect = async || pool.run(read).await.map(|readings| metrics.show(&readings));
+    worker::every("metrics collector", INTERVAL, collect).await;
 }
 
 /// Reads every figure.

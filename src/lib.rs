@@ -61,6 +61,8 @@ pub mod order;
 pub mod db;
 
 pub mod metrics;
+// The loops that all background work runs in.
+pub mod worker;
 
 pub mod share;
 

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use crate::db::{Db, DbError, Pool};
 use crate::metrics::Metrics;
+use crate::worker;
 
 mod sweep;
 
@@ -64,35 +65,29 @@ impl Cleaner {
     ///
     /// A sweep that fails is logged and counted; the next one begins where it stopped.
     pub async fn run(self, interval: Duration, metrics: Arc<Metrics>) {
-        let mut sure_at = Instant::now();
-        loop {
-            tokio::time::sleep(interval).await;
-            let begin = move |db: &mut Db| {
-                let sweep = begin_sweep(db)?;
-                let is_overdue = is_in_doubt(&sweep, db, interval)?;
-                Ok((sweep, is_overdue))
-            };
-            let swept = match self.connection.run(begin).await {
-                Ok((_, true)) if sure_at.elapsed() < interval + DOUBT => {
-                    log::warn!(
-                        "the cleaner waits for a day: its work is days overdue, so the database's clock may have jumped; if the \
-                         clock is right, 'order-service retention run --force' cleans now"
-                    );
-                    continue;
-                }
-                Ok((sweep, is_overdue)) => {
-                    if !is_overdue {
-                        sure_at = Instant::now();
-                    }
-                    self.finish(sweep, |batch| metrics.count_cleaned(batch.step.as_str(), batch.rows)).await
-                }
-                Err(fault) => Err(fault),
-            };
-            metrics.count_sweep(swept.is_ok());
-            if let Err(fault) = swept {
-                log::warn!("the cleaner could not finish its sweep, the next one goes on: {fault}");
+        let mut clock_trusted_at = Instant::now();
+        let begin = move |db: &mut Db| {
+            let sweep = begin_sweep(db)?;
+            let is_overdue = is_in_doubt(&sweep, db, interval)?;
+            Ok((sweep, is_overdue))
+        };
+        let clean = async || {
+            let (sweep, is_overdue) = self.connection.run(begin).await.inspect_err(|_| metrics.count_sweep(false))?;
+            if !is_overdue {
+                clock_trusted_at = Instant::now();
+            } else if clock_trusted_at.elapsed() < interval + DOUBT {
+                log::warn!(
+                    "the cleaner waits for a day: its work is days overdue, so the database's clock may have jumped; if the \
+                     clock is right, 'order-service retention run --force' cleans now"
+                );
+                return Ok(());
             }
-        }
+            let swept = self.finish(sweep, |batch| metrics.count_cleaned(batch.step.as_str(), batch.rows)).await;
+            metrics.count_sweep(swept.is_ok());
+            swept
+        };
+        tokio::time::sleep(interval).await;
+        worker::every("cleaner", interval, clean).await;
     }
 
     /// Cleans all that is due now, batch by batch, and tells `seen` of each batch that did something.

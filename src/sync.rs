@@ -27,6 +27,7 @@ use crate::problem::{Code, Problem};
 use crate::shop::delivery::{self, Delivery, Processed};
 use crate::shop::woocommerce::{BLANK, Settings, Snapshot, Stage};
 use crate::shop::{self, Shop};
+use crate::worker;
 
 mod ask;
 mod catch_up;
@@ -39,7 +40,6 @@ mod prior;
 mod refunds;
 mod request;
 mod revise;
-mod side_by_side;
 mod switched_off;
 
 use ask::Asker;
@@ -108,9 +108,9 @@ impl Inbox {
         let look = async move |look: Look| catch_up::look(&looking.pools, &looking.asker, look).await;
         let revisit = async move |shop: Shop| revisiting.revisit(shop).await;
         tokio::join!(
-            side_by_side::run(inbox.interval, async || inbox.with_work().await, Shop::name, serve),
-            side_by_side::run(Looks::TICK, async || inbox.looks.take(&inbox.pools).await, Look::name, look),
-            side_by_side::run(REVISIT, async || inbox.with_stuck().await, Shop::name, revisit),
+            worker::keyed("inbox", inbox.interval, async || inbox.with_work().await, Shop::name, serve),
+            worker::keyed("shop poll", Looks::TICK, async || inbox.looks.take(&inbox.pools).await, Look::name, look),
+            worker::keyed("issue check", REVISIT, async || inbox.with_stuck().await, Shop::name, revisit),
             inbox.erps.run()
         );
     }

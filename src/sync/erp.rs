@@ -87,7 +87,7 @@ impl ErpPoller {
         let name = |erp: &Connection| format!("tenant={} destination=erp", erp.tenant_id);
         let poller = Arc::clone(self);
         let poll = async move |erp: Connection| poller.poll(erp).await;
-        super::side_by_side::run(TICK, async || self.due().await, name, poll).await;
+        crate::worker::keyed("ERP poll", TICK, async || self.due().await, name, poll).await;
     }
 
     /// Polls each ERP that is due, once.

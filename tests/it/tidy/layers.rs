@@ -39,6 +39,7 @@ const HEIGHTS: &[(&str, u8)] = &[
     ("db", 3),
     ("config", 2),
     ("metrics", 2),
+    ("worker", 2),
     ("share", 2),
     ("quota", 2),
     ("precondition", 2),

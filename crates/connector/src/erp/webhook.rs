@@ -138,9 +138,7 @@ impl Webhook {
             _ if response.is_html() => Err(classify(&response, delivery.now)),
             200 => Ok(Some(Receipt::already_there(erp_reference(&response)))),
             // It may be a cached response from before the order arrived.
-            404 if is_too_old(&response, delivery) => {
-                Err(Failure::StaleLookup)
-            }
+            404 if is_too_old(&response, delivery) => Err(Failure::StaleLookup),
             404 => Ok(None),
             _ => Err(classify(&response, delivery.now)),
         }
