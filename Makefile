@@ -4,7 +4,7 @@
 CARGO ?= cargo
 
 .DEFAULT_GOAL := help
-.PHONY: help run demo build test test-erp test-odoo test-shop test-server package test-breaks test-clients test-desk bench bench-growth release bench-faults lint lint-format lint-code lint-scripts lint-alerts lint-docs lint-dependencies openapi check-licences check-contract fuzz fuzz-api fmt
+.PHONY: help run demo build test test-erp test-odoo test-shop test-server package test-breaks test-clients test-desk bench bench-growth release bench-faults lint lint-format lint-code lint-scripts lint-alerts lint-docs lint-dependencies openapi settings check-licences check-contract fuzz fuzz-api fmt
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -113,6 +113,10 @@ check-licences: ## as lint-dependencies, and build what it takes to check licenc
 openapi: ## write openapi/openapi.json anew from the code
 	$(CARGO) run --locked --quiet -- openapi > openapi/openapi.json.new
 	mv openapi/openapi.json.new openapi/openapi.json
+
+settings: ## regenerate .env.example from src/config.rs
+	$(CARGO) run --locked --quiet -- settings > .env.example.new
+	mv .env.example.new .env.example
 
 check-contract: ## lint the contract document and compile a TypeScript client made of it (needs Node.js and npm)
 	@sh tests/tools/check-contract.sh

@@ -90,7 +90,7 @@ impl App {
         let (metrics_server, metrics_address) =
             state.config.metrics_bind.map(|bind| serve_metrics(bind, metrics.clone())).transpose()?.unzip();
         // The last step: a key that is made and then not shown, because the start failed, would be lost.
-        let demo = if state.config.demo { make_demo(&state.config)? } else { None };
+        let demo = if state.config.demo_enabled() { make_demo(&state.config)? } else { None };
         Ok(App { server, metrics_server, address, metrics_address, demo, state, relay, metrics })
     }
 

@@ -1,217 +1,326 @@
-//! Every setting, read once when the program starts: from `.env` and from the environment, which wins. Nothing else in
-//! the crate reads the environment. `.env.example` has the name, the default and the meaning of each setting, and
-//! [`Config::read`] has its limits.
+//! Settings, read once at start-up from `.env` and the environment. No other module reads either.
+//!
+//! Each field of [`Config`] declares one setting: its variable, default, parser and help text.
+//! `.env.example` is generated from these declarations by `make settings`.
 
-mod bad;
 mod cors;
 mod database;
 mod environment;
-mod settings;
+mod error;
+mod example;
+mod parse;
 
+use std::error::Error as _;
 use std::io::{self, IsTerminal};
 use std::net::SocketAddr;
 use std::thread;
 use std::time::Duration;
 
-pub use bad::BadSetting;
+use clap::error::ContextKind;
+use clap::{Arg, ArgAction, Args, Command, FromArgMatches};
+
 pub use connector::{SECRET_PREFIX, Secrets};
 pub use cors::CorsOrigins;
 pub use database::DatabaseUrl;
-pub use environment::refuse_unknown;
-pub use settings::settings;
+pub use environment::reject_unknown;
+pub use error::ConfigError;
+pub use example::env_example;
 
-use settings::{Variables, address, allowing, duration, duration_from, log_filter, number, switch, word_or};
+use parse::{address, boolean, duration, integer, keyword_or};
 
-const DATABASE_URLS: &str = "sqlite://<path of a file> or postgres://<user>:<password>@<host>:<port>/<database>, with '@', '/', '%' \
-    and blanks in a password percent-encoded, and several servers as @db1,db2/ and not as host=";
+/// `None` stands for a keyword such as `off`. The alias hides the `Option` from clap, which would
+/// take it to mean "not set" and expect the parser to return the inner type.
+type OrKeyword<T> = Option<T>;
 
-const ORIGINS: &str = "*, or origins such as https://shop.example separated by commas, or nothing for none";
-
-/// All settings, parsed and checked.
-#[derive(Clone, Debug)]
+/// All settings, parsed and validated.
+// A `help_heading` starts a new section of `.env.example`.
+#[derive(Clone, Debug, Args)]
 pub struct Config {
-    /// `DATABASE_URL`: where the orders are kept.
+    /// The database. SQLite suits a first look and a single process; use PostgreSQL in production.
+    /// `sqlite:///var/lib/orders/orders.db` is an absolute path. Only the directory of the default
+    /// path is created automatically.
+    #[arg(help_heading = "Database")]
+    #[arg(env = "DATABASE_URL", default_value = database::DEFAULT_URL, value_parser = parse::database_url)]
     pub database: DatabaseUrl,
-    /// `ORDERS_BIND`: the address of the API; port 0 takes any free port.
-    pub bind: SocketAddr,
-    /// `ORDERS_METRICS_BIND`: the address of `/metrics`; `None` switches it off.
-    pub metrics_bind: Option<SocketAddr>,
-    /// `ORDERS_DRAIN`: how long a stop waits for requests in flight.
-    pub drain: Duration,
-    /// `ORDERS_POOL_SIZE`: database connections of this process.
+
+    /// Database connections for requests. On PostgreSQL the process opens five more, for background
+    /// work and the watchdog. `auto` is two per core plus one, from 10 to 32, which suits a single
+    /// process. With several, aim for a total of about two per core of the database server, and
+    /// stay below its `max_connections`.
+    #[arg(env = "ORDERS_POOL_SIZE", default_value = "auto", value_parser = parse::pool_size)]
     pub pool_size: u32,
-    /// `ORDERS_POOL_TIMEOUT`: how long a request waits for a connection before it gets a 503.
+
+    /// How long a request waits for a database connection before it gets 503 with `Retry-After`.
+    /// It also applies to background work.
+    #[arg(env = "ORDERS_POOL_TIMEOUT", default_value = "5s", value_parser = duration("10ms", "60s"))]
     pub pool_timeout: Duration,
-    /// `ORDERS_WAIT_LIMIT`: how long a rival of a running command waits before it gets a 202.
-    pub wait_limit: Duration,
-    /// `ORDERS_REPLAY_WINDOW`: how long a recorded answer is replayed, from the moment the operation became final.
-    pub replay_window: Duration,
-    /// `ORDERS_KEY_MEMORY`: how long a key is remembered, from the same moment.
-    pub key_memory: Duration,
-    /// `ORDERS_CLEANER_INTERVAL`: how long the cleaner waits between two sweeps; `None` switches it off.
-    pub cleaner_interval: Option<Duration>,
-    /// `ORDERS_MAX_BODY`: the largest request body in bytes.
+
+    /// Listen address of the API. The service speaks plain HTTP, so run it behind a reverse proxy
+    /// that terminates TLS. Port 0 picks a free port.
+    #[arg(help_heading = "HTTP")]
+    #[arg(env = "ORDERS_BIND", default_value = "127.0.0.1:8080", value_parser = address)]
+    pub bind: SocketAddr,
+
+    /// Listen address of `/metrics` (Prometheus), separate from the API so that it is not published
+    /// by accident. An empty value disables it.
+    #[arg(env = "ORDERS_METRICS_BIND", default_value = "127.0.0.1:9464", value_parser = keyword_or("", address))]
+    pub metrics_bind: OrKeyword<SocketAddr>,
+
+    /// How long an idle HTTP connection stays open. It must exceed the idle timeout of the load
+    /// balancer (often 60s), which would otherwise send requests on connections that are closing.
+    #[arg(env = "ORDERS_KEEP_ALIVE", default_value = "75s", value_parser = duration("1s", "2h"))]
+    pub keep_alive: Duration,
+
+    /// Maximum size of a request body in bytes. A larger body gets 413. The reverse proxy has its
+    /// own limit.
+    #[arg(env = "ORDERS_MAX_BODY", default_value = "1048576", value_parser = integer(1024_usize, 16 << 20))]
     pub max_body: usize,
-    /// `ORDERS_BODY_TIMEOUT`: how long a whole request body may take to arrive.
+
+    /// How long a whole request body may take to arrive. A slower one gets 408.
+    #[arg(env = "ORDERS_BODY_TIMEOUT", default_value = "10s", value_parser = duration("100ms", "5m"))]
     pub body_timeout: Duration,
-    /// `ORDERS_RATE_LIMIT`: requests a second that each client may make to this process; 0 is no limit.
+
+    /// Requests per second for each client in this process; 0 means no limit. Excess requests get
+    /// 429 with `Retry-After` and do not use up their idempotency key.
+    #[arg(env = "ORDERS_RATE_LIMIT", default_value = "0", value_parser = integer(0_u32, 100_000))]
     pub rate_limit: u32,
-    /// `ORDERS_DAILY_QUOTA`: mebibytes a day that each client, shop and ERP may write through this process; 0 is no limit.
+
+    /// MiB per day that each client, shop and ERP may write through this process, so that none can
+    /// fill the disk; 0 means no limit. A typical order counts 2 to 5 KiB, a replay nothing. Excess
+    /// requests get 429 with `Retry-After`. The quota refills evenly, and resets on restart.
+    #[arg(env = "ORDERS_DAILY_QUOTA", default_value = "10000", value_parser = integer(0_u32, 1_000_000))]
     pub daily_quota: u32,
-    /// `ORDERS_CORS_ORIGINS`: the web pages that may call the API from a browser.
+
+    /// Origins that may call the API from a browser (CORS).
+    #[arg(env = "ORDERS_CORS_ORIGINS", default_value = "*", value_parser = parse::cors_origins)]
     pub cors_origins: CorsOrigins,
-    /// `ORDERS_RELAY`: whether this process brings orders to the ERP while it serves.
+
+    /// How long a graceful shutdown waits for requests and delivery attempts in flight.
+    #[arg(env = "ORDERS_DRAIN", default_value = "30s", value_parser = duration("0s", "10m"))]
+    pub drain: Duration,
+
+    /// How long a request waits for a concurrent request with the same idempotency key. A client
+    /// can ask for less with `Prefer: wait=N`.
+    #[arg(help_heading = "Idempotency")]
+    #[arg(env = "ORDERS_WAIT_LIMIT", default_value = "5s", value_parser = duration("0s", "60s"))]
+    pub wait_limit: Duration,
+
+    /// Response TTL: how long a stored response is replayed, counted from when its operation became
+    /// final. It must be longer than clients keep retrying. They see it in `Idempotency-Expires`.
+    #[arg(env = "ORDERS_REPLAY_WINDOW", default_value = "7d", value_parser = duration("1m", "3650d"))]
+    pub replay_window: Duration,
+
+    /// Key retention: how long an idempotency key stays reserved, counted from the same moment. At
+    /// least `ORDERS_REPLAY_WINDOW`. Between the two, a request with that key gets 409.
+    #[arg(env = "ORDERS_KEY_MEMORY", default_value = "400d", value_parser = duration("1m", "36500d"))]
+    pub key_memory: Duration,
+
+    /// Interval of the cleanup that deletes expired responses and keys. Expiry does not depend on
+    /// it. To run it by hand: `order-service retention run`.
+    #[arg(env = "ORDERS_CLEANER_INTERVAL", default_value = "1m")]
+    #[arg(value_parser = keyword_or("off", duration("100ms", "24h")))]
+    pub cleaner_interval: OrKeyword<Duration>,
+
+    /// Whether `serve` also delivers outbox messages and processes the inbox. `order-service relay`
+    /// does only that; any number of both may share a database.
+    #[arg(help_heading = "ERP")]
+    #[arg(env = "ORDERS_RELAY", default_value = "on", value_parser = boolean, action = ArgAction::Set)]
     pub relay: bool,
-    /// `ORDERS_RELAY_INTERVAL`: how often the relay polls for due messages.
+
+    /// How often an idle relay polls for due messages.
+    #[arg(env = "ORDERS_RELAY_INTERVAL", default_value = "500ms", value_parser = duration("10ms", "1m"))]
     pub relay_interval: Duration,
-    /// `ORDERS_SHOP_INTERVAL`: how often a shop is asked for the orders of lost webhooks.
+
+    /// How often a shop with an API key is polled for changes, which bounds the delay of an order
+    /// whose webhook was lost. A poll costs the shop about four requests.
+    #[arg(env = "ORDERS_SHOP_INTERVAL", default_value = "5m", value_parser = duration("5s", "5m"))]
     pub shop_interval: Duration,
-    /// `ORDERS_RELAY_PARALLEL`: messages on their way to one ERP at a time.
+
+    /// Maximum messages in flight to one ERP or mail server, across all relays.
+    #[arg(env = "ORDERS_RELAY_PARALLEL", default_value = "4", value_parser = integer(1_u32, 64))]
     pub relay_parallel: u32,
-    /// `ORDERS_LEASE`: how long a relay holds a message; longer than the time-out.
-    pub lease: Duration,
-    /// `ORDERS_ERP_TIMEOUT`: the most time of one request to an ERP.
+
+    /// Timeout of one request to an ERP, or of sending one mail. Set it above the ERP's slowest
+    /// request, so that few outcomes are unknown.
+    #[arg(env = "ORDERS_ERP_TIMEOUT", default_value = "40s", value_parser = duration("100ms", "10m"))]
     pub erp_timeout: Duration,
-    /// `ORDERS_ERP_SETTLE`: how long "not found" proves nothing after a lost answer.
+
+    /// How long a relay holds a message before another may take it over. At least 1.25 times
+    /// `ORDERS_ERP_TIMEOUT`; the difference is the time available for a lookup before sending.
+    #[arg(env = "ORDERS_LEASE", default_value = "60s", value_parser = duration("125ms", "1h"))]
+    pub lease: Duration,
+
+    /// Settle window: how long an ERP or shop may still be executing a request whose response was
+    /// lost, counted from the first lookup that it answers. Until then "not found" proves nothing,
+    /// unless the ERP rejects duplicates itself. Too short a window can duplicate an order; a long
+    /// one only delays it. Use the ERP's slowest request plus a margin.
+    #[arg(env = "ORDERS_ERP_SETTLE", default_value = "120s", value_parser = duration("0s", "1d"))]
     pub erp_settle: Duration,
-    /// `ORDERS_ERP_ALLOW_PRIVATE`: whether an ERP may be in a private network.
+
+    /// Whether connections may use private or loopback addresses and unencrypted protocols. Anyone
+    /// who can configure a connection can then make the service call any address it can reach.
+    #[arg(env = "ORDERS_ERP_ALLOW_PRIVATE", default_value = "off", value_parser = boolean, action = ArgAction::Set)]
     pub erp_allow_private: bool,
-    /// `ORDERS_RETRY_BASE`, `_CAP`, `_ATTEMPTS`, `_BUDGET`: how often and how long the relay tries.
+
+    /// The settings `ORDERS_RETRY_*`.
+    #[command(flatten)]
     pub retry: RetryPolicy,
-    /// `ORDERS_DEMO`: whether a first start on an empty database makes the demo tenant.
-    pub demo: bool,
-    /// `RUST_LOG`: what is logged, in the syntax of `env_logger`.
+
+    /// Whether the first start on an empty database creates the tenant `demo` and prints its API
+    /// keys. `auto` does so only with SQLite and only on a terminal.
+    #[arg(help_heading = "First start")]
+    #[arg(env = "ORDERS_DEMO", default_value = "auto", value_parser = keyword_or("auto", boolean))]
+    pub demo: OrKeyword<bool>,
+
+    /// Log filter, in the syntax of `env_logger`. Each request is logged at level `info` with the
+    /// target `order_service::access`.
+    #[arg(help_heading = "Logging")]
+    #[arg(env = "RUST_LOG", default_value = "info,actix_server=warn", value_parser = parse::log_filter)]
     pub log_filter: String,
-    /// `ORDERS_LOG`: how a line of the log looks.
+
+    /// Log format. With `json`, each line is one object with `time`, `level`, `target`, `message`
+    /// and the fields of the record, such as `trace_id`, `tenant` and `status`.
+    #[arg(env = "ORDERS_LOG", default_value = "text", value_parser = parse::log_format)]
     pub log_format: LogFormat,
-    /// The variables `ORDERS_SECRET_*`. [`Config::read`] leaves them empty, [`Config::from_env`] fills them.
+
+    /// The variables `ORDERS_SECRET_*`. Filled by [`Config::from_env`], not by [`Config::read`].
+    #[arg(skip)]
     pub secrets: Secrets,
+
+    /// Problems that do not prevent the start. They are logged once the logger is installed.
+    #[arg(skip)]
+    pub warnings: Vec<String>,
 }
 
-impl Config {
-    /// Reads all settings through `lookup`, which gives the text of a variable, or `None` where it is not set. Blanks
-    /// round a text are no part of it.
-    ///
-    /// # Errors
-    /// The first setting that is not allowed.
-    pub fn read(lookup: impl Fn(&str) -> Option<String>) -> Result<Config, BadSetting> {
-        let from = Variables(&lookup);
-        let database = from.read("DATABASE_URL", allowing(DATABASE_URLS, DatabaseUrl::parse))?;
-        let demo = from.read("ORDERS_DEMO", word_or("auto", switch()))?;
-        let pool_size = from.read("ORDERS_POOL_SIZE", word_or("auto", number(1..=256)))?;
-        let replay_window = from.read("ORDERS_REPLAY_WINDOW", duration("1m", "3650d"))?;
-        let shortest_memory = ("ORDERS_REPLAY_WINDOW", replay_window);
-        let erp_timeout = from.read("ORDERS_ERP_TIMEOUT", duration("100ms", "10m"))?;
-        let shortest_lease = ("1.25 times ORDERS_ERP_TIMEOUT", erp_timeout * 5 / 4);
-        Ok(Config {
-            demo: demo.unwrap_or_else(|| demo_by_itself(&database, io::stdout().is_terminal())),
-            database,
-            bind: from.read("ORDERS_BIND", address())?,
-            metrics_bind: from.read("ORDERS_METRICS_BIND", word_or("", address()))?,
-            drain: from.read("ORDERS_DRAIN", duration("0s", "10m"))?,
-            pool_size: pool_size.unwrap_or_else(automatic_pool_size),
-            pool_timeout: from.read("ORDERS_POOL_TIMEOUT", duration("10ms", "60s"))?,
-            wait_limit: from.read("ORDERS_WAIT_LIMIT", duration("0s", "60s"))?,
-            replay_window,
-            key_memory: from.read("ORDERS_KEY_MEMORY", duration_from(shortest_memory, "36500d"))?,
-            cleaner_interval: from.read("ORDERS_CLEANER_INTERVAL", word_or("off", duration("100ms", "24h")))?,
-            max_body: from.read("ORDERS_MAX_BODY", number(1024..=16 * 1024 * 1024))?,
-            body_timeout: from.read("ORDERS_BODY_TIMEOUT", duration("100ms", "5m"))?,
-            rate_limit: from.read("ORDERS_RATE_LIMIT", number(0..=100_000))?,
-            daily_quota: from.read("ORDERS_DAILY_QUOTA", number(0..=1_000_000))?,
-            cors_origins: from.read("ORDERS_CORS_ORIGINS", allowing(ORIGINS, CorsOrigins::parse))?,
-            relay: from.read("ORDERS_RELAY", switch())?,
-            relay_interval: from.read("ORDERS_RELAY_INTERVAL", duration("10ms", "1m"))?,
-            shop_interval: from.read("ORDERS_SHOP_INTERVAL", duration("5s", "5m"))?,
-            relay_parallel: from.read("ORDERS_RELAY_PARALLEL", number(1..=64))?,
-            lease: from.read("ORDERS_LEASE", duration_from(shortest_lease, "1h"))?,
-            erp_timeout,
-            erp_settle: from.read("ORDERS_ERP_SETTLE", duration("0s", "1d"))?,
-            erp_allow_private: from.read("ORDERS_ERP_ALLOW_PRIVATE", switch())?,
-            retry: retry(&from)?,
-            log_filter: from.read("RUST_LOG", log_filter())?,
-            log_format: from.read("ORDERS_LOG", allowing("text or json", LogFormat::from_text))?,
-            secrets: Secrets::default(),
-        })
-    }
-
-    /// The settings of a service that nobody configured.
-    #[must_use]
-    pub fn defaults() -> Config {
-        Config::read(|_| None).expect("every default is allowed")
-    }
-
-    /// Reads all settings from the file `.env` of the working directory or the nearest one above it, if there is one, and
-    /// from the environment, which wins. The environment itself is left as it is.
-    ///
-    /// # Errors
-    /// A `.env` that cannot be read, a variable that begins with `ORDERS_` and is not known, or a setting that is not
-    /// allowed.
-    pub fn from_env() -> Result<Config, BadSetting> {
-        let variables = environment::variables()?;
-        refuse_unknown(variables.keys().map(String::as_str))?;
-        let secrets = variables.clone().into_iter().collect();
-        let config = Config::read(|name| variables.get(name).cloned())?;
-        // As with `?host=a,b`, the service would not choose among those servers itself.
-        if let Some(hosts) =
-            variables.get("PGHOST").filter(|hosts| hosts.contains(',') && config.database.names_no_host())
-        {
-            let allowed = "one server; name several in DATABASE_URL, as postgres://shop@db1,db2/orders".to_owned();
-            return Err(BadSetting::Value { name: "PGHOST", shown: hosts.escape_debug().to_string(), allowed });
-        }
-        let database = config.database.clone().with_options(variables.get("PGOPTIONS"));
-        Ok(Config { database, secrets, ..config })
-    }
-}
-
-crate::token_enum! {
-    /// How a line of the log looks.
-    pub enum LogFormat {
-        /// Text for people.
-        Text = "text",
-        /// A JSON object for machines.
-        Json = "json",
-    }
-}
-
-/// The four settings of the retry policy.
-fn retry(from: &Variables<'_>) -> Result<RetryPolicy, BadSetting> {
-    let base = from.read("ORDERS_RETRY_BASE", duration("1ms", "1h"))?;
-    Ok(RetryPolicy {
-        base,
-        cap: from.read("ORDERS_RETRY_CAP", duration_from(("ORDERS_RETRY_BASE", base), "1d"))?,
-        attempts: from.read("ORDERS_RETRY_ATTEMPTS", number(1..=1000))?,
-        budget: from.read("ORDERS_RETRY_BUDGET", duration("1s", "30d"))?,
-    })
-}
-
-/// How often and how long it is tried to deliver a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// How often and for how long the delivery of a message is retried.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Args)]
 pub struct RetryPolicy {
-    /// The pause that the first failure may reach.
+    /// Backoff after the first failure; it doubles with each further one. The actual delay is
+    /// random between zero and the backoff (full jitter).
+    #[arg(env = "ORDERS_RETRY_BASE", default_value = "1s", value_parser = duration("1ms", "1h"))]
     pub base: Duration,
-    /// The longest pause.
+
+    /// Maximum backoff, at least `ORDERS_RETRY_BASE`. It also caps the pause of a misconfigured
+    /// connection and the `Retry-After` of an ERP.
+    #[arg(env = "ORDERS_RETRY_CAP", default_value = "15m", value_parser = duration("1ms", "1d"))]
     pub cap: Duration,
-    /// The most attempts of a message that count.
+
+    /// Attempts after which a message becomes a dead letter and its operation `unresolved`.
+    /// Attempts on a connection that is misconfigured or down do not count.
+    #[arg(env = "ORDERS_RETRY_ATTEMPTS", default_value = "20", value_parser = integer(1_u32, 1000))]
     pub attempts: u32,
-    /// The most time from the first failure of a message.
+
+    /// Time from the first failure after which a message becomes a dead letter.
+    #[arg(env = "ORDERS_RETRY_BUDGET", default_value = "72h", value_parser = duration("1s", "30d"))]
     pub budget: Duration,
 }
 
-/// Two connections for each core and one more, as the wiki of PostgreSQL advises for a database server; this process is taken to be as
-/// large as its share of that. Ten are needed everywhere, because some wait for the disk or for a lock. Many processes on large machines
-/// must not take all that PostgreSQL allows.
-fn automatic_pool_size() -> u32 {
-    u32::try_from(2 * cores() + 1).unwrap_or(u32::MAX).clamp(10, 32)
+/// The format of log lines.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LogFormat {
+    /// The message, followed by `name=value` pairs.
+    Text,
+    /// One JSON object per line.
+    Json,
 }
 
-/// Whether a first start shows API keys without being asked to: only to somebody who tries the service out and sees them. The output
-/// of a server goes into a log.
-fn demo_by_itself(database: &DatabaseUrl, is_terminal: bool) -> bool {
+impl Config {
+    /// Reads `.env` (in the working directory or its nearest ancestor that has one) and the
+    /// environment, which takes precedence. The process environment is not modified.
+    ///
+    /// # Errors
+    /// An unreadable `.env`, an unknown variable with the prefix `ORDERS_`, or an invalid value.
+    pub fn from_env() -> Result<Config, ConfigError> {
+        let variables = environment::variables()?;
+        reject_unknown(variables.keys().map(String::as_str))?;
+        let config = Config::read(|name| variables.get(name).cloned())?;
+        // libpq would choose among these hosts, bypassing the service's own failover checks.
+        if let Some(hosts) = variables.get("PGHOST").filter(|hosts| hosts.contains(','))
+            && config.database.has_no_host()
+        {
+            let expected = "one host; list several in DATABASE_URL, as in postgres://shop@db1,db2/orders";
+            return Err(ConfigError::invalid("PGHOST", hosts, expected));
+        }
+        let database = config.database.with_options(variables.get("PGOPTIONS"));
+        let warnings = environment::warnings(&variables);
+        Ok(Config { database, secrets: variables.into_iter().collect(), warnings, ..config })
+    }
+
+    /// Reads the settings from `lookup`, which returns the value of a variable if it is set. The
+    /// process environment has no effect. Surrounding whitespace is ignored.
+    ///
+    /// # Errors
+    /// The first invalid value.
+    pub fn read(lookup: impl Fn(&str) -> Option<String>) -> Result<Config, ConfigError> {
+        // clap's `env` can only read the process environment, so each variable is passed as the
+        // option `--NAME=value` instead.
+        let arguments = names().filter_map(|name| lookup(&name).map(|value| format!("--{name}={}", value.trim())));
+        let command = declarations().no_binary_name(true).mut_args(|setting| {
+            let name = name_of(&setting);
+            setting.long(name).env(None)
+        });
+        let matches = command.try_get_matches_from(arguments).map_err(|error| invalid_value(&error))?;
+        let config = Config::from_arg_matches(&matches).expect("each parser returns the type of its field");
+        config.validate()?;
+        Ok(config)
+    }
+
+    /// The default of every setting.
+    #[must_use]
+    pub fn defaults() -> Config {
+        Config::read(|_| None).expect("the defaults are valid")
+    }
+
+    /// Whether a first start creates the demo tenant and prints its API keys.
+    #[must_use]
+    pub fn demo_enabled(&self) -> bool {
+        self.demo.unwrap_or_else(|| demo_by_default(&self.database, io::stdout().is_terminal()))
+    }
+
+    /// Checks the constraints between settings.
+    fn validate(&self) -> Result<(), ConfigError> {
+        let minimums = [
+            ("ORDERS_KEY_MEMORY", self.key_memory, "ORDERS_REPLAY_WINDOW", self.replay_window),
+            ("ORDERS_LEASE", self.lease, "1.25 times ORDERS_ERP_TIMEOUT", self.erp_timeout * 5 / 4),
+            ("ORDERS_RETRY_CAP", self.retry.cap, "ORDERS_RETRY_BASE", self.retry.base),
+        ];
+        match minimums.into_iter().find(|(_, value, _, minimum)| value < minimum) {
+            Some((name, _, minimum, _)) => Err(ConfigError::TooShort { name, minimum }),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The variable names of all settings, in the order of their declaration.
+pub fn names() -> impl Iterator<Item = String> {
+    declarations().get_arguments().map(name_of).collect::<Vec<_>>().into_iter()
+}
+
+fn declarations() -> Command {
+    Config::augment_args(Command::new("settings"))
+}
+
+fn name_of(setting: &Arg) -> String {
+    setting.get_env().expect("every setting names its variable").to_string_lossy().into_owned()
+}
+
+/// Rewords clap's error, which spans several lines and would show the database password.
+fn invalid_value(error: &clap::Error) -> ConfigError {
+    let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+    // Formatted as `--NAME <FIELD>`.
+    let option = context(ContextKind::InvalidArg);
+    let name = option.trim_start_matches('-').split(' ').next().unwrap_or_default();
+    let expected = error.source().map(ToString::to_string).unwrap_or_default();
+    ConfigError::invalid(name, &context(ContextKind::InvalidValue), &expected)
+}
+
+/// API keys are printed unasked only for somebody trying the service out: a server's output ends up
+/// in a log.
+fn demo_by_default(database: &DatabaseUrl, is_terminal: bool) -> bool {
     is_terminal && matches!(database, DatabaseUrl::Sqlite(_))
 }
 
-/// The processors that this process may use.
+/// The number of CPU cores available to this process.
 #[must_use]
 pub fn cores() -> usize {
     thread::available_parallelism().map_or(1, usize::from)
@@ -219,13 +328,13 @@ pub fn cores() -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::{DatabaseUrl, demo_by_itself};
+    use super::{DatabaseUrl, demo_by_default};
 
     #[test]
-    fn only_who_sees_the_keys_gets_a_demo_unasked() {
+    fn the_demo_is_the_default_only_with_sqlite_on_a_terminal() {
         let [sqlite, postgres] =
             ["sqlite://orders.db", "postgres://db/orders"].map(|url| DatabaseUrl::parse(url).unwrap());
-        assert!(demo_by_itself(&sqlite, true));
-        assert!(!demo_by_itself(&sqlite, false) && !demo_by_itself(&postgres, true));
+        assert!(demo_by_default(&sqlite, true));
+        assert!(!demo_by_default(&sqlite, false) && !demo_by_default(&postgres, true));
     }
 }

@@ -1,14 +1,14 @@
-//! `ORDERS_CORS_ORIGINS`: the web pages that may call the API from a browser.
+//! `ORDERS_CORS_ORIGINS`: the origins that may call the API from a browser.
 
 use url::Url;
 
-/// Which origins (RFC 6454) a browser may call the API from. API keys are sent by header and never by cookie, so `*`
-/// opens nothing to a page that does not hold a key.
+/// Allowed origins (RFC 6454). API keys travel in a header, never in a cookie, so `*` exposes
+/// nothing to a page that has no key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CorsOrigins {
     /// Every origin.
     Any,
-    /// These and no other, in the form in which browsers send them; none when the list is empty.
+    /// Only these origins, as browsers serialize them. May be empty.
     These(Vec<String>),
 }
 
@@ -22,8 +22,8 @@ impl CorsOrigins {
     }
 }
 
-/// An origin exactly as a browser sends it. `https://Shop.example/` or `https://shop.example:443` would never match, so
-/// they are refused rather than kept as a setting without effect.
+/// Accepts an origin only as a browser sends it. `https://Shop.example/` or
+/// `https://shop.example:443` would silently never match.
 fn parse_origin(text: &str) -> Option<String> {
     let url = Url::parse(text).ok()?;
     (matches!(url.scheme(), "http" | "https") && url.origin().ascii_serialization() == text).then(|| text.to_owned())
@@ -34,7 +34,7 @@ mod tests {
     use super::CorsOrigins;
 
     #[test]
-    fn a_list_of_origins_is_kept_as_browsers_send_them() {
+    fn parses_a_list_of_origins() {
         let origins = CorsOrigins::parse("https://shop.example, http://localhost:3000");
         let expected = vec!["https://shop.example".to_owned(), "http://localhost:3000".to_owned()];
         assert_eq!(origins, Some(CorsOrigins::These(expected)));
@@ -43,7 +43,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_browser_sends_is_refused() {
+    fn rejects_origins_that_no_browser_sends() {
         for text in [
             "shop.example",
             "https://shop.example/",

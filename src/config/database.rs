@@ -1,25 +1,27 @@
-//! `DATABASE_URL`: which database, and where. The rest of the program never looks at the text of the URL again.
+//! `DATABASE_URL`: parsing, validation and password redaction.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-/// The database of this process.
+pub(super) const DEFAULT_URL: &str = "sqlite://data/orders.db";
+
+/// The database to connect to. `Display` and `Debug` redact the password.
 #[derive(Clone, PartialEq, Eq)]
 pub enum DatabaseUrl {
-    /// A SQLite file: the path after `sqlite://`, relative to the working directory unless it begins with `/`.
+    /// A SQLite file: the path after `sqlite://`, which may be relative to the working directory.
     Sqlite(PathBuf),
-    /// A connection URL of PostgreSQL, as libpq reads it. It may hold a password.
+    /// A PostgreSQL connection URL in the syntax of libpq. It may contain a password.
     Postgres(String),
 }
 
 impl DatabaseUrl {
     pub(super) fn parse(text: &str) -> Option<DatabaseUrl> {
         match text.split_once("://")? {
-            // A database in memory would lose orders at the next stop, and every connection of the pool would have its own.
+            // An in-memory database would lose orders on exit, and differ between connections.
             ("sqlite", path) if path.is_empty() || path.starts_with(':') || path.contains('?') => None,
-            // SQLite reads it as a URI of its own, which may name a database in memory.
+            // SQLite would read this as a URI, which can name an in-memory database.
             ("sqlite", path) if path.starts_with("file:") => None,
             ("sqlite", path) if path.ends_with('/') => None,
             ("sqlite", path) => Some(DatabaseUrl::Sqlite(PathBuf::from(path))),
@@ -30,8 +32,8 @@ impl DatabaseUrl {
         }
     }
 
-    /// The URL with the options of `PGOPTIONS`, where it has none itself. libpq would leave that variable out, because the
-    /// service adds options of its own.
+    /// Adds `PGOPTIONS` to a URL that has no `options`. libpq would ignore the variable, because
+    /// the service passes options of its own.
     pub(super) fn with_options(self, options: Option<&String>) -> DatabaseUrl {
         match (self, options) {
             (DatabaseUrl::Postgres(url), Some(options)) if !url.contains("options=") => {
@@ -43,18 +45,18 @@ impl DatabaseUrl {
         }
     }
 
-    /// Whether libpq takes the server from `PGHOST`.
-    pub(super) fn names_no_host(&self) -> bool {
+    /// Whether libpq takes the host from `PGHOST`.
+    pub(super) fn has_no_host(&self) -> bool {
         let DatabaseUrl::Postgres(url) = self else { return false };
         let hosts = hosts(url.split_once("://").unwrap_or_default().1);
         (hosts.is_empty() || hosts.starts_with(':')) && !url.contains("host=")
     }
 
-    /// Whether this is the default file, whose directory the program makes itself. The directory of any other file has
-    /// to exist, because a wrong path must not become a new empty database.
+    /// Whether this is the default SQLite file, whose directory is created automatically. Any other
+    /// directory must exist, so that a mistyped path does not become a new, empty database.
     #[must_use]
     pub fn is_default(&self) -> bool {
-        let default = super::settings::default("DATABASE_URL").trim_start_matches("sqlite://");
+        let default = DEFAULT_URL.trim_start_matches("sqlite://");
         matches!(self, DatabaseUrl::Sqlite(path) if path == Path::new(default))
     }
 }
@@ -63,7 +65,7 @@ impl fmt::Display for DatabaseUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             DatabaseUrl::Sqlite(path) => write!(f, "sqlite://{}", path.display()),
-            DatabaseUrl::Postgres(url) => f.write_str(&without_password(url)),
+            DatabaseUrl::Postgres(url) => f.write_str(&redact(url)),
         }
     }
 }
@@ -74,66 +76,67 @@ impl fmt::Debug for DatabaseUrl {
     }
 }
 
-/// `one:5432,two` in `user@one:5432,two/database`.
+/// Returns `one:5432,two` for `user@one:5432,two/database`.
 fn hosts(rest: &str) -> &str {
     let authority = rest.split(['/', '?']).next().unwrap_or_default();
     authority.rsplit_once('@').map_or(authority, |(_, hosts)| hosts)
 }
 
-/// Whether libpq reads the URL as it was meant. A password with an unescaped '@', '/' or '%' would be cut into pieces, and a
-/// piece of it would then stand in an error message as the name of a host or a port. So would a piece of a password with an unescaped
-/// '&' or '=' in a parameter. Of a URL with a blank libpq prints all.
+/// Whether libpq will split the URL as intended. If not, it prints parts of the password in its
+/// errors: as a hostname or port after an unescaped '@', '/' or '%', as a parameter after '&' or
+/// '=', or the whole URL if it contains a space.
 fn is_unambiguous(rest: &str) -> bool {
     let ports_are_numbers = hosts(rest).split(',').all(|host| match host.rsplit_once(':') {
         Some((_, port)) if !port.ends_with(']') => port.bytes().all(|byte| byte.is_ascii_digit()),
         _ => true,
     });
-    let escapes_are_whole = rest.split('%').skip(1).all(|behind| {
-        let digits = behind.as_bytes().get(..2);
+    let escapes_are_whole = rest.split('%').skip(1).all(|escape| {
+        let digits = escape.as_bytes().get(..2);
         digits.is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit))
     });
     let parameters = rest.split_once('?').filter(|(_, query)| !query.is_empty()).map(|(_, query)| query.split('&'));
     let has_pairs_only = parameters.is_none_or(|mut pairs| pairs.all(|pair| pair.matches('=').count() == 1));
-    let has_blanks = rest.contains(|letter: char| letter.is_whitespace() || letter.is_control());
-    let is_readable = !rest.is_empty() && !has_blanks && rest.matches('@').count() <= 1;
+    let has_whitespace = rest.contains(|character: char| character.is_whitespace() || character.is_control());
+    let is_readable = !rest.is_empty() && !has_whitespace && rest.matches('@').count() <= 1;
     is_readable && ports_are_numbers && escapes_are_whole && has_pairs_only
 }
 
-/// libpq also takes `?host=a,b`. But the service would not choose among those servers itself, and could stay at the wrong one after a failover.
+/// libpq also accepts `?host=a,b`, but that bypasses the service's own choice of host, so it could
+/// stay on the old primary after a failover.
 fn lists_hosts_as_a_parameter(rest: &str) -> bool {
     let mut parameters = url::form_urlencoded::parse(rest.split_once('?').unwrap_or_default().1.as_bytes());
     parameters.any(|(name, value)| matches!(&*name, "host" | "hostaddr") && value.contains(','))
 }
 
-/// The URL with `***` in the place of every password: after the user's name, and in parameters such as `password=`. What
-/// does not look like a URL is hidden whole, since nobody knows where in it the secret is.
-pub(super) fn without_password(url: &str) -> String {
+/// Replaces every password with `***`, both after the user name and in parameters. Text that is not
+/// a URL is hidden entirely, since the secret could be anywhere in it.
+pub(super) fn redact(url: &str) -> String {
     let Some((scheme, rest)) = url.split_once("://") else { return "***".to_owned() };
-    let (place, query) = rest.split_once('?').map_or((rest, None), |(place, query)| (place, Some(query)));
-    // The last '@' ends the password: one that was not percent-encoded may hold an '@' or a '/' of its own.
-    let place = match place.rsplit_once('@') {
+    let (location, query) = rest.split_once('?').map_or((rest, None), |(location, query)| (location, Some(query)));
+    // Split at the last '@': an unescaped password may contain '@' or '/'.
+    let location = match location.rsplit_once('@') {
         Some((user, host)) => match user.split_once(':') {
             Some((name, _)) => format!("{name}:***@{host}"),
-            None => place.to_owned(),
+            None => location.to_owned(),
         },
-        None => place.to_owned(),
+        None => location.to_owned(),
     };
     match query {
-        // A '?' in a password ends the place too early.
+        // The '?' was part of the password.
         Some(query) if query.contains('@') => format!("{scheme}://***"),
         Some(query) => {
-            let parameters: Vec<String> = query.split('&').map(parameter_without_password).collect();
-            format!("{scheme}://{place}?{}", parameters.join("&"))
+            let parameters: Vec<String> = query.split('&').map(redact_parameter).collect();
+            format!("{scheme}://{location}?{}", parameters.join("&"))
         }
-        None => format!("{scheme}://{place}"),
+        None => format!("{scheme}://{location}"),
     }
 }
 
-fn parameter_without_password(parameter: &str) -> String {
+fn redact_parameter(parameter: &str) -> String {
     match parameter.split_once('=') {
         Some((name, _)) if name.to_ascii_lowercase().contains("pass") => format!("{name}=***"),
         Some(_) => parameter.to_owned(),
-        // It may be a piece of a password with an unescaped '&'.
+        // Possibly the rest of a password that contains an unescaped '&'.
         None => "***".to_owned(),
     }
 }
@@ -145,7 +148,7 @@ mod tests {
     use diesel::{Connection, PgConnection};
     use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-    use super::{DatabaseUrl, without_password};
+    use super::{DatabaseUrl, redact};
 
     #[test]
     fn a_sqlite_url_is_a_path() {
@@ -163,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_lasting_database_is_refused() {
+    fn rejects_unsupported_and_in_memory_databases() {
         for text in [
             "",
             "orders.db",
@@ -183,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn several_servers_are_named_where_the_service_finds_them() {
+    fn rejects_a_host_list_in_a_parameter() {
         for text in ["postgres:///orders?host=a,b", "postgres:///orders?port=1&hostaddr=10.0.0.1%2C10.0.0.2"] {
             assert_eq!(DatabaseUrl::parse(text), None, "{text}");
         }
@@ -191,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_that_libpq_would_cut_into_pieces_is_refused() {
+    fn rejects_a_password_that_libpq_would_split() {
         for text in [
             "postgres://shop:s3c@ret@db/orders",
             "postgres://shop:s3c/ret@db/orders",
@@ -230,41 +233,44 @@ mod tests {
             ("mysql://root:s3cret@db/orders", "mysql://root:***@db/orders"),
             ("shop:s3cret@db", "***"),
         ] {
-            assert_eq!(without_password(url), shown);
+            assert_eq!(redact(url), shown);
         }
     }
 
-    /// Letters that mean something in a URL, in a shell or to libpq, at every place of a password.
+    /// Tries each special character at the start, middle and end of a password.
     #[test]
     fn neither_we_nor_libpq_print_a_part_of_a_password() {
-        let nobody = "127.0.0.1:1/orders";
-        for letter in (' '..='~').filter(|letter| !letter.is_alphanumeric()).chain(['\t', '\n', 'ü', '€', '\u{a0}'])
+        let unreachable = "127.0.0.1:1/orders";
+        for character in
+            (' '..='~').filter(|character| !character.is_alphanumeric()).chain(['\t', '\n', 'ü', '€', '\u{a0}'])
         {
-            for password in [format!("{letter}s3cret"), format!("s3cr{letter}s3cret"), format!("s3cret{letter}")] {
+            for password in
+                [format!("{character}s3cret"), format!("s3cr{character}s3cret"), format!("s3cret{character}")]
+            {
                 let escaped = utf8_percent_encode(&password, NON_ALPHANUMERIC).to_string();
                 for url in [
-                    format!("postgres://shop:{password}@{nobody}"),
-                    format!("postgres://shop:{escaped}@{nobody}"),
-                    format!("postgres://{nobody}?user=shop&password={password}"),
+                    format!("postgres://shop:{password}@{unreachable}"),
+                    format!("postgres://shop:{escaped}@{unreachable}"),
+                    format!("postgres://{unreachable}?user=shop&password={password}"),
                 ] {
-                    let said = match DatabaseUrl::parse(&url) {
-                        None => without_password(&url),
+                    let output = match DatabaseUrl::parse(&url) {
+                        None => redact(&url),
                         Some(DatabaseUrl::Postgres(url)) => match PgConnection::establish(&url) {
-                            Err(error) => format!("{error} {}", without_password(&url)),
-                            Ok(_) => panic!("nobody listens at {nobody}"),
+                            Err(error) => format!("{error} {}", redact(&url)),
+                            Ok(_) => panic!("nothing listens at {unreachable}"),
                         },
                         Some(other) => panic!("{url} is {other}"),
                     };
-                    assert!(!said.contains("s3cr"), "{url}: {said}");
+                    assert!(!output.contains("s3cr"), "{url}: {output}");
                 }
             }
         }
     }
 
     #[test]
-    fn the_options_of_the_environment_hold_where_the_url_has_none() {
+    fn pgoptions_apply_unless_the_url_has_options() {
         let options = "-c search_path=shop".to_owned();
-        let with = |url| DatabaseUrl::parse(url).expect("it is good").with_options(Some(&options));
+        let with = |url| DatabaseUrl::parse(url).expect("a valid URL").with_options(Some(&options));
         let added = DatabaseUrl::Postgres("postgres://h/d?options=%2Dc%20search%5Fpath%3Dshop".to_owned());
         assert_eq!(with("postgres://h/d"), added);
         assert_eq!(

@@ -1,0 +1,54 @@
+//! Configuration errors. Each is one line, names the variable and contains no secret.
+
+use super::database;
+
+/// A configuration problem that prevents the start.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ConfigError {
+    /// A setting has an invalid value.
+    #[error("{name} is '{value}': expected {expected}")]
+    Invalid {
+        /// The variable.
+        name: String,
+        /// Its value, escaped and with passwords redacted.
+        value: String,
+        /// A description of the valid values.
+        expected: String,
+    },
+    /// A duration is shorter than another setting requires.
+    #[error("{name} must be at least {minimum}")]
+    TooShort {
+        /// The variable.
+        name: &'static str,
+        /// The minimum, in terms of the other setting.
+        minimum: &'static str,
+    },
+    /// A variable has the prefix `ORDERS_`, but is not a setting.
+    #[error("{name} is not a setting: did you mean {nearest}? .env.example lists all settings")]
+    Unknown {
+        /// The variable, escaped.
+        name: String,
+        /// The setting with the most similar name.
+        nearest: String,
+    },
+    /// A value is not valid UTF-8.
+    #[error("{name} is not valid UTF-8")]
+    NotUnicode {
+        /// The variable.
+        name: String,
+    },
+    /// The file `.env` cannot be used.
+    #[error(".env {problem}: expected a readable file with one NAME=value per line")]
+    DotEnv {
+        /// What is wrong. Never quotes the file, which may hold secrets.
+        problem: String,
+    },
+}
+
+impl ConfigError {
+    pub(super) fn invalid(name: &str, value: &str, expected: &str) -> ConfigError {
+        let value = if name == "DATABASE_URL" { database::redact(value) } else { value.to_owned() };
+        let value = value.escape_debug().to_string();
+        ConfigError::Invalid { name: name.to_owned(), value, expected: expected.to_owned() }
+    }
+}

@@ -1,0 +1,69 @@
+//! Generates `.env.example` from the declarations in [`Config`].
+
+use clap::Arg;
+
+use super::{Config, ConfigError, declarations, name_of};
+
+const WIDTH: usize = 100;
+
+const INTRODUCTION: &str = "\
+# Settings of the order service, each with its default, as printed by `order-service settings`.
+#
+# Copy this file to .env and uncomment what you change. The Debian package installs it as
+# /etc/order-service/env. Environment variables take precedence over .env. An invalid value, or an
+# unknown variable with the prefix ORDERS_, prevents the start.
+#
+# Durations need a unit: 250ms, 5s, 15m, 72h, 7d. Quote a value that contains a space or '#':
+# NAME='my value'. Variables are not expanded: '$' is an ordinary character.
+";
+
+const SECRETS: &str = "\
+# Variables with the prefix ORDERS_SECRET_ hold the secrets of ERP, shop and mail connections. A
+# connection stores only the name of its variable, and the value is never printed. If you keep
+# secrets in .env, restrict access to it: chmod 600 .env
+";
+
+/// The content of `.env.example`: every setting with its help text, valid values and default.
+#[must_use]
+pub fn env_example() -> String {
+    let mut paragraphs = vec![INTRODUCTION.to_owned()];
+    for setting in declarations().get_arguments() {
+        paragraphs.extend(setting.get_help_heading().map(heading));
+        paragraphs.push(describe(setting));
+    }
+    paragraphs.extend([heading("Secrets"), SECRETS.to_owned()]);
+    paragraphs.join("\n")
+}
+
+fn heading(title: &str) -> String {
+    format!("{:-<WIDTH$}\n", format!("# --- {title} "))
+}
+
+fn describe(setting: &Arg) -> String {
+    let name = name_of(setting);
+    let help = setting.get_help().expect("every setting has a doc comment").to_string();
+    let help = comment(&format!("{}.", help.trim_end_matches('.')));
+    let values = comment(&format!("Values: {}.", valid_values(&name)));
+    let default = setting.get_default_values().first().expect("every setting has a default").to_string_lossy();
+    format!("{help}{values}#{name}={default}\n")
+}
+
+/// Takes the description from the parser's own error, so that limits are written only once.
+fn valid_values(name: &str) -> String {
+    match Config::read(|variable| (variable == name).then(|| "?".to_owned())) {
+        Err(ConfigError::Invalid { expected, .. }) => expected,
+        _ => "any text".to_owned(),
+    }
+}
+
+/// Wraps `text` into comment lines.
+fn comment(text: &str) -> String {
+    let mut lines: Vec<String> = Vec::new();
+    for word in text.split_whitespace() {
+        match lines.last_mut().filter(|line| line.len() + 1 + word.len() <= WIDTH) {
+            Some(line) => line.extend([" ", word]),
+            None => lines.push(format!("# {word}")),
+        }
+    }
+    lines.join("\n") + "\n"
+}

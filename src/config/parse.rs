@@ -1,0 +1,91 @@
+//! Value parsers for settings. The error of a parser describes the values that it accepts; it is
+//! shown after "expected" in error messages, and in `.env.example`.
+
+use std::fmt::Display;
+use std::net::SocketAddr;
+use std::str::FromStr;
+use std::time::Duration;
+
+use super::{CorsOrigins, DatabaseUrl, LogFormat, cores};
+
+/// A function that clap accepts as a `value_parser`.
+pub(super) trait Parser<T>: Fn(&str) -> Result<T, String> + Clone + Send + Sync + 'static {}
+
+impl<T, F: Fn(&str) -> Result<T, String> + Clone + Send + Sync + 'static> Parser<T> for F {}
+
+/// Also accepts `keyword`, such as `off` or `auto`, as `None`.
+pub(super) fn keyword_or<T>(keyword: &'static str, parse: impl Parser<T>) -> impl Parser<Option<T>> {
+    move |text: &str| {
+        let value = (text != keyword).then(|| parse(text)).transpose();
+        value.map_err(|expected| format!("{expected}, or '{keyword}'"))
+    }
+}
+
+pub(super) fn integer<N>(min: N, max: N) -> impl Parser<N>
+where
+    N: FromStr + PartialOrd + Display + Copy + Send + Sync + 'static,
+{
+    move |text: &str| {
+        let number = text.parse().ok().filter(|number| (min..=max).contains(number));
+        number.ok_or_else(|| format!("an integer from {min} to {max}"))
+    }
+}
+
+/// A duration such as `250ms` or `7d`. The unit is required, because a bare number is ambiguous.
+pub(super) fn duration(min: &'static str, max: &'static str) -> impl Parser<Duration> {
+    let [shortest, longest] = [min, max].map(|limit| humantime::parse_duration(limit).expect("a valid limit"));
+    move |text: &str| {
+        let duration = humantime::parse_duration(text).ok().filter(|value| (shortest..=longest).contains(value));
+        duration.ok_or_else(|| format!("a duration from {min} to {max}"))
+    }
+}
+
+pub(super) fn boolean(text: &str) -> Result<bool, String> {
+    match text {
+        "on" | "true" => Ok(true),
+        "off" | "false" => Ok(false),
+        _ => Err("on, off, true or false".to_owned()),
+    }
+}
+
+pub(super) fn address(text: &str) -> Result<SocketAddr, String> {
+    text.parse().map_err(|_| "an IP address and a port, such as 0.0.0.0:8080 or [::1]:8080".to_owned())
+}
+
+pub(super) fn database_url(text: &str) -> Result<DatabaseUrl, String> {
+    let expected = "sqlite://<file> or postgres://<user>:<password>@<host>:<port>/<database>, with '@', '/', '%' and \
+        spaces in the password percent-encoded, and several hosts as @db1,db2/ rather than host=";
+    DatabaseUrl::parse(text).ok_or_else(|| expected.to_owned())
+}
+
+/// `auto` follows the advice of the PostgreSQL wiki: two connections per core, plus one. The lower
+/// bound allows for connections that wait for the disk or a lock; the upper bound keeps several
+/// processes on large machines below `max_connections`.
+pub(super) fn pool_size(text: &str) -> Result<u32, String> {
+    let size = keyword_or("auto", integer(1_u32, 256))(text)?;
+    Ok(size.unwrap_or_else(|| u32::try_from(2 * cores() + 1).unwrap_or(u32::MAX).clamp(10, 32)))
+}
+
+pub(super) fn cors_origins(text: &str) -> Result<CorsOrigins, String> {
+    let expected = "'*' for all, comma-separated origins such as https://shop.example, or '' for none";
+    CorsOrigins::parse(text).ok_or_else(|| expected.to_owned())
+}
+
+/// Requires a level in every directive. `env_logger` would read a typo such as `warning` as a
+/// module name, and silence everything else.
+pub(super) fn log_filter(text: &str) -> Result<String, String> {
+    let (directives, _regex) = text.split_once('/').unwrap_or((text, ""));
+    let has_level = |directive: &str| directive.contains('=') || directive.trim().parse::<log::LevelFilter>().is_ok();
+    if env_filter::Builder::new().try_parse(text).is_ok() && directives.split(',').all(has_level) {
+        return Ok(text.to_owned());
+    }
+    Err("a level (error, warn, info, debug, trace, off) or a list such as info,order_service=debug".to_owned())
+}
+
+pub(super) fn log_format(text: &str) -> Result<LogFormat, String> {
+    match text {
+        "text" => Ok(LogFormat::Text),
+        "json" => Ok(LogFormat::Json),
+        _ => Err("text or json".to_owned()),
+    }
+}
