@@ -233,13 +233,14 @@ pub fn log_breaker(before: &Connection, after: &Connection) {
     let (tenant_id, destination) = (&after.tenant_id, after.destination.as_str());
     match (before.resting_since, after.resting_since) {
         (since, Some(now)) if since != Some(now) => log::warn!(
-            "tenant={tenant_id} destination={destination} state=resting until={} reason={:?}",
-            after.paused_until.map(db::rfc3339).unwrap_or_default(),
-            after.pause_reason.as_deref().unwrap_or_default()
+            tenant:% = tenant_id, destination:%, state = "resting",
+            until:% = after.paused_until.map(db::rfc3339).unwrap_or_default(),
+            reason = after.pause_reason.as_deref().unwrap_or_default();
+            "circuit breaker opened"
         ),
         (Some(since), None) => log::info!(
-            "tenant={tenant_id} destination={destination} state=working resting_since={}",
-            db::rfc3339(since)
+            tenant:% = tenant_id, destination:%, state = "working", resting_since:% = db::rfc3339(since);
+            "circuit breaker closed"
         ),
         _ => {}
     }

@@ -60,6 +60,8 @@ pub mod order;
 
 pub mod db;
 
+pub mod logging;
+
 pub mod metrics;
 // The loops that all background work runs in.
 pub mod worker;

@@ -1,9 +1,7 @@
 //! The line that is logged for each request, and the metrics that are counted with it: one line, whatever happens to the
 //! request, and in it nothing that a client could use to forge another line.
 
-use std::borrow::Cow;
 use std::cell::RefCell;
-use std::fmt;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -106,15 +104,16 @@ impl AccessLine {
         }
         log::info!(
             target: ACCESS_LOG,
-            "trace_id={} tenant={} client={} command={} outcome={} status={status} ms={:.1} method={} route={}",
-            self.trace_id,
-            Escaped(notes.tenant.as_deref()),
-            Escaped(notes.client.as_deref()),
-            notes.command.unwrap_or("-"),
-            outcome.map_or("-", CommandOutcome::as_str),
-            took.as_secs_f64() * 1000.0,
-            self.method,
-            Escaped(Some(route)),
+            trace_id = self.trace_id.as_str(),
+            tenant = notes.tenant.as_deref().unwrap_or("-"),
+            client = notes.client.as_deref().unwrap_or("-"),
+            command = notes.command.unwrap_or("-"),
+            outcome = outcome.map_or("-", CommandOutcome::as_str),
+            status,
+            ms = (took.as_secs_f64() * 10_000.0).round() / 10.0,
+            method = self.method,
+            route;
+            "request"
         );
     }
 }
@@ -131,39 +130,4 @@ impl Drop for AccessLine {
 fn known_method(method: &Method) -> &'static str {
     let known = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
     known.into_iter().find(|known| *known == method.as_str()).unwrap_or("other")
-}
-
-/// A value of the log line: `-` where there is none, and quoted and escaped where a reader could take it for more than
-/// one value or one line.
-struct Escaped<'a>(Option<&'a str>);
-
-impl fmt::Display for Escaped<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let value = self.0.map_or(Cow::Borrowed("-"), Cow::Borrowed);
-        let plain = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'"' | b'=' | b'\\');
-        if !value.is_empty() && value.bytes().all(plain) { f.write_str(&value) } else { write!(f, "{value:?}") }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::Escaped;
-
-    #[test]
-    fn a_value_cannot_pretend_to_be_another_value_or_another_line() {
-        for (value, shown) in [
-            ("shop", "shop"),
-            ("/v1/orders/{orderId}", "/v1/orders/{orderId}"),
-            ("", r#""""#),
-            ("a b", r#""a b""#),
-            ("x status=200", r#""x status=200""#),
-            ("x\nstatus=200", r#""x\nstatus=200""#),
-            ("\u{1b}[31m", r#""\u{1b}[31m""#),
-            ("\u{2028}\u{202e}", r#""\u{2028}\u{202e}""#),
-            ("a\"b", r#""a\"b""#),
-        ] {
-            assert_eq!(Escaped(Some(value)).to_string(), shown);
-        }
-        assert_eq!(Escaped(None).to_string(), "-");
-    }
 }

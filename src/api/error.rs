@@ -71,7 +71,7 @@ pub(super) fn error_response(error: &Error, trace_id: &TraceId) -> HttpResponse 
         415 => Problem::new(Code::UnsupportedMediaType, "The media type is not one that this path reads."),
         400..500 => Problem::new(Code::MalformedRequest, error.to_string()),
         _ => {
-            log::error!(target: "order_service::fault", "trace_id={trace_id} error={:?}", error.to_string());
+            log::error!(target: "order_service::fault", trace_id:%, error:%; "internal error");
             Problem::new(Code::InternalError, "The service failed in a way that it did not expect.")
         }
     };

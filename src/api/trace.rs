@@ -65,7 +65,7 @@ fn without_request(error: Error, response: HttpResponse) -> Error {
 fn panicked(panic: &(dyn Any + Send), trace_id: &TraceId) -> Error {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no text");
-    log::error!(target: "order_service::fault", "trace_id={trace_id} panic={text:?}");
+    log::error!(target: "order_service::fault", trace_id:%, panic = text; "handler panicked");
     let problem = Problem::new(Code::InternalError, "The service failed in a way that it did not expect.");
     ApiError::from(problem).into()
 }

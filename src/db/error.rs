@@ -100,7 +100,7 @@ impl DbError {
     #[must_use]
     pub fn problem(&self, trace_id: &str) -> Problem {
         if !matches!(self, DbError::Denied(_)) {
-            log::error!(target: FAULT_LOG, "trace_id={trace_id} error={:?}", self.to_string());
+            log::error!(target: FAULT_LOG, trace_id, error:% = self; "database error");
         }
         let unavailable = |detail| Problem::unavailable(detail, RETRY_AFTER_SECONDS);
         match self {

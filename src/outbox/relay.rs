@@ -338,9 +338,10 @@ impl Relay {
         self.metrics.count_attempt(leased.kind.as_str(), name);
         log::info!(
             target: "order_service::delivery",
-            "trace_id={} tenant={} operation={} order={} message={} kind={} attempt={} outcome={} detail={:?}",
-            leased.trace_id, leased.tenant_id, leased.operation_id, leased.order_id, leased.message_id, leased.kind.as_str(),
-            leased.number, name, outcome::detail(&report.answer),
+            trace_id:% = leased.trace_id, tenant:% = leased.tenant_id, operation:% = leased.operation_id,
+            order:% = leased.order_id, message_id:% = leased.message_id, kind = leased.kind.as_str(),
+            attempt = leased.number, outcome = name, detail:% = outcome::detail(&report.answer);
+            "delivery attempt"
         );
         FinishedAttempt { leased, report }
     }

@@ -121,7 +121,7 @@ impl ErpPoller {
         let fault = Box::pin(self.follow_changes(&erp, since - OVERLAP, &mut progress)).await.err();
         let fault = fault.map(|why| format!("Shipments and cancelled sales do not come back from the ERP: {why}"));
         if let (Some(fault), None) = (&fault, &erp.poll_fault) {
-            log::warn!("tenant={} reason={fault:?}", erp.tenant_id);
+            log::warn!(tenant:% = erp.tenant_id, reason:% = fault; "ERP poll failed");
         }
         let until = if fault.is_some() { since } else { progress.began };
         if fault.is_some() && progress.after > 0 {
@@ -134,7 +134,7 @@ impl ErpPoller {
             if let Err(why) =
                 Box::pin(self.follow_changes(&erp, since - LATE, &mut Progress { only_missed: true, ..top })).await
             {
-                log::warn!("tenant={} the hourly look for missed parcels has failed: {why:?}", erp.tenant_id);
+                log::warn!(tenant:% = erp.tenant_id, reason:% = why; "hourly check for missed shipments failed");
             }
         }
         Ok(())
@@ -191,7 +191,8 @@ impl ErpPoller {
                     if !std::mem::replace(has_warned, true) {
                         let (tenant, order) = (&erp.tenant_id, &row.order_id);
                         log::warn!(
-                            "tenant={tenant} order={order} shipment={number:?}: left out, like any other that holds no open line with a lineId"
+                            tenant:%, order:%, shipment:% = number;
+                            "shipment skipped, like any other without an open line that has a lineId"
                         );
                     }
                 }
@@ -271,7 +272,7 @@ impl ErpPoller {
             Outcome::Replay { .. } | Outcome::Expired(_) => {}
             answer => {
                 if let Some(refusal) = answer.recorded()?.refusal() {
-                    log::warn!("tenant={} command={} key={key}: {}", erp.tenant_id, C::SPEC.name, refusal.detail);
+                    log::warn!(tenant:% = erp.tenant_id, command = C::SPEC.name, key:%; "rejected: {}", refusal.detail);
                 }
             }
         }

@@ -31,7 +31,7 @@ impl log::Log for Recorder {
     }
 
     fn log(&self, record: &log::Record) {
-        LOGGED.lock().unwrap().push((record.target().to_owned(), record.args().to_string()));
+        LOGGED.lock().unwrap().push((record.target().to_owned(), crate::logging::Text(record).to_string()));
     }
 
     fn flush(&self) {}
@@ -140,7 +140,7 @@ async fn a_valid_traceparent_is_taken_over_and_told_to_the_handler_the_client_an
     assert_eq!(answer.status, 201);
     assert_eq!(answer.header("x-trace-id"), Some(trace_id));
     assert_eq!(answer.body, trace_id.as_bytes());
-    insta::assert_snapshot!(access_line(trace_id), @r#"trace_id=00000000000000000000000000000a01 tenant=acme client="web shop\n" command=orders.create outcome=executed status=201 ms=… method=POST route=/orders/{id}"#);
+    insta::assert_snapshot!(access_line(trace_id), @r#"request trace_id=00000000000000000000000000000a01 tenant=acme client="web shop\n" command=orders.create outcome=executed status=201 ms=… method=POST route=/orders/{id}"#);
     assert!(answer.metrics.contains(r#"orders_commands_total{command="orders.create",outcome="executed"} 1"#));
     assert!(
         answer.metrics.contains(r#"orders_http_requests_total{method="POST",route="/orders/{id}",status="201"} 1"#)
@@ -168,7 +168,7 @@ async fn an_unknown_path_is_not_logged() {
     let answer =
         send(traced(TestRequest::with_uri("/x%0Astatus=200?a=b").method("BREW".parse().unwrap()), trace_id)).await;
     assert_eq!(answer.status, 404);
-    insta::assert_snapshot!(access_line(trace_id), @"trace_id=00000000000000000000000000000a02 tenant=- client=- command=- outcome=- status=404 ms=… method=other route=none");
+    insta::assert_snapshot!(access_line(trace_id), @"request trace_id=00000000000000000000000000000a02 tenant=- client=- command=- outcome=- status=404 ms=… method=other route=none");
 }
 
 #[actix_web::test]
@@ -210,7 +210,7 @@ async fn a_panic_becomes_a_500_with_the_trace_and_its_text_goes_to_the_log_on_on
     assert_eq!((&body["error"], &body["traceId"]), (&json!("InternalError"), &json!(trace_id)));
     assert!(!String::from_utf8(answer.body).unwrap().contains("secret"));
     let faults = logged("order_service::fault", trace_id);
-    assert_eq!(faults, [format!(r#"trace_id={trace_id} panic="a secret\nof the inside""#)]);
+    assert_eq!(faults, [format!(r#"handler panicked trace_id={trace_id} panic="a secret\nof the inside""#)]);
     assert!(access_line(trace_id).contains("command=stock.put outcome=fault status=500"));
 }
 

@@ -89,7 +89,7 @@ on_both_databases! {
         }
     }
 
-    async fn for_a_machine_each_line_is_an_object(world: World) {
+    async fn json_logs_have_one_object_per_line(world: World) {
         let (_database, process, shop) = service(&world, &[("RUST_LOG", "debug"), ("ORDERS_LOG", "json")]);
         let request = shop.command(Method::POST, "/v1/orders", "one", &private_order()).header("traceparent", trace(1).0);
         send(request).await.expect(201);
@@ -99,10 +99,12 @@ on_both_databases! {
         let mut line = lines.iter().find(|line| line["trace_id"] == trace(1).1).expect("the request has a line").clone();
         assert!(line["ms"].take().is_f64() && line["time"].take().is_string(), "{line}");
         assert_eq!(line, json!({
-            "time": null, "level": "INFO", "target": "order_service::access", "trace_id": trace(1).1, "tenant": "acme",
+            "time": null, "level": "INFO", "target": "order_service::access", "message": "request",
+            "trace_id": trace(1).1, "tenant": "acme",
             "client": "shop", "command": "orders.create", "outcome": "executed", "status": 201, "ms": null, "method": "POST",
             "route": "/v1/orders"
         }));
+        assert!(lines.iter().all(|line| line["message"].is_string()), "{log}");
         assert!(lines.iter().any(|line| line["message"] == "stopped"), "{log}");
     }
 

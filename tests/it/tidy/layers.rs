@@ -37,6 +37,7 @@ const HEIGHTS: &[(&str, u8)] = &[
     ("order", 4),
     ("api_key", 4),
     ("db", 3),
+    ("logging", 3),
     ("config", 2),
     ("metrics", 2),
     ("worker", 2),
