@@ -1,4 +1,4 @@
-//! The command line: serve, and the tasks of operators.
+//! The `order-service` binary: the server, the relay and the commands for operators.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write, stdout};
@@ -8,15 +8,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
-use order_service::api;
 use order_service::app::{App, DemoKeys, RelayAlone};
-use order_service::config::Config;
+use order_service::config::{self, Config};
 use order_service::db::{self, Db, Pool};
 use order_service::retention::{self, Cleaner, Due, Step};
+use order_service::{api, logging};
 
 mod cli;
 
-use cli::Failure;
+use cli::CliError;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -25,81 +25,81 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[command(version, about = "An order service with idempotent commands. Settings come from the environment and .env.")]
 struct Cli {
     #[command(subcommand)]
-    task: Task,
+    command: Command,
 }
 
 #[derive(Subcommand)]
-enum Task {
-    /// Serve the API until SIGTERM or SIGINT. Creates and migrates the database first.
+enum Command {
+    /// Create or migrate the database, then serve the API until SIGTERM or SIGINT.
     Serve,
-    /// Bring the database's schema up to date.
+    /// Apply pending database migrations.
     Migrate(Migrate),
-    /// Copy the SQLite file of the service, which may serve meanwhile. Copying the file by other means loses orders.
+    /// Back up the SQLite database. Safe while the service runs, unlike copying the file.
     Backup {
-        /// The copy. Nothing is overwritten.
+        /// The backup file. It must not exist.
         file: PathBuf,
     },
-    /// Put a copy that 'backup' made into the place of the SQLite file. Stop the service and its relays before.
+    /// Replace the SQLite database with a backup. Stop the service and its relays first.
     Restore {
-        /// The copy.
+        /// The backup file.
         file: PathBuf,
-        /// Read the journal beside it (FILE-wal), too. Both have to be of one moment.
+        /// Also read its journal (FILE-wal). Both files must be from the same moment.
         #[arg(long)]
         with_journal: bool,
     },
-    /// After PostgreSQL was restored from a backup, and before the service starts: what waits for the ERP or a customer may
-    /// have arrived since the backup, and is looked for before it is sent again.
+    /// Run after restoring PostgreSQL from a backup, before starting the service. Pending messages
+    /// may have been delivered since the backup, so each is looked up before it is resent.
     Restored,
-    /// Print the OpenAPI document.
+    /// Print the OpenAPI spec.
     Openapi,
-    /// Bring orders to the ERP and mails to customers, and serve nothing but metrics, until SIGTERM or SIGINT. Any number of
-    /// these may run.
+    /// Print every setting with its default, in the format of a .env file.
+    Settings,
+    /// Run only the background delivery, until SIGTERM or SIGINT. Any number of relays may run.
     Relay,
-    /// Connect a tenant to its ERP, and compare both sides.
+    /// Configure, check and reconcile a tenant's ERP connection.
     #[command(subcommand)]
-    Erp(cli::erp::Task),
-    /// Connect a tenant to the server that sends its mails.
+    Erp(cli::erp::Command),
+    /// Configure and check a tenant's mail server.
     #[command(subcommand)]
-    Mail(cli::mail::Task),
-    /// Connect shops that send their orders by themselves.
+    Mail(cli::mail::Command),
+    /// Configure shops that send orders by webhook.
     #[command(subcommand)]
-    Shop(cli::shop::Task),
-    /// Drop recorded answers past the replay window, and forget keys past the key memory.
+    Shop(cli::shop::Command),
+    /// Delete expired responses and idempotency keys.
     #[command(subcommand)]
     Retention(Retention),
-    /// Take what names a person out of orders that are over, for good.
+    /// Permanently remove personal data from finished orders.
     Erase(cli::erase::Erase),
-    /// Administer API keys.
+    /// Manage API keys.
     #[command(subcommand)]
-    Key(cli::key::Task),
+    Key(cli::key::Command),
 }
 
 #[derive(Args)]
 struct Migrate {
-    /// Undo every migration instead. All data goes.
+    /// Revert all migrations instead. This deletes all data.
     #[arg(long)]
     down: bool,
 }
 
 #[derive(Subcommand)]
 enum Retention {
-    /// Clean all that is due now, as the serving process does from time to time. May run beside it.
+    /// Run the periodic cleanup once. Safe while the service runs.
     Run {
-        /// Only count what is due, and change nothing.
+        /// Only count what would be deleted.
         #[arg(long)]
         dry_run: bool,
-        /// Clean also when the work is days overdue, as it is under a clock that has jumped ahead.
+        /// Run even if the cleanup is days overdue, which can mean that the clock has jumped.
         #[arg(long)]
         force: bool,
     },
 }
 
 fn main() -> ExitCode {
-    let result = run(Cli::parse().task);
-    log::logger().flush();
+    let result = run(Cli::parse().command);
     match result {
         Ok(code) => code,
-        // The reader of the output has closed it.
+        // For example `order-service key list | head -1`.
         Err(error) if is_broken_pipe(error.as_ref()) => ExitCode::SUCCESS,
         Err(error) => {
             // `eprintln` would panic on a full disk.
@@ -113,52 +113,57 @@ fn is_broken_pipe(error: &(dyn std::error::Error + 'static)) -> bool {
     error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
 }
 
-fn run(task: Task) -> Result<ExitCode, Failure> {
-    if let Task::Openapi = task {
+fn run(command: Command) -> Result<ExitCode, CliError> {
+    if let Command::Openapi = command {
         write!(stdout(), "{}", api::openapi::default_text())?;
         return Ok(ExitCode::SUCCESS);
     }
+    if let Command::Settings = command {
+        write!(stdout(), "{}", config::env_example())?;
+        return Ok(ExitCode::SUCCESS);
+    }
     let config = Config::from_env()?;
-    cli::log_lines::begin(&config);
-    if matches!(task, Task::Serve | Task::Relay | Task::Erp(_) | Task::Mail(_) | Task::Shop(_)) {
+    logging::init(&config);
+    for warning in &config.warnings {
+        log::warn!("{warning}");
+    }
+    if matches!(command, Command::Serve | Command::Relay | Command::Erp(_) | Command::Mail(_) | Command::Shop(_)) {
         order_service::erp::require_root_certificates()?;
     }
-    match task {
-        Task::Serve => serve(config)?,
-        Task::Migrate(migrate) => {
+    match command {
+        Command::Serve => serve(config)?,
+        Command::Migrate(migrate) => {
             let names = if migrate.down { db::revert(&config.database)? } else { db::migrate(&config.database)? };
             for name in names {
                 writeln!(stdout(), "{name}")?;
             }
         }
-        Task::Backup { file } => cli::backup::backup(&config.database, &file)?,
-        Task::Restore { file, with_journal } => cli::backup::restore(&config.database, &file, with_journal)?,
-        Task::Restored => cli::backup::restored(&config.database)?,
-        Task::Relay => relay(config)?,
-        Task::Erp(task) => return cli::erp::run(&config, task),
-        Task::Mail(task) => cli::mail::run(&config, task)?,
-        Task::Shop(task) => cli::shop::run(&config, task)?,
-        Task::Retention(Retention::Run { dry_run, force }) => clean(&config, dry_run, force)?,
-        Task::Erase(asked) => cli::erase::run(&config, &asked)?,
-        Task::Key(task) => cli::key::run(&config.database, task)?,
-        Task::Openapi => unreachable!("printed above, without any setting"),
+        Command::Backup { file } => cli::backup::backup(&config.database, &file)?,
+        Command::Restore { file, with_journal } => cli::backup::restore(&config.database, &file, with_journal)?,
+        Command::Restored => cli::backup::restored(&config.database)?,
+        Command::Relay => relay(config)?,
+        Command::Erp(command) => return cli::erp::run(&config, command),
+        Command::Mail(command) => cli::mail::run(&config, command)?,
+        Command::Shop(command) => cli::shop::run(&config, command)?,
+        Command::Retention(Retention::Run { dry_run, force }) => clean(&config, dry_run, force)?,
+        Command::Erase(args) => cli::erase::run(&config, &args)?,
+        Command::Key(command) => cli::key::run(&config.database, command)?,
+        Command::Openapi | Command::Settings => unreachable!("handled before the settings are read"),
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// One file for each client, and the rest for the database, ERPs and shops. The systemd unit allows as many.
+/// One descriptor per client, plus the database and outbound connections. Matches the systemd unit.
 const OPEN_FILES: u64 = 16_384;
 
-/// A shell or a container often begins with 1,024 open files, and allows more to a process that asks.
+/// Shells and containers often start with a soft limit of 1,024.
 fn raise_file_limit() {
     if let Ok(files @ ..OPEN_FILES) = rlimit::increase_nofile_limit(OPEN_FILES) {
-        log::warn!(
-            "this process may open {files} files, and a crowd can take them all; allow it {OPEN_FILES} (ulimit -n)"
-        );
+        log::warn!("this process may open {files} files; raise the limit to {OPEN_FILES} (ulimit -n)");
     }
 }
 
-fn serve(config: Config) -> Result<(), Failure> {
+fn serve(config: Config) -> Result<(), CliError> {
     raise_file_limit();
     until_stopped(async {
         let app = App::build(config)?;
@@ -170,7 +175,6 @@ fn serve(config: Config) -> Result<(), Failure> {
             log::info!("metrics at http://{address}/metrics");
         }
         if let Some(keys) = app.demo() {
-            log::logger().flush();
             print_first_steps(address, keys);
         }
         app.run().await?;
@@ -179,12 +183,12 @@ fn serve(config: Config) -> Result<(), Failure> {
     })
 }
 
-fn relay(config: Config) -> Result<(), Failure> {
+fn relay(config: Config) -> Result<(), CliError> {
     raise_file_limit();
     db::migrate(&config.database)?;
     until_stopped(async {
         let relay = RelayAlone::build(config)?;
-        log::info!("bringing orders to the ERP; stop with SIGTERM or SIGINT");
+        log::info!("relay started");
         if let Some(address) = relay.metrics_address() {
             log::info!("metrics at http://{address}/metrics");
         }
@@ -194,8 +198,8 @@ fn relay(config: Config) -> Result<(), Failure> {
     })
 }
 
-/// Runs `work`, and then waits a second at most for blocking threads: one may wait for a name server that is away.
-fn until_stopped(work: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+/// Runs `work`, then waits at most a second for blocking threads, which may be stuck on DNS.
+fn until_stopped(work: impl Future<Output = Result<(), CliError>>) -> Result<(), CliError> {
     let runtime = Arc::new(tokio::runtime::Builder::new_current_thread().enable_all().build()?);
     let result = actix_web::rt::System::with_tokio_rt(|| Arc::clone(&runtime)).block_on(work);
     if let Some(runtime) = Arc::into_inner(runtime) {
@@ -204,8 +208,8 @@ fn until_stopped(work: impl Future<Output = Result<(), Failure>>) -> Result<(), 
     result
 }
 
-/// Shown once, on standard output: the demo keys are not stored anywhere. What stands behind `#` in an address is not sent: the
-/// page of the sign-in takes it.
+/// Prints the demo's API keys, which are stored only as hashes. The desk's key is in the URL
+/// fragment, which browsers do not send.
 fn print_first_steps(address: std::net::SocketAddr, DemoKeys { shop: key, desk }: &DemoKeys) {
     println!(
         "\nTenant 'demo', client 'shop'. This API key is shown once:\n\n  {key}\n\n\
@@ -215,15 +219,15 @@ fn print_first_steps(address: std::net::SocketAddr, DemoKeys { shop: key, desk }
          -H 'Idempotency-Key: {intent}' \\\n  \
          -H 'Content-Type: application/json' \\\n  \
          -d '{{\"channel\":\"web\",\"externalOrderId\":\"1\",\"customerId\":\"cus_123\",\"items\":[{{\"sku\":\"ABC\",\"qty\":2}}],\"currency\":\"EUR\"}}'\n\n\
-         See what becomes of it at the desk. This link holds a key of its own:\n\n  http://{address}/desk/sign-in#{desk}\n",
+         Follow it at the desk. This link contains a separate API key:\n\n  http://{address}/desk/sign-in#{desk}\n",
         intent = uuid::Uuid::new_v4(),
     );
 }
 
-fn clean(config: &Config, dry_run: bool, force: bool) -> Result<(), Failure> {
+fn clean(config: &Config, dry_run: bool, force: bool) -> Result<(), CliError> {
     let mut db = Db::open(&config.database)?;
-    if db::migrations_pending(&mut db).map_err(|fault| format!("{fault}; has 'order-service migrate' run?"))? {
-        return Err("the database lacks migrations; run 'order-service migrate' first".into());
+    if db::migrations_pending(&mut db).map_err(|error| format!("{error}; has 'order-service migrate' run?"))? {
+        return Err("the database has pending migrations; run 'order-service migrate' first".into());
     }
     if dry_run {
         for due in retention::due(&mut db)? {
@@ -237,10 +241,9 @@ fn clean(config: &Config, dry_run: bool, force: bool) -> Result<(), Failure> {
     }
     if !force && retention::clock_may_have_jumped(&mut db)? {
         let now = db::rfc3339(db.now()?);
-        return Err(format!(
-            "the work is days overdue, and the database says that it is {now}; if that is right, add --force"
-        )
-        .into());
+        return Err(
+            format!("the cleanup is days overdue; if the database's time ({now}) is correct, add --force").into()
+        );
     }
     let cleaner = Cleaner::new(Pool::single(&config.database, config.pool_timeout));
     let mut done: BTreeMap<String, [usize; 3]> = BTreeMap::new();

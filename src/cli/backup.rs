@@ -1,4 +1,4 @@
-//! `order-service backup`, `restore` and `restored`: a copy of the database, and the way back from one.
+//! `order-service backup`, `restore` and `restored`.
 
 use std::io::{Write, stdout};
 use std::path::Path;
@@ -9,53 +9,55 @@ use order_service::db::copy::{self, Restoring};
 use order_service::db::{self, Db};
 use order_service::reconcile::restored;
 
-use super::Failure;
+use super::CliError;
 
-/// Makes a copy of a SQLite file, which may be served meanwhile.
-pub(crate) fn backup(url: &DatabaseUrl, to: &Path) -> Result<(), Failure> {
+/// Backs up a SQLite database, which may be in use.
+pub(crate) fn backup(url: &DatabaseUrl, to: &Path) -> Result<(), CliError> {
     copy::backup(url, to)?;
-    writeln!(stdout(), "{} is a whole copy of {url}", to.display())?;
+    writeln!(stdout(), "{} is a complete backup of {url}", to.display())?;
     Ok(())
 }
 
-/// Puts a copy into the place of the SQLite file, ready to be served.
-pub(crate) fn restore(url: &DatabaseUrl, from: &Path, with_journal: bool) -> Result<(), Failure> {
+/// Replaces the SQLite database with a backup.
+pub(crate) fn restore(url: &DatabaseUrl, from: &Path, with_journal: bool) -> Result<(), CliError> {
     let restoring = Restoring::begin(url, from, with_journal)?;
-    let (open, now) = mark(&restoring.url())?;
+    let (pending, now) = mark_possibly_delivered(&restoring.url())?;
     if let Some(old) = restoring.finish(now)? {
-        writeln!(stdout(), "the database that was there is now {}", old.display())?;
+        writeln!(stdout(), "the previous database was moved to {}", old.display())?;
     }
-    writeln!(stdout(), "{url} is as it was in {}", from.display())?;
-    tell_what_follows(open)
+    writeln!(stdout(), "{url} was restored from {}", from.display())?;
+    print_next_steps(pending)
 }
 
-/// After PostgreSQL was restored by its own tools.
-pub(crate) fn restored(url: &DatabaseUrl) -> Result<(), Failure> {
-    let (open, _) = mark(url)?;
-    tell_what_follows(open)
+/// Prepares a PostgreSQL database that was restored with its own tools.
+pub(crate) fn restored(url: &DatabaseUrl) -> Result<(), CliError> {
+    let (pending, _) = mark_possibly_delivered(url)?;
+    print_next_steps(pending)
 }
 
-/// Brings the schema up to date, and marks what waits in it as possibly delivered. Returns how many messages there are,
-/// and the time.
-fn mark(url: &DatabaseUrl) -> Result<(usize, db::Timestamp), Failure> {
+/// Migrates the database and marks its pending messages as possibly delivered. Returns their number
+/// and the database time.
+fn mark_possibly_delivered(url: &DatabaseUrl) -> Result<(usize, db::Timestamp), CliError> {
     db::migrate(url)?;
     let mut db = Db::open(url)?;
     let now = db.now()?;
-    let mut open = 0;
+    let mut pending = 0;
     for tenant_id in api_key::tenants(&mut db)? {
-        open += restored::doubt_all(&mut db, &tenant_id, now)?;
+        pending += restored::doubt_all(&mut db, &tenant_id, now)?;
     }
-    Ok((open, now))
+    Ok((pending, now))
 }
 
-fn tell_what_follows(open: usize) -> Result<(), Failure> {
+fn print_next_steps(pending: usize) -> Result<(), CliError> {
     writeln!(
         stdout(),
-        "{open} messages may have arrived since the copy was made: each is looked for before it is sent again, or a person decides\n\
-         next: 'order-service key list' (a key that was revoked since then is valid again); each ERP and mail server \
-         has the address that it had then: where it has moved, 'order-service erp set' or 'mail set' before you start the service; \
-         let the shops send again what they sold since then; 'order-service erp reconcile' \
-         shows what the ERP has and this database still lacks"
+        "{pending} pending messages may have been delivered since the backup. Each is looked up before it is resent, \
+         or needs attention.\n\
+         Next steps:\n\
+         - Run 'order-service key list': keys revoked since the backup are valid again.\n\
+         - If an ERP or mail server has moved since the backup, run 'erp set' or 'mail set' before you start the service.\n\
+         - Have the shops resend what they sold since the backup.\n\
+         - Run 'order-service erp reconcile' to list orders that the ERP has and this database lacks."
     )?;
     Ok(())
 }

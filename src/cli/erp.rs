@@ -1,4 +1,4 @@
-//! `order-service erp`: which ERP a tenant has, and whether it answers.
+//! `order-service erp`: a tenant's ERP connection.
 
 use std::process::ExitCode;
 
@@ -8,47 +8,47 @@ use order_service::connection::Destination;
 use order_service::sync::ErpPoller;
 
 use super::reconcile::{self, Reconcile};
-use super::{Failure, connection, open_existing};
+use super::{CliError, connection, open_existing};
 
-mod described;
+mod options;
 
-use described::Described;
+use options::ErpOptions;
 
 #[derive(Subcommand)]
-pub(crate) enum Task {
-    /// Make or change the connection of a tenant. What waits for it is delivered from now on.
+pub(crate) enum Command {
+    /// Create or update a tenant's ERP connection. Pending messages are then delivered to it.
     Set(Set),
-    /// Ask the ERP of a tenant whether it is there and lets us in, and say what is wrong.
+    /// Check that the ERP is reachable and accepts the credentials.
     Check {
-        /// The company whose ERP it is.
+        /// The tenant.
         #[arg(long)]
         tenant: String,
     },
-    /// Compare our orders with the ERP's, and say what is missing, extra or different.
+    /// Compare the orders here with the ERP's, and list what is missing, extra or different.
     Reconcile(Reconcile),
 }
 
 #[derive(Args)]
 pub(crate) struct Set {
-    /// The company whose ERP it is. It exists as soon as it has an API key.
+    /// The tenant. 'key add' creates one.
     #[arg(long)]
     tenant: String,
     #[command(flatten)]
-    erp: Described,
+    erp: ErpOptions,
 }
 
-pub(crate) fn run(config: &Config, task: Task) -> Result<ExitCode, Failure> {
-    if let Task::Reconcile(asked) = &task {
-        return reconcile::run(config, asked);
+pub(crate) fn run(config: &Config, command: Command) -> Result<ExitCode, CliError> {
+    if let Command::Reconcile(args) = &command {
+        return reconcile::run(config, args);
     }
     let mut db = open_existing(&config.database)?;
-    match task {
-        Task::Set(Set { tenant, erp }) => {
+    match command {
+        Command::Set(Set { tenant, erp }) => {
             connection::set(config, &mut db, &erp.connection(&tenant)?)?;
             ErpPoller::renew_key(&mut db, &tenant)?;
         }
-        Task::Check { tenant } => connection::check(config, &mut db, (&tenant, Destination::Erp))?,
-        Task::Reconcile(_) => unreachable!("it was run above"),
+        Command::Check { tenant } => connection::check(config, &mut db, (&tenant, Destination::Erp))?,
+        Command::Reconcile(_) => unreachable!("handled above"),
     }
     Ok(ExitCode::SUCCESS)
 }

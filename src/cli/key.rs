@@ -1,4 +1,4 @@
-//! `order-service key`: the API keys of clients and of people.
+//! `order-service key`: API keys.
 
 use std::io::{Write, stdout};
 use std::time::Duration;
@@ -8,30 +8,30 @@ use order_service::api_key::{self, Listed};
 use order_service::config::DatabaseUrl;
 use order_service::db::{self, Db};
 
-use super::{Failure, open_existing};
+use super::{CliError, open_existing};
 
 #[derive(Subcommand)]
-pub(crate) enum Task {
-    /// Make a new key, and its tenant and client where they are missing. Prints the key alone; it cannot be shown again.
+pub(crate) enum Command {
+    /// Create an API key, and its tenant and client if needed. The key is printed only once.
     Add {
-        /// The company whose orders these are.
+        /// The tenant: the company that owns the orders.
         #[arg(long)]
         tenant: String,
-        /// The application that asks.
+        /// The client: the application that uses the key.
         #[arg(long)]
         client: String,
-        /// What the key may do, separated by commas, such as orders:write,orders:read.
+        /// Comma-separated scopes, such as orders:write,orders:read.
         #[arg(long, value_delimiter = ',', required = true)]
         scopes: Vec<String>,
-        /// How long the key is valid, from 1m to 3650d, such as 90d. Without it, until somebody revokes it.
+        /// Lifetime of the key, from 1m to 3650d. By default it is valid until revoked.
         #[arg(long, value_parser = lifetime)]
         expires: Option<Duration>,
     },
-    /// List the keys: id, tenant, client, scopes, when issued, until when valid, the day of the last use.
+    /// List the keys: id, tenant, client, scopes, creation time, validity and day of last use.
     List,
-    /// Revoke a key. It holds for every call that begins afterwards, replays included.
+    /// Revoke a key. Every later request with it is rejected, including replays.
     Revoke {
-        /// The id that 'key list' shows.
+        /// The key's id, as shown by 'key list'.
         key_id: String,
     },
 }
@@ -39,29 +39,29 @@ pub(crate) enum Task {
 fn lifetime(text: &str) -> Result<Duration, String> {
     let allowed = Duration::from_mins(1)..=Duration::from_hours(3650 * 24);
     let lifetime = humantime::parse_duration(text).ok().filter(|lifetime| allowed.contains(lifetime));
-    lifetime.ok_or_else(|| "allowed is a duration from 1m to 3650d, such as 90d".to_owned())
+    lifetime.ok_or_else(|| "expected a duration from 1m to 3650d, such as 90d".to_owned())
 }
 
-pub(crate) fn run(url: &DatabaseUrl, task: Task) -> Result<(), Failure> {
+pub(crate) fn run(url: &DatabaseUrl, command: Command) -> Result<(), CliError> {
     let mut db = open_existing(url)?;
-    match task {
-        Task::Add { tenant, client, scopes, expires } => {
+    match command {
+        Command::Add { tenant, client, scopes, expires } => {
             let scopes: Vec<&str> = scopes.iter().map(|scope| scope.trim()).collect();
             let key = api_key::issue_for(&mut db, &tenant, &client, &scopes, expires)?;
-            // Not a part of the output, which a script takes as the key.
-            eprintln!("a key for tenant '{tenant}', client '{client}' in {}; it is shown only now:", absolute(url));
+            // Standard output holds only the key, for scripts.
+            eprintln!("API key for tenant '{tenant}', client '{client}' in {} (shown only once):", absolute(url));
             writeln!(stdout(), "{key}")?;
         }
-        Task::List => list(&mut db)?,
-        Task::Revoke { key_id } => {
+        Command::List => list(&mut db)?,
+        Command::Revoke { key_id } => {
             api_key::revoke(&mut db, &key_id)?;
-            writeln!(stdout(), "{key_id} is revoked; calls that begin from now on are refused")?;
+            writeln!(stdout(), "{key_id} is revoked; new requests with it are rejected")?;
         }
     }
     Ok(())
 }
 
-/// The database by a name that means the same in every directory.
+/// Makes a SQLite path absolute, for display.
 fn absolute(url: &DatabaseUrl) -> DatabaseUrl {
     match url {
         DatabaseUrl::Sqlite(path) => DatabaseUrl::Sqlite(path.canonicalize().unwrap_or_else(|_| path.clone())),
@@ -69,7 +69,7 @@ fn absolute(url: &DatabaseUrl) -> DatabaseUrl {
     }
 }
 
-fn list(db: &mut Db) -> Result<(), Failure> {
+fn list(db: &mut Db) -> Result<(), CliError> {
     let now = db.now()?;
     for key in api_key::list(db)? {
         let Listed { key_id, tenant_id, client_id, scopes, created_at, ends_at, last_used_on, is_revoked } = key;

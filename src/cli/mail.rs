@@ -1,4 +1,4 @@
-//! `order-service mail`: by which server a tenant sends mails to its customers, and whether it answers.
+//! `order-service mail`: a tenant's mail server.
 
 use clap::{Args, Subcommand};
 use order_service::config::Config;
@@ -6,16 +6,16 @@ use order_service::connection::{Connection, Destination};
 use order_service::db::Db;
 use order_service::mail::{KINDS, SMTP, Sender};
 
-use super::connection::refuse_strangers;
-use super::{Failure, connection, open_existing};
+use super::connection::reject_unsupported;
+use super::{CliError, connection, open_existing};
 
 #[derive(Subcommand)]
-pub(crate) enum Task {
-    /// Make or change the connection of a tenant. What waits for it is sent from now on.
+pub(crate) enum Command {
+    /// Create or update a tenant's mail connection. Pending mails are then sent through it.
     Set(Set),
-    /// Ask the mail server of a tenant whether it is there and lets us in, and say what is wrong. Sends nothing.
+    /// Check that the mail server is reachable and accepts the credentials. Sends no mail.
     Check {
-        /// The company whose mail server it is.
+        /// The tenant.
         #[arg(long)]
         tenant: String,
     },
@@ -23,41 +23,41 @@ pub(crate) enum Task {
 
 #[derive(Args)]
 pub(crate) struct Set {
-    /// The company whose mails they are. It exists as soon as it has an API key.
+    /// The tenant. 'key add' creates one.
     #[arg(long)]
     tenant: String,
-    /// smtp: a mail server. sandbox: takes every mail and sends none.
+    /// smtp: a mail server. sandbox: accepts every mail and sends none.
     #[arg(long, value_parser = clap::builder::PossibleValuesParser::new(KINDS))]
     kind: String,
-    /// Where the mail server is: smtps://<host>[:465] is encrypted from the first byte, smtp://<host>[:587] by STARTTLS.
+    /// The mail server: `smtps://HOST[:465]` for implicit TLS, `smtp://HOST[:587]` for STARTTLS.
     #[arg(long, required_if_eq("kind", "smtp"))]
     url: Option<String>,
-    /// Who the mails come from, such as 'Shop <orders@shop.example>'.
+    /// The sender, such as 'Shop <orders@shop.example>'.
     #[arg(long, required_if_eq("kind", "smtp"))]
     from: Option<String>,
-    /// The name to log in with, where the server wants a login.
+    /// The user name, if the server requires authentication.
     #[arg(long, requires = "secret_env")]
     user: Option<String>,
-    /// The name of the variable that holds the password; it begins with `ORDERS_SECRET_`.
+    /// The variable that holds the password; its name begins with `ORDERS_SECRET_`.
     #[arg(long, requires = "user")]
     secret_env: Option<String>,
 }
 
-pub(crate) fn run(config: &Config, task: Task) -> Result<(), Failure> {
+pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
     let mut db = open_existing(&config.database)?;
-    match task {
-        Task::Set(set) => connect(config, &mut db, set),
-        Task::Check { tenant } => connection::check(config, &mut db, (&tenant, Destination::Mail)),
+    match command {
+        Command::Set(set) => connect(config, &mut db, set),
+        Command::Check { tenant } => connection::check(config, &mut db, (&tenant, Destination::Mail)),
     }
 }
 
-fn connect(config: &Config, db: &mut Db, set: Set) -> Result<(), Failure> {
+fn connect(config: &Config, db: &mut Db, set: Set) -> Result<(), CliError> {
     let Set { tenant, kind, url, from, user, secret_env: secret_name } = set;
     let bare = Connection::new(&tenant, Destination::Mail, &kind);
     if kind != SMTP {
         let options = [("url", url), ("from", from), ("user", user), ("secret-env", secret_name)];
         let given = options.into_iter().filter_map(|(name, given)| given.map(|_| name.to_owned()));
-        refuse_strangers(&kind, given.collect())?;
+        reject_unsupported(&kind, given.collect())?;
         return connection::set(config, db, &bare);
     }
     let options = Sender { from: from.as_deref().unwrap_or_default(), user: user.as_deref() }.options();

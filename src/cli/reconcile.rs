@@ -1,4 +1,4 @@
-//! `order-service erp reconcile`: what our orders and the ERP's differ in, a line each, for people and for scripts.
+//! `order-service erp reconcile`: prints one tab-separated line for each difference from the ERP.
 
 use std::io::{self, IsTerminal, Write, stderr, stdout};
 use std::process::ExitCode;
@@ -13,29 +13,29 @@ use order_service::db::{Pool, Timestamp};
 use order_service::erp::sandbox;
 use order_service::reconcile::{Event, Finding, Reconciler, Summary};
 
-use super::{Failure, open_existing, printable};
+use super::{CliError, open_existing, printable};
 
-/// As diff(1) says it: both sides are equal, they differ, and there was trouble.
+/// Exit code when the two sides differ, as in diff(1).
 const DIFFERENT: u8 = 1;
-/// See [`DIFFERENT`].
+/// Exit code when the comparison is incomplete, as in diff(1).
 const TROUBLE: u8 = 2;
 
 #[derive(Args)]
 pub(crate) struct Reconcile {
-    /// The company whose orders these are.
+    /// The tenant.
     #[arg(long)]
     tenant: String,
-    /// Orders that were made from this day (UTC) or moment on, such as 2026-11-01 or 2026-11-01T08:00:00Z.
-    #[arg(long, value_parser = moment)]
+    /// Compare orders created since this date (UTC) or time: 2026-11-01 or 2026-11-01T08:00:00Z.
+    #[arg(long, value_parser = timestamp)]
     since: Timestamp,
-    /// Hand over again what the ERP has lost. The relay looks for it before it sends.
+    /// Resend orders that the ERP has lost. The relay looks each one up before sending.
     #[arg(long)]
     fix: bool,
 }
 
-/// Compares, and prints. Exit code 0: equal; 1: they differ; 2: not everything could be compared.
-pub(crate) fn run(config: &Config, asked: &Reconcile) -> Result<ExitCode, Failure> {
-    match compare(config, asked) {
+/// Exits with 0 if both sides are equal, 1 if they differ, and 2 if the comparison is incomplete.
+pub(crate) fn run(config: &Config, args: &Reconcile) -> Result<ExitCode, CliError> {
+    match compare(config, args) {
         Ok(summary) if summary.not_compared > 0 => Ok(ExitCode::from(TROUBLE)),
         Ok(summary) => Ok(if summary.is_equal() { ExitCode::SUCCESS } else { ExitCode::from(DIFFERENT) }),
         Err(error) if crate::is_broken_pipe(error.as_ref()) => Err(error),
@@ -46,18 +46,19 @@ pub(crate) fn run(config: &Config, asked: &Reconcile) -> Result<ExitCode, Failur
     }
 }
 
-fn compare(config: &Config, asked: &Reconcile) -> Result<Summary, Failure> {
-    let found = connection::find(&mut open_existing(&config.database)?, &asked.tenant, Destination::Erp)?;
-    let found = found.ok_or_else(|| format!("tenant '{}' has no ERP; 'erp set' makes the connection", asked.tenant))?;
+fn compare(config: &Config, args: &Reconcile) -> Result<Summary, CliError> {
+    let found = connection::find(&mut open_existing(&config.database)?, &args.tenant, Destination::Erp)?;
+    let found =
+        found.ok_or_else(|| format!("tenant '{}' has no ERP; 'erp set' creates the connection", args.tenant))?;
     if found.kind == sandbox::KIND {
-        return Err("the sandbox lives in the serving process and forgets with it; there is nothing to compare".into());
+        return Err("the sandbox keeps its orders in the memory of the server; there is nothing to compare".into());
     }
     let gateway = app::gateway(config, &found)?;
     let pool = Pool::single(&config.database, config.pool_timeout);
-    let reconciler = Reconciler::new(pool, gateway, &asked.tenant, asked.since, config.relay_parallel);
+    let reconciler = Reconciler::new(pool, gateway, &args.tenant, args.since, config.relay_parallel);
     let progress = progress();
     let mut written = Ok(());
-    let compared = actix_web::rt::System::new().block_on(reconciler.run(asked.fix, |event| match event {
+    let compared = actix_web::rt::System::new().block_on(reconciler.run(args.fix, |event| match event {
         Event::Orders(count) => progress.set_length(count.unsigned_abs()),
         Event::Compared(count) => progress.inc(count),
         Event::Found(finding) => {
@@ -72,7 +73,7 @@ fn compare(config: &Config, asked: &Reconcile) -> Result<Summary, Failure> {
     Ok(summary)
 }
 
-/// A bar on a terminal, and nothing anywhere else.
+/// A progress bar, shown only on a terminal.
 fn progress() -> ProgressBar {
     if !stderr().is_terminal() {
         return ProgressBar::hidden();
@@ -83,14 +84,14 @@ fn progress() -> ProgressBar {
 }
 
 fn write_finding(finding: &Finding) -> io::Result<()> {
-    let member = |value: &Option<String>| value.as_deref().map_or_else(|| "-".to_owned(), printable);
+    let column = |value: &Option<String>| value.as_deref().map_or_else(|| "-".to_owned(), printable);
     writeln!(
         stdout(),
         "{}\t{}\t{}\t{}\t{}",
         finding.difference.as_str(),
         printable(&finding.reference),
-        member(&finding.order_id),
-        member(&finding.erp_reference),
+        column(&finding.order_id),
+        column(&finding.erp_reference),
         printable(&finding.detail),
     )
 }
@@ -103,17 +104,16 @@ fn write_summary(summary: &Summary) -> io::Result<()> {
         "summary\tcompared={compared}\tnot_compared={not_compared}\ton_their_way={on_their_way}\tmissing={missing}\textra={extra}\tdifferent={different}\tqueued={queued}"
     )?;
     if summary.extra.is_none() {
-        let note =
-            "this ERP cannot list its orders: each of ours was looked up, and what it has besides cannot be told";
+        let note = "this ERP cannot list its orders: each order was looked up, so extra orders are not detected";
         writeln!(stderr(), "order-service: {note}")?;
     }
     Ok(())
 }
 
-fn moment(text: &str) -> Result<Timestamp, String> {
+fn timestamp(text: &str) -> Result<Timestamp, String> {
     if let Ok(day) = NaiveDate::parse_from_str(text, "%Y-%m-%d") {
         return Ok(day.and_time(NaiveTime::MIN));
     }
-    let moment = DateTime::parse_from_rfc3339(text).map(|moment| moment.naive_utc());
-    moment.map_err(|_| "it is a day such as 2026-11-01, or a moment such as 2026-11-01T08:00:00Z".to_owned())
+    let timestamp = DateTime::parse_from_rfc3339(text).map(|timestamp| timestamp.naive_utc());
+    timestamp.map_err(|_| "expected a date such as 2026-11-01, or a time such as 2026-11-01T08:00:00Z".to_owned())
 }

@@ -275,7 +275,7 @@ impl Service {
         let process = self.process.as_mut().expect("it was started");
         match self.task {
             Task::Serve => process.until_ready(),
-            Task::Relay => process.until_logged("bringing orders to the ERP"),
+            Task::Relay => process.until_logged("relay started"),
         }
     }
 

@@ -243,7 +243,7 @@ on_both_databases! {
         assert_eq!(fields[5..], ["valid", "never used"]);
 
         let revoke = |id: &str| process::run(database.url(), &["key", "revoke", id], &[]);
-        let said = format!("{} is revoked; calls that begin from now on are refused\n", fields[0]);
+        let said = format!("{} is revoked; new requests with it are rejected\n", fields[0]);
         assert_eq!(printed(&revoke(fields[0])), said);
         // As if the clock had been ahead.
         database.execute("UPDATE api_keys SET revoked_at = '2999-01-01 00:00:00' WHERE revoked_at IS NOT NULL");
@@ -280,7 +280,7 @@ on_both_databases! {
         database.execute("UPDATE api_keys SET revoked_at = '2999-01-01 00:00:00'");
         till.get("/v1/orders").await.expect(401);
         for bad in ["0s", "soon", "90"] {
-            assert!(String::from_utf8_lossy(&add(bad).stderr).contains("allowed is a duration"), "{bad}");
+            assert!(String::from_utf8_lossy(&add(bad).stderr).contains("expected a duration"), "{bad}");
         }
     }
 

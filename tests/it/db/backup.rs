@@ -203,10 +203,10 @@ fn a_restore_keeps_the_database_that_was_there_and_refuses_what_is_no_copy() {
 
     text(&run(&["key", "add", "--tenant", "late", "--client", "shop", "--scopes", "orders:read"]));
     let said = text(&run(&["restore", file]));
-    assert!(said.contains("each ERP and mail server has the address that it had then"), "{said}");
+    assert!(said.contains("If an ERP or mail server has moved since the backup"), "{said}");
     assert_eq!(database.rows("SELECT tenant_id FROM tenants"), [json!({"tenant_id": "acme"})]);
     let old =
-        said.lines().find_map(|line| line.strip_prefix("the database that was there is now ")).expect("it says so");
+        said.lines().find_map(|line| line.strip_prefix("the previous database was moved to ")).expect("it says so");
     assert_eq!(Database::guest(&format!("sqlite://{old}")).count("tenants"), 2);
 
     let broken = home.path().join("broken");

@@ -234,7 +234,7 @@ on_both_databases! {
         let url = erp.url();
         let set = ["erp", "set", "--tenant", "acme", "--kind", "webhook", "--url", &url, "--secret-env", SECRET.0];
         let (done, said) = run(&set, &settings);
-        assert!(done && said.contains("0 messages wait for it"), "{said}");
+        assert!(done && said.contains("0 messages are pending"), "{said}");
         let (done, said) = run(&["erp", "check", "--tenant", "acme"], &settings);
         assert!(done && said.contains("the ERP answers"), "{said}");
         // What an ERP says reaches a terminal as text.

@@ -252,7 +252,7 @@ on_both_databases! {
             troubled("this ERP can neither list its orders nor be asked for one");
         }
         connect_sandbox(&world, TENANT);
-        troubled("the sandbox lives in the serving process");
+        troubled("the sandbox keeps its orders in the memory of the server");
         connect(&world, TENANT, &erp, "lookup");
         drop(erp);
         world.database().execute("DELETE FROM connections");

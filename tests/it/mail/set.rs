@@ -18,7 +18,7 @@ on_both_databases! {
         let url = server.url();
         let set = ["mail", "set", "--tenant", "acme", "--kind", "smtp", "--url", &url, "--from", FROM, "--user", "shop", "--secret-env", SECRET.0];
         let (done, said) = run(&set, &settings);
-        assert!(done && said.contains("0 messages wait for it"), "{said}");
+        assert!(done && said.contains("0 messages are pending"), "{said}");
         let check = ["mail", "check", "--tenant", "acme"];
         let (done, said) = run(&check, &settings);
         assert!(done && said.contains("the mail server lets us in; the connection is not encrypted"), "{said}");

@@ -47,7 +47,7 @@ on_both_databases! {
         world.database().execute(&format!("UPDATE outbox SET next_attempt_at = {later}"));
         // Its first round finds nothing due, and the next one would be in a minute.
         let mut relay = start(&world, "1m");
-        relay.until_logged("bringing orders to the ERP");
+        relay.until_logged("relay started");
         relay.kill();
         make_due(&world);
         assert_eq!(world.count("attempts"), 0);

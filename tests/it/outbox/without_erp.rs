@@ -116,7 +116,7 @@ on_both_databases! {
         world.database().execute(&format!("UPDATE outbox SET next_attempt_at = {later}"));
         let none = process::run(world.database().url(), &["erp", "set", "--tenant", TENANT, "--kind", "none"], &[]);
         let said = String::from_utf8(none.stdout).expect("it is text");
-        assert_eq!(said, "tenant 'acme' has no ERP; 2 messages that waited for one end, and nobody is told\n");
+        assert_eq!(said, "tenant 'acme' has no ERP; 2 pending messages are withdrawn\n");
         for ended in [&operation_id, &payment] {
             let ended = operation(&shop, ended).await;
             assert_eq!((&ended["status"], &ended["erp"]["state"]), (&json!("succeeded"), &json!("withdrawn")));
@@ -162,7 +162,7 @@ on_both_databases! {
         let set = ["erp", "set", "--tenant", TENANT, "--kind", "webhook", "--url", &after.url(), "--secret-env", SECRET.0, "--unknown-outcome", "resend"];
         let told = process::run(world.database().url(), &set, &[SECRET, ("ORDERS_ERP_ALLOW_PRIVATE", "on")]);
         let told = String::from_utf8(told.stdout).expect("it is text");
-        assert!(told.contains("2 messages wait for it") && told.contains("1 of them may have arrived at the address before"), "{told}");
+        assert!(told.contains("2 messages are pending") && told.contains("1 of them may have reached the previous address"), "{told}");
         relay.drain(&world).await;
         assert_eq!(after.orders(), ["web/clear"]);
         assert_eq!(operation(&shop, &clear).await["status"], "succeeded");

@@ -1,4 +1,4 @@
-//! What `erp set` is told of the ERP. Each kind of ERP declares its own options; here they only become one command.
+//! The options of `erp set`. Each ERP connector declares its own; this module merges them.
 
 use clap::builder::PossibleValuesParser;
 use clap::parser::ValueSource;
@@ -6,22 +6,22 @@ use clap::{Arg, ArgMatches, Args, Command, Error, FromArgMatches};
 use order_service::connection::{Connection, Destination};
 use order_service::erp::{Driver, drivers};
 
-use crate::cli::Failure;
-use crate::cli::connection::refuse_strangers;
+use crate::cli::CliError;
+use crate::cli::connection::reject_unsupported;
 
 const KIND: &str = "kind";
 const URL: &str = "url";
 const SECRET_ENV: &str = "secret-env";
 
-/// The arguments of a connection, whatever its kind.
-pub(super) struct Described(ArgMatches);
+/// The parsed options, for any kind of ERP.
+pub(super) struct ErpOptions(ArgMatches);
 
-impl Args for Described {
+impl Args for ErpOptions {
     fn augment_args(command: Command) -> Command {
         let names = PossibleValuesParser::new(drivers().iter().map(|driver| driver.name()));
         let kind =
-            Arg::new(KIND).long(KIND).value_name("KIND").required(true).value_parser(names).help("Which gateway");
-        command.arg(kind).args(options_of_all().into_iter().map(|(option, kinds)| {
+            Arg::new(KIND).long(KIND).value_name("KIND").required(true).value_parser(names).help("The kind of ERP");
+        command.arg(kind).args(all_options().into_iter().map(|(option, kinds)| {
             let option = option.help_heading(format!("Options of {}", kinds.join(" and ")));
             if !option.is_required_set() {
                 return option;
@@ -37,8 +37,9 @@ impl Args for Described {
     }
 }
 
-/// Every option once, and the kinds that have it. Those that share one must want the same type of value.
-fn options_of_all() -> Vec<(Arg, Vec<&'static str>)> {
+/// Each option with the kinds of ERP that have it. Kinds that share an option must agree on its
+/// type.
+fn all_options() -> Vec<(Arg, Vec<&'static str>)> {
     let mut options: Vec<(Arg, Vec<&'static str>)> = Vec::new();
     for driver in drivers() {
         for option in options_of(&*driver) {
@@ -54,37 +55,37 @@ fn options_of_all() -> Vec<(Arg, Vec<&'static str>)> {
 fn options_of(driver: &dyn Driver) -> Vec<Arg> {
     let option = |name, value, help| Arg::new(name).long(name).value_name(value).required(true).help(help);
     let remote = [
-        option(URL, "URL", "Where the ERP is"),
+        option(URL, "URL", "The URL of the ERP"),
         option(SECRET_ENV, "NAME", "The variable that holds the secret; its name begins with ORDERS_SECRET_"),
     ];
     let own = driver.declare(Command::new(driver.name()));
     remote.into_iter().filter(|_| driver.is_remote()).chain(own.get_arguments().cloned()).collect()
 }
 
-impl FromArgMatches for Described {
-    fn from_arg_matches(given: &ArgMatches) -> Result<Described, Error> {
-        Ok(Described(given.clone()))
+impl FromArgMatches for ErpOptions {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<ErpOptions, Error> {
+        Ok(ErpOptions(matches.clone()))
     }
 
-    fn update_from_arg_matches(&mut self, given: &ArgMatches) -> Result<(), Error> {
-        self.0 = given.clone();
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), Error> {
+        self.0 = matches.clone();
         Ok(())
     }
 }
 
-impl Described {
-    /// The connection as it was described. Options that its kind does not have are refused.
-    pub(super) fn connection(&self, tenant: &str) -> Result<Connection, Failure> {
+impl ErpOptions {
+    /// Builds the connection. Fails on options that its kind does not have.
+    pub(super) fn connection(&self, tenant: &str) -> Result<Connection, CliError> {
         let text = |name| self.0.get_one::<String>(name).cloned();
         let kind = text(KIND).unwrap_or_default();
-        let strangers = options_of_all().into_iter().filter(|(option, kinds)| {
+        let unsupported = all_options().into_iter().filter(|(option, kinds)| {
             let source = self.0.value_source(option.get_id().as_str());
             source == Some(ValueSource::CommandLine) && !kinds.contains(&kind.as_str())
         });
-        let strangers = strangers.filter_map(|(option, _)| option.get_long().map(str::to_owned));
-        refuse_strangers(&kind, strangers.collect())?;
+        let unsupported = unsupported.filter_map(|(option, _)| option.get_long().map(str::to_owned));
+        reject_unsupported(&kind, unsupported.collect())?;
         let driver = drivers().into_iter().find(|driver| driver.name() == kind);
-        let options = driver.ok_or("there is no such kind of ERP")?.options(&self.0)?;
+        let options = driver.ok_or("unknown kind of ERP")?.options(&self.0)?;
         let bare = Connection::new(tenant, Destination::Erp, &kind);
         Ok(Connection { url: text(URL), secret_name: text(SECRET_ENV), options, ..bare })
     }
