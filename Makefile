@@ -27,10 +27,10 @@ test: ## run all tests and a short mix of faults, on both databases (needs curl;
 	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh
 
 bench: release ## measure the speed and write docs/benchmarks.md; QUICK=1 takes two minutes, ONLY=backlog one part
-	python3 -B tests/speed/bench.py $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY))
+	python3 -B tests/perf/bench.py $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY))
 
 bench-growth: release ## measure it with 1 and 10 million orders, the cleaner and long polls; ROWS="100000" sets other sizes
-	python3 -B tests/speed/growth.py $(if $(ROWS),--rows $(ROWS))
+	python3 -B tests/perf/growth.py $(if $(ROWS),--rows $(ROWS))
 
 # What is measured, and what measures it.
 release:
@@ -44,33 +44,33 @@ bench-faults: ## break the service for MINUTES (30) and write docs/fault-report.
 	@sh tests/tools/need-bench.sh all
 	$(CARGO) build --locked --release
 	TEST_PROGRAM=$(abspath $(or $(CARGO_TARGET_DIR),target))/release/order-service \
-		$(CARGO) test --locked --test bench -- --minutes $(or $(MINUTES),30) $(if $(SEED),--seed $(SEED)) --report docs/fault-report.md
+		$(CARGO) test --locked --test chaos -- --minutes $(or $(MINUTES),30) $(if $(SEED),--seed $(SEED)) --report docs/fault-report.md
 
 test-desk: ## use the desk in a real browser, as people do (installs Chromium and its driver where it may)
 	@sh tests/tools/need-postgres.sh
 	@sh tests/tools/need-chromium.sh
-	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test desk
+	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test e2e -- desk::
 
 test-erp: ## run the tests against a real ERP, Tryton (sets it up below target; needs Python 3.11 or later)
 	@sh tests/tools/need-postgres.sh
 	@sh tests/tools/need-tryton.sh
-	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test real_erp
+	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test e2e -- tryton::
 
 test-odoo: ## run the tests against a real Odoo 19 (unpacks Debian's package below target; needs Python 3.11); PACKAGE names a package
 	@sh tests/tools/need-postgres.sh
 	@sh tests/tools/need-odoo.sh $(PACKAGE)
-	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test real_odoo
+	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test e2e -- odoo::
 
 test-shop: ## sell in a real shop, Vendure, ship in a real ERP, and find each sale and each parcel once (needs Node.js 20 and Python 3.11)
 	@sh tests/tools/need-postgres.sh
 	@sh tests/tools/need-tryton.sh
 	@sh tests/tools/need-shop.sh
-	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test shop
+	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test e2e -- vendure::
 
 test-clients: ## run the clients of docs/clients against the service (needs Python 3, Node.js, PHP; installs them where it may)
 	@sh tests/tools/need-postgres.sh
 	@sh tests/tools/need-clients.sh
-	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test clients
+	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test e2e -- clients::
 
 package: ## build the Debian package, into target/debian (builds cargo-deb once)
 	@CARGO="$(CARGO)" sh tests/tools/need-cargo-deb.sh
@@ -82,7 +82,7 @@ test-server: $(if $(PACKAGE),,package) ## follow docs/server.md on a clean Debia
 
 test-breaks: ## break the database on purpose, and see that the history check notices each break
 	@sh tests/tools/need-postgres.sh
-	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test history -- --ignored
+	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test proofs -- --ignored history::
 
 lint: lint-format lint-code lint-scripts lint-alerts lint-docs lint-dependencies ## check format, code, alerts, docs and dependencies
 
@@ -93,7 +93,7 @@ lint-format: ## check that the code is formatted
 lint-code: ## check the code with clippy; a warning is an error
 	@sh tests/tools/need-component.sh clippy
 	$(CARGO) clippy --locked --all-targets -- --deny warnings
-	$(CARGO) clippy --locked --test real_erp --test real_odoo --test shop --test demo --test clients --test desk -- --deny warnings
+	$(CARGO) clippy --locked --test e2e --test demo --test chaos -- --deny warnings
 
 lint-scripts: ## check the Python of the tests (needs Python 3)
 	@sh tests/tools/check-scripts.sh

@@ -1,5 +1,5 @@
 //! The door of the desk: who gets in, for how long, and what no other page can make a browser do there. How people use the pages is
-//! tested in a browser (`tests/desk`).
+//! tested in a browser (`tests/e2e/desk`).
 
 use std::time::Duration;
 

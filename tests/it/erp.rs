@@ -1,6 +1,5 @@
 //! The gateways to ERPs: what every gateway keeps, what Odoo and Tryton make of an order, and how both sides are compared.
 
-mod conformance;
 mod connection;
 mod gateways;
 mod not_shown;

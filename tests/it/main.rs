@@ -1,12 +1,13 @@
 //! The integration tests, one program: the same claims, proved on SQLite and on PostgreSQL. They are grouped by the rooms of `src`.
 
+use support as harness;
+
 mod api;
 mod app;
 mod commands;
 mod db;
 mod desk;
 mod erp;
-mod harness;
 mod idempotency;
 mod mail;
 mod order;

@@ -7,7 +7,7 @@
 
 set -eu
 
-# The places where tests/it/harness/cluster.rs looks. A `postgres` of its own means that initdb lies beside it.
+# The places where tests/support/src/cluster.rs looks. A `postgres` of its own means that initdb lies beside it.
 found() {
     for directory in "$(pg_config --bindir 2>/dev/null || true)" /usr/lib/postgresql/*/bin /usr/pgsql-*/bin \
         /opt/homebrew/opt/postgresql@*/bin /usr/local/opt/postgresql@*/bin; do

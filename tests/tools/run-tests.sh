@@ -2,7 +2,7 @@
 # Runs tests, says "n of N" with each, and ends with the names of those that failed. A failure in one test program stops no other.
 #
 # Without arguments: all tests, and then a short mix of faults in any case. Arguments are given on to `cargo test`, such as
-# `--test desk`, or a part of the tests' names.
+# `--test e2e -- desk::`, or a part of the tests' names.
 
 set -eu
 
@@ -31,7 +31,7 @@ number=0
     done
 
 if [ $# = 0 ]; then
-    $cargo test --locked --quiet --test bench -- --short || echo "the mix of faults" >>"$home/failed"
+    $cargo test --locked --quiet --test chaos -- --short || echo "the mix of faults" >>"$home/failed"
 fi
 
 awk '

@@ -7,7 +7,9 @@ use order_service::connection::{Connection, Destination, NO_ERP};
 use order_service::erp::{Failure, Gateway, Gateways, Notice, drivers};
 use serde_json::json;
 
-use super::conformance::{Trial, doubts_a_payment_from_before_a_restore, keeps_the_promises, notes_each_payment_once};
+use crate::harness::conformance::{
+    Trial, doubts_a_payment_from_before_a_restore, keeps_the_promises, notes_each_payment_once,
+};
 use crate::harness::erp::{FakeErp, Step};
 use crate::harness::odoo::{self, FakeOdoo};
 use crate::harness::process;

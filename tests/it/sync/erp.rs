@@ -1,4 +1,4 @@
-//! The poll of an ERP, before a fake that answers as a real Odoo 19 did. `tests/real_erp/poll.rs` polls a real Tryton.
+//! The poll of an ERP, before a fake that answers as a real Odoo 19 did. `tests/e2e/tryton/poll.rs` polls a real Tryton.
 
 use order_service::connection::{Connection, Destination};
 use order_service::db::{Db, Pools, Timestamp};

@@ -1,0 +1,184 @@
+//! The clients of `docs/clients`, each run as it stands there, against the real program while answers are lost: one purchase is one
+//! order, and nothing that was written down is forgotten. The receiver beside them stands for an ERP. `make test-clients` installs
+//! what they need and runs them.
+
+use std::fs;
+use std::io::Write;
+use std::process::{Child, Command, Output, Stdio};
+use std::time::Duration;
+
+use serde_json::json;
+use tempfile::TempDir;
+
+mod wire;
+
+use crate::harness::database::{Database, Dialect};
+use crate::harness::ports::free_port;
+use crate::harness::process::{self, Process};
+use crate::harness::wait::until;
+use wire::{Fate, Wire};
+
+/// Seconds that are enough for every pause between the tries of a test.
+const PATIENT: &str = "60";
+
+/// A client before the service: how it is started, and where it writes its intents down.
+struct Client {
+    start: &'static [&'static str],
+    folder: TempDir,
+    url: String,
+    key: String,
+}
+
+impl Client {
+    /// Runs it with this order, or with none; `budget` is its timeout in seconds. Returns what it says became of each: its key,
+    /// and the rest of the line.
+    fn run(&self, order: &str, budget: &str) -> Vec<(String, String)> {
+        let mut client = Command::new(self.start[0])
+            .args(&self.start[1..])
+            .args([&self.url, &self.folder.path().display().to_string()])
+            .current_dir(env!("CARGO_MANIFEST_DIR"))
+            .envs([("SHOP_KEY", self.key.as_str()), ("SHOP_BUDGET", budget)])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("make test-clients installs it");
+        client.stdin.take().expect("it is a pipe").write_all(order.as_bytes()).expect("it reads the order");
+        let Output { status, stdout, .. } = client.wait_with_output().expect("it ends");
+        assert!(status.success(), "{status}");
+        let said = String::from_utf8(stdout).expect("it prints text");
+        let lines = said.lines().filter_map(|line| line.split_once(' '));
+        lines.map(|(key, became)| (key.to_owned(), became.to_owned())).collect()
+    }
+
+    /// As [`Client::run`], where there is one order to send.
+    fn send(&self, order: &str, budget: &str) -> (String, String) {
+        let mut said = self.run(order, budget);
+        assert_eq!(said.len(), 1, "{said:?}");
+        said.remove(0)
+    }
+
+    /// The names of what it has not done yet.
+    fn waiting(&self) -> Vec<String> {
+        let files = fs::read_dir(self.folder.path()).expect("the folder is there");
+        let names = files.map(|file| file.expect("it can be read").file_name().into_string().expect("text"));
+        names.filter_map(|name| Some(name.strip_suffix(".json")?.to_owned())).collect()
+    }
+}
+
+/// An order without an identity of its own. Only its idempotency key protects it from a second one, so it shows whether a client keeps
+/// the key.
+const ORDER: &str = r#"{"customerId":"cus_1","items":[{"sku":"ABC","qty":2}],"currency":"EUR"}"#;
+
+/// An order as shops should send it: `channel` and `externalOrderId` are its identity.
+const NAMED: &str =
+    r#"{"channel":"web","externalOrderId":"1","customerId":"cus_1","items":[{"sku":"ABC","qty":2}],"currency":"EUR"}"#;
+
+fn new_key(database: &Database) -> String {
+    let wanted = ["key", "add", "--tenant", "acme", "--client", "shop", "--scopes", "orders:write"];
+    let made = process::run(database.url(), &wanted, &[]);
+    String::from_utf8(made.stdout).expect("a key is text").trim().to_owned()
+}
+
+fn keeps_the_guarantee(start: &'static [&'static str], dialect: Dialect) {
+    let database = Database::empty(dialect);
+    let service = Process::serve(database.url(), &[]);
+    let key = new_key(&database);
+    let wire = Wire::to(service.address());
+    let folder = tempfile::tempdir().expect("a directory for the intents");
+    let client = Client { start, folder, url: format!("http://{}", wire.address()), key };
+    let orders = || database.rows("SELECT order_id FROM orders ORDER BY created_at");
+    let link = |index: usize| format!("/v1/orders/{}", orders()[index]["order_id"].as_str().expect("an id"));
+
+    // The order is made by the first request, and its answer gets through at the fifth.
+    wire.script(&[Fate::LoseAnswer, Fate::Page, Fate::LoseAnswer, Fate::LoseRequest]);
+    assert_eq!(client.send(ORDER, PATIENT).1, link(0));
+    assert_eq!((orders().len(), wire.seen(), client.waiting().len()), (1, 5, 0));
+
+    // Its timeout ends before there is an answer. The next run, with nothing new, learns that the order was made.
+    wire.script(&[Fate::LoseAnswer]);
+    let (key, became) = client.send(ORDER, "0");
+    assert_eq!((became.as_str(), client.waiting()), ("waits for the next run: no clear answer yet", vec![key.clone()]));
+    // A second is more than it has, and it does not ask before that is over.
+    wire.script(&[Fate::Page]);
+    assert_eq!(client.send("", "0.9"), (key.clone(), became));
+    assert_eq!((client.send("", PATIENT), orders().len()), ((key, link(1)), 2));
+
+    // A purchase under a second key is the order that there is; what the rules refuse is done, and sent no more.
+    assert_eq!([client.send(NAMED, PATIENT).1, client.send(NAMED, PATIENT).1], [link(2), link(2)]);
+    let refused = client.send(r#"{"customerId":"cus_1"}"#, PATIENT).1;
+    assert!(refused.starts_with("refused: InvalidRequest: "), "{refused}");
+    assert_eq!((client.run("", PATIENT), orders().len()), (Vec::new(), 3));
+
+    // A key that is not valid costs no order: it waits for a valid one.
+    let stranger = Client { key: "osk_0".to_owned(), ..client };
+    let (key, became) = stranger.send(ORDER, PATIENT);
+    assert_eq!((became.as_str(), stranger.waiting()), ("waits for a valid API key: Unauthenticated", vec![key]));
+    assert_eq!(orders().len(), 3);
+}
+
+macro_rules! clients {
+    ($($client:ident: $start:expr;)*) => {$(
+        mod $client {
+            use super::{Dialect, keeps_the_guarantee};
+
+            #[test]
+            fn sqlite() {
+                keeps_the_guarantee($start, Dialect::Sqlite);
+            }
+
+            #[test]
+            fn postgres() {
+                keeps_the_guarantee($start, Dialect::Postgres);
+            }
+        }
+    )*};
+}
+
+clients! {
+    python: &["python3", "docs/clients/order_client.py"];
+    typescript: &["node", "target/clients/order-client.mjs"];
+    php: &["php", "docs/clients/order_client.php"];
+}
+
+/// `docs/clients/erp_receiver.py`, which ends with the test.
+struct Receiver(Child);
+
+impl Drop for Receiver {
+    fn drop(&mut self) {
+        self.0.kill().and_then(|()| self.0.wait()).expect("it can be stopped");
+    }
+}
+
+/// The second database does not know that the ERP has the order, like one that was restored from an old copy.
+#[test]
+fn the_receiver_makes_one_order_of_what_two_databases_tell() {
+    let (home, port) = (tempfile::tempdir().expect("a directory"), free_port().to_string());
+    let erp = home.path().join("erp.db").display().to_string();
+    let secret = ("ORDERS_SECRET_ACME", "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw");
+    let mut receiver = Command::new("python3");
+    receiver.args(["docs/clients/erp_receiver.py", &port, &erp]).current_dir(env!("CARGO_MANIFEST_DIR")).envs([secret]);
+    let _receiver = Receiver(receiver.spawn().expect("make test-clients installs Python"));
+
+    let settings = [secret, ("ORDERS_ERP_ALLOW_PRIVATE", "on"), ("ORDERS_RELAY", "on")];
+    let url = format!("http://127.0.0.1:{port}/orders");
+    let mut set = vec!["erp", "set", "--tenant", "acme", "--kind", "webhook", "--url", &url];
+    set.extend(["--secret-env", secret.0, "--unknown-outcome", "lookup"]);
+    for dialect in [Dialect::Sqlite, Dialect::Postgres] {
+        let database = Database::empty(dialect);
+        let service = Process::serve(database.url(), &settings);
+        let key = new_key(&database);
+        let is_done = |task: &[&str]| process::run(database.url(), task, &settings).status.success();
+        assert!(is_done(&set));
+        until(Duration::from_mins(1), "the receiver answers a signed look", || {
+            is_done(&["erp", "check", "--tenant", "acme"])
+        });
+        let folder = tempfile::tempdir().expect("a directory for the intents");
+        let start = &["python3", "docs/clients/order_client.py"];
+        Client { start, folder, url: format!("http://{}", service.address()), key }.send(NAMED, PATIENT);
+        until(Duration::from_mins(1), "the ERP has the order", || {
+            database.rows("SELECT erp_reference FROM orders") == [json!({"erp_reference": "SO-1"})]
+        });
+    }
+    let documents = Database::guest(&format!("sqlite://{erp}")).rows("SELECT number, name FROM documents");
+    assert_eq!(documents, [json!({"number": 1, "name": "order web/1"})]);
+}

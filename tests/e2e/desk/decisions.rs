@@ -1,0 +1,228 @@
+//! What people on duty come for: find an order, read why it is stuck, decide, and see what came of it.
+
+use serde_json::{Value, json};
+
+use super::browser::{Browser, browse};
+use crate::harness::database::Dialect;
+use crate::harness::erp::{FakeErp, Step};
+use crate::harness::http::Caller;
+use crate::harness::relay::{HandRelay, create, shop_with};
+use crate::harness::world::{TENANT, World, prove};
+
+/// The scopes of a person who decides.
+const SCOPES: &[&str] = &["orders:read", "orders:write", "operations:read", "operations:manage"];
+
+fn key_of(world: &World, person: &str, scopes: &[&str]) -> String {
+    world.caller(TENANT, person, scopes).api_key().expect("it was just made").to_owned()
+}
+
+/// An order of this customer, with this number. It is the only one with this e-mail address.
+async fn order_of(shop: &Caller, number: &str, name: &str, email: &str) {
+    let body = json!({
+        "customer": {"name": name, "email": email}, "items": [{"sku": "ABC", "qty": 2}], "currency": "EUR",
+        "channel": "web", "externalOrderId": format!("x{number}"), "externalOrderNumber": number
+    });
+    shop.post("/v1/orders", email, &body).await.expect(201);
+}
+
+fn decisions(world: &World) -> Vec<Value> {
+    world.rows("SELECT client_id, decision, reason FROM interventions ORDER BY created_at")
+}
+
+#[test]
+fn an_order_is_found_by_email_and_tried_again_until_it_arrives() {
+    prove(Dialect::Sqlite, |world| async move {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_ATTEMPTS", "1")]));
+        let shop = shop_with(&world, &erp, "hold");
+        erp.script(&[Step::Status(503)]);
+        order_of(&shop, "1042", "Jana Novak", "jana@example.org").await;
+        relay.drain(&world).await;
+        browse(world.address(), async |browser: &Browser| {
+            browser.sign_in(&key_of(&world, "anna", SCOPES)).await;
+            browser.reads("1 waits for you").await;
+            browser.search("Jana@Example.org").await;
+            browser.reads("Order 1042").await;
+            browser.reads("It surely did not arrive. A retry is safe.").await;
+            browser.fill("Why now?", "The ERP is back.").await;
+            browser.click("Try again").await;
+            browser.reads("It is tried again").await;
+            relay.drain(&world).await;
+            // The page renews itself.
+            browser.reads("The ERP has it as").await;
+            browser.reads("The ERP is back.").await;
+        })
+        .await;
+        assert_eq!(
+            decisions(&world),
+            [json!({"client_id": "anna", "decision": "retry", "reason": "The ERP is back."})]
+        );
+        assert_eq!(erp.requests("POST").len(), 2);
+    });
+}
+
+#[test]
+fn an_order_is_resolved_by_hand_and_the_journal_says_why() {
+    prove(Dialect::Sqlite, |world| async move {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "hold");
+        erp.script(&[Step::AcceptThenCut]);
+        order_of(&shop, "1042", "Jana Novak", "jana@example.org").await;
+        relay.drain(&world).await;
+        browse(world.address(), async |browser: &Browser| {
+            browser.sign_in(&key_of(&world, "anna", SCOPES)).await;
+            browser.click("See what and why").await;
+            browser.reads("Look first").await;
+            browser.click("1042").await;
+            browser.reads("It may have arrived, and a retry sends it again.").await;
+            browser.click("Or resolve it by hand").await;
+            browser.fill("The ERP has it as", "SO-77").await;
+            browser.fill("How do you know?", "I saw it there.").await;
+            browser.click("It has arrived").await;
+            browser.reads("The ERP has it as SO-77").await;
+            browser.click("Journal").await;
+            browser.reads("I saw it there.").await;
+            browser.reads("anna").await;
+            // The ERP's number finds it, too.
+            browser.search("SO-77").await;
+            browser.reads("Order 1042").await;
+        })
+        .await;
+        assert_eq!(erp.requests("POST").len(), 1, "nothing was sent again");
+    });
+}
+
+#[test]
+fn a_refused_order_is_sent_again_and_another_one_closed() {
+    prove(Dialect::Sqlite, |world| async move {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "hold");
+        erp.script(&[Step::Refuse("there is no product ABC"), Step::Refuse("there is no product ABC")]);
+        for number in ["1", "2"] {
+            order_of(&shop, number, "Jana Novak", &format!("{number}@example.org")).await;
+            relay.drain(&world).await;
+        }
+        browse(world.address(), async |browser: &Browser| {
+            browser.sign_in(&key_of(&world, "anna", SCOPES)).await;
+            browser.search("1@example.org").await;
+            browser.reads("there is no product ABC").await;
+            browser.click("Send again").await;
+            browser.reads("It is tried again").await;
+            relay.drain(&world).await;
+            browser.reads("The ERP has it as").await;
+            browser.search("2@example.org").await;
+            browser.click("Or resolve it by hand").await;
+            browser.fill("Why is it closed?", "The customer bought it elsewhere.").await;
+            browser.click("Close it").await;
+            browser.reads("it was given up").await;
+            browser.go("/desk/stuck").await;
+            browser.reads("Nothing waits for a person").await;
+            browser.click("Journal").await;
+            browser.reads("The customer bought it elsewhere.").await;
+        })
+        .await;
+    });
+}
+
+#[test]
+fn all_that_are_safe_are_tried_again_at_once_and_two_clicks_decide_once() {
+    prove(Dialect::Sqlite, |world| async move {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_ATTEMPTS", "1")]));
+        let shop = shop_with(&world, &erp, "hold");
+        for (number, step) in [("1", Step::Status(503)), ("2", Step::Status(503)), ("3", Step::AcceptThenCut)] {
+            erp.script(&[step]);
+            create(&shop, number).await;
+            relay.drain(&world).await;
+        }
+        browse(world.address(), async |browser: &Browser| {
+            browser.sign_in(&key_of(&world, "anna", SCOPES)).await;
+            browser.go("/desk/stuck/retry").await;
+            browser.reads("2 safe to try again, 1 needs a look").await;
+            browser.fill("Why now?", "It is up.").await;
+            // Two requests for one decision, as a double click makes them.
+            let twice = "const form = document.querySelector('.decision');
+                const send = () => fetch(form.action, { method: 'post', body: new URLSearchParams(new FormData(form)) });
+                return Promise.all([send(), send()]).then((all) => all.map((answer) => answer.status));";
+            assert_eq!(browser.run(twice).await, json!([200, 200]));
+            browser.go("/desk/stuck").await;
+            browser.reads("1 waits for a person").await;
+        })
+        .await;
+        let one = json!({"client_id": "anna", "decision": "retry", "reason": "It is up."});
+        assert_eq!(decisions(&world), [one.clone(), one]);
+    });
+}
+
+#[test]
+fn who_may_only_look_finds_no_button() {
+    prove(Dialect::Sqlite, |world| async move {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "hold");
+        erp.script(&[Step::Cut]);
+        let (order_id, operation_id) = create(&shop, "1").await;
+        relay.drain(&world).await;
+        browse(world.address(), async |browser: &Browser| {
+            browser.sign_in(&key_of(&world, "guest", &["orders:read", "operations:read"])).await;
+            browser.go(&format!("/desk/orders/{order_id}")).await;
+            browser.reads("Your key may look, but not decide").await;
+            assert!(!browser.text().await.contains("Try again"));
+            // A form that was made by hand is refused, too.
+            let forged = format!(
+                "return fetch('/desk/operations/{operation_id}/retry', {{ method: 'post',
+                    body: new URLSearchParams({{ key: 'k1' }}) }}).then((answer) => answer.status)"
+            );
+            assert_eq!(browser.run(&forged).await, json!(403));
+        })
+        .await;
+        assert_eq!(world.count("interventions"), 0);
+    });
+}
+
+/// In Auckland an order of noon in UTC is one of the next day.
+#[test]
+fn a_day_begins_and_ends_by_the_readers_clock() {
+    prove(Dialect::Sqlite, |world| async move {
+        order_of(&world.shop(), "1", "Jana", "jana@customer.example").await;
+        world.database().execute("UPDATE orders SET created_at = '2026-12-17 12:30:00'");
+        browse(world.address(), async |browser: &Browser| {
+            browser.sign_in(&key_of(&world, "anna", SCOPES)).await;
+            browser.is_in("Pacific/Auckland").await;
+            for (day, words) in [("2026-12-17", "No order matches."), ("2026-12-18", "Jana")] {
+                browser.go("/desk/orders").await;
+                let script = format!(
+                    "const form = document.getElementById('filters'); form.from.value = form.to.value = '{day}'; form.requestSubmit()"
+                );
+                browser.run(&script).await;
+                browser.reads(words).await;
+                assert_eq!(browser.run("return document.querySelector('[name=from]').value").await, json!(day));
+            }
+        })
+        .await;
+    });
+}
+
+#[test]
+fn what_others_wrote_is_text() {
+    prove(Dialect::Sqlite, |world| async move {
+        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "hold");
+        erp.script(&[Step::Refuse("<script>document.title = 'taken'</script>")]);
+        order_of(&shop, "<img src=x onerror=alert(1)>", "=<script>document.title = 'taken'</script>", "x@example.org")
+            .await;
+        relay.drain(&world).await;
+        browse(world.address(), async |browser: &Browser| {
+            browser.sign_in(&key_of(&world, "anna", SCOPES)).await;
+            for page in ["/desk/stuck", "/desk/orders"] {
+                browser.go(page).await;
+                browser.reads("=<script>document.title = 'taken'</script>").await;
+                browser.reads("<img src=x onerror=alert(1)>").await;
+                assert_ne!(browser.run("return document.title").await, "taken");
+            }
+            browser.click("<img src=x").await;
+            browser.reads("<script>document.title = 'taken'</script>").await;
+            let cells = "return fetch('/desk/orders.csv').then((answer) => answer.text())";
+            let table = browser.run(cells).await;
+            assert!(table.as_str().expect("it is text").contains("\"'=<script>document.title"), "{table}");
+        })
+        .await;
+    });
+}

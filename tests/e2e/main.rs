@@ -1,0 +1,11 @@
+//! End-to-end tests against real third-party software. Each module has a make target that installs
+//! what it needs and runs it: `test-clients`, `test-desk`, `test-odoo`, `test-erp` (Tryton) and
+//! `test-shop` (Vendure).
+
+use support as harness;
+
+mod clients;
+mod desk;
+mod odoo;
+mod tryton;
+mod vendure;

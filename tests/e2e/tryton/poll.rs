@@ -1,0 +1,80 @@
+//! What the staff do in Tryton comes back: parcels, late tracking numbers, cancelled sales.
+
+use order_service::erp::Target;
+use serde_json::{Value, json};
+
+use super::server::Tryton;
+use super::tenant::{config, create, order, relay, shop};
+use crate::harness::relay::poll_erps;
+use crate::harness::world::{World, on_both_databases};
+
+/// Polls twice; the second poll must find nothing new. Returns number, carrier, tracking number and items of each shipment.
+async fn poll(world: &World, tryton: &Tryton) -> Vec<Value> {
+    let config = config(world, tryton.bearer(), &[]);
+    poll_erps(world, &config).await;
+    let operations = world.count("operations");
+    poll_erps(world, &config).await;
+    assert_eq!(world.count("operations"), operations);
+    assert_eq!(column(world, "poll_fault", "connections"), [Value::Null]);
+    let brief = |document: &Value| {
+        let one: Value = serde_json::from_str(document.as_str().expect("text")).expect("JSON");
+        json!([one["externalShipmentId"], one["carrier"], one["trackingNumber"], one["items"]])
+    };
+    column(world, "document", "shipments").iter().map(brief).collect()
+}
+
+fn column(world: &World, name: &str, table: &str) -> Vec<Value> {
+    world.rows(&format!("SELECT {name} FROM {table} ORDER BY created_at")).iter().map(|row| row[name].clone()).collect()
+}
+
+on_both_databases! {
+    async fn two_parcels_come_back_once_each_and_a_number_later(world: World) {
+        let tryton = Tryton::start();
+        let mut sent = order("1");
+        sent["items"][0]["lineId"] = json!("a");
+        create(&shop(&world, &tryton, Target::Confirmed), &sent).await;
+        relay(&world, &tryton, &[]).drain(&world).await;
+        assert_eq!(poll(&world, &tryton).await.len(), 0);
+        let parcel = |number: &str, tracking: Option<&str>| json!([number, "DHL", tracking, [{"lineId": "a", "qty": "1"}]]);
+        tryton.ship("web/1", 1, Some("JD1"));
+        assert_eq!(poll(&world, &tryton).await, [parcel("1", Some("JD1"))]);
+        assert_eq!(column(&world, "fulfilment", "orders"), ["partly"]);
+        let second = tryton.ship("web/1", 1, None);
+        assert_eq!(poll(&world, &tryton).await, [parcel("1", Some("JD1")), parcel("2", None)]);
+        assert_eq!(column(&world, "fulfilment", "orders"), ["shipped"]);
+
+        // Long after the shipment, the carrier gives its package a number.
+        let package = json!({"company": 1, "type": 1, "shipment": format!("stock.shipment.out,{second}")});
+        tryton.staff("POST stock.package", &package);
+        tryton.execute("UPDATE stock_shipment_out SET write_date = '2000-01-01 00:00:00'");
+        tryton.staff("PUT stock.package/1", &json!({"shipping_reference": "JD2"}));
+        assert_eq!(poll(&world, &tryton).await, [parcel("1", Some("JD1")), parcel("2", Some("JD2"))]);
+    }
+
+    async fn a_sale_that_the_staff_cancel_is_cancelled_here(world: World) {
+        let tryton = Tryton::start();
+        for (number, target) in [("1", Target::Confirmed), ("2", Target::Confirmed), ("3", Target::Quotation), ("4", Target::Quotation)] {
+            create(&shop(&world, &tryton, target), &order(number)).await;
+            relay(&world, &tryton, &[]).drain(&world).await;
+        }
+        // A cancelled shipment alone may still be made again.
+        tryton.staff("POST stock.shipment.out/1/cancel", &json!({}));
+        tryton.cancel("web/2");
+        tryton.cancel("web/3");
+        assert_eq!(poll(&world, &tryton).await.len(), 0);
+        assert_eq!(column(&world, "status", "orders"), ["confirmed", "cancelled", "cancelled", "confirmed"]);
+    }
+
+    async fn a_missing_right_is_named_and_stops_no_order(world: World) {
+        let tryton = Tryton::start();
+        tryton.kill();
+        tryton.execute(r#"DELETE FROM "res_user-res_group" WHERE "group" IN (SELECT id FROM res_group WHERE name <> 'Sales')"#);
+        tryton.resume();
+        create(&shop(&world, &tryton, Target::Confirmed), &order("1")).await;
+        poll_erps(&world, &config(&world, tryton.bearer(), &[])).await;
+        let fault = column(&world, "poll_fault", "connections")[0].to_string();
+        assert!(fault.contains("may not read stock.package; add the group Stock"), "{fault}");
+        relay(&world, &tryton, &[]).step().await;
+        assert_eq!(column(&world, "status", "orders"), ["confirmed"]);
+    }
+}

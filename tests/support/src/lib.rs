@@ -1,0 +1,25 @@
+//! Shared by all test binaries: databases, the running service, its clients, fake remote systems
+//! and fault injection. See `README.md`.
+
+pub mod cluster;
+pub mod conformance;
+pub mod database;
+pub mod erp;
+pub mod head;
+pub mod http;
+pub mod odoo;
+pub mod orders;
+pub mod ports;
+pub mod process;
+pub mod proxy;
+pub mod raw;
+pub mod relay;
+pub mod rival;
+pub mod scripted;
+pub mod settings;
+pub mod smtp;
+pub mod tls;
+pub mod tryton;
+pub mod wait;
+pub mod woocommerce;
+pub mod world;

@@ -1,0 +1,151 @@
+//! What a real WooCommerce sent, byte for byte (`tests/payloads/woocommerce`), and who sends it again.
+
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use hmac::{Hmac, KeyInit, Mac};
+use order_service::config::Config;
+use order_service::db::Pools;
+use order_service::shop::delivery::FAILED;
+use order_service::sync::Inbox;
+use reqwest::{Method, RequestBuilder};
+use serde_json::Value;
+use sha2::Sha256;
+
+use super::http::{Answer, Caller, send};
+use super::process;
+use super::relay::FAST;
+use super::settings::config;
+use super::world::{TENANT, World};
+
+/// The variable that holds the secret of every capture, and what it holds: the characters that go wrong.
+pub const SECRET: (&str, &str) = ("ORDERS_SECRET_WOO", "tajne & <heslo>");
+
+/// The channel of the tests' shop.
+pub const CHANNEL: &str = "woocommerce/sk";
+
+/// A request as it was captured.
+#[derive(Clone, Debug)]
+pub struct Capture {
+    /// The headers that tell something: the type, and those of WooCommerce.
+    pub headers: Vec<(String, String)>,
+    /// The body.
+    pub body: Vec<u8>,
+}
+
+impl Capture {
+    /// Reads the file whose name begins like this, such as `05a`.
+    pub fn read(name: &str) -> Self {
+        let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../payloads/woocommerce");
+        let files = std::fs::read_dir(directory).expect("the captures are part of the repository");
+        let mut paths = files.map(|file| file.expect("a directory can be read to its end").path());
+        let is_meant = |path: &std::path::PathBuf| {
+            path.file_name().is_some_and(|file| file.to_string_lossy().starts_with(&format!("{name}_")))
+        };
+        let whole = std::fs::read(paths.find(is_meant).expect("there is such a capture")).expect("a file can be read");
+        let end = whole.windows(4).position(|four| four == b"\r\n\r\n").expect("an empty line ends the head");
+        let head = String::from_utf8(whole[..end].to_vec()).expect("the head is text");
+        let headers = head.lines().skip(1).filter_map(|line| line.split_once(": "));
+        let headers = headers.filter(|(name, _)| name.starts_with("X-WC-") || *name == "Content-Type");
+        let headers = headers.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        Self { headers, body: whole[end + 4..].to_vec() }
+    }
+
+    /// A delivery with this body, signed as the shop signs.
+    pub fn signed(topic: &str, body: &Value) -> Self {
+        Self::signed_bytes(topic, body.to_string().into_bytes())
+    }
+
+    /// The same for a body that need not be JSON.
+    pub fn signed_bytes(topic: &str, body: Vec<u8>) -> Self {
+        let mut mac = Hmac::<Sha256>::new_from_slice(SECRET.1.as_bytes()).expect("HMAC takes a key of any length");
+        mac.update(&body);
+        let signature = STANDARD.encode(mac.finalize().into_bytes());
+        let header = |name: &str, value: &str| (name.to_owned(), value.to_owned());
+        Self { headers: vec![header("X-WC-Webhook-Topic", topic), header("X-WC-Webhook-Signature", &signature)], body }
+    }
+
+    /// What the shop says it is about, such as `order.created`.
+    pub fn topic(&self) -> &str {
+        let topic = self.headers.iter().find(|(name, _)| name == "X-WC-Webhook-Topic");
+        topic.map_or("", |(_, topic)| topic)
+    }
+
+    /// The body as JSON, to make another one of it.
+    pub fn json(&self) -> Value {
+        serde_json::from_slice(&self.body).expect("a shop sends JSON")
+    }
+
+    /// The request to the shop's address.
+    pub fn request(&self, service: &Caller, path: &str) -> RequestBuilder {
+        let request = service.request(Method::POST, path).body(self.body.clone());
+        self.headers.iter().fold(request, |request, (name, value)| request.header(name, value))
+    }
+}
+
+/// A shop that is connected to the service.
+pub struct Woo {
+    service: Caller,
+    /// Its address.
+    pub path: String,
+}
+
+impl Woo {
+    /// Connects the shop by the command line, as a person does, to a service that knows its secret.
+    pub async fn connect(world: &World, options: &[&str]) -> Self {
+        Self::connect_with(world, options, &[]).await
+    }
+
+    /// As [`Woo::connect`], where the command line needs more settings.
+    pub async fn connect_with(world: &World, options: &[&str], settings: &[(&str, &str)]) -> Self {
+        world.restart(&[SECRET]).await;
+        world.shop();
+        let set = ["shop", "set", "--tenant", TENANT, "--channel", CHANNEL, "--kind", "woocommerce"];
+        // The captures are older than today, with which a new shop begins.
+        let begin: &[&str] =
+            if options.contains(&"--settings") { &[] } else { &["--settings", r#"{"since":"2026-12-17"}"#] };
+        let arguments = [&set[..], &["--secret-env", SECRET.0], options, begin].concat();
+        let output = process::run(world.database().url(), &arguments, &[&[SECRET], settings].concat());
+        assert!(output.status.success(), "{output:?}");
+        let address = String::from_utf8(output.stdout).expect("an address is text");
+        let (_, path) = address.trim_end().split_once("/v1/shops/").expect("it ends in the path of the shop");
+        Self { service: world.stranger(), path: format!("/v1/shops/{path}") }
+    }
+
+    /// Sends a capture, and wants to hear what a shop wants to hear.
+    pub async fn send(&self, name: &str) {
+        self.try_send(&Capture::read(name)).await.expect(200);
+    }
+
+    /// Sends an order that a test has made up.
+    pub async fn send_order(&self, order: &Value) {
+        self.try_send(&Capture::signed("order.updated", order)).await.expect(200);
+    }
+
+    /// Sends a request.
+    pub async fn try_send(&self, capture: &Capture) -> Answer {
+        send(capture.request(&self.service, &self.path)).await
+    }
+}
+
+/// What turns deliveries into commands, moved by hand.
+pub fn inbox(world: &World, settings: &[(&str, &str)]) -> Inbox {
+    // What the shop sent has fixed dates, and a refund that is older than the memory of keys is left to a person.
+    let memory = [("ORDERS_KEY_MEMORY", "36500d")];
+    let all: Vec<(&str, &str)> = FAST.iter().chain(&memory).chain(settings).copied().collect();
+    let config: Config = config(world.database().url(), &all);
+    let pools = Pools::single(&config.database, Duration::from_secs(10)).expect("the database opens");
+    Inbox::new(&config, &pools)
+}
+
+/// Has everything dealt with that the shop has sent, but for what waits behind a delivery that has failed.
+pub async fn work(world: &World, inbox: &Inbox) {
+    let failed = format!("SELECT external_order_id FROM deliveries WHERE state = 'stuck' AND reason LIKE '{FAILED}%'");
+    while world
+        .count(&format!("deliveries WHERE state = 'waiting' AND coalesce(external_order_id, '') NOT IN ({failed})"))
+        > 0
+    {
+        inbox.run_once().await.expect("the database of the test works");
+    }
+}
