@@ -2,12 +2,13 @@
 
 use crate::crowds;
 use crate::greedy;
+use crate::harness::lossy_proxy::NetworkFault;
 use crate::names::Names;
+use crate::network::ALL;
 use crate::shop::Shop;
 use crate::stage::{Stage, library};
 use crate::strikes::Strike;
 use crate::volume::Volume;
-use crate::wire::{ALL, Break};
 
 /// One fault, or several together.
 pub struct Fault {
@@ -18,9 +19,9 @@ pub struct Fault {
     /// What it happens on; each is a run of its own.
     pub grounds: &'static [Ground],
     /// What the wire of the shop does.
-    pub breaks: &'static [Break],
+    pub breaks: &'static [NetworkFault],
     /// What the wire of the ERP does.
-    pub erp_breaks: &'static [Break],
+    pub erp_breaks: &'static [NetworkFault],
     /// What is done to the processes and to the database while the shop trades, one after the other, again and again.
     pub strikes: &'static [Strike],
     /// How many strikes a run has.
@@ -122,8 +123,13 @@ const APART: &[Ground] =
     &[Ground { with: With::RelayApart, ..SQLITE }, Ground { with: With::RelayApart, ..POSTGRES.processes(2) }];
 const BEHIND_NGINX: Ground = Ground { with: With::Nginx, ..POSTGRES.processes(3) };
 /// Nothing doubled: an ERP that looks at no key would rightly make two documents of a message that comes twice.
-const ERP_BREAKS: &[Break] =
-    &[Break::BeforeWhole, Break::AfterWhole, Break::AnswerLost, Break::AnswerCut, Break::AnswerLate];
+const ERP_BREAKS: &[NetworkFault] = &[
+    NetworkFault::RequestTruncated,
+    NetworkFault::Disconnected,
+    NetworkFault::ResponseLost,
+    NetworkFault::ResponseTruncated,
+    NetworkFault::ResponseLate,
+];
 
 /// A run in which nothing happens; each fault of the list says what does.
 pub const CALM: Fault = Fault {
@@ -138,7 +144,7 @@ pub const CALM: Fault = Fault {
     short: false,
 };
 
-const fn wire(name: &'static str, about: &'static str, breaks: &'static [Break]) -> Fault {
+const fn wire(name: &'static str, about: &'static str, breaks: &'static [NetworkFault]) -> Fault {
     Fault { name, about, breaks, ..CALM }
 }
 
@@ -162,12 +168,16 @@ const fn crowd(
 
 /// All faults.
 pub const FAULTS: &[Fault] = &[
-    wire("cut-before-whole", "connection cut before the request is whole", &[Break::BeforeWhole]),
-    wire("cut-after-whole", "connection cut after the request is whole", &[Break::AfterWhole]),
-    wire("answer-lost", "connection cut after the commit, before the answer", &[Break::AnswerLost]),
-    wire("answer-cut", "connection cut in the middle of the answer", &[Break::AnswerCut]),
-    wire("answer-late", "answers later than the client's timeout", &[Break::AnswerLate]),
-    wire("request-doubled", "requests doubled by a proxy, together and one after the other", &[Break::Doubled]),
+    wire("cut-before-whole", "connection cut before the request is whole", &[NetworkFault::RequestTruncated]),
+    wire("cut-after-whole", "connection cut after the request is whole", &[NetworkFault::Disconnected]),
+    wire("answer-lost", "connection cut after the commit, before the answer", &[NetworkFault::ResponseLost]),
+    wire("answer-cut", "connection cut in the middle of the answer", &[NetworkFault::ResponseTruncated]),
+    wire("answer-late", "answers later than the client's timeout", &[NetworkFault::ResponseLate]),
+    wire(
+        "request-doubled",
+        "requests doubled by a proxy, together and one after the other",
+        &[NetworkFault::Duplicated],
+    ),
     Fault {
         erp_breaks: ERP_BREAKS,
         ..wire("erp-loses-answers", "requests to the ERP and its answers lost, cut or late", &[])

@@ -18,8 +18,8 @@ mod erp;
 mod faults;
 mod greedy;
 mod guard;
-mod http;
 mod names;
+mod network;
 mod nginx;
 mod postgres;
 mod progress;
@@ -30,13 +30,13 @@ mod shop;
 mod stage;
 mod strikes;
 mod volume;
-mod wire;
 
 use erp::Promise;
 use faults::{FAULTS, Fault};
 use report::{Circumstances, Report};
 use run::Scale;
 use support as harness;
+use support::http1 as http;
 
 #[derive(Parser)]
 #[command(about = "Breaks the order service, and counts what is left.")]

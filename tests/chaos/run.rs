@@ -88,7 +88,7 @@ fn on_stage(fault: &Fault, ground: &Ground, seed: u64, scale: Scale) -> Outcome 
     }
     outcome.counts = progress.counts();
     outcome.findings = audit::audit(&mut stage, &shop);
-    outcome.broken = [stage.front.broken(), stage.erp_wire.broken()];
+    outcome.broken = [&stage.front, &stage.erp_wire].map(|proxy| proxy.faults() as u64);
     outcome.findings.wrong.append(&mut heard);
     if !fault.erp_breaks.is_empty() || ground.with == With::Names {
         outcome.recovery = outcome.recovery.max(outcome.findings.caught_up);
@@ -146,7 +146,7 @@ fn everybody_answers(stage: &Stage, shop: &Shop, number: usize) {
 /// A fault that never happened proves nothing.
 fn the_fault_was_real(fault: &Fault, stage: &Stage, findings: &mut Findings) {
     for (breaks, wire, whose) in [(fault.breaks, &stage.front, "shop"), (fault.erp_breaks, &stage.erp_wire, "ERP")] {
-        if !breaks.is_empty() && wire.broken() == 0 {
+        if !breaks.is_empty() && wire.faults() == 0 {
             findings.wrong.push(format!("the wire of the {whose} was never broken"));
         }
     }

@@ -11,14 +11,15 @@ use tempfile::TempDir;
 use crate::erp::{Erp, Promise};
 use crate::faults::{Fault, Ground, Place, With};
 use crate::harness::database::Database;
+use crate::harness::lossy_proxy::LossyProxy;
 use crate::harness::ports::free_port;
 use crate::harness::process::{self, Process, signal};
 use crate::harness::proxy::Proxy;
 use crate::names::{self, Names};
+use crate::network;
 use crate::nginx::Nginx;
 use crate::postgres::{DATABASE, Postgres};
 use crate::volume::Volume;
-use crate::wire::Wire;
 
 /// The tenant of every run.
 pub const TENANT: &str = "acme";
@@ -49,7 +50,7 @@ const SETTINGS: [(&str, &str); 12] = [
 /// The stage. What is declared first is taken down first.
 pub struct Stage {
     /// The wire of the shop.
-    pub front: Wire,
+    pub front: LossyProxy,
     /// The proxy before the processes, where there is one.
     pub nginx: Option<Nginx>,
     /// The serving processes.
@@ -57,7 +58,7 @@ pub struct Stage {
     /// The relay alone, where it works apart.
     pub relay: Option<Service>,
     /// The wire of the ERP.
-    pub erp_wire: Wire,
+    pub erp_wire: LossyProxy,
     /// The ERP.
     pub erp: Erp,
     /// The wire to PostgreSQL, where there is one.
@@ -100,7 +101,7 @@ impl Stage {
         let home = tempfile::Builder::new().prefix("orders-bench-").tempdir().expect("a directory for the run");
         let mut place = Premises::make(ground, home.path());
         let erp = Erp::start(home.path(), promise);
-        let erp_wire = Wire::lay(seed, "erp", vec![erp.address()], fault.erp_breaks);
+        let erp_wire = network::proxy(seed, "erp", vec![erp.address()], fault.erp_breaks);
         let names = (ground.with == With::Names).then(Names::cover);
         let host = if names.is_some() { names::ERP } else { "127.0.0.1" };
         let hook = format!("http://{host}:{}/hooks", erp_wire.address().port());
@@ -118,7 +119,7 @@ impl Stage {
         let nginx = (ground.with == With::Nginx).then(|| Nginx::start(&addresses));
         let targets = nginx.as_ref().map_or(addresses, |nginx| vec![nginx.address()]);
         Self {
-            front: Wire::lay(seed, "shop", targets, fault.breaks),
+            front: network::proxy(seed, "shop", targets, fault.breaks),
             nginx,
             services,
             relay,

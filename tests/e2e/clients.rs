@@ -10,13 +10,11 @@ use std::time::Duration;
 use serde_json::json;
 use tempfile::TempDir;
 
-mod wire;
-
 use crate::harness::database::{Database, Dialect};
+use crate::harness::lossy_proxy::{LossyProxy, NetworkFault};
 use crate::harness::ports::free_port;
 use crate::harness::process::{self, Process};
 use crate::harness::wait::until;
-use wire::{Fate, Wire};
 
 /// Seconds that are enough for every pause between the tries of a test.
 const PATIENT: &str = "60";
@@ -83,23 +81,28 @@ fn keeps_the_guarantee(start: &'static [&'static str], dialect: Dialect) {
     let database = Database::empty(dialect);
     let service = Process::serve(database.url(), &[]);
     let key = new_key(&database);
-    let wire = Wire::to(service.address());
+    let proxy = LossyProxy::to(service.address());
     let folder = tempfile::tempdir().expect("a directory for the intents");
-    let client = Client { start, folder, url: format!("http://{}", wire.address()), key };
+    let client = Client { start, folder, url: format!("http://{}", proxy.address()), key };
     let orders = || database.rows("SELECT order_id FROM orders ORDER BY created_at");
     let link = |index: usize| format!("/v1/orders/{}", orders()[index]["order_id"].as_str().expect("an id"));
 
     // The order is made by the first request, and its answer gets through at the fifth.
-    wire.script(&[Fate::LoseAnswer, Fate::Page, Fate::LoseAnswer, Fate::LoseRequest]);
+    proxy.script(&[
+        NetworkFault::ResponseLost,
+        NetworkFault::ErrorPage,
+        NetworkFault::ResponseLost,
+        NetworkFault::RequestTruncated,
+    ]);
     assert_eq!(client.send(ORDER, PATIENT).1, link(0));
-    assert_eq!((orders().len(), wire.seen(), client.waiting().len()), (1, 5, 0));
+    assert_eq!((orders().len(), proxy.requests(), client.waiting().len()), (1, 5, 0));
 
     // Its timeout ends before there is an answer. The next run, with nothing new, learns that the order was made.
-    wire.script(&[Fate::LoseAnswer]);
+    proxy.script(&[NetworkFault::ResponseLost]);
     let (key, became) = client.send(ORDER, "0");
     assert_eq!((became.as_str(), client.waiting()), ("waits for the next run: no clear answer yet", vec![key.clone()]));
     // A second is more than it has, and it does not ask before that is over.
-    wire.script(&[Fate::Page]);
+    proxy.script(&[NetworkFault::ErrorPage]);
     assert_eq!(client.send("", "0.9"), (key.clone(), became));
     assert_eq!((client.send("", PATIENT), orders().len()), ((key, link(1)), 2));
 

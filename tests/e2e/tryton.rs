@@ -12,4 +12,3 @@ mod promises;
 mod reconcile;
 pub mod server;
 mod tenant;
-pub mod wire;

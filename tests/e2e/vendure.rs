@@ -6,9 +6,9 @@ mod trade;
 use std::time::Duration;
 
 use crate::harness::database::{Database, Dialect};
+use crate::harness::lossy_proxy::LossyProxy;
 use crate::harness::wait::until;
 use crate::tryton::server::Tryton;
-use crate::tryton::wire::Wire;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 use trade::{Shop, poll_now, serve, tell};
@@ -27,15 +27,15 @@ const PURCHASES: [(&[(&str, u32)], &str); 4] = [
 
 fn sell(dialect: Dialect) {
     let (tryton, database) = (Tryton::start(), Database::migrated(dialect));
-    let to_erp = Wire::to(tryton.address());
+    let to_erp = LossyProxy::to(tryton.address());
     let (service, key) = serve(&database, &tryton, to_erp.address());
-    let to_service = Wire::to(service.address());
+    let to_service = LossyProxy::to(service.address());
     let shop = Shop::open(to_service.address(), &key);
 
     let mut bought = Vec::new();
     for (basket, lost) in PURCHASES {
-        to_service.lose_the_answer_to("/v1/orders");
-        to_erp.lose_the_answer_to(lost);
+        to_service.lose_response_to("/v1/orders");
+        to_erp.lose_response_to(lost);
         bought.push(shop.buy(basket));
         until(LIMIT, "the order is confirmed", || {
             database.count("orders WHERE status = 'confirmed'") == i64::try_from(bought.len()).expect("there are few")
@@ -43,7 +43,7 @@ fn sell(dialect: Dialect) {
     }
 
     let lost = PURCHASES.len();
-    assert_eq!((to_service.lost(), to_erp.lost()), (lost, lost));
+    assert_eq!((to_service.faults(), to_erp.faults()), (lost, lost));
     assert_eq!((to_service.posts("/v1/orders"), to_erp.posts("/sale.sale?")), (2 * lost, lost));
     let orders = database.rows("SELECT external_order_id, document FROM orders ORDER BY created_at");
     assert_eq!(orders.iter().map(order).collect::<Vec<_>>(), bought);
@@ -56,17 +56,22 @@ fn sell(dialect: Dialect) {
 }
 
 /// The two mugs of one order leave one after the other, the second without its number at first. The staff cancel another order.
-fn ship_and_cancel((tryton, to_erp): (&Tryton, &Wire), database: &Database, shop: &Shop, [mugs, other]: [&str; 2]) {
-    let to_shop = Wire::to(shop.address());
+fn ship_and_cancel(
+    (tryton, to_erp): (&Tryton, &LossyProxy),
+    database: &Database,
+    shop: &Shop,
+    [mugs, other]: [&str; 2],
+) {
+    let to_shop = LossyProxy::to(shop.address());
     tell(database, to_shop.address());
     let heard = || database.count("outbox WHERE destination = 'shop:shop' AND state = 'delivered'");
     let reaches_the_shop = |act: &mut dyn FnMut()| {
-        let (before, lost) = (heard(), to_erp.lost());
-        to_shop.lose_the_answer_to("/order-service");
+        let (before, lost) = (heard(), to_erp.faults());
+        to_shop.lose_response_to("/order-service");
         act();
-        to_erp.lose_the_answer_to("GET ");
+        to_erp.lose_response_to("GET ");
         poll_now(database);
-        until(LIMIT, "an answer of the ERP is lost", || to_erp.lost() > lost);
+        until(LIMIT, "an answer of the ERP is lost", || to_erp.faults() > lost);
         poll_now(database);
         until(LIMIT, "the shop has heard of it", || heard() > before);
     };
@@ -83,7 +88,7 @@ fn ship_and_cancel((tryton, to_erp): (&Tryton, &Wire), database: &Database, shop
 
     assert_eq!(shop.shows(mugs), json!({"state": "Shipped", "fulfillments": [parcel("JD01"), parcel("JD02")]}));
     assert_eq!(shop.shows(other), json!({"state": "Cancelled", "fulfillments": []}));
-    assert_eq!((to_shop.lost(), to_shop.posts("/order-service")), (4, 5), "only the cancel is sent twice");
+    assert_eq!((to_shop.faults(), to_shop.posts("/order-service")), (4, 5), "only the cancel is sent twice");
     assert_eq!((database.count("shipments"), database.count("orders WHERE status = 'cancelled'")), (2, 1));
 }
 

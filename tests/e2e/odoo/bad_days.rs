@@ -39,17 +39,17 @@ on_both_databases! {
         let writes = ["res.partner/load", "sale.order/load", "action_confirm", "account.payment/load", "action_post", "account.move/load"];
         let numbers = ["1", "2", "3", "4", "5", "6"];
         for (number, write) in numbers.into_iter().zip(writes) {
-            tenant.wire.lose_the_answer_to(write);
+            tenant.proxy.lose_response_to(write);
             buy_pay_and_refund(&tenant, number).await;
             tenant.deliver().await;
         }
-        assert_eq!((tenant.wire.lost(), tenant.books()), (writes.len(), books_of(&numbers)));
+        assert_eq!((tenant.proxy.faults(), tenant.books()), (writes.len(), books_of(&numbers)));
         assert_eq!(tenant.odoo.lines("partner_id", "sale_order"), vec![tenant.odoo.id("res_partner").to_string(); numbers.len()]);
 
-        tenant.wire.lose_the_answer_to("message_post");
+        tenant.proxy.lose_response_to("message_post");
         tenant.pay(&tenant.buy("7").await, "cod").await;
         tenant.deliver().await;
-        assert_eq!((tenant.wire.lost(), tenant.odoo.database.count("mail_message WHERE body LIKE '%cod%'")), (7, 1));
+        assert_eq!((tenant.proxy.faults(), tenant.odoo.database.count("mail_message WHERE body LIKE '%cod%'")), (7, 1));
     }
 
     async fn an_odoo_that_is_killed_before_a_confirmation_confirms_after_its_start(world: World) {

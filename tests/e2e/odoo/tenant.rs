@@ -1,4 +1,4 @@
-//! A tenant whose ERP is a real Odoo: its shop, its relay, and the wire between them.
+//! A tenant whose ERP is a real Odoo: its shop, its relay, and the proxy between them.
 
 use std::net::SocketAddr;
 
@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 
 use super::server::Odoo;
 use crate::harness::http::Caller;
+use crate::harness::lossy_proxy::LossyProxy;
 use crate::harness::relay::{HandRelay, SECRET, poll_erps, relay_config, remote, set};
 use crate::harness::world::{TENANT, World};
-use crate::tryton::wire::Wire;
 
 /// Odoo takes its time on a busy machine. No test lets a request run on, so a doubt need not settle.
 const SETTINGS: &[(&str, &str)] = &[("ORDERS_ERP_TIMEOUT", "4m"), ("ORDERS_LEASE", "10m"), ("ORDERS_ERP_SETTLE", "0s")];
@@ -21,18 +21,18 @@ pub struct Tenant<'a> {
     config: Config,
     shop: Caller,
     pub relay: HandRelay,
-    pub wire: Wire,
+    pub proxy: LossyProxy,
     pub odoo: Odoo,
 }
 
 impl<'a> Tenant<'a> {
     pub fn of(world: &'a World) -> Self {
         let odoo = Odoo::start();
-        let wire = Wire::to(odoo.address());
+        let proxy = LossyProxy::to(odoo.address());
         let shop = world.caller(TENANT, "shop", &["orders:write", "payments:write"]);
-        set(world, &connection(&odoo, wire.address()));
+        set(world, &connection(&odoo, proxy.address()));
         let config = Config { secrets: secrets(), ..relay_config(world.database(), SETTINGS) };
-        Self { world, relay: HandRelay::of(&config), config, shop, wire, odoo }
+        Self { world, relay: HandRelay::of(&config), config, shop, proxy, odoo }
     }
 
     /// The customer `c` buys two mugs for 47.36. Returns the order's id.

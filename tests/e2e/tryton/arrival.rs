@@ -4,7 +4,8 @@ use order_service::erp::Target;
 use serde_json::{Value, json};
 
 use super::server::Tryton;
-use super::tenant::{create, order, relay, shop};
+use super::tenant::{create, order, relay, shop, shop_at};
+use crate::harness::lossy_proxy::LossyProxy;
 use crate::harness::relay::{HandRelay, operation, outcomes};
 use crate::harness::world::{World, on_both_databases};
 
@@ -120,15 +121,15 @@ on_both_databases! {
 
     async fn a_payment_is_a_note_at_the_sale_and_its_answer_may_be_lost(world: World) {
         let tryton = Tryton::start();
-        let wire = super::wire::Wire::to(tryton.address());
+        let proxy = LossyProxy::to(tryton.address());
         let relay = relay(&world, &tryton, &[("ORDERS_ERP_SETTLE", "0s")]);
-        let shop = super::tenant::shop_at(&world, &tryton, wire.address(), Target::Confirmed);
+        let shop = shop_at(&world, &tryton, proxy.address(), Target::Confirmed);
         let (order_id, _) = create(&shop, &order("1")).await;
         let payment = json!({"orderId": order_id, "amount": "47.36", "currency": "EUR", "method": "card", "reference": "pi_1"});
         let paid = shop.post("/v1/payments", "pay", &payment).await.expect(201).json();
-        wire.lose_the_answer_to("/ir.note");
+        proxy.lose_response_to("/ir.note");
         relay.drain(&world).await;
-        assert_eq!(wire.lost(), 1);
+        assert_eq!(proxy.faults(), 1);
         let paid = operation(&shop, paid["operationId"].as_str().expect("an id")).await;
         assert_eq!((&paid["status"], outcomes(&paid)), (&json!("succeeded"), vec!["unknown".into(), "already_there".into()]));
         let notes = tryton.rows("SELECT message FROM ir_note JOIN sale_sale ON resource = 'sale.sale,' || sale_sale.id");

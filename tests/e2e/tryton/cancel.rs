@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 
 use super::server::Tryton;
 use super::tenant::{create, order, relay, shop, shop_at};
-use super::wire::Wire;
 use crate::harness::http::Caller;
+use crate::harness::lossy_proxy::LossyProxy;
 use crate::harness::relay::{operation, outcomes};
 use crate::harness::world::{World, on_both_databases};
 
@@ -37,21 +37,21 @@ on_both_databases! {
 
     async fn a_sale_that_is_not_confirmed_is_cancelled_once_though_the_answer_is_lost(world: World) {
         let tryton = Tryton::start();
-        let (wire, relay) = (Wire::to(tryton.address()), relay(&world, &tryton, &[]));
-        let shop = shop_at(&world, &tryton, wire.address(), Target::Quotation);
+        let (proxy, relay) = (LossyProxy::to(tryton.address()), relay(&world, &tryton, &[]));
+        let shop = shop_at(&world, &tryton, proxy.address(), Target::Quotation);
         let (order_id, operation_id) = create(&shop, &order("1")).await;
         relay.drain(&world).await;
         assert_eq!((states(&tryton), status(&shop, &order_id).await), (vec![json!("quotation")], json!("confirmed")));
         let (said, cancelling) = cancel(&shop, &order_id).await;
         assert_eq!(said, "cancelling");
-        wire.lose_the_answer_to("/cancel");
+        proxy.lose_response_to("/cancel");
         relay.drain(&world).await;
-        assert_eq!(wire.lost(), 1);
+        assert_eq!(proxy.faults(), 1);
         let done = operation(&shop, &cancelling).await;
         assert_eq!((&done["status"], outcomes(&done)), (&json!("succeeded"), vec!["unknown".into(), "already_there".into()]));
         assert_eq!((states(&tryton), status(&shop, &order_id).await), (vec![json!("cancelled")], json!("cancelled")));
         assert_eq!(operation(&shop, &operation_id).await["status"], "succeeded", "what was done stays done");
-        assert_eq!(wire.posts("/cancel"), 1);
+        assert_eq!(proxy.posts("/cancel"), 1);
     }
 
     async fn a_confirmed_sale_cannot_be_taken_back(world: World) {

@@ -6,8 +6,8 @@ use serde_json::json;
 
 use super::server::Tryton;
 use super::tenant::{create, order, relay, shop, shop_at};
-use super::wire::Wire;
 use crate::harness::http::Caller;
+use crate::harness::lossy_proxy::LossyProxy;
 use crate::harness::relay::{HandRelay, make_due, operation, outcomes};
 use crate::harness::world::{World, on_both_databases};
 
@@ -43,8 +43,8 @@ async fn is_sold_once(bench: (&World, &Tryton, &HandRelay, &Caller), (order_id, 
 on_both_databases! {
     async fn whichever_answer_is_lost_there_is_one_sale(world: World) {
         let tryton = Tryton::start();
-        let (wire, relay) = (Wire::to(tryton.address()), relay(&world, &tryton, &[]));
-        let shop = shop_at(&world, &tryton, wire.address(), Target::Confirmed);
+        let (proxy, relay) = (LossyProxy::to(tryton.address()), relay(&world, &tryton, &[]));
+        let shop = shop_at(&world, &tryton, proxy.address(), Target::Confirmed);
         let cases = [
             // Without its customer the sale was surely not sent.
             (PARTY, ["not_delivered", "delivered"]),
@@ -53,26 +53,26 @@ on_both_databases! {
             (CONFIRM, ["unknown", "already_there"]),
         ];
         for (sales, (request, seen)) in (1..).zip(cases) {
-            wire.lose_the_answer_to(request);
+            proxy.lose_response_to(request);
             let (order_id, operation_id) = create(&shop, &order(request)).await;
             is_sold_once((&world, &tryton, &relay, &shop), (&order_id, &operation_id)).await;
             assert_eq!(outcomes(&operation(&shop, &operation_id).await), seen, "{request}");
-            assert_eq!((wire.lost(), wire.posts(SALE), tryton.count("sale_sale")), (sales, sales, sales), "{request}");
+            assert_eq!((proxy.faults(), proxy.posts(SALE), tryton.count("sale_sale")), (sales, sales, sales), "{request}");
         }
-        assert_eq!(wire.posts(PARTY), 1, "all are orders of one customer");
+        assert_eq!(proxy.posts(PARTY), 1, "all are orders of one customer");
     }
 
     async fn an_erp_that_is_killed_in_the_middle_of_a_create_has_nothing_of_it_and_gets_it_again(world: World) {
         let tryton = Tryton::start();
-        let (wire, relay) = (Wire::to(tryton.address()), relay(&world, &tryton, &[]));
-        let shop = shop_at(&world, &tryton, wire.address(), Target::Confirmed);
+        let (proxy, relay) = (LossyProxy::to(tryton.address()), relay(&world, &tryton, &[]));
+        let shop = shop_at(&world, &tryton, proxy.address(), Target::Confirmed);
         tryton.execute(STOP_AT_THE_LINES);
         let (order_id, operation_id) = create(&shop, &order("1")).await;
-        wire.hold(SALE);
+        proxy.hold(SALE);
         let dies = async {
-            wire.until_held().await;
+            proxy.until_held().await;
             // The customer is written; who writes from here on writes the sale.
-            wire.let_go();
+            proxy.release();
             tryton.until_it_writes();
             tryton.kill();
         };
@@ -83,7 +83,7 @@ on_both_databases! {
         tryton.execute(GO_ON);
         tryton.resume();
         is_sold_once((&world, &tryton, &relay, &shop), (&order_id, &operation_id)).await;
-        assert_eq!(wire.posts(SALE), 2);
+        assert_eq!(proxy.posts(SALE), 2);
     }
 
     async fn a_sale_whose_processing_was_cut_off_is_processed_or_waits_for_a_person(world: World) {
@@ -92,10 +92,10 @@ on_both_databases! {
             if !may_process {
                 tryton.execute("DELETE FROM [ir_model_button-res_group] WHERE id = (SELECT max(id) FROM [ir_model_button-res_group])");
             }
-            let (wire, relay) = (Wire::to(tryton.address()), relay(&world, &tryton, &[]));
-            let shop = shop_at(&world, &tryton, wire.address(), Target::Confirmed);
+            let (proxy, relay) = (LossyProxy::to(tryton.address()), relay(&world, &tryton, &[]));
+            let shop = shop_at(&world, &tryton, proxy.address(), Target::Confirmed);
             tryton.execute("CREATE TRIGGER stop_here BEFORE INSERT ON stock_move BEGIN SELECT RAISE(ABORT, 'stopped'); END");
-            wire.lose_the_answer_to(CONFIRM);
+            proxy.lose_response_to(CONFIRM);
             let (_, operation_id) = create(&shop, &order(&may_process.to_string())).await;
             assert_eq!((relay.step().await, tryton.count("sale_sale WHERE state = 'confirmed'")), (1, 1));
             tryton.execute("DROP TRIGGER stop_here");
@@ -110,15 +110,15 @@ on_both_databases! {
     /// The case that was measured: a look says "absent", and the first request commits after it.
     async fn a_lock_that_outlasts_our_timeout_makes_no_second_sale(world: World) {
         let tryton = Tryton::start();
-        let (wire, relay) = (Wire::to(tryton.address()), relay(&world, &tryton, &[("ORDERS_ERP_TIMEOUT", "6s")]));
-        let shop = shop_at(&world, &tryton, wire.address(), Target::Confirmed);
+        let (proxy, relay) = (LossyProxy::to(tryton.address()), relay(&world, &tryton, &[("ORDERS_ERP_TIMEOUT", "6s")]));
+        let shop = shop_at(&world, &tryton, proxy.address(), Target::Confirmed);
         // The customer is known, so that the lock delays the sale and nothing before it.
         let (order_id, operation_id) = create(&shop, &order("1")).await;
-        wire.hold(SALE);
+        proxy.hold(SALE);
         let first = async {
-            wire.until_held().await;
+            proxy.until_held().await;
             let lock = tryton.lock();
-            wire.let_go();
+            proxy.release();
             lock
         };
         let (attempts, lock) = tokio::join!(relay.step(), first);
@@ -128,13 +128,13 @@ on_both_databases! {
         assert_eq!(relay.step().await, 1);
         let unknown = operation(&shop, &operation_id).await;
         assert_eq!((&unknown["status"], outcomes(&unknown)), (&json!("processing"), vec!["unknown".to_owned(); 2]));
-        assert_eq!((tryton.count("sale_sale"), wire.posts(SALE)), (0, 2), "nothing is committed, and both were sent");
+        assert_eq!((tryton.count("sale_sale"), proxy.posts(SALE)), (0, 2), "nothing is committed, and both were sent");
         drop(lock);
         // One of them commits, and the other is refused.
-        wire.until_idle().await;
+        proxy.until_idle().await;
         assert_eq!(tryton.references(), ["web/1"]);
         is_sold_once((&world, &tryton, &relay, &shop), (&order_id, &operation_id)).await;
-        assert_eq!(wire.posts(SALE), 2, "it was found and not sent a third time");
+        assert_eq!(proxy.posts(SALE), 2, "it was found and not sent a third time");
     }
 
     async fn an_erp_that_is_away_for_a_while_gets_everything_when_it_is_back(world: World) {

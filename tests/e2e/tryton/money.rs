@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::server::Tryton;
 use super::tenant::{connection, create, order, relay, shop};
-use super::wire::Wire;
+use crate::harness::lossy_proxy::LossyProxy;
 use crate::harness::relay::set;
 use crate::harness::world::{World, on_both_databases, on_postgres};
 
@@ -59,9 +59,9 @@ fn decimal(text: &str) -> Decimal {
 on_both_databases! {
     async fn a_payment_is_booked_once_in_the_journal_of_its_method_and_pays_the_invoice(world: World) {
         let tryton = Tryton::start();
-        let (wire, relay, shop) = (Wire::to(tryton.address()), relay(&world, &tryton, SETTINGS), shop(&world, &tryton, Target::Confirmed));
+        let (proxy, relay, shop) = (LossyProxy::to(tryton.address()), relay(&world, &tryton, SETTINGS), shop(&world, &tryton, Target::Confirmed));
         let options = json!({"webShop": tryton.web_shop(), "journals": {"card": 1, "wrong": 99}}).to_string();
-        set(&world, &Connection { options, ..connection(&tryton, wire.address(), Target::Confirmed) });
+        set(&world, &Connection { options, ..connection(&tryton, proxy.address(), Target::Confirmed) });
         let pay = async |order_id: &str, method: &str, reference: &str| {
             let payment = json!({"orderId": order_id, "amount": "23.68", "currency": "EUR", "method": method, "reference": reference,
                 "paidAt": "2026-03-02T08:00:00Z"});
@@ -70,11 +70,11 @@ on_both_databases! {
         };
         let (order_id, _) = create(&shop, &order("1")).await;
         for step in ["/account.payment.group", "/succeed"] {
-            wire.lose_the_answer_to(step);
+            proxy.lose_response_to(step);
             pay(&order_id, "card", step).await;
         }
         let booked = tryton.count("account_payment WHERE state = 'succeeded' AND clearing_move IS NOT NULL");
-        assert_eq!((wire.lost(), booked), (2, 2), "{:?}", world.rows("SELECT detail FROM attempts"));
+        assert_eq!((proxy.faults(), booked), (2, 2), "{:?}", world.rows("SELECT detail FROM attempts"));
         post(&tryton);
         tryton.until("account_invoice WHERE state = 'paid'", 1);
 
@@ -93,12 +93,12 @@ on_both_databases! {
         assert_eq!((tryton.count("account_payment"), doubted), (3, 1), "it may be the first under another name");
 
         let (order_id, _) = create(&shop, &order("4")).await;
-        wire.hold("/succeed");
+        proxy.hold("/succeed");
         let is_faster = async {
-            wire.until_held().await;
+            proxy.until_held().await;
             let id = tryton.rows("SELECT id FROM account_payment WHERE state = 'processing'")[0]["id"].clone();
             tryton.staff(&format!("POST account.payment/{id}/succeed?f=id"), &json!({}));
-            wire.let_go();
+            proxy.release();
         };
         tokio::join!(pay(&order_id, "card", "raced"), is_faster);
         assert_eq!(world.count("outbox WHERE state = 'delivered' AND payload LIKE '%raced%'"), 1, "it is booked");
@@ -106,7 +106,7 @@ on_both_databases! {
         let (order_id, _) = create(&shop, &order("5")).await;
         let payment = json!({"orderId": order_id, "amount": "1", "currency": "EUR", "method": "card", "reference": "twin"});
         shop.post("/v1/payments", "twin", &payment).await.expect(201);
-        wire.lose_the_answer_to("/account.payment.group");
+        proxy.lose_response_to("/account.payment.group");
         while tryton.count("account_payment WHERE reference = 'twin'") == 0 {
             assert_eq!(relay.step().await, 1);
         }
@@ -120,26 +120,26 @@ on_both_databases! {
 
     async fn a_payment_that_was_booked_after_the_look_is_not_booked_again(world: World) {
         let tryton = Tryton::start();
-        let (wire, relay, shop) = (Wire::to(tryton.address()), relay(&world, &tryton, SETTINGS), shop(&world, &tryton, Target::Confirmed));
+        let (proxy, relay, shop) = (LossyProxy::to(tryton.address()), relay(&world, &tryton, SETTINGS), shop(&world, &tryton, Target::Confirmed));
         let options = json!({"webShop": tryton.web_shop(), "journals": {"card": 1}}).to_string();
-        set(&world, &Connection { options, ..connection(&tryton, wire.address(), Target::Confirmed) });
+        set(&world, &Connection { options, ..connection(&tryton, proxy.address(), Target::Confirmed) });
         for (number, fails_the_twin) in [("1", false), ("2", true)] {
             let (order_id, _) = create(&shop, &order(number)).await;
             let payment = json!({"orderId": order_id, "amount": "1", "currency": "EUR", "method": "card", "reference": number});
             shop.post("/v1/payments", number, &payment).await.expect(201);
-            wire.hold("/account.payment.group");
+            proxy.hold("/account.payment.group");
             // This relay's machine is paused, and another relay books the payment.
             let is_faster = async {
-                wire.until_held().await;
+                proxy.until_held().await;
                 tryton.execute(&format!("INSERT INTO account_payment (company, journal, kind, party, origin, reference, state, amount, date) \
                     SELECT company, 1, 'receivable', party, 'sale.sale,' || id, reference, 'succeeded', total_amount_cache, sale_date \
                     FROM sale_sale WHERE reference = '{number}'"));
                 if fails_the_twin {
-                    wire.hold("/fail");
-                    wire.until_held().await;
+                    proxy.hold("/fail");
+                    proxy.until_held().await;
                     tryton.execute("UPDATE account_payment SET state = 'failed' WHERE state = 'processing'");
                 }
-                wire.let_go();
+                proxy.release();
             };
             tokio::join!(relay.drain(&world), is_faster);
             let states = tryton.rows(&format!("SELECT state FROM account_payment WHERE reference = '{number}' ORDER BY id"));
@@ -154,7 +154,7 @@ on_postgres! {
     async fn sale_invoice_and_credit_notes_have_the_amounts_of_the_shop(world: World) {
         let tryton = Tryton::start();
         tryton.execute("UPDATE product_uom SET digits = 2, rounding = 0.01 WHERE symbol = 'u'");
-        let (wire, relay, shop) = (Wire::to(tryton.address()), relay(&world, &tryton, SETTINGS), shop(&world, &tryton, Target::Confirmed));
+        let (proxy, relay, shop) = (LossyProxy::to(tryton.address()), relay(&world, &tryton, SETTINGS), shop(&world, &tryton, Target::Confirmed));
         let account = tryton.rows("SELECT invoice_account AS id FROM account_tax")[0]["id"].clone();
         let [austria, france] = ["AT", "FR"].map(|name| {
             let tax = json!({"name": name, "description": name, "type": "percentage", "rate": {"__class__": "Decimal", "decimal": "0.2"},
@@ -162,7 +162,7 @@ on_postgres! {
             tryton.staff("POST account.tax?f=id", &tax)["id"].clone()
         });
         let options = json!({"webShop": tryton.web_shop(), "taxes": {"AT:20": austria, "FR:20": france}}).to_string();
-        set(&world, &Connection { options, ..connection(&tryton, wire.address(), Target::Confirmed) });
+        set(&world, &Connection { options, ..connection(&tryton, proxy.address(), Target::Confirmed) });
         for (name, gross, mut order) in table() {
             let currency = order["currency"].as_str().unwrap_or("EUR").to_owned();
             (order["externalOrderId"], order["customerId"], order["currency"]) = (json!(name), json!("c"), json!(currency));
@@ -174,7 +174,7 @@ on_postgres! {
             let refund = async |id: &str, amount: Decimal, items: Value| {
                 let refund = json!({"orderId": order_id, "amount": amount.to_string(), "currency": currency, "items": items});
                 shop.post("/v1/refunds", &format!("{name}-{id}"), &refund).await.expect(201);
-                wire.lose_the_answer_to("/sale.sale");
+                proxy.lose_response_to("/sale.sale");
                 relay.drain(&world).await;
             };
             // A part, with its line, before the invoice is posted; the rest after it.
@@ -189,7 +189,7 @@ on_postgres! {
             let rounding = Decimal::new(5, 3) * Decimal::from(order["items"].as_array().map_or(0, Vec::len) + 2);
             assert!((invoice[1] + first[1] + last[1]).abs() <= rounding, "{name}: {invoice:?} {first:?} {last:?}");
         }
-        assert_eq!((wire.lost(), tryton.count("sale_sale WHERE origin IS NOT NULL"), tryton.count("account_invoice")), (22, 22, 33));
+        assert_eq!((proxy.faults(), tryton.count("sale_sale WHERE origin IS NOT NULL"), tryton.count("account_invoice")), (22, 22, 33));
         for (tax, name) in [(austria, "austria"), (france, "france")] {
             let taxed = format!("account_invoice_tax t JOIN account_invoice_line i ON i.invoice = t.invoice \
                 JOIN sale_line l ON i.origin = 'sale.line,' || l.id JOIN sale_sale s ON s.id = l.sale WHERE t.tax = {tax}");

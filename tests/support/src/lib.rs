@@ -7,6 +7,8 @@ pub mod database;
 pub mod erp;
 pub mod head;
 pub mod http;
+pub mod http1;
+pub mod lossy_proxy;
 pub mod odoo;
 pub mod orders;
 pub mod ports;

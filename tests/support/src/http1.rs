@@ -1,24 +1,25 @@
-//! HTTP/1.1 as whole messages of bytes, one exchange a connection: what the shop, the wire and the ERP need, and no more.
+//! HTTP/1.1 as whole messages, one exchange per connection.
 //!
-//! A client library would retry, pool and hide; here every byte that was sent and every answer that was lost is known.
+//! A client library would retry and pool connections. Here a test knows every byte that was sent
+//! and every response that was lost.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-/// How long a connection to this machine may take to be made.
+/// The timeout for connecting to this machine, and for each write.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 
-/// A message, read to its end.
+/// A request or a response.
 #[derive(Clone, Debug)]
 pub struct Message {
-    /// Its bytes as they came.
+    /// The bytes as received.
     pub bytes: Vec<u8>,
     body_begins: usize,
 }
 
 impl Message {
-    /// The head, first line included, as text.
+    /// The start line and the headers.
     pub fn head(&self) -> String {
         String::from_utf8_lossy(&self.bytes[..self.body_begins]).into_owned()
     }
@@ -28,17 +29,22 @@ impl Message {
         String::from_utf8_lossy(&self.bytes[self.body_begins..]).into_owned()
     }
 
+    /// The body.
+    pub fn body_bytes(&self) -> &[u8] {
+        &self.bytes[self.body_begins..]
+    }
+
     /// A header's value.
     pub fn header(&self, name: &str) -> Option<String> {
         header(&self.head(), name)
     }
 
-    /// The status of an answer; 0 where the first line has none.
+    /// The status of a response, or 0.
     pub fn status(&self) -> u16 {
         self.word(1).parse().unwrap_or(0)
     }
 
-    /// A word of the first line: of a request the method and the path.
+    /// A word of the start line. For a request, 0 is the method and 1 the path.
     pub fn word(&self, index: usize) -> String {
         let head = self.head();
         let line = head.lines().next().unwrap_or_default();
@@ -51,7 +57,7 @@ fn header(head: &str, name: &str) -> Option<String> {
     lines.filter(|(found, _)| found.eq_ignore_ascii_case(name)).map(|(_, value)| value.trim().to_owned()).next()
 }
 
-/// The bytes of a request that asks to end the connection with its answer.
+/// Builds a request with `Connection: close`.
 pub fn request(method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> Vec<u8> {
     let mut text = format!("{method} {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n");
     for (name, value) in headers {
@@ -66,7 +72,8 @@ pub fn request(method: &str, path: &str, headers: &[(&str, &str)], body: &str) -
     text.into_bytes()
 }
 
-/// Reads one message to the end that its `Content-Length` names. `None` where the connection ended before.
+/// Reads one message, up to its `Content-Length`. Without that header it returns as soon as the
+/// head is complete. `None` if the connection ends or times out first.
 pub fn read(stream: &mut TcpStream, timeout: Duration) -> Option<Message> {
     let deadline = Instant::now() + timeout;
     let (mut bytes, mut block) = (Vec::new(), [0; 16 * 1024]);
@@ -87,8 +94,8 @@ pub fn read(stream: &mut TcpStream, timeout: Duration) -> Option<Message> {
 fn whole(bytes: &[u8]) -> Option<Message> {
     let body_begins = bytes.windows(4).position(|four| four == b"\r\n\r\n")? + 4;
     let head = String::from_utf8_lossy(&bytes[..body_begins]).into_owned();
-    let length: usize = header(&head, "content-length").and_then(|length| length.parse().ok()).unwrap_or(0);
-    let end = body_begins + length;
+    let length: Option<usize> = header(&head, "content-length").and_then(|length| length.parse().ok());
+    let end = length.map_or(bytes.len(), |length| body_begins + length);
     (bytes.len() >= end).then(|| Message { bytes: bytes[..end].to_vec(), body_begins })
 }
 
@@ -100,7 +107,7 @@ pub fn connect(address: SocketAddr) -> Option<TcpStream> {
     Some(stream)
 }
 
-/// Sends a request and reads its answer. `None`: no whole answer came within `timeout`, and what became of it is not known.
+/// Sends a request and reads the response. `None` means that the outcome is unknown.
 pub fn ask(address: SocketAddr, request: &[u8], timeout: Duration) -> Option<Message> {
     let mut stream = connect(address)?;
     stream.write_all(request).ok()?;
