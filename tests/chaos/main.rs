@@ -21,7 +21,6 @@ mod guard;
 mod names;
 mod network;
 mod nginx;
-mod postgres;
 mod progress;
 mod proof;
 mod report;

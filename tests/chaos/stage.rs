@@ -10,6 +10,7 @@ use tempfile::TempDir;
 
 use crate::erp::{Erp, Promise};
 use crate::faults::{Fault, Ground, Place, With};
+use crate::harness::cluster::{Cluster, Frozen};
 use crate::harness::database::Database;
 use crate::harness::lossy_proxy::LossyProxy;
 use crate::harness::ports::free_port;
@@ -18,9 +19,10 @@ use crate::harness::proxy::Proxy;
 use crate::names::{self, Names};
 use crate::network;
 use crate::nginx::Nginx;
-use crate::postgres::{DATABASE, Postgres};
 use crate::volume::Volume;
 
+/// The PostgreSQL database of every run.
+pub const DATABASE: &str = "orders";
 /// The tenant of every run.
 pub const TENANT: &str = "acme";
 /// The channel whose shop is told of shipments.
@@ -65,8 +67,10 @@ pub struct Stage {
     pub database_wire: Option<Proxy>,
     /// The name of the ERP, where it has one.
     pub names: Option<Names>,
+    /// A primary that stays frozen until the end of the run.
+    pub frozen: Option<Frozen>,
     /// The database server; the last one is the one to look at.
-    pub servers: Vec<Postgres>,
+    pub servers: Vec<Cluster>,
     /// The file system of the database, where it is small.
     pub volume: Option<Volume>,
     /// The API key of the shop.
@@ -127,6 +131,7 @@ impl Stage {
             erp,
             database_wire: place.wire.take(),
             names,
+            frozen: None,
             servers: place.servers,
             volume: place.volume,
             api_key,
@@ -145,7 +150,7 @@ impl Stage {
     pub fn look(&self) -> Database {
         match (&self.sqlite, self.servers.last()) {
             (Some(url), _) => Database::guest(url),
-            (None, Some(server)) => server.look(DATABASE),
+            (None, Some(server)) => Database::guest(&server.url(DATABASE)),
             (None, None) => panic!("a run has a database"),
         }
     }
@@ -160,7 +165,7 @@ impl Stage {
     pub fn logs(&self) -> String {
         let services = self.services.iter().chain(&self.relay).map(Service::log);
         let nginx = self.nginx.iter().map(Nginx::log);
-        services.chain(self.servers.iter().map(Postgres::log)).chain(nginx).collect::<Vec<_>>().join("\n----\n")
+        services.chain(self.servers.iter().map(Cluster::log)).chain(nginx).collect::<Vec<_>>().join("\n----\n")
     }
 }
 
@@ -168,7 +173,7 @@ impl Stage {
 struct Premises {
     url: String,
     sqlite: Option<String>,
-    servers: Vec<Postgres>,
+    servers: Vec<Cluster>,
     volume: Option<Volume>,
     wire: Option<Proxy>,
 }
@@ -178,7 +183,8 @@ impl Premises {
         let none = Self { url: String::new(), sqlite: None, servers: Vec::new(), volume: None, wire: None };
         let sqlite = |directory: &Path| format!("sqlite://{}", directory.join("orders.db").display());
         let postgres = |place: Option<&Path>| {
-            let server = Postgres::start(place);
+            let server = Cluster::durable(place);
+            server.execute(&format!("CREATE DATABASE {DATABASE}"));
             (server.url(DATABASE), vec![server])
         };
         match ground.place {
@@ -203,9 +209,9 @@ impl Premises {
                 Self { url, servers, wire: Some(wire), ..none }
             }
             Place::PostgresPair => {
-                let mut first = Postgres::start(None);
-                let standby = first.standby();
-                Self { url: first.url_with(&standby), servers: vec![first, standby], ..none }
+                let (_, mut servers) = postgres(None);
+                servers.push(servers[0].standby());
+                Self { url: servers[0].failover_url(&servers[1], DATABASE), servers, ..none }
             }
         }
     }

@@ -11,9 +11,8 @@ use fastrand::Rng;
 
 use crate::harness::proxy::Mode;
 use crate::http;
-use crate::postgres::DATABASE;
 use crate::progress::{Progress, comes_true, pause};
-use crate::stage::{Service, Stage};
+use crate::stage::{DATABASE, Service, Stage};
 
 /// A cause that stands in the way of nobody ends after this time.
 const LONGEST: Duration = Duration::from_secs(3);
@@ -98,21 +97,21 @@ pub fn strike(strike: Strike, stage: &mut Stage, progress: &Progress, rng: &mut 
         Strike::EndConnections => end_connections(stage),
         Strike::BreakCommit => break_commit(stage, progress, rng),
         Strike::RestartPostgres => {
-            let server = stage.servers.last_mut().expect("a run on PostgreSQL");
-            server.end("-QUIT");
+            let server = stage.servers.last().expect("a run on PostgreSQL");
+            server.crash();
             wait_for_failures(progress, rng.u64(1..8));
-            server.start_again();
+            server.recover();
             Instant::now()
         }
         Strike::Promote | Strike::PromoteBesideFrozen => {
-            let primary = stage.servers.first_mut().expect("a primary");
+            let primary = stage.servers.first().expect("a primary");
             if strike == Strike::Promote {
-                primary.end("-KILL")
+                primary.kill();
             } else {
-                primary.freeze()
+                stage.frozen = Some(primary.freeze());
             }
             wait_for_failures(progress, rng.u64(1..8));
-            stage.servers.last().expect("a standby").promote();
+            stage.servers.last().expect("a standby").control("promote");
             Instant::now()
         }
         Strike::FreezePostgres => freeze_postgres(stage, rng),
@@ -155,11 +154,11 @@ fn wait_for_orders(progress: &Progress, count: u64) {
     progress.wait(LIMIT, |counts| counts.answered >= before + count || counts.over);
 }
 
-fn freeze_postgres(stage: &mut Stage, rng: &mut Rng) -> Instant {
-    let server = stage.servers.last_mut().expect("a run on PostgreSQL");
-    server.freeze();
+fn freeze_postgres(stage: &Stage, rng: &mut Rng) -> Instant {
+    let server = stage.servers.last().expect("a run on PostgreSQL");
+    let frozen = server.freeze();
     pause(Duration::from_millis(rng.u64(2000..4000)));
-    server.thaw();
+    drop(frozen);
     Instant::now()
 }
 
@@ -167,9 +166,9 @@ fn fail_over(stage: &Stage) -> Instant {
     let server = stage.servers.last().expect("a run on PostgreSQL");
     let mut old = PgConnection::establish(&server.url(DATABASE)).expect("it takes connections");
     // The sessions that are open do not hear of the first setting.
-    server.administer(&format!("ALTER DATABASE {DATABASE} SET default_transaction_read_only = off"));
-    server.administer("ALTER SYSTEM SET default_transaction_read_only = on");
-    server.administer("SELECT pg_reload_conf()");
+    server.execute(&format!("ALTER DATABASE {DATABASE} SET default_transaction_read_only = off"));
+    server.execute("ALTER SYSTEM SET default_transaction_read_only = on");
+    server.execute("SELECT pg_reload_conf()");
     let mut may_write = || old.batch_execute(&format!("COMMENT ON DATABASE {DATABASE} IS ''")).is_ok();
     assert!(comes_true(LIMIT, || !may_write()), "an old connection only reads");
     Instant::now()
@@ -201,9 +200,9 @@ fn fill_disk(stage: &mut Stage, progress: &Progress) -> Instant {
     volume.free();
     assert!(felt, "a full volume is felt");
     // PostgreSQL gives up when it cannot even recover; then it has to be started, as its own supervisor would.
-    if let Some(server) = stage.servers.last_mut() {
-        comes_true(Duration::from_millis(500), || server.has_ended());
-        server.start_again();
+    if let Some(server) = stage.servers.last() {
+        comes_true(Duration::from_millis(500), || server.has_exited());
+        server.recover();
     }
     Instant::now()
 }

@@ -1,13 +1,13 @@
 #!/bin/sh
-# Keeps the private PostgreSQL server of one test run, and surely ends it.
+# Runs a private PostgreSQL server for the tests, the chaos tests or the benchmarks, and always cleans it up.
 #
-# The test process holds the other end of this script's standard input. The kernel closes it when that process
-# ends, however it ends, so the wait for it is what stops the server and removes its directory.
+# The caller holds the other end of this script's standard input. The kernel closes it however the caller ends;
+# the script then stops the server and removes its directory.
 #
-# Arguments: the directory of PostgreSQL's programs, the directory to keep everything in, the port; then settings of the server
-# that are to win over the ones below, such as "fsync = on".
-# Standard input: one line with the password of the superuser `postgres`; then nothing until the end.
-# Standard output: one line "ready"; or, when the server did not start, its log.
+# Arguments: the directory of PostgreSQL's programs, a working directory, the port, and then any settings that
+# override the ones below, such as "fsync = on". INITDB_OPTIONS holds further options for initdb.
+# Standard input: one line with the password of the superuser `postgres`, then nothing.
+# Standard output: the line "ready", or the server's log if it did not start.
 
 set -u
 umask 077
@@ -29,7 +29,7 @@ IFS= read -r password || exit 1
 printf '%s\n' "$password" >"$home/password"
 
 "$bin/initdb" --pgdata="$home/data" --username=postgres --pwfile="$home/password" --auth=scram-sha-256 \
-    --encoding=UTF8 --locale=C --no-sync >"$home/log" 2>&1 || give_up
+    --encoding=UTF8 --locale=C --no-sync ${INITDB_OPTIONS:-} >"$home/log" 2>&1 || give_up
 
 # Nothing here has to survive a power cut, so nothing waits for the disk. The time zone is an odd one on purpose:
 # a query that depends on the server's zone fails here and not at a customer's.
@@ -53,4 +53,6 @@ CONF
 echo ready 2>/dev/null
 
 IFS= read -r _
-"$bin/pg_ctl" stop --pgdata="$home/data" --mode=immediate --wait --timeout=30 --silent >/dev/null 2>&1
+# A test may have left the server suspended.
+kill -CONT "$(head -n 1 "$home/data/postmaster.pid" 2>/dev/null)" 2>/dev/null
+"$bin/pg_ctl" stop --pgdata="$home/data" --mode=immediate --wait --timeout=10 --silent >/dev/null 2>&1

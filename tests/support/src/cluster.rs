@@ -1,160 +1,266 @@
-//! One private PostgreSQL server per test run, made at the first test that asks for it.
+//! Private PostgreSQL servers for tests.
 //!
-//! Every test gets a database of its own, cloned from a template that was migrated once. The server belongs to a
-//! small shell script (`tests/tools/keep-postgres.sh`), which removes it as soon as the test process is gone.
+//! Most tests share one server, and get a database cloned from a migrated template. Every server is
+//! owned by `tests/tools/keep-postgres.sh`, which removes it even if the test process is killed.
 
 use std::env;
 use std::ffi::OsString;
+use std::fs;
 use std::io::{Read, Write};
-use std::os::unix::fs::chown;
+use std::os::unix::fs::{chown, symlink};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, OnceLock, PoisonError};
+use std::time::Duration;
 
 use diesel::connection::SimpleConnection;
 use diesel::sql_types::{Array, Integer};
 use diesel::{Connection, PgConnection, QueryResult, RunQueryDsl};
 use order_service::db::migrate;
 
+use super::database::Database;
 use super::ports::free_port;
 use super::process::signal;
 use super::settings::config;
+use super::wait::until;
 
 const KEEPER: &str = include_str!("../../tools/keep-postgres.sh");
 const PROGRAMS: [&str; 3] = ["initdb", "pg_ctl", "postgres"];
 const TEMPLATE: &str = "orders_template";
-/// What to do where the server programs are missing.
-pub const MISSING: &str = "PostgreSQL 13 or newer was not found, and the tests need its server programs (initdb, pg_ctl, postgres). \
+const MISSING: &str = "PostgreSQL 13 or newer was not found, and the tests need its server programs (initdb, pg_ctl, postgres). \
     Debian, Ubuntu: sudo apt-get install postgresql. Fedora: sudo dnf install postgresql-server. \
     macOS: brew install postgresql. `make test` installs it where it may.";
 
-/// The running server. It lives as long as the test process; see the module's text for its end.
+/// The timeout of crash recovery, and of a standby catching up.
+const RECOVERY_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// Without these, no commit would wait for a synchronous standby.
+const REPLICATION: [&str; 2] = ["wal_level = replica", "max_wal_senders = 4"];
+
+/// Durability as in production, with a WAL that fits on a small volume.
+const DURABLE: [&str; 7] = [
+    "fsync = on",
+    "synchronous_commit = on",
+    "full_page_writes = on",
+    "autovacuum = on",
+    "shared_buffers = 32MB",
+    "max_wal_size = 8MB",
+    "min_wal_size = 2MB",
+];
+
+/// A running server. Dropping it stops the server and removes its files.
 pub struct Cluster {
-    address: String,
+    port: u16,
+    password: String,
     home: PathBuf,
-    admin: Mutex<PgConnection>,
-    /// Its standard input is the line on which the script hears that this process is gone.
-    _keeper: Child,
+    admin: Mutex<Option<PgConnection>>,
+    /// Cleans up when its standard input closes.
+    keeper: Child,
 }
 
 impl Cluster {
-    /// The server of this test run, started at the first call.
+    /// The server that all tests of this process share, started on first use.
     pub fn shared() -> &'static Self {
         static CLUSTER: OnceLock<Cluster> = OnceLock::new();
-        CLUSTER.get_or_init(Self::start)
+        CLUSTER.get_or_init(|| Self::start("", &[], None))
     }
 
-    /// A server of its own, for a test that breaks it.
+    /// A separate server, for a test that breaks it.
     pub fn alone() -> Self {
-        Self::start()
+        Self::start("", &[], None)
     }
 
-    /// Runs a task of `pg_ctl`, such as `stop`, and waits for it. Only new connections work after that.
-    pub fn control(&self, task: &str) {
-        let mut control = Command::new(find_programs().expect(MISSING).join("pg_ctl"));
-        control.args([task, "--pgdata=data", "--log=log", "--wait", "--silent"]).current_dir(&self.home);
-        if let Some((uid, gid)) = unprivileged_user() {
-            control.uid(uid).gid(gid);
+    /// A separate server whose commits survive a crash. Its data is on `volume`, if one is given.
+    pub fn durable(volume: Option<&Path>) -> Self {
+        Self::start("--wal-segsize=1", &DURABLE, volume)
+    }
+
+    fn start(initdb_options: &str, settings: &[&str], volume: Option<&Path>) -> Self {
+        let home = tempfile::Builder::new().prefix("orders-postgres-").tempdir().expect("a temporary directory").keep();
+        give_to_server(&home);
+        if let Some(volume) = volume {
+            let data = volume.join("data");
+            fs::create_dir(&data).expect("the volume is writable");
+            give_to_server(&data);
+            symlink(data, home.join("data")).expect("the directory is writable");
         }
-        let done = control.output().expect("the program is there");
-        assert!(done.status.success(), "pg_ctl {task}: {done:?}");
+        let (port, password) = (free_port(), uuid::Uuid::new_v4().simple().to_string());
+        let mut command = server_command(Path::new("sh"), &home);
+        command.args(["-c", KEEPER, "keep-postgres"]).arg(find_programs().expect(MISSING)).arg(&home);
+        command.arg(port.to_string()).args(REPLICATION).args(settings).env("INITDB_OPTIONS", initdb_options);
+        let keeper = start_keeper(command, &password);
+        Self { port, password, home, admin: Mutex::default(), keeper }
     }
 
-    /// Runs one statement as the superuser.
+    /// Starts a durable standby. From now on every commit of this server waits for it.
+    pub fn standby(&self) -> Self {
+        let mut standby = Self::durable(None);
+        standby.control("stop");
+        let data = standby.home.join("data");
+        // Keep the standby's own settings, which include its port.
+        let settings = fs::read(data.join("postgresql.conf")).expect("initdb created it");
+        fs::remove_dir_all(&data).expect("the directory is writable");
+        let mut backup = standby.program("pg_basebackup");
+        backup.args(["--host=127.0.0.1", "--username=postgres", "--wal-method=stream", "--write-recovery-conf"]);
+        backup.args(["--checkpoint=fast", "--pgdata=data", &format!("--port={}", self.port)]);
+        run(backup.env("PGPASSWORD", &self.password));
+        fs::write(data.join("postgresql.conf"), settings).expect("the directory is writable");
+        standby.password.clone_from(&self.password);
+        standby.control("start");
+
+        // Only after the backup: a promoted standby has nothing to wait for.
+        self.execute("ALTER SYSTEM SET synchronous_standby_names = '*'");
+        self.execute("SELECT pg_reload_conf()");
+        let primary = Database::guest(&self.url("postgres"));
+        until(RECOVERY_TIMEOUT, "the standby is synchronous", || {
+            primary.count("pg_stat_replication WHERE sync_state = 'sync'") > 0
+        });
+        standby
+    }
+
+    /// Runs a `pg_ctl` command such as `stop`, `restart` or `promote`, and waits for it.
+    pub fn control(&self, command: &str) {
+        run(&mut self.pg_ctl(command));
+    }
+
+    /// Stops the server without a checkpoint, so that its next start needs crash recovery.
+    pub fn crash(&self) {
+        run(self.pg_ctl("stop").arg("--mode=immediate"));
+    }
+
+    /// Kills the postmaster with SIGKILL. The server cannot be started again.
+    pub fn kill(&self) {
+        assert!(signal("-KILL", self.postmaster().expect("the server is running")));
+    }
+
+    /// Whether the server has exited.
+    pub fn has_exited(&self) -> bool {
+        self.postmaster().is_none()
+    }
+
+    /// Starts the server if it has exited, and waits until it accepts connections.
+    pub fn recover(&self) {
+        until(RECOVERY_TIMEOUT, "PostgreSQL accepts connections", || {
+            if self.has_exited() {
+                // This fails while processes of the old server still hold its shared memory.
+                drop(self.pg_ctl("start").output());
+            }
+            PgConnection::establish(&self.url("postgres")).is_ok()
+        });
+    }
+
+    /// Suspends the server's processes until the result is dropped. Connections stay open.
+    pub fn freeze(&self) -> Frozen {
+        let postmaster = self.postmaster().expect("the server is running");
+        let (own, listed): (i32, Vec<i32>) = self.as_admin(|admin| {
+            // The postmaster first, so that it neither starts nor reaps any of the others.
+            assert!(signal("-STOP", postmaster));
+            let pids = "pg_backend_pid(), (SELECT array_agg(pid) FROM pg_stat_activity)";
+            let query = diesel::select(diesel::dsl::sql::<(Integer, Array<Integer>)>(pids));
+            query.get_result(admin).expect("this connection is not frozen")
+        });
+        // `pg_stat_activity` lists a new connection late; Linux knows it at once.
+        let children = fs::read_to_string(format!("/proc/{postmaster}/task/{postmaster}/children")).unwrap_or_default();
+        let others = children.split_whitespace().filter_map(|child| child.parse().ok()).chain(listed);
+        let all: Vec<u32> = others.filter(|pid| *pid != own).map(i32::cast_unsigned).chain([postmaster]).collect();
+        assert!(all.iter().all(|process| signal("-STOP", *process)), "the processes can be stopped");
+        Frozen(all)
+    }
+
+    /// Runs a statement as the superuser, and panics if it fails.
     pub fn execute(&self, sql: &str) {
         self.administer(sql).unwrap_or_else(|error| panic!("{sql}: {error}"));
     }
 
-    /// Lets every process of the server stand still until the value goes.
-    pub fn freeze(&self) -> Frozen {
-        let file = std::fs::read_to_string(self.home.join("data/postmaster.pid")).expect("the server runs");
-        let first = file.lines().next().and_then(|line| line.parse().ok()).expect("the file begins with its number");
-        let mut admin = self.admin.lock().unwrap_or_else(PoisonError::into_inner);
-        // The first one goes first: it starts the others, and lets them end.
-        assert!(signal("-STOP", first), "the process is ours");
-        let listed = diesel::select(diesel::dsl::sql::<(Integer, Array<Integer>)>(
-            "pg_backend_pid(), (SELECT array_agg(pid) FROM pg_stat_activity)",
-        ));
-        let (own, listed): (i32, Vec<i32>) = listed.get_result(&mut *admin).expect("the server answers");
-        // The server lists a new connection some time after it has let it in. Linux knows it at once.
-        let children = std::fs::read_to_string(format!("/proc/{first}/task/{first}/children")).unwrap_or_default();
-        let others = children.split_whitespace().filter_map(|child| child.parse().ok()).chain(listed);
-        let all: Vec<u32> = others.filter(|pid| *pid != own).map(i32::cast_unsigned).chain([first]).collect();
-        assert!(all.iter().all(|process| signal("-STOP", *process)), "the processes are ours");
-        Frozen(all)
+    /// Runs a statement as the superuser.
+    pub fn administer(&self, sql: &str) -> QueryResult<()> {
+        self.as_admin(|admin| admin.batch_execute(sql))
     }
 
-    /// Makes a database with the tables of the newest migration and no rows, and returns its name.
+    /// Creates a migrated, empty database and returns its name.
     pub fn clone_template(&self) -> String {
         static READY: OnceLock<()> = OnceLock::new();
-        READY.get_or_init(|| self.make_template());
+        READY.get_or_init(|| {
+            self.execute(&format!("CREATE DATABASE \"{TEMPLATE}\""));
+            migrate(&config(&self.url(TEMPLATE), &[]).database).expect("the migrations apply to an empty database");
+        });
         self.create(&format!("TEMPLATE \"{TEMPLATE}\""))
     }
 
-    /// Makes a database without tables, for tests of the migrations themselves, and returns its name.
+    /// Creates a database without tables and returns its name.
     pub fn empty_database(&self) -> String {
         self.create("")
     }
 
-    /// Removes a database and cuts off who is still connected to it.
+    /// Creates a database with these options of `CREATE DATABASE` and returns its name.
+    pub fn create(&self, options: &str) -> String {
+        static NUMBER: AtomicU32 = AtomicU32::new(1);
+        let name = format!("orders_{}", NUMBER.fetch_add(1, Ordering::Relaxed));
+        self.execute(&format!("CREATE DATABASE \"{name}\" {options}"));
+        name
+    }
+
+    /// Drops a database, terminating its connections.
     pub fn drop_database(&self, name: &str) -> QueryResult<()> {
         self.administer(&format!("DROP DATABASE \"{name}\" WITH (FORCE)"))
     }
 
-    /// The URL of a database, with the password in it.
+    /// The superuser's URL of a database, including the password.
     pub fn url(&self, name: &str) -> String {
-        format!("{}/{name}", self.address)
+        format!("postgres://postgres:{}@127.0.0.1:{}/{name}", self.password, self.port)
     }
 
-    /// Where it keeps everything.
+    /// The URL of a database on this server or on its standby, whichever accepts writes.
+    pub fn failover_url(&self, standby: &Self, name: &str) -> String {
+        let hosts = format!("127.0.0.1:{},127.0.0.1:{}", self.port, standby.port);
+        format!("postgres://postgres:{}@{hosts}/{name}?target_session_attrs=read-write", self.password)
+    }
+
+    /// The directory that holds `data` and `log`.
     pub fn home(&self) -> &Path {
         &self.home
     }
 
-    fn start() -> Self {
-        let programs = find_programs().expect(MISSING);
-        let user = unprivileged_user();
-        let home = tempfile::Builder::new()
-            .prefix("orders-postgres-")
-            .tempdir()
-            .expect("a directory for the PostgreSQL of the tests")
-            .keep();
-        if let Some((uid, gid)) = user {
-            chown(&home, Some(uid), Some(gid)).expect("root gives the directory to the server's user");
-        }
-        let password = uuid::Uuid::new_v4().simple().to_string();
-        let port = free_port();
-        let keeper = start_keeper(&programs, &home, port, user, &password);
-
-        let address = format!("postgres://postgres:{password}@127.0.0.1:{port}");
-        let admin = PgConnection::establish(&format!("{address}/postgres")).expect("the server just said it is ready");
-        Self { address, home, admin: Mutex::new(admin), _keeper: keeper }
+    /// The server's log.
+    pub fn log(&self) -> String {
+        fs::read_to_string(self.home.join("log")).unwrap_or_default()
     }
 
-    fn make_template(&self) {
-        self.administer(&format!("CREATE DATABASE \"{TEMPLATE}\"")).expect("a new server has room for the template");
-        migrate(&config(&self.url(TEMPLATE), &[]).database).expect("the migrations apply to an empty database");
-    }
-
-    /// Makes a database with these options, and returns its name.
-    pub fn create(&self, options: &str) -> String {
-        static NUMBER: AtomicU32 = AtomicU32::new(1);
-        let name = format!("orders_{}", NUMBER.fetch_add(1, Ordering::Relaxed));
-        self.administer(&format!("CREATE DATABASE \"{name}\" {options}"))
-            .expect("the server makes a database for every test");
-        name
-    }
-
-    /// Runs one statement as the superuser, one at a time: PostgreSQL refuses to clone a template in use.
-    pub fn administer(&self, sql: &str) -> QueryResult<()> {
+    /// Uses one lasting connection, which works even when the server accepts no new ones. It is
+    /// replaced after a restart.
+    fn as_admin<T>(&self, work: impl FnOnce(&mut PgConnection) -> T) -> T {
         let mut admin = self.admin.lock().unwrap_or_else(PoisonError::into_inner);
-        admin.batch_execute(sql)
+        admin.take_if(|connection| connection.batch_execute("SELECT 1").is_err());
+        let connect = || PgConnection::establish(&self.url("postgres")).expect("the server accepts connections");
+        work(admin.get_or_insert_with(connect))
+    }
+
+    fn postmaster(&self) -> Option<u32> {
+        fs::read_to_string(self.home.join("data/postmaster.pid")).ok()?.lines().next()?.parse().ok()
+    }
+
+    fn pg_ctl(&self, command: &str) -> Command {
+        let mut pg_ctl = self.program("pg_ctl");
+        pg_ctl.args([command, "--pgdata=data", "--log=log", "--wait", "--silent"]);
+        pg_ctl
+    }
+
+    fn program(&self, name: &str) -> Command {
+        server_command(&find_programs().expect(MISSING).join(name), &self.home)
     }
 }
 
-/// Processes that stand still.
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        // `wait` closes the script's standard input first.
+        drop(self.keeper.wait());
+    }
+}
+
+/// Suspended processes, which continue when this is dropped.
+#[must_use]
 pub struct Frozen(Vec<u32>);
 
 impl Drop for Frozen {
@@ -165,80 +271,75 @@ impl Drop for Frozen {
     }
 }
 
-/// Starts the script and returns when the server takes connections.
-fn start_keeper(programs: &Path, home: &Path, port: u16, user: Option<(u32, u32)>, password: &str) -> Child {
-    let mut command = Command::new("sh");
-    command
-        .args(["-c", KEEPER, "keep-postgres"])
-        .arg(programs)
-        .arg(home)
-        .arg(port.to_string())
-        // Without these no commit would wait for a synchronous standby.
-        .args(["wal_level = replica", "max_wal_senders = 1"])
-        .current_dir(home)
-        // PGPORT, PGDATA and the like of a developer's shell must not reach this server.
-        .env_clear()
-        .env("PATH", search_path())
-        .env("HOME", home)
-        .env("LC_ALL", "C")
-        // A database that is set to another locale than C speaks German, where the translations are installed.
-        .env("LANGUAGE", "de")
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .process_group(0);
-    if let Some((uid, gid)) = user {
+/// A command that runs as the server's user, without the developer's `PGPORT`, `PGDATA` and so on.
+fn server_command(program: &Path, home: &Path) -> Command {
+    let mut command = Command::new(program);
+    command.current_dir(home).env_clear().env("PATH", search_path()).env("HOME", home).env("LC_ALL", "C");
+    // A database with another locale than C then reports errors in German, if that is installed.
+    command.env("LANGUAGE", "de");
+    if let Some((uid, gid)) = unprivileged_user() {
         command.uid(uid).gid(gid);
     }
-    let mut keeper = command.spawn().expect("sh starts");
+    command
+}
+
+fn run(command: &mut Command) {
+    let output = command.output().expect("the program exists");
+    assert!(output.status.success(), "{command:?}: {output:?}");
+}
+
+fn give_to_server(path: &Path) {
+    if let Some((uid, gid)) = unprivileged_user() {
+        chown(path, Some(uid), Some(gid)).expect("root may change the owner");
+    }
+}
+
+/// Starts the script and returns when the server accepts connections.
+fn start_keeper(mut command: Command, password: &str) -> Child {
+    let mut keeper = command.stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0).spawn().expect("sh starts");
     let input = keeper.stdin.as_mut().expect("standard input is a pipe");
     writeln!(input, "{password}").expect("the script reads the password");
 
     let mut output = keeper.stdout.take().expect("standard output is a pipe");
     let mut first = [0; 6];
-    let started = output.read_exact(&mut first).is_ok() && &first == b"ready\n";
-    if !started {
-        let mut rest = Vec::new();
-        // What can still be read of the log is wanted, whatever the read ends with.
-        let _ = output.read_to_end(&mut rest);
-        panic!(
-            "the PostgreSQL of the tests did not start:\n{}{}",
-            String::from_utf8_lossy(&first),
-            String::from_utf8_lossy(&rest)
-        );
+    if output.read_exact(&mut first).is_err() || &first != b"ready\n" {
+        let mut log = first.to_vec();
+        drop(output.read_to_end(&mut log));
+        panic!("PostgreSQL did not start:\n{}", String::from_utf8_lossy(&log));
     }
     keeper
 }
 
-/// The directory that holds all of PostgreSQL's server programs; of several the one found first.
+/// The first directory that has all of PostgreSQL's server programs.
 pub fn find_programs() -> Option<PathBuf> {
     candidates().into_iter().find(|directory| PROGRAMS.iter().all(|program| directory.join(program).is_file()))
 }
 
-/// Where the server programs may be: what `pg_config` says, then the places of the packagers, newest first, then `PATH`.
+/// In order: `pg_config --bindir`, the directories of common packages (newest first), and `PATH`.
 fn candidates() -> Vec<PathBuf> {
     let mut found = Vec::new();
-    if let Ok(answer) = Command::new("pg_config").arg("--bindir").output() {
-        found.push(PathBuf::from(String::from_utf8_lossy(&answer.stdout).trim()));
+    if let Ok(output) = Command::new("pg_config").arg("--bindir").output() {
+        found.push(PathBuf::from(String::from_utf8_lossy(&output.stdout).trim()));
     }
     found.extend(versions_in("/usr/lib/postgresql", "").into_iter().map(|version| version.join("bin")));
     found.extend(versions_in("/usr", "pgsql-").into_iter().map(|version| version.join("bin")));
     for cellar in ["/opt/homebrew/opt", "/usr/local/opt"] {
         found.extend(versions_in(cellar, "postgresql@").into_iter().map(|version| version.join("bin")));
     }
-    // A link in PATH is followed, because initdb looks for its neighbours where it lies.
+    // Resolve links, because initdb looks for the other programs beside itself.
     let path = search_path();
     let linked = env::split_paths(&path).filter_map(|directory| directory.join("initdb").canonicalize().ok());
     found.extend(linked.filter_map(|program| program.parent().map(Path::to_path_buf)));
     found
 }
 
-/// Where programs are looked for.
-#[expect(clippy::disallowed_methods, reason = "it is the machine's setting and not one of the service")]
+/// The value of `PATH`.
+#[expect(clippy::disallowed_methods, reason = "not a setting of the service")]
 fn search_path() -> OsString {
     env::var_os("PATH").unwrap_or_else(|| "/usr/bin:/bin".into())
 }
 
-/// The directories `<parent>/<prefix><number>`, the highest number first.
+/// The directories `<parent>/<prefix><number>`, highest number first.
 fn versions_in(parent: &str, prefix: &str) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(parent).into_iter().flatten().flatten();
     let mut versions: Vec<(u32, PathBuf)> = entries
@@ -252,7 +353,7 @@ fn versions_in(parent: &str, prefix: &str) -> Vec<PathBuf> {
     versions.into_iter().map(|(_, path)| path).collect()
 }
 
-/// The user and group to run the server as, when the tests run as root, as which PostgreSQL refuses to run.
+/// The user and group for the server when the tests run as root, which PostgreSQL does not allow.
 pub fn unprivileged_user() -> Option<(u32, u32)> {
     if id(&["-u"]) != Some(0) {
         return None;
@@ -261,8 +362,8 @@ pub fn unprivileged_user() -> Option<(u32, u32)> {
     Some(number("postgres").or_else(|| number("nobody")).expect("a system has a user postgres or nobody"))
 }
 
-/// What `id` answers, when it answers with a number.
+/// The number that `id` prints.
 fn id(arguments: &[&str]) -> Option<u32> {
-    let answer = Command::new("id").args(arguments).output().ok()?;
-    String::from_utf8_lossy(&answer.stdout).trim().parse().ok()
+    let output = Command::new("id").args(arguments).output().ok()?;
+    String::from_utf8_lossy(&output.stdout).trim().parse().ok()
 }
