@@ -1,39 +1,28 @@
-//! An ERP in a process of its own, so that it can be killed: it writes every document that it makes to a file, and makes one
-//! of every message that it takes, unless it has promised to look at the keys. The same process takes what the shop is told of
-//! shipments, so that the way back meets the same broken wire and the same kills.
+//! Runs the fake ERP in a separate process, so that it can be killed. It also receives the shop's
+//! shipment notifications, which therefore meet the same faults.
 
-use std::collections::{BTreeMap, HashSet};
-use std::fs::{self, File, OpenOptions};
-use std::io::Write;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use support::erp::{Deduplication, Document, FakeErp, read_journal};
+use support::ports::free_port;
+use support::wait::until;
 
-use crate::harness::ports::free_port;
-use crate::http::{self, Message};
-use crate::progress::comes_true;
-
-const LIMIT: Duration = Duration::from_secs(20);
-
-/// The type of the message that tells the shop of a shipment.
-const SHIPPED: &str = "order.shipped";
-
-/// What the ERP promises, and so what follows an answer that was lost.
+/// What the ERP guarantees, which decides what the relay does after a lost response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Promise {
-    /// It tells what it has. It looks at no key: a message that comes twice makes two documents.
+    /// It answers lookups, but ignores keys: a repeated message creates a second document.
     Lookup,
-    /// It does nothing twice for one key.
+    /// It deduplicates by idempotency key.
     Resend,
 }
 
 impl Promise {
-    /// The word for it on the command line.
+    /// The value of `--unknown-outcome`.
     pub fn word(self) -> &'static str {
         match self {
             Promise::Lookup => "lookup",
@@ -42,7 +31,7 @@ impl Promise {
     }
 }
 
-/// The ERP, seen by the bench. Its process is killed and reaped with this value.
+/// The ERP's process. It is killed when this is dropped.
 pub struct Erp {
     address: SocketAddr,
     file: PathBuf,
@@ -51,7 +40,7 @@ pub struct Erp {
 }
 
 impl Erp {
-    /// Starts an ERP that keeps its documents in `home`.
+    /// Starts an ERP whose journal is in `home`.
     pub fn start(home: &Path, promise: Promise) -> Self {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
         let file = home.join("erp");
@@ -59,152 +48,70 @@ impl Erp {
         Self { address, file, promise, process }
     }
 
-    /// Where it listens.
+    /// Its listen address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// The file of its documents.
+    /// Its journal.
     pub fn file(&self) -> &Path {
         &self.file
     }
 
-    /// Kills it at once (SIGKILL).
+    /// Kills it with SIGKILL.
     pub fn kill(&mut self) {
-        self.process.kill().expect("the process is ours");
-        self.process.wait().expect("the process is ours");
+        self.process.kill().expect("the process is our child");
+        self.process.wait().expect("the process is our child");
     }
 
-    /// Starts it again, with what it has in its file.
+    /// Restarts it from its journal.
     pub fn start_again(&mut self) {
         self.process = spawn(self.address, &self.file, self.promise);
     }
 
-    /// How often it has made an order of each reference.
+    /// How many orders it has created for each reference.
     pub fn orders(&self) -> BTreeMap<String, u32> {
         let mut orders = BTreeMap::new();
-        for (kind, reference, _) in documents(&self.file) {
-            if is_order(&kind) {
-                *orders.entry(reference).or_insert(0) += 1;
-            }
+        for order in read_journal(&self.file).into_iter().filter(Document::is_order) {
+            *orders.entry(order.reference).or_insert(0) += 1;
         }
         orders
     }
 
-    /// The name of each parcel that the shop shows, as often as it shows it.
+    /// The external id of every shipment that the shop has recorded, including duplicates.
     pub fn parcels(&self) -> Vec<String> {
-        documents(&self.file).into_iter().filter(|(kind, ..)| kind == SHIPPED).map(|(_, name, _)| name).collect()
+        let shipments = read_journal(&self.file).into_iter().filter(|document| document.kind == "order.shipped");
+        shipments.map(|shipment| shipment.reference).collect()
     }
-}
-
-fn is_order(kind: &str) -> bool {
-    ["order.created", "order.replaced"].contains(&kind)
 }
 
 impl Drop for Erp {
     fn drop(&mut self) {
-        // Both fail only where it has ended already.
+        // These fail only if the process has already ended.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 }
 
 fn spawn(address: SocketAddr, file: &Path, promise: Promise) -> Child {
-    let own = std::env::current_exe().expect("a program has a file");
-    let child = Command::new(own)
+    let child = Command::new(std::env::current_exe().expect("the executable has a path"))
         .arg("erp")
         .arg(address.port().to_string())
         .arg(file)
         .arg(promise.word())
         .stdin(Stdio::null())
         .spawn()
-        .expect("the bench can start itself");
-    assert!(comes_true(LIMIT, || TcpStream::connect(address).is_ok()), "the ERP listens");
+        .expect("the executable can be started again");
+    until(Duration::from_secs(20), "the ERP listens", || TcpStream::connect(address).is_ok());
     child
 }
 
-fn documents(file: &Path) -> Vec<(String, String, String)> {
-    let text = fs::read_to_string(file).unwrap_or_default();
-    let parse = |line: &str| {
-        let mut parts = line.split('\t').map(str::to_owned);
-        Some((parts.next()?, parts.next()?, parts.next()?))
-    };
-    text.lines().map(|line| parse(line).unwrap_or_else(|| panic!("{line:?} is no document"))).collect()
-}
-
-/// What the process has: its file, and an index of it.
-struct Books {
-    file: File,
-    orders: HashSet<String>,
-    keys: HashSet<String>,
-    promise: Promise,
-}
-
-/// The process itself. It ends only by a signal.
-pub fn serve(port: u16, path: &Path, promise: Promise) -> std::io::Result<()> {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
-    let file = OpenOptions::new().create(true).append(true).open(path)?;
-    let mut books = Books { file, orders: HashSet::new(), keys: HashSet::new(), promise };
-    for (kind, reference, key) in documents(path) {
-        if is_order(&kind) {
-            books.orders.insert(reference);
-        }
-        books.keys.insert(key);
+/// The main function of the ERP's process.
+pub fn serve(port: u16, journal: &Path, promise: Promise) -> ! {
+    // Never by reference, which would hide from the audit an order that was sent under two keys.
+    let deduplication = if promise == Promise::Resend { Deduplication::Key } else { Deduplication::Off };
+    let _erp = FakeErp::persistent(port, journal, deduplication);
+    loop {
+        thread::park();
     }
-    let books = Arc::new(Mutex::new(books));
-    for mut client in listener.incoming().flatten() {
-        let books = Arc::clone(&books);
-        thread::spawn(move || {
-            let Some(request) = http::read(&mut client, LIMIT) else { return };
-            let (status, body) = act(&books, &request);
-            // Who asked may have gone.
-            drop(client.write_all(answer(status, &body.to_string()).as_bytes()));
-        });
-    }
-    Ok(())
-}
-
-fn act(books: &Mutex<Books>, request: &Message) -> (u16, Value) {
-    let mut books = books.lock().unwrap_or_else(PoisonError::into_inner);
-    if request.word(0) == "GET" {
-        let wanted = request.word(1).rsplit('/').next().map(decoded).unwrap_or_default();
-        // An ERP is asked for an order, a shop for a message.
-        return if books.orders.contains(&wanted) || books.keys.contains(&wanted) {
-            (200, name(&wanted))
-        } else {
-            (404, json!({}))
-        };
-    }
-    let Ok(message) = serde_json::from_str::<Value>(&request.body()) else { return (400, json!({})) };
-    let (kind, reference) = (
-        message["type"].as_str(),
-        message["shipment"]["externalShipmentId"].as_str().or(message["reference"].as_str()),
-    );
-    let (Some(kind), Some(reference), Some(key)) = (kind, reference, request.header("idempotency-key")) else {
-        return (400, json!({}));
-    };
-    if books.promise == Promise::Resend && books.keys.contains(&key) {
-        return (409, json!({}));
-    }
-    // One write of one line: a kill leaves all of it or nothing.
-    if books.file.write_all(format!("{kind}\t{reference}\t{key}\n").as_bytes()).is_err() {
-        return (500, json!({}));
-    }
-    books.keys.insert(key);
-    if is_order(kind) {
-        books.orders.insert(reference.to_owned());
-    }
-    (200, name(reference))
-}
-
-fn name(reference: &str) -> Value {
-    json!({"erpReference": format!("ERP of {reference}").chars().take(60).collect::<String>()})
-}
-
-fn decoded(segment: &str) -> String {
-    percent_encoding::percent_decode_str(segment).decode_utf8_lossy().into_owned()
-}
-
-fn answer(status: u16, body: &str) -> String {
-    format!("HTTP/1.1 {status} X\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{body}", body.len())
 }

@@ -83,7 +83,7 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     if let Some(Task::Erp { port, file, promise }) = arguments.task {
         let promise = if promise == Promise::Resend.word() { Promise::Resend } else { Promise::Lookup };
-        return if erp::serve(port, &file, promise).is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
+        erp::serve(port, &file, promise);
     }
     if !arguments.guarded {
         return guard::run_guarded();

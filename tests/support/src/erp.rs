@@ -1,8 +1,11 @@
-//! An ERP that takes webhooks, over real HTTP, and does what a test asks of it: accept, refuse, hang, cut, lie.
+//! A fake webhook receiver (an ERP or a custom shop) over real HTTP, with scripted failures.
+
+mod ledger;
 
 use std::collections::VecDeque;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
@@ -16,44 +19,46 @@ use sha2::Sha256;
 
 use super::tls::Identity;
 use super::wait::until;
+use ledger::Ledger;
+pub use ledger::{Deduplication, Document, read_journal};
 
-/// A test waits so long for a request; far longer than any relay of the tests pauses.
+/// How long a test waits for a request; far longer than any backoff in the tests.
 const SOON: Duration = Duration::from_mins(3);
 
 const PAGE_HEADERS: &str = "content-type: text/html; charset=utf-8\r\nlocation: /login\r\n";
 
-/// What the ERP does with one request.
+/// How the ERP handles one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Takes it and answers 200 with its own name of the order.
+    /// Executes it and responds with 200.
     Accept,
-    /// Takes it, and cuts the connection instead of an answer.
+    /// Executes it and disconnects without a response.
     AcceptThenCut,
-    /// Takes it, and says nothing until [`FakeErp::release`].
+    /// Executes it and hangs until [`FakeErp::release`].
     AcceptThenHang,
-    /// Cuts the connection and takes nothing.
+    /// Disconnects without executing it.
     Cut,
-    /// Says nothing until [`FakeErp::release`], and takes nothing.
+    /// Hangs until [`FakeErp::release`], and never executes it.
     Hang,
-    /// Says nothing until [`FakeErp::release`], and takes it then.
+    /// Hangs until [`FakeErp::release`], then executes it.
     HangThenAccept,
-    /// Takes nothing and answers this, with a `message` for people.
+    /// Responds with this status and a JSON `message`.
     Status(u16),
-    /// Takes nothing. What stands before it answers this status with an HTML page.
+    /// A proxy responds with this status and an HTML page.
     Page(u16),
-    /// Takes nothing. A proxy before it has no route, and answers 404 with this text.
+    /// A proxy responds with 404 and this text.
     NoRoute(&'static str),
-    /// Takes it and answers 200 with this text.
+    /// Executes it and responds with 200 and this text.
     AcceptWith(&'static str),
-    /// Takes nothing and answers 422 with these words for people.
+    /// Responds with 422 and this message.
     Refuse(&'static str),
-    /// Takes nothing and answers 503 with this `Retry-After`.
+    /// Responds with 503 and this `Retry-After`.
     Busy(&'static str),
-    /// Takes it and answers what is no HTTP.
+    /// Executes it and responds with something that is not HTTP.
     AcceptThenRubbish,
 }
 
-/// A request as it arrived.
+/// A received request.
 #[derive(Clone, Debug)]
 pub struct Request {
     /// `POST` or `GET`.
@@ -67,19 +72,15 @@ pub struct Request {
 }
 
 impl Request {
-    /// The value of a header; the test fails where it is absent.
+    /// The value of a header. Panics if it is absent.
     pub fn header(&self, name: &str) -> &str {
         let prefix = format!("{name}: ");
         let found = self.headers.iter().find_map(|line| line.strip_prefix(&prefix));
         found.unwrap_or_else(|| panic!("{name} is not among {:?}", self.headers))
     }
-
-    fn json(&self) -> serde_json::Value {
-        serde_json::from_str(&self.body).expect("a webhook is JSON")
-    }
 }
 
-/// The ERP. It hangs up and ends with this value.
+/// The server. It stops when dropped.
 pub struct FakeErp {
     scheme: &'static str,
     address: SocketAddr,
@@ -100,15 +101,8 @@ struct Inner {
     gets: VecDeque<Step>,
     always: Option<(String, Step)>,
     requests: Vec<Request>,
-    /// The references of the orders that it has made, each as often as it was made.
-    orders: Vec<String>,
-    cancelled: Vec<String>,
-    payments: Vec<String>,
-    refunds: Vec<String>,
-    /// Each key, and the reference that it came with.
-    keys: Vec<(String, String)>,
-    ignores_keys: bool,
-    /// What it signs with, where it answers nobody who does not.
+    ledger: Ledger,
+    /// If set, unsigned requests get 401.
     secret: Option<Vec<u8>>,
     released: u64,
     under_way: usize,
@@ -129,20 +123,27 @@ impl State {
 }
 
 impl FakeErp {
-    /// An ERP on a free port that accepts everything.
+    /// Starts on a free port, and accepts everything.
     pub fn start() -> Self {
-        Self::listen("http", None)
+        Self::listen(0, None, Ledger::default())
     }
 
-    /// As [`FakeErp::start`], behind TLS.
+    /// Like [`FakeErp::start`], with TLS.
     pub fn start_with_tls(identity: &Identity) -> Self {
-        Self::listen("https", Some(identity.server()))
+        Self::listen(0, Some(identity.server()), Ledger::default())
     }
 
-    fn listen(scheme: &'static str, tls: Option<Arc<ServerConfig>>) -> Self {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
+    /// Starts on a fixed port, with the documents of `journal`, to which it appends.
+    pub fn persistent(port: u16, journal: &Path, deduplication: Deduplication) -> Self {
+        Self::listen(port, None, Ledger::open(journal, deduplication))
+    }
+
+    fn listen(port: u16, tls: Option<Arc<ServerConfig>>, ledger: Ledger) -> Self {
+        let scheme = if tls.is_some() { "https" } else { "http" };
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).expect("a free port");
         let address = listener.local_addr().expect("it is bound");
         let state = Arc::new(State::default());
+        state.lock().ledger = ledger;
         let served = Arc::clone(&state);
         let listening = thread::spawn(move || {
             for stream in listener.incoming().map_while(Result::ok) {
@@ -156,86 +157,84 @@ impl FakeErp {
         Self { scheme, address, state, listening: Some(listening) }
     }
 
-    /// Where it takes webhooks.
+    /// The webhook URL.
     pub fn url(&self) -> String {
         format!("{}://{}/hooks/orders", self.scheme, self.address)
     }
 
-    /// What it does with the next messages; afterwards it accepts.
+    /// Scripts the next messages. Later ones are accepted.
     pub fn script(&self, steps: &[Step]) {
         self.state.lock().posts.extend(steps);
     }
 
-    /// Forgets what it was to do: it accepts from now on.
+    /// Clears the script for messages.
     pub fn be_well(&self) {
         self.state.lock().posts.clear();
     }
 
-    /// What it does with the next look-ups; afterwards it says what it has.
+    /// Scripts the next lookups. Later ones are answered truthfully.
     pub fn script_look_ups(&self, steps: &[Step]) {
         self.state.lock().gets.extend(steps);
     }
 
-    /// What it does with every message whose body holds `mark`.
+    /// Applies `step` to every message whose body contains `mark`.
     pub fn always(&self, mark: &str, step: Step) {
         self.state.lock().always = Some((mark.to_owned(), step));
     }
 
-    /// It makes an order of every message that it takes, whatever the key says.
+    /// Turns deduplication off.
     pub fn ignore_keys(&self) {
-        self.state.lock().ignores_keys = true;
+        self.state.lock().ledger.deduplication = Deduplication::Off;
     }
 
-    /// It answers 401 to every request that this secret has not signed, look-ups included.
+    /// Responds with 401 to every request, including lookups, that is not signed with this secret.
     pub fn verify(&self, secret: &str) {
         let secret = STANDARD.decode(secret.trim_start_matches("whsec_")).expect("the secret of a test is Base64");
         self.state.lock().secret = Some(secret);
     }
 
-    /// Lets go on who hangs now.
+    /// Resumes the requests that hang.
     pub fn release(&self) {
         self.state.lock().released += 1;
         self.state.changed.notify_all();
     }
 
-    /// The requests so far, of this method.
+    /// The requests received with this method.
     pub fn requests(&self, method: &str) -> Vec<Request> {
         self.state.lock().requests.iter().filter(|request| request.method == method).cloned().collect()
     }
 
-    /// Waits until it has got so many messages.
+    /// Waits until `count` messages have arrived.
     pub fn wait_for_posts(&self, count: usize) {
         until(SOON, "the ERP has got the message", || self.requests("POST").len() >= count);
     }
 
-    /// The references of the orders that it has made, each as often as it was made.
+    /// The references of the created orders, including duplicates.
     pub fn orders(&self) -> Vec<String> {
-        self.state.lock().orders.iter().filter(|order| !order.is_empty()).cloned().collect()
+        self.state.lock().ledger.orders.iter().filter(|order| !order.is_empty()).cloned().collect()
     }
 
-    /// Loses an order, and all that it was told of it, as a backup does that is put back. The names of the others stay.
+    /// Forgets an order, as after a restore from a backup. Other orders keep their numbers.
     pub fn lose(&self, reference: &str) {
-        let mut inner = self.state.lock();
-        inner.orders.iter_mut().filter(|order| *order == reference).for_each(String::clear);
-        inner.keys.retain(|(_, of)| of != reference);
+        self.state.lock().ledger.lose(reference);
     }
 
-    /// The references of the orders that it has cancelled.
+    /// The references of the cancelled orders.
     pub fn cancelled(&self) -> Vec<String> {
-        self.state.lock().cancelled.clone()
+        self.state.lock().ledger.cancelled.clone()
     }
 
-    /// The refunds that it was told of: the reference of the order and the amount.
+    /// The refunds, each as the order's reference and the amount.
     pub fn refunds(&self) -> Vec<String> {
-        self.state.lock().refunds.clone()
+        self.state.lock().ledger.refunds.clone()
     }
 
-    /// The references of the orders that it was told a payment of.
+    /// The order reference of each payment.
     pub fn payments(&self) -> Vec<String> {
-        self.state.lock().payments.clone()
+        self.state.lock().ledger.payments.clone()
     }
 
-    /// The most requests that were under way at one time.
+    /// The highest number of concurrent requests so far.
     pub fn most_under_way(&self) -> usize {
         self.state.lock().most_under_way
     }
@@ -245,7 +244,7 @@ impl Drop for FakeErp {
     fn drop(&mut self) {
         self.state.closed.store(true, Ordering::SeqCst);
         self.release();
-        // Wakes the thread that listens; when it has ended, the port is closed.
+        // Wakes the accepting thread, which closes the port.
         let _ = TcpStream::connect(self.address);
         let ended = self.listening.take().map(JoinHandle::join);
         assert!(matches!(ended, Some(Ok(()))) || thread::panicking(), "the thread that listens does not panic");
@@ -261,7 +260,7 @@ fn talk(state: &State, mut stream: TcpStream, tls: Option<Arc<ServerConfig>>) {
             serve(state, &mut StreamOwned::new(session, stream));
         }
     }
-    // Who was given no answer is cut off here. It may have hung up long ago, which is what some tests want.
+    // The client may have disconnected long ago.
     let _ = connection.shutdown(Shutdown::Both);
 }
 
@@ -285,7 +284,7 @@ fn serve(state: &State, stream: &mut (impl Read + Write)) {
     }
 }
 
-/// Whether the request bears the signature of Standard Webhooks.
+/// Checks the Standard Webhooks signature.
 fn is_signed(request: &Request, secret: &[u8]) -> bool {
     let value = |name: &str| request.headers.iter().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
     let named = (value("webhook-id"), value("webhook-timestamp"), value("webhook-signature"));
@@ -321,7 +320,7 @@ fn act(state: &State, request: &Request, step: Step) -> Option<String> {
         Step::NoRoute(text) => Some(answer(404, "", text)),
         Step::AcceptWith(text) => {
             take(state, request);
-            // The type that PHP gives to every text.
+            // PHP's default content type.
             Some(answer(200, "content-type: text/html; charset=UTF-8\r\n", text))
         }
         Step::Refuse(words) => Some(answer(422, "", &serde_json::json!({ "message": words }).to_string())),
@@ -334,48 +333,16 @@ fn act(state: &State, request: &Request, step: Step) -> Option<String> {
 }
 
 fn take(state: &State, request: &Request) -> String {
-    let mut inner = state.lock();
-    if request.method == "GET" {
-        let wanted = request.path.rsplit('/').next().unwrap_or_default();
-        let found = inner.orders.iter().position(|order| order.replace('/', "%2F").replace(' ', "%20") == wanted);
-        return found.map_or_else(|| answer(404, "", ""), |index| answer(200, "", &name(index)));
-    }
-    let (message, key) = (request.json(), request.header("idempotency-key").to_owned());
-    let reference = message["reference"].as_str().expect("every message has a reference").to_owned();
-    if inner.keys.iter().any(|(known, _)| *known == key) && !inner.ignores_keys {
-        return answer(409, "", "");
-    }
-    inner.keys.push((key, reference.clone()));
-    match message["type"].as_str() {
-        Some("order.cancelled") => inner.cancelled.push(reference),
-        Some("payment.received") => inner.payments.push(reference),
-        Some("refund.created") => {
-            let amount = message["refund"]["amount"].as_str().unwrap_or_default();
-            inner.refunds.push(format!("{reference} {amount}"));
-        }
-        _ => {
-            let known = inner.orders.iter().position(|order| *order == reference);
-            if let Some(index) = known.filter(|_| !inner.ignores_keys) {
-                return answer(409, "", &name(index));
-            }
-            inner.orders.push(reference);
-            return answer(200, "", &name(inner.orders.len() - 1));
-        }
-    }
-    // Receivers name what they make of a payment or of a cancel, too.
-    answer(200, "", r#"{"erpReference":"DOC-1"}"#)
+    let ledger = &mut state.lock().ledger;
+    if request.method == "GET" { ledger.look_up(request) } else { ledger.accept(request) }
 }
 
-fn name(index: usize) -> String {
-    format!(r#"{{"erpReference":"SO-{}"}}"#, index + 1)
-}
-
-/// A whole answer.
+/// Builds a response.
 pub fn answer(status: u16, headers: &str, body: &str) -> String {
     format!("HTTP/1.1 {status} X\r\n{headers}content-length: {}\r\nconnection: close\r\n\r\n{body}", body.len())
 }
 
-/// Reads a request; `None` where the peer hung up.
+/// Reads a request. `None` if the client disconnected.
 pub fn read(stream: &mut impl Read) -> Option<Request> {
     let mut reader = BufReader::new(stream);
     let mut lines = Vec::new();
