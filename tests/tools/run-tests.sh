@@ -1,8 +1,8 @@
 #!/bin/sh
-# Runs tests, says "n of N" with each, and ends with the names of those that failed. A failure in one test program stops no other.
+# Runs tests with a progress count, and ends with a list of the failures. A failing test binary does not stop the others.
 #
-# Without arguments: all tests, and then a short mix of faults in any case. Arguments are given on to `cargo test`, such as
-# `--test e2e -- desk::`, or a part of the tests' names.
+# Without arguments: all tests, and then the short mix of chaos tests. Arguments are passed on to `cargo test`, such as
+# `--test e2e -- desk::` or a name filter.
 
 set -eu
 
@@ -10,6 +10,17 @@ cargo=${CARGO:-cargo}
 home=$(mktemp -d)
 trap 'rm -rf -- "$home"' EXIT
 : >"$home/failed"
+
+# Many tests wait for a timeout, a lease or a restart, so one thread per core leaves the cores idle. End-to-end tests
+# each start an ERP or a browser, and keep the default.
+case " $* " in
+*" e2e "*) ;;
+*)
+    threads=$(($(getconf _NPROCESSORS_ONLN) * 3))
+    # Each test holds several of the shared PostgreSQL server's 300 connections.
+    export RUST_TEST_THREADS="${RUST_TEST_THREADS:-$((threads < 12 ? threads : 12))}"
+    ;;
+esac
 
 $cargo test --locked --no-run "$@"
 case " $* " in
@@ -31,7 +42,7 @@ number=0
     done
 
 if [ $# = 0 ]; then
-    $cargo test --locked --quiet --test chaos -- --short || echo "the mix of faults" >>"$home/failed"
+    $cargo test --locked --quiet --test chaos -- --short || echo "the chaos tests" >>"$home/failed"
 fi
 
 awk '

@@ -64,7 +64,9 @@ impl Cluster {
     /// The server that all tests of this process share, started on first use.
     pub fn shared() -> &'static Self {
         static CLUSTER: OnceLock<Cluster> = OnceLock::new();
-        CLUSTER.get_or_init(|| Self::start("", &[], None))
+        // SCRAM costs the unoptimized libpq 4,096 rounds of SHA-256 for every connection. The other
+        // servers keep it covered.
+        CLUSTER.get_or_init(|| Self::start("--auth=password", &[], None))
     }
 
     /// A separate server, for a test that breaks it.

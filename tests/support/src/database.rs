@@ -4,7 +4,10 @@
 //! on both databases: text is text, an integer is a number, bytes are text `\x…`. Instants are not: their text differs.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::fs::{self, File};
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::sync::{LazyLock, Mutex, PoisonError};
 
 use diesel::connection::SimpleConnection;
 use diesel::deserialize::{self, FromSql, QueryableByName};
@@ -18,6 +21,14 @@ use tempfile::TempDir;
 
 use super::cluster::Cluster;
 use super::settings::config;
+
+/// A migrated SQLite file. Copying it is much faster than running the migrations for every test.
+static SQLITE_TEMPLATE: LazyLock<Vec<u8>> = LazyLock::new(|| {
+    let database = Database::sqlite();
+    migrate(&config(database.url(), &[]).database).expect("the migrations apply to an empty database");
+    database.execute("PRAGMA wal_checkpoint(TRUNCATE)");
+    fs::read(sqlite_path(database.url())).expect("the migrations created the file")
+});
 
 /// The two databases that every claim is proved on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,7 +59,9 @@ impl Database {
         match dialect {
             Dialect::Sqlite => {
                 let database = Self::sqlite();
-                migrate(&config(database.url(), &[]).database).expect("the migrations apply to an empty database");
+                // Readable only by its owner, like a file that the service creates.
+                let file = File::options().write(true).create_new(true).mode(0o600).open(sqlite_path(database.url()));
+                file.and_then(|mut file| file.write_all(&SQLITE_TEMPLATE)).expect("the directory is writable");
                 database
             }
             Dialect::Postgres => Self::postgres(Cluster::shared().clone_template()),
@@ -184,9 +197,12 @@ pub fn sqlite_rows(connection: &mut SqliteConnection, query: &str) -> QueryResul
     Ok(rows.into_iter().map(|SqliteRow(row)| Value::Object(row)).collect())
 }
 
+fn sqlite_path(url: &str) -> &str {
+    url.trim_start_matches("sqlite://")
+}
+
 fn open_sqlite(url: &str) -> SqliteConnection {
-    let file = url.trim_start_matches("sqlite://");
-    let mut connection = SqliteConnection::establish(file).expect("the file of the test opens");
+    let mut connection = SqliteConnection::establish(sqlite_path(url)).expect("the file of the test opens");
     connection.batch_execute("PRAGMA busy_timeout = 10000").expect("SQLite knows this setting");
     connection
 }

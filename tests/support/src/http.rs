@@ -1,6 +1,7 @@
 //! A client application of the tests: an API key, and the service's answers as plain data.
 
 use std::net::SocketAddr;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use reqwest::header::{ACCESS_CONTROL_EXPOSE_HEADERS, HeaderMap, HeaderName};
@@ -10,10 +11,24 @@ use serde_json::Value;
 /// A call that takes longer fails its test. Far above every limit of the service.
 const PATIENCE: Duration = Duration::from_mins(3);
 
+/// Shared by all tests, because building a client parses the system's root certificates.
+static CLIENT: LazyLock<Client> = LazyLock::new(|| {
+    // Fails if a provider is already installed, which is just as good.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    Client::builder()
+        .timeout(PATIENCE)
+        // No pooling: a connection belongs to one test's runtime, and the service may close an idle
+        // connection just as it is reused.
+        .pool_max_idle_per_host(0)
+        .redirect(reqwest::redirect::Policy::none())
+        .no_proxy()
+        .build()
+        .expect("the client's settings are valid")
+});
+
 /// Who calls the service: one API key, or none.
 #[derive(Clone)]
 pub struct Caller {
-    http: Client,
     base: String,
     api_key: Option<String>,
 }
@@ -32,18 +47,7 @@ pub struct Answer {
 impl Caller {
     /// A caller of the service at this address. No redirect is followed: an answer is what the service said.
     pub fn new(address: SocketAddr, api_key: Option<String>) -> Self {
-        // The client of the ERP gateways shares this crate's features, and wants a provider of cryptography; one is enough.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let http = Client::builder()
-            .timeout(PATIENCE)
-            // Each request has a connection of its own. The service may close an idle connection at the moment in which a test
-            // uses that connection again, and the test would fail, although the service does what HTTP allows.
-            .pool_max_idle_per_host(0)
-            .redirect(reqwest::redirect::Policy::none())
-            .no_proxy()
-            .build()
-            .expect("a client needs nothing more");
-        Self { http, base: format!("http://{address}"), api_key }
+        Self { base: format!("http://{address}"), api_key }
     }
 
     /// The same client application with another API key, or with none.
@@ -68,7 +72,7 @@ impl Caller {
 
     /// A request with the API key and nothing else, for a test to add to. `path` begins with a slash.
     pub fn request(&self, method: Method, path: &str) -> RequestBuilder {
-        let request = self.http.request(method, format!("{}{path}", self.base));
+        let request = CLIENT.request(method, format!("{}{path}", self.base));
         match &self.api_key {
             Some(api_key) => request.bearer_auth(api_key),
             None => request,
