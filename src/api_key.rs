@@ -1,19 +1,17 @@
 //! API keys: who asks, and what it may do. A key is 256 random bits; only its SHA-256 is stored. A client may hold several,
 //! so that one can be replaced in the middle of a retry without changing who is asking.
 
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use diesel::prelude::*;
 use sha2::{Digest, Sha256};
-use subtle::ConstantTimeEq;
 
 use crate::db::schema::{api_keys, clients, tenants};
 use crate::db::{self, Clock, Db, DbError};
 use crate::on_db;
 use crate::problem::{Code, Problem};
 
+pub mod cache;
 pub mod inner;
 pub mod last_use;
 pub mod session;
@@ -44,7 +42,7 @@ pub struct Principal {
     pub tenant_id: String,
     /// The application that asks.
     pub client_id: String,
-    /// The stored name of its key. Whether the key is still valid is asked of the database with every call.
+    /// The hash of its API key.
     pub key_hash: String,
     scopes: Vec<String>,
 }
@@ -196,7 +194,9 @@ fn secret() -> Result<String, DbError> {
     Ok(hex::encode(secret))
 }
 
-fn hash(key: &str) -> String {
+/// The SHA-256 under which a key is stored, in hex.
+#[must_use]
+pub fn hash(key: &str) -> String {
     hex::encode(Sha256::digest(key))
 }
 
@@ -208,45 +208,20 @@ pub(crate) fn valid() -> _ {
         .and(api_keys::revoked_at.is_null().or(api_keys::revoked_at.gt(Clock.nullable())))
 }
 
-/// Finds the owner of `key`; nobody when it is unknown, revoked or expired. Asked on every call, so that a revocation holds at once.
+/// The owner of `key`, or `None` if the key is unknown, revoked or expired. Bypasses the [`cache`].
 pub fn authenticate(db: &mut Db, key: &str) -> Result<Option<Principal>, DbError> {
-    let key_hash = hash(key);
-    let found: Option<(String, String, String, String)> = on_db!(db, conn => api_keys::table
-        .find(&key_hash)
+    find_valid(db, &hash(key))
+}
+
+/// As [`authenticate`], by the key's hash. Comparing hashes leaks nothing useful through timing.
+pub fn find_valid(db: &mut Db, key_hash: &str) -> Result<Option<Principal>, DbError> {
+    let found = on_db!(db, conn => api_keys::table
+        .find(key_hash)
         .filter(valid())
         .select((api_keys::key_hash, api_keys::tenant_id, api_keys::client_id, api_keys::scopes))
         .first(conn)
         .optional())?;
-    // The index compared hashes of what was sent; this comparison decides, in constant time.
-    Ok(found.filter(|(stored, ..)| bool::from(stored.as_bytes().ct_eq(key_hash.as_bytes()))).map(Principal::from_row))
-}
-
-/// Checks that a key is valid and has `scope`, by the name under which it is stored: its owner was found out before, and much may
-/// have changed since. Without a scope the key has to be valid, and no more.
-///
-/// # Errors
-/// [`DbError::Denied`] with the 401 or the 403 that the client is to hear, or a [`DbError`] of the query.
-pub fn confirm(db: &mut Db, key_hash: &str, scope: Option<&str>) -> Result<(), DbError> {
-    let scopes: Option<String> = on_db!(db, conn => api_keys::table
-        .find(key_hash)
-        .filter(valid())
-        .select(api_keys::scopes)
-        .first(conn)
-        .optional())?;
-    require(scopes.as_deref(), scope)
-}
-
-/// Checks what the row of a valid key says. `scopes` is `None` where there is no such row.
-///
-/// # Errors
-/// As [`confirm`].
-pub(crate) fn require(scopes: Option<&str>, scope: Option<&str>) -> Result<(), DbError> {
-    let denied = match (scopes, scope) {
-        (None, _) => Problem::new(Code::Unauthenticated, UNKNOWN_KEY),
-        (Some(scopes), Some(scope)) if scopes.split(',').all(|own| own != scope) => without(scope),
-        (Some(_), _) => return Ok(()),
-    };
-    Err(DbError::Denied(Box::new(denied)))
+    Ok(found.map(Principal::from_row))
 }
 
 /// What is said of a key that opens nothing.
@@ -254,50 +229,6 @@ pub const UNKNOWN_KEY: &str = "The API key is not known, or it was revoked, or i
 
 fn without(scope: &str) -> Problem {
     Problem::new(Code::Forbidden, format!("This needs the scope '{scope}', which the API key does not have."))
-}
-
-/// Whose keys this process has met. Whose a key is never changes, so that this can be remembered. What it may do, and whether it is
-/// still valid, is asked of the database with every call.
-#[derive(Debug, Default)]
-pub struct KnownKeys(Mutex<HashMap<String, Arc<Principal>>>);
-
-impl KnownKeys {
-    /// Reads the owners of all valid keys. Only an operator makes keys, so no client can make them many.
-    pub fn load(db: &mut Db) -> Result<KnownKeys, DbError> {
-        let rows = on_db!(db, conn => api_keys::table
-            .filter(valid())
-            .select((api_keys::key_hash, api_keys::tenant_id, api_keys::client_id, api_keys::scopes))
-            .load(conn))?;
-        let owners = rows.into_iter().map(Principal::from_row).map(|owner| (owner.key_hash.clone(), Arc::new(owner)));
-        Ok(KnownKeys(Mutex::new(owners.collect())))
-    }
-
-    /// Remembers the keys of `others`, and no more.
-    pub fn replace(&self, others: &KnownKeys) {
-        std::mem::swap(&mut *self.lock(), &mut others.lock());
-    }
-
-    /// Whose key this is, where this process has met it.
-    #[must_use]
-    pub fn owner(&self, key: &str) -> Option<Arc<Principal>> {
-        self.lock().get(&hash(key)).cloned()
-    }
-
-    /// Remembers the owner of a key, and gives it back.
-    pub fn remember(&self, principal: Principal) -> Arc<Principal> {
-        let principal = Arc::new(principal);
-        self.lock().insert(principal.key_hash.clone(), principal.clone());
-        principal
-    }
-
-    /// Forgets a key that is no longer valid.
-    pub fn forget(&self, principal: &Principal) {
-        self.lock().remove(&principal.key_hash);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, Arc<Principal>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 /// One key as an operator sees it; the key itself is not stored.
@@ -339,7 +270,8 @@ pub fn list(db: &mut Db) -> Result<Vec<Listed>, DbError> {
     Ok(keys?)
 }
 
-/// Revokes the key that `key_id` names. It holds for every call that begins afterwards, replays included.
+/// Revokes a key. Blocks for [`cache::TTL`], so that no process accepts a request that begins after
+/// this returns, replays included.
 ///
 /// # Errors
 /// [`KeyError::UnknownKey`] when there is no valid key of that name.
@@ -353,7 +285,12 @@ pub fn revoke(db: &mut Db, key_id: &str) -> Result<(), KeyError> {
     // It may have expired only by a clock that is ahead.
     on_db!(db, conn => diesel::update(named()).set(api_keys::is_revoked.eq(true)).execute(conn))
         .map_err(DbError::from)?;
-    if revoked == 0 { Err(KeyError::UnknownKey(key_id.to_owned())) } else { Ok(()) }
+    if revoked == 0 {
+        return Err(KeyError::UnknownKey(key_id.to_owned()));
+    }
+    #[expect(clippy::disallowed_methods, reason = "the caches of other processes expire by time alone")]
+    std::thread::sleep(cache::TTL);
+    Ok(())
 }
 
 /// Whether there is no tenant yet: the database is fresh.

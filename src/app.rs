@@ -9,12 +9,12 @@ use std::time::Duration;
 use actix_cors::Cors;
 use actix_web::dev::{Server, ServerHandle};
 use actix_web::middleware::from_fn;
-use actix_web::{HttpResponse, rt, web};
+use actix_web::{HttpResponse, HttpServer, rt, web};
 use futures_util::FutureExt;
 use futures_util::future::try_join;
 use tokio::sync::oneshot;
 
-use crate::api::{self, AppState, outgoing, server, trace};
+use crate::api::{self, AppState, limits, trace};
 use crate::api_key::{self, KeyError, SCOPES, last_use};
 use crate::collector;
 use crate::config::{self, Config, CorsOrigins};
@@ -225,15 +225,12 @@ fn mailers(config: &Config) -> Mailers {
     Mailers::new(config.secrets.clone(), config.erp_allow_private)
 }
 
-/// At the start and once a minute: meets new keys and shops, keeps the memory of the rate limit as small as the number of clients that
-/// are at work, and writes down which keys they use.
+/// Once a minute: drops the rate limit state of idle clients, and stores which API keys were used.
 async fn keep_house(state: web::Data<AppState>) {
     let mut minutes = rt::time::interval(Duration::from_mins(1));
     loop {
         minutes.tick().await;
-        // Where the database fails, the requests say so.
-        let _ = state.meet_callers().await;
-        state.limit.forget_idle();
+        state.rate_limit.forget_idle();
         state.sign_ins.forget_idle();
         write_used_keys(&state).await;
     }
@@ -260,35 +257,42 @@ async fn write_used_keys(state: &AppState) {
     }
 }
 
+/// Open connections of the API. The systemd unit allows enough file descriptors for them.
+const MAX_CONNECTIONS: usize = 10_000;
+
+/// How long a new connection may take to send the head of its first request.
+const REQUEST_HEAD_TIMEOUT: Duration = Duration::from_secs(30);
+
 fn serve(
     bind: SocketAddr,
     state: web::Data<AppState>,
     metrics: web::Data<Metrics>,
 ) -> Result<(Server, SocketAddr), StartError> {
-    let (workers, drain) = (config::cores(), state.config.drain);
+    let (workers, drain, keep_alive) = (config::cores(), state.config.drain, state.config.keep_alive);
     let gateways = web::Data::new(gateways(&state.config));
     let app = move || {
         actix_web::App::new()
             .app_data(state.clone())
             .app_data(metrics.clone())
             .app_data(gateways.clone())
+            .wrap(from_fn(limits::limit_response_memory))
             .wrap(from_fn(trace::middleware))
             .configure(desk::configure)
             // Other pages may call the API, and never the desk: only there a browser is known by its cookie.
             .service(web::scope("").wrap(cors(&state.config.cors_origins)).configure(api::configure))
     };
-    let limits = Server::build()
-        .disable_signals()
+    let server = HttpServer::new(app)
         .workers(workers)
-        .max_concurrent_connections(outgoing::MOST_CONNECTIONS / workers)
-        .shutdown_timeout(whole_seconds(drain));
-    let patience =
-        server::Patience { timeout: outgoing::WRITE_TIMEOUT, connections: outgoing::IDLE_CONNECTIONS / workers };
-    server::listen(limits, bind, patience, app).map_err(|error| StartError::Bind {
-        setting: "ORDERS_BIND",
-        address: bind,
-        error,
-    })
+        .max_connections(MAX_CONNECTIONS / workers)
+        .client_request_timeout(REQUEST_HEAD_TIMEOUT)
+        .keep_alive(keep_alive)
+        .tcp_nodelay(true)
+        .shutdown_timeout(whole_seconds(drain))
+        .disable_signals()
+        .bind(bind)
+        .map_err(|error| StartError::Bind { setting: "ORDERS_BIND", address: bind, error })?;
+    let address = server.addrs()[0];
+    Ok((server.run(), address))
 }
 
 /// A stop that should wait for less than a second waits for one; for nothing, it waits for nothing.
@@ -296,18 +300,15 @@ fn whole_seconds(drain: Duration) -> u64 {
     drain.as_secs() + u64::from(drain.subsec_nanos() > 0)
 }
 
-/// The most connections to the metrics: each may hold a whole page, and takes a file from the API.
-const SCRAPERS: usize = 64;
-
 fn serve_metrics(bind: SocketAddr, metrics: web::Data<Metrics>) -> Result<(Server, SocketAddr), StartError> {
     let app = move || actix_web::App::new().app_data(metrics.clone()).route("/metrics", web::get().to(metrics_page));
-    let limits = Server::build().workers(1).max_concurrent_connections(SCRAPERS).disable_signals();
-    let patience = server::Patience { timeout: outgoing::WRITE_TIMEOUT, connections: SCRAPERS / 2 };
-    server::listen(limits, bind, patience, app).map_err(|error| StartError::Bind {
+    let server = HttpServer::new(app).workers(1).disable_signals().bind(bind).map_err(|error| StartError::Bind {
         setting: "ORDERS_METRICS_BIND",
         address: bind,
         error,
-    })
+    })?;
+    let address = server.addrs()[0];
+    Ok((server.run(), address))
 }
 
 async fn metrics_page(metrics: web::Data<Metrics>) -> HttpResponse {

@@ -1,20 +1,16 @@
-//! The life of a command: [`run`] claims the key, executes the command and records the answer, in one transaction. If
-//! the key is taken, it answers from the record.
+//! The commands: every request that changes state. Each one executes inside the transaction of
+//! [`idempotency::run`](crate::idempotency::run).
 //!
 //! A command is one file below this module and one line in [`SPECS`]. To have one carried out, call
 //! [`Service::submit`].
 
 use crate::body;
-use crate::connection;
-use crate::db::{Db, DbError};
-use crate::idempotency::claim::{self, LookUp};
 use crate::idempotency::fingerprint::Intent;
-use crate::idempotency::response::{CommandError, CommandOutput, Outcome};
-use crate::idempotency::{RequestContext, Tx};
-use crate::key_expiry;
+use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::order::rows::{self, OrderRow};
 use crate::outbox::{self, cause};
 use crate::problem::{Code, Problem};
+use crate::tx::Tx;
 
 pub mod cancel_order;
 pub mod cancelled_at_erp;
@@ -55,63 +51,6 @@ pub const SPECS: &[Spec] = &[
     resolve_operation::ResolveOperation::SPEC,
     resolve_delivery::ResolveDelivery::SPEC,
 ];
-
-/// Carries a command out, once: the claim, its effects, its messages and its recorded answer commit together or not at all. If the
-/// key was claimed before, nothing is carried out, and the answer is the recorded one.
-///
-/// `command` is the parsed command, or the refusal of an invalid body, which is recorded too. `already_exists` says that an earlier try
-/// failed with [`DbError::AlreadyExists`].
-///
-/// # Errors
-/// A [`DbError`]: nothing happened and the key is free, except after [`DbError::CommitUnknown`].
-pub fn run<C: Command>(
-    db: &mut Db,
-    call: &RequestContext,
-    command: Result<C, Problem>,
-    already_exists: bool,
-) -> Result<Outcome, DbError> {
-    let LookUp { claim, has_erp } = claim::look_up(db, call, C::SPEC.scope)?;
-    match claim {
-        Some(claim) if claim.is_forgotten() => key_expiry::forget_key(db, call)?,
-        Some(claim) => return claim.answer(call),
-        None => {}
-    }
-    let lock_wait = call.timeout();
-    db.transaction(lock_wait, |db| {
-        let now = claim::insert(db, call)?;
-        // An ERP may have been connected while the claim waited.
-        let has_erp = has_erp || connection::has_erp(db, &call.tenant_id)?;
-        let mut tx = Tx { db, call, now, lock_wait, has_erp, already_exists };
-        let outcome = command.map_err(CommandError::from).and_then(|command| command.execute(&mut tx));
-        claim::record(&mut tx, outcome)
-    })
-}
-
-/// Calls [`run`] up to [`TRIES`] times. If a rival has committed the same claim or the same shop order, the next try finds that row. If a
-/// rival holds the key past the timeout, the answer is [`Outcome::InProgress`].
-fn run_until_answered<C: Command + Clone>(
-    db: &mut Db,
-    call: &RequestContext,
-    command: &Result<C, Problem>,
-) -> Result<Outcome, DbError> {
-    let (mut tries_left, mut already_exists) = (TRIES, false);
-    loop {
-        tries_left -= 1;
-        match run(db, call, command.clone(), already_exists) {
-            Err(DbError::AlreadyExists(_)) if tries_left > 0 => already_exists = true,
-            Err(DbError::Serialization(_)) if tries_left > 0 => {}
-            Err(DbError::ClaimHeld) if claim::trial_write(db, &call.tenant_id).is_ok() => {
-                call.permit.held_elsewhere();
-                return Ok(Outcome::InProgress { operation_id: call.operation_id.clone() });
-            }
-            answer => return answer,
-        }
-    }
-}
-
-/// How often a transaction is tried before the client gets an error: the database may refuse it because of a concurrent one
-/// (SQLSTATE 40001), or a rival may have been quicker.
-const TRIES: u32 = 3;
 
 /// A request that changes state; one intent of the client.
 pub trait Command: Sized + Send + 'static {

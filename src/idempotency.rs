@@ -1,12 +1,11 @@
-//! What makes a command safe to send twice: its key, its fingerprint, the claim that one try wins, and the recorded answer
-//! that every other try gets.
+//! The idempotency pattern: claim the key, execute the command and store the response in one
+//! transaction. Start with [`run`].
 //!
-//! Nothing here knows what a command does, or that its client speaks HTTP.
+//! This module knows nothing about HTTP, authentication or what a command does.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::db::{self, Db, DbError};
+use crate::db::{Db, DbError, Timestamp};
 
 pub mod claim;
 pub mod difference;
@@ -18,92 +17,76 @@ pub mod response;
 
 use fingerprint::{Fingerprint, Intent};
 use key::IdempotencyKey;
+use response::{CommandError, CommandOutput, Outcome};
 
-/// One try of a client to have a command carried out.
+/// Executes a command at most once per idempotency key.
+///
+/// `execute` receives the open transaction and the database time of the claim. If the key was
+/// claimed before, `execute` is not called: the result is the stored response, or a conflict if the
+/// payload differs. While a concurrent transaction holds the key, the claim waits for it.
+///
+/// # Errors
+/// Every error rolls the transaction back and leaves the key as it was, except
+/// [`DbError::CommitUnknown`], which a retry with the same key resolves.
+/// [`DbError::ClaimHeld`] means that the wait ended, and [`DbError::ClaimStale`] that the earlier
+/// claim is past its retention.
+pub fn run(
+    db: &mut Db,
+    request: &RequestContext,
+    execute: impl FnOnce(&mut Db, Timestamp) -> Result<CommandOutput, CommandError>,
+) -> Result<Outcome, DbError> {
+    db.transaction(request.remaining_wait(), |db| {
+        // 1. Claim the key. The unique constraint picks one winner.
+        let Some(claim) = claim::try_insert(db, request)? else {
+            return claim::load(db, request)?.replay_or_conflict(request);
+        };
+        // 2. Write the order and its outbox message.
+        let result = execute(db, claim.created_at);
+        // 3. Store the response. All three commit together.
+        claim.save_response(db, request, result)
+    })
+}
+
+/// One attempt by a client to execute a command. A key is unique per tenant, client and command.
 #[derive(Debug)]
 pub struct RequestContext {
-    /// The tenant of the caller.
+    /// The tenant that owns the data.
     pub tenant_id: String,
-    /// The application that asks, whichever of its API keys it used.
+    /// The calling application. It keeps its idempotency keys when its credentials are rotated.
     pub client_id: String,
-    /// The hash of the caller's API key.
-    pub key_hash: String,
-    /// The name of the command: `orders.create`.
+    /// The command name, such as `orders.create`.
     pub command: &'static str,
-    /// The client's name for its intent.
+    /// The idempotency key.
     pub key: IdempotencyKey,
-    /// The id of the operation, derived from tenant, client, command and idempotency key.
+    /// Derived from the four fields above by [`claim::operation_id`].
     pub operation_id: String,
-    /// What is asked for, ready to be compared with what the key stands for.
+    /// The payload: route, path parameters, preconditions and body.
     pub intent: Intent,
-    /// The fingerprint of the intent, made before the transaction begins.
+    /// The hash of `intent`, stored with the claim.
     pub fingerprint: Fingerprint,
-    /// The keyed digests of the body's members, for a later conflict; made before the transaction begins.
-    pub member_digests: String,
-    /// W3C trace id of the request.
+    /// Digests of the body's top-level fields, so that a conflict can name the fields that differ.
+    pub field_digests: String,
+    /// The W3C trace id.
     pub trace_id: String,
-    /// Until when the database may let the call wait for a rival of its key.
+    /// When the request stops waiting for a concurrent request with the same key.
     pub deadline: Instant,
-    /// The permit of the gate, kept until the transaction is over.
-    pub permit: gate::Permit,
-    /// How long answers and keys are remembered.
+    /// How long the response and the key are kept.
     pub retention: Retention,
-    /// The bytes of its messages, and those of [`Tx::count`], for the client's quota.
-    pub written: AtomicUsize,
 }
 
 impl RequestContext {
-    /// How long the call may still wait for a rival.
-    pub(crate) fn timeout(&self) -> Duration {
+    /// The time left until [`RequestContext::deadline`].
+    #[must_use]
+    pub fn remaining_wait(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
     }
 }
 
-/// The two windows of a key. Both count from the moment its operation became final.
+/// The lifetime of an idempotency key. Both periods start when its operation becomes final.
 #[derive(Clone, Copy, Debug)]
 pub struct Retention {
-    /// How long the recorded answer is replayed.
+    /// The response TTL: how long the stored response is replayed.
     pub replay_window: Duration,
-    /// How long a spent key is remembered; at least the replay window.
+    /// The key retention: how long the key cannot be reused. At least the response TTL.
     pub key_memory: Duration,
-}
-
-/// The open transaction of a command whose claim was won.
-#[allow(missing_debug_implementations, reason = "connections of Diesel have no Debug")]
-pub struct Tx<'a> {
-    /// The connection, inside the transaction.
-    pub db: &'a mut Db,
-    /// The call that won the claim.
-    pub call: &'a RequestContext,
-    /// The database's clock at the claim: the one time of everything that the command writes.
-    pub now: db::Timestamp,
-    /// How long a statement waits for a lock: at first as long as the call may wait for its key, which may be no time at all.
-    pub lock_wait: Duration,
-    /// `false` only after `erp set --kind none`: then no message is written. Without a connection it is `true`, and messages wait.
-    pub has_erp: bool,
-    /// Whether an earlier try failed with [`DbError::AlreadyExists`].
-    pub already_exists: bool,
-}
-
-/// How long a command waits for a row that it shares with others, such as an order or the stock of a SKU. Unlike the wait for a key
-/// it is not the client's to choose: a rival holds such a row for milliseconds.
-const ROW_WAIT: Duration = Duration::from_secs(5);
-
-/// A shorter lock timeout could end while a healthy transaction still holds the row.
-const ROW_WAIT_AT_LEAST: Duration = Duration::from_secs(1);
-
-impl Tx<'_> {
-    /// Counts bytes against the client's quota. That is needed where a command writes far more than its body.
-    pub fn count(&self, bytes: usize) {
-        self.call.written.fetch_add(bytes, Ordering::Relaxed);
-    }
-
-    /// Raises the lock timeout for rows that commands share. Sends no statement if the timeout is long enough already.
-    pub fn extend_lock_timeout(&mut self) -> Result<(), DbError> {
-        if self.lock_wait < ROW_WAIT_AT_LEAST {
-            self.db.wait_for_locks(ROW_WAIT)?;
-            self.lock_wait = ROW_WAIT;
-        }
-        Ok(())
-    }
 }

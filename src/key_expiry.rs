@@ -49,7 +49,7 @@ pub fn forget(
 /// Forgets the key of `call`, which wants to claim it anew. The cleaner may be at the same row; then we wait for it as for a rival.
 pub fn forget_key(db: &mut Db, call: &RequestContext) -> Result<(), DbError> {
     let scope = (call.tenant_id.as_str(), call.client_id.as_str(), call.command);
-    let forgotten = db.transaction(call.timeout(), |db| {
+    let forgotten = db.transaction(call.remaining_wait(), |db| {
         let now = db.now()?;
         forget(db, scope, &[call.key.as_str()], now)
     });

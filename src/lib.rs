@@ -1,7 +1,7 @@
 //! An order service (e-shop to ERP) with idempotent commands: one intent, one order, however often it is sent.
 //!
 //! The life of a command, in reading order: [`api`] turns a request into a call of [`commands::Service::submit`];
-//! [`commands::run`] claims the key, executes the command and records the answer in one transaction. A repeat finds the claim and
+//! [`idempotency::run`] claims the key, executes the command and records the answer in one transaction. A repeat finds the claim and
 //! gets the recorded answer, byte for byte. [`outbox`] holds the messages to the ERP and to customers, and delivers them
 //! through a gateway of [`erp`] or by [`mail`]. [`reconcile`] compares our orders with the ERP's afterwards.
 //! [`sync`] makes commands of what a [`shop`] sends by itself.
@@ -35,6 +35,8 @@ pub mod erase;
 
 pub mod outbox;
 
+pub mod tx;
+
 pub mod idempotency;
 
 pub mod connectors;
@@ -66,9 +68,7 @@ pub mod metrics;
 // The loops that all background work runs in.
 pub mod worker;
 
-pub mod share;
-
-pub mod quota;
+pub mod limits;
 
 pub mod problem;
 

@@ -138,7 +138,7 @@ pub fn new(db: &mut Db, (tenant_id, channel): (&str, &str), kind: Kind, secret_n
 /// Writes a shop down, in the place of the one that its channel had. Rights that were revoked are given anew. With these, or with
 /// other settings, what waits for people is tried again.
 pub fn save(db: &mut Db, mut shop: Shop) -> Result<(), DbError> {
-    let had_no_rights = api_key::confirm(db, &shop.key_hash, None).is_err();
+    let had_no_rights = api_key::find_valid(db, &shop.key_hash)?.is_none();
     if had_no_rights {
         shop.key_hash = inner::issue(db, &shop.tenant_id, &shop.channel, SCOPES)?;
     }

@@ -173,13 +173,11 @@ impl Inbox {
         let (who, waiting, ref shop) = self.read(read).await?;
         let settings = Settings::read(&shop.settings).map_err(|error| Problem::unavailable(error, 1))?;
         let is_full = waiting.len() == usize::from(BATCH);
-        let (client, keep_for) = ((&*who.tenant_id, &*who.client_id), (self.keep_for, self.key_memory));
+        let keep_for = (self.keep_for, self.key_memory);
         let mut waiting = VecDeque::from(waiting);
         while let Some(delivery) = waiting.pop_front() {
             let task = Task { inbox: self, shop, who: &who, settings: &settings, delivery: &delivery };
-            self.service.quota.check(client)?;
             let processed = Box::pin(contained(task.process(), delivery.trace_id())).await?;
-            self.service.quota.charge(client, processed.bytes());
             if processed.has_failed() {
                 waiting.retain(|later| later.external_order_id != delivery.external_order_id);
             }

@@ -36,7 +36,8 @@ async function attempt(url: string, key: string, order: string): Promise<[number
     const pause = Number(response.headers.get("Retry-After")) * 1_000 || 0;
     const answer = (await response.json().catch(() => ({}))) as Answer; // a page of a proxy is no answer of the service
     const isOurs = "links" in answer || "error" in answer;
-    const isClear = isOurs && response.status < 500 && ![202, 408, 429].includes(response.status);
+    const inProgress = answer.error === "IdempotencyKeyInProgress"; // a 409 to retry, unlike a conflict
+    const isClear = isOurs && response.status < 500 && ![408, 429].includes(response.status) && !inProgress;
     return [isClear ? response.status : 0, answer, pause];
   } catch {
     return [0, {}, 0];

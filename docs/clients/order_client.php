@@ -34,7 +34,8 @@ function attempt(string $url, string $key, string $order): array
     $status = (int) explode(' ', $http_response_header[0])[1];
     $pauses = preg_filter('/^retry-after: *(\d+)$/i', '$1', $http_response_header);
     $isOurs = isset($answer['links']) || isset($answer['error']);
-    $isClear = $isOurs && $status < 500 && !in_array($status, [202, 408, 429]);
+    $inProgress = ($answer['error'] ?? '') === 'IdempotencyKeyInProgress'; // a 409 to retry, unlike a conflict
+    $isClear = $isOurs && $status < 500 && !in_array($status, [408, 429]) && !$inProgress;
     return [$isClear ? $status : 0, $answer, (int) reset($pauses)];
 }
 

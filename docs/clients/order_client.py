@@ -50,7 +50,8 @@ def attempt(url: str, key: str, order: bytes) -> tuple[int, dict, float]:
     except ValueError:  # a page of a proxy is no answer of the service
         answer = {}
     is_ours = "links" in answer or "error" in answer
-    is_clear = is_ours and status < 500 and status not in (202, 408, 429)
+    in_progress = answer.get("error") == "IdempotencyKeyInProgress"  # a 409 to retry, unlike a conflict
+    is_clear = is_ours and status < 500 and status not in (408, 429) and not in_progress
     return status if is_clear else 0, answer, float(pause) if pause.isdigit() else 0
 
 

@@ -93,7 +93,7 @@ pub async fn get_operation(reader: Reader) -> Result<HttpResponse, ApiError> {
     if let Some(wait) = prefer::wait(reader.request.headers()).map(|wait| wait.min(MAX_WAIT))
         // The wait is only a preference (RFC 7240), so a tenant with too many long polls gets an
         // immediate response.
-        && let Some(_share) = reader.state.long_polls.try_take(&reader.caller.tenant_id)
+        && super::limits::admit_long_poll(&reader.request)
     {
         response.insert_header(prefer::applied(wait));
         if !row.status.is_final() {

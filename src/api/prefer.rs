@@ -1,4 +1,4 @@
-//! The header `Prefer` (RFC 7240): how long the client is willing to wait.
+//! The header `Prefer` (RFC 7240): how long the client will wait, and whether it accepts a 202.
 
 use std::time::Duration;
 
@@ -11,9 +11,12 @@ const MOST_SECONDS: u64 = 1 << 31;
 /// applied here. What cannot be understood is ignored, because a preference never makes a request fail (section 2), and
 /// of a preference that is given twice only the first counts.
 pub fn wait(headers: &HeaderMap) -> Option<Duration> {
-    let values = headers.get_all("prefer").filter_map(|value| value.to_str().ok());
-    let mut preferences = values.flat_map(|value| split_outside_quotes(value, ','));
-    preferences.find_map(value_of_wait).and_then(seconds).map(Duration::from_secs)
+    preference(headers, "wait").and_then(seconds).map(Duration::from_secs)
+}
+
+/// Whether the client sent `Prefer: respond-async` (section 4.1).
+pub fn respond_async(headers: &HeaderMap) -> bool {
+    preference(headers, "respond-async").is_some()
 }
 
 /// The header that tells the client that its `wait` was heeded, with the seconds that hold (section 3).
@@ -21,11 +24,14 @@ pub fn applied(wait: Duration) -> (&'static str, String) {
     ("preference-applied", format!("wait={}", wait.as_secs()))
 }
 
-/// The value of a preference that is a `wait`, empty where it has none; `None` for another preference.
-fn value_of_wait(preference: &str) -> Option<&str> {
-    let without_parameters = split_outside_quotes(preference, ';').next()?;
-    let (name, value) = without_parameters.split_once('=').unwrap_or((without_parameters, ""));
-    name.trim().eq_ignore_ascii_case("wait").then(|| unquote(value.trim()))
+/// The value of the first preference called `wanted`; empty if it has no value.
+fn preference<'a>(headers: &'a HeaderMap, wanted: &str) -> Option<&'a str> {
+    let values = headers.get_all("prefer").filter_map(|value| value.to_str().ok());
+    values.flat_map(|value| split_outside_quotes(value, ',')).find_map(|preference| {
+        let without_parameters = split_outside_quotes(preference, ';').next()?;
+        let (name, value) = without_parameters.split_once('=').unwrap_or((without_parameters, ""));
+        name.trim().eq_ignore_ascii_case(wanted).then(|| unquote(value.trim()))
+    })
 }
 
 fn seconds(digits: &str) -> Option<u64> {

@@ -1,5 +1,7 @@
 //! The extractor of every authenticated read.
 
+use std::sync::Arc;
+
 use actix_web::dev::Payload;
 use actix_web::http::header::ContentType;
 use actix_web::{FromRequest, HttpRequest, HttpResponse, web};
@@ -10,7 +12,8 @@ use super::caller::Caller;
 use super::error::{ApiError, problem_of};
 use super::path;
 use super::state::AppState;
-use crate::api_key::{self, Principal};
+use super::trace_id::TraceId;
+use crate::api_key::Principal;
 use crate::db::{Db, DbError};
 use crate::problem::{Code, Problem};
 
@@ -22,7 +25,7 @@ pub struct Reader {
     /// The application state.
     pub state: web::Data<AppState>,
     /// The owner of the API key.
-    pub caller: Principal,
+    pub caller: Arc<Principal>,
 }
 
 impl FromRequest for Reader {
@@ -68,8 +71,8 @@ impl Reader {
 
     /// Checks the API key again, because it may have been revoked during a long poll.
     pub async fn reauthenticate(&self) -> Result<(), ApiError> {
-        let key_hash = self.caller.key_hash.clone();
-        self.query(move |db, _| api_key::confirm(db, &key_hash, None)).await
+        self.state.service.authenticate(&self.caller.key_hash, TraceId::of(&self.request).as_str()).await?;
+        Ok(())
     }
 }
 

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use actix_web::{HttpRequest, HttpResponse, web};
 
-use super::caller::caller_is_shop;
+use super::access::RequestNotes;
 use super::error::{ApiError, problem_of};
 use super::openapi::errors::error_responses;
 use super::state::AppState;
-use super::{body, path, server};
+use super::{body, limits, path};
 use crate::connection::outcome::shortened;
 use crate::db::{Db, DbError};
 use crate::problem::{Code, Problem};
@@ -50,26 +50,16 @@ pub async fn receive(
     state: web::Data<AppState>,
 ) -> Result<HttpResponse, ApiError> {
     let path = path::param(&request)?;
-    let mut webhook = Webhook { state: &state, path: &path, is_missed: true };
-    let kept = keep(&request, payload, &state, &path).await;
-    // The body broke off, came too slowly or was too large, or the fault is ours.
-    webhook.is_missed = kept.as_ref().is_err_and(|error| matches!(error.problem.status(), 400 | 408 | 413 | 500..));
-    kept
-}
-
-/// Has the shop asked for a webhook that was missed. Also where its connection breaks: that drops the handler.
-struct Webhook<'a> {
-    state: &'a AppState,
-    path: &'a str,
-    is_missed: bool,
-}
-
-impl Drop for Webhook<'_> {
-    fn drop(&mut self) {
-        if self.is_missed {
-            self.state.missed.add(self.path, self.state.knows_token::<Shop>(self.path));
+    // A shop never resends a webhook, so the work must not end with the connection.
+    let store = async move {
+        let kept = keep(&request, payload, &state, &path).await;
+        // The body was cut off, too slow or too large, or we could not store it: poll the shop instead.
+        if kept.as_ref().is_err_and(|error| matches!(error.problem.status(), 400 | 408 | 413 | 429 | 500..)) {
+            state.missed.add(&path);
         }
-    }
+        kept
+    };
+    actix_web::rt::spawn(store).await.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
 }
 
 async fn keep(
@@ -78,16 +68,12 @@ async fn keep(
     state: &AppState,
     path: &str,
 ) -> Result<HttpResponse, ApiError> {
-    if state.knows_token::<Shop>(path) {
-        server::protect(request, state.unverified.try_take(path));
-    }
-    let found = state.identify_token(path.to_owned(), shop::at, |shop| &shop.tenant_id).await;
+    let address = path.to_owned();
+    let found = state.pools.reads.run(move |db| shop::at(db, &address)).await;
     let found = found.map_err(|fault| problem_of(request, &fault))?;
     let shop = found.ok_or_else(|| Problem::new(Code::RouteNotFound, "No shop has this address."))?;
-    caller_is_shop(request, &shop);
-    // Not the share of the tenant: before the signature is checked, this may be anybody who knows the address.
-    server::protect(request, state.unverified.try_take(&shop.path));
-    let _share = state.admit_body(&shop.path, request).await.inspect_err(|_| state.missed.add(path, true))?;
+    RequestNotes::of(request).caller(&shop.tenant_id, &shop.channel);
+    limits::admit(request, &shop.tenant_id)?;
     let body = body::read_any(request, payload, state.config.max_body, state.config.body_timeout).await?;
     let Some(signature) = header(request, woocommerce::SIGNATURE) else {
         return if woocommerce::is_test_call(&body) { Ok(HttpResponse::Ok().finish()) } else { Err(unsigned().into()) };
@@ -117,16 +103,10 @@ async fn keep(
         state.missed.add_once_well(path);
         return Ok(accept(state, shop).await);
     }
-    server::protect(request, state.connections.try_take(&shop.tenant_id));
-    let share = tokio::time::timeout(state.config.pool_timeout, state.webhooks.take(&shop.path)).await;
-    let _share = share.map_err(|_| problem_of(request, &DbError::Busy))?;
-    let within_quota =
-        || state.service.quota.check((&shop.tenant_id, &shop.path)).map(|()| storable(&body, state.config.max_body));
-    let text = state.service.in_turn(&shop.tenant_id, within_quota).await?;
-    state.service.quota.charge((&shop.tenant_id, &shop.path), text.len().max(1));
+    let text = storable(&body, state.config.max_body);
     let topic = shortened(header(request, woocommerce::TOPIC).unwrap_or_default());
     let of_shop = shop.clone();
-    let kept = state.pools.writes.run(move |db| {
+    let kept = state.service.write(&shop.tenant_id, move |db| {
         let mut delivery = Delivery::new(&of_shop, &topic, text, db.now()?);
         woocommerce::label(&mut delivery);
         delivery::receive(db, delivery)
@@ -139,7 +119,7 @@ async fn keep(
 async fn accept(state: &AppState, shop: Shop) -> HttpResponse {
     if shop.webhook_fault.as_deref().is_some_and(|fault| !fault.starts_with(shop::WEBHOOK_OFF)) {
         // The webhooks before this one were refused.
-        state.missed.add(&shop.path, true);
+        state.missed.add(&shop.path);
         // Where this fails, the next webhook does it.
         let _ = tokio::time::timeout(CLEARING, set_fault(state, shop, None)).await;
     }

@@ -7,7 +7,6 @@ use crate::body::{Body, Text};
 use crate::connection;
 use crate::db::DbError;
 use crate::erp::Notice;
-use crate::idempotency::Tx;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::operation;
 use crate::idempotency::response::{CommandError, CommandOutput};
@@ -18,6 +17,7 @@ use crate::order::rows::{self, Change, OrderRow};
 use crate::outbox;
 use crate::problem::{Code, Problem};
 use crate::stock::reservation;
+use crate::tx::Tx;
 
 /// Every declined cancellation leaves an outbox message. Other commands stop at half this limit, so
 /// that an order can still be cancelled after them.

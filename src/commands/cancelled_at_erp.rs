@@ -4,7 +4,6 @@
 
 use super::{Command, Method, Spec, cause, lock_order};
 use crate::body::{Body, Nothing};
-use crate::idempotency::Tx;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::order::Status;
@@ -13,6 +12,7 @@ use crate::order::rows::{self, Change};
 use crate::outbox::{self, Kind};
 use crate::problem::{Code, Problem};
 use crate::stock::reservation;
+use crate::tx::Tx;
 
 /// The order that was cancelled in the ERP.
 #[derive(Clone, Debug)]

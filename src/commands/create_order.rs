@@ -5,14 +5,15 @@ use super::{Command, Method, Spec, cause};
 use crate::body::Body;
 use crate::db::DbError;
 use crate::erp::Notice;
+use crate::idempotency::RequestContext;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
-use crate::idempotency::{RequestContext, Tx};
 use crate::order::id::new_order_id;
 use crate::order::rows::{self, NewOrder};
 use crate::order::{Order, Status};
 use crate::outbox;
 use crate::problem::Problem;
+use crate::tx::Tx;
 
 /// The order to create. It is boxed because it takes a kilobyte, which every future that holds it
 /// would copy.

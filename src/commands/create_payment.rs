@@ -7,7 +7,6 @@ use super::{Command, Method, Spec, cause, lock_order, require_room};
 use crate::body::Body;
 use crate::db::DbError;
 use crate::erp::Notice;
-use crate::idempotency::Tx;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::json::Json;
@@ -17,6 +16,7 @@ use crate::order::{Order, Status};
 use crate::outbox;
 use crate::payment::{self, Payment, PaymentRow};
 use crate::problem::{Code, Links, Problem};
+use crate::tx::Tx;
 
 /// The payment to record.
 #[derive(Clone, Debug)]

@@ -7,7 +7,6 @@ use sha2::{Digest, Sha256};
 use super::{Command, Method, Spec, cause, lock_order};
 use crate::body::{Body, Violations, code};
 use crate::db::DbError;
-use crate::idempotency::Tx;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::json::Json;
@@ -17,6 +16,7 @@ use crate::order::rows::{self, Change, OrderRow};
 use crate::outbox;
 use crate::problem::{Code, Links, Problem};
 use crate::refund::{self, Refund, RefundRow};
+use crate::tx::Tx;
 
 /// Limits per order, because each message to the ERP repeats all earlier refunds.
 const MAX_REFUNDS: usize = 100;

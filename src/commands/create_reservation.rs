@@ -6,13 +6,13 @@ use chrono::SubsecRound;
 use super::{Command, Method, Spec, lock_order};
 use crate::body::{Body, Instant, List, PositiveDecimal, Text, Violation, Violations, code};
 use crate::db;
-use crate::idempotency::Tx;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::order::{MAX_LINES, Status};
 use crate::problem::{Code, Problem};
 use crate::stock::MAX_SKU;
 use crate::stock::reservation::{self, Line, Shortage, Wanted};
+use crate::tx::Tx;
 
 /// The limit per order, because a cancellation releases all its lines in one transaction.
 const MAX_RESERVED_LINES: i64 = 10_000;

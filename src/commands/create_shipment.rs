@@ -2,7 +2,6 @@
 
 use super::{Command, Method, Spec, cause, lock_order};
 use crate::body::Body;
-use crate::idempotency::Tx;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::order::Fulfilment;
@@ -10,6 +9,7 @@ use crate::order::rows::{self, Change, OrderRow};
 use crate::outbox::{self, Kind};
 use crate::problem::{Code, Links, Problem};
 use crate::shipment::{self, Shipment, ShipmentRow};
+use crate::tx::Tx;
 
 /// The limit per order, because every read of an order loads all its shipments.
 const MAX_SHIPMENTS: usize = 100;
@@ -53,7 +53,6 @@ impl Command for CreateShipment {
             created_at: tx.now,
             updated_at: tx.now,
         };
-        tx.count(row.document.len());
         shipment::insert(tx.db, row)?;
         let change = Change { fulfilment: Some(fulfilment), ..Change::default() };
         rows::change(tx.db, tenant_id, &order, &change, tx.now)?;

@@ -7,7 +7,6 @@ use crate::body::{Body, Violation};
 use crate::connection;
 use crate::db::DbError;
 use crate::erp::Notice;
-use crate::idempotency::Tx;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::operation;
 use crate::idempotency::response::{CommandError, CommandOutput};
@@ -19,6 +18,7 @@ use crate::outbox;
 use crate::outbox::refused;
 use crate::precondition::Precondition;
 use crate::problem::{Code, Problem};
+use crate::tx::Tx;
 
 /// The desired order, and the precondition for storing it.
 #[derive(Clone, Debug)]

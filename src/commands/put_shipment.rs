@@ -3,7 +3,6 @@
 use super::create_shipment::output;
 use super::{Command, Method, Spec, cause, lock_order, require_room};
 use crate::body::Body;
-use crate::idempotency::Tx;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::json::Json;
@@ -11,6 +10,7 @@ use crate::order::rows::{self, Change};
 use crate::outbox::{self, Kind};
 use crate::problem::{Code, Problem};
 use crate::shipment::{self, Shipment, Tracking};
+use crate::tx::Tx;
 
 /// The path parameter with the shipment id.
 pub const SHIPMENT_ID: &str = "shipmentId";
@@ -49,8 +49,6 @@ impl Command for PutShipment {
         if after == before {
             return Ok(output(200, self.shipment_id, order.order_id));
         }
-        // PostgreSQL writes all items anew, and keeps the old row until its next vacuum.
-        tx.count(known.document.len());
         shipment::replace(tx.db, &known, &after, tx.now)?;
         rows::change(tx.db, tenant_id, &order, &Change::default(), tx.now)?;
         // The old number may still be valid for another shipment of the order.

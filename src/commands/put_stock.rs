@@ -4,11 +4,11 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::{Command, Method, Spec};
 use crate::body::{Body, UnsignedDecimal, Violation, code};
-use crate::idempotency::Tx;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::problem::{Code, Links, Problem};
 use crate::stock::{self, MAX_SKU, Put, Quantity};
+use crate::tx::Tx;
 
 /// A SKU and its new on-hand quantity.
 #[derive(Clone, Debug)]

@@ -4,11 +4,11 @@ use super::create_reservation::reservation_path;
 use super::{Command, Method, Spec};
 use crate::body::{Body, Nothing};
 use crate::db;
-use crate::idempotency::Tx;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::problem::{Code, Links, Problem};
 use crate::stock::reservation::{self, Found, ReservationState};
+use crate::tx::Tx;
 
 /// The reservation to release.
 #[derive(Clone, Debug)]

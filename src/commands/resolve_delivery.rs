@@ -3,13 +3,13 @@
 
 use super::{Command, Method, Spec};
 use crate::body::{Body, Text, Violations, code};
-use crate::idempotency::Tx;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::json::Json;
 use crate::outbox::audit_log::{self, Entry};
 use crate::problem::{Code, Problem};
 use crate::shop::delivery;
+use crate::tx::Tx;
 
 /// The path parameter that names the delivery.
 pub const DELIVERY_ID: &str = "deliveryId";

@@ -5,11 +5,11 @@ use chrono::SubsecRound;
 
 use super::{Command, Method, Spec, require_room};
 use crate::body::{Body, Instant, Text};
-use crate::idempotency::Tx;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::outbox::resolution::{self, Decision};
 use crate::problem::{Code, Problem};
+use crate::tx::Tx;
 
 /// The operation to retry.
 #[derive(Clone, Debug)]

@@ -3,7 +3,6 @@
 
 use super::{Command, Method, Spec, cause, lock_order, require_room};
 use crate::body::{Body, Text};
-use crate::idempotency::Tx;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::json::Json;
@@ -14,6 +13,7 @@ use crate::money::exact;
 use crate::order::rows;
 use crate::outbox;
 use crate::problem::{Code, Problem};
+use crate::tx::Tx;
 
 /// The message to send.
 #[derive(Clone, Debug)]

@@ -28,9 +28,9 @@ pub enum DbError {
     /// A rival held the claim of the same key for longer than the caller may wait.
     #[error("the key is at work elsewhere")]
     ClaimHeld,
-    /// The caller may not do this. Nothing is wrong with us.
-    #[error("the caller may not do this")]
-    Denied(Box<Problem>),
+    /// The key's earlier claim is past its retention, or was deleted while it was being read.
+    #[error("the earlier claim of the idempotency key is being deleted")]
+    ClaimStale,
     /// A row that was to be inserted exists already: a rival has committed it. Who tries again finds it.
     #[error("a row exists already: {0}")]
     AlreadyExists(String),
@@ -99,16 +99,15 @@ impl DbError {
     /// request that met it.
     #[must_use]
     pub fn problem(&self, trace_id: &str) -> Problem {
-        if !matches!(self, DbError::Denied(_)) {
-            log::error!(target: FAULT_LOG, trace_id, error:% = self; "database error");
-        }
+        log::error!(target: FAULT_LOG, trace_id, error:% = self; "database error");
         let unavailable = |detail| Problem::unavailable(detail, RETRY_AFTER_SECONDS);
         match self {
-            DbError::Denied(problem) => Problem::clone(problem),
             DbError::Busy => unavailable("Too many requests wait for the database. Nothing happened."),
-            DbError::ClaimHeld | DbError::Unreachable(_) | DbError::NoRoom | DbError::Database(_) => {
-                unavailable("The database cannot be used right now. Nothing happened.")
-            }
+            DbError::ClaimHeld
+            | DbError::ClaimStale
+            | DbError::Unreachable(_)
+            | DbError::NoRoom
+            | DbError::Database(_) => unavailable("The database cannot be used right now. Nothing happened."),
             DbError::Serialization(_) => unavailable("Too many rivals changed the same rows. Nothing happened."),
             DbError::CommitUnknown(_) => {
                 unavailable("The database failed while it committed: the outcome is not known. The same key finds out.")

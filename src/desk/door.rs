@@ -70,9 +70,6 @@ impl Visit {
         &self,
         query: impl FnOnce(&mut Db, &str, Frame) -> Result<T, DbError> + Send + 'static,
     ) -> Result<T, Problem> {
-        let turn =
-            tokio::time::timeout(self.state.config.pool_timeout, self.state.pages.take(&self.who.tenant_id)).await;
-        let turn = turn.map_err(|_| DbError::Busy.problem(&self.trace_id()))?;
         // It stands in each form, and a page may have hundreds.
         let here = self.request.uri().path_and_query().map_or("/desk", |path| own_path(path.as_str()));
         let (who, [here, q, done]) = (self.who.clone(), [here, self.field("q"), self.field("done")].map(str::to_owned));
@@ -80,13 +77,7 @@ impl Visit {
             let frame = Frame::new(&who, &here, [&q, &done], db.now()?, stuck::tally(db, of, MOST_COUNTED)?.count);
             query(db, of, frame)
         };
-        // A task keeps the turn. The request would give it back too early, when the browser leaves; a query that hangs would never.
-        let (state, tenant_id) = (self.state.clone(), self.who.tenant_id.clone());
-        let made = actix_web::rt::spawn(async move {
-            let _turn = turn;
-            state.read(&tenant_id, read).await
-        });
-        made.await.unwrap_or(Err(DbError::Busy)).map_err(|fault| fault.problem(&self.trace_id()))
+        self.read(read).await
     }
 
     /// What knows the kinds of ERPs.
@@ -124,8 +115,12 @@ where
         if let Err(problem) = is_own(&request) {
             return finish(&request, Err(problem));
         }
-        let fields = read_form(&request, payload, &state, MAX_FORM);
-        finish(&request, enter(&request, state.clone(), fields, answer).await)
+        // An action on many operations must not stop halfway when the browser disconnects.
+        let action = actix_web::rt::spawn(async move {
+            let fields = read_form(&request, payload, &state, MAX_FORM);
+            finish(&request, enter(&request, state.clone(), fields, answer).await)
+        });
+        action.await.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
     })
 }
 
@@ -145,18 +140,14 @@ where
         return Ok(go_to(&format!("/desk/sign-in?back={back}")));
     };
     may_look(&who)?;
-    crate::api::caller_is(request, &who);
-    state.limit.count(&who)?;
-    // Only now: the form of a stranger takes no memory.
-    let _share = state.admit_body(&who.tenant_id, request).await?;
+    crate::api::admit_caller(request, &who)?;
     let fields = fields.await?;
     // No text of a database holds what is refused here; PostgreSQL would refuse the whole query, as if it were broken.
     path::params(request)?;
     if fields.iter().any(|(_, value)| value.contains('\0')) {
         return Err(Problem::new(Code::InvalidParameter, "The character U+0000 cannot be in a value."));
     }
-    let (kept, tenant_id) = (state.clone(), who.tenant_id.clone());
-    kept.hand_out(&tenant_id, answer(Visit { request: request.clone(), state, who, fields }).await?)
+    answer(Visit { request: request.clone(), state, who, fields }).await
 }
 
 /// The fields of a query or a form. Refuses more than any page has: each takes time and memory.
@@ -174,7 +165,7 @@ pub fn may_look(who: &Principal) -> Result<(), Problem> {
 
 async fn signed_in(request: &HttpRequest, state: &AppState) -> Result<Option<Principal>, Problem> {
     let Some(token) = token(request) else { return Ok(None) };
-    let found = state.identify_token(token, session::owner, |who| &who.tenant_id).await;
+    let found = state.pools.reads.run(move |db| session::owner(db, &token)).await;
     found.map_err(|fault| fault.problem(TraceId::of(request).as_str()))
 }
 

@@ -19,7 +19,6 @@ use crate::db::{self, Cursor, Db, DbError};
 use crate::order::Status;
 use crate::problem::{Code, Problem};
 use crate::search::{self, Filter, Keys};
-use crate::share::Share;
 
 /// The orders of a page.
 const LIMIT: i64 = 50;
@@ -126,11 +125,7 @@ impl Asked {
 
 /// `GET /desk/orders.csv`: the newest orders that match, written as they are read. Who does not read gets no more.
 pub async fn download(visit: Visit) -> Result<HttpResponse, Problem> {
-    let share = visit.state.downloads.try_take(&visit.who.tenant_id).ok_or_else(|| Problem {
-        after_seconds: Some(10),
-        ..Problem::new(Code::RateLimited, "Other tables are being saved; try again when they are.")
-    })?;
-    let begin = Download { asked: Asked::of(&visit)?, left: DOWNLOAD, visit, _share: share };
+    let begin = Download { asked: Asked::of(&visit)?, left: DOWNLOAD, visit };
     let mut head = csv::begin();
     csv::row(&mut head, &["order", "number", "customer", "channel", "status", "erpReference", "total", "createdAt"]);
     // What goes wrong with the first part is still told in words.
@@ -152,7 +147,6 @@ struct Download {
     asked: Asked,
     /// How many orders it may still have.
     left: i64,
-    _share: Share,
 }
 
 impl Download {

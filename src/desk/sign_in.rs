@@ -7,9 +7,9 @@ use askama::Template;
 use super::door::{finish, go_to, html, is_local, may_look, own_path, read_form, set_cookie, token};
 use crate::api::AppState;
 use crate::api::trace_id::TraceId;
-use crate::api_key::{self, Principal, UNKNOWN_KEY, session};
+use crate::api_key::{self, session};
 use crate::db::DbError;
-use crate::problem::{Code, Problem};
+use crate::problem::Problem;
 
 /// The most bytes of a form that anybody may send: a key, and the address to go back to.
 const MAX_FORM: usize = 4 * 1024;
@@ -67,27 +67,19 @@ pub async fn sign_in(request: HttpRequest, payload: web::Payload, state: web::Da
 /// Begins a session for the owner of a key that may look at the desk.
 async fn open(request: &HttpRequest, state: &AppState, key: &str) -> Result<String, Problem> {
     let trace_id = TraceId::of(request);
-    let key = key.to_owned();
-    let known = state.known_keys.owner(&key);
-    let who = state
-        .identify(known.as_ref().map(|known| known.tenant_id.as_str()), move |db| api_key::authenticate(db, &key))
-        .await;
-    let who = who.map_err(|fault| fault.problem(trace_id.as_str()))?;
-    let who = who.ok_or_else(|| Problem::new(Code::Unauthenticated, UNKNOWN_KEY))?;
-    state.known_keys.remember(who.clone());
+    let who = state.service.authenticate(&api_key::hash(key), trace_id.as_str()).await?;
     may_look(&who)?;
-    state.sign_ins.count(&who)?;
-    let tenant_id = who.tenant_id.clone();
-    let begun = state.pools.writes.run(move |db| session::begin(db, &who.key_hash)).await;
-    let token = begun.map_err(|fault| fault.problem(trace_id.as_str()))?;
-    state.meet_token::<Principal>(token.clone(), &tenant_id);
-    Ok(token)
+    state.sign_ins.check(&who)?;
+    let key_hash = who.key_hash.clone();
+    let token = state.service.write(&who.tenant_id, move |db| session::begin(db, &key_hash)).await;
+    token.map_err(|error| error.problem(trace_id.as_str()))
 }
 
 /// Ends a session. A token that is nobody's costs no write.
 async fn close(state: &AppState, token: String) -> Result<(), DbError> {
-    match state.identify_token(token.clone(), session::owner, |who| &who.tenant_id).await? {
-        Some(_) => state.pools.writes.run(move |db| session::end(db, &token)).await,
+    let cookie = token.clone();
+    match state.pools.reads.run(move |db| session::owner(db, &cookie)).await? {
+        Some(who) => state.service.write(&who.tenant_id, move |db| session::end(db, &token)).await,
         None => Ok(()),
     }
 }

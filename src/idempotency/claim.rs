@@ -1,5 +1,5 @@
-//! The claim of an idempotency key, and the answer that is recorded under it. The claim is the first row of a command's transaction
-//! and is never updated; the answer is a row of its own, the last one.
+//! The two rows of an idempotency key. The claim is the first row of a command's transaction and is
+//! never updated. The operation, which holds the stored response, is the last.
 
 use std::time::Duration;
 
@@ -8,13 +8,18 @@ use sha2::{Digest, Sha256};
 
 use super::operation::Status;
 use super::response::{CommandError, CommandOutput, Outcome, StoredResponse, operation_path};
-use super::{RequestContext, Tx, difference};
-use crate::api_key;
-use crate::connection::{Destination, NO_ERP};
-use crate::db::schema::{api_keys, claims, connections, operations};
-use crate::db::{self, Clock, Db, DbError};
+use super::{RequestContext, difference};
+use crate::db::schema::{claims, operations};
+use crate::db::{Clock, Db, DbError, Timestamp};
 use crate::on_db;
 use crate::problem::{Code, Kept, Links, Problem};
+
+/// A key that the current transaction has claimed.
+#[derive(Debug)]
+pub struct Claim {
+    /// The database time of the insert.
+    pub created_at: Timestamp,
+}
 
 #[derive(Insertable)]
 #[diesel(table_name = claims, treat_none_as_default_value = false)]
@@ -27,72 +32,36 @@ struct NewClaim<'a> {
     operation_id: &'a str,
 }
 
-/// Inserts the claim of `call`, so that the key belongs to this transaction, and returns the database's time. While a rival's
-/// transaction holds the key, the database makes us wait for it.
+/// Claims the request's key, or returns `None` if a committed claim exists. If an open transaction
+/// holds the key, the database blocks until that transaction commits or rolls back.
 ///
 /// # Errors
-/// [`DbError::AlreadyExists`] when a rival has committed a claim of the key. [`DbError::ClaimHeld`] when the rival held the key for longer
-/// than the call may wait.
-pub fn insert(db: &mut Db, call: &RequestContext) -> Result<db::Timestamp, DbError> {
+/// [`DbError::ClaimHeld`] if the key is still held at the request's deadline.
+pub fn try_insert(db: &mut Db, request: &RequestContext) -> Result<Option<Claim>, DbError> {
     let claim = NewClaim {
-        tenant_id: &call.tenant_id,
-        client_id: &call.client_id,
-        command: call.command,
-        idempotency_key: call.key.as_str(),
-        fingerprint: call.fingerprint.as_str(),
-        operation_id: &call.operation_id,
+        tenant_id: &request.tenant_id,
+        client_id: &request.client_id,
+        command: request.command,
+        idempotency_key: request.key.as_str(),
+        fingerprint: request.fingerprint.as_str(),
+        operation_id: &request.operation_id,
     };
-    let inserted = insert_key(db, &claim).map_err(|fault| lock_timeout_as_held(call, fault))?;
-    let now = inserted.ok_or_else(|| DbError::AlreadyExists("the claim".to_owned()))?;
-    call.permit.claimed();
-    Ok(now)
+    insert(db, &claim).map_err(|error| lock_timeout_as_held(request, error))
 }
 
-/// Treats a database error after the call's deadline as a lock timeout; `trial_write` verifies this guess. Diesel has no error kind for
-/// SQLSTATE 55P03, and the error text is localised.
-pub(crate) fn lock_timeout_as_held(call: &RequestContext, fault: DbError) -> DbError {
-    match fault {
-        DbError::Database(_) if call.timeout().is_zero() => DbError::ClaimHeld,
-        other => other,
-    }
-}
-
-fn insert_key(db: &mut Db, claim: &NewClaim<'_>) -> Result<Option<db::Timestamp>, DbError> {
+fn insert(db: &mut Db, claim: &NewClaim<'_>) -> Result<Option<Claim>, DbError> {
     let created_at = on_db!(db, conn => diesel::insert_into(claims::table)
         .values(claim)
         .on_conflict_do_nothing()
         .returning(claims::created_at)
         .get_result(conn)
-        .optional());
-    Ok(created_at?)
+        .optional())?;
+    Ok(created_at.map(|created_at| Claim { created_at }))
 }
 
-/// Claims a random key and rolls back. After a lock timeout, success means that a rival held the caller's key. Failure means another
-/// lock, a full disk or a read-only database.
-///
-/// # Errors
-/// What keeps the tenant's commands from being written right now.
-pub fn trial_write(db: &mut Db, tenant_id: &str) -> Result<(), DbError> {
-    db.trial(TRIAL_WAIT, |db| claim_and_release(db, tenant_id))
-}
-
-/// Claims a random key and deletes the claim, in the caller's transaction. Its COMMIT then has to write, and changes nothing.
-pub fn claim_and_release(db: &mut Db, tenant_id: &str) -> Result<(), DbError> {
-    // No client can send this key: a blank is not allowed in one.
-    let key = format!("trial {}", uuid::Uuid::new_v4());
-    let claim =
-        NewClaim { tenant_id, client_id: "", command: "", idempotency_key: &key, fingerprint: "", operation_id: "" };
-    insert_key(db, &claim)?;
-    on_db!(db, conn => diesel::delete(claims::table.find((tenant_id, "", "", &key))).execute(conn))?;
-    Ok(())
-}
-
-/// Nobody else uses the key of a trial write, so that any wait for it is for a lock elsewhere.
-const TRIAL_WAIT: Duration = Duration::from_millis(100);
-
-/// An earlier claim of the key, with its recorded answer.
+/// An earlier, committed claim with its stored response.
 #[derive(Debug, Queryable)]
-pub struct Claim {
+pub struct ExistingClaim {
     fingerprint: String,
     operation_id: String,
     error: Option<String>,
@@ -102,99 +71,67 @@ pub struct Claim {
     reply_content_type: String,
     reply_location: Option<String>,
     reply_body: Option<String>,
-    member_digests: Option<String>,
-    replay_until: Option<db::Timestamp>,
-    remember_until: Option<db::Timestamp>,
-    now: db::Timestamp,
+    field_digests: Option<String>,
+    replay_until: Option<Timestamp>,
+    remember_until: Option<Timestamp>,
+    now: Timestamp,
 }
 
-/// What [`look_up`] finds before a command is carried out.
-#[derive(Debug)]
-pub struct LookUp {
-    /// The claim of the idempotency key, if it was won before.
-    pub claim: Option<Claim>,
-    /// `false` only after `erp set --kind none`. Without a connection it is `true`, and messages wait for one.
-    pub has_erp: bool,
-}
-
-/// Checks the API key of `call`, and looks for an earlier claim. It is one statement, so that a replay takes one round trip. It is
-/// no proof that the idempotency key is free: only [`insert`] decides that.
+/// Loads the claim that made [`try_insert`] return `None`.
 ///
 /// # Errors
-/// [`DbError::Denied`] when the API key is not valid, or lacks `scope`.
-pub fn look_up(db: &mut Db, call: &RequestContext, scope: &str) -> Result<LookUp, DbError> {
-    type Found = (String, Option<String>, Option<Claim>);
-    let found: Option<Found> = on_db!(db, conn => api_keys::table
-        .left_join(connections::table.on(connections::tenant_id
-            .eq(call.tenant_id.clone())
-            .and(connections::destination.eq(Destination::Erp))))
-        .left_join(claims::table.on(claims::tenant_id
-            .eq(call.tenant_id.clone())
-            .and(claims::client_id.eq(call.client_id.clone()))
-            .and(claims::command.eq(call.command))
-            .and(claims::idempotency_key.eq(call.key.as_str().to_owned()))))
-        // With the id of the operation PostgreSQL reads one row. If it had to take the id from the claim, it would read all
-        // operations of a tenant whose tables it has not analysed yet.
-        .left_join(operations::table.on(operations::tenant_id
-            .eq(call.tenant_id.clone())
-            .and(operations::operation_id.eq(call.operation_id.clone()))))
-        .filter(api_keys::key_hash.eq(&call.key_hash))
-        .filter(api_key::valid())
+/// [`DbError::ClaimStale`] if the claim is past its retention, or the retention job has deleted it
+/// since the insert. The caller deletes what is left and tries again.
+pub fn load(db: &mut Db, request: &RequestContext) -> Result<ExistingClaim, DbError> {
+    let (tenant_id, id) = (&request.tenant_id, &request.operation_id);
+    // A one-value range plus ORDER BY pins the plan to the primary key. With plain equality on a
+    // table without statistics, PostgreSQL caches a plan that scans the tenant's time index.
+    let operation = operations::tenant_id.eq(claims::tenant_id).and(operations::operation_id.between(id, id));
+    let found: Option<ExistingClaim> = on_db!(db, conn => claims::table
+        .inner_join(operations::table.on(operation))
+        .filter(claims::tenant_id.eq(tenant_id))
+        .filter(claims::client_id.eq(&request.client_id))
+        .filter(claims::command.eq(request.command))
+        .filter(claims::idempotency_key.eq(request.key.as_str()))
+        .order(operations::operation_id)
         .select((
-            api_keys::scopes,
-            connections::kind.nullable(),
-            (
-                claims::fingerprint,
-                operations::operation_id,
-                operations::error,
-                operations::order_id,
-                operations::resource,
-                operations::reply_status,
-                operations::reply_content_type,
-                operations::reply_location,
-                operations::reply_body,
-                operations::member_digests,
-                operations::replay_until,
-                operations::remember_until,
-                Clock,
-            )
-                .nullable(),
+            claims::fingerprint,
+            operations::operation_id,
+            operations::error,
+            operations::order_id,
+            operations::resource,
+            operations::reply_status,
+            operations::reply_content_type,
+            operations::reply_location,
+            operations::reply_body,
+            operations::member_digests,
+            operations::replay_until,
+            operations::remember_until,
+            Clock,
         ))
         .get_result(conn)
         .optional())?;
-    let (scopes, erp, claim) = found.map_or((None, None, None), |(scopes, erp, claim)| (Some(scopes), erp, claim));
-    api_key::require(scopes.as_deref(), Some(scope))?;
-    Ok(LookUp { claim, has_erp: erp.as_deref() != Some(NO_ERP) })
+    found.filter(|claim| claim.remember_until.is_none_or(|end| end > claim.now)).ok_or(DbError::ClaimStale)
 }
 
-impl Claim {
-    /// Whether the key memory is over: the key can be claimed anew, once this claim is deleted.
-    #[must_use]
-    pub fn is_forgotten(&self) -> bool {
-        self.remember_until.is_some_and(|end| end <= self.now)
-    }
-
-    /// Whether the replay window is over.
-    fn is_expired(&self) -> bool {
-        self.replay_until.is_some_and(|end| end <= self.now)
-    }
-
-    /// The answer to a call that found the key taken. The payload is compared before anything of the record is shown.
+impl ExistingClaim {
+    /// Replays the stored response if the payload is the same and the TTL has not passed. The
+    /// fingerprints are compared first, so a different payload never sees the stored response.
     ///
     /// # Errors
-    /// [`DbError::Bug`] when the record cannot be read by this version of the program.
-    pub fn answer(self, call: &RequestContext) -> Result<Outcome, DbError> {
-        let same = call.intent.matches(&self.fingerprint).map_err(|error| DbError::Bug(error.to_string()))?;
-        if !same {
-            return Ok(Outcome::Conflict(Box::new(self.conflict(call))));
+    /// [`DbError::Bug`] if this version of the service cannot read the stored rows.
+    pub fn replay_or_conflict(self, request: &RequestContext) -> Result<Outcome, DbError> {
+        let is_same = request.intent.matches(&self.fingerprint).map_err(|error| DbError::Bug(error.to_string()))?;
+        if !is_same {
+            return Ok(Outcome::Conflict(Box::new(self.conflict(request))));
         }
-        let expires = self.replay_until.unwrap_or(self.now + call.retention.replay_window);
+        let expires = self.replay_until.unwrap_or(self.now + request.retention.replay_window);
         let is_expired = self.is_expired();
         match self.reply_body {
             Some(body) if !is_expired => {
                 let recorded = StoredResponse {
                     status: u16::try_from(self.reply_status)
-                        .map_err(|_| DbError::Bug(format!("recorded status {}", self.reply_status)))?,
+                        .map_err(|_| DbError::Bug(format!("invalid stored status {}", self.reply_status)))?,
                     content_type: self.reply_content_type,
                     location: self.reply_location,
                     body,
@@ -206,28 +143,28 @@ impl Claim {
         }
     }
 
-    fn conflict(&self, call: &RequestContext) -> Problem {
-        let first = if self.error.as_deref() == Some(Code::InvalidRequest.entry().name) {
-            "The first request with this key was refused as invalid. A corrected order is a new intent and needs a new key."
+    fn is_expired(&self) -> bool {
+        self.replay_until.is_some_and(|end| end <= self.now)
+    }
+
+    fn conflict(&self, request: &RequestContext) -> Problem {
+        let detail = if self.error.as_deref() == Some(Code::InvalidRequest.entry().name) {
+            "The first request with this key was rejected as invalid. Send the corrected request with a new key."
         } else {
-            "Another request was made with this key before. This one was not executed."
+            "This key was already used with a different payload. This request was not executed."
         };
-        let details = match &self.member_digests {
-            Some(stored) if !self.is_expired() => difference::differences(&call.intent, stored, &self.fingerprint),
+        let details = match &self.field_digests {
+            Some(stored) if !self.is_expired() => difference::differences(&request.intent, stored, &self.fingerprint),
             _ => Vec::new(),
         };
-        Problem { details, links: self.links(), ..Problem::new(Code::IdempotencyKeyConflict, first) }
+        Problem { details, links: self.links(), ..Problem::new(Code::IdempotencyKeyConflict, detail) }
     }
 
     fn expired(&self) -> Problem {
-        Problem {
-            order_id: self.order_id.clone(),
-            links: self.links(),
-            ..Problem::new(
-                Code::IdempotencyKeyExpired,
-                "This command was executed, but longer ago than the replay window; nothing was executed now.",
-            )
-        }
+        let detail = "This request was already executed, and its stored response has passed its TTL. \
+            Nothing was executed now.";
+        let problem = Problem::new(Code::IdempotencyKeyExpired, detail);
+        Problem { order_id: self.order_id.clone(), links: self.links(), ..problem }
     }
 
     fn links(&self) -> Links {
@@ -257,53 +194,60 @@ struct NewOperation {
     reply_body: String,
     member_digests: String,
     trace_id: String,
-    created_at: db::Timestamp,
-    updated_at: db::Timestamp,
-    completed_at: Option<db::Timestamp>,
-    replay_until: Option<db::Timestamp>,
-    remember_until: Option<db::Timestamp>,
+    created_at: Timestamp,
+    updated_at: Timestamp,
+    completed_at: Option<Timestamp>,
+    replay_until: Option<Timestamp>,
+    remember_until: Option<Timestamp>,
 }
 
-/// Records the command's outcome as the last row of the transaction, and returns the answer.
-///
-/// # Errors
-/// A fault of the command passes through: its transaction is rolled back, and the key is free.
-pub fn record(tx: &mut Tx<'_>, outcome: Result<CommandOutput, CommandError>) -> Result<Outcome, DbError> {
-    let (recorded, result) = match outcome {
-        Ok(done) => succeeded(tx.call, done),
-        Err(CommandError::Rejected(problem)) => refused(tx.call, *problem)?,
-        Err(CommandError::Db(fault)) => return Err(fault),
-    };
-    let RequestContext { retention, .. } = tx.call;
-    let is_final = result.status.is_final();
-    let until = |window| is_final.then(|| tx.now + window);
-    let operation = NewOperation {
-        tenant_id: tx.call.tenant_id.clone(),
-        operation_id: tx.call.operation_id.clone(),
-        client_id: tx.call.client_id.clone(),
-        command: tx.call.command,
-        idempotency_key: tx.call.key.as_str().to_owned(),
-        status: result.status,
-        error: result.error,
-        order_id: result.order_id,
-        resource: result.resource,
-        reply_status: i32::from(recorded.status),
-        reply_content_type: recorded.content_type.clone(),
-        reply_location: recorded.location.clone(),
-        reply_body: recorded.body.clone(),
-        member_digests: tx.call.member_digests.clone(),
-        trace_id: tx.call.trace_id.clone(),
-        created_at: tx.now,
-        updated_at: tx.now,
-        completed_at: is_final.then_some(tx.now),
-        replay_until: until(retention.replay_window),
-        remember_until: until(retention.key_memory),
-    };
-    tx.db.insert(operations::table, operation)?;
-    Ok(Outcome::First { refused: result.error.is_some(), expires: tx.now + retention.replay_window, recorded })
+impl Claim {
+    /// Stores the response of the command. A rejection is stored and replayed like a success.
+    ///
+    /// # Errors
+    /// A database error in `result` is returned, which rolls back the claim and frees the key.
+    pub fn save_response(
+        self,
+        db: &mut Db,
+        request: &RequestContext,
+        result: Result<CommandOutput, CommandError>,
+    ) -> Result<Outcome, DbError> {
+        let (recorded, result) = match result {
+            Ok(output) => succeeded(request, output),
+            Err(CommandError::Rejected(problem)) => rejected(request, *problem)?,
+            Err(CommandError::Db(error)) => return Err(error),
+        };
+        let (now, retention) = (self.created_at, request.retention);
+        // The TTL of an operation that is still being delivered starts when the delivery ends.
+        let completed_at = result.status.is_final().then_some(now);
+        let operation = NewOperation {
+            tenant_id: request.tenant_id.clone(),
+            operation_id: request.operation_id.clone(),
+            client_id: request.client_id.clone(),
+            command: request.command,
+            idempotency_key: request.key.as_str().to_owned(),
+            status: result.status,
+            error: result.error,
+            order_id: result.order_id,
+            resource: result.resource,
+            reply_status: i32::from(recorded.status),
+            reply_content_type: recorded.content_type.clone(),
+            reply_location: recorded.location.clone(),
+            reply_body: recorded.body.clone(),
+            member_digests: request.field_digests.clone(),
+            trace_id: request.trace_id.clone(),
+            created_at: now,
+            updated_at: now,
+            completed_at,
+            replay_until: completed_at.map(|at| at + retention.replay_window),
+            remember_until: completed_at.map(|at| at + retention.key_memory),
+        };
+        db.insert(operations::table, operation)?;
+        Ok(Outcome::First { refused: result.error.is_some(), expires: now + retention.replay_window, recorded })
+    }
 }
 
-/// What the operation's row says beside the recorded answer.
+/// The columns of an operation that depend on the command's result.
 struct OperationResult {
     status: Status,
     error: Option<&'static str>,
@@ -311,31 +255,31 @@ struct OperationResult {
     resource: Option<String>,
 }
 
-fn succeeded(call: &RequestContext, done: CommandOutput) -> (StoredResponse, OperationResult) {
-    let recorded = done.recorded(&call.operation_id);
-    let status = if done.has_message { Status::Processing } else { Status::Succeeded };
-    (recorded, OperationResult { status, error: None, order_id: done.order_id, resource: Some(done.path) })
+fn succeeded(request: &RequestContext, output: CommandOutput) -> (StoredResponse, OperationResult) {
+    let response = output.recorded(&request.operation_id);
+    let status = if output.has_message { Status::Processing } else { Status::Succeeded };
+    (response, OperationResult { status, error: None, order_id: output.order_id, resource: Some(output.path) })
 }
 
-fn refused(call: &RequestContext, problem: Problem) -> Result<(StoredResponse, OperationResult), DbError> {
+fn rejected(request: &RequestContext, problem: Problem) -> Result<(StoredResponse, OperationResult), DbError> {
     let entry = problem.code.entry();
     if entry.kept != Kept::Recorded {
-        return Err(DbError::Bug(format!("a command was refused with {}, which is not a refusal", entry.name)));
+        return Err(DbError::Bug(format!("a command was rejected with {}, which must not be stored", entry.name)));
     }
-    let problem = Problem { links: problem.links.with("operation", operation_path(&call.operation_id)), ..problem };
-    let recorded = StoredResponse {
+    let problem = Problem { links: problem.links.with("operation", operation_path(&request.operation_id)), ..problem };
+    let response = StoredResponse {
         status: entry.status,
         content_type: "application/problem+json".to_owned(),
         location: None,
-        body: problem.body(&call.trace_id, Some(call.key.as_str())),
+        body: problem.body(&request.trace_id, Some(request.key.as_str())),
     };
     let result =
         OperationResult { status: Status::Failed, error: Some(entry.name), order_id: problem.order_id, resource: None };
-    Ok((recorded, result))
+    Ok((response, result))
 }
 
-/// Derives the operation id, so that a client can find the operation by its key alone: 128 bits of a SHA-256 over the length-prefixed
-/// arguments.
+/// Derives the operation id: 128 bits of a SHA-256 over the length-prefixed arguments. A request
+/// can therefore link to its operation before that operation has committed.
 #[must_use]
 pub fn operation_id(tenant_id: &str, client_id: &str, command: &str, key: &str) -> String {
     let mut hash = Sha256::new();
@@ -344,4 +288,31 @@ pub fn operation_id(tenant_id: &str, client_id: &str, command: &str, key: &str) 
         hash.update(part);
     }
     format!("op_{}", hex::encode(&hash.finalize()[..16]))
+}
+
+/// Treats a database error after the request's deadline as a lock timeout; [`trial_write`] confirms
+/// it. Diesel has no error kind for SQLSTATE 55P03, and the message is localised.
+pub(crate) fn lock_timeout_as_held(request: &RequestContext, error: DbError) -> DbError {
+    match error {
+        DbError::Database(_) if request.remaining_wait().is_zero() => DbError::ClaimHeld,
+        other => other,
+    }
+}
+
+/// Claims a random key and rolls back. After a lock timeout, success shows that a concurrent request
+/// held the caller's key; failure points to a table lock, a full disk or a read-only database.
+pub fn trial_write(db: &mut Db, tenant_id: &str) -> Result<(), DbError> {
+    const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
+    db.trial(LOCK_TIMEOUT, |db| claim_and_release(db, tenant_id))
+}
+
+/// Claims a random key and deletes the claim, so that the caller's COMMIT writes but changes nothing.
+pub fn claim_and_release(db: &mut Db, tenant_id: &str) -> Result<(), DbError> {
+    // The space keeps this apart from every valid key.
+    let key = format!("trial {}", uuid::Uuid::new_v4());
+    let claim =
+        NewClaim { tenant_id, client_id: "", command: "", idempotency_key: &key, fingerprint: "", operation_id: "" };
+    insert(db, &claim)?;
+    on_db!(db, conn => diesel::delete(claims::table.find((tenant_id, "", "", &key))).execute(conn))?;
+    Ok(())
 }

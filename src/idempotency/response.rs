@@ -1,4 +1,5 @@
-//! The result of a command ([`CommandOutput`] or [`CommandError`]) and its [`Outcome`]. The service sends exactly the bytes that it records.
+//! The result of a command ([`CommandOutput`] or [`CommandError`]) and the
+//! [`Outcome`] of a request. The service sends exactly the bytes that it stores.
 
 use std::time::Duration;
 
@@ -6,20 +7,23 @@ use serde_json::Value;
 
 use crate::db::{self, DbError};
 use crate::json::Json;
-use crate::problem::{Code, Problem};
+use crate::problem::{Code, Links, Problem};
 
-/// A command that was carried out.
+/// Seconds that a client should wait before it retries a key that is in progress.
+pub const IN_PROGRESS_RETRY_AFTER: u64 = 1;
+
+/// The result of a successful command.
 #[derive(Clone, Debug)]
 pub struct CommandOutput {
-    /// HTTP status: 201 when something was made, else 200.
+    /// HTTP status: 201 when a resource was created, else 200.
     pub status: u16,
-    /// The state of the resource, the member `status` of the answer.
+    /// The state of the resource, sent as the field `status`.
     pub state: &'static str,
-    /// The member that holds the resource's id: `orderId`.
+    /// The field that holds the resource's id: `orderId`.
     pub id_member: &'static str,
     /// The resource's id.
     pub id: String,
-    /// The resource's path; also its `Location` when it was made.
+    /// The resource's path; also its `Location` when it was created.
     pub path: String,
     /// The order that the command is about, where there is one.
     pub order_id: Option<String>,
@@ -28,7 +32,7 @@ pub struct CommandOutput {
 }
 
 impl CommandOutput {
-    /// What is recorded and sent.
+    /// The response to store and send.
     #[must_use]
     pub fn recorded(&self, operation_id: &str) -> StoredResponse {
         StoredResponse {
@@ -39,7 +43,7 @@ impl CommandOutput {
         }
     }
 
-    /// The JSON document of the answer.
+    /// The JSON body of the response.
     fn body(&self, operation_id: &str) -> String {
         let links = [("self", self.path.as_str().into()), ("operation", Json::Text(operation_path(operation_id)))];
         Json::object([
@@ -58,12 +62,12 @@ pub fn operation_path(operation_id: &str) -> String {
     format!("/v1/operations/{operation_id}")
 }
 
-/// Why a command was not carried out.
+/// Why a command did not succeed.
 #[derive(Debug)]
 pub enum CommandError {
-    /// A deterministic no of the rules: recorded and replayed like a success.
+    /// A business rule rejected it. The rejection is stored and replayed like a success.
     Rejected(Box<Problem>),
-    /// A failure of ours: everything is undone, and the key is free.
+    /// A database error. The transaction rolls back, and the key stays free.
     Db(DbError),
 }
 
@@ -74,8 +78,8 @@ impl From<Problem> for CommandError {
 }
 
 impl From<DbError> for CommandError {
-    fn from(fault: DbError) -> CommandError {
-        CommandError::Db(fault)
+    fn from(error: DbError) -> CommandError {
+        CommandError::Db(error)
     }
 }
 
@@ -85,21 +89,21 @@ impl From<diesel::result::Error> for CommandError {
     }
 }
 
-/// The bytes and headers that are recorded and sent, the first time and every time.
+/// A response as it is stored, and as it is sent the first time and on every replay.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredResponse {
     /// HTTP status code.
     pub status: u16,
     /// `Content-Type`.
     pub content_type: String,
-    /// `Location`, when something was made.
+    /// `Location`, if a resource was created.
     pub location: Option<String>,
     /// The body.
     pub body: String,
 }
 
 impl StoredResponse {
-    /// The refusal that was recorded, where it is one, with all that it says in its `detail`.
+    /// The stored rejection, if this is one, with all its messages joined in `detail`.
     #[must_use]
     pub fn refusal(&self) -> Option<Problem> {
         if self.status < 400 {
@@ -107,54 +111,64 @@ impl StoredResponse {
         }
         let body: Value = serde_json::from_str(&self.body).unwrap_or_default();
         let code = body["error"].as_str().and_then(Code::named).unwrap_or(Code::InternalError);
-        let faults = body["details"].as_array().into_iter().flatten().filter_map(|fault| fault["message"].as_str());
-        let words: Vec<&str> = body["detail"].as_str().into_iter().chain(faults).collect();
+        let violations = body["details"].as_array().into_iter().flatten().filter_map(|item| item["message"].as_str());
+        let words: Vec<&str> = body["detail"].as_str().into_iter().chain(violations).collect();
         Some(Problem::new(code, words.join(" ")))
     }
 }
 
-/// What a client is told about its command.
+/// The result of submitting a request with an idempotency key.
 #[derive(Clone, Debug)]
 pub enum Outcome {
-    /// This very call carried the command out, or was refused by the rules.
+    /// This request executed the command, which succeeded or was rejected.
     First {
-        /// What was recorded.
+        /// The stored response.
         recorded: StoredResponse,
-        /// The end of the replay window, as of now.
+        /// The end of the response TTL. It moves on while the operation is not final.
         expires: db::Timestamp,
-        /// Whether the rules said no.
+        /// Whether the command was rejected.
         refused: bool,
     },
-    /// The recorded answer of an earlier call.
+    /// An earlier request with the same payload executed the command.
     Replay {
-        /// What was recorded.
+        /// The stored response.
         recorded: StoredResponse,
-        /// The end of the replay window, as of now.
+        /// The end of the response TTL. It moves on while the operation is not final.
         expires: db::Timestamp,
-        /// How much of the replay window is left.
+        /// The remaining TTL.
         left: Duration,
     },
-    /// The key stands for another request.
+    /// The key was used with a different payload.
     Conflict(Box<Problem>),
-    /// The key is spent: the answer is no longer kept.
+    /// The key was used with this payload, but the response has passed its TTL.
     Expired(Box<Problem>),
-    /// A rival works on this key, and did not come to an end in time.
+    /// A concurrent request still held the key when the wait ended.
     InProgress {
-        /// The operation that the key stands for.
+        /// The operation of this key.
         operation_id: String,
     },
 }
 
 impl Outcome {
-    /// The recorded answer, for callers inside this program.
+    /// The stored response, for callers other than the HTTP API.
     ///
     /// # Errors
-    /// The problem where nothing was recorded for this request; 503 while a rival is in progress.
+    /// The 409 for a conflict, an expired key or a request in progress.
     pub fn recorded(self) -> Result<StoredResponse, Problem> {
         match self {
             Outcome::First { recorded, .. } | Outcome::Replay { recorded, .. } => Ok(recorded),
             Outcome::Conflict(problem) | Outcome::Expired(problem) => Err(*problem),
-            Outcome::InProgress { .. } => Err(Problem::unavailable("The same command is being carried out.", 1)),
+            Outcome::InProgress { operation_id } => Err(in_progress(&operation_id)),
         }
+    }
+}
+
+/// 409 `IdempotencyKeyInProgress`. It is never stored, and the client retries with the same key.
+#[must_use]
+pub fn in_progress(operation_id: &str) -> Problem {
+    Problem {
+        after_seconds: Some(IN_PROGRESS_RETRY_AFTER),
+        links: Links::default().with("operation", operation_path(operation_id)),
+        ..Problem::new(Code::IdempotencyKeyInProgress, "Another request with this key is still being processed.")
     }
 }

@@ -1,7 +1,6 @@
 //! A command enqueues its messages in the same transaction as its other rows: if the command rolls back, nothing is sent.
 
 use std::fmt::Write as _;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use diesel::dsl::{count_star, min, sql};
 use diesel::prelude::*;
@@ -15,12 +14,13 @@ use crate::db::schema::outbox;
 use crate::db::{self, Db, DbError};
 use crate::erp::Notice;
 use crate::idempotency::operation;
-use crate::idempotency::{RequestContext, Retention, Tx};
+use crate::idempotency::{RequestContext, Retention};
 use crate::json::Json;
 use crate::on_db;
 use crate::order::rows::{self, FIRST_VERSION, OrderRow, reference};
 use crate::order::{Order, Status};
 use crate::shop::delivery;
+use crate::tx::Tx;
 
 /// The command that causes a message.
 #[derive(Clone, Copy, Debug)]
@@ -35,15 +35,13 @@ pub struct Cause<'a> {
     pub now: db::Timestamp,
     /// `false` only after `erp set --kind none`: then no message is written for the ERP.
     pub has_erp: bool,
-    /// Counts the bytes of its messages.
-    pub written: &'a AtomicUsize,
 }
 
 /// The cause of the messages that a command leaves.
 #[must_use]
 pub fn cause<'a>(tx: &Tx<'a>) -> Cause<'a> {
-    let RequestContext { tenant_id, operation_id, trace_id, written, .. } = tx.call;
-    Cause { tenant_id, operation_id, trace_id, now: tx.now, has_erp: tx.has_erp, written }
+    let RequestContext { tenant_id, operation_id, trace_id, .. } = tx.call;
+    Cause { tenant_id, operation_id, trace_id, now: tx.now, has_erp: tx.has_erp }
 }
 
 /// Enqueues a message for the ERP about an order, behind those that wait already. `content` are the members that it adds. `false`, and
@@ -220,7 +218,6 @@ fn append(
         unknown_since: None,
         trace_id: cause.trace_id.to_owned(),
     };
-    cause.written.fetch_add(row.payload.len(), Ordering::Relaxed);
     db.insert(outbox::table, row)?;
     Ok(message_id)
 }
@@ -375,7 +372,6 @@ pub fn repeat(db: &mut Db, cause: Cause<'_>, message_id: &str) -> Result<(), DbE
         unknown_since: Some(cause.now),
         trace_id: cause.trace_id.to_owned(),
     };
-    cause.written.fetch_add(row.payload.len(), Ordering::Relaxed);
     db.insert(outbox::table, row)
 }
 

@@ -5,10 +5,11 @@ use super::{State, cause, enqueue, ordering};
 use crate::connection::Destination;
 use crate::db::DbError;
 use crate::erp::Notice;
+use crate::idempotency::RequestContext;
 use crate::idempotency::operation;
-use crate::idempotency::{RequestContext, Tx};
 use crate::order::rows::{self, Change, NewOrder, OrderRow};
 use crate::order::{Order, Status};
+use crate::tx::Tx;
 
 /// Hands `order` over in the place of the refused one, whose row is locked. `false` where the tenant has no ERP any more.
 pub fn hand_over(tx: &mut Tx<'_>, refused: &OrderRow, order: &Order) -> Result<bool, DbError> {
@@ -41,7 +42,5 @@ fn release_held_back(tx: &mut Tx<'_>, refused: &OrderRow) -> Result<(), DbError>
     let tenant_id = tx.call.tenant_id.as_str();
     crate::shop::delivery::let_payment_follow(tx.db, tenant_id, refused, tx.now)?;
     let released = enqueue::move_all(tx.db, (tenant_id, &refused.order_id), State::DeadLetter, State::Waiting)?;
-    // PostgreSQL writes each of these rows anew, and again with the next refusal.
-    tx.count(released.len() * 1024);
     operation::update(tx.db, (tenant_id, &released), (operation::Status::Processing, None), tx.call.retention, tx.now)
 }

@@ -9,12 +9,12 @@ use super::{Kind, State, refused};
 use crate::connection::Destination;
 use crate::db::schema::{operations, outbox};
 use crate::db::{self, Db, DbError};
-use crate::idempotency::Tx;
 use crate::idempotency::operation::Status;
 use crate::idempotency::response::{CommandError, CommandOutput, operation_path};
 use crate::on_db;
 use crate::order::rows::{self, OrderRow};
 use crate::problem::{Code, Links, Problem};
+use crate::tx::Tx;
 
 /// The path parameter that names the target.
 pub const OPERATION_ID: &str = "operationId";

@@ -82,9 +82,7 @@ pub fn hand_over_again(db: &mut Db, tenant_id: &str, order_id: &str, why: Why<'_
         let (Some(Standing::Over(message_id)), Status::Confirmed) = (standing, order.status) else { return Ok(false) };
         let operation_id = format!("op_{}", uuid::Uuid::new_v4().simple());
         let now = db.now()?;
-        let written = &0.into();
-        let cause =
-            Cause { tenant_id, operation_id: &operation_id, trace_id: why.trace_id, now, has_erp: true, written };
+        let cause = Cause { tenant_id, operation_id: &operation_id, trace_id: why.trace_id, now, has_erp: true };
         begin_operation(db, cause, order_id, why.who)?;
         messages::repeat(db, cause, &message_id)?;
         let change = Change { operation_id: Some(&operation_id), ..Change::default() };

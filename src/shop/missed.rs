@@ -12,8 +12,8 @@ use crate::db::schema::shops;
 use crate::db::{Db, DbError, Pool};
 use crate::on_db;
 
-/// From so many addresses on, only those of known shops are added: anybody can make one up.
-const MOST_UNKNOWN: usize = 100;
+/// A bound on memory: during a database outage, made-up addresses cannot be told from real ones.
+const MAX_PATHS: usize = 10_000;
 
 /// The shops that are to be asked, by their addresses, until the database takes that wish.
 #[derive(Debug, Default)]
@@ -30,10 +30,10 @@ impl Missed {
         let _ = tokio::time::timeout(Duration::from_secs(1), self.write(pool)).await;
     }
 
-    /// Adds the shop at this address. `is_known`: there is one.
-    pub fn add(&self, path: &str, is_known: bool) {
+    /// Adds the shop at this address, if there is one.
+    pub fn add(&self, path: &str) {
         let mut paths = self.paths();
-        if is_known || (paths.len() < MOST_UNKNOWN && uuid::Uuid::try_parse(path).is_ok()) {
+        if paths.len() < MAX_PATHS && uuid::Uuid::try_parse(path).is_ok() {
             paths.insert(path.to_owned());
         }
     }
@@ -51,7 +51,7 @@ impl Missed {
         if !waiting.is_empty() {
             for path in pool.run(move |db| without_failing(db, waiting)).await? {
                 lock(&self.once_well).remove(&path);
-                self.add(&path, true);
+                self.add(&path);
             }
         }
         let (all, paths) = (self.all.load(Ordering::Relaxed), self.paths().clone());
@@ -98,14 +98,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn strangers_neither_fill_the_memory_nor_keep_a_known_shop_out() {
+    fn made_up_addresses_take_bounded_memory() {
         let missed = Missed::default();
-        missed.add("no address", false);
+        missed.add("no address");
         assert!(missed.paths().is_empty());
-        for _ in 0..2 * MOST_UNKNOWN {
-            missed.add(&uuid::Uuid::new_v4().simple().to_string(), false);
+        for _ in 0..=MAX_PATHS {
+            missed.add(&uuid::Uuid::new_v4().simple().to_string());
         }
-        missed.add("known", true);
-        assert_eq!(missed.paths().len(), MOST_UNKNOWN + 1);
+        assert_eq!(missed.paths().len(), MAX_PATHS);
     }
 }

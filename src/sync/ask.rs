@@ -11,7 +11,6 @@ use crate::db::{self, DbError};
 use crate::erp::http::{Client, Response};
 use crate::erp::{Failure, retry_after};
 use crate::json::Json;
-use crate::quota::Quota;
 use crate::shop::woocommerce::api;
 use crate::shop::{self, Shop};
 
@@ -31,8 +30,6 @@ const MAX_WISH: Duration = Duration::from_hours(24);
 pub(super) struct Asker {
     client: Client,
     secrets: Secrets,
-    /// The bytes that the API of a shop may answer in a day. What is new in them is kept.
-    quota: Quota,
 }
 
 /// Why a shop did not tell what it was asked for.
@@ -78,9 +75,6 @@ pub enum NoAnswer {
         quoted(_0)
     )]
     Unreadable(String),
-    /// Its answers have used up the quota.
-    #[error("the shop has answered more bytes in a day than ORDERS_DAILY_QUOTA allows; it is asked again by itself")]
-    OverQuota,
     /// The database failed.
     #[error("{0}")]
     Db(#[from] DbError),
@@ -105,7 +99,7 @@ impl NoAnswer {
     /// How long to wait before the next look at a shop that has been failing for this long. `None`: the whole interval.
     pub(super) fn pause(&self, failing_for: Duration) -> Option<Duration> {
         match self {
-            NoAnswer::NoKey(_) | NoAnswer::OverQuota => None,
+            NoAnswer::NoKey(_) => None,
             // The outage is ours, and the webhooks of its time are lost.
             NoAnswer::Db(_) => Some(Duration::ZERO),
             // These pass, too, such as with the end of a deploy. But many tries may lock us out, so the pause doubles.
@@ -131,7 +125,7 @@ impl NoAnswer {
 impl Asker {
     pub(super) fn new(config: &Config) -> Asker {
         let client = Client::new(config.erp_timeout, config.erp_allow_private);
-        Asker { client, secrets: config.secrets.clone(), quota: Quota::per_day(config.daily_quota) }
+        Asker { client, secrets: config.secrets.clone() }
     }
 
     /// What the shop answers to a question.
@@ -164,16 +158,9 @@ impl Asker {
         bytes: usize,
     ) -> Result<(String, Option<db::Timestamp>), NoAnswer> {
         let (url, user, password) = self.way(shop, question)?;
-        self.quota.check((&shop.tenant_id, &shop.path)).map_err(|_| NoAnswer::OverQuota)?;
         let answer = self.client.send_with_consumer_key(("GET", url.clone(), None), (user, password), bytes).await?;
-        self.quota.charge((&shop.tenant_id, &shop.path), answer.body.len());
         let date = answer.date();
         Ok((read(&url, answer)?, date))
-    }
-
-    /// Counts the row of an order that is kept. An answer can name a new one in two bytes.
-    pub(super) fn charge_row(&self, shop: &Shop) {
-        self.quota.charge((&shop.tenant_id, &shop.path), 1024);
     }
 
     /// When the first note of an order was written; `None` where it has none.

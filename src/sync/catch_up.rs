@@ -138,7 +138,7 @@ async fn catch_up(pools: &Pools, asker: &Asker, shop: &Shop) -> Result<bool, NoA
             return Ok(false);
         }
         let found = i32::try_from(orders.len()).unwrap_or(i32::MAX);
-        let newest = keep_news(pools, asker, shop, since, orders).await?;
+        let newest = keep_news(pools, shop, since, orders).await?;
         if found < shop.page_size {
             // Small pages have done their work. An outage looks like a slow shop, and must not slow down all later looks.
             if shop.page_size < shop::MAX_PAGE {
@@ -167,17 +167,11 @@ async fn go_on_from(pools: &Pools, shop: &Shop, since: Timestamp, page_size: i32
 }
 
 /// Keeps those of the orders that say something new. Returns how new the newest is, or `since`.
-async fn keep_news(
-    pools: &Pools,
-    asker: &Asker,
-    shop: &Shop,
-    since: Timestamp,
-    orders: Vec<String>,
-) -> Result<Timestamp, DbError> {
+async fn keep_news(pools: &Pools, shop: &Shop, since: Timestamp, orders: Vec<String>) -> Result<Timestamp, DbError> {
     let (now, mut newest) = (time(pools).await?, since);
     // Each order takes its own turns at the pool, so that other tenants do not wait for a whole page.
     for body in orders {
-        let modified_at = keep_if_news(pools, asker, shop, body, now).await?;
+        let modified_at = keep_if_news(pools, shop, body, now).await?;
         // A date in the future does not mean that all before it was seen.
         if modified_at < now {
             newest = newest.max(modified_at);
@@ -188,13 +182,7 @@ async fn keep_news(
 }
 
 /// Keeps an order of a list if it says something new. Returns its date.
-async fn keep_if_news(
-    pools: &Pools,
-    asker: &Asker,
-    shop: &Shop,
-    body: String,
-    now: Timestamp,
-) -> Result<Timestamp, DbError> {
+async fn keep_if_news(pools: &Pools, shop: &Shop, body: String, now: Timestamp) -> Result<Timestamp, DbError> {
     let settings = Settings::read(&shop.settings).unwrap_or_default();
     let mut delivery = Delivery::new(shop, api::CHANGED, body, now);
     woocommerce::label(&mut delivery);
@@ -206,7 +194,6 @@ async fn keep_if_news(
     let modified_at = delivery.modified_at;
     // Not on a connection: to compare may take seconds, and would look like a database that hangs.
     if known.is_none_or(|known| is_news(&delivery, &known, &settings)) {
-        asker.charge_row(shop);
         let of_shop = shop.clone();
         pools.writes.run(move |db| keep(db, &of_shop, api::CHANGED, delivery.body)).await?;
     }
@@ -280,7 +267,7 @@ async fn read_again(pools: &Pools, asker: &Asker, shop: &Shop, ids: Vec<String>)
     }
     let answer = asker.ask(shop, &api::whole(&broken)).await?;
     for body in api::orders(&answer).ok_or_else(|| unreadable(&answer))? {
-        keep_if_news(pools, asker, shop, body, now).await?;
+        keep_if_news(pools, shop, body, now).await?;
     }
     Ok(())
 }

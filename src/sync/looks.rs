@@ -57,7 +57,7 @@ impl Look {
 impl Drop for Look {
     fn drop(&mut self) {
         if !self.has_ended {
-            self.own.wanted.add(&self.shop.path, true);
+            self.own.wanted.add(&self.shop.path);
         }
         self.own.under_way().remove(&self.name());
     }
@@ -81,7 +81,7 @@ impl Looks {
 
     /// Makes one shop due.
     pub(super) fn ask_soon(&self, shop: &Shop) {
-        self.own.wanted.add(&shop.path, true);
+        self.own.wanted.add(&shop.path);
     }
 
     /// Takes the shops whose time has come. Of several processes one does. A shop that is being asked stays due: that look may be

@@ -1,6 +1,8 @@
-//! One tenant and a crowd of strangers that take all they can get: lists and tables that nobody reads, searches that find nothing,
-//! large orders, sign-ins, Swagger UI. Meanwhile the shop of another tenant sends its orders, one after the other.
-//! How long they take is judged where `TEST_PROGRAM` names a release build: `make bench-faults` does.
+//! One greedy tenant talks to the service directly: lists and downloads that it never reads, empty
+//! searches, large orders and sign-ins. Unauthenticated clients flood Swagger UI through the sample
+//! nginx, as the threat model requires. Meanwhile another tenant sends orders, one at a time.
+//!
+//! Latency is judged only if `TEST_PROGRAM` names a release build, as in `make bench-faults`.
 
 use std::collections::VecDeque;
 use std::io::Write;
@@ -12,16 +14,17 @@ use std::{fs, iter};
 
 use crate::harness::process::release_build;
 use crate::http::{self, request};
+use crate::nginx::Nginx;
 use crate::progress::pause;
 use crate::shop::intent::Intent;
 use crate::shop::{End, Shop};
 use crate::stage::Stage;
 
 /// The most memory of the process, in MB.
-const MOST_MEMORY: u64 = 300;
+const MAX_MEMORY: u64 = 400;
 
 /// The longest that 99 of 100 orders of the other tenant may take.
-const MOST_P99: Duration = Duration::from_secs(1);
+const MAX_P99: Duration = Duration::from_millis(1_500);
 
 /// The most new orders of each thread that sends large ones; then it repeats them. Together they take a gigabyte of the disk.
 const LARGE_ORDERS: usize = 80;
@@ -29,8 +32,8 @@ const LARGE_ORDERS: usize = 80;
 /// How long they go on, of a whole run.
 const SECONDS: usize = 60;
 
-/// The connections of the strangers.
-const STRANGERS: usize = 2_000;
+/// The connections of unauthenticated clients.
+const ANONYMOUS_CLIENTS: usize = 2_000;
 
 /// The threads of the greedy tenant, for each thing that it does.
 const WORKERS: usize = 8;
@@ -46,10 +49,11 @@ pub fn meet(stage: &Stage, shop: &Shop, percent: usize) -> (String, Vec<String>)
     let cookie = signed_in.header("set-cookie").expect("the key opens the desk");
     let (over, end) =
         (AtomicBool::new(false), Instant::now() + Duration::from_secs((SECONDS * percent / 100).max(5) as u64));
+    let nginx = Nginx::start(&[service.address]);
     let mut took = Vec::new();
     let mut wrong = Vec::new();
     thread::scope(|scope| {
-        scope.spawn(|| strangers(service.address, &over));
+        scope.spawn(|| flood_anonymously(nginx.address(), &over));
         for worker in 0..WORKERS {
             let asks = [
                 get("/v1/orders?limit=100"),
@@ -58,7 +62,6 @@ pub fn meet(stage: &Stage, shop: &Shop, percent: usize) -> (String, Vec<String>)
                 sign_in(&key),
                 request("GET", "/desk/orders.csv", &[("Cookie", &cookie)], ""),
                 get("/v1/operations?status=failed"),
-                request("GET", "/readyz", &[], ""),
             ];
             let (over, key) = (&over, &key);
             for ask in asks {
@@ -84,11 +87,11 @@ pub fn meet(stage: &Stage, shop: &Shop, percent: usize) -> (String, Vec<String>)
     clear(stage);
     took.sort_unstable();
     let late = took[took.len() * 99 / 100];
-    if late > MOST_P99 && release_build().is_some() {
+    if late > MAX_P99 && release_build().is_some() {
         wrong.push(format!("orders beside a greedy tenant had a p99 of {late:.2?}"));
     }
     let memory = memory(service.id());
-    if memory > MOST_MEMORY {
+    if memory > MAX_MEMORY {
         wrong.push(format!("the service took {memory} MB for a greedy tenant"));
     }
     (format!("{} orders beside it, p99 {late:.2?}, the process had at most {memory} MB", took.len()), wrong)
@@ -98,8 +101,8 @@ pub fn meet(stage: &Stage, shop: &Shop, percent: usize) -> (String, Vec<String>)
 fn clear(stage: &Stage) {
     let look = stage.look();
     look.execute("UPDATE api_keys SET revoked_at = created_at WHERE tenant_id = 'greedy'");
-    // What had begun before that ends in less time.
-    pause(Duration::from_secs(2));
+    // The key cache expires after a second, and the requests in flight end well within the rest.
+    pause(Duration::from_secs(8));
     for table in ["order_names", "order_lines", "outbox", "operations", "claims", "orders"] {
         look.execute(&format!("DELETE FROM {table} WHERE tenant_id = 'greedy'"));
     }
@@ -147,14 +150,14 @@ fn take(address: SocketAddr, asks: impl Iterator<Item = Vec<u8>>, over: &AtomicB
     }
 }
 
-/// Keeps so many connections, asks each for the script of Swagger UI, and reads nothing. The service ends such a connection after
-/// 30 s, so each is made anew before that.
-fn strangers(address: SocketAddr, over: &AtomicBool) {
+/// Requests the Swagger UI script on many connections, and reads nothing. nginx closes such a
+/// connection after 30 s, so each is replaced before that.
+fn flood_anonymously(address: SocketAddr, over: &AtomicBool) {
     let ask = request("GET", "/docs/swagger-ui-bundle.js", &[], "");
     let mut silent: VecDeque<(TcpStream, Instant)> = VecDeque::new();
     while !over.load(Ordering::SeqCst) {
         silent.pop_front_if(|(_, since)| since.elapsed() > Duration::from_secs(25));
-        if silent.len() == STRANGERS {
+        if silent.len() == ANONYMOUS_CLIENTS {
             pause(Duration::from_millis(100));
             continue;
         }

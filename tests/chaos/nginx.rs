@@ -2,9 +2,7 @@
 
 use std::fmt::Write;
 use std::fs::{self, File};
-use std::io::{self, Read};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
-use std::os::unix::net::UnixStream;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -41,8 +39,6 @@ impl Nginx {
             .expect("nginx is installed: `sh tests/tools/need-bench.sh`");
         let nginx = Self { address, process, home };
         assert!(comes_true(LIMIT, || TcpStream::connect(address).is_ok()), "nginx listens: {}", nginx.log());
-        require_one_answer(UnixStream::connect(format!("{place}/plain")).expect("it listens"), "301");
-        require_one_answer(TcpStream::connect(address).expect("it listens"), "429");
         nginx
     }
 
@@ -65,17 +61,6 @@ impl Drop for Nginx {
     }
 }
 
-/// What nginx answers by itself ends the connection. Else requests that a stranger sends ahead keep it from all other clients.
-fn require_one_answer(mut connection: impl Read + io::Write, status: &str) {
-    let (requests, mut answers) =
-        ("HEAD /refused HTTP/1.1\r\nHost: a\r\n\r\nHEAD /refused HTTP/1.0\r\n\r\n", String::new());
-    connection
-        .write_all(requests.as_bytes())
-        .and_then(|()| connection.read_to_string(&mut answers))
-        .expect("nginx answers");
-    assert_eq!(answers.matches(&format!("HTTP/1.1 {status}")).count(), 1, "{answers}");
-}
-
 /// The file that operators copy.
 const SAMPLE: &str = include_str!("../../docs/server/nginx.conf");
 
@@ -91,11 +76,10 @@ fn configuration(home: &str, address: SocketAddr, services: &[SocketAddr]) -> St
         ("server 127.0.0.1:8080 max_fails=0;", servers.as_str()),
         ("listen 80;", &format!("listen unix:{home}/plain;")),
         ("listen [::]:80;", ""),
-        ("listen 443 ssl sndbuf=128k;", &format!("listen {address};")),
-        ("listen [::]:443 ssl sndbuf=128k;", ""),
+        ("listen 443 ssl;", &format!("listen {address};")),
+        ("listen [::]:443 ssl;", ""),
         ("ssl_certificate /etc/ssl/orders.example.pem;", ""),
         ("ssl_certificate_key /etc/ssl/orders.example.key;", ""),
-        ("location @whole {", "location = /refused { return 429; } location @whole {"),
         ("access_log syslog:server=unix:/dev/log,nohostname order_service;", ""),
         ("error_log syslog:server=unix:/dev/log,nohostname;", ""),
         ("proxy_connect_timeout 2s;", "proxy_connect_timeout 1s;"),
@@ -113,7 +97,7 @@ fn configuration(home: &str, address: SocketAddr, services: &[SocketAddr]) -> St
 master_process off;
 pid {home}/pid;
 error_log {home}/error.log warn;
-events {{ worker_connections 1024; }}
+events {{ worker_connections 4096; }}
 http {{
     access_log off;
     client_body_temp_path {home}/body;

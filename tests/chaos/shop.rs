@@ -192,13 +192,11 @@ enum Verdict {
 fn judge(answer: Option<&Message>) -> Verdict {
     let Some(message) = answer else { return Verdict::Again { after: Duration::ZERO, unavailable: false } };
     let status = message.status();
-    match message.header("idempotent-replayed").as_deref() {
-        Some(replayed) if status != 202 => {
-            return Verdict::Recorded { answer: recorded(message), replayed: replayed == "true" };
-        }
-        _ => {}
+    if let Some(replayed) = message.header("idempotent-replayed") {
+        return Verdict::Recorded { answer: recorded(message), replayed: replayed == "true" };
     }
-    if matches!(status, 202 | 408 | 425 | 429 | 500..=599) {
+    let is_in_progress = status == 409 && message.body().contains(r#""error":"IdempotencyKeyInProgress""#);
+    if is_in_progress || matches!(status, 408 | 425 | 429 | 500..=599) {
         let seconds = message.header("retry-after").and_then(|seconds| seconds.parse().ok()).unwrap_or(0);
         return Verdict::Again { after: Duration::from_secs(seconds), unavailable: status >= 500 };
     }

@@ -7,6 +7,5 @@ mod faults;
 pub mod json_input;
 mod operations;
 mod order_of_checks;
-mod overload;
 pub mod rights;
 mod wire;

@@ -67,8 +67,9 @@ on_both_databases! {
             other.get("/v1/orders").await.expect(200);
         }
         world.database().execute(
-            "UPDATE api_keys SET revoked_at = created_at WHERE client_id = 'shop'; \
-             UPDATE operations SET status = 'succeeded', updated_at = '2099-01-01 00:00:00'",
+            "UPDATE api_keys SET revoked_at = created_at WHERE client_id = 'shop'");
+        crate::harness::wait::caches_expire().await;
+        world.database().execute("UPDATE operations SET status = 'succeeded', updated_at = '2099-01-01 00:00:00'",
         );
         waits.await.expect("the request ends").expect(401);
     }

@@ -8,11 +8,13 @@ use crate::harness::database::Database;
 use crate::harness::http::Caller;
 use crate::harness::orders::{Tally, smallest};
 use crate::harness::settings::config;
+use crate::harness::wait::caches_expire;
 use crate::harness::world::{CLIENT, TENANT, World, on_both_databases};
 
 /// Gives every API key of the usual client these scopes, as an operator does who changes a right.
-fn grant(world: &World, scopes: &str) {
+async fn grant(world: &World, scopes: &str) {
     world.database().execute(&format!("UPDATE api_keys SET scopes = '{scopes}' WHERE client_id = '{CLIENT}'"));
+    caches_expire().await;
 }
 
 /// Revokes an API key as the command line does.
@@ -49,28 +51,6 @@ on_both_databases! {
         assert_eq!(Tally::of(world.database()), Tally::orders(2));
     }
 
-    async fn a_client_that_has_used_its_quota_leaves_nothing_more_and_stops_no_other(world: World) {
-        world.restart(&[("ORDERS_DAILY_QUOTA", "1")]).await;
-        let (greedy, other) = (world.caller(TENANT, "greedy", &["orders:write", "messages:write"]), world.shop());
-        let mut large = smallest();
-        large["customer"] = serde_json::json!({"email": "eva@example.com"});
-        large["items"] = vec![serde_json::json!({"sku": "A", "name": "x".repeat(250), "qty": 1}); 1000].into();
-        let first = greedy.post("/v1/orders", "one", &large).await.expect(201);
-        for _ in 0..5 {
-            assert_eq!(greedy.post("/v1/orders", "one", &large).await.body, first.body, "a replay costs nothing");
-        }
-        // A few bytes ask for a mail that names every line.
-        let mail = serde_json::json!({"orderId": first.json()["orderId"], "template": "order-confirmation"});
-        for key in ["1", "2"] {
-            greedy.post("/v1/messages", key, &mail).await.expect(201);
-        }
-        let before = world.database().everything();
-        let refused = greedy.post("/v1/messages", "3", &mail).await.expect(429);
-        assert_eq!((refused.error().as_str(), world.database().everything()), ("RateLimited", before));
-        assert!(refused.header("retry-after").is_some() && refused.text().contains("ORDERS_DAILY_QUOTA"));
-        other.post("/v1/orders", "one", &smallest()).await.expect(201);
-    }
-
     async fn a_revoked_key_uses_up_nothing_that_its_client_has(world: World) {
         world.restart(&[("ORDERS_RATE_LIMIT", "5")]).await;
         let (stolen, new) = (world.shop(), world.shop());
@@ -94,14 +74,25 @@ on_both_databases! {
         assert_eq!(Tally::of(world.database()), Tally::orders(1));
     }
 
+    async fn a_cached_api_key_is_not_used_after_its_ttl_even_if_it_cannot_be_checked(world: World) {
+        let shop = world.shop();
+        shop.post("/v1/orders", "one", &smallest()).await.expect(201);
+        world.database().execute("ALTER TABLE api_keys RENAME TO unavailable");
+        caches_expire().await;
+        shop.post("/v1/orders", "one", &smallest()).await.expect(503);
+        shop.get("/v1/orders").await.expect(503);
+        world.database().execute("ALTER TABLE unavailable RENAME TO api_keys");
+        shop.post("/v1/orders", "one", &smallest()).await.expect(201);
+    }
+
     async fn a_replay_needs_the_right_that_the_first_call_had(world: World) {
         let shop = world.shop();
         let first = shop.post("/v1/orders", "one", &smallest()).await.expect(201);
-        grant(&world, "orders:read");
+        grant(&world, "orders:read").await;
         let refused = shop.post("/v1/orders", "one", &smallest()).await.expect(403);
         assert_eq!(refused.error(), "Forbidden");
         assert!(!refused.text().contains("ord_") && !refused.text().contains("op_"), "{}", refused.text());
-        grant(&world, "orders:read,orders:write");
+        grant(&world, "orders:read,orders:write").await;
         let replay = shop.post("/v1/orders", "one", &smallest()).await.expect(201);
         assert_eq!((replay.header("idempotent-replayed"), &replay.body), (Some("true"), &first.body));
         assert_eq!(Tally::of(world.database()), Tally::orders(1));
@@ -112,10 +103,10 @@ on_both_databases! {
         let nobody = shop.with_api_key(Some("osk_0000".to_owned()));
         let stranger = nobody.post("/v1/orders", "one", &smallest()).await.expect(401);
         assert_eq!(stranger.header("www-authenticate"), Some("Bearer realm=\"orders\""));
-        grant(&world, "orders:read");
+        grant(&world, "orders:read").await;
         shop.post("/v1/orders", "one", &smallest()).await.expect(403);
         assert_eq!(Tally::of(world.database()), Tally::default());
-        grant(&world, "orders:write");
+        grant(&world, "orders:write").await;
         let first = shop.post("/v1/orders", "one", &smallest()).await.expect(201);
         assert_eq!(first.header("idempotent-replayed"), Some("false"));
     }

@@ -155,6 +155,29 @@ on_both_databases! {
         assert_eq!(world.rows("SELECT trace_id FROM operations"), [json!({"trace_id": trace})]);
     }
 
+    async fn an_optional_body_may_be_sent_as_http_libraries_send_none(world: World) {
+        let shop = world.shop();
+        let bodies = [("", "application/x-www-form-urlencoded"), ("", "text/plain;charset=UTF-8"), ("null", "application/json")];
+        for (number, (body, media_type)) in bodies.into_iter().enumerate() {
+            let key = format!("key-{number}");
+            let order = shop.post("/v1/orders", &key, &smallest()).await.expect(201).json();
+            let path = format!("{}/cancel", order["links"]["self"].as_str().expect("a path"));
+            let request = shop.request(Method::POST, &path).header("Idempotency-Key", &key);
+            let first = send(request.header("Content-Type", media_type).body(body)).await.expect(200);
+            assert_eq!(shop.post(&path, &key, &json!({})).await.expect(200).body, first.body, "{media_type}");
+        }
+    }
+
+    async fn an_idle_connection_is_reused_and_closed_after_the_keep_alive(world: World) {
+        world.restart(&[("ORDERS_KEEP_ALIVE", "3s")]).await;
+        let mut connection = world.raw();
+        for _ in 0..2 {
+            connection.send(&Head::new("GET", "/healthz").bytes());
+            assert_eq!(connection.answer().status, Some(200));
+        }
+        assert_eq!(connection.answer().status, None);
+    }
+
     async fn wrong_paths_and_methods_are_problems(world: World) {
         let shop = world.shop();
         let nowhere = shop.post("/v1/nothing", "k1", &json!({})).await.expect(404);

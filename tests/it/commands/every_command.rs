@@ -255,7 +255,7 @@ on_postgres! {
             let names = prepare(recipe, &client, world.database()).await;
             let rival = Rival::claims(world.database(), spec.name, spec.name);
             let request = || request(&client, &recipe.call, &names, Some(spec.name)).header("Prefer", "wait=0");
-            let pending = send(request()).await.expect(202);
+            let pending = send(request().header("Prefer", "respond-async")).await.expect(202);
             let id = operation_id(TENANT, CLIENT, spec.name, spec.name);
             assert_eq!(pending.json()["status"], "processing", "{}", spec.name);
             assert_eq!(pending.json()["operationId"], id, "{}", spec.name);

@@ -50,24 +50,6 @@ on_both_databases! {
         assert_eq!(world.count("shipments"), 3);
     }
 
-    async fn each_write_of_a_large_shipment_counts_against_the_quota_however_small_the_body(world: World) {
-        world.restart(&[("ORDERS_DAILY_QUOTA", "1")]).await;
-        let items: Vec<Value> = (0..1_000).map(|line| json!({"lineId": format!("{line:064}"), "sku": "A", "qty": 1})).collect();
-        let order = world.shop().post("/v1/orders", "o1", &with(&json!({"items": items}))).await.expect(201).json();
-        let (warehouse, order_id) = (warehouse(&world), order["orderId"].as_str().expect("an id"));
-        let made = ship(&warehouse, "s1", order_id, "OUT/1", &json!([])).await.expect(201).json();
-        let path = made["links"]["self"].as_str().expect("a path");
-        let put = async |number: String| {
-            send(warehouse.command(Method::PUT, path, &number, &json!({"trackingNumber": number}))).await
-        };
-        let stored = || world.rows("SELECT document FROM shipments")[0]["document"].as_str().expect("a text").to_owned();
-        for number in 0..(1 << 20) / stored().len() {
-            put(number.to_string()).await.expect(200);
-        }
-        let before = stored();
-        assert_eq!((put("more".into()).await.expect(429).error().as_str(), stored()), ("RateLimited", before));
-    }
-
     async fn an_order_has_at_most_a_hundred_shipments_and_tells_what_is_open(world: World) {
         let (warehouse, order_id, gram) = (warehouse(&world), order(&world).await, json!([{"lineId": "b", "qty": "0.001"}]));
         for number in (1..100).map(|number| number.to_string()) {

@@ -1,5 +1,5 @@
-//! A rival of another process holds the key: how long the others wait, and what they hear when it takes too long, when it
-//! commits and when it rolls back. Only PostgreSQL lets somebody else hold one row.
+//! Another process holds the key: how long a retry waits, and what it gets when the holder is slow,
+//! commits or rolls back. Only PostgreSQL lets a test hold a single row.
 
 use actix_web::rt;
 use futures_util::future::join_all;
@@ -12,6 +12,7 @@ use crate::api::rights::revoke;
 use crate::harness::http::{Answer, Caller, send};
 use crate::harness::orders::{Tally, smallest, with};
 use crate::harness::rival::{Rival, until_waiting};
+use crate::harness::wait::caches_expire;
 use crate::harness::world::{CLIENT, TENANT, World, on_postgres};
 
 const CREATE: &str = "orders.create";
@@ -31,15 +32,15 @@ fn post_held_meanwhile(caller: &Caller) -> rt::task::JoinHandle<Answer> {
     rt::spawn(async move { post_held(&caller, None).await })
 }
 
-/// Says that `answer` is the 202 of the key `held`, whole, and returns the path of the operation.
+/// Asserts the 409 for the key `held`, and returns the path of the operation.
 fn is_in_progress(answer: &Answer) -> String {
-    let id = operation_id(TENANT, CLIENT, CREATE, "held");
-    let link = format!("/v1/operations/{id}");
-    assert_eq!(answer.status, 202, "{}", answer.text());
-    assert_eq!(answer.json(), json!({"status": "processing", "operationId": id, "links": {"operation": link}}));
+    let link = format!("/v1/operations/{}", operation_id(TENANT, CLIENT, CREATE, "held"));
+    assert_eq!((answer.status.as_u16(), answer.error().as_str()), (409, "IdempotencyKeyInProgress"));
+    let problem = answer.json();
+    assert_eq!(problem["links"], json!({"operation": link}));
+    assert_eq!(problem["retry"], json!({"advised": true, "sameKey": true, "afterSeconds": 1}));
+    assert_eq!(problem["idempotencyKey"], "held");
     assert_eq!(answer.header("retry-after"), Some("1"));
-    assert_eq!(answer.header("idempotency-key"), Some("held"));
-    assert_eq!(answer.header("content-type"), Some("application/json"));
     assert_eq!(answer.header("idempotent-replayed"), None);
     link
 }
@@ -54,7 +55,7 @@ fn is_unavailable(answer: &Answer) {
 }
 
 on_postgres! {
-    async fn the_one_that_asks_and_those_behind_it_hear_that_the_key_is_at_work(world: World) {
+    async fn every_retry_gets_409_while_the_key_is_held(world: World) {
         world.restart(&[("ORDERS_WAIT_LIMIT", "3s")]).await;
         let shop = world.shop();
         let rival = Rival::claims(world.database(), CREATE, "held");
@@ -84,13 +85,29 @@ on_postgres! {
         for (wished, applied) in [(0, "wait=0"), (1, "wait=1"), (60, "wait=1")] {
             let answer = post_held(&shop, Some(wished)).await;
             is_in_progress(&answer);
-            assert_eq!(answer.header("preference-applied"), Some(applied));
+            let request = shop.command(Method::POST, "/v1/orders", "held", &smallest());
+            let accepted = send(request.header("Prefer", format!("respond-async, wait={wished}"))).await.expect(202);
+            assert_eq!(accepted.header("preference-applied"), Some(format!("{applied}, respond-async").as_str()));
         }
         rival.roll_back();
         let answer = post_held(&shop, Some(0)).await.expect(201);
         assert_eq!(answer.header("preference-applied"), Some("wait=0"));
         let replay = post_held(&shop, Some(0)).await.expect(201);
         assert_eq!((replay.header("idempotent-replayed"), &replay.body), (Some("true"), &answer.body));
+    }
+
+    async fn only_a_client_that_prefers_respond_async_gets_202(world: World) {
+        let shop = world.shop();
+        let post = || send(shop.command(Method::POST, "/v1/orders", "held", &smallest()).header("Prefer", "respond-async, wait=0"));
+        let rival = Rival::claims(world.database(), CREATE, "held");
+        let link = is_in_progress(&post_held(&shop, Some(0)).await);
+        let accepted = post().await.expect(202);
+        let id = operation_id(TENANT, CLIENT, CREATE, "held");
+        assert_eq!(accepted.json(), json!({"status": "processing", "operationId": id, "links": {"operation": link}}));
+        assert_eq!((accepted.header("retry-after"), accepted.header("idempotency-key")), (Some("1"), Some("held")));
+        rival.roll_back();
+        // Neither response was stored, and a free key executes whatever the preference.
+        assert_eq!(post().await.expect(201).header("idempotent-replayed"), Some("false"));
     }
 
     async fn after_a_rollback_of_the_holder_the_waiter_executes(world: World) {
@@ -139,7 +156,7 @@ on_postgres! {
     /// would wait for longer than a test does.
     async fn who_may_not_ask_hears_nothing_of_a_key_in_use(world: World) {
         world.restart(&[("ORDERS_WAIT_LIMIT", "60s")]).await;
-        for (locked, in_use) in [("claims", 503), ("outbox", 202)] {
+        for locked in ["claims", "outbox"] {
             let caller = || world.caller(TENANT, locked, &["orders:write"]);
             let (shop, revoked) = (caller(), caller());
             // Whose API key it is, this process has to know already. Otherwise it asks the database first.
@@ -148,10 +165,11 @@ on_postgres! {
             let rival = Rival::begin(world.database(), &format!("LOCK TABLE {locked} IN SHARE MODE"));
             let first = post_held_meanwhile(&shop);
             until_waiting(world.database(), 1).await;
-            assert_eq!(post_held(&shop, Some(0)).await.status, in_use, "{locked}");
+            assert_eq!(post_held(&shop, Some(0)).await.error(), "IdempotencyKeyInProgress", "{locked}");
             revoke(world.database(), &revoked);
             assert_eq!(post_held(&revoked, None).await.expect(401).error(), "Unauthenticated");
             world.database().execute("UPDATE api_keys SET scopes = 'orders:read'");
+            caches_expire().await;
             let refused = post_held(&shop, None).await.expect(403);
             assert!(refused.error() == "Forbidden" && !refused.text().contains("op_"), "{}", refused.text());
             rival.roll_back();
@@ -198,7 +216,6 @@ on_postgres! {
         let rival = Rival::claims(world.database(), CREATE, "held");
         let waiter = post_held_meanwhile(&shop);
         until_waiting(world.database(), 1).await;
-        is_unavailable(&post_held(&shop, Some(0)).await);
         is_unavailable(&shop.post("/v1/orders", "free", &smallest()).await);
         rival.roll_back();
         waiter.await.expect("the request ends").expect(201);

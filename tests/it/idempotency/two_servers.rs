@@ -42,7 +42,7 @@ on_postgres! {
         let answers = join_all((0..100).map(|number| callers[number % 2].post("/v1/orders", "one", &order))).await;
         for answer in &answers {
             // On a busy machine a rival may hear that the key is at work; nobody may hear of a fault.
-            assert!(answer.status == 201 || answer.status == 202, "{}", answer.text());
+            assert!(answer.status == 201 || answer.error() == "IdempotencyKeyInProgress", "{}", answer.text());
         }
         let settled = join_all((0..100).map(|number| callers[number % 2].post("/v1/orders", "one", &order))).await;
         let made = answers.iter().chain(&settled).filter(|answer| answer.status == 201);
@@ -61,7 +61,7 @@ on_postgres! {
         let second = post_meanwhile(&shop.at(two.address()), "one");
         until_waiting(world.database(), 2).await;
         let impatient = shop.at(world.address()).command(Method::POST, "/v1/orders", "one", &smallest());
-        let pending = send(impatient.header("Prefer", "wait=0")).await.expect(202);
+        let pending = send(impatient.header("Prefer", "respond-async, wait=0")).await.expect(202);
         hold.roll_back();
 
         let first = first.await.expect("it ends").expect("it is answered").expect(201);
@@ -124,7 +124,7 @@ on_both_databases! {
             Dialect::Sqlite => until_written(&database).await,
         }
         let rival = client.command(Method::POST, "/v1/orders", "one", &smallest()).header("Prefer", "wait=1");
-        let rival = send(rival).await.expect(202);
+        let rival = send(rival.header("Prefer", "respond-async")).await.expect(202);
         assert_eq!(rival.json()["status"], json!("processing"));
         assert_eq!(rival.header("preference-applied"), Some("wait=1"));
         if let Some(hold) = hold {

@@ -1,7 +1,5 @@
 //! An order that the ERP refused is work for people until somebody decides: each way out, and what it leaves.
 
-use std::time::Duration;
-
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -9,7 +7,6 @@ use super::stuck::list;
 use crate::harness::erp::{FakeErp, Step};
 use crate::harness::http::{Answer, Caller, send};
 use crate::harness::relay::{HandRelay, create, operation, order, shop_with};
-use crate::harness::wait::eventually;
 use crate::harness::world::{World, on_both_databases};
 
 /// An order that the ERP refused, with a payment that waits for it: the order, its operation, and that of the payment.
@@ -76,31 +73,6 @@ on_both_databases! {
         assert_eq!(list(&shop).await, Vec::<Value>::new());
         let after = operation(&shop, &refused).await;
         assert_eq!((&after["error"], &after["completedAt"]), (&before["error"], &before["completedAt"]), "a final state never changes");
-        assert_eq!(world.count("interventions"), 2);
-    }
-
-    async fn each_message_that_a_retry_sets_free_counts_against_the_quota(world: World) {
-        world.restart(&[("ORDERS_DAILY_QUOTA", "1")]).await;
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
-        let (shop, _, mut operation_id, _) = refused(&world, &erp, &relay).await;
-        world.database().execute(
-            "WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 600) \
-             INSERT INTO outbox (tenant_id, message_id, operation_id, kind, order_id, position, state, payload, created_at) \
-             SELECT tenant_id, 'msg_' || n, 'op_' || n, kind, order_id, position, state, payload, created_at \
-             FROM outbox, numbers WHERE kind = 'payment.received'",
-        );
-        for _ in 0..2 {
-            erp.script(&[Step::Status(422)]);
-            let again = decide(&shop, &operation_id, "retry", json!({})).await.expect(200).json();
-            operation_id = again["operationId"].as_str().expect("an id").to_owned();
-            // A round may do nothing but postpone payments.
-            let is_refused = async || {
-                relay.step().await;
-                (world.count("orders WHERE status = 'rejected'") == 1).then_some(())
-            };
-            eventually(Duration::from_mins(1), "the ERP's refusal", is_refused).await;
-        }
-        assert_eq!(decide(&shop, &operation_id, "retry", json!({})).await.expect(429).error(), "RateLimited");
         assert_eq!(world.count("interventions"), 2);
     }
 

@@ -251,7 +251,7 @@ fn postgres_answers_while_a_cleaner_is_slow() {
         // The forgotten key itself is the one thing that has to wait, as long as its client wants, and then hears the truth.
         let request = shop.request(reqwest::Method::POST, "/v1/orders").header("Idempotency-Key", "old");
         let waiting = crate::harness::http::send(request.header("Prefer", "wait=1").json(&order(Some("old")))).await;
-        assert_eq!(waiting.expect(202).json()["status"], "processing");
+        assert_eq!(waiting.expect(409).error(), "IdempotencyKeyInProgress");
 
         sql_query("ROLLBACK").execute(conn).expect("a transaction ends");
         assert_eq!(shop.post("/v1/orders", "old", &order(Some("old"))).await.expect(409).error(), "DuplicateOrder");

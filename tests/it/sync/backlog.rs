@@ -8,13 +8,10 @@ use diesel::sql_types::BigInt;
 use order_service::db::Db;
 use order_service::shop::delivery::{self, DeliveryState, Processed};
 use order_service::shop::{self, Shop};
-use serde_json::json;
 
-use super::catch_up::{Api, KEY, connect};
 use crate::harness::database::Dialect;
 use crate::harness::relay::create;
-use crate::harness::scripted::Scripted;
-use crate::harness::woocommerce::{CHANNEL, Capture, SECRET, Woo, inbox};
+use crate::harness::woocommerce::{CHANNEL, Capture, Woo};
 use crate::harness::world::{TENANT, World, on_both_databases, on_postgres};
 use crate::outbox::plans::assert_by_index;
 use crate::retention::plans::{PLAN_OF, plan, statements_of};
@@ -128,19 +125,6 @@ on_both_databases! {
         let plan = plan(world.database(), &asked[0]).concat();
         let has = |steps: &[&str]| steps.iter().filter(|step| plan.contains(*step)).count();
         assert_eq!((has(&["deliveries_told"]), has(&["Sort", "TEMP B-TREE", "Seq Scan", "Join"])), (1, 0), "{plan}");
-    }
-
-    async fn each_order_that_a_shops_api_names_counts_against_its_quota(world: World) {
-        let api = Scripted::<Api>::start();
-        connect(&world, &api).await;
-        let inbox = inbox(&world, &[SECRET, KEY, ("ORDERS_DAILY_QUOTA", "1")]);
-        let order = |id: u32, bytes| json!({"id": id, "date_modified_gmt": "2026-12-17T07:00:00", "padding": "x".repeat(bytes)});
-        for orders in [vec![order(1, 900_000)], (2..500).map(|id| order(id, 0)).collect()] {
-            api.with(|api| api.orders = orders);
-            world.database().execute("UPDATE shops SET next_look_at = '2000-01-01 00:00:00'");
-            inbox.look().await.expect("the database works");
-        }
-        assert_eq!((world.count("deliveries"), world.count("shops WHERE catch_up_fault LIKE '%ORDERS_DAILY_QUOTA%'")), (201, 1));
     }
 
     async fn a_refusal_by_the_erp_reads_only_the_deliveries_of_its_order(world: World) {

@@ -172,19 +172,6 @@ on_both_databases! {
         assert_eq!(world.count("shops WHERE catch_up_fault LIKE '%404%'"), 1);
     }
 
-    async fn the_answers_of_a_shop_have_a_quota(world: World) {
-        let api = Scripted::<Api>::start();
-        connect(&world, &api).await;
-        let inbox = inbox(&world, &[SECRET, KEY, ("ORDERS_DAILY_QUOTA", "1")]);
-        for number in [1, 2, 3] {
-            api.with(|api| api.orders = vec![order(number, "2026-12-17T07:00:00")]);
-            api.with(|api| api.orders[0]["padding"] = json!("x".repeat(600_000)));
-            world.database().execute("UPDATE shops SET next_look_at = '2000-01-01 00:00:00'");
-            inbox.look().await.expect("the database works");
-        }
-        assert_eq!((world.count("deliveries"), world.count("shops WHERE catch_up_fault LIKE '%ORDERS_DAILY_QUOTA%'")), (2, 1));
-    }
-
     async fn a_payment_that_looks_older_than_its_order_is_asked_about(world: World) {
         let api = Scripted::<Api>::start();
         let shop = connect(&world, &api).await;

@@ -196,18 +196,6 @@ on_both_databases! {
         }
     }
 
-    async fn an_erp_that_has_used_its_quota_gets_no_more_commands_recorded(world: World) {
-        let odoo = FakeOdoo::start();
-        let shop = connect(&world, &odoo);
-        for id in 1..=11 {
-            sell(&world, &shop, id).await;
-            // The first parcel holds all goods, so the others are refused.
-            odoo.with(|odoo| odoo.changed.push(sale(id, "sale", &[("customer", "JD1", [2.0, 1.0, 0.5]); 100])));
-        }
-        poll_erps(&world, &relay_config(world.database(), &[("ORDERS_DAILY_QUOTA", "1")])).await;
-        assert_eq!(world.count("connections WHERE poll_fault LIKE '%ORDERS_DAILY_QUOTA%'"), 1);
-    }
-
     async fn a_missing_right_is_shown_stops_no_order_and_loses_no_parcel(world: World) {
         let odoo = FakeOdoo::start();
         let shop = connect(&world, &odoo);

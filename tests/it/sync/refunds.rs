@@ -27,21 +27,6 @@ pub(super) fn leave_to_people(world: &World) {
 }
 
 on_both_databases! {
-    async fn the_rows_of_a_shops_refunds_count_against_its_quota(world: World) {
-        let api = Scripted::<Api>::start();
-        let shop = catch_up::connect(&world, &api).await;
-        let refunds: Value = (1..=20).map(|id| json!({"id": id, "total": "-0.01"})).collect();
-        for id in 1..=40 {
-            api.script(&format!("/wp-json/wc/v3/orders/{id}/refunds"), &[Say::Page(503)]);
-            shop.send_order(&order("23a", json!({"id": id, "refunds": refunds}))).await;
-        }
-        let inbox = inbox(&world, &[SECRET, catch_up::KEY, ("ORDERS_DAILY_QUOTA", "1")]);
-        inbox.run_once().await.expect("the database works");
-        let (orders, waiting) = (world.count("orders"), world.count("deliveries WHERE state = 'waiting'"));
-        assert!(orders > 10 && waiting > 0, "{orders} orders, and {waiting} deliveries wait");
-        assert_eq!(world.count("deliveries WHERE topic = 'refund'"), 20 * (40 - waiting));
-    }
-
     async fn a_refund_waits_for_its_lines_and_reaches_the_erp_once(world: World) {
         let api = Scripted::<Api>::start();
         let shop = catch_up::connect(&world, &api).await;

@@ -8,7 +8,6 @@ use serde_json::json;
 
 use super::catch_up::{Api, connect, is_asked_soon};
 use crate::harness::database::Dialect;
-use crate::harness::http::send;
 use crate::harness::process;
 use crate::harness::relay::relay_config;
 use crate::harness::scripted::Scripted;
@@ -63,17 +62,6 @@ on_both_databases! {
         assert_eq!(world.count("shops WHERE webhook_fault IS NOT NULL AND catch_up_fault IS NULL"), 1, "no look would find it again");
         connect(&world, &Scripted::<Api>::start()).await;
         assert_eq!(world.count("shops WHERE webhook_fault IS NULL"), 1);
-    }
-
-    async fn only_what_a_shop_has_signed_uses_its_quota(world: World) {
-        let shop = Woo::connect(&world, &[]).await;
-        world.restart(&[SECRET, ("ORDERS_DAILY_QUOTA", "1")]).await;
-        let (service, large) = (world.stranger(), Capture::signed("coupon.created", &json!("x".repeat(600_000))));
-        let forged = Capture { body: vec![b' '; 600_000], ..large.clone() };
-        for (capture, status) in [(&forged, 401), (&forged, 401), (&large, 200), (&large, 200), (&large, 429)] {
-            send(capture.request(&service, &shop.path)).await.expect(status);
-        }
-        assert_eq!(world.count("deliveries"), 2);
     }
 
     async fn a_body_that_cannot_be_stored_as_it_is_does_not_grow(world: World) {

@@ -5,26 +5,27 @@ use super::{Fault, Rule, Scope};
 
 /// Every room and its height. A room uses rooms below it and itself; rooms of one height do not know each other.
 const HEIGHTS: &[(&str, u8)] = &[
-    ("main", 17),
-    ("cli", 16),
-    ("app", 15),
+    ("main", 18),
+    ("cli", 17),
+    ("app", 16),
     // It answers by the same means as the API, and tells the same.
-    ("desk", 14),
-    ("api", 13),
-    ("sync", 13),
-    ("retention", 13),
-    ("collector", 13),
+    ("desk", 15),
+    ("api", 14),
+    ("sync", 14),
+    ("retention", 14),
+    ("collector", 14),
     // Tries the keys of every command.
-    ("search", 12),
-    ("commands", 11),
-    ("reconcile", 10),
+    ("search", 13),
+    ("commands", 12),
+    ("reconcile", 11),
     // What forgets a key and what erases a customer: both know the two rooms below them.
-    ("key_expiry", 10),
-    ("erase", 10),
+    ("key_expiry", 11),
+    ("erase", 11),
     // What the edge and the desk tell of an order.
-    ("history", 10),
+    ("history", 11),
     // What the end of a message does to its order ends the operation, too.
-    ("outbox", 9),
+    ("outbox", 10),
+    ("tx", 9),
     ("idempotency", 8),
     ("connectors", 7),
     ("shop", 7),
@@ -36,13 +37,12 @@ const HEIGHTS: &[(&str, u8)] = &[
     ("message", 5),
     ("order", 4),
     ("api_key", 4),
+    ("limits", 4),
     ("db", 3),
     ("logging", 3),
     ("config", 2),
     ("metrics", 2),
     ("worker", 2),
-    ("share", 2),
-    ("quota", 2),
     ("precondition", 2),
     ("problem", 1),
 ];

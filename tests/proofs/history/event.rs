@@ -52,7 +52,7 @@ pub enum Heard {
     Duplicate(Answer),
     /// 409 `IdempotencyKeyConflict`.
     Conflict,
-    /// 202.
+    /// 409 `IdempotencyKeyInProgress`.
     InProgress,
     /// The orders of an identity.
     Orders(Vec<String>),

@@ -224,7 +224,7 @@ async fn heard(ask: &Ask, response: Response) -> Option<Heard> {
     Some(match (ask, status, document["error"].as_str().unwrap_or("")) {
         (_, 503, "ServiceUnavailable") => return None,
         (Ask::Create { .. }, 201, _) => Heard::Made(answer()),
-        (Ask::Create { .. }, 202, _) => Heard::InProgress,
+        (Ask::Create { .. }, 409, "IdempotencyKeyInProgress") => Heard::InProgress,
         (Ask::Create { .. }, 409, "DuplicateOrder") => Heard::Duplicate(answer()),
         (Ask::Create { .. }, 409, "IdempotencyKeyConflict") => Heard::Conflict,
         (Ask::List { .. }, 200, _) => Heard::Orders(ids("orders")),

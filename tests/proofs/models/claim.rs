@@ -14,13 +14,13 @@ mod steps;
 /// One way to build the protocol wrongly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Flaw {
-    /// `claim::look_up` decides whether the key is taken: no unique constraint does.
+    /// A SELECT decides whether the key is taken: no unique constraint does.
     LooksThenInserts,
     /// The effects commit before the answer is recorded.
     CommitsBeforeTheReply,
     /// A refusal is answered, and rolled back.
     ForgetsRefusals,
-    /// `Claim::answer` replays before it compares the fingerprint.
+    /// `replay_or_conflict` replays before it compares the fingerprint.
     AnswersWithoutComparing,
     /// The cleaner removes the key that it saw, without another look at its time.
     CleansWhatItSaw,
@@ -128,11 +128,11 @@ struct Execution {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Phase {
     Unsent,
-    /// It is about to look for an earlier claim; with so many tries left.
-    LookingUp(u8),
-    /// It found none, and is about to insert its own.
+    /// About to insert its claim, with this many attempts left.
     Inserting(u8),
-    /// What it found is past the key memory.
+    /// The key was taken; about to load the earlier claim.
+    Loading(u8),
+    /// The earlier claim is past its retention, or has vanished.
     Forgetting(u8),
     Claimed,
     Executed(Outcome),
@@ -152,11 +152,11 @@ enum Told {
     Replay(Execution, Age),
     Conflict,
     Expired,
-    /// 202: the key is at work.
+    /// 409: the key is in progress.
     InProgress,
     /// 503: nothing happened, the key is free.
     Unavailable,
-    /// 500: a claim could neither be made nor found.
+    /// 503: a claim could neither be made nor found.
     Bug,
     /// The connection broke.
     Nothing,
@@ -175,19 +175,19 @@ enum Cleaner {
 /// The steps. Between any two of them anything else may happen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Action {
-    /// A request arrives: `command::run`.
+    /// A request arrives: `idempotency::run`.
     Begin(usize),
-    /// `claim::look_up`: a statement reads what is committed now.
-    LookUp(usize),
-    /// The transaction begins with `claim::insert`, which does nothing on a conflict; then the call begins anew.
+    /// The transaction begins with `claim::try_insert`, which does nothing on a conflict.
     Insert(usize),
+    /// `claim::load`: a separate statement, which reads what is committed by then.
+    Load(usize),
     /// `key_expiry::forget_key`, a transaction of its own: it compares the time in the statement that deletes.
     Forget(usize),
     /// A rival held the key for longer than the call may wait.
     GiveUp(usize),
     /// `Command::execute`.
     Execute(usize),
-    /// `claim::record`.
+    /// `Claim::save_response`.
     Record(usize),
     /// COMMIT.
     Commit(usize),

@@ -110,6 +110,9 @@ pub(super) fn cases(guarded: bool) -> Vec<Claim> {
             let claimed = |holder| matches!(holder, Holder::Call(call) if state.calls[call] == Phase::Claimed);
             state.memories > 0 && state.claim.is_none() && state.lock.is_some_and(claimed)
         }),
+        ("a claim vanishes between insert and load", |_, state| {
+            state.claim.is_none() && state.calls.iter().any(|phase| matches!(phase, Phase::Loading(_)))
+        }),
         ("a call waits for the cleaner", |_, state| {
             state.lock == Some(Holder::Cleaner) && state.calls.iter().any(|phase| matches!(phase, Phase::Forgetting(_)))
         }),

@@ -6,7 +6,7 @@ use super::{
     Action, Age, Body, Cleaner, Execution, Flaw, Holder, Outcome, Phase, Protocol, Recorded, State, Told, properties,
 };
 
-/// How often a call tries to make or find a claim: `TRIES` of `command`.
+/// How often a call tries to make or find a claim: `MAX_ATTEMPTS` of `commands::submit`.
 const TRIES: u8 = 3;
 
 impl Model for Protocol {
@@ -55,8 +55,8 @@ impl Model for Protocol {
     fn next_state(&self, state: &State, action: Action) -> Option<State> {
         let mut next = state.clone();
         match action {
-            Action::Begin(call) => next.calls[call] = Phase::LookingUp(TRIES),
-            Action::LookUp(call) => self.look_up(&mut next, call)?,
+            Action::Begin(call) => next.calls[call] = Phase::Inserting(TRIES),
+            Action::Load(call) => self.load(&mut next, call)?,
             Action::Insert(call) => self.insert(&mut next, call)?,
             Action::Forget(call) => next.forget(call)?,
             Action::GiveUp(call) => next.calls[call] = Phase::Answering(Told::InProgress),
@@ -113,7 +113,7 @@ impl Protocol {
         let waits = |action| if is_free { action } else { Action::GiveUp(call) };
         match state.calls[call] {
             Phase::Unsent | Phase::Ended(_) => return,
-            Phase::LookingUp(_) => actions.push(Action::LookUp(call)),
+            Phase::Loading(_) => actions.push(Action::Load(call)),
             Phase::Inserting(_) => actions.push(waits(Action::Insert(call))),
             Phase::Forgetting(_) => actions.push(waits(Action::Forget(call))),
             Phase::Claimed => actions.push(Action::Execute(call)),
@@ -147,32 +147,28 @@ impl Protocol {
 
     fn insert(&self, state: &mut State, call: usize) -> Option<()> {
         let Phase::Inserting(tries) = state.calls[call] else { return None };
-        if self.has(Flaw::LooksThenInserts) {
-            state.calls[call] = Phase::Claimed;
-            return Some(());
-        }
         state.calls[call] = match state.claim {
+            Some(_) => Phase::Loading(tries),
+            None if self.has(Flaw::LooksThenInserts) => Phase::Claimed,
             None => {
                 state.lock = Some(Holder::Call(call));
                 Phase::Claimed
             }
-            Some(_) if tries > 1 => Phase::LookingUp(tries - 1),
-            Some(_) => Phase::Answering(Told::Bug),
         };
         Some(())
     }
 
-    fn look_up(&self, state: &mut State, call: usize) -> Option<()> {
-        let Phase::LookingUp(tries) = state.calls[call] else { return None };
+    fn load(&self, state: &mut State, call: usize) -> Option<()> {
+        let Phase::Loading(tries) = state.calls[call] else { return None };
         state.calls[call] = match state.claim.zip(state.result) {
-            None => Phase::Inserting(tries),
-            Some((_, result)) if result.age == Age::Forgotten => Phase::Forgetting(tries),
-            Some((body, result)) => Phase::Answering(self.told(call, body, result)),
+            Some((body, result)) if result.age != Age::Forgotten => Phase::Answering(self.told(call, body, result)),
+            _ if tries > 1 => Phase::Forgetting(tries - 1),
+            _ => Phase::Answering(Told::Bug),
         };
         Some(())
     }
 
-    /// `Claim::answer`.
+    /// `ExistingClaim::replay_or_conflict`.
     fn told(&self, call: usize, body: Body, result: Recorded) -> Told {
         if body != self.calls[call].body && !self.has(Flaw::AnswersWithoutComparing) {
             return Told::Conflict;

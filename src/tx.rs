@@ -1,0 +1,42 @@
+//! The transaction as a command sees it, after its idempotency key has been claimed.
+
+use std::time::Duration;
+
+use crate::db::{Db, DbError, Timestamp};
+use crate::idempotency::RequestContext;
+
+/// The lock timeout for rows that commands share, such as an order or the stock of a SKU.
+const ROW_LOCK_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A shorter lock timeout could expire while a healthy transaction still holds the row.
+const MIN_ROW_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The open transaction of a command.
+#[allow(missing_debug_implementations, reason = "Diesel connections do not implement Debug")]
+pub struct Tx<'a> {
+    /// The connection, inside the transaction.
+    pub db: &'a mut Db,
+    /// The request that claimed the key.
+    pub call: &'a RequestContext,
+    /// The database time of the claim. Every row that the command writes carries it.
+    pub now: Timestamp,
+    /// The current lock timeout. It starts as the client's wait for its key, which may be zero.
+    pub lock_wait: Duration,
+    /// `false` only after `erp set --kind none`, when no ERP messages are written. A tenant without
+    /// any ERP connection has `true`: its messages wait in the outbox.
+    pub has_erp: bool,
+    /// Whether an earlier attempt failed on a unique constraint. Commands skip their duplicate
+    /// check until then, because nearly every order is new.
+    pub already_exists: bool,
+}
+
+impl Tx<'_> {
+    /// Raises the lock timeout before locking a shared row. Sends nothing if it is long enough.
+    pub fn extend_lock_timeout(&mut self) -> Result<(), DbError> {
+        if self.lock_wait < MIN_ROW_LOCK_TIMEOUT {
+            self.db.wait_for_locks(ROW_LOCK_TIMEOUT)?;
+            self.lock_wait = ROW_LOCK_TIMEOUT;
+        }
+        Ok(())
+    }
+}
