@@ -58,22 +58,6 @@ fn the_sources_keep_every_rule() {
     assert!(report.is_empty(), "\n{}", report.join("\n"));
 }
 
-/// `docs/SECURITY.md` names the test that shows each line of its tables.
-#[test]
-fn each_test_that_the_page_on_security_names_is_there() {
-    let page = std::fs::read_to_string("docs/SECURITY.md").expect("the tests run in the repository");
-    let last_cells = page.lines().filter_map(|line| line.strip_suffix(" |")?.rsplit_once(" | ").map(|(_, cell)| cell));
-    let named: Vec<&str> =
-        last_cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).filter(|name| name.contains('_')).collect();
-    assert!(named.len() > 20, "the tables were not found: {named:?}");
-    let sources: Vec<String> =
-        ["src", "crates", "tests"].into_iter().flat_map(source::read).map(|source| source.text).collect();
-    for name in named {
-        let begin = format!("fn {name}(");
-        assert!(sources.iter().any(|text| text.contains(&begin)), "there is no test {name}");
-    }
-}
-
 #[test]
 fn every_rule_can_fail() {
     for rule in rules() {

@@ -172,7 +172,7 @@ on_both_databases! {
         world.restart(&[("ORDERS_KEEP_ALIVE", "3s")]).await;
         let mut connection = world.raw();
         for _ in 0..2 {
-            connection.send(&Head::new("GET", "/healthz").bytes());
+            connection.send(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n");
             assert_eq!(connection.answer().status, Some(200));
         }
         assert_eq!(connection.answer().status, None);
