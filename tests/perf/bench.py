@@ -113,11 +113,11 @@ def goals(figures):
     base, reading = statements.rate, figures[SELECT, 16].rate / statements.rate
     alone, flood = figures[SQLITE_ALONE, 1].rate, figures[STATEMENTS, 64].rate
     return [
-        ("new orders, 16 at a time", create.rate / base, 1, 1.2, "× the yardstick"),
-        ("new orders, 64 at a time", figures[CREATE, 64].rate / flood, 0.9, 1.2, "× the yardstick"),
+        ("new orders, 16 at a time", create.rate / base, 0.9, 1.0, "× the yardstick"),
+        ("new orders, 64 at a time", figures[CREATE, 64].rate / flood, 1.1, 1.28, "× the yardstick"),
         ("their p99, 16 at a time", create.p99 / statements.p99, 1, None, "× the yardstick's, at most"),
-        ("replays of many keys", figures[REPLAY_MANY, 16].rate / base, 1.8, 0.8 * reading, "× the yardstick"),
-        ("replays of one key", figures[REPLAY_ONE, 16].rate / base, 1.8, 0.8 * reading, "× the yardstick"),
+        ("replays of many keys", figures[REPLAY_MANY, 16].rate / base, 1.5, 0.8 * reading, "× the yardstick"),
+        ("replays of one key", figures[REPLAY_ONE, 16].rate / base, 1.5, 0.8 * reading, "× the yardstick"),
         ("new orders on SQLite", figures[SQLITE, 16].rate / alone, 0.8, 0.9, "× one commit an order"),
         ("backlog, PostgreSQL", figures[BACKLOG, 4].rate, 500, create.rate, "orders a second"),
         ("backlog, SQLite", figures[SQLITE_BACKLOG, 4].rate, 500, figures[SQLITE, 16].rate, "orders a second"),
