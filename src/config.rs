@@ -85,12 +85,6 @@ pub struct Config {
     #[arg(env = "ORDERS_RATE_LIMIT", default_value = "0", value_parser = integer(0_u32, 100_000))]
     pub rate_limit: u32,
 
-    /// MiB per day that each client, shop and ERP may write through this process, so that none can
-    /// fill the disk; 0 means no limit. A typical order counts 2 to 5 KiB, a replay nothing. Excess
-    /// requests get 429 with `Retry-After`. The quota refills evenly, and resets on restart.
-    #[arg(env = "ORDERS_DAILY_QUOTA", default_value = "10000", value_parser = integer(0_u32, 1_000_000))]
-    pub daily_quota: u32,
-
     /// Origins that may call the API from a browser (CORS).
     #[arg(env = "ORDERS_CORS_ORIGINS", default_value = "*", value_parser = parse::cors_origins)]
     pub cors_origins: CorsOrigins,

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use super::{ConfigError, SECRET_PREFIX, names};
 
 /// Former settings. They cause a warning, so that they do not prevent the start after an upgrade.
-const RETIRED: &[&str] = &["ORDERS_CLEANER_BATCH", "ORDERS_WORKERS"];
+const RETIRED: &[&str] = &["ORDERS_CLEANER_BATCH", "ORDERS_DAILY_QUOTA", "ORDERS_WORKERS"];
 
 /// The variables of `.env`, overridden by those of the environment. The file is read into a map,
 /// because modifying the process environment is not thread-safe.
