@@ -114,10 +114,10 @@ on_both_databases! {
             refused.json()["details"],
             json!([
                 {"pointer": "/items/1/qty", "code": "NotAvailable",
-                    "message": "2 of this SKU is available, 2.5 is asked for."},
+                    "message": "2 of this SKU is available, 2.5 was requested."},
                 {"pointer": "/items/2/sku", "code": "UnknownSku", "message": "There is no stock of this SKU."},
                 {"pointer": "/items/3/qty", "code": "NotAvailable",
-                    "message": "2 of this SKU is available, 2.5 is asked for."},
+                    "message": "2 of this SKU is available, 2.5 was requested."},
             ])
         );
         assert_eq!((world.count("reservations"), world.count("reservation_lines")), (0, 0));
