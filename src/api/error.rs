@@ -1,4 +1,4 @@
-//! Problems on their way out: from a [`Problem`] to the bytes of an HTTP answer (RFC 9457).
+//! Turns a [`Problem`] into an HTTP response (RFC 9457).
 
 use std::fmt;
 
@@ -12,26 +12,26 @@ use crate::api::trace_id::TraceId;
 use crate::db::DbError;
 use crate::problem::{Code, Problem};
 
-/// The media type of every problem.
+/// The media type of every error response.
 pub const PROBLEM_JSON: &str = "application/problem+json";
 
-/// The answer to `request` that says `problem`; `idempotency_key` is the valid key that the request came with, if any.
+/// The response for `problem`. `idempotency_key` is the request's key, if it had a valid one.
 pub fn problem_response(request: &HttpRequest, problem: &Problem, idempotency_key: Option<&str>) -> HttpResponse {
     write(problem, TraceId::of(request).as_str(), idempotency_key)
 }
 
-/// What the client is told of a fault of ours; the fault itself is logged.
-pub fn problem_of(request: &HttpRequest, fault: &DbError) -> Problem {
-    fault.problem(TraceId::of(request).as_str())
+/// Logs a database error, and returns the problem that the client may see.
+pub fn problem_of(request: &HttpRequest, error: &DbError) -> Problem {
+    error.problem(TraceId::of(request).as_str())
 }
 
-/// A problem as an error of actix, so that handlers and extractors can use `?`. The trace middleware fills in the trace id,
-/// which is known to the request and not to the error.
+/// A [`Problem`] as an actix error, so that handlers and extractors can use `?`. The trace
+/// middleware fills in the trace id.
 #[derive(Debug)]
 pub struct ApiError {
-    /// What is said.
+    /// The error to send.
     pub problem: Problem,
-    /// The valid key that the request came with, if any.
+    /// The request's idempotency key, if it had a valid one.
     pub idempotency_key: Option<String>,
 }
 
@@ -57,29 +57,28 @@ impl ResponseError for ApiError {
     }
 }
 
-/// The answer to a request that ended with `error`. An error that is not ours is one of actix or of a crate beside it: of
-/// its text only that about the client's own input is shown, the rest is logged.
+/// The response for any actix error. The text of a foreign error is shown only if it is about the
+/// client's input; otherwise it is logged.
 pub(super) fn error_response(error: &Error, trace_id: &TraceId) -> HttpResponse {
-    if let Some(ours) = error.as_error::<ApiError>() {
-        return write(&ours.problem, trace_id.as_str(), ours.idempotency_key.as_deref());
+    if let Some(api_error) = error.as_error::<ApiError>() {
+        return write(&api_error.problem, trace_id.as_str(), api_error.idempotency_key.as_deref());
     }
     let status = error.as_response_error().status_code();
     let problem = match status.as_u16() {
-        404 => Problem::new(Code::RouteNotFound, "No resource of this service has this path."),
+        404 => Problem::new(Code::RouteNotFound, "No route matches this path."),
         408 => Problem::new(Code::RequestTimeout, "The request did not arrive in time."),
         413 => Problem::new(Code::PayloadTooLarge, "The body is larger than this path allows."),
-        415 => Problem::new(Code::UnsupportedMediaType, "The media type is not one that this path reads."),
+        415 => Problem::new(Code::UnsupportedMediaType, "The media type is not supported on this path."),
         400..500 => Problem::new(Code::MalformedRequest, error.to_string()),
         _ => {
             log::error!(target: "order_service::fault", trace_id:%, error:%; "internal error");
-            Problem::new(Code::InternalError, "The service failed in a way that it did not expect.")
+            Problem::new(Code::InternalError, "An unexpected error occurred.")
         }
     };
     write(&problem, trace_id.as_str(), None)
 }
 
-/// Gives an answer that was made from an error its final form, with the trace id. Other headers that it bears, such as
-/// those of CORS, stay.
+/// Rebuilds an error response with the trace id, and keeps its other headers, such as CORS.
 pub(super) fn finish_error<B: MessageBody + 'static>(
     response: ServiceResponse<B>,
     trace_id: &TraceId,
@@ -147,13 +146,13 @@ mod tests {
     }
 
     #[actix_web::test]
-    async fn only_a_401_asks_for_credentials() {
+    async fn only_unauthenticated_has_a_bearer_challenge() {
         let request = TestRequest::default().to_http_request();
         for entry in CATALOGUE {
             let response = problem_response(&request, &Problem::new(entry.code, "x"), None);
             assert_eq!(response.status().as_u16(), entry.status);
-            let asks = header(&response, "www-authenticate");
-            assert_eq!(asks, (entry.code == Code::Unauthenticated).then_some(r#"Bearer realm="orders""#));
+            let challenge = header(&response, "www-authenticate");
+            assert_eq!(challenge, (entry.code == Code::Unauthenticated).then_some(r#"Bearer realm="orders""#));
         }
     }
 }

@@ -1,5 +1,5 @@
-//! By this middleware each request gets a trace id (W3C Trace Context), one line in the log, and an answer even when
-//! its handler panics.
+//! Middleware that gives each request a trace id (W3C Trace Context), an access log entry, and a
+//! response even if its handler panics.
 
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
@@ -17,15 +17,15 @@ use crate::api::error::{self, ApiError};
 use crate::api::trace_id::TraceId;
 use crate::problem::{Code, Problem};
 
-/// The header that tells the trace id of the present request, on every answer.
+/// The response header with the request's trace id.
 pub const X_TRACE_ID: HeaderName = HeaderName::from_static("x-trace-id");
 
-/// The middleware. It puts the [`TraceId`] and the `RequestNotes` into the extensions of the request, gives errors their
-/// final form, and logs and counts the request. The metrics are those in the app's data, where there are any.
+/// Adds the [`TraceId`] and the `RequestNotes` to the request's extensions, puts the trace id into
+/// error responses, and logs and counts the request.
 ///
 /// # Errors
-/// A panic, or an error of another middleware, as an error that holds the finished answer: by then the request is gone,
-/// and an answer without its request is an error to actix.
+/// After a panic or another middleware's error, the request has been consumed. actix then needs the
+/// finished response wrapped in an error.
 pub async fn middleware(
     request: ServiceRequest,
     next: Next<impl MessageBody + 'static>,
@@ -39,7 +39,7 @@ pub async fn middleware(
     let error = match ended {
         Ok(Ok(response)) => {
             let mut response = error::finish_error(response, &trace_id);
-            mark(response.headers_mut(), &trace_id);
+            set_trace_header(response.headers_mut(), &trace_id);
             line.finish(response.status().as_u16(), response.request().match_pattern().as_deref());
             return Ok(response);
         }
@@ -47,12 +47,12 @@ pub async fn middleware(
         Err(panic) => panicked(&*panic, &trace_id),
     };
     let mut response = error::error_response(&error, &trace_id);
-    mark(response.headers_mut(), &trace_id);
+    set_trace_header(response.headers_mut(), &trace_id);
     line.finish(response.status().as_u16(), None);
     Err(without_request(error, response))
 }
 
-fn mark(headers: &mut HeaderMap, trace_id: &TraceId) {
+fn set_trace_header(headers: &mut HeaderMap, trace_id: &TraceId) {
     headers
         .insert(X_TRACE_ID, HeaderValue::from_str(trace_id.as_str()).expect("hexadecimal digits are a header value"));
 }
@@ -61,12 +61,12 @@ fn without_request(error: Error, response: HttpResponse) -> Error {
     InternalError::from_response(error, response).into()
 }
 
-/// Logs a panic where its trace is still known; the client learns only that it was ours.
+/// Logs a panic with its trace id. The client sees only `InternalError`.
 fn panicked(panic: &(dyn Any + Send), trace_id: &TraceId) -> Error {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no text");
     log::error!(target: "order_service::fault", trace_id:%, panic = text; "handler panicked");
-    let problem = Problem::new(Code::InternalError, "The service failed in a way that it did not expect.");
+    let problem = Problem::new(Code::InternalError, "An unexpected error occurred.");
     ApiError::from(problem).into()
 }
 

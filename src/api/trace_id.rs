@@ -1,4 +1,4 @@
-//! The id under which a request is found in every log (W3C Trace Context).
+//! Trace ids (W3C Trace Context), which correlate a request across logs.
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ use uuid::Uuid;
 pub struct TraceId(String);
 
 impl TraceId {
-    /// What stands where there is no trace: the id that the specification calls invalid.
+    /// The placeholder for a missing trace: the id that the specification defines as invalid.
     pub(super) const NONE: &str = "00000000000000000000000000000000";
 
     /// The trace id of this request, as the middleware put it there.
@@ -32,7 +32,8 @@ impl TraceId {
         &self.0
     }
 
-    /// The id of a valid `traceparent`; a header that is absent, repeated or not valid starts a new trace (section 4.3).
+    /// The id from a valid `traceparent`. A missing, repeated or invalid header starts a new trace
+    /// (section 4.3).
     pub(super) fn from_headers(headers: &HeaderMap) -> TraceId {
         let mut values = headers.get_all("traceparent");
         let given = match (values.next(), values.next()) {
@@ -49,8 +50,8 @@ impl fmt::Display for TraceId {
     }
 }
 
-/// `version "-" trace-id "-" parent-id "-" flags`, in lower-case hexadecimal. Version `ff` is forbidden; a version above
-/// `00` may go on after another dash (section 3.2.4).
+/// Parses `version "-" trace-id "-" parent-id "-" flags` in lower-case hexadecimal. Version `ff` is
+/// forbidden, and versions above `00` may have more fields (section 3.2.4).
 fn trace_id_of(traceparent: &[u8]) -> Option<TraceId> {
     let (known, rest) = traceparent.split_at_checked(55)?;
     let text = str::from_utf8(known).ok()?;
@@ -75,7 +76,7 @@ mod tests {
     const PARENT: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 
     #[test]
-    fn only_a_valid_traceparent_names_a_trace() {
+    fn only_a_valid_traceparent_sets_the_trace_id() {
         let given = |text: &str| trace_id_of(text.as_bytes()).map(|id| id.as_str().to_owned());
         assert_eq!(given(PARENT).as_deref(), Some(TRACE));
         let future = format!("cc{}-what-the-future-holds", &PARENT[2..]);

@@ -1,5 +1,5 @@
-//! Clients that wait for an operation to change hold no connection and no thread: one task for the whole process asks the
-//! database for all of them at once. So a change by another process is seen, too.
+//! Long polling for operations. One task per process polls the database for all waiting clients, so
+//! they hold no connection or thread, and see changes made by other processes.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,41 +13,41 @@ use crate::db::schema::operations;
 use crate::db::{self, Db, DbError, Pool};
 use crate::on_db;
 
-/// How often the database is asked while anybody waits: the longest that a change stays unseen.
+/// The polling interval while any client waits.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// How long the others wait for a tenant whose connections are all busy. It is asked again with them.
-const ROUND: Duration = Duration::from_secs(1);
+/// The timeout of one polling round. Whatever it missed is checked in the next.
+const ROUND_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The most operations that one query asks for.
+/// The maximum number of operations per query.
 const BATCH: usize = 500;
 
-/// An operation: its tenant and its id.
-type Name = (String, String);
+/// A tenant id and an operation id.
+type OperationKey = (String, String);
 
-/// The operations that somebody waits for, each with the moment of its last known change.
+/// The operations that clients are waiting for, with their last known `updated_at`.
 #[derive(Clone, Debug, Default)]
 pub struct Watch {
-    watched: Arc<Mutex<HashMap<Name, watch::Sender<Option<db::Timestamp>>>>>,
-    /// Whether the process is asked to stop.
-    stops: Arc<watch::Sender<bool>>,
+    watched: Arc<Mutex<HashMap<OperationKey, watch::Sender<Option<db::Timestamp>>>>>,
+    /// Set at shutdown.
+    shutdown: Arc<watch::Sender<bool>>,
 }
 
 impl Watch {
-    /// Returns when the operation is seen to have changed after `seen`, or when the process is asked to stop. Bound it with a
-    /// time-out.
+    /// Returns once the operation's `updated_at` differs from `seen`, or at shutdown. The caller
+    /// must apply a timeout.
     pub async fn changed(&self, tenant_id: &str, operation_id: &str, seen: db::Timestamp) {
-        let (mut updates, mut stops) = (self.subscribe(tenant_id, operation_id), self.stops.subscribe());
-        // The senders live as long as this value; an error could only mean that nobody watches any more.
+        let (mut updates, mut shutdown) = (self.subscribe(tenant_id, operation_id), self.shutdown.subscribe());
+        // The senders live as long as `self`, so `wait_for` cannot fail.
         tokio::select! {
             _ = updates.wait_for(|updated_at| updated_at.is_some_and(|updated_at| updated_at != seen)) => {}
-            _ = stops.wait_for(|stops| *stops) => {}
+            _ = shutdown.wait_for(|shutdown| *shutdown) => {}
         }
     }
 
-    /// Ends every wait, now and from now on: a stop does not wait for clients.
+    /// Ends all current and future waits, so that long polls do not delay shutdown.
     pub fn stop(&self) {
-        self.stops.send_replace(true);
+        self.shutdown.send_replace(true);
     }
 
     fn subscribe(&self, tenant_id: &str, operation_id: &str) -> watch::Receiver<Option<db::Timestamp>> {
@@ -56,32 +56,33 @@ impl Watch {
         watched.entry(name).or_insert_with(|| watch::Sender::new(None)).subscribe()
     }
 
-    /// Asks the database from time to time for what is watched. Runs until it is dropped.
+    /// Polls the watched operations until the future is dropped.
     pub async fn run(self, pool: Pool) {
         let mut ticks = tokio::time::interval(INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
-            self.look_once(&pool).await;
+            self.poll_once(&pool).await;
         }
     }
 
-    /// Tells every waiting client what the database says now.
-    async fn look_once(&self, pool: &Pool) {
-        let look = async |(tenant_id, operation_ids): (String, Vec<String>)| {
+    /// Reads the watched operations once, and wakes the clients of those that changed.
+    async fn poll_once(&self, pool: &Pool) {
+        let poll_tenant = async |(tenant_id, operation_ids): (String, Vec<String>)| {
             for batch in operation_ids.chunks(BATCH) {
                 let (tenant, batch) = (tenant_id.clone(), batch.to_vec());
                 match pool.run(move |db| last_changes(db, &tenant, &batch)).await {
-                    Ok(changes) => self.tell(&tenant_id, changes),
-                    // The clients go on waiting; a client that reads the operation itself gets the fault.
-                    Err(fault) => log::warn!("watching operations: {fault}"),
+                    Ok(changes) => self.notify(&tenant_id, changes),
+                    // Clients keep waiting. They get the error themselves if it persists until
+                    // their final read.
+                    Err(error) => log::warn!("watching operations: {error}"),
                 }
             }
         };
-        let _ = tokio::time::timeout(ROUND, join_all(self.still_watched().into_iter().map(look))).await;
+        let _ = tokio::time::timeout(ROUND_TIMEOUT, join_all(self.still_watched().into_iter().map(poll_tenant))).await;
     }
 
-    /// Forgets what nobody waits for any more, and lists the rest by tenant.
+    /// Drops the operations without waiting clients, and groups the rest by tenant.
     fn still_watched(&self) -> HashMap<String, Vec<String>> {
         let mut watched = self.watched.lock().unwrap_or_else(PoisonError::into_inner);
         watched.retain(|_, sender| sender.receiver_count() > 0);
@@ -92,7 +93,7 @@ impl Watch {
         by_tenant
     }
 
-    fn tell(&self, tenant_id: &str, changes: Vec<(String, db::Timestamp)>) {
+    fn notify(&self, tenant_id: &str, changes: Vec<(String, db::Timestamp)>) {
         let watched = self.watched.lock().unwrap_or_else(PoisonError::into_inner);
         for (operation_id, updated_at) in changes {
             if let Some(sender) = watched.get(&(tenant_id.to_owned(), operation_id)) {
