@@ -52,40 +52,42 @@ pub const SPECS: &[Spec] = &[
     resolve_delivery::ResolveDelivery::SPEC,
 ];
 
-/// A request that changes state; one intent of the client.
+/// A request that changes state, executed at most once per idempotency key.
 pub trait Command: Sized + Send + 'static {
     /// The name, route, scope and body of the command.
     const SPEC: Spec;
 
-    /// Makes the command from what is asked for: path, preconditions and body. Pure: no clock, no database.
+    /// Builds the command from the path parameters, preconditions and body. It must be pure: no
+    /// clock and no database.
     ///
     /// # Errors
-    /// `InvalidRequest` lists all violations and is recorded under the key. Problems such as `PreconditionRequired` are returned before
-    /// the claim and never recorded.
+    /// `InvalidRequest` lists all violations and is stored under the key. Errors that are never
+    /// stored, such as `PreconditionRequired`, are returned before the claim.
     fn parse(intent: &Intent) -> Result<Self, Problem>;
 
-    /// Executes the command in the transaction that claimed the key. A command must refuse before it changes a row, because a refusal is
-    /// committed.
+    /// Executes the command in the transaction that claimed the key. A rejection is committed, so a
+    /// command must reject before it writes.
     ///
     /// # Errors
-    /// [`CommandError::Rejected`] is recorded. [`CommandError::Db`] rolls back everything, including the claim.
+    /// [`CommandError::Rejected`] is stored. [`CommandError::Db`] rolls back everything, including
+    /// the claim.
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError>;
 }
 
-/// Finds the order that a command is about, and keeps rivals from changing it until the transaction ends.
+/// Loads an order and locks it until the transaction ends.
 fn lock_order(tx: &mut Tx<'_>, order_id: &str) -> Result<OrderRow, CommandError> {
     tx.extend_lock_timeout()?;
     let order = rows::lock(tx.db, &tx.call.tenant_id, order_id)?;
     Ok(order.ok_or_else(rows::not_found)?)
 }
 
-/// For a command that a client can repeat without end, and that leaves a message each time. A cancel and each lease read all messages
-/// of an order, so they have a limit.
-fn require_room(tx: &mut Tx<'_>, OrderRow { order_id, .. }: &OrderRow) -> Result<(), CommandError> {
+/// Caps the outbox messages of an order, for commands that can add them without bound.
+/// Cancellations and leases read all of an order's messages.
+fn check_message_limit(tx: &mut Tx<'_>, OrderRow { order_id, .. }: &OrderRow) -> Result<(), CommandError> {
     const MAX_MESSAGES: i64 = 1_000;
     if outbox::count_of_order(tx.db, &tx.call.tenant_id, order_id)? >= MAX_MESSAGES {
         let detail = format!(
-            "The order has caused {MAX_MESSAGES} messages. Look for a client that repeats itself with new keys."
+            "The order has reached {MAX_MESSAGES} outbox messages. Check for a client that retries with new keys."
         );
         return Err(Problem::about_order(Code::OrderClosed, detail, order_id).into());
     }
@@ -119,7 +121,7 @@ pub enum Method {
 }
 
 impl Method {
-    /// The method as it stands in a request line, and in the fingerprint.
+    /// The method name, as used in the fingerprint.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {

@@ -1,5 +1,4 @@
-//! The line that is logged for each request, and the metrics that are counted with it: one line, whatever happens to the
-//! request, and in it nothing that a client could use to forge another line.
+//! The access log and request metrics. Every request gets exactly one entry, even if it is aborted.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -15,14 +14,13 @@ use crate::metrics::{CommandOutcome, Metrics};
 /// The target of the access log, for `RUST_LOG`.
 pub const ACCESS_LOG: &str = "order_service::access";
 
-/// The status in the log of a request that the client left before it was answered, or that a stop cut off. The number
-/// is the one of nginx; it is never sent.
+/// The logged status of a request that ended without a response, as in nginx. It is never sent.
 const ABANDONED: u16 = 499;
 
-/// The route of what no route matches; the path itself is the client's and is not logged.
+/// The logged route of an unmatched request. Its path is client input, and is not logged.
 const NO_ROUTE: &str = "none";
 
-/// What the handlers know about a request and the log line needs. It lives in the extensions of the request.
+/// What handlers add to the access log entry. It is stored in the request's extensions.
 #[derive(Clone, Debug, Default)]
 pub struct RequestNotes(Rc<RefCell<Notes>>);
 
@@ -36,36 +34,36 @@ struct Notes {
 }
 
 impl RequestNotes {
-    /// The notes of this request. Without the trace middleware they are kept nowhere.
+    /// The notes of this request. They are discarded if the trace middleware is not installed.
     pub fn of(request: &HttpRequest) -> RequestNotes {
         request.extensions().get::<RequestNotes>().cloned().unwrap_or_default()
     }
 
-    /// Who asks: the names or ids of the tenant and of its client.
+    /// Records the authenticated tenant and client.
     pub fn caller(&self, tenant: &str, client: &str) {
         let mut notes = self.0.borrow_mut();
         notes.tenant = Some(tenant.to_owned());
         notes.client = Some(client.to_owned());
     }
 
-    /// Which command it is, such as `orders.create`.
+    /// Records the command name, such as `orders.create`.
     pub fn command(&self, command: &'static str) {
         self.0.borrow_mut().command = Some(command);
     }
 
-    /// How the command ended. A command that was named and ended with a 5xx without an outcome is a fault.
+    /// Records the command's outcome. A 5xx without one counts as an internal error.
     pub fn outcome(&self, outcome: CommandOutcome) {
         self.0.borrow_mut().outcome = Some(outcome);
     }
 
-    /// How much was left of the replay window when the recorded answer was sent again.
+    /// Records how much of the TTL remained at a replay.
     pub fn replay(&self, left: Duration, window: Duration) {
         self.0.borrow_mut().replay = Some((left, window));
     }
 }
 
-/// The line of one request, begun with its head. When it is dropped before [`AccessLine::finish`] it is logged as that of
-/// an abandoned request.
+/// The access log entry of one request. If it is dropped before [`AccessLine::finish`], the request
+/// is logged as abandoned.
 pub(super) struct AccessLine {
     started: Instant,
     trace_id: TraceId,
@@ -82,7 +80,7 @@ impl AccessLine {
         AccessLine { started: Instant::now(), trace_id, method, notes, metrics, finished: false }
     }
 
-    /// Logs and counts the request; `route` is its template, `None` where no route matched.
+    /// Logs and counts the request. `route` is the route template, or `None` if none matched.
     pub(super) fn finish(mut self, status: u16, route: Option<&str>) {
         self.write(status, route.unwrap_or(NO_ROUTE));
     }
@@ -126,7 +124,7 @@ impl Drop for AccessLine {
     }
 }
 
-/// A client may invent methods without end, so that those that HTTP does not know share one name.
+/// Maps non-standard methods to one label, to bound the cardinality of the metrics.
 fn known_method(method: &Method) -> &'static str {
     let known = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
     known.into_iter().find(|known| *known == method.as_str()).unwrap_or("other")

@@ -1,4 +1,4 @@
-//! `/healthz`: the process is alive. `/readyz`: it can do its work.
+//! Liveness (`/healthz`) and readiness (`/readyz`) checks.
 
 use std::time::{Duration, Instant};
 
@@ -48,13 +48,16 @@ error_responses! {
     ReadinessErrors = Public + [ServiceUnavailable];
 }
 
-/// The looks at the database. A look writes, and anybody may ask, so one caller at a time begins one.
+/// The state of `/readyz`. A probe writes and the route is public, so concurrent requests share
+/// probes.
 #[derive(Default)]
 pub(super) struct Readiness {
-    /// When the last check began, and what it found. It answers all who asked before it began.
+    /// When the last check started, and its result. That result serves every request that arrived
+    /// before the start.
     last: Option<(Instant, Result<(), Problem>)>,
-    /// The looks that are under way, two at most. One connection may hang alone; but where every COMMIT hangs, more would take all.
-    looks: Vec<JoinHandle<Result<bool, DbError>>>,
+    /// At most two running probes. A second gets past one hung connection; more would exhaust the
+    /// pool if every COMMIT hangs.
+    probes: Vec<JoinHandle<Result<bool, DbError>>>,
 }
 
 /// Readiness check
@@ -72,54 +75,55 @@ pub(super) struct Readiness {
     security(()),
 )]
 pub async fn readiness(request: HttpRequest, state: web::Data<AppState>) -> Result<HttpResponse, ApiError> {
-    let asked_at = Instant::now();
-    let Readiness { last, looks } = &mut *state.readiness.lock().await;
-    let (_, found) = match last {
-        Some(checked) if checked.0 > asked_at => checked.clone(),
-        _ => last.insert((Instant::now(), check(&request, &state, looks).await)).clone(),
+    let arrived_at = Instant::now();
+    let Readiness { last, probes } = &mut *state.readiness.lock().await;
+    let (_, result) = match last {
+        Some(checked) if checked.0 > arrived_at => checked.clone(),
+        _ => last.insert((Instant::now(), check(&request, &state, probes).await)).clone(),
     };
-    found?;
+    result?;
     Ok(HttpResponse::Ok().json(json!({ "status": "ready" })))
 }
 
-/// A trial write is small, and may find room on a disk that has none for an order. So the last real write counts for this long.
+/// How long a full-disk error keeps the service unready. The probe's small write may succeed where
+/// an order does not.
 const FULL_FOR: Duration = Duration::from_secs(5);
 
 async fn check(
     request: &HttpRequest,
     state: &AppState,
-    looks: &mut Vec<JoinHandle<Result<bool, DbError>>>,
+    probes: &mut Vec<JoinHandle<Result<bool, DbError>>>,
 ) -> Result<(), Problem> {
     let pool = state.pools.writes.clone();
     if pool.met_full_disk(FULL_FOR) {
         return Err(Problem::unavailable("The disk of the database is full.", FULL_FOR.as_secs()));
     }
-    looks.retain(|look| !look.is_finished());
-    if looks.len() < 2 {
-        looks.push(tokio::spawn(async move { pool.run(look).await }));
+    probes.retain(|probe| !probe.is_finished());
+    if probes.len() < 2 {
+        probes.push(tokio::spawn(async move { pool.run(probe).await }));
     }
-    let newest = looks.last_mut().expect("there is one now");
-    // A database that stands still answers nothing, and the caller wants to know it soon.
-    let looked = tokio::time::timeout(state.config.pool_timeout, newest).await;
-    let problem = match looked.ok().and_then(Result::ok).unwrap_or(Err(DbError::Busy)) {
+    let newest = probes.last_mut().expect("a probe is running");
+    // A frozen database never responds, and the load balancer needs a prompt result.
+    let result = tokio::time::timeout(state.config.pool_timeout, newest).await;
+    let problem = match result.ok().and_then(Result::ok).unwrap_or(Err(DbError::Busy)) {
         Ok(true) => return Ok(()),
         Ok(false) => Problem::unavailable("The database lacks migrations; run 'order-service migrate'.", 5),
         Err(DbError::Bug(message)) => {
             log::error!("readiness: {message}");
             Problem::unavailable("The database cannot be used right now.", 5)
         }
-        Err(fault) => problem_of(request, &fault),
+        Err(error) => problem_of(request, &error),
     };
     Err(problem)
 }
 
-/// Whether the database has every migration, and commits a write. Only a COMMIT waits for a synchronous standby, and only there SQLite
-/// meets a full disk.
-fn look(db: &mut Db) -> Result<bool, DbError> {
+/// Commits a write, or returns `false` if migrations are pending. Only a COMMIT waits for a
+/// synchronous standby, or detects a full disk on SQLite.
+fn probe(db: &mut Db) -> Result<bool, DbError> {
     if db::migrations_pending(db)? {
         return Ok(false);
     }
-    // Each server of Citus has other tenants: one that is away does not speak for all.
+    // On Citus a write tests only one worker, which says nothing about the other tenants.
     if !matches!(db, Db::Citus(_)) {
         db.transaction(db::LOCK_WAIT, |db| {
             touch_tables(db)?;
@@ -129,13 +133,14 @@ fn look(db: &mut Db) -> Result<bool, DbError> {
     Ok(true)
 }
 
-/// Needs the locks and the rights that a new order needs beside its claim, and changes no row.
+/// Takes the locks and checks the privileges that a new order needs, without changing a row.
 fn touch_tables(db: &mut Db) -> Result<(), DbError> {
     let reads = ["api_keys", "connections"].map(|table| format!("SELECT * FROM {table} WHERE 1 = 0;"));
-    // Not `*`: people may have added a generated column, which takes no value.
+    // Not `*`, because an operator may have added a generated column.
     let writes = ["orders", "order_lines", "order_names", "outbox", "operations"]
         .map(|table| format!("INSERT INTO {table} (tenant_id) SELECT tenant_id FROM {table} WHERE 1 = 0;"));
-    // As an order does, it fills a packet of Ethernet. A tunnel with a wrong MTU loses only those (RFC 2923).
+    // Padded to a full Ethernet frame, like an order, because a tunnel with a wrong MTU drops only
+    // those (RFC 2923).
     let statements = format!("{:<1500}", reads.concat() + &writes.concat());
     Ok(on_db!(db, conn => conn.batch_execute(&statements))?)
 }

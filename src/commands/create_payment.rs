@@ -3,7 +3,7 @@
 
 use rust_decimal::Decimal;
 
-use super::{Command, Method, Spec, cause, lock_order, require_room};
+use super::{Command, Method, Spec, cause, lock_order, check_message_limit};
 use crate::body::Body;
 use crate::db::DbError;
 use crate::erp::Notice;
@@ -42,7 +42,7 @@ impl Command for CreatePayment {
         reject_closed(&order)?;
         self.reject_duplicate(tx, &order)?;
         self.reject_other_currency(&order)?;
-        require_room(tx, &order)?;
+        check_message_limit(tx, &order)?;
         let paid = self.paid_with(&order)?;
         let payment_id = format!("pay_{}", uuid::Uuid::now_v7().simple());
         let row = PaymentRow {

@@ -2,7 +2,7 @@
 //! precondition says which, so that no client overwrites a version it has not seen.
 
 use super::create_order::{new_order, reject_duplicate, write_order};
-use super::{Command, Method, Spec, cause, require_room};
+use super::{Command, Method, Spec, cause, check_message_limit};
 use crate::body::{Body, Violation};
 use crate::connection;
 use crate::db::DbError;
@@ -89,7 +89,7 @@ impl PutOrder {
             return Err(self.failed(self.mismatch_reason()));
         }
         self.check_replaceable(&old)?;
-        require_room(tx, &old)?;
+        check_message_limit(tx, &old)?;
         let has_message = if old.status == Status::Rejected {
             refused::hand_over(tx, &old, &self.order)?
         } else {

@@ -1,7 +1,7 @@
 //! `shipments.put`: replaces a shipment's tracking data, which carriers often provide later.
 
 use super::create_shipment::output;
-use super::{Command, Method, Spec, cause, lock_order, require_room};
+use super::{Command, Method, Spec, cause, lock_order, check_message_limit};
 use crate::body::Body;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
@@ -41,7 +41,7 @@ impl Command for PutShipment {
         let not_found = || Problem::new(Code::ShipmentNotFound, "There is no shipment with this id.");
         let found = shipment::find(tx.db, tenant_id, &self.shipment_id)?.ok_or_else(not_found)?;
         let order = lock_order(tx, &found.order_id)?;
-        require_room(tx, &order)?;
+        check_message_limit(tx, &order)?;
         // Read again: the shipment can change until its order is locked.
         let known = shipment::find(tx.db, tenant_id, &self.shipment_id)?.ok_or_else(not_found)?;
         let before: Shipment = rows::read(&known.document)?;

@@ -3,7 +3,7 @@
 
 use chrono::SubsecRound;
 
-use super::{Command, Method, Spec, require_room};
+use super::{Command, Method, Spec, check_message_limit};
 use crate::body::{Body, Instant, Text};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
@@ -50,7 +50,7 @@ impl Command for RetryOperation {
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let target = resolution::lock_undecided(tx, &self.operation_id)?;
         if let Some(order) = target.refused_order() {
-            require_room(tx, order)?;
+            check_message_limit(tx, order)?;
         } else if self.request.since.is_some_and(|seen| seen != target.since.trunc_subsecs(3)) {
             let detail =
                 "The operation was retried after you read it, and the message may have arrived. Read it again.";

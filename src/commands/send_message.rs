@@ -1,7 +1,7 @@
 //! `messages.send`: queues an email to an order's customer. It is rendered here and not by the
 //! relay, so that every attempt sends the same content.
 
-use super::{Command, Method, Spec, cause, lock_order, require_room};
+use super::{Command, Method, Spec, cause, lock_order, check_message_limit};
 use crate::body::{Body, Text};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
@@ -49,7 +49,7 @@ impl Command for SendMessage {
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         // The lock keeps the order unchanged while the email is rendered.
         let order = lock_order(tx, &self.0.order_id)?;
-        require_room(tx, &order)?;
+        check_message_limit(tx, &order)?;
         let sent = rows::whole(tx.db, &tx.call.tenant_id, &order)?;
         let Some(recipient) = recipient::of_order(&sent) else {
             let detail = "The order's customer.email is missing or invalid.";

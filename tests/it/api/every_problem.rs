@@ -1,5 +1,5 @@
-//! Every problem that the document declares for an operation comes on that operation, just as it is declared; and nothing
-//! is declared that cannot come. The list is the document's own, so that a new command or code is held to it.
+//! Provokes every error that the spec documents for each operation, and checks that it matches. The
+//! list comes from the spec, so a new operation or code is covered automatically.
 
 mod declared;
 mod ledger;
@@ -18,6 +18,7 @@ use crate::commands::every_command::{Names, client, is_replay_of, request, take_
 use crate::harness::database::Dialect;
 use crate::harness::http::{Answer, Caller, send};
 use crate::harness::rival::{Rival, until_waiting};
+use crate::harness::wait::caches_expire;
 use crate::harness::world::{CLIENT, World, on_both_databases};
 use crate::retention::{SPENT, age_where};
 use declared::Operation;
@@ -25,7 +26,7 @@ use ledger::Ledger;
 use means::{Contradiction, KEY, MAX_BODY, OF_THE_REQUEST, Working};
 use recipes::{READS, REFUSALS, get};
 
-/// One connection, so that one who waits holds up all; and limits that a test can reach.
+/// A single connection, which one blocked request exhausts, and limits that a test can reach.
 const NARROW: &[(&str, &str)] = &[
     ("ORDERS_POOL_SIZE", "1"),
     ("ORDERS_POOL_TIMEOUT", "1s"),
@@ -33,11 +34,11 @@ const NARROW: &[(&str, &str)] = &[
     ("ORDERS_BODY_TIMEOUT", "200ms"),
 ];
 
-/// So many requests of one client, one after the other, are not all a second apart.
+/// Enough sequential requests to exceed a rate limit of one per second.
 const CROWD: usize = 30;
 
 on_both_databases! {
-    async fn every_declared_problem_comes_and_nothing_else_is_declared(world: World) {
+    async fn every_documented_error_can_be_provoked(world: World) {
         world.restart(NARROW).await;
         let document = world.stranger().get("/openapi.json").await.expect(200).json();
         let mut walk = Walk { client: client(&world), ledger: Ledger::of(&document), world };
@@ -47,25 +48,25 @@ on_both_databases! {
             all.push(walk.prepare(operation).await);
         }
         for working in &all {
-            walk.ask_wrongly(working).await;
+            walk.send_invalid_requests(working).await;
             if working.is_command() {
-                walk.use_the_key(working).await;
+                walk.reuse_the_key(working).await;
+                walk.hold_the_key(working).await;
             } else {
-                walk.contradict_the_rows(working).await;
+                walk.corrupt_the_rows(working).await;
             }
         }
-        walk.be_refused(&all).await;
-        walk.lack_a_migration(&all).await;
-        walk.fill_the_pool(&all).await;
-        walk.ask_too_often(&all).await;
+        walk.provoke_rejections(&all).await;
+        walk.hide_the_migrations(&all).await;
+        walk.exhaust_the_pool(&all).await;
+        walk.exceed_the_rate_limit(&all).await;
 
         let operations: Vec<Operation> = all.into_iter().map(|working| working.operation).collect();
         let dialect = walk.world.dialect();
         walk.ledger.is_complete(&operations, |operation, code| {
-            // Who only reads a SQLite file waits for nobody, so that there nobody can fill the pool of the readers.
+            // SQLite readers never block, so a test cannot exhaust their pool.
             let read_is_never_busy = code == Code::ServiceUnavailable && operation.command.is_none();
-            // Only PostgreSQL lets a test hold one key without locking the whole database.
-            dialect == Dialect::Sqlite && read_is_never_busy || code == Code::IdempotencyKeyInProgress
+            dialect == Dialect::Sqlite && (read_is_never_busy || code == Code::IdempotencyKeyInProgress)
         });
         let declared: BTreeSet<Code> = operations.iter().flat_map(Operation::codes).collect();
         let idle: Vec<&Code> = OF_THE_REQUEST.iter().filter(|code| !declared.contains(code)).collect();
@@ -73,7 +74,7 @@ on_both_databases! {
     }
 }
 
-/// The walk over the operations: who walks, where, and what came so far.
+/// The state of one pass over all operations.
 struct Walk {
     world: World,
     client: Caller,
@@ -81,7 +82,7 @@ struct Walk {
 }
 
 impl Walk {
-    /// Finds the call that works, and makes what it needs.
+    /// Finds an operation's valid request, and creates the data that it needs.
     async fn prepare(&self, operation: Operation) -> Working {
         let (before, call, needs) = if let Some(command) = &operation.command {
             let recipe = RECIPES.iter().find(|recipe| recipe.command == command);
@@ -101,8 +102,8 @@ impl Walk {
         Working { operation, call, names, needs, powerless }
     }
 
-    /// What the checks before the claim say: nothing of it leaves a row, and the key is as free as it was.
-    async fn ask_wrongly(&mut self, working: &Working) {
+    /// Errors before the claim write nothing and leave the key unused.
+    async fn send_invalid_requests(&mut self, working: &Working) {
         let before = self.world.database().everything();
         for code in OF_THE_REQUEST.into_iter().filter(|code| working.operation.declares(*code)) {
             let answer = working.asked_wrongly(&self.world, &self.client, code).await;
@@ -116,8 +117,8 @@ impl Walk {
         assert_eq!(done.header("idempotent-replayed"), replayed, "{}: the key was taken", working.operation.name);
     }
 
-    /// What is said of a key that is taken: of all this it stays what it was, until it is spent.
-    async fn use_the_key(&mut self, working: &Working) {
+    /// Conflicts and internal errors leave a used key unchanged, until its TTL ends.
+    async fn reuse_the_key(&mut self, working: &Working) {
         let (database, operation) = (self.world.database(), &working.operation);
         let first = working.ask(&self.client, KEY).await;
         let before = database.everything();
@@ -137,7 +138,7 @@ impl Walk {
         let replay = working.ask(&self.client, KEY).await;
         assert_eq!((replay.status, &replay.body), (first.status, &first.body), "{}", operation.name);
 
-        // What waits for somebody else has no end yet: here it has had one.
+        // The TTL starts only when the operation is final, so complete it.
         let end = "status = 'succeeded', completed_at = created_at, replay_until = created_at, remember_until = '2100-01-01 00:00:00'";
         database.execute(&format!("UPDATE operations SET {end} WHERE {the_claim} AND completed_at IS NULL"));
         age_where(database, SPENT, &the_claim);
@@ -147,18 +148,36 @@ impl Walk {
         assert!(links["self"].is_string() && links["operation"].is_string(), "{}: {links}", operation.name);
     }
 
-    /// A read that meets rows which contradict themselves says so, and is well again with them.
-    async fn contradict_the_rows(&mut self, working: &Working) {
+    /// A key that another transaction has claimed is in progress. Only PostgreSQL lets a test hold
+    /// one key without locking the whole database.
+    async fn hold_the_key(&mut self, working: &Working) {
+        if self.world.dialect() != Dialect::Postgres {
+            return;
+        }
+        let command = working.operation.command.as_deref().expect("only commands take keys");
+        let concurrent = Rival::claims(self.world.database(), command, "walk-held");
+        let retry = request(&self.client, &working.call, &working.names, Some("walk-held"));
+        let in_progress = send(retry.header("Prefer", "wait=0")).await;
+        concurrent.roll_back();
+        self.ledger.note(&working.operation, Code::IdempotencyKeyInProgress, &in_progress);
+        assert!(in_progress.json()["links"]["operation"].is_string(), "{}", in_progress.text());
+    }
+
+    /// A read of corrupt rows returns 500, and recovers when they are repaired.
+    async fn corrupt_the_rows(&mut self, working: &Working) {
         let Some((table, column)) = working.needs else { return };
         let contradiction = Contradiction::begin(self.world.database(), table, column);
+        if table == "api_keys" {
+            caches_expire().await;
+        }
         let failed = working.ask(&self.client, KEY).await;
         contradiction.end();
         self.ledger.note(&working.operation, Code::InternalError, &failed);
         working.ask(&self.client, KEY).await.expect(200);
     }
 
-    /// The refusals: those of an invalid body, and the operation's own.
-    async fn be_refused(&mut self, all: &[Working]) {
+    /// Provokes the validation error and each operation's own rejections.
+    async fn provoke_rejections(&mut self, all: &[Working]) {
         for working in all.iter().filter(|working| working.is_command()) {
             let call = with_bad_body(&working.call);
             self.refuse(&working.operation, Code::InvalidRequest, &call, &working.names).await;
@@ -174,7 +193,7 @@ impl Walk {
         }
     }
 
-    /// A refusal of a command is recorded under its key and leaves nothing else; that of a read leaves nothing.
+    /// A rejected command stores only its response. A rejected read stores nothing.
     async fn refuse(&mut self, operation: &Operation, code: Code, call: &Call, names: &Names) {
         let place = format!("{} {code:?}", operation.name);
         let before = self.world.database().everything();
@@ -198,8 +217,8 @@ impl Walk {
         self.ledger.note(operation, code, &first);
     }
 
-    /// A database that lacks a migration is not ready, and is when it has it.
-    async fn lack_a_migration(&mut self, all: &[Working]) {
+    /// The service is unready while a migration is missing.
+    async fn hide_the_migrations(&mut self, all: &[Working]) {
         let ready = all.iter().find(|working| working.operation.path == "/readyz").expect("it is an operation");
         let rename = |version: &str| format!("UPDATE __diesel_schema_migrations SET version = {version}");
         self.world.database().execute(&rename("'x' || version"));
@@ -209,22 +228,25 @@ impl Walk {
         ready.ask(&self.client, KEY).await.expect(200);
     }
 
-    /// One request has the one connection, and waits on it for somebody outside; all others wait for it in vain.
-    async fn fill_the_pool(&mut self, all: &[Working]) {
+    /// One request blocks on an external lock while it holds the only connection, so all others
+    /// time out.
+    async fn exhaust_the_pool(&mut self, all: &[Working]) {
         let (database, dialect) = (self.world.database(), self.world.dialect());
         let before = database.everything();
-        // On SQLite somebody else writes to the file, and only who wants to write too is held up.
+        // On SQLite the external transaction holds the write lock, which blocks only commands.
         let hold = match dialect {
             Dialect::Postgres => "LOCK TABLE claims IN SHARE MODE",
             Dialect::Sqlite => "SELECT 1",
         };
         let outside = Rival::begin(database, hold);
         let first = all.iter().find(|working| working.is_command()).expect("there are commands");
-        // It waits with its claim until its time is over, and changes nothing.
+        // This request blocks on its claim until it times out.
         let waiting = request(&self.client, &first.call, &first.names, Some("walk-waits"));
         let waiting = rt::spawn(async move { send(waiting).await });
         if dialect == Dialect::Postgres {
             until_waiting(database, 1).await;
+            // With a cached API key, reading the policy needs no connection.
+            caches_expire().await;
         }
         let held_up = |working: &&Working| dialect == Dialect::Postgres || working.is_command();
         let held_up: Vec<&Working> =
@@ -238,12 +260,12 @@ impl Walk {
         assert_eq!(self.world.database().everything(), before, "what was unavailable left something");
     }
 
-    /// A client that asks too often hears it before anything else but who it is, and nothing comes of it.
-    async fn ask_too_often(&mut self, all: &[Working]) {
+    /// The rate limit is checked right after authentication, and a limited request writes nothing.
+    async fn exceed_the_rate_limit(&mut self, all: &[Working]) {
         self.world.restart(&[("ORDERS_RATE_LIMIT", "1")]).await;
         let limited = all.iter().filter(|working| working.operation.declares(Code::RateLimited));
-        // Each operation with a client of its own; one that may not do it, so that the requests that are not too many
-        // leave nothing either.
+        // Each operation gets its own client, without the scope, so that requests within the limit
+        // write nothing either.
         let limited: Vec<(&Working, Caller)> = (1..)
             .zip(limited)
             .map(|(number, working)| {

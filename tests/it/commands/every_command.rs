@@ -1,4 +1,5 @@
-//! What every command keeps, whatever it does: the list of commands is the program's own, so that a new one is held to it.
+//! The guarantees that all commands share. The tests iterate over `SPECS`, so they cover a new
+//! command automatically.
 
 pub mod recipes;
 
@@ -123,7 +124,7 @@ fn expires_rightly(answer: &Answer, operation: &Value, command: &str) {
 }
 
 on_both_databases! {
-    async fn without_a_key_nothing_happens(world: World) {
+    async fn a_command_without_a_key_writes_nothing(world: World) {
         let client = client(&world);
         for (spec, recipe) in commands() {
             let names = prepare(recipe, &client, world.database()).await;
@@ -134,7 +135,7 @@ on_both_databases! {
         }
     }
 
-    async fn who_asks_is_looked_at_before_anything_else(world: World) {
+    async fn authentication_and_scope_are_checked_first(world: World) {
         let client = client(&world);
         for (spec, recipe) in commands() {
             let names = prepare(recipe, &client, world.database()).await;
@@ -173,7 +174,7 @@ on_both_databases! {
         }
     }
 
-    async fn a_repeat_gets_the_same_bytes_and_changes_nothing(world: World) {
+    async fn a_retry_replays_the_same_bytes_and_writes_nothing(world: World) {
         let (client, document) = (client(&world), made());
         for (spec, recipe) in commands() {
             let names = prepare(recipe, &client, world.database()).await;
@@ -197,7 +198,7 @@ on_both_databases! {
         }
     }
 
-    async fn another_body_under_the_key_is_a_conflict(world: World) {
+    async fn a_different_payload_with_the_same_key_is_a_conflict(world: World) {
         let client = client(&world);
         for (spec, recipe) in commands() {
             let names = prepare(recipe, &client, world.database()).await;
@@ -217,7 +218,7 @@ on_both_databases! {
         }
     }
 
-    async fn a_refusal_is_recorded_and_leaves_nothing_else(world: World) {
+    async fn a_rejection_is_stored_and_writes_nothing_else(world: World) {
         let client = client(&world);
         for (spec, recipe) in commands() {
             let names = prepare(recipe, &client, world.database()).await;
@@ -249,7 +250,7 @@ on_both_databases! {
 }
 
 on_postgres! {
-    async fn a_key_that_a_rival_holds_is_at_work(world: World) {
+    async fn a_key_held_by_a_concurrent_request_is_in_progress(world: World) {
         let client = client(&world);
         for (spec, recipe) in commands() {
             let names = prepare(recipe, &client, world.database()).await;

@@ -1,4 +1,4 @@
-//! What the document declares of problems: of each operation the codes, under which status, and with which headers.
+//! The error codes, statuses and headers that the spec documents for each operation.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! What came, against what is declared: every problem is looked at as it comes, and the sum of them at the end.
+//! Checks each error response against the spec, and finally that every documented one was seen.
 
 use std::collections::{BTreeMap, BTreeSet};
 

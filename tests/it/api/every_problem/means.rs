@@ -1,5 +1,4 @@
-//! The means that provoke a problem of any operation: a call that works, asked for in a wrong way, or asked of a service
-//! that is in trouble.
+//! Ways to provoke the errors that all operations share.
 
 use std::collections::BTreeSet;
 

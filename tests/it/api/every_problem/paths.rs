@@ -1,5 +1,4 @@
-//! The problems that belong to no operation: paths that there are not, and methods that a path does not know. With them
-//! the catalogue is whole.
+//! The 404 and 405 of the router, and that the spec covers the whole error catalogue.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +29,7 @@ fn methods_by_path(operations: &[Operation]) -> BTreeMap<&str, BTreeSet<&str>> {
 }
 
 on_both_databases! {
-    async fn a_path_knows_its_methods_and_no_others(world: World) {
+    async fn an_unsupported_method_gets_405_with_allow(world: World) {
         let document = world.stranger().get("/openapi.json").await.expect(200).json();
         let (operations, ledger, client) = (Operation::all(&document), Ledger::of(&document), client(&world));
         let before = world.database().everything();
@@ -54,7 +53,7 @@ on_both_databases! {
         assert_eq!(world.database().everything(), before);
     }
 
-    async fn every_code_of_the_catalogue_is_declared_or_belongs_to_a_path(world: World) {
+    async fn the_spec_documents_every_code_that_an_operation_returns(world: World) {
         let document = world.stranger().get("/openapi.json").await.expect(200).json();
         let mut declared: BTreeSet<Code> = Operation::all(&document).iter().flat_map(Operation::codes).collect();
         // The last four appear only in the `error` field of an operation.

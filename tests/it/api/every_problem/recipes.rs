@@ -1,5 +1,4 @@
-//! For every read a call that works, and for every refusal of an operation's own the call that meets it. What the checks
-//! before the claim, the claim and the service say is the same for all, and needs no recipe here.
+//! A valid request for every read, and a request that provokes each operation-specific error.
 
 use order_service::problem::Code;
 
