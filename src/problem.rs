@@ -16,11 +16,11 @@ pub enum Retry {
 
 /// Whether a command's error response is stored under its idempotency key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kept {
+pub enum Storage {
     /// A business rejection: stored, and replayed byte for byte.
-    Recorded,
+    Stored,
     /// Not stored. The state of the key is unchanged.
-    NotRecorded,
+    NotStored,
 }
 
 /// One row of the catalogue.
@@ -39,11 +39,11 @@ pub struct Entry {
     /// Whether a retry can succeed.
     pub retry: Retry,
     /// Whether the response is stored under the idempotency key.
-    pub kept: Kept,
+    pub storage: Storage,
 }
 
 macro_rules! catalogue {
-    ($($(#[$doc:meta])* $code:ident: $status:literal, $retry:ident, $kept:ident, $title:literal, $advice:literal;)*) => {
+    ($($(#[$doc:meta])* $code:ident: $status:literal, $retry:ident, $storage:ident, $title:literal, $advice:literal;)*) => {
         /// A stable error code. Its meaning and status never change; new codes may be added.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
         pub enum Code { $($(#[$doc])* #[doc = $title] $code,)* }
@@ -51,172 +51,172 @@ macro_rules! catalogue {
         /// Every error, in the order of `docs/errors.md`.
         pub const CATALOGUE: &[Entry] = &[$(Entry {
             code: Code::$code, name: stringify!($code), status: $status, title: $title, advice: $advice,
-            retry: Retry::$retry, kept: Kept::$kept,
+            retry: Retry::$retry, storage: Storage::$storage,
         },)*];
     };
 }
 
 catalogue! {
-    Unauthenticated: 401, No, NotRecorded,
+    Unauthenticated: 401, No, NotStored,
         "The API key is missing, unknown or revoked",
         "Send a valid API key in 'Authorization: Bearer API_KEY'. You can keep the idempotency key.";
-    SignatureInvalid: 401, No, NotRecorded,
+    SignatureInvalid: 401, No, NotStored,
         "The signature is missing or invalid",
         "Set the same secret in the shop's webhook and in the variable given to 'order-service shop set', then restart the service.";
-    Forbidden: 403, No, NotRecorded,
+    Forbidden: 403, No, NotStored,
         "The API key lacks a required scope",
         "Ask the operator for an API key with the scope named in 'detail'. You can keep the idempotency key.";
-    IdempotencyKeyMissing: 400, No, NotRecorded,
+    IdempotencyKeyMissing: 400, No, NotStored,
         "The Idempotency-Key header is missing",
         "Generate a UUID for this request, persist it before the first attempt, and send it with every retry.";
-    IdempotencyKeyInvalid: 400, No, NotRecorded,
+    IdempotencyKeyInvalid: 400, No, NotStored,
         "The Idempotency-Key header is invalid",
         "Send the header once, with 1 to 255 visible ASCII characters. A UUID is recommended.";
-    UnsupportedMediaType: 415, No, NotRecorded,
+    UnsupportedMediaType: 415, No, NotStored,
         "The body is not uncompressed application/json",
         "Send 'Content-Type: application/json' and no 'Content-Encoding'.";
-    PayloadTooLarge: 413, No, NotRecorded,
+    PayloadTooLarge: 413, No, NotStored,
         "The body is too large",
         "Stay within the limit given in 'detail'.";
-    RequestTimeout: 408, SameKey, NotRecorded,
+    RequestTimeout: 408, SameKey, NotStored,
         "The body did not arrive in time",
         "Nothing was executed. Retry the same request with the same key.";
-    MalformedRequest: 400, No, NotRecorded,
+    MalformedRequest: 400, No, NotStored,
         "The request is malformed",
         "Fix the error described in 'detail' and resend. You can keep the idempotency key.";
-    InvalidParameter: 400, No, NotRecorded,
+    InvalidParameter: 400, No, NotStored,
         "A query parameter is invalid",
         "Fix the parameters listed in 'details'.";
-    NotAcceptable: 406, No, NotRecorded,
+    NotAcceptable: 406, No, NotStored,
         "The Accept header excludes JSON",
         "Accept application/json, or omit the header. Errors are application/problem+json.";
-    RouteNotFound: 404, No, NotRecorded,
+    RouteNotFound: 404, No, NotStored,
         "Route not found",
         "See /openapi.json for the available paths.";
-    MethodNotAllowed: 405, No, NotRecorded,
+    MethodNotAllowed: 405, No, NotStored,
         "Method not allowed",
         "Use a method listed in the Allow header.";
-    RateLimited: 429, SameKey, NotRecorded,
+    RateLimited: 429, SameKey, NotStored,
         "Too many requests",
         "Wait for Retry-After, then retry the same request with the same key.";
-    PreconditionRequired: 428, No, NotRecorded,
+    PreconditionRequired: 428, No, NotStored,
         "A precondition header is required",
         "Send 'If-None-Match: *' to create, or 'If-Match' with the ETag to replace.";
-    InvalidRequest: 400, No, Recorded,
+    InvalidRequest: 400, No, Stored,
         "The body is invalid",
         "Fix the fields listed in 'details'. Then use a new idempotency key, because this response is stored.";
-    OrderNotFound: 404, No, Recorded,
+    OrderNotFound: 404, No, Stored,
         "Order not found",
         "Check the order id. A corrected command needs a new idempotency key.";
-    OperationNotFound: 404, No, Recorded,
+    OperationNotFound: 404, No, Stored,
         "Operation not found",
         "Check the operation id. An operation is visible only after its command has committed; resend that command with its original key.";
-    DuplicateOrder: 409, No, Recorded,
+    DuplicateOrder: 409, No, Stored,
         "The shop order already exists",
         "Use the order in 'links'. A different purchase needs a different externalOrderId.";
-    PreconditionFailed: 412, No, Recorded,
+    PreconditionFailed: 412, No, Stored,
         "The precondition failed",
         "Read the order again. If the change still applies, send it with the current ETag and a new idempotency key.";
-    OrderAlreadyCancelled: 409, No, Recorded,
+    OrderAlreadyCancelled: 409, No, Stored,
         "The order is already cancelled",
         "No action is needed. See the order in 'links'.";
-    OrderNotCancellable: 409, No, Recorded,
+    OrderNotCancellable: 409, No, Stored,
         "The order cannot be cancelled",
         "Check the order's status. What the ERP has already processed must be reversed in the ERP.";
-    OrderNotReplaceable: 409, No, Recorded,
+    OrderNotReplaceable: 409, No, Stored,
         "The order cannot be replaced",
         "Cancel the order, and create a new one with a different externalOrderId.";
-    OrderIdentityFixed: 409, No, Recorded,
+    OrderIdentityFixed: 409, No, Stored,
         "The channel and externalOrderId cannot change",
         "Send the order's existing channel and externalOrderId, or create a new order.";
-    OrderWithdrawn: 409, No, Recorded,
+    OrderWithdrawn: 409, No, Stored,
         "The order was withdrawn before it was sent to the ERP",
         "No action is needed: a later command cancelled or replaced the order. Appears only in operations.";
-    RefusedByErp: 409, No, Recorded,
+    RefusedByErp: 409, No, Stored,
         "The ERP rejected it permanently",
         "The operation's last attempt has the reason. Correct and replace the order, or create a new one. Appears only in operations.";
-    RefusedByMailServer: 409, No, Recorded,
+    RefusedByMailServer: 409, No, Stored,
         "The mail server rejected it permanently",
         "The operation's last attempt has the reason. Correct the order's customer.email if necessary, and send a new message. Appears only in operations.";
-    Abandoned: 409, No, Recorded,
+    Abandoned: 409, No, Stored,
         "An operator abandoned it",
         "The order is not in the ERP, or the email was not sent. The order's history has the reason. Appears only in operations.";
-    OperationNotUnresolved: 409, No, Recorded,
+    OperationNotUnresolved: 409, No, Stored,
         "The operation does not need attention",
         "Only an unresolved operation can be retried or resolved. Read it to see its current status.";
-    CurrencyMismatch: 409, No, Recorded,
+    CurrencyMismatch: 409, No, Stored,
         "The currency differs from the order's",
         "Use the order's currency. Then use a new idempotency key, because this response is stored.";
-    OrderClosed: 409, No, Recorded,
+    OrderClosed: 409, No, Stored,
         "The order is closed to this command",
         "The order is rejected or cancelled, or has too many messages or reservations. See the order in 'links'.";
-    Overpayment: 409, No, Recorded,
+    Overpayment: 409, No, Stored,
         "Payments would exceed the order's total",
         "Check the amounts against 'detail'. Then use a new idempotency key, because this response is stored.";
-    DuplicatePayment: 409, No, Recorded,
+    DuplicatePayment: 409, No, Stored,
         "The order already has a payment with this reference",
         "No action is needed: see the payment in 'links'. A different payment needs a different reference.";
-    DuplicateRefund: 409, No, Recorded,
+    DuplicateRefund: 409, No, Stored,
         "The order already has a refund with this externalRefundId",
         "No action is needed: see the refund in 'links'. A different refund needs a different externalRefundId.";
-    RefundTooHigh: 409, No, Recorded,
+    RefundTooHigh: 409, No, Stored,
         "Refunds would exceed the order's limit",
         "Check the amount against the limit in 'detail'. Then use a new idempotency key, because this response is stored.";
-    DuplicateShipment: 409, No, Recorded,
+    DuplicateShipment: 409, No, Stored,
         "The order already has a shipment with this externalShipmentId",
         "No action is needed: see the shipment in 'links'. A different shipment needs a different externalShipmentId.";
-    ShippedTooMuch: 409, No, Recorded,
+    ShippedTooMuch: 409, No, Stored,
         "The shipment exceeds the open quantity",
         "Ship at most the open quantities in 'details'. Then use a new idempotency key, because this response is stored.";
-    RefundNotFound: 404, No, NotRecorded,
+    RefundNotFound: 404, No, NotStored,
         "Refund not found",
         "Check the refund id.";
-    ShipmentNotFound: 404, No, Recorded,
+    ShipmentNotFound: 404, No, Stored,
         "Shipment not found",
         "Check the shipment id. A corrected command needs a new idempotency key.";
-    PaymentNotFound: 404, No, NotRecorded,
+    PaymentNotFound: 404, No, NotStored,
         "Payment not found",
         "Check the payment id.";
-    SkuNotFound: 404, No, NotRecorded,
+    SkuNotFound: 404, No, NotStored,
         "SKU not found",
         "Check the SKU and its percent-encoding. PUT /v1/stock/{sku} creates it.";
-    StockBelowReserved: 409, No, Recorded,
+    StockBelowReserved: 409, No, Stored,
         "The on-hand quantity would be below the reserved quantity",
         "Release reservations first, or set at least the quantity in 'detail'. Then use a new idempotency key, because this response is stored.";
-    InsufficientStock: 409, No, Recorded,
+    InsufficientStock: 409, No, Stored,
         "Insufficient stock",
         "Reduce the lines listed in 'details', or wait for new stock. Then use a new idempotency key, because this response is stored.";
-    ReservationNotFound: 404, No, Recorded,
+    ReservationNotFound: 404, No, Stored,
         "Reservation not found",
         "Check the reservation id. A corrected command needs a new idempotency key.";
-    ReservationAlreadyReleased: 409, No, Recorded,
+    ReservationAlreadyReleased: 409, No, Stored,
         "The reservation is already released or expired",
         "No action is needed.";
-    NoRecipient: 409, No, Recorded,
+    NoRecipient: 409, No, Stored,
         "The order has no usable customer email address",
         "Only an order with a valid customer.email can receive messages. A later attempt needs a new idempotency key.";
-    NothingPaid: 409, No, Recorded,
+    NothingPaid: 409, No, Stored,
         "The order has no payments",
         "Record the payment first. Then use a new idempotency key, because this response is stored.";
-    MessageNotFound: 404, No, NotRecorded,
+    MessageNotFound: 404, No, NotStored,
         "Message not found",
         "Check the message id.";
-    DeliveryNotStuck: 404, No, Recorded,
+    DeliveryNotStuck: 404, No, Stored,
         "No shop event with this id needs attention",
         "Check GET /v1/stuck: someone may have resolved it already.";
-    IdempotencyKeyConflict: 409, No, NotRecorded,
+    IdempotencyKeyConflict: 409, No, NotStored,
         "The idempotency key was used with a different payload",
         "To get the first request's response, resend that request unchanged. Use a new key only if it was rejected, or if this is a separate action.";
-    IdempotencyKeyInProgress: 409, SameKey, NotRecorded,
+    IdempotencyKeyInProgress: 409, SameKey, NotStored,
         "A request with this idempotency key is still in progress",
         "Wait for Retry-After, then retry the same request with the same key.";
-    IdempotencyKeyExpired: 409, No, NotRecorded,
+    IdempotencyKeyExpired: 409, No, NotStored,
         "The stored response has passed its TTL",
         "The command was already processed. Follow 'links' to its result; resending it with a new key could duplicate it.";
-    ServiceUnavailable: 503, SameKey, NotRecorded,
+    ServiceUnavailable: 503, SameKey, NotStored,
         "The service is temporarily unavailable",
         "Wait for Retry-After, then retry the same request with the same key.";
-    InternalError: 500, SameKey, NotRecorded,
+    InternalError: 500, SameKey, NotStored,
         "Internal error",
         "Nothing was committed. Retry the same request with the same key. If the error persists, report the traceId.";
 }

@@ -15,7 +15,7 @@ use super::{
 use crate::api_key::SCOPES;
 use crate::commands::{SPECS, Spec};
 use crate::config::Config;
-use crate::problem::{Code, Kept};
+use crate::problem::{Code, Storage};
 use headers::ResponseHeader;
 use schemas::Schemas;
 
@@ -166,7 +166,7 @@ fn document_idempotency(operation: &mut Value, command: &Spec, ttl: &str) {
     let stored: Vec<Code> = [Code::InvalidRequest]
         .into_iter()
         .chain(own_codes)
-        .filter(|code| code.entry().kept == Kept::Recorded)
+        .filter(|code| code.entry().storage == Storage::Stored)
         .collect();
     operation["x-idempotency"] = json!({ "command": command.name, "recorded": stored });
 }

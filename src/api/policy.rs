@@ -11,7 +11,7 @@ use super::openapi::errors::error_responses;
 use super::reader::Reader;
 use crate::config::Config;
 use crate::idempotency::{fingerprint, key};
-use crate::problem::{CATALOGUE, Code, Kept};
+use crate::problem::{CATALOGUE, Code, Storage};
 
 /// Get the idempotency policy
 ///
@@ -131,7 +131,7 @@ impl Policy {
                 version: fingerprint::CURRENT_VERSION,
                 covers: &["method", "route", "path parameters", "If-Match", "If-None-Match", "normalised body"],
             },
-            recorded: Recorded { successes: true, errors: codes(Kept::Recorded), never: codes(Kept::NotRecorded) },
+            recorded: Recorded { successes: true, errors: codes(Storage::Stored), never: codes(Storage::NotStored) },
             replay_window: iso_8601(config.replay_window),
             replay_window_seconds: config.replay_window.as_secs(),
             key_memory: iso_8601(config.key_memory),
@@ -143,8 +143,8 @@ impl Policy {
     }
 }
 
-fn codes(kept: Kept) -> Vec<Code> {
-    CATALOGUE.iter().filter(|entry| entry.kept == kept).map(|entry| entry.code).collect()
+fn codes(storage: Storage) -> Vec<Code> {
+    CATALOGUE.iter().filter(|entry| entry.storage == storage).map(|entry| entry.code).collect()
 }
 
 /// Formats an ISO 8601 duration such as `P7D`, `PT1H30M` or `PT0.25S`. Months and years are not

@@ -75,7 +75,9 @@ impl Watch {
                     Ok(changes) => self.notify(&tenant_id, changes),
                     // Clients keep waiting. They get the error themselves if it persists until
                     // their final read.
-                    Err(error) => log::warn!(tenant = tenant_id.as_str(), error:% = error; "polling watched operations failed"),
+                    Err(error) => {
+                        log::warn!(tenant = tenant_id.as_str(), error:% = error; "polling watched operations failed")
+                    }
                 }
             }
         };

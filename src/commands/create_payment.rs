@@ -3,7 +3,7 @@
 
 use rust_decimal::Decimal;
 
-use super::{Command, Method, Spec, cause, lock_order, check_message_limit};
+use super::{Command, Method, Spec, cause, check_message_limit, lock_order};
 use crate::body::Body;
 use crate::db::DbError;
 use crate::erp::Notice;

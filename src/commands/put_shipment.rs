@@ -1,7 +1,7 @@
 //! `shipments.put`: replaces a shipment's tracking data, which carriers often provide later.
 
 use super::create_shipment::output;
-use super::{Command, Method, Spec, cause, lock_order, check_message_limit};
+use super::{Command, Method, Spec, cause, check_message_limit, lock_order};
 use crate::body::Body;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};

@@ -1,7 +1,7 @@
 //! `messages.send`: queues an email to an order's customer. It is rendered here and not by the
 //! relay, so that every attempt sends the same content.
 
-use super::{Command, Method, Spec, cause, lock_order, check_message_limit};
+use super::{Command, Method, Spec, cause, check_message_limit, lock_order};
 use crate::body::{Body, Text};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};

@@ -19,7 +19,7 @@ use crate::idempotency::{self, RequestContext, Retention, claim, difference};
 use crate::json::{self, Json};
 use crate::key_expiry;
 use crate::limits::{SMALL_BODY, TenantLimits};
-use crate::problem::{Code, Kept, Problem};
+use crate::problem::{Code, Problem, Storage};
 use crate::tx::Tx;
 
 /// How often a transaction is attempted when it loses a race with a concurrent one.
@@ -219,7 +219,7 @@ fn parse<C: Command>(request: CommandRequest) -> Result<Parsed<C>, Problem> {
     let normal = table.normal(&body);
     let intent = Intent { method, route, parameters, if_match, if_none_match, table, body, normal };
     match C::parse(&intent) {
-        Err(problem) if problem.code.entry().kept == Kept::NotRecorded => Err(problem),
+        Err(problem) if problem.code.entry().storage == Storage::NotStored => Err(problem),
         command => {
             let fingerprint = Fingerprint::of(&intent);
             let field_digests = difference::member_digests(&intent, &fingerprint);

@@ -12,7 +12,7 @@ use super::{RequestContext, difference};
 use crate::db::schema::{claims, operations};
 use crate::db::{Clock, Db, DbError, Timestamp};
 use crate::on_db;
-use crate::problem::{Code, Kept, Links, Problem};
+use crate::problem::{Code, Links, Problem, Storage};
 
 /// A key that the current transaction has claimed.
 #[derive(Debug)]
@@ -263,7 +263,7 @@ fn succeeded(request: &RequestContext, output: CommandOutput) -> (StoredResponse
 
 fn rejected(request: &RequestContext, problem: Problem) -> Result<(StoredResponse, OperationResult), DbError> {
     let entry = problem.code.entry();
-    if entry.kept != Kept::Recorded {
+    if entry.storage != Storage::Stored {
         return Err(DbError::Bug(format!("a command was rejected with {}, which must not be stored", entry.name)));
     }
     let problem = Problem { links: problem.links.with("operation", operation_path(&request.operation_id)), ..problem };

@@ -13,7 +13,7 @@ use super::headers::ResponseHeader;
 use super::schemas::{Schemas, integer, links, object, one_of, operation_id, text};
 use crate::api::error::PROBLEM_JSON;
 use crate::body::{Violation, code};
-use crate::problem::{CATALOGUE, Code, Kept, Links, Problem};
+use crate::problem::{CATALOGUE, Code, Links, Problem, Storage};
 
 /// Declares `IntoResponses` types for `#[utoipa::path]`. Each names an [`Access`], which brings the
 /// common errors, and lists the operation's own error codes.
@@ -113,7 +113,7 @@ const WITHOUT_OPERATION: &[Code] =
 
 /// One response for codes that share a status.
 fn response(codes: &[Code], access: Access) -> ResponseBuilder {
-    let is_stored = |code: &Code| access == Access::Command && code.entry().kept == Kept::Recorded;
+    let is_stored = |code: &Code| access == Access::Command && code.entry().storage == Storage::Stored;
     let describe = |code: &Code| {
         let stored = if is_stored(code) { " Stored and replayed." } else { "" };
         format!("- `{}`: {}.{stored}", code.entry().name, code.entry().title)
@@ -176,7 +176,7 @@ fn in_progress(schemas: &mut Schemas) -> ResponseBuilder {
 /// An example of `code`, serialized by the same function as a real error.
 fn example(code: Code) -> Value {
     let entry = code.entry();
-    let has_key = entry.kept == Kept::Recorded && entry.status != 404 || KEY_CONFLICTS.contains(&code);
+    let has_key = entry.storage == Storage::Stored && entry.status != 404 || KEY_CONFLICTS.contains(&code);
     let problem = Problem { after_seconds: has_retry_after(code).then_some(1), ..sample(code) };
     serde_json::from_str(&problem.body(TRACE_ID, has_key.then_some(KEY))).expect("a problem is valid JSON")
 }

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 use actix_web::rt;
 use futures_util::future::join_all;
-use order_service::problem::{Code, Kept};
+use order_service::problem::{Code, Storage};
 
 use crate::commands::every_command::recipes::{Call, RECIPES};
 use crate::commands::every_command::{Names, client, is_replay_of, request, take_steps, with_bad_body};
@@ -197,7 +197,7 @@ impl Walk {
     async fn refuse(&mut self, operation: &Operation, code: Code, call: &Call, names: &Names) {
         let place = format!("{} {code:?}", operation.name);
         let before = self.world.database().everything();
-        let is_recorded = operation.command.is_some() && code.entry().kept == Kept::Recorded;
+        let is_recorded = operation.command.is_some() && code.entry().storage == Storage::Stored;
         let key = format!("walk-{}-{code:?}", operation.name);
         let ask = || async {
             let asked = request(&self.client, call, names, is_recorded.then_some(key.as_str()));

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use order_service::body::code;
-use order_service::problem::{CATALOGUE, Kept, Retry};
+use order_service::problem::{CATALOGUE, Retry, Storage};
 
 use super::stored;
 
@@ -35,9 +35,9 @@ fn page() -> String {
             Retry::SameKey => "same key",
             Retry::No => "no",
         };
-        let recorded = match entry.kept {
-            Kept::Recorded => "yes",
-            Kept::NotRecorded => "no",
+        let recorded = match entry.storage {
+            Storage::Stored => "yes",
+            Storage::NotStored => "no",
         };
         let (name, status, title, advice) = (entry.name, entry.status, entry.title, entry.advice);
         writeln!(page, "| `{name}` | {status} | {retry} | {recorded} | {title} | {advice} |")
