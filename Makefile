@@ -118,6 +118,9 @@ settings: ## regenerate .env.example from src/config.rs
 	$(CARGO) run --locked --quiet -- settings > .env.example.new
 	mv .env.example.new .env.example
 
+schema: ## regenerate docs/schema.sql from the migrations (needs PostgreSQL's server programs; compiles nothing)
+	@sh tests/tools/write-schema.sh
+
 check-contract: ## lint the contract document and compile a TypeScript client made of it (needs Node.js and npm)
 	@sh tests/tools/check-contract.sh
 

@@ -1,8 +1,9 @@
-//! The databases: backups, upgrades, and what the program asks of Citus.
+//! The database layer: failover, poolers, Citus, backups, upgrades and the schema.
 
 mod backup;
 mod citus;
 mod failover;
 mod pooler;
+mod schema;
 mod statistics;
 pub mod upgrade;
