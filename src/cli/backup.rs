@@ -5,7 +5,7 @@ use std::path::Path;
 
 use order_service::api_key;
 use order_service::config::DatabaseUrl;
-use order_service::db::copy::{self, Restoring};
+use order_service::db::backup::{self, Restore};
 use order_service::db::{self, Db};
 use order_service::reconcile::restored;
 
@@ -13,16 +13,16 @@ use super::CliError;
 
 /// Backs up a SQLite database, which may be in use.
 pub(crate) fn backup(url: &DatabaseUrl, to: &Path) -> Result<(), CliError> {
-    copy::backup(url, to)?;
+    backup::create(url, to)?;
     writeln!(stdout(), "{} is a complete backup of {url}", to.display())?;
     Ok(())
 }
 
 /// Replaces the SQLite database with a backup.
 pub(crate) fn restore(url: &DatabaseUrl, from: &Path, with_journal: bool) -> Result<(), CliError> {
-    let restoring = Restoring::begin(url, from, with_journal)?;
-    let (pending, now) = mark_possibly_delivered(&restoring.url())?;
-    if let Some(old) = restoring.finish(now)? {
+    let restore = Restore::begin(url, from, with_journal)?;
+    let (pending, now) = mark_possibly_delivered(&restore.url())?;
+    if let Some(old) = restore.finish(now)? {
         writeln!(stdout(), "the previous database was moved to {}", old.display())?;
     }
     writeln!(stdout(), "{url} was restored from {}", from.display())?;

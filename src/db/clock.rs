@@ -1,6 +1,4 @@
-//! The database's clock as an expression, so that what decides over time is compared where the rows are.
-
-use std::time::Duration;
+//! The database's clock as a Diesel expression, so that deadlines never depend on a host's clock.
 
 use diesel::pg::Pg;
 use diesel::prelude::*;
@@ -8,10 +6,8 @@ use diesel::query_builder::{AstPass, QueryFragment, QueryId};
 use diesel::sql_types::Timestamp;
 use diesel::sqlite::Sqlite;
 
-use super::Db;
-
-/// Now, in UTC. On PostgreSQL that is the moment when the transaction began, on SQLite when the statement did, to the
-/// millisecond; Diesel's own `now` knows only whole seconds there, so that a key could outlive its time.
+/// The current time in UTC: the start of the transaction on PostgreSQL, and of the statement on
+/// SQLite. Diesel's `now` has only whole seconds on SQLite, so a key could outlive its TTL.
 #[derive(Clone, Copy, Debug, QueryId, diesel::expression::ValidGrouping)]
 pub struct Clock;
 
@@ -34,21 +30,5 @@ impl QueryFragment<Sqlite> for Clock {
     fn walk_ast<'b>(&'b self, mut out: AstPass<'_, 'b, Sqlite>) -> QueryResult<()> {
         out.push_sql("strftime('%Y-%m-%d %H:%M:%f', 'now')");
         Ok(())
-    }
-}
-
-impl Db {
-    /// As [`Clock`], so much later: the text for a statement that is written by hand.
-    #[must_use]
-    pub fn clock(&self, later: Duration) -> String {
-        match self {
-            Db::Postgres(_) | Db::Citus(_) => {
-                format!("(CURRENT_TIMESTAMP AT TIME ZONE 'UTC' + INTERVAL '{} milliseconds')", later.as_millis())
-            }
-            Db::Sqlite(_) => {
-                let (seconds, millis) = (later.as_secs(), later.subsec_millis());
-                format!("strftime('%Y-%m-%d %H:%M:%f', 'now', '+{seconds}.{millis:03} seconds')")
-            }
-        }
     }
 }

@@ -1,36 +1,38 @@
-//! Where a page of a list begins, newest first: for every list of the API and of the desk.
+//! Keyset pagination for the lists of the API and the desk, which are sorted newest first.
 
 use chrono::{DateTime, Datelike};
 
 use super::Timestamp;
 
-/// Where a page begins: behind the entry that was made at this moment and has this id.
+/// The position after the last entry of the previous page.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cursor {
-    /// When the last entry of the page before was made.
+    /// When that entry was created.
     pub created_at: Timestamp,
-    /// Its id.
+    /// The id of that entry, which breaks ties.
     pub id: String,
 }
 
 impl Cursor {
-    /// The cursor as it stands in an address: opaque, and without a character that needs an escape.
+    /// Encodes the cursor as an opaque, URL-safe string.
     #[must_use]
     pub fn encode(&self) -> String {
         hex::encode(format!("{} {}", self.created_at.and_utc().timestamp_micros(), self.id))
     }
 
-    /// Only what [`Cursor::encode`] can have made: a time that a database holds, and an id without odd characters.
+    /// Decodes the output of [`Cursor::encode`]. Returns `None` for anything else, including times
+    /// and ids that a database would reject.
     #[must_use]
     pub fn decode(text: &str) -> Option<Cursor> {
         let text = String::from_utf8(hex::decode(text).ok()?).ok()?;
         let (micros, id) = text.split_once(' ')?;
         let created_at = DateTime::from_timestamp_micros(micros.parse().ok()?)?.naive_utc();
-        let is_ours = (1970..=9999).contains(&created_at.year()) && id.bytes().all(|byte| byte.is_ascii_graphic());
-        is_ours.then(|| Cursor { created_at, id: id.to_owned() })
+        let is_valid = (1970..=9999).contains(&created_at.year()) && id.bytes().all(|byte| byte.is_ascii_graphic());
+        is_valid.then(|| Cursor { created_at, id: id.to_owned() })
     }
 
-    /// Cuts entries that were read with one too many to `limit`, and tells where the next page begins.
+    /// Truncates `entries`, which were loaded with `limit + 1`, to `limit`. Returns the cursor of
+    /// the next page if there is one.
     pub fn cut<T>(entries: &mut Vec<T>, limit: i64, cursor: impl Fn(&T) -> Cursor) -> Option<Cursor> {
         let limit = usize::try_from(limit).unwrap_or_default();
         let more = entries.len() > limit;
@@ -39,8 +41,10 @@ impl Cursor {
     }
 }
 
-/// Narrows the boxed query `rows` to what stands behind a cursor, where there is one. The first comparison looks superfluous: by it
-/// the database begins in the index where the page does, and not with the newest entry.
+/// Restricts the boxed query `rows` to the entries after an optional cursor.
+///
+/// The first comparison is redundant, but lets the database seek to the cursor in the index
+/// instead of scanning from the newest entry.
 #[macro_export]
 macro_rules! behind {
     ($rows:ident, $cursor:expr, ($created_at:expr, $id:expr)) => {
@@ -50,7 +54,7 @@ macro_rules! behind {
     };
 }
 
-/// The opposite of [`behind!`](crate::behind): up to a cursor, and with its entry.
+/// The complement of [`behind!`](crate::behind): the entries up to and including the cursor.
 #[macro_export]
 macro_rules! up_to {
     ($rows:ident, $cursor:expr, ($created_at:expr, $id:expr)) => {
@@ -65,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cursor_comes_back_as_it_went() {
+    fn a_cursor_round_trips() {
         let cursor = Cursor {
             created_at: DateTime::from_timestamp_micros(1_700_000_000_123_456).unwrap().naive_utc(),
             id: "ord_1".to_owned(),
@@ -74,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cursor_that_no_page_ever_held_is_refused() {
+    fn a_forged_cursor_is_rejected() {
         for text in
             ["1700000000000000 a\0b", "-220000000000000000 x", "9223372036854775807 x", "x y", "1700000000000000", ""]
         {

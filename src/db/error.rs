@@ -135,10 +135,10 @@ pub enum OpenError {
     #[error(
         "DATABASE_URL: the database of the journal {0:?} is gone; bring it back, or delete the journal to start over"
     )]
-    OnlyJournal(PathBuf),
+    OrphanedWal(PathBuf),
     /// A restore moved the SQLite file away, and was interrupted before the backup replaced it.
-    #[error("DATABASE_URL: a restore of {0:?} was cut off; run 'order-service restore' again")]
-    HalfRestored(PathBuf),
+    #[error("DATABASE_URL: a restore of {0:?} was interrupted; run 'order-service restore' again")]
+    IncompleteRestore(PathBuf),
     /// Another process serves this SQLite file.
     #[error("DATABASE_URL: another process serves {0:?}; SQLite allows one serving process, PostgreSQL any number")]
     AlreadyServed(PathBuf),

@@ -1,4 +1,4 @@
-//! The embedded migrations of both databases, up and down.
+//! Applies and reverts the embedded migrations of both databases.
 
 use diesel::connection::SimpleConnection;
 use diesel::dsl::sql;
@@ -18,25 +18,28 @@ const SQLITE: EmbeddedMigrations = embed_migrations!("migrations/sqlite");
 /// Why the schema could not be brought up to date.
 #[derive(Debug, thiserror::Error)]
 pub enum MigrateError {
-    /// The database cannot be reached.
+    /// The database could not be opened.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// Another session holds a table that a migration changes.
+    /// Another session holds a lock on a table that a migration alters.
     #[error(
-        "a migration needs a table that a backup, a vacuum or a long transaction holds; nothing was changed: start again later"
+        "a migration needs a table that is locked by a backup, a vacuum or a long transaction; nothing was \
+         changed, try again later"
     )]
     TableInUse,
-    /// The search path lacks the schema of our tables. New ones would hide them for good.
+    /// The service's tables are in a schema outside the search path. New ones would hide them.
     #[error(
-        "the tables of this role are in the schema {0}, which its search_path lacks; put that right, or name the search_path of a second installation in DATABASE_URL"
+        "this role's tables are in the schema {0}, which is not in its search_path; fix the search_path, or set \
+         one in DATABASE_URL for a second installation"
     )]
-    OutOfSight(String),
-    /// A restore makes the constraints last. Without them a repeat would be a second order.
+    NotInSearchPath(String),
+    /// A restore creates the constraints last. Without them, a retry would create a second order.
     #[error(
-        "the tables lack their constraints: a restore is under way, or was cut off; let it end, or restore again into an empty database"
+        "the tables lack their constraints: a restore is still running or was interrupted; let it finish, or \
+         restore again into an empty database"
     )]
-    HalfRestored,
-    /// A migration failed; the ones before it stay applied.
+    IncompleteRestore,
+    /// A migration failed.
     #[error("migration failed: {0}")]
     Failed(String),
 }
@@ -47,51 +50,80 @@ impl From<diesel::result::Error> for MigrateError {
     }
 }
 
-/// Applies every migration that is not applied yet, and returns their names.
+/// Applies all pending migrations, and returns their versions. On Citus it then distributes the
+/// tables that are still local.
 ///
-/// Safe to run from several processes at once: on PostgreSQL they take turns on a lock of the bookkeeping table, on SQLite
-/// on the file's write lock. On Citus it then spreads the tables that are not spread yet.
+/// Several processes may run this at once. They serialize on a lock of the migrations table on
+/// PostgreSQL, and on the write lock on SQLite.
 ///
 /// # Errors
-/// When the database cannot be reached or a migration fails.
+/// If the database cannot be opened or a migration fails.
 pub fn migrate(url: &DatabaseUrl) -> Result<Vec<String>, MigrateError> {
     let mut db = Db::open_or_create(url)?;
-    // Only a change may take as long as it likes. A start that hangs on a frozen server has to end, so that the next finds another one.
-    let looked = with_setup_timeout(move || is_up_to_date(&mut db).map(|is_up_to_date| (db, is_up_to_date)));
-    let (mut db, false) = looked.map_err(|error| OpenError::Connect(error.to_string()))?? else {
+    // Only a real migration may take unlimited time. A start that hangs on a frozen server must
+    // fail, so that the next start can find the new primary.
+    let checked = with_setup_timeout(move || is_up_to_date(&mut db).map(|is_up_to_date| (db, is_up_to_date)));
+    let (mut db, is_up_to_date) = checked.map_err(|error| OpenError::Connect(error.to_string()))??;
+    if is_up_to_date {
         return Ok(Vec::new());
-    };
+    }
     match &mut db {
         Db::Postgres(postgres) => migrate_postgres(postgres.connection()),
         Db::Citus(postgres) => {
             let conn = postgres.connection();
             let applied = migrate_postgres(conn)?;
             if !citus::is_distributed(conn)? {
-                in_turn(conn, |conn| Ok(citus::distribute(conn)?))?;
+                with_migration_lock(conn, |conn| Ok(citus::distribute(conn)?))?;
             }
             Ok(applied)
         }
         Db::Sqlite(conn) => {
-            conn.immediate_transaction::<_, MigrateError, _>(|conn| names(conn.run_pending_migrations(SQLITE)))
+            conn.immediate_transaction::<_, MigrateError, _>(|conn| versions(conn.run_pending_migrations(SQLITE)))
         }
     }
 }
 
-/// It locks nothing: a process can start while another one, or a server of Citus, is at a stand. SQLite is asked in the migration itself.
+/// Reverts all migrations, newest first, and returns their versions. This deletes all data.
+///
+/// # Errors
+/// If the database cannot be opened or a migration fails.
+pub fn revert(url: &DatabaseUrl) -> Result<Vec<String>, MigrateError> {
+    let mut db = Db::open(url)?;
+    match &mut db {
+        Db::Postgres(postgres) | Db::Citus(postgres) => {
+            let conn = postgres.connection();
+            create_migrations_table(conn)?;
+            with_migration_lock(conn, |conn| versions(conn.revert_all_migrations(POSTGRES)))
+        }
+        Db::Sqlite(conn) => versions(conn.revert_all_migrations(SQLITE)),
+    }
+}
+
+/// Whether this build has migrations that the database lacks.
+pub fn migrations_pending(db: &mut Db) -> Result<bool, DbError> {
+    match db {
+        Db::Postgres(postgres) | Db::Citus(postgres) => Ok(applied_flags(postgres.connection())?.contains(&false)),
+        Db::Sqlite(conn) => conn.has_pending_migration(SQLITE).map_err(|error| DbError::Bug(error.to_string())),
+    }
+}
+
+/// Takes no lock, so a process can start while another process or a Citus worker is frozen. Always
+/// `false` on SQLite, where the migration transaction does the check.
 fn is_up_to_date(db: &mut Db) -> Result<bool, MigrateError> {
     let is_citus = matches!(db, Db::Citus(_));
-    let (Db::Postgres(postgres) | Db::Citus(postgres)) = db else { return Ok(false) };
+    let Some(postgres) = db.as_postgres() else { return Ok(false) };
     let conn = postgres.connection();
-    make_bookkeeping_table(conn)?;
-    let applied = have_been_applied(conn)?;
+    create_migrations_table(conn)?;
+    let applied = applied_flags(conn)?;
     if applied.contains(&true) && !diesel::select(sql::<Bool>(HAS_CONSTRAINTS)).get_result::<bool>(conn)? {
-        return Err(MigrateError::HalfRestored);
+        return Err(MigrateError::IncompleteRestore);
     }
     Ok(!applied.contains(&false) && (!is_citus || citus::is_distributed(conn)?))
 }
 
-/// `pg_dump` puts the foreign keys last, and `api_keys` has always had one. A parallel restore gets there early: but it gives each table its
-/// primary key only after its rows, and its unique key after that.
+/// Whether a restore has finished. `pg_dump` puts foreign keys last, and `api_keys` has always had
+/// one. A parallel restore creates it early, but adds each table's primary key only after its
+/// rows, and its unique key after that.
 const HAS_CONSTRAINTS: &str = "EXISTS (SELECT FROM pg_constraint WHERE conrelid = to_regclass('api_keys') AND contype = 'f') \
     AND NOT EXISTS (SELECT FROM unnest('{claims,orders,order_lines,order_names,operations,outbox,payments,refunds,deliveries}'::text[]) AS name \
     WHERE to_regclass(name) NOT IN (SELECT conrelid FROM pg_constraint WHERE contype = 'p')) \
@@ -99,59 +131,63 @@ const HAS_CONSTRAINTS: &str = "EXISTS (SELECT FROM pg_constraint WHERE conrelid 
     WHERE to_regclass(name) NOT IN (SELECT conrelid FROM pg_constraint WHERE contype = 'u'))";
 
 fn migrate_postgres(conn: &mut PgConnection) -> Result<Vec<String>, MigrateError> {
-    let applied = in_turn(conn, |conn| {
-        // All requests queue behind a change that waits for its table, and a backup can hold that for hours. But an autovacuum
-        // gives way only after `deadlock_timeout`, a second.
+    let applied = with_migration_lock(conn, |conn| {
+        // All requests queue behind a migration that waits for a table, and a backup can hold one
+        // for hours. An autovacuum yields only after `deadlock_timeout`, one second.
         conn.batch_execute("SET LOCAL lock_timeout = '1500ms'")?;
-        names(conn.run_pending_migrations(POSTGRES))
+        versions(conn.run_pending_migrations(POSTGRES))
     });
     match applied {
-        Err(MigrateError::Failed(why)) if why.contains("lock timeout") => Err(MigrateError::TableInUse),
+        Err(MigrateError::Failed(message)) if message.contains("lock timeout") => Err(MigrateError::TableInUse),
         applied => applied,
     }
 }
 
-/// Else a change that a person has interrupted runs on, and keeps the orders waiting. PostgreSQL 13, and one on Windows, cannot do this.
-const END_WITH_THE_CLIENT: &str = "DO $$ BEGIN SET LOCAL client_connection_check_interval = '1s'; \
+/// Otherwise an interrupted migration keeps running, and blocks orders. PostgreSQL 13 and servers
+/// on Windows lack the setting.
+const CANCEL_ON_DISCONNECT: &str = "DO $$ BEGIN SET LOCAL client_connection_check_interval = '1s'; \
     EXCEPTION WHEN undefined_object OR invalid_parameter_value THEN END $$";
 
-/// PostgreSQL makes new tables in the first schema of the search path. That may be a newer one than ours, such as that of the role.
-const OUR_SCHEMA_FIRST: &str = "SELECT set_config('search_path', relnamespace::regnamespace || ',' || current_setting('search_path'), true) \
+/// PostgreSQL creates tables in the first schema of the search path, which may be a newer one than
+/// ours, such as the role's own.
+const PUT_OUR_SCHEMA_FIRST: &str = "SELECT set_config('search_path', \
+    relnamespace::regnamespace || ',' || current_setting('search_path'), true) \
     FROM pg_class WHERE oid = '__diesel_schema_migrations'::regclass";
 
-/// Changes the schema in one transaction, while every other process that wants to waits. A new index on a large table takes longer than
-/// any request may.
-fn in_turn<T>(
+/// Runs a schema change in one transaction, one process at a time. There is no statement timeout,
+/// since indexing a large table takes longer than any request may.
+fn with_migration_lock<T>(
     conn: &mut PgConnection,
     change: impl FnOnce(&mut PgConnection) -> Result<T, MigrateError>,
 ) -> Result<T, MigrateError> {
     conn.transaction(|conn| {
         conn.batch_execute("SET LOCAL statement_timeout = 0")?;
         conn.batch_execute("SET LOCAL lock_timeout = 0")?;
-        conn.batch_execute(END_WITH_THE_CLIENT)?;
-        conn.batch_execute(OUR_SCHEMA_FIRST)?;
+        conn.batch_execute(CANCEL_ON_DISCONNECT)?;
+        conn.batch_execute(PUT_OUR_SCHEMA_FIRST)?;
         conn.batch_execute("LOCK TABLE __diesel_schema_migrations IN SHARE ROW EXCLUSIVE MODE")?;
         conn.batch_execute(citus::SEQUENTIAL_MODE)?;
         change(conn)
     })
 }
 
-/// The schema of tables of ours that this role may write and does not find, unless the URL or a pooler has chosen the search path.
-const OUT_OF_SIGHT: &str = "(SELECT min(relnamespace::regnamespace::text) FROM pg_class WHERE relname = 'order_names' \
-    AND has_table_privilege(oid, 'INSERT') AND NOT pg_table_is_visible(oid) \
+/// A schema outside the search path with service tables that this role can write. NULL if there is
+/// none, or if the URL or a pooler set the search path on purpose.
+const HIDDEN_SCHEMA: &str = "(SELECT min(relnamespace::regnamespace::text) FROM pg_class \
+    WHERE relname = 'order_names' AND has_table_privilege(oid, 'INSERT') AND NOT pg_table_is_visible(oid) \
     AND (SELECT source FROM pg_settings WHERE name = 'search_path') NOT IN ('client', 'session'))";
 
-/// Makes the table that remembers which migrations are applied. Two processes that start together on an empty PostgreSQL
-/// may collide here in spite of IF NOT EXISTS; the loser finds the table at its next try.
-fn make_bookkeeping_table(conn: &mut PgConnection) -> Result<(), MigrateError> {
-    let is_there = diesel::select(sql::<Bool>("to_regclass('__diesel_schema_migrations') IS NOT NULL"));
-    // IF NOT EXISTS looks only into the first schema. New tables there would hide ours in a later one.
-    if is_there.get_result(conn)? && have_been_applied(conn)?.contains(&true) {
+/// Creates Diesel's table of applied migrations, unless it is in use already.
+fn create_migrations_table(conn: &mut PgConnection) -> Result<(), MigrateError> {
+    // IF NOT EXISTS checks only the first schema, and a new table there would hide ours.
+    let exists = diesel::select(sql::<Bool>("to_regclass('__diesel_schema_migrations') IS NOT NULL"));
+    if exists.get_result(conn)? && applied_flags(conn)?.contains(&true) {
         return Ok(());
     }
-    if let Some(schema) = diesel::select(sql::<Nullable<Text>>(OUT_OF_SIGHT)).get_result(conn)? {
-        return Err(MigrateError::OutOfSight(schema));
+    if let Some(schema) = diesel::select(sql::<Nullable<Text>>(HIDDEN_SCHEMA)).get_result(conn)? {
+        return Err(MigrateError::NotInSearchPath(schema));
     }
+    // Processes that start together can collide despite IF NOT EXISTS. A retry finds the table.
     let mut result = conn.setup();
     for _ in 0..5 {
         if result.is_ok() {
@@ -162,42 +198,18 @@ fn make_bookkeeping_table(conn: &mut PgConnection) -> Result<(), MigrateError> {
     result.map(|_| ()).map_err(MigrateError::from)
 }
 
-/// The names of migrations, for people.
-fn names(result: diesel::migration::Result<Vec<MigrationVersion<'_>>>) -> Result<Vec<String>, MigrateError> {
+/// For each embedded migration, whether it is applied. Diesel's own check would first create its
+/// table, possibly in the wrong schema.
+fn applied_flags(conn: &mut PgConnection) -> QueryResult<Vec<bool>> {
+    let applied = sql::<Array<Text>>("ARRAY(SELECT version::text FROM __diesel_schema_migrations)");
+    let applied: Vec<String> = diesel::select(applied).get_result(conn)?;
+    let known = MigrationSource::<Pg>::migrations(&POSTGRES).expect("embedded migrations are always readable");
+    Ok(known.iter().map(|migration| applied.contains(&migration.name().version().to_string())).collect())
+}
+
+fn versions(result: diesel::migration::Result<Vec<MigrationVersion<'_>>>) -> Result<Vec<String>, MigrateError> {
     match result {
         Ok(versions) => Ok(versions.iter().map(ToString::to_string).collect()),
         Err(error) => Err(MigrateError::Failed(error.to_string())),
     }
-}
-
-/// Undoes every migration, the newest first. For tests and for leaving: all data goes.
-///
-/// # Errors
-/// When the database cannot be reached or a migration fails.
-pub fn revert(url: &DatabaseUrl) -> Result<Vec<String>, MigrateError> {
-    let mut db = Db::open(url)?;
-    match &mut db {
-        Db::Postgres(postgres) | Db::Citus(postgres) => {
-            let conn = postgres.connection();
-            make_bookkeeping_table(conn)?;
-            in_turn(conn, |conn| names(conn.revert_all_migrations(POSTGRES)))
-        }
-        Db::Sqlite(conn) => names(conn.revert_all_migrations(SQLITE)),
-    }
-}
-
-/// Whether this program knows migrations that the database has not seen.
-pub fn migrations_pending(db: &mut Db) -> Result<bool, DbError> {
-    match db {
-        Db::Postgres(postgres) | Db::Citus(postgres) => Ok(have_been_applied(postgres.connection())?.contains(&false)),
-        Db::Sqlite(conn) => conn.has_pending_migration(SQLITE).map_err(|error| DbError::Bug(error.to_string())),
-    }
-}
-
-/// For each migration, whether it is applied. Diesel's own question makes the bookkeeping table first, in whatever schema.
-fn have_been_applied(conn: &mut PgConnection) -> QueryResult<Vec<bool>> {
-    let applied = sql::<Array<Text>>("ARRAY(SELECT version::text FROM __diesel_schema_migrations)");
-    let applied: Vec<String> = diesel::select(applied).get_result(conn)?;
-    let known = MigrationSource::<Pg>::migrations(&POSTGRES).expect("they are a part of the program");
-    Ok(known.iter().map(|migration| applied.contains(&migration.name().version().to_string())).collect())
 }

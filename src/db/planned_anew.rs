@@ -1,12 +1,14 @@
-//! Statements that PostgreSQL plans each time. It plans a prepared one for a list of any length, and may then read a whole tenant
-//! for the sake of four rows; with the list before its eyes it takes the index, whatever it knows of the table.
+//! Opts a statement out of Diesel's prepared statement cache.
+//!
+//! PostgreSQL may switch a prepared statement to a generic plan, which can scan a whole tenant to
+//! find four rows. An unprepared statement is planned for its actual parameters.
 
 use diesel::backend::Backend;
 use diesel::prelude::*;
 use diesel::query_builder::{AstPass, Query, QueryFragment, QueryId};
 
-/// A statement that no connection keeps prepared. For those that find rows by a list, where Diesel would keep them. And
-/// for those whose plan one tenant could spoil for all, by a million rows of one name.
+/// A statement that is planned on every execution. Use it to look up rows by a list of keys, and
+/// where one tenant's skewed data could spoil the plan for all.
 #[derive(Clone, Copy, Debug)]
 pub struct PlannedAnew<Q>(pub Q);
 

@@ -1,4 +1,5 @@
-//! The tables as Diesel sees them, in the types that both databases share. The migrations are the truth; a test compares.
+//! Diesel's view of the tables, in the types that both databases share. The migrations are the
+//! source of truth, and a test compares the two. `docs/schema.sql` shows the full schema.
 
 #![allow(missing_docs, reason = "the columns are explained in the migrations")]
 

@@ -45,12 +45,12 @@ pub(super) fn create_if_missing(path: &Path) -> Result<(), OpenError> {
         return Ok(());
     }
     if with_suffix(&path, RESTORING_SUFFIX).exists() {
-        return Err(OpenError::HalfRestored(path));
+        return Err(OpenError::IncompleteRestore(path));
     }
     // A new database would adopt this WAL, and corrupt the old one if that came back.
     let wal = wal_path(&path);
     if wal.exists() {
-        return Err(OpenError::OnlyJournal(wal));
+        return Err(OpenError::OrphanedWal(wal));
     }
     // SQLite gives its other files the same mode. If this fails, connecting reports why.
     let _ = File::options().write(true).create_new(true).mode(0o600).open(path);
@@ -168,6 +168,6 @@ mod tests {
         let link = directory.path().join("link.db");
         symlink("orders.db", &link).unwrap();
         File::create(directory.path().join("orders.db-wal")).unwrap();
-        assert!(matches!(create_if_missing(&link), Err(OpenError::OnlyJournal(_))));
+        assert!(matches!(create_if_missing(&link), Err(OpenError::OrphanedWal(_))));
     }
 }

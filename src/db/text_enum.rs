@@ -1,15 +1,15 @@
-//! States and kinds that the database keeps: enums with a text, as [`token_enum!`](crate::token_enum!) declares them.
+//! Enums that are stored as TEXT, such as states and kinds.
 
-/// Declares an enum of which every variant has a text, as [`token_enum!`](crate::token_enum!) does, and which is a
-/// [`text_column`](crate::text_column).
+/// Declares a [`token_enum!`](crate::token_enum!) that is also a
+/// [`text_column!`](crate::text_column).
 ///
 /// ```
 /// order_service::text_enum! {
-///     /// How far a parcel is.
+///     /// The state of a parcel.
 ///     pub enum Parcel {
-///         /// On its way.
+///         /// In transit.
 ///         Sent = "sent",
-///         /// With the customer.
+///         /// Delivered to the customer.
 ///         Arrived = "arrived",
 ///     }
 /// }
@@ -31,8 +31,8 @@ macro_rules! text_enum {
     };
 }
 
-/// Lets Diesel write and read a type as TEXT on both databases, by its `as_str` and `from_text`. A stored text that it does not know
-/// is an error and never a guess: a newer version of the program wrote it.
+/// Maps a type to TEXT on both databases, through its `as_str` and `from_text`. An unknown stored
+/// value is an error, never a default: a newer version of the service may have written it.
 #[macro_export]
 macro_rules! text_column {
     ($name:ident) => {
@@ -51,7 +51,7 @@ macro_rules! text_column {
         {
             fn from_sql(value: DB::RawValue<'_>) -> ::diesel::deserialize::Result<Self> {
                 let text = String::from_sql(value)?;
-                Self::from_text(&text).ok_or_else(|| format!("{text:?} is no {}", stringify!($name)).into())
+                Self::from_text(&text).ok_or_else(|| format!("{text:?} is not a valid {}", stringify!($name)).into())
             }
         }
     };

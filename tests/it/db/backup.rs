@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use order_service::config::DatabaseUrl;
-use order_service::db::copy::Restoring;
+use order_service::db::backup::Restore;
 use reqwest::Method;
 use serde_json::json;
 use tempfile::TempDir;
@@ -199,7 +199,7 @@ fn a_restore_keeps_the_database_that_was_there_and_refuses_what_is_no_copy() {
     text(&run(&["key", "add", "--tenant", "acme", "--client", "shop", "--scopes", "orders:read"]));
     text(&run(&["backup", file]));
     let again = run(&["backup", file]);
-    assert!(String::from_utf8_lossy(&again.stderr).contains("is there already"), "{again:?}");
+    assert!(String::from_utf8_lossy(&again.stderr).contains("already exists"), "{again:?}");
 
     text(&run(&["key", "add", "--tenant", "late", "--client", "shop", "--scopes", "orders:read"]));
     let said = text(&run(&["restore", file]));
@@ -212,7 +212,7 @@ fn a_restore_keeps_the_database_that_was_there_and_refuses_what_is_no_copy() {
     let broken = home.path().join("broken");
     std::fs::write(&broken, "this is no database, however long the text may be").expect("the directory is writable");
     let refused = run(&["restore", broken.to_str().expect("the name is ASCII")]);
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("no whole copy"), "{refused:?}");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("not a valid backup"), "{refused:?}");
     assert_eq!(database.count("tenants"), 1, "a refused copy changes nothing");
     assert!(!Path::new(&format!("{}.restoring", database.url().trim_start_matches("sqlite://"))).exists());
 }
@@ -256,9 +256,9 @@ fn a_restore_that_is_not_whole_never_becomes_the_database() {
     let (database, home) = (Database::migrated(Dialect::Sqlite), TempDir::new().expect("a directory"));
     let (file, place) = (home.path().join("copy"), home.path().join("orders.db"));
     text(&process::run(database.url(), &["backup", file.to_str().expect("the name is ASCII")], &[]));
-    let restoring = Restoring::begin(&DatabaseUrl::Sqlite(place.clone()), &file, false).expect("it is a copy");
+    let restoring = Restore::begin(&DatabaseUrl::Sqlite(place.clone()), &file, false).expect("it is a copy");
     let start = process::run(&format!("sqlite://{}", place.display()), &["migrate"], &[]);
-    assert!(String::from_utf8_lossy(&start.stderr).contains("was cut off"), "{start:?}");
+    assert!(String::from_utf8_lossy(&start.stderr).contains("was interrupted"), "{start:?}");
     // As on a full volume.
     std::fs::write(home.path().join("orders.db.restoring-wal"), "").expect("the directory is writable");
     assert!(restoring.finish(chrono::NaiveDateTime::default()).is_err() && !place.exists());
@@ -268,10 +268,10 @@ fn a_restore_that_is_not_whole_never_becomes_the_database() {
     for part in ["orders.db", "orders.db-shm"] {
         std::fs::write(home.path().join(part), "").expect("the directory is writable");
     }
-    let restoring = Restoring::begin(&DatabaseUrl::Sqlite(place.clone()), &file, false).expect("it is a copy");
+    let restoring = Restore::begin(&DatabaseUrl::Sqlite(place.clone()), &file, false).expect("it is a copy");
     assert!(restoring.finish(chrono::NaiveDateTime::default()).is_err());
     let start = process::run(&format!("sqlite://{}", place.display()), &["migrate"], &[]);
-    assert!(String::from_utf8_lossy(&start.stderr).contains("was cut off"), "{start:?}");
+    assert!(String::from_utf8_lossy(&start.stderr).contains("was interrupted"), "{start:?}");
 }
 
 #[test]
@@ -296,7 +296,7 @@ on_postgres! {
         run("pg_restore", restored.url(), &["--section=pre-data", "--section=data"]);
         for command in ["restored", "serve"] {
             let output = process::run(restored.url(), &[command], &[]);
-            assert!(String::from_utf8_lossy(&output.stderr).contains("a restore is under way, or was cut off"), "{output:?}");
+            assert!(String::from_utf8_lossy(&output.stderr).contains("a restore is still running or was interrupted"), "{output:?}");
         }
         run("pg_restore", restored.url(), &["--section=post-data"]);
         text(&process::run(restored.url(), &["restored"], &[]));

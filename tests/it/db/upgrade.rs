@@ -214,7 +214,7 @@ on_postgres! {
         let url = config(world.database().url(), &[]).database;
         world.database().execute("DROP INDEX orders_changed; DELETE FROM __diesel_schema_migrations WHERE version = '20261225000031'");
         let forgotten = Rival::begin(world.database(), "LOCK TABLE orders IN ROW EXCLUSIVE MODE");
-        assert!(migrate(&url).expect_err("the table is held").to_string().ends_with("start again later"));
+        assert!(migrate(&url).expect_err("the table is held").to_string().ends_with("try again later"));
         forgotten.roll_back();
         assert_eq!(migrate(&url).expect("the table is free").len(), 1);
     }
