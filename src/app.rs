@@ -181,11 +181,11 @@ pub async fn ping(config: &Config, connection: &Connection, now: db::Timestamp) 
     }
 }
 
-/// Attempts what is due of one connection, until nothing is.
-pub async fn deliver(config: &Config, tenant_id: &str, destination: Destination) {
+/// Delivers the messages of one queue until none is due.
+pub async fn deliver(config: &Config, tenant_id: &str, destination: Destination) -> Result<(), db::DbError> {
     let pool = Pool::single(&config.database, config.pool_timeout);
     let relay = Relay::new(config, pool, Arc::new(Metrics::new(PoolConnections::default)));
-    Arc::new(relay).run_for(tenant_id, destination).await;
+    Arc::new(relay).serve(&outbox::Queue { tenant_id: tenant_id.to_owned(), destination }).await
 }
 
 /// What a person still has to choose for a connection, a line for each.

@@ -49,7 +49,7 @@ pub(super) async fn run(
     drop(stop);
     chores.iter().for_each(AbortHandle::abort);
     if tokio::time::timeout(drain, &mut drained).await.is_err() {
-        relay.inspect(|relay| relay.cut_off());
+        relay.inspect(|relay| relay.abort_attempts());
         if tokio::time::timeout(LAST_RECORD, &mut drained).await.is_err()
             && let Some(rest) = limit.checked_sub(drain + LAST_RECORD)
         {

@@ -23,7 +23,7 @@ pub(super) fn set(config: &Config, db: &mut Db, wanted: &Connection) -> Result<(
     if wanted.kind == NO_ERP {
         // Withdraw the pending messages now. An ERP connected before the next relay tick must not
         // receive them.
-        actix_web::rt::System::new().block_on(app::deliver(config, tenant, wanted.destination));
+        actix_web::rt::System::new().block_on(app::deliver(config, tenant, wanted.destination))?;
         let what = if wanted.destination.is_shop() { "connection to this shop" } else { "ERP" };
         println!("tenant '{tenant}' has no {what}; {waiting} pending messages are withdrawn");
     } else {

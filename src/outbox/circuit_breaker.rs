@@ -1,344 +1,228 @@
-//! The circuit breaker of a connection. While it is **closed**, messages go out side by side. After failures in a row, or one that
-//! blames the connection itself, it **opens**: nothing is sent for a pause. When the pause is over it is **half-open**: one message
-//! tries. If the other side takes it, refuses it or crashes on it, the breaker closes.
+//! The circuit breaker of a connection.
 //!
-//! The pause stays at some seconds: the other side may be back at any moment, and the messages that failed may have a fault of their own.
-//! It grows to `ORDERS_RETRY_CAP` only while each try does harm: a wrong key may lock an account, and a doubt may be work for a person.
+//! It opens after five consecutive failures, after one that shows a misconfiguration, or when the
+//! destination sends `Retry-After`. Once the delay is over, one message probes the connection, and
+//! any definite response closes the breaker.
+//!
+//! The delay stays at a few seconds, because the destination may be back at any moment. It grows to
+//! `ORDERS_RETRY_CAP` only while probes are costly: a wrong key may lock an account, and an unknown
+//! outcome that no lookup can resolve is work for an operator.
 
 use std::time::Duration;
 
-use super::deliver::DeliveryPolicy;
-use super::lease::Leased;
-use super::report::FinishedAttempt;
-use super::retry::{probe_after, random, wished_pause};
-use crate::config::RetryPolicy;
-use crate::connection::outcome::{self, Failure, Outcome, Receipt};
-use crate::connection::{self, Connection, Destination, NO_ERP};
-use crate::db::{self, Db, DbError};
+use super::policy::{DeliveryPolicy, Jitter};
+use super::report::{FinishedAttempt, Next};
+use crate::connection::outcome::{self, Failure, FailureKind, Outcome};
+use crate::connection::{self, Connection, NO_ERP};
+use crate::db::{Db, DbError, Timestamp};
 
-/// After this many failures in a row the breaker opens.
-pub(super) const OPENS_AFTER: i32 = 5;
+/// So many consecutive failures open the breaker. Each further one doubles the delay.
+pub(super) const THRESHOLD: i32 = 5;
 
-/// After tries that do no harm, the pause is at most that of this count: eight times `ORDERS_RETRY_BASE`.
-const SHORT_PAUSE: i32 = OPENS_AFTER + 3;
+/// Cheap failures stop counting here, which limits their delay to eight times `ORDERS_RETRY_BASE`.
+const MAX_CHEAP_FAILURES: i32 = THRESHOLD + 3;
 
-/// Tries that do harm count from here, above all others. So their pauses begin at `ORDERS_RETRY_BASE`, also after a long outage.
-const FIRST_HARMFUL: i32 = SHORT_PAUSE + 2;
-
-/// How a breaker stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Breaker {
-    /// Messages go out side by side.
+pub(super) enum BreakerState {
+    /// Messages are sent concurrently.
     Closed,
-    /// Nothing is sent.
+    /// Nothing is sent before `open_until`.
     Open,
-    /// One message tries whether the connection works again.
+    /// One message at a time probes the connection.
     HalfOpen,
 }
 
-/// The breaker of a connection. Ignores a pause that ends more than `max_delay` from now: a wrong clock set that pause.
-pub(super) fn of(connection: &Connection, max_delay: Duration, now: db::Timestamp) -> Breaker {
-    let is_open = connection.paused_until.is_some_and(|until| until > now && until <= now + max_delay);
-    if is_open {
-        Breaker::Open
-    } else if connection.failures >= OPENS_AFTER {
-        Breaker::HalfOpen
-    } else {
-        Breaker::Closed
-    }
-}
-
-/// Which message tries for a half-open breaker. Any of them may fail for a reason of its own, so they take turns.
+/// A breaker at one moment. `failures` and `open_until` are stored in the connection's row, and
+/// `state` follows from them and the time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Probe {
-    /// The oldest one that was never tried; without one, the one that has been due the longest.
-    Oldest,
-    /// The newest one that was never tried: the older ones may share a fault, such as one broken product.
-    Newest,
-    /// One that was tried before: the other side may put off every first try, as greylisting does (RFC 6647).
-    Repeat,
-}
-
-impl Probe {
-    pub(super) fn after(failures: i32) -> Probe {
-        match failures % 3 {
-            0 => Probe::Newest,
-            1 => Probe::Repeat,
-            _ => Probe::Oldest,
-        }
-    }
-}
-
-/// The breaker's state, stored in the connection's row.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Count {
-    /// Failures in a row. While the pause stays short, it goes round the three counts of the turns of [`Probe`].
+pub(super) struct CircuitBreaker {
+    pub(super) state: BreakerState,
     failures: i32,
-    /// Until when nothing is sent.
-    paused_until: Option<db::Timestamp>,
+    pub(super) open_until: Option<Timestamp>,
 }
 
-/// What an attempt came to, as far as it says something about the connection.
-#[derive(Clone, Copy, Debug)]
-struct Attempt<'a> {
-    answer: &'a Result<Receipt, Failure>,
-    /// Whether the message failed before.
-    again: bool,
-    /// Whether it was sent while the breaker was half-open.
-    is_probe: bool,
-    /// Whether it has left a doubt that only a person can end.
-    needs_a_person: bool,
+/// What an attempt says about the health of its connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Signal {
+    /// The destination processed the request, whatever the result.
+    Responded,
+    /// The destination asked for a delay.
+    Throttled(Duration),
+    /// The request was not sent, or its outcome is unknown.
+    Failed,
+    /// The outcome is unknown, and the message has failed before. The cause may be the message.
+    FailedAgain,
+    /// The outcome is unknown, and only an operator can resolve it.
+    NeedsOperator,
+    /// A setting, hostname or certificate is wrong.
+    Misconfigured,
+    /// The credentials were rejected.
+    Unauthorized,
 }
 
-/// The count after a try that does no harm.
-fn next_harmless(failures: i32) -> i32 {
-    if failures < FIRST_HARMFUL - 1 { failures + 1 } else { SHORT_PAUSE - 1 }
-}
+impl CircuitBreaker {
+    fn new(failures: i32, open_until: Option<Timestamp>, now: Timestamp) -> CircuitBreaker {
+        let state = if open_until.is_some_and(|until| until > now) {
+            BreakerState::Open
+        } else if failures >= THRESHOLD {
+            BreakerState::HalfOpen
+        } else {
+            BreakerState::Closed
+        };
+        CircuitBreaker { state, failures, open_until }
+    }
 
-/// Counts an attempt.
-fn count(attempt: Attempt<'_>, before: Count, retry: &RetryPolicy, random: u64, now: db::Timestamp) -> Count {
-    let Attempt { answer, again, is_probe, needs_a_person } = attempt;
-    let does_harm = needs_a_person || matches!(answer, Err(Failure::Unauthorized(_)));
-    let next = before.failures.saturating_add(1);
-    let was_open = before.failures >= OPENS_AFTER;
-    // A closed breaker pauses only because the ERP asked for it. What comes of earlier requests does not end that.
-    let asked_for = before.paused_until.filter(|until| !was_open && *until > now);
-    let wished = wished_pause(answer, retry);
-    let closed = if asked_for.is_some() { before } else { Count { failures: 0, paused_until: None } };
-    let failures = match Outcome::of(answer) {
-        Outcome::Delivered | Outcome::AlreadyThere | Outcome::Refused | Outcome::Conflict => return closed,
-        // Some orders may crash the other side for ever, and must not hold up the others.
-        _ if matches!(answer, Err(Failure::Crashed(_))) => return closed,
-        // It was under way when the breaker opened, and says nothing new.
-        _ if was_open && !is_probe => {
-            return Count { paused_until: before.paused_until.max(wished.map(|pause| now + pause)), ..before };
-        }
-        Outcome::Misconfigured if does_harm => next.max(FIRST_HARMFUL),
-        Outcome::Misconfigured => next_harmless(before.failures).max(OPENS_AFTER),
-        // Repeated unknown outcomes of a message that fails alone point to that message, not to the connection.
-        Outcome::Unknown if again && !is_probe && before.failures <= 1 => before.failures,
-        // An ERP that says when to come back is not dead.
-        _ if wished.is_some() => next.min(before.failures.max(OPENS_AFTER - 1)),
-        _ if does_harm && next >= OPENS_AFTER => next.max(FIRST_HARMFUL),
-        Outcome::Unknown | Outcome::NotDelivered | Outcome::Unavailable => next_harmless(before.failures),
-    };
-    let doublings = if does_harm { failures - FIRST_HARMFUL } else { failures.min(SHORT_PAUSE) - OPENS_AFTER };
-    let pauses = u32::try_from(doublings + 1).unwrap_or_default();
-    let grown = (pauses > 0).then(|| probe_after(retry, pauses, random));
-    let pause = wished.max(grown).map(|pause| now + pause);
-    Count { failures, paused_until: pause.max(asked_for) }
-}
+    pub(super) fn of(connection: &Connection, now: Timestamp) -> CircuitBreaker {
+        CircuitBreaker::new(connection.failures, connection.paused_until, now)
+    }
 
-/// Counts the attempts in sequence and returns the updated connection. Writes the row only if the breaker changed.
-pub(super) fn report(
-    db: &mut Db,
-    connection: Connection,
-    ended: &[&FinishedAttempt],
-    policy: &DeliveryPolicy,
-    now: db::Timestamp,
-) -> Result<Connection, DbError> {
-    let stored = Count { failures: connection.failures, paused_until: connection.paused_until };
-    // Ignore a pause set by a wrong clock.
-    let max_delay = now + policy.max_delay;
-    let mut after = Count { paused_until: stored.paused_until.filter(|until| *until <= max_delay), ..stored };
-    let mut why = (connection.pause_outcome, connection.pause_reason.clone());
-    // Attempts by an earlier connection do not count, nor do those of a tenant without an ERP.
-    // Where only refunds are not let in, the orders go on.
-    let is_about_refunds = |ended: &FinishedAttempt| {
-        connection.destination == Destination::Refunds
-            && matches!(ended.report.answer, Err(Failure::Misconfigured(_) | Failure::Unauthorized(_)))
-    };
-    let says_something = |ended: &&&FinishedAttempt| {
-        let is_same = ended.leased.connection_made_at == connection.created_at;
-        // An old doubt goes to a person without a request.
-        let asked_nobody = ended.report.ask_a_person && ended.leased.unknown_since.is_some();
-        is_same && connection.kind != NO_ERP && !is_about_refunds(ended) && !asked_nobody
-    };
-    let telling: Vec<&&FinishedAttempt> = ended.iter().filter(says_something).collect();
-    for FinishedAttempt { leased, report } in &telling {
-        // "Not found yet" is no failure, and no proof: an ERP with a full disk can still read. So the next message tries at once.
-        if report.not_before.is_some() {
-            if leased.is_probe && after.failures >= OPENS_AFTER {
-                after.failures = next_harmless(after.failures);
+    fn after(self, signal: Signal, is_probe: bool, policy: &DeliveryPolicy, jitter: Jitter, now: Timestamp) -> Self {
+        let has_tripped = self.failures >= THRESHOLD;
+        let open_until = self.open_until.filter(|_| self.state == BreakerState::Open);
+        let next = self.failures.saturating_add(1);
+        let failures = match signal {
+            // A response to a request that was already in flight does not cancel `Retry-After`.
+            Signal::Responded if self.state == BreakerState::Open && !has_tripped => return self,
+            Signal::Responded => return CircuitBreaker::new(0, None, now),
+            Signal::Throttled(delay) => {
+                return CircuitBreaker::new(self.failures, open_until.max(Some(now + delay)), now);
             }
-            continue;
-        }
-        let (answer, again) = (&report.answer, leased.spent_since.is_some());
-        let attempt = Attempt { answer, again, is_probe: leased.is_probe, needs_a_person: report.ask_a_person };
-        let next = count(attempt, after, &policy.retry, random()?, now);
-        if next.paused_until != after.paused_until {
-            why = (Some(Outcome::of(&report.answer)), Some(outcome::detail(&report.answer)));
-        }
-        after = next;
+            // The request was in flight when the breaker opened, so its failure is not news.
+            _ if has_tripped && !is_probe => return self,
+            // One message that keeps failing alone must not block the others.
+            Signal::FailedAgain if self.failures <= 1 => self.failures,
+            Signal::Failed | Signal::FailedAgain => next.min(MAX_CHEAP_FAILURES),
+            Signal::Misconfigured => next.clamp(THRESHOLD, MAX_CHEAP_FAILURES),
+            Signal::NeedsOperator => next,
+            Signal::Unauthorized => next.max(THRESHOLD),
+        };
+        let doublings = u32::try_from(failures - THRESHOLD).ok();
+        let probe_at = doublings.map(|doublings| now + policy.probe_backoff(doublings + 1, jitter));
+        CircuitBreaker::new(failures, open_until.max(probe_at), now)
     }
-    let is_well = after.failures == 0 && !telling.is_empty();
-    // Only the probes are tried, so they speak for all messages. One that has had no answer before does not: the fault may be its own.
-    let speaks = |leased: &Leased| leased.is_probe && (leased.number == 1 || leased.not_found_since.is_some());
-    let has_stalled = telling.iter().any(|ended| ended.report.has_stalled && speaks(&ended.leased));
-    if after == stored && !has_stalled && !(is_well && connection.resting_since.is_some()) {
-        return Ok(connection);
+}
+
+impl Signal {
+    /// `None` if the attempt says nothing about this connection.
+    fn of(attempt: &FinishedAttempt, connection: &Connection, policy: &DeliveryPolicy) -> Option<Signal> {
+        let FinishedAttempt { leased, report } = attempt;
+        let used_old_settings = leased.connection_created_at != connection.created_at;
+        if used_old_settings || connection.kind == NO_ERP || attempt.is_denied_refund() {
+            return None;
+        }
+        let Err(failure) = &report.result else { return Some(Signal::Responded) };
+        Some(match (failure.kind(), report.next) {
+            // A working lookup proves little: an ERP with a full disk can still read.
+            (_, Next::LookupAgain | Next::ConfirmRejection) => return None,
+            // An earlier unknown outcome goes to an operator without any request.
+            (_, Next::Operator) if leased.unknown_since.is_some() => return None,
+            (_, Next::Operator) => Signal::NeedsOperator,
+            (FailureKind::Rejected | FailureKind::Conflict, _) => Signal::Responded,
+            (FailureKind::Misconfigured, _) if matches!(failure, Failure::Unauthorized(_)) => Signal::Unauthorized,
+            (FailureKind::Misconfigured, _) => Signal::Misconfigured,
+            // Some orders crash the ERP every time, and must not block the others.
+            (FailureKind::NotSent, _) if matches!(failure, Failure::Crashed(_)) => Signal::Responded,
+            (FailureKind::NotSent, _) => report.retry_after(&policy.retry).map_or(Signal::Failed, Signal::Throttled),
+            (FailureKind::Unknown, _) if leased.spent_since.is_some() => Signal::FailedAgain,
+            (FailureKind::Unknown, _) => Signal::Failed,
+        })
     }
-    let Count { failures, paused_until } = after;
-    let (pause_outcome, pause_reason) = if paused_until.is_some() { why } else { (None, None) };
-    let resting_since = match connection.resting_since {
-        _ if is_well => None,
-        // What was before a person changed the connection is another story. A change in the future had a wrong clock.
-        Some(since) if since >= connection.created_at || connection.created_at > now => Some(since),
-        earlier => paused_until.map(|_| now).or(earlier),
-    };
-    let stalled_at = if has_stalled { Some(now) } else { connection.stalled_at };
-    let connection =
-        Connection { failures, paused_until, pause_reason, pause_outcome, resting_since, stalled_at, ..connection };
-    connection::save_breaker(db, &connection, now)?;
+}
+
+/// Applies finished attempts to the breaker of a locked connection, and returns the updated
+/// connection. Writes the row only if it changed.
+pub(super) fn update(
+    db: &mut Db,
+    stored: &Connection,
+    attempts: &[&FinishedAttempt],
+    policy: &DeliveryPolicy,
+    now: Timestamp,
+) -> Result<Connection, DbError> {
+    let mut connection = stored.clone();
+    for attempt in attempts {
+        let Some(signal) = Signal::of(attempt, &connection, policy) else { continue };
+        let before = CircuitBreaker::of(&connection, now);
+        let after = before.after(signal, attempt.leased.is_probe, policy, Jitter::random()?, now);
+        (connection.failures, connection.paused_until) = (after.failures, after.open_until);
+        if after.open_until != before.open_until {
+            let cause = after.open_until.map(|_| &attempt.report.result);
+            connection.pause_outcome = cause.map(Outcome::of);
+            connection.pause_reason = cause.map(outcome::detail);
+        }
+        connection.resting_since = match connection.resting_since {
+            _ if after.failures == 0 && after.open_until.is_none() => None,
+            Some(since) if since >= connection.created_at => Some(since),
+            // An outage that began before the connection was reconfigured counts as a new one.
+            earlier => after.open_until.map(|_| now).or(earlier),
+        };
+        if shows_frozen_destination(attempt) {
+            connection.stalled_at = Some(now);
+        }
+    }
+    if connection != *stored {
+        connection::save_breaker(db, &connection, now)?;
+    }
     Ok(connection)
+}
+
+/// Whether a timeout restarts the settle window of every message. While the breaker is not closed
+/// only probes are sent, so they stand in for the rest. A message that has timed out before does
+/// not, because it may be slow by itself.
+fn shows_frozen_destination(FinishedAttempt { leased, report }: &FinishedAttempt) -> bool {
+    report.has_stalled && leased.is_probe && (leased.number == 1 || leased.not_found_since.is_some())
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
+    use super::BreakerState::{Closed, HalfOpen, Open};
+    use super::Signal::{Failed, FailedAgain, Misconfigured, NeedsOperator, Responded, Throttled, Unauthorized};
+    use super::*;
 
-    use super::{Attempt, Breaker, Count, OPENS_AFTER, Probe, count, of};
-    use crate::config::RetryPolicy;
-    use crate::connection::outcome::{Failure, Receipt};
-    use crate::connection::{Connection, Destination};
-
-    const RETRY: RetryPolicy = RetryPolicy {
-        base: Duration::from_secs(1),
-        cap: Duration::from_mins(15),
-        attempts: 20,
-        budget: Duration::from_hours(72),
-    };
-    const LAST: i32 = OPENS_AFTER - 1;
-
-    type Answer = Result<Receipt, Failure>;
-
-    fn noon() -> crate::db::Timestamp {
-        chrono::NaiveDate::from_ymd_opt(2026, 3, 2).and_then(|day| day.and_hms_opt(12, 0, 0)).expect("a date")
+    fn now() -> Timestamp {
+        Timestamp::default()
     }
 
-    fn after_noon(millis: u64) -> crate::db::Timestamp {
-        noon() + Duration::from_millis(millis)
-    }
-
-    fn after(failures: i32) -> Count {
-        Count { failures, paused_until: None }
-    }
-
-    fn attempt(answer: &Answer, is_probe: bool) -> Attempt<'_> {
-        Attempt { answer, again: false, is_probe, needs_a_person: false }
-    }
-
-    /// A message that fails for the first time, by a closed breaker or as the one that tries.
-    fn first(answer: &Answer, before: Count, random: u64) -> Count {
-        count(attempt(answer, before.failures >= OPENS_AFTER), before, &RETRY, random, noon())
-    }
-
-    fn unavailable(seconds: Option<u64>) -> Answer {
-        Err(Failure::Unavailable { detail: String::new(), retry_after: seconds.map(Duration::from_secs) })
+    /// A breaker with so many failures that stays open for so many seconds.
+    fn breaker(failures: i32, seconds: u64) -> CircuitBreaker {
+        CircuitBreaker::new(failures, (seconds > 0).then(|| now() + Duration::from_secs(seconds)), now())
     }
 
     #[test]
-    fn a_breaker_is_closed_open_or_half_open_whatever_a_clock_said() {
-        let max_delay = Duration::from_mins(15);
-        let year = Duration::from_hours(24 * 400);
-        for (failures, paused_until, expected) in [
-            (LAST, None, Breaker::Closed),
-            (OPENS_AFTER, None, Breaker::HalfOpen),
-            (OPENS_AFTER, Some(noon()), Breaker::HalfOpen),
-            (0, Some(noon() + max_delay), Breaker::Open),
-            (OPENS_AFTER, Some(noon() + max_delay), Breaker::Open),
-            (OPENS_AFTER, Some(noon() + year), Breaker::HalfOpen),
-            (0, Some(noon() + year), Breaker::Closed),
+    fn the_state_follows_from_failures_and_time() {
+        assert_eq!([breaker(4, 0), breaker(5, 0)].map(|breaker| breaker.state), [Closed, HalfOpen]);
+        assert_eq!([breaker(0, 1), breaker(5, 1)].map(|breaker| breaker.state), [Open, Open]);
+        assert_eq!(CircuitBreaker::new(5, Some(now()), now()).state, HalfOpen);
+    }
+
+    #[test]
+    fn transitions() {
+        let throttled = |seconds| Throttled(Duration::from_secs(seconds));
+        for (name, before, signal, after) in [
+            ("below the threshold", breaker(3, 0), Failed, breaker(4, 0)),
+            ("fifth failure", breaker(4, 0), Failed, breaker(5, 1)),
+            ("failed probe", breaker(5, 0), Failed, breaker(6, 2)),
+            ("long outage", breaker(8, 0), Failed, breaker(8, 8)),
+            ("successful probe", breaker(8, 0), Responded, breaker(0, 0)),
+            ("in-flight success", breaker(5, 1), Responded, breaker(0, 0)),
+            ("in-flight failure", breaker(5, 1), Unauthorized, breaker(5, 1)),
+            ("one poisoned message", breaker(1, 0), FailedAgain, breaker(1, 0)),
+            ("several messages fail again", breaker(2, 0), FailedAgain, breaker(3, 0)),
+            ("wrong hostname", breaker(0, 0), Misconfigured, breaker(5, 1)),
+            ("wrong hostname for long", breaker(8, 0), Misconfigured, breaker(8, 8)),
+            ("wrong key", breaker(0, 0), Unauthorized, breaker(5, 1)),
+            ("wrong key after an outage", breaker(8, 0), Unauthorized, breaker(9, 16)),
+            ("wrong key for long", breaker(20, 0), Unauthorized, breaker(21, 900)),
+            ("outage after a wrong key", breaker(20, 0), Failed, breaker(8, 8)),
+            ("one lost mail", breaker(0, 0), NeedsOperator, breaker(1, 0)),
+            ("many lost mails", breaker(20, 0), NeedsOperator, breaker(21, 900)),
+            ("Retry-After", breaker(4, 0), throttled(30), breaker(4, 30)),
+            ("a shorter Retry-After", breaker(0, 30), throttled(10), breaker(0, 30)),
+            ("success during Retry-After", breaker(0, 30), Responded, breaker(0, 30)),
+            ("failure during Retry-After", breaker(4, 30), Failed, breaker(5, 30)),
         ] {
-            let connection = Connection { failures, paused_until, ..Connection::new("t", Destination::Erp, "webhook") };
-            assert_eq!(of(&connection, max_delay, noon()), expected, "{failures} {paused_until:?}");
+            let is_probe = before.state == HalfOpen;
+            let policy = DeliveryPolicy::example();
+            assert_eq!(before.after(signal, is_probe, &policy, Jitter(u16::MAX), now()), after, "{name}");
         }
-    }
-
-    #[test]
-    fn it_opens_after_failures_in_a_row_and_an_answer_closes_it() {
-        let (unknown, away): (Answer, Answer) =
-            (Err(Failure::Unknown(String::new())), Err(Failure::NotDelivered(String::new())));
-        assert_eq!(first(&unknown, after(LAST - 1), 7), after(LAST));
-        assert_eq!(
-            first(&away, after(LAST), 700),
-            Count { failures: OPENS_AFTER, paused_until: Some(after_noon(700)) }
-        );
-        let again = Attempt { again: true, ..attempt(&unknown, false) };
-        for (before, then) in [(0, 0), (1, 1), (2, 3)] {
-            assert_eq!(count(again, after(before), &RETRY, 700, noon()), after(then), "one alone says nothing new");
-        }
-        let answers: [Answer; 5] = [
-            Ok(Receipt::created(None)),
-            Ok(Receipt::already_there(None)),
-            Err(Failure::Refused(String::new())),
-            Err(Failure::Conflict(String::new())),
-            Err(Failure::Crashed(String::new())),
-        ];
-        for answer in answers {
-            let open = Count { failures: 99, paused_until: Some(after_noon(900_000)) };
-            assert_eq!(first(&answer, open, 7), after(0), "the ERP answered");
-        }
-    }
-
-    #[test]
-    fn tries_that_do_no_harm_keep_the_pause_short_and_take_turns() {
-        let failures = [Failure::Unknown, Failure::NotDelivered, Failure::Unreachable, Failure::Misconfigured];
-        for answer in failures.map(|failure| Err(failure(String::new()))).into_iter().chain([unavailable(None)]) {
-            let (mut breaker, mut turns) = (after(0), Vec::new());
-            for _ in 0..100 {
-                breaker = first(&answer, breaker, 8_000);
-                assert!(breaker.paused_until <= Some(after_noon(8_000)), "{answer:?}");
-                turns.push(Probe::after(breaker.failures));
-            }
-            assert!([Probe::Oldest, Probe::Newest, Probe::Repeat].iter().all(|turn| turns[97..].contains(turn)));
-            let wrong = first(&Err(Failure::Unauthorized(String::new())), breaker, 1_000);
-            assert_eq!(wrong.paused_until, Some(after_noon(1_000)), "a long pause has to grow first");
-        }
-    }
-
-    #[test]
-    fn the_pause_grows_while_each_try_is_work_for_a_person() {
-        let (unknown, mut breaker) = (Err(Failure::Unknown(String::new())), after(OPENS_AFTER));
-        for _ in 0..20 {
-            breaker = count(Attempt { needs_a_person: true, ..attempt(&unknown, true) }, breaker, &RETRY, 0, noon());
-        }
-        assert_eq!(breaker.paused_until, Some(noon() + RETRY.cap / 2));
-    }
-
-    #[test]
-    fn a_wrong_key_opens_it_at_once_and_the_pauses_grow_from_seconds() {
-        let wrong: Answer = Err(Failure::Unauthorized(String::new()));
-        let mut breaker = after(0);
-        for most in [1_000, 2_000, 4_000, 8_000, 16_000, 32_000, 64_000, 128_000, 256_000, 512_000, 900_000, 900_000] {
-            let open = first(&wrong, breaker, most);
-            assert_eq!(open.paused_until, Some(after_noon(most)), "the longest that it can be");
-            assert_eq!(first(&wrong, breaker, 0).paused_until, Some(after_noon(most / 2)), "the shortest");
-            breaker = Count { paused_until: None, ..open };
-        }
-        let wrong_name = Err(Failure::Unreachable(String::new()));
-        assert_eq!(first(&wrong_name, after(0), 1_000).paused_until, Some(after_noon(1_000)), "so does a wrong name");
-        // Sixteen that were under way when it opened are one failure, and not sixteen.
-        let open = first(&wrong, after(0), 800);
-        for _ in 0..15 {
-            assert_eq!(count(attempt(&wrong, false), open, &RETRY, 999, noon()), open);
-        }
-    }
-
-    #[test]
-    fn retry_after_pauses_the_connection_within_the_cap_until_it_is_over() {
-        let seconds = |seconds: u64| Some(after_noon(seconds * 1_000));
-        for (asked, pause) in [(None, None), (Some(0), None), (Some(30), seconds(30)), (Some(86_400), seconds(900))] {
-            assert_eq!(first(&unavailable(asked), after(0), 7).paused_until, pause, "{asked:?}");
-        }
-        let asked = first(&unavailable(Some(30)), after(LAST), 7);
-        assert_eq!((asked.failures, asked.paused_until), (LAST, seconds(30)), "it is not dead");
-        // Requests that were under way end later, well or badly, and a shorter pause does not shorten the longer one.
-        assert_eq!(first(&Ok(Receipt::created(None)), asked, 7), asked);
-        for other in [unavailable(Some(10)), Err(Failure::NotDelivered(String::new()))] {
-            assert_eq!(first(&other, asked, 7).paused_until, seconds(30));
-        }
-        let taken = Ok(Receipt::created(None));
-        assert_eq!(count(attempt(&taken, false), asked, &RETRY, 7, noon() + Duration::from_secs(30)), after(0));
     }
 }

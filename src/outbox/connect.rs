@@ -1,4 +1,4 @@
-//! Creates or changes a connection. A message that may have reached the old address goes to the new one only if a person allows it.
+//! What a change of a connection means for its messages.
 
 use std::time::Duration;
 
@@ -6,21 +6,21 @@ use diesel::dsl::sql;
 use diesel::prelude::*;
 use diesel::sql_types::Bool;
 
-use super::State;
-use super::circuit_breaker::OPENS_AFTER;
-use super::lease::PENDING;
+use super::circuit_breaker::THRESHOLD;
+use super::message::{PENDING, State};
 use crate::connection::outcome::Outcome;
 use crate::connection::{self, Connection, Destination, NO_ERP};
 use crate::db::schema::outbox;
 use crate::db::{Db, DbError};
 use crate::on_db;
 
-/// How long this waits for a relay that works with the connection.
+/// How long to wait for a relay that has locked the connection.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
 
-/// As [`connection::try_misconfigured`], and the same for refunds, whose pauses are their own.
-pub(super) fn try_misconfigured(db: &mut Db) -> Result<(), DbError> {
-    connection::try_misconfigured(db, OPENS_AFTER)?;
+/// Lets misconfigured connections probe at once, and makes denied refunds due. A restart may have
+/// fixed a secret.
+pub(super) fn resume_misconfigured(db: &mut Db) -> Result<(), DbError> {
+    connection::try_misconfigured(db, THRESHOLD)?;
     let now = db.now()?;
     on_db!(db, conn => diesel::update(outbox::table
         .filter(outbox::destination.eq(Destination::Refunds))
@@ -33,15 +33,17 @@ pub(super) fn try_misconfigured(db: &mut Db) -> Result<(), DbError> {
     Ok(())
 }
 
-/// Writes a connection down, in the place of the one that there was. Returns how many messages may have arrived elsewhere: the
-/// relay gives each to a person.
+/// Creates or replaces a connection.
+///
+/// A message that may have reached the old address is never sent to a new one without an operator's
+/// decision. Returns the number of such messages.
 pub fn connect(db: &mut Db, wanted: &Connection) -> Result<usize, DbError> {
     db.transaction(LOCK_WAIT, |db| {
-        let is_elsewhere = connection::replace(db, wanted)?;
+        let has_moved = connection::replace(db, wanted)?;
         let now = db.now()?;
         let its_messages =
             || outbox::tenant_id.eq(&wanted.tenant_id).and(outbox::destination.eq_any(wanted.destination.sharing()));
-        // A person has repaired something, so what was put off goes at once.
+        // The operator has probably fixed something, so skip the backoff.
         on_db!(&mut *db, conn => diesel::update(outbox::table
             .filter(its_messages())
             .filter(sql::<Bool>(PENDING))
@@ -50,7 +52,7 @@ pub fn connect(db: &mut Db, wanted: &Connection) -> Result<usize, DbError> {
             .filter(outbox::last_outcome.eq_any([Outcome::NotDelivered, Outcome::Unavailable, Outcome::Misconfigured])))
             .set(outbox::next_attempt_at.eq(now))
             .execute(conn))?;
-        if !is_elsewhere {
+        if !has_moved {
             return Ok(0);
         }
         // Leased messages may still reach the old address.
@@ -60,7 +62,7 @@ pub fn connect(db: &mut Db, wanted: &Connection) -> Result<usize, DbError> {
             .set(outbox::elsewhere.eq(1))
             .execute(conn))?;
         if wanted.kind == NO_ERP {
-            // No retry will follow, so skip the backoff.
+            // These messages will be withdrawn, so there is nothing to wait for.
             on_db!(&mut *db, conn => diesel::update(outbox::table
                 .filter(its_messages())
                 .filter(outbox::state.eq(State::Waiting))
@@ -68,12 +70,12 @@ pub fn connect(db: &mut Db, wanted: &Connection) -> Result<usize, DbError> {
                 .set(outbox::next_attempt_at.eq(now))
                 .execute(conn))?;
         }
-        let in_doubt = on_db!(db, conn => diesel::update(outbox::table
+        let unknown = on_db!(db, conn => diesel::update(outbox::table
             .filter(its_messages())
             .filter(outbox::state.eq(State::Waiting))
             .filter(outbox::unknown_since.is_not_null()))
             .set((outbox::elsewhere.eq(1), outbox::next_attempt_at.eq(now)))
             .execute(conn));
-        Ok(in_doubt?)
+        Ok(unknown?)
     })
 }

@@ -1,10 +1,11 @@
-//! Where messages go. A destination is one file below this module, which implements [`Transport`], and its lines in this file.
+//! The transports: one file per destination, each implementing `Transport`.
 
 use std::sync::Arc;
 use std::time::Instant;
 
-use super::deliver::{self, DeliveryPolicy, Transport};
-use super::lease::Leased;
+use super::deliver::deliver;
+use super::message::Leased;
+use super::policy::DeliveryPolicy;
 use super::report::Report;
 use crate::config::Config;
 use crate::connection::outcome::Failure;
@@ -38,10 +39,10 @@ impl Destinations {
         }
     }
 
-    /// Makes the transport of a connection.
+    /// Creates the transport of a connection, without contacting the destination.
     ///
     /// # Errors
-    /// [`Failure::Misconfigured`], in words that say what to change.
+    /// [`Failure::Misconfigured`], with a text that says what to change.
     pub(super) fn open(&self, connection: &Connection) -> Result<AnyTransport, Failure> {
         match connection.destination {
             Destination::Erp | Destination::Refunds => {
@@ -56,18 +57,18 @@ impl Destinations {
 }
 
 impl AnyTransport {
-    /// One attempt: see [`deliver::deliver`].
+    /// Makes one attempt. See [`deliver`].
     pub(super) async fn deliver(
         &self,
         leased: &Leased,
         policy: &DeliveryPolicy,
-        leased_at: Instant,
-        cut_off: impl Future<Output = ()>,
+        lease_start: Instant,
+        abort: impl Future<Output = ()>,
     ) -> Report {
         match self {
-            AnyTransport::Erp(transport) => deliver::deliver(&**transport, leased, policy, leased_at, cut_off).await,
-            AnyTransport::Shop(transport) => deliver::deliver(&**transport, leased, policy, leased_at, cut_off).await,
-            AnyTransport::Mail(transport) => deliver::deliver(&**transport, leased, policy, leased_at, cut_off).await,
+            AnyTransport::Erp(transport) => deliver(&**transport, leased, policy, lease_start, abort).await,
+            AnyTransport::Shop(transport) => deliver(&**transport, leased, policy, lease_start, abort).await,
+            AnyTransport::Mail(transport) => deliver(&**transport, leased, policy, lease_start, abort).await,
         }
     }
 }

@@ -1,82 +1,89 @@
-//! Polls for due messages: once a tick, and again before each lease.
+//! Finds the queues with due messages, and keeps due times within bounds.
 
 use std::time::Duration;
 
+use diesel::dsl::{case_when, sql};
 use diesel::prelude::*;
-use diesel::sql_types::{Bool, Text};
+use diesel::sql_types::{Bool, Text, Timestamp};
 
-use super::State;
-use super::lease::PENDING;
+use super::message::{PENDING, Queue, State};
 use crate::connection::Destination;
-use crate::db::{Db, DbError};
+use crate::db::schema::{connections, outbox};
+use crate::db::{self, Db, DbError};
 use crate::on_db;
 
-/// A connection with something due.
+/// Another transaction may write a time that is based on a slightly later "now" than ours.
+const CLOCK_MARGIN: Duration = Duration::from_secs(10);
+
 #[derive(QueryableByName)]
-struct DueConnection {
+struct DueQueue {
     #[diesel(sql_type = Text)]
     tenant_id: String,
     #[diesel(sql_type = Text)]
     destination: String,
 }
 
-/// The connections of all tenants that have a message due, and whose circuit breaker is not open.
-/// `max_delay` is that of [`LeasePolicy`](super::lease::LeasePolicy).
-pub fn connections(db: &mut Db, max_delay: Duration) -> Result<Vec<(String, Destination)>, DbError> {
-    let (now, too_far) = (db.clock(Duration::ZERO), db.clock(max_delay));
-    let due_at = |destination: &str, is_its_row: &str| {
-        let [is_due, is_too_far] = conditions(("connections.tenant_id", destination), &now, &too_far);
+#[derive(QueryableByName)]
+struct HasDue {
+    #[diesel(sql_type = Bool)]
+    has_due: bool,
+}
+
+/// The queues of all tenants that have a due message, and whose circuit breaker is not open.
+pub fn queues(db: &mut Db) -> Result<Vec<Queue>, DbError> {
+    let now = db.clock(Duration::ZERO);
+    let select = |destination: &str| {
         format!(
             "SELECT connections.tenant_id, {destination} AS destination FROM connections \
-             WHERE {is_its_row} \
-             AND (connections.paused_until IS NULL OR connections.paused_until <= {now} OR connections.paused_until > {too_far}) \
-             AND ({is_due} OR {is_too_far})"
+             WHERE (connections.paused_until IS NULL OR connections.paused_until <= {now}) AND ({})",
+            has_due_sql("connections.tenant_id", destination, &now)
         )
     };
-    let refunds = due_at(&format!("'{}'", Destination::Refunds), "connections.destination = 'erp'");
-    let query = format!("{} UNION ALL {refunds}", due_at("connections.destination", "1 = 1"));
-    let rows: Vec<DueConnection> = on_db!(db, conn => diesel::sql_query(query).load(conn))?;
-    let known = |row: DueConnection| Some((row.tenant_id, Destination::from_text(&row.destination)?));
+    // Refunds have a queue of their own on the ERP's connection.
+    let query = format!(
+        "{} UNION ALL {} AND connections.destination = '{}'",
+        select("connections.destination"),
+        select(&format!("'{}'", Destination::Refunds)),
+        Destination::Erp,
+    );
+    let rows: Vec<DueQueue> = on_db!(db, conn => diesel::sql_query(query).load(conn))?;
+    // A destination that this version does not know is left to a newer one.
+    let known = |row: DueQueue| {
+        Some(Queue { destination: Destination::from_text(&row.destination)?, tenant_id: row.tenant_id })
+    };
     Ok(rows.into_iter().filter_map(known).collect())
 }
 
-/// What a lease would find to do.
-#[derive(QueryableByName)]
-pub(super) struct Work {
-    /// Whether a message is due, or a lease has ended.
-    #[diesel(sql_type = Bool)]
-    pub(super) is_due: bool,
-    /// Whether a wrong clock has set a time too far in the future.
-    #[diesel(sql_type = Bool)]
-    pub(super) is_too_far: bool,
+/// Whether the queue has a due message or an expired lease. One statement, and no lock.
+pub(super) fn has_due(db: &mut Db, queue: &Queue) -> Result<bool, DbError> {
+    let query = format!("SELECT ({}) IS TRUE AS has_due", has_due_sql("$1", "$2", &db.clock(Duration::ZERO)));
+    let query = diesel::sql_query(query).bind::<Text, _>(&queue.tenant_id).bind::<Text, _>(queue.destination.as_str());
+    Ok(on_db!(db, conn => query.get_result::<HasDue>(conn))?.has_due)
 }
 
-/// Asks about one connection, by one statement and without a lock.
-pub(super) fn of_one(
-    db: &mut Db,
-    tenant_id: &str,
-    destination: Destination,
-    max_delay: Duration,
-) -> Result<Work, DbError> {
-    let [is_due, is_too_far] = conditions(("$1", "$2"), &db.clock(Duration::ZERO), &db.clock(max_delay));
-    let query = format!("SELECT ({is_due}) IS TRUE AS is_due, ({is_too_far}) IS TRUE AS is_too_far");
-    let query = diesel::sql_query(query).bind::<Text, _>(tenant_id).bind::<Text, _>(destination.as_str());
-    Ok(on_db!(db, conn => query.get_result(conn))?)
+/// The arguments are SQL expressions. `min` costs two index lookups whatever the backlog. With
+/// `EXISTS`, PostgreSQL expects an early match and scans one tenant's backlog for every other tenant.
+fn has_due_sql(tenant_id: &str, destination: &str, now: &str) -> String {
+    let is_due = |state: State| {
+        format!(
+            "(SELECT min(outbox.next_attempt_at) FROM outbox WHERE outbox.tenant_id = {tenant_id} \
+             AND outbox.destination = {destination} AND {PENDING} AND outbox.state = '{state}') <= {now}"
+        )
+    };
+    format!("{} OR {}", is_due(State::Waiting), is_due(State::Leased))
 }
 
-/// The two members of [`Work`] as SQL. All arguments are SQL, too.
-///
-/// They cost four looks at the index, however many messages are due. With EXISTS, PostgreSQL hopes to meet one soon, and reads the backlog
-/// of one tenant for each of the others.
-fn conditions((tenant_id, destination): (&str, &str), now: &str, too_far: &str) -> [String; 2] {
-    [("min", format!("<= {now}")), ("max", format!("> {too_far}"))].map(|(end, bound)| {
-        let looks = [State::Waiting, State::Leased].map(|state| {
-            format!(
-                "(SELECT {end}(outbox.next_attempt_at) FROM outbox WHERE outbox.tenant_id = {tenant_id} \
-                 AND outbox.destination = {destination} AND {PENDING} AND outbox.state = '{}') {bound}",
-                state.as_str()
-            )
-        });
-        looks.join(" OR ")
-    })
+/// Resets times that lie more than `max_delay` ahead, which only a wrong database clock can have
+/// written. Waiting messages become due, open circuit breakers allow a probe, and leases get one
+/// more `lease`, because their relay may be alive. Returns the number of messages changed.
+pub(super) fn clamp(db: &mut Db, max_delay: Duration, lease: Duration) -> Result<usize, DbError> {
+    let now = db.now()?;
+    let limit = now + max_delay + CLOCK_MARGIN;
+    on_db!(&mut *db, conn => diesel::update(connections::table.filter(connections::paused_until.gt(limit)))
+        .set(connections::paused_until.eq(now))
+        .execute(conn))?;
+    let at = |time: db::Timestamp| time.into_sql::<Timestamp>();
+    let due_at = case_when(outbox::state.eq(State::Leased), at(now + lease)).otherwise(at(now));
+    let too_late = outbox::table.filter(sql::<Bool>(PENDING)).filter(outbox::next_attempt_at.gt(limit));
+    Ok(on_db!(db, conn => diesel::update(too_late).set(outbox::next_attempt_at.eq(due_at)).execute(conn))?)
 }

@@ -6,8 +6,7 @@ use diesel::dsl::{count_star, min, sql};
 use diesel::prelude::*;
 use diesel::sql_types::Bool;
 
-use super::lease::PENDING;
-use super::{Kind, State};
+use super::message::{Kind, PENDING, State};
 use crate::body::Body;
 use crate::connection::{self, Destination, NO_ERP};
 use crate::db::schema::outbox;

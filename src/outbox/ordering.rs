@@ -6,10 +6,11 @@
 
 use std::time::Duration;
 
-use diesel::dsl::sum;
+use diesel::dsl::{sql, sum};
 use diesel::prelude::*;
+use diesel::sql_types::Integer;
 
-use super::State;
+use super::message::State;
 use crate::connection::outcome::Outcome;
 use crate::connection::{self, Destination};
 use crate::db::schema::{orders, outbox};
@@ -170,7 +171,7 @@ pub fn bytes_of_refunds(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(order_id))
         .filter(outbox::destination.eq(Destination::Refunds))
-        .select(sum(super::size()));
+        .select(sum(sql::<Integer>("octet_length(outbox.payload)")));
     Ok(on_db!(db, conn => PlannedAnew(sizes).get_result::<Option<i64>>(conn))?.unwrap_or_default())
 }
 

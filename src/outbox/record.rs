@@ -1,6 +1,8 @@
-//! Records the outcomes of attempts in one transaction: the messages, the attempts, the orders, the operations, and the circuit breaker of
-//! the connection. The same transaction leases the next messages, so that several messages share one commit. If the database fails,
-//! the relay repeats the transaction, but not the request to the other side.
+//! Records finished attempts.
+//!
+//! One transaction updates the messages, their attempts, orders and operations, and the circuit
+//! breaker, and then leases the next messages. So under a backlog several deliveries share one
+//! commit. If it fails, the relay repeats the transaction, never the request.
 
 use std::collections::HashSet;
 use std::slice;
@@ -8,117 +10,145 @@ use std::time::Duration;
 
 use diesel::prelude::*;
 
-use super::deliver::DeliveryPolicy;
-use super::lease::{self, LeasePolicy, Leased};
+use super::attempt::{self, Ending};
+use super::circuit_breaker;
+use super::lease::{self, LeasePolicy};
+use super::message::{Leased, Queue, State};
+use super::policy::{DeliveryPolicy, Jitter};
 use super::report::FinishedAttempt;
-use super::retry::{self, Plan, random};
+use super::retry::{self, Plan};
 use super::transition::{self, Transition};
-use super::{MAY_BE_THERE, State, attempt, circuit_breaker};
-use crate::connection::outcome::{self, Failure, Outcome, Receipt};
-use crate::connection::{self, Connection, Destination};
+use crate::connection::outcome::{Failure, FailureKind, Outcome, Receipt};
+use crate::connection::{self, Connection};
 use crate::db::schema::outbox;
-use crate::db::{self, Db, DbError};
+use crate::db::{Db, DbError, Timestamp};
 use crate::on_db;
 use crate::order::rows;
 use crate::shop::delivery;
 
-/// How long this waits for a rival that changes the same order.
+/// How long to wait for a command that is changing the same order.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
 
-/// The result of [`commit_attempts`].
-#[derive(Debug)]
-pub(super) struct Committed {
-    /// The messages of attempts that had lost their lease: nothing was written of these.
-    pub(super) lost: Vec<String>,
-    /// What is to be sent next, and by which connection.
-    pub(super) next: Option<(Connection, Vec<Leased>)>,
+/// A retry waits only this long for an order, so that blocked retries do not occupy the pool.
+const RETRY_LOCK_WAIT: Duration = Duration::from_millis(20);
+
+/// What else the transaction does.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Mode {
+    /// It only records.
+    Record,
+    /// It also leases the next messages.
+    RecordAndLease(LeasePolicy),
+    /// It repeats a transaction that failed, and gives up quickly on a locked order.
+    Retry,
 }
 
-/// Records attempts of one connection, and leases by `leasing` the messages that may be sent now. `before_commit` is that of
-/// [`lease::lease`]. `shorter_wait` is for all locks but that of the connection, which other relays hold all the time.
+/// The result of [`commit_attempts`].
+#[derive(Debug, Default)]
+pub(super) struct Committed {
+    /// The messages whose lease was lost, and for which nothing was written.
+    pub(super) lost: Vec<String>,
+    /// The newly leased messages and their connection.
+    pub(super) leased: Option<(Connection, Vec<Leased>)>,
+}
+
+/// Records the finished attempts of one queue in one transaction.
 pub(super) fn commit_attempts(
     db: &mut Db,
-    (tenant_id, destination): &(String, Destination),
-    ended: &[FinishedAttempt],
+    queue: &Queue,
+    finished: &[FinishedAttempt],
     policy: &DeliveryPolicy,
-    shorter_wait: Option<Duration>,
-    leasing: impl FnOnce(db::Timestamp) -> Option<LeasePolicy>,
-    before_commit: impl FnOnce(&[Leased]) -> Result<(), DbError>,
+    mode: Mode,
 ) -> Result<Committed, DbError> {
-    let mut change = None;
+    let mut breaker_change = None;
     let committed = db.transaction(LOCK_WAIT, |db| {
-        let connection = connection::lock(db, tenant_id, *destination)?;
-        shorter_wait.map_or(Ok(()), |wait| db.wait_for_locks(wait))?;
-        let now = connection.as_ref().map_or_else(|| db.now(), |(_, now)| Ok(*now))?;
-        let (mut in_time, mut lost) = (Vec::new(), Vec::new());
-        let mut rest: Vec<&FinishedAttempt> = ended.iter().collect();
-        while !rest.is_empty() {
-            // A cancel and a payment of one order may end together. Each finds the order as the other one left it.
-            let mut orders = HashSet::new();
-            let (batch, later) = rest.into_iter().partition(|ended| orders.insert(&ended.leased.order_id));
-            let (written, too_late) = record(db, tenant_id, batch, policy, now)?;
-            in_time.extend(written);
-            lost.extend(too_late.into_iter().map(|ended| ended.leased.message_id.clone()));
-            rest = later;
+        let locked = connection::lock(db, &queue.tenant_id, queue.destination)?;
+        if matches!(mode, Mode::Retry) {
+            db.wait_for_locks(RETRY_LOCK_WAIT)?;
         }
-        // It is missing while a person changes it.
-        let Some((connection, _)) = connection else { return Ok(Committed { lost, next: None }) };
-        let was_there = |ended: &&FinishedAttempt| {
-            ended.leased.kind.is_hand_over() && Outcome::of(&ended.report.answer) == Outcome::AlreadyThere
+        let now = locked.as_ref().map_or_else(|| db.now(), |(_, now)| Ok(*now))?;
+        let mut written = Vec::new();
+        for batch in batches(finished) {
+            written.extend(record(db, &queue.tenant_id, &batch, policy, now)?);
+        }
+        let (recorded, lost): (Vec<_>, Vec<_>) =
+            finished.iter().partition(|attempt| written.contains(&attempt.leased.message_id));
+        let lost = lost.into_iter().map(|attempt| attempt.leased.message_id.clone()).collect();
+        // The row is missing while an operator replaces the connection.
+        let Some((before, _)) = locked else { return Ok(Committed { lost, leased: None }) };
+        if found_lost_order(&before, &recorded, policy, now) {
+            connection::poll::rewind(db, &before, now)?;
+        }
+        let after = circuit_breaker::update(db, &before, &recorded, policy, now)?;
+        let leased = match mode {
+            Mode::RecordAndLease(leasing) => Some((after.clone(), lease::take(db, &after, leasing, now)?)),
+            Mode::Record | Mode::Retry => None,
         };
-        if connection.restored_at.is_some_and(|at| now < at + policy.retention.replay_window)
-            && in_time.iter().any(was_there)
-        {
-            connection::poll::rewind(db, &connection, now)?;
-        }
-        let before = connection.clone();
-        let connection = circuit_breaker::report(db, connection, &in_time, policy, now)?;
-        change = Some((before, connection.clone()));
-        let leased = leasing(now).map(|leasing| lease::take(db, &connection, leasing, now)).transpose()?;
-        before_commit(leased.as_deref().unwrap_or_default())?;
-        Ok(Committed { lost, next: leased.map(|leased| (connection, leased)) })
+        breaker_change = Some((before, after));
+        Ok(Committed { lost, leased })
     })?;
-    // Log only after the commit.
-    if let Some((before, after)) = change {
+    if let Some((before, after)) = breaker_change {
         connection::log_breaker(&before, &after);
     }
     Ok(committed)
 }
 
-/// Records attempts that are about different orders. Returns those that were in time, and those that had lost their lease.
-fn record<'a>(
+/// Splits attempts into batches with at most one attempt per order. A cancellation and a payment of
+/// one order may finish together, and each must see the order as the other left it.
+fn batches(finished: &[FinishedAttempt]) -> Vec<Vec<&FinishedAttempt>> {
+    let (mut batches, mut rest) = (Vec::new(), Vec::from_iter(finished));
+    while !rest.is_empty() {
+        let mut orders = HashSet::new();
+        let (batch, later) = rest.into_iter().partition(|attempt| orders.insert(&attempt.leased.order_id));
+        batches.push(batch);
+        rest = later;
+    }
+    batches
+}
+
+/// Whether the ERP already had an order that a recent restore lost here. The polls since the restore
+/// have skipped its shipments.
+fn found_lost_order(erp: &Connection, recorded: &[&FinishedAttempt], policy: &DeliveryPolicy, now: Timestamp) -> bool {
+    erp.restored_at.is_some_and(|at| now < at + policy.retention.replay_window)
+        && recorded.iter().any(|attempt| {
+            attempt.leased.kind.is_hand_over() && Outcome::of(&attempt.report.result) == Outcome::AlreadyThere
+        })
+}
+
+/// Records attempts of different orders. Returns the ids of the messages that were written.
+fn record(
     db: &mut Db,
     tenant_id: &str,
-    ended: Vec<&'a FinishedAttempt>,
+    batch: &[&FinishedAttempt],
     policy: &DeliveryPolicy,
-    now: db::Timestamp,
-) -> Result<(Vec<&'a FinishedAttempt>, Vec<&'a FinishedAttempt>), DbError> {
+    now: Timestamp,
+) -> Result<Vec<String>, DbError> {
     // Lock orders before messages, as every command does.
-    let order_ids: Vec<&str> = ended.iter().map(|ended| ended.leased.order_id.as_str()).collect();
+    let order_ids: Vec<&str> = batch.iter().map(|attempt| attempt.leased.order_id.as_str()).collect();
     let orders = rows::lock_all(db, tenant_id, &order_ids)?;
     let mut plans = Vec::new();
-    for FinishedAttempt { leased, report } in &ended {
-        attempt::forget_unseen(db, (tenant_id, &leased.message_id), leased.number)?;
-        let plan = retry::plan(report, leased, &policy.retry, random()?, now);
-        plans.push((leased, &report.answer, plan));
+    for attempt in batch {
+        attempt::prune(db, &attempt.leased)?;
+        plans.push((&attempt.leased, &attempt.report.result, retry::plan(attempt, policy, Jitter::random()?, now)));
     }
     let mut written = write(db, tenant_id, &plans, now)?;
     let mut transitions = Vec::new();
-    for ((leased, answer, plan), FinishedAttempt { report, .. }) in plans.iter().zip(&ended) {
+    for ((leased, result, plan), attempt) in plans.iter().zip(batch) {
         let is_late = !written.contains(&leased.message_id);
         if is_late {
-            if !(report.is_only_proof && end_doubt(db, leased, answer, plan, now)?) {
+            let is_only_proof = attempt.report.is_only_evidence && plan.unknown_since.is_none();
+            if !(is_only_proof && write_late(db, leased, result, plan, now)?) {
                 continue;
             }
             written.push(leased.message_id.clone());
         }
         let order = orders.iter().find(|order| order.order_id == leased.order_id);
-        let order = order.ok_or_else(|| DbError::Bug(format!("a message is about no order: {}", leased.order_id)))?;
-        // A message that is tried again changes nothing for the client that waits, unless it was a dead letter.
+        let order = order.ok_or_else(|| DbError::Bug(format!("a message has no order: {}", leased.order_id)))?;
+        // A retry leaves the operation as it is, unless a late result revives a dead letter.
         if plan.state == State::Waiting && !is_late {
-            // The ERP surely has not got the order. So a shop's change that came during this attempt can be made now.
+            // The ERP certainly lacks the order, so a change that the shop sent meanwhile can apply.
             if leased.kind.is_hand_over() && plan.unknown_since.is_none() {
-                delivery::revisit_saying(db, tenant_id, order, MAY_BE_THERE)?;
+                delivery::revisit_saying(db, tenant_id, order, super::MAY_BE_THERE)?;
             }
             continue;
         }
@@ -130,11 +160,11 @@ fn record<'a>(
             kind: leased.kind,
             destination: leased.destination,
             state: plan.state,
-            erp_reference: answer.as_ref().ok().and_then(|taken| taken.erp_reference.as_deref()),
+            erp_reference: result.as_ref().ok().and_then(|receipt| receipt.erp_reference.as_deref()),
         });
     }
     transition::apply(db, &transitions, policy.retention, now)?;
-    Ok(ended.into_iter().partition(|ended| written.contains(&ended.leased.message_id)))
+    Ok(written)
 }
 
 /// How an attempt changes the row of its message.
@@ -143,68 +173,54 @@ fn record<'a>(
 struct MessageChange {
     state: State,
     lease_token: Option<&'static str>,
-    next_attempt_at: db::Timestamp,
+    next_attempt_at: Timestamp,
     spent: i32,
-    spent_since: Option<db::Timestamp>,
-    unknown_since: Option<db::Timestamp>,
+    spent_since: Option<Timestamp>,
+    unknown_since: Option<Timestamp>,
     resend_asked: i32,
     last_outcome: Outcome,
 }
 
 impl MessageChange {
-    fn by(leased: &Leased, answer: &Result<Receipt, Failure>, plan: &Plan, now: db::Timestamp) -> MessageChange {
-        let last_outcome = Outcome::of(answer);
-        let begins = matches!(last_outcome, Outcome::NotDelivered | Outcome::Unavailable | Outcome::Unknown);
+    fn new(leased: &Leased, result: &Result<Receipt, Failure>, plan: &Plan, now: Timestamp) -> MessageChange {
+        let failure = result.as_ref().err().map(Failure::kind);
+        let starts_budget = matches!(failure, Some(FailureKind::NotSent | FailureKind::Unknown));
+        // An operator's permission to resend stays valid until an attempt may have used it.
+        let had_no_effect = matches!(failure, Some(FailureKind::NotSent | FailureKind::Misconfigured));
         MessageChange {
             state: plan.state,
             lease_token: None,
             next_attempt_at: plan.next_attempt_at,
             spent: leased.spent + i32::from(plan.counts),
-            spent_since: leased.spent_since.or(begins.then_some(now)),
+            spent_since: leased.spent_since.or(starts_budget.then_some(now)),
             unknown_since: plan.unknown_since,
-            resend_asked: i32::from(leased.resend_asked && surely_did_not_arrive(answer)),
-            last_outcome,
+            resend_asked: i32::from(leased.resend_asked && had_no_effect),
+            last_outcome: Outcome::of(result),
         }
     }
 }
 
-/// A person's permission to send again is valid until an attempt may have used it.
-fn surely_did_not_arrive(answer: &Result<Receipt, Failure>) -> bool {
-    match answer {
-        Err(
-            Failure::NotDelivered(_)
-            | Failure::Crashed(_)
-            | Failure::Unavailable { .. }
-            | Failure::Misconfigured(_)
-            | Failure::Unauthorized(_)
-            | Failure::Unreachable(_)
-            | Failure::StaleLookup
-            | Failure::NoDestination,
-        ) => true,
-        Ok(_) | Err(Failure::Refused(_) | Failure::Conflict(_) | Failure::Unknown(_)) => false,
-    }
-}
-
-/// Writes attempts of one tenant, each for a different message, into the rows of their messages, inside the caller's transaction; equal
-/// changes are written together. Returns the messages that were written. Of any other one the lease was lost: the statement checks its
-/// token.
+/// Writes results into the rows of their messages and attempts, inside the caller's transaction.
+/// Equal changes share one statement.
+///
+/// This is the fence: a row changes only if it still has the lease's token. Returns the ids of the
+/// messages that were written.
 pub fn write(
     db: &mut Db,
     tenant_id: &str,
-    ended: &[(&Leased, &Result<Receipt, Failure>, Plan)],
-    now: db::Timestamp,
+    results: &[(&Leased, &Result<Receipt, Failure>, Plan)],
+    now: Timestamp,
 ) -> Result<Vec<String>, DbError> {
-    let mut alike: Vec<(MessageChange, (Option<attempt::AttemptCode>, String), Vec<&Leased>)> = Vec::new();
-    for (leased, answer, plan) in ended {
-        let code = plan.not_found.then_some(attempt::AttemptCode::NotFound);
-        let (change, detail) = (MessageChange::by(leased, answer, plan, now), (code, outcome::detail(answer)));
-        match alike.iter_mut().find(|(other, said, _)| (*other, said) == (change, &detail)) {
-            Some((.., leases)) => leases.push(leased),
-            None => alike.push((change, detail, vec![leased])),
+    let mut groups: Vec<((MessageChange, Ending), Vec<&Leased>)> = Vec::new();
+    for (leased, result, plan) in results {
+        let changes = (MessageChange::new(leased, result, plan, now), Ending::of(result, plan.code));
+        match groups.iter_mut().find(|(other, _)| *other == changes) {
+            Some((_, leases)) => leases.push(leased),
+            None => groups.push((changes, vec![leased])),
         }
     }
     let mut written = Vec::new();
-    for (change, (code, detail), leases) in alike {
+    for ((change, ending), leases) in groups {
         let message_ids: Vec<String> = on_db!(&mut *db, conn => diesel::update(outbox::table
             .filter(outbox::tenant_id.eq(tenant_id))
             .filter(outbox::message_id.eq_any(leases.iter().map(|leased| &leased.message_id)))
@@ -213,89 +229,54 @@ pub fn write(
             .set(change)
             .returning(outbox::message_id)
             .get_results(conn))?;
-        attempt::end(db, (tenant_id, &message_ids), (change.last_outcome, code), &detail, now)?;
+        attempt::end(db, tenant_id, &message_ids, &ending, now)?;
         written.extend(message_ids);
     }
     Ok(written)
 }
 
-/// Writes a certain outcome that has lost its lease: else a person would have to find it out. Says whether it did. The attempt that took
-/// over has sent nothing, but a further one may have.
-fn end_doubt(
+/// The one exception to the fence: writes a certain result whose lease was taken over, if an operator
+/// would otherwise have to find it out. Returns whether it did.
+///
+/// This is safe only directly after the takeover. That attempt sends nothing, but a later one may.
+fn write_late(
     db: &mut Db,
     leased: &Leased,
-    answer: &Result<Receipt, Failure>,
+    result: &Result<Receipt, Failure>,
     plan: &Plan,
-    now: db::Timestamp,
+    now: Timestamp,
 ) -> Result<bool, DbError> {
-    // After a COMMIT without an answer, the outcome may be written already. Then the next attempt does send.
+    // After a COMMIT with a lost response this result may be stored already. The next attempt is
+    // then an ordinary one, which does send.
     if !attempt::is_taken_over(db, leased)? {
         return Ok(false);
     }
-    let ended = on_db!(&mut *db, conn => diesel::update(outbox::table.find((&leased.tenant_id, &leased.message_id)))
+    let updated = on_db!(&mut *db, conn => diesel::update(outbox::table.find((&leased.tenant_id, &leased.message_id)))
         .filter(outbox::state.eq_any(State::open()))
         .filter(outbox::attempts.eq(leased.number + 1))
-        .set(MessageChange::by(leased, answer, plan, now))
+        .set(MessageChange::new(leased, result, plan, now))
         .execute(conn))?;
-    if ended == 1 {
-        attempt::correct(db, leased, Outcome::of(answer), &outcome::detail(answer))?;
-        let under_way = (leased.tenant_id.as_str(), slice::from_ref(&leased.message_id));
-        attempt::end(
-            db,
-            under_way,
-            (Outcome::Unknown, None),
-            "the outcome of the attempt before has become known",
-            now,
-        )?;
+    if updated == 1 {
+        attempt::correct(db, leased, &Ending::of(result, plan.code))?;
+        let superseded = Err(Failure::Unknown("the outcome of the previous attempt has become known".to_owned()));
+        attempt::end(db, &leased.tenant_id, slice::from_ref(&leased.message_id), &Ending::of(&superseded, None), now)?;
     }
-    Ok(ended == 1)
+    Ok(updated == 1)
 }
 
-/// Ends leases whose messages nobody has sent. They are due again, with all their attempts. Leases that never committed change nothing.
-pub(super) fn give_back(
-    db: &mut Db,
-    (tenant_id, destination): &(String, Destination),
-    unsent: &[Leased],
-) -> Result<(), DbError> {
-    let why = "nothing was sent: the database did not answer in time, or the service was stopping";
-    let answer = Err(Failure::NotDelivered(why.to_owned()));
+/// Releases leases whose messages were not sent. They are due again, with their budget unchanged.
+pub(super) fn release(db: &mut Db, tenant_id: &str, unsent: &[Leased]) -> Result<(), DbError> {
+    let result = Err(Failure::NotDelivered("the service stopped before it was sent".to_owned()));
     db.transaction(LOCK_WAIT, |db| {
-        // Their transaction holds this lock until it has ended.
-        connection::lock(db, tenant_id, *destination)?;
         let now = db.now()?;
         let waiting = |unknown_since| Plan {
             state: State::Waiting,
             next_attempt_at: now,
             unknown_since,
             counts: false,
-            not_found: false,
+            code: None,
         };
-        let plans: Vec<_> = unsent.iter().map(|leased| (leased, &answer, waiting(leased.unknown_since))).collect();
+        let plans: Vec<_> = unsent.iter().map(|leased| (leased, &result, waiting(leased.unknown_since))).collect();
         write(db, tenant_id, &plans, now).map(drop)
     })
-}
-
-/// Whether a record that failed so is tried again. A locked row or a constraint may hold up this message alone, so the relay's
-/// patience has an end. With a full disk or without a database nothing else could go on either, and an answer that is given up may be work for a person.
-/// So such tries take nothing from `tries_left`: whoever mends the disk may lock a table, too.
-pub(super) fn is_tried_again(fault: &DbError, tries_left: &mut u128) -> bool {
-    if fault.is_disk_full() || matches!(fault, DbError::Unreachable(_)) {
-        return true;
-    }
-    *tries_left = tries_left.saturating_sub(1);
-    *tries_left > 0
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{DbError, is_tried_again};
-
-    #[test]
-    fn an_answer_is_kept_for_as_long_as_nothing_can_be_written() {
-        let mut tries_left = 2;
-        let faults =
-            [DbError::NoRoom, DbError::Unreachable(String::new()), DbError::NoRoom, DbError::Busy, DbError::Busy];
-        assert_eq!(faults.map(|fault| is_tried_again(&fault, &mut tries_left)), [true, true, true, true, false]);
-        assert!(is_tried_again(&DbError::Bug(String::new()), &mut 9), "a bad migration is taken back");
-    }
 }

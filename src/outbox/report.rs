@@ -1,113 +1,103 @@
-//! What an attempt came to: the answer, and what is still in doubt after it.
+//! The result of an attempt. It holds no times: they come from the database when it is recorded.
 
 use std::time::Duration;
 
-use super::lease::Leased;
-use crate::connection::outcome::{Failure, Receipt};
-use crate::db;
+use super::message::Leased;
+use crate::config::RetryPolicy;
+use crate::connection::Destination;
+use crate::connection::outcome::{Failure, FailureKind, Receipt};
+use crate::db::Timestamp;
+
+/// What an attempt changed about the question whether the destination has the message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Uncertainty {
+    /// The destination gave a definite response.
+    Resolved,
+    /// Nothing was learned: an earlier unknown outcome, if any, still stands.
+    Unchanged,
+    /// The destination may have the message, and the settle window starts again.
+    Raised,
+}
+
+/// When the next attempt may happen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Next {
+    /// After the usual backoff.
+    Backoff,
+    /// A lookup found nothing inside the settle window. Look again at its end.
+    LookupAgain,
+    /// A rejection inside the settle window proves nothing. Try again at its end.
+    ConfirmRejection,
+    /// The step after the send may have had an effect, such as a mail to the customer. Wait at
+    /// least one settle window.
+    SlowBackoff,
+    /// Never by itself: only an operator can find out what happened.
+    Operator,
+}
 
 /// The result of an attempt.
 #[derive(Clone, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Report {
-    /// What the other side said; or why it was not asked.
-    pub(super) answer: Result<Receipt, Failure>,
-    /// Since when the outcome is unknown. `None`: the outcome is certain.
-    pub(super) unknown_since: Option<db::Timestamp>,
-    /// The end of the settle window, after a look-up that has found nothing: do not retry earlier.
-    pub(super) not_before: Option<db::Timestamp>,
-    /// Whether a lookup found nothing inside the settle window.
-    pub(super) not_found: bool,
-    /// The shortest pause after this failure.
-    pub(super) least_pause: Duration,
-    /// Nobody but a person can find out.
-    pub(super) ask_a_person: bool,
-    /// Whether its outcome is certain, and no later attempt could find it out.
-    pub(super) is_only_proof: bool,
-    /// Whether its first request waited in vain: the other side seems to stand still.
+    /// The destination's response, or why there is none.
+    pub(super) result: Result<Receipt, Failure>,
+    pub(super) uncertainty: Uncertainty,
+    pub(super) next: Next,
+    /// Whether no lookup can find this message, so that this report is the only evidence.
+    pub(super) is_only_evidence: bool,
+    /// Whether the attempt's first request timed out, which suggests a frozen destination.
     pub(super) has_stalled: bool,
 }
 
 impl Report {
-    pub(super) fn new(answer: Result<Receipt, Failure>, unknown_since: Option<db::Timestamp>) -> Report {
-        Report {
-            answer,
-            unknown_since,
-            not_before: None,
-            not_found: false,
-            least_pause: Duration::ZERO,
-            ask_a_person: false,
-            is_only_proof: false,
-            has_stalled: false,
-        }
+    pub(super) fn new(result: Result<Receipt, Failure>, uncertainty: Uncertainty) -> Report {
+        Report { result, uncertainty, next: Next::Backoff, is_only_evidence: false, has_stalled: false }
     }
 
-    /// The report of an answer received at `now`. `before` is the earlier `unknown_since`, kept if this request had no effect.
-    pub(super) fn of(answer: Result<Receipt, Failure>, before: Option<db::Timestamp>, now: db::Timestamp) -> Report {
-        let unknown_since = match &answer {
-            Ok(_) | Err(Failure::Refused(_)) => None,
-            // The other side has something under our reference, perhaps from an earlier attempt. So the message must not be
-            // withdrawn as if there were nothing.
-            Err(Failure::Conflict(_) | Failure::Unknown(_)) => Some(now),
-            Err(
-                Failure::Misconfigured(_)
-                | Failure::Unauthorized(_)
-                | Failure::Unreachable(_)
-                | Failure::NotDelivered(_)
-                | Failure::Crashed(_)
-                | Failure::Unavailable { .. }
-                | Failure::StaleLookup
-                | Failure::NoDestination,
-            ) => before,
+    /// The report of a send that failed.
+    pub(super) fn failed(failure: Failure) -> Report {
+        let uncertainty = match failure.kind() {
+            FailureKind::Rejected => Uncertainty::Resolved,
+            FailureKind::Misconfigured | FailureKind::NotSent => Uncertainty::Unchanged,
+            // After a conflict the destination has something under our reference, perhaps from an
+            // earlier attempt, so the message must not be withdrawn as if it had never arrived.
+            FailureKind::Conflict | FailureKind::Unknown => Uncertainty::Raised,
         };
-        Report::new(answer, unknown_since)
+        Report::new(Err(failure), uncertainty)
     }
 
-    /// The settings of the connection allow no transport.
-    pub(super) fn not_connected(leased: &Leased, failure: Failure) -> Report {
-        Report::new(Err(failure), leased.unknown_since)
+    /// The report of an attempt that learned nothing about an unknown outcome.
+    pub(super) fn still_unknown(detail: impl Into<String>, next: Next) -> Report {
+        Report { next, ..Report::new(Err(Failure::Unknown(detail.into())), Uncertainty::Unchanged) }
     }
 
-    /// Nobody knows more than before.
-    pub(super) fn still_unknown(leased: &Leased, detail: impl Into<String>) -> Report {
-        Report::new(Err(Failure::Unknown(detail.into())), leased.unknown_since)
-    }
-
-    /// As [`Report::still_unknown`], and only a person can find out.
-    pub(super) fn for_a_person(leased: &Leased, detail: impl Into<String>) -> Report {
-        Report { ask_a_person: true, ..Report::still_unknown(leased, detail) }
+    /// The delay that the destination asked for with `Retry-After`, at most the backoff cap.
+    pub(super) fn retry_after(&self, retry: &RetryPolicy) -> Option<Duration> {
+        let Err(Failure::Unavailable { retry_after: Some(delay), .. }) = self.result else { return None };
+        Some(delay.min(retry.cap)).filter(|delay| !delay.is_zero())
     }
 }
 
-/// An attempt that is over, and what it came to.
+/// A message and the result of its attempt.
 #[derive(Clone, Debug)]
 pub(super) struct FinishedAttempt {
     pub(super) leased: Leased,
     pub(super) report: Report,
 }
 
-#[cfg(test)]
-mod tests {
-    use super::Report;
-    use crate::connection::outcome::Failure;
-
-    #[test]
-    fn only_a_failure_that_surely_left_nothing_leaves_no_doubt() {
-        let day = |day| chrono::NaiveDate::from_ymd_opt(2026, 3, day).and_then(|day| day.and_hms_opt(12, 0, 0));
-        let (before, now) = (day(1), day(2));
-        let text = || "why".to_owned();
-        let unavailable = Failure::Unavailable { detail: text(), retry_after: None };
-        for (failure, of_none, of_some) in [
-            (Failure::Refused(text()), None, None),
-            (Failure::Conflict(text()), now, now),
-            (Failure::Misconfigured(text()), None, before),
-            (Failure::NotDelivered(text()), None, before),
-            (Failure::Crashed(text()), None, before),
-            (unavailable, None, before),
-            (Failure::Unknown(text()), now, now),
-        ] {
-            let since = |before| Report::of(Err(failure.clone()), before, now.expect("a date")).unknown_since;
-            assert_eq!([since(None), since(before)], [of_none, of_some], "{failure:?}");
+impl FinishedAttempt {
+    /// The message's `unknown_since` if the attempt is recorded at `now`.
+    pub(super) fn unknown_since(&self, now: Timestamp) -> Option<Timestamp> {
+        match self.report.uncertainty {
+            Uncertainty::Resolved => None,
+            Uncertainty::Unchanged => self.leased.unknown_since,
+            Uncertainty::Raised => Some(now),
         }
+    }
+
+    /// Whether the ERP denied access to a refund. Perhaps only the permission for credit notes is
+    /// missing, so the refund backs off and orders keep flowing.
+    pub(super) fn is_denied_refund(&self) -> bool {
+        self.leased.destination == Destination::Refunds
+            && matches!(self.report.result, Err(Failure::Misconfigured(_) | Failure::Unauthorized(_)))
     }
 }

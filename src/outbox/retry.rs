@@ -1,195 +1,226 @@
-//! Decides what follows an attempt: a retry, a final state, or a dead letter. A pure function of the report, the retry budget and a
-//! random number.
+//! The retry policy: a pure function from a finished attempt to the message's next state.
 
 use std::time::Duration;
 
-use super::lease::Leased;
-use super::report::Report;
-use super::{Kind, State};
-use crate::config::RetryPolicy;
-use crate::connection::Destination;
-use crate::connection::outcome::{Failure, Receipt};
-use crate::db::{self, DbError};
+use super::attempt::AttemptCode;
+use super::message::{Kind, State};
+use super::policy::{DeliveryPolicy, Jitter};
+use super::report::{FinishedAttempt, Next};
+use crate::connection::outcome::{Failure, FailureKind};
+use crate::db::Timestamp;
 use crate::erp::Notice;
 
-/// While a connection is down, a message is tried this many times as often: its pause is at most this part of the time since it first
-/// failed.
-const PROBES_PER_DOUBLING: u32 = 8;
+/// An attempt that does not count backs off as after at most this many failures, which is no longer
+/// than the circuit breaker waits.
+const MAX_UNCOUNTED_FAILURES: u32 = 4;
 
-/// A probe that has reached nobody pauses as after so many failures at most, and so no longer than the circuit breaker.
-const SHORT_PAUSE: u32 = 4;
+/// Probes come in quick succession. So many of them weigh as much as one ordinary attempt.
+const PROBES_PER_ATTEMPT: u32 = 8;
 
-/// Where a message is after an attempt.
+/// What happens to a message after an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Plan {
     /// The new state.
     pub state: State,
     /// When a waiting message is due.
-    pub next_attempt_at: db::Timestamp,
-    /// Since when the other side may have it; `None`: it surely has not, or nobody asks any more.
-    pub unknown_since: Option<db::Timestamp>,
-    /// Whether the attempt counts against the message's budget.
+    pub next_attempt_at: Timestamp,
+    /// Since when the destination may have the message. `None` if the outcome is certain.
+    pub unknown_since: Option<Timestamp>,
+    /// Whether the attempt counts against the retry budget.
     pub counts: bool,
-    /// Whether a lookup found nothing inside the settle window.
-    pub not_found: bool,
+    /// The code to store with the attempt.
+    pub code: Option<AttemptCode>,
 }
 
-/// What follows an attempt.
-pub(super) fn plan(report: &Report, leased: &Leased, retry: &RetryPolicy, random: u64, now: db::Timestamp) -> Plan {
-    let in_state = |state| Plan {
+/// Decides what follows an attempt that is recorded at `now`.
+pub(super) fn plan(attempt: &FinishedAttempt, policy: &DeliveryPolicy, jitter: Jitter, now: Timestamp) -> Plan {
+    let FinishedAttempt { leased, report } = attempt;
+    let to = |state| Plan {
         state,
         next_attempt_at: now,
-        unknown_since: report.unknown_since,
+        unknown_since: attempt.unknown_since(now),
         counts: false,
-        not_found: report.not_found,
+        code: (report.next == Next::LookupAgain).then_some(AttemptCode::NotFound),
     };
-    match &report.answer {
-        Ok(_) => in_state(State::Delivered),
-        // What happened in the ERP stays true whatever the shop says, and no client is there to hear of a refusal.
-        Err(Failure::Refused(_)) if leased.destination.is_shop() => in_state(State::DeadLetter),
-        // The money has moved all the same, and no command can tell of it a second time.
-        Err(Failure::Refused(_))
-            if matches!(leased.kind, Kind::Erp(Notice::PaymentReceived | Notice::RefundCreated)) =>
-        {
-            in_state(State::DeadLetter)
+    let Err(failure) = &report.result else { return to(State::Delivered) };
+    match failure.kind() {
+        FailureKind::Rejected if has_happened(leased.kind) => to(State::DeadLetter),
+        FailureKind::Rejected => to(State::Refused),
+        FailureKind::Conflict => to(State::DeadLetter),
+        FailureKind::Misconfigured if attempt.is_denied_refund() => {
+            let delay = policy.probe_backoff(leased.number.unsigned_abs(), jitter);
+            Plan { next_attempt_at: now + delay, ..to(State::Waiting) }
         }
-        Err(Failure::Refused(_)) => in_state(State::Refused),
-        Err(Failure::Conflict(_)) => in_state(State::DeadLetter),
-        Err(Failure::NoDestination) => in_state(State::Withdrawn),
-        // The message is not to blame, so it keeps its whole budget. It is tried again when the circuit breaker lets it.
-        Err(Failure::Unreachable(_)) => in_state(State::Waiting),
-        Err(Failure::Misconfigured(_) | Failure::Unauthorized(_)) if leased.destination != Destination::Refunds => {
-            in_state(State::Waiting)
-        }
-        // Perhaps only the permission for credit notes is missing, so only the refund waits.
-        Err(Failure::Misconfigured(_) | Failure::Unauthorized(_)) => {
-            let pause = probe_after(retry, leased.number.unsigned_abs(), random);
-            Plan { next_attempt_at: now + pause, ..in_state(State::Waiting) }
-        }
-        Err(
-            failure @ (Failure::NotDelivered(_)
-            | Failure::Crashed(_)
-            | Failure::Unavailable { .. }
-            | Failure::StaleLookup
-            | Failure::Unknown(_)),
-        ) => {
-            // The connection was known to be down, or says when it will be back. So this failure does not count as an attempt; only the
-            // time of the budget runs on.
-            let counts = !leased.is_probe && wished_pause(&report.answer, retry).is_none();
-            let spent = u32::try_from(leased.spent).unwrap_or_default() + u32::from(counts);
-            // Also the earlier attempts may have been quick probes.
-            let doublings = spent.max(leased.number.unsigned_abs() / PROBES_PER_DOUBLING);
-            if report.ask_a_person || !has_another(retry, (doublings, spent), leased.spent_since.unwrap_or(now), now) {
-                return Plan { counts, ..in_state(State::DeadLetter) };
+        // Not the message's fault, so it keeps its budget. The circuit breaker paces the retries.
+        FailureKind::Misconfigured => to(State::Waiting),
+        FailureKind::NotSent if *failure == Failure::NoDestination => to(State::Withdrawn),
+        FailureKind::NotSent | FailureKind::Unknown => {
+            // While the destination is known to be down, only the budget's time limit runs.
+            let counts = !leased.is_probe && report.retry_after(&policy.retry).is_none();
+            let spent = leased.spent.unsigned_abs() + u32::from(counts);
+            if report.next == Next::Operator || is_exhausted(attempt, spent, policy, now) {
+                return Plan { counts, ..to(State::DeadLetter) };
             }
-            // The pause of the breaker stays short. A message that has reached the other side may be the cause, so its own pause grows.
-            let pause = match failure {
-                _ if counts => backoff(retry, spent, random),
-                Failure::NotDelivered(_) => backoff(retry, spent.min(SHORT_PAUSE), random),
-                _ => {
-                    let failing_for =
-                        leased.spent_since.and_then(|since| (now - since).to_std().ok()).unwrap_or_default();
-                    backoff(retry, leased.number.unsigned_abs(), random)
-                        .min((failing_for / PROBES_PER_DOUBLING).max(retry.base))
-                }
-            };
-            let next_attempt_at = next_attempt(report, retry, pause, now);
-            Plan { next_attempt_at, counts, ..in_state(State::Waiting) }
+            let backoff = policy.backoff(if counts { spent } else { spent.min(MAX_UNCOUNTED_FAILURES) }, jitter);
+            Plan { next_attempt_at: next_attempt_at(attempt, backoff, policy, now), counts, ..to(State::Waiting) }
         }
     }
 }
 
-/// Whether the message had used all its attempts before this lease. Ignores the time budget, which also runs out while no relay runs.
-pub(super) fn is_spent(leased: &Leased, retry: &RetryPolicy) -> bool {
-    u32::try_from(leased.spent).unwrap_or_default() >= retry.attempts
+/// Whether the message reports a fact that stays true when it is rejected: money has moved, or the
+/// ERP has acted. No client can send it again, so a rejection needs an operator.
+fn has_happened(kind: Kind) -> bool {
+    kind.is_for_shop() || matches!(kind, Kind::Erp(Notice::PaymentReceived | Notice::RefundCreated))
 }
 
-/// Whether the retry budget allows another attempt after so many `doublings` of the pause, and `spent` attempts. Its time ends it only once the pauses
-/// have grown to their full length: days that pass within the first few attempts are a clock that jumped, or a service that was off.
-fn has_another(retry: &RetryPolicy, (doublings, spent): (u32, u32), since: db::Timestamp, now: db::Timestamp) -> bool {
-    let has_just_begun = most_millis(retry, doublings) < millis(retry.cap.min(retry.budget));
-    spent < retry.attempts && (has_just_begun || (now - since).to_std().unwrap_or_default() < retry.budget)
+/// Whether the retry budget is used up. The time limit applies only once the backoff has reached
+/// its cap: days that pass during the first few attempts mean that the service was switched off.
+fn is_exhausted(attempt: &FinishedAttempt, spent: u32, policy: &DeliveryPolicy, now: Timestamp) -> bool {
+    let retry = &policy.retry;
+    let failures = spent.max(attempt.leased.number.unsigned_abs() / PROBES_PER_ATTEMPT);
+    let has_tried_enough = policy.max_backoff(failures) >= retry.cap.min(retry.budget);
+    spent >= retry.attempts || (has_tried_enough && failing_for(attempt, now) >= retry.budget)
 }
 
-/// The next attempt waits for the backoff and the capped `Retry-After`. Within the settle window the other side has answered: only that counts.
-fn next_attempt(report: &Report, retry: &RetryPolicy, mut pause: Duration, now: db::Timestamp) -> db::Timestamp {
-    if let Some(wished) = wished_pause(&report.answer, retry) {
-        pause = pause.max(wished);
+fn next_attempt_at(attempt: &FinishedAttempt, backoff: Duration, policy: &DeliveryPolicy, now: Timestamp) -> Timestamp {
+    let FinishedAttempt { leased, report } = attempt;
+    let window_end = |start: Option<Timestamp>| leased.settle_window_end(start.unwrap_or(now), policy.settle_window);
+    match report.next {
+        Next::LookupAgain => window_end(leased.not_found_since).max(now),
+        Next::ConfirmRejection => window_end(leased.unknown_since).max(now),
+        // Waiting as long as it has been failing doubles the delay, also for uncounted attempts.
+        Next::SlowBackoff => {
+            now + failing_for(attempt, now).min(policy.retry.cap).max(policy.settle_window).max(backoff)
+        }
+        Next::Backoff | Next::Operator => now + backoff.max(report.retry_after(&policy.retry).unwrap_or_default()),
     }
-    report.not_before.map_or(now + pause.max(report.least_pause), |not_before| not_before.max(now))
 }
 
-/// The pause that the other side asks for, within the cap.
-pub(super) fn wished_pause(answer: &Result<Receipt, Failure>, retry: &RetryPolicy) -> Option<Duration> {
-    let Err(Failure::Unavailable { retry_after: Some(wished), .. }) = answer else { return None };
-    Some((*wished).min(retry.cap)).filter(|wished| !wished.is_zero())
-}
-
-/// Exponential backoff with full jitter: a random pause up to `base * 2^(failures - 1)`, at most `cap`. The jitter spreads the retries of
-/// messages that failed together.
-pub(super) fn backoff(retry: &RetryPolicy, failures: u32, random: u64) -> Duration {
-    Duration::from_millis(random % most_millis(retry, failures).saturating_add(1))
-}
-
-/// The pause before a probe: [`backoff`], but at least half of its upper limit. Otherwise several quick probes could turn a three-second
-/// outage into a thirty-second pause.
-pub(super) fn probe_after(retry: &RetryPolicy, failures: u32, random: u64) -> Duration {
-    backoff(retry, failures, random).max(Duration::from_millis(most_millis(retry, failures) / 2))
-}
-
-fn most_millis(retry: &RetryPolicy, failures: u32) -> u64 {
-    let doubled = 1_u64.checked_shl(failures.saturating_sub(1)).unwrap_or(u64::MAX);
-    millis(retry.base).saturating_mul(doubled).min(millis(retry.cap))
-}
-
-/// A draw for [`backoff`].
-pub(super) fn random() -> Result<u64, DbError> {
-    getrandom::u64().map_err(|error| DbError::Bug(format!("no randomness: {error}")))
-}
-
-fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+fn failing_for(attempt: &FinishedAttempt, now: Timestamp) -> Duration {
+    attempt.leased.spent_since.and_then(|since| (now - since).to_std().ok()).unwrap_or_default()
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
+    use super::*;
+    use crate::connection::Destination;
+    use crate::connection::outcome::Receipt;
+    use crate::outbox::message::Leased;
+    use crate::outbox::message::State::{DeadLetter, Delivered, Refused, Waiting, Withdrawn};
+    use crate::outbox::report::{Report, Uncertainty};
 
-    use super::{RetryPolicy, backoff, has_another};
+    const HOUR: u64 = 3_600;
 
-    const RETRY: RetryPolicy = RetryPolicy {
-        base: Duration::from_secs(1),
-        cap: Duration::from_mins(15),
-        attempts: 20,
-        budget: Duration::from_hours(72),
-    };
-
-    fn noon() -> crate::db::Timestamp {
-        chrono::NaiveDate::from_ymd_opt(2026, 3, 2).and_then(|day| day.and_hms_opt(12, 0, 0)).expect("a date")
+    fn now() -> Timestamp {
+        Timestamp::default() + Duration::from_hours(100_000)
     }
 
-    #[test]
-    fn a_pause_is_anything_up_to_a_limit_that_doubles_and_is_capped() {
-        for (failures, most) in
-            [(1, 1_000), (2, 2_000), (5, 16_000), (10, 512_000), (11, 900_000), (4_000_000, 900_000)]
-        {
-            assert_eq!(backoff(&RETRY, failures, 0), Duration::ZERO);
-            assert_eq!(backoff(&RETRY, failures, most), Duration::from_millis(most));
-            assert_eq!(backoff(&RETRY, failures, most + 1), Duration::ZERO, "the draw wraps round");
-            assert!(backoff(&RETRY, failures, u64::MAX) <= Duration::from_millis(most));
+    fn ago(seconds: u64) -> Timestamp {
+        now() - Duration::from_secs(seconds)
+    }
+
+    fn failed(failure: fn(String) -> Failure) -> Report {
+        Report::failed(failure(String::new()))
+    }
+
+    fn retry_after(seconds: u64) -> Report {
+        Report::failed(Failure::Unavailable { detail: String::new(), retry_after: Some(Duration::from_secs(seconds)) })
+    }
+
+    fn first() -> Leased {
+        Leased::example()
+    }
+
+    /// A message with so many counted failures, the first of them `seconds` ago.
+    fn after(spent: i32, seconds: u64) -> Leased {
+        Leased { spent, number: spent + 1, spent_since: Some(ago(seconds)), ..first() }
+    }
+
+    fn plan_of(leased: Leased, report: Report) -> Plan {
+        plan(&FinishedAttempt { leased, report }, &DeliveryPolicy::example(), Jitter(u16::MAX), now())
+    }
+
+    /// Each case gives the expected state, the longest delay in seconds, and whether it counts.
+    fn check<const N: usize>(cases: [(&str, Leased, Report, (State, i64, bool)); N]) {
+        for (name, leased, report, expected) in cases {
+            let plan = plan_of(leased, report);
+            assert_eq!((plan.state, (plan.next_attempt_at - now()).num_seconds(), plan.counts), expected, "{name}");
         }
-        let widest = RetryPolicy { base: Duration::MAX, cap: Duration::MAX, ..RETRY };
-        assert_eq!(backoff(&widest, 64, u64::MAX - 1), Duration::from_millis(u64::MAX - 1));
     }
 
     #[test]
-    fn a_budget_ends_by_attempts_and_by_time() {
-        let later = |hours| noon() + Duration::from_hours(hours);
-        assert!(has_another(&RETRY, (19, 19), noon(), later(71)));
-        assert!(!has_another(&RETRY, (20, 20), noon(), noon()));
-        assert!(!has_another(&RETRY, (11, 1), noon(), later(72)));
-        assert!(has_another(&RETRY, (10, 10), noon(), later(9_600)), "the clock has jumped ahead");
-        // A database whose clock was set back gives no endless budget, and takes none away.
-        assert!(has_another(&RETRY, (11, 1), later(1), noon()));
+    fn each_kind_of_failure_has_its_consequence() {
+        let of = |kind, destination| Leased { kind, destination, ..first() };
+        let payment = of(Kind::Erp(Notice::PaymentReceived), Destination::Erp);
+        let refund = Leased { number: 3, ..of(Kind::Erp(Notice::RefundCreated), Destination::Refunds) };
+        let shipment = of(Kind::Shipped, Destination::shop("web").unwrap());
+        let delivered = Report::new(Ok(Receipt::created(None)), Uncertainty::Resolved);
+        check([
+            ("delivered", first(), delivered, (Delivered, 0, false)),
+            ("rejected order", first(), failed(Failure::Refused), (Refused, 0, false)),
+            ("rejected payment", payment, failed(Failure::Refused), (DeadLetter, 0, false)),
+            ("rejected refund", refund.clone(), failed(Failure::Refused), (DeadLetter, 0, false)),
+            ("rejected shipment", shipment, failed(Failure::Refused), (DeadLetter, 0, false)),
+            ("conflict", first(), failed(Failure::Conflict), (DeadLetter, 0, false)),
+            ("misconfigured", after(19, 99 * HOUR), failed(Failure::Misconfigured), (Waiting, 0, false)),
+            ("refund denied", refund.clone(), failed(Failure::Unauthorized), (Waiting, 4, false)),
+            ("refund, wrong host", refund, failed(Failure::Unreachable), (Waiting, 0, false)),
+            ("not sent", first(), failed(Failure::NotDelivered), (Waiting, 1, true)),
+            ("no ERP", first(), Report::failed(Failure::NoDestination), (Withdrawn, 0, false)),
+            ("unknown", first(), failed(Failure::Unknown), (Waiting, 1, true)),
+            ("unknown, no lookup", first(), Report::still_unknown("", Next::Operator), (DeadLetter, 0, true)),
+        ]);
+    }
+
+    #[test]
+    fn backoff_grows_until_the_budget_is_used_up() {
+        let not_sent = || failed(Failure::NotDelivered);
+        let probe = |number, leased| Leased { is_probe: true, number, ..leased };
+        check([
+            ("fifth failure", after(4, 60), not_sent(), (Waiting, 16, true)),
+            ("capped", after(18, 71 * HOUR), not_sent(), (Waiting, 900, true)),
+            ("last attempt", after(19, 60), not_sent(), (DeadLetter, 0, true)),
+            ("time is up", after(10, 72 * HOUR), not_sent(), (DeadLetter, 0, true)),
+            ("the service was off", after(9, 999 * HOUR), not_sent(), (Waiting, 512, true)),
+            ("probe", probe(20, after(19, 60)), not_sent(), (Waiting, 8, false)),
+            ("87 probes", probe(87, after(1, 72 * HOUR)), not_sent(), (Waiting, 1, false)),
+            ("88 probes", probe(88, after(1, 72 * HOUR)), not_sent(), (DeadLetter, 0, false)),
+            ("Retry-After", after(19, 60), retry_after(30), (Waiting, 30, false)),
+            ("Retry-After over the cap", first(), retry_after(24 * HOUR), (Waiting, 900, false)),
+            ("Retry-After: 0", first(), retry_after(0), (Waiting, 1, true)),
+        ]);
+    }
+
+    #[test]
+    fn the_settle_window_overrides_the_backoff() {
+        let unknown = || Leased { unknown_since: Some(ago(100)), ..after(15, 300) };
+        let not_found = || Leased { not_found_since: Some(ago(50)), ..unknown() };
+        let then = |next| Report::still_unknown("", next);
+        let stalled = Leased { stalled_at: Some(ago(10)), ..not_found() };
+        check([
+            ("starts at the first lookup", unknown(), then(Next::LookupAgain), (Waiting, 120, true)),
+            ("a later lookup keeps it", not_found(), then(Next::LookupAgain), (Waiting, 70, true)),
+            ("a stall restarts it", stalled, then(Next::LookupAgain), (Waiting, 110, true)),
+            ("rejection", unknown(), then(Next::ConfirmRejection), (Waiting, 20, true)),
+            ("first slow retry", first(), then(Next::SlowBackoff), (Waiting, 120, true)),
+            ("later slow retry", after(2, 400), then(Next::SlowBackoff), (Waiting, 400, true)),
+        ]);
+    }
+
+    #[test]
+    fn only_a_definite_response_clears_an_unknown_outcome() {
+        let (earlier, now) = (Some(ago(60)), Some(now()));
+        for (report, if_certain, if_unknown) in [
+            (failed(Failure::Refused), None, None),
+            (failed(Failure::Conflict), now, now),
+            (failed(Failure::Misconfigured), None, earlier),
+            (failed(Failure::NotDelivered), None, earlier),
+            (failed(Failure::Crashed), None, earlier),
+            (retry_after(5), None, earlier),
+            (failed(Failure::Unknown), now, now),
+        ] {
+            let since = |unknown_since| plan_of(Leased { unknown_since, ..first() }, report.clone()).unknown_since;
+            assert_eq!([since(None), since(earlier)], [if_certain, if_unknown], "{report:?}");
+        }
     }
 }

@@ -1,14 +1,15 @@
-//! To the ERP of a tenant, by the gateway of its kind.
+//! The transport to a tenant's ERP, through the gateway of its kind.
 
 use std::time::Instant;
 
-use super::{DeliveryPolicy, Transport};
 use crate::connection::Connection;
 use crate::connection::deadline::{answer_by, work_until};
 use crate::connection::outcome::{Failure, Receipt};
 use crate::erp::http::no_answer;
 use crate::erp::{Gateway, Gateways, Notice, Outgoing, Pending, Verification};
-use crate::outbox::lease::Leased;
+use crate::outbox::deliver::Transport;
+use crate::outbox::message::Leased;
+use crate::outbox::policy::DeliveryPolicy;
 
 pub(in crate::outbox) struct ToErp(Box<dyn Gateway>);
 
@@ -32,32 +33,34 @@ impl Transport for ToErp {
         message.verification(&*self.0)
     }
 
-    async fn look(&self, message: &Outgoing, until: Instant) -> Result<Option<Receipt>, Failure> {
-        in_time(until, self.0.find(message)).await
+    async fn lookup(&self, message: &Outgoing, deadline: Instant) -> Result<Option<Receipt>, Failure> {
+        with_deadline(deadline, self.0.find(message)).await
     }
 
-    /// A webhook's look-up finds no payment, refund or cancel, but asks for their order. Odoo and Tryton are read before each write anyway.
-    fn can_knock(&self) -> bool {
+    /// A webhook cannot look up a payment, refund or cancellation, but its lookup of their order shows
+    /// that it is up. Odoo and Tryton are read before each write anyway.
+    fn can_check_health(&self) -> bool {
         self.0.verification(Notice::OrderCreated) == Verification::LookAndWait
     }
 
-    async fn send(&self, message: &Outgoing, until: Instant) -> Result<Receipt, Failure> {
-        // Only a webhook asks a person, and it sends one request. Other gateways might begin their next one too late.
+    async fn send(&self, message: &Outgoing, deadline: Instant) -> Result<Receipt, Failure> {
+        // Only a webhook needs an operator. It sends a single request, so a late response can still be
+        // read. Other gateways might start their next request after the deadline.
         if self.verification(message) == Verification::AskAPerson {
-            return answer_by(until, self.0.tell(message)).await.unwrap_or_else(|_| Err(no_answer()));
+            return answer_by(deadline, self.0.tell(message)).await.unwrap_or_else(|_| Err(no_answer()));
         }
-        in_time(until, self.0.tell(message)).await
+        with_deadline(deadline, self.0.tell(message)).await
     }
 
-    async fn advance(&self, message: &Outgoing, until: Instant) -> Result<Option<String>, Failure> {
+    async fn advance(&self, message: &Outgoing, deadline: Instant) -> Result<Option<String>, Failure> {
         if !message.notice.is_hand_over() {
             return Ok(None);
         }
-        in_time(until, self.0.advance(message)).await
+        with_deadline(deadline, self.0.advance(message)).await
     }
 }
 
-/// A gateway that hangs in spite of its own time-out must not outlive the lease.
-async fn in_time<T>(until: Instant, answer: Pending<'_, T>) -> Result<T, Failure> {
-    work_until(until, answer).await.unwrap_or_else(|| Err(no_answer()))
+/// A gateway that hangs despite its own timeout must not outlive the lease.
+async fn with_deadline<T>(deadline: Instant, request: Pending<'_, T>) -> Result<T, Failure> {
+    work_until(deadline, request).await.unwrap_or_else(|| Err(no_answer()))
 }

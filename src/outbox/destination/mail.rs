@@ -1,15 +1,16 @@
-//! To customers, by the mail server of a tenant. SMTP has no look-up: where a mail may have been sent, only a person can tell, and only
-//! a person has it sent again.
+//! The transport to customers, through a tenant's mail server. SMTP has no lookup, so a mail with an
+//! unknown outcome is resent only by an operator.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-use super::{DeliveryPolicy, Transport};
 use crate::connection::Connection;
 use crate::connection::outcome::{Failure, Receipt};
 use crate::erp::Verification;
 use crate::mail::{Letter, Mailer, Mailers};
-use crate::outbox::lease::Leased;
+use crate::outbox::deliver::Transport;
+use crate::outbox::message::Leased;
+use crate::outbox::policy::DeliveryPolicy;
 
 pub(in crate::outbox) struct ToMail(Mailer);
 
@@ -22,26 +23,29 @@ impl ToMail {
 /// A mail in one attempt.
 pub(in crate::outbox) struct Mail {
     letter: Letter,
-    /// Whether the server has asked for the content. Until then it has nothing that it could send.
-    is_on_its_way: AtomicBool,
+    /// Whether the server has asked for the content. Before that it has nothing to deliver.
+    has_started_data: AtomicBool,
 }
 
 impl Transport for ToMail {
     type Message = Mail;
 
     fn read(leased: &Leased, _: &DeliveryPolicy) -> Result<Mail, Failure> {
-        Ok(Mail { letter: Letter::read(&leased.message_id, &leased.payload)?, is_on_its_way: AtomicBool::new(false) })
+        Ok(Mail {
+            letter: Letter::read(&leased.message_id, &leased.payload)?,
+            has_started_data: AtomicBool::new(false),
+        })
     }
 
     fn verification(&self, _: &Mail) -> Verification {
         Verification::AskAPerson
     }
 
-    async fn send(&self, mail: &Mail, until: Instant) -> Result<Receipt, Failure> {
-        self.0.send(&mail.letter, until, || mail.is_on_its_way.store(true, Ordering::Relaxed)).await
+    async fn send(&self, mail: &Mail, deadline: Instant) -> Result<Receipt, Failure> {
+        self.0.send(&mail.letter, deadline, || mail.has_started_data.store(true, Ordering::Relaxed)).await
     }
 
     fn may_have_sent(&self, mail: &Mail) -> bool {
-        mail.is_on_its_way.load(Ordering::Relaxed)
+        mail.has_started_data.load(Ordering::Relaxed)
     }
 }

@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use super::{DeliveryPolicy, Transport};
 use crate::body::Body;
 use crate::connection::deadline::{answer_by, work_until};
 use crate::connection::outcome::{Failure, Receipt, shortened};
@@ -16,7 +15,9 @@ use crate::erp::{Gateway, Gateways, Notice, Outgoing, Verification, retry_after}
 use crate::json::{self, Json};
 use crate::order::Fulfilment;
 use crate::outbox::Kind;
-use crate::outbox::lease::Leased;
+use crate::outbox::deliver::Transport;
+use crate::outbox::message::Leased;
+use crate::outbox::policy::DeliveryPolicy;
 use crate::shipment::Shipment;
 use crate::shop::woocommerce::parcel::{self, ShownIn, Write};
 use crate::shop::woocommerce::{api, is_blank};
@@ -104,7 +105,7 @@ impl Transport for ToShop {
         self.verification_by(message.notice)
     }
 
-    async fn look(&self, message: &Outgoing, until: Instant) -> Result<Option<Receipt>, Failure> {
+    async fn lookup(&self, message: &Outgoing, until: Instant) -> Result<Option<Receipt>, Failure> {
         let is_there = match &self.0 {
             Program::Woocommerce(shop) => {
                 in_time(until, shop.missing(message)).await.map_err(nothing_changed)?.1.is_empty()
@@ -114,7 +115,7 @@ impl Transport for ToShop {
         Ok(is_there.then_some(TAKEN_BEFORE))
     }
 
-    fn can_knock(&self) -> bool {
+    fn can_check_health(&self) -> bool {
         self.verification_by(Notice::OrderCreated) == Verification::LookAndWait
     }
 

@@ -82,7 +82,7 @@ on_postgres! {
         // One query, however many tenants there are.
         let due = |db: &mut Db| {
             assert!(matches!(db, Db::Citus(_)));
-            due::connections(db, Duration::from_mins(15)).expect("it works")
+            due::queues(db).expect("it works")
         };
         assert_eq!(statements_of(world.database(), |db| assert_eq!(due(db).len(), 2)).len(), 1);
         HandRelay::new(&world, &[]).drain(&world).await;

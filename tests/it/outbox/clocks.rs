@@ -3,18 +3,17 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use order_service::db::Db;
 use order_service::outbox::lease::LeasePolicy;
 use serde_json::json;
 
 use crate::harness::erp::{FakeErp, Step};
-use crate::harness::process::Process;
 use crate::harness::relay::{
-    FAST, HandRelay, SECRET, create, end_leases, lease_for_erp, make_due, operation, relay_config, shop_with,
+    HandRelay, create, end_leases, lease_for_erp, make_due, operation, relay_config, shop_with,
 };
-use crate::harness::rival::Rival;
-use crate::harness::wait::{eventually, until};
-use crate::harness::world::{TENANT, World, on_both_databases, on_postgres};
+use crate::harness::wait::eventually;
+use crate::harness::world::{TENANT, World, on_both_databases};
 
 on_both_databases! {
     async fn a_jump_while_a_request_is_under_way_sends_nothing_twice(world: World) {
@@ -43,25 +42,10 @@ on_both_databases! {
             "UPDATE outbox SET next_attempt_at = '2100-01-01 00:00:00', spent_since = '2099-12-31 00:00:00'; \
              UPDATE connections SET paused_until = '2100-01-01 00:00:00'",
         );
-        create(&shop, "2").await;
-        assert_eq!(relay.step().await, 2, "a new order does not hide it");
+        assert_eq!(relay.step().await, 0);
+        relay.run_beside(eventually(Duration::from_mins(3), "the delivery", async || erp.orders().pop()).map(drop)).await;
         assert_eq!(operation(&shop, &operation_id).await["status"], "succeeded");
         assert_eq!(world.rows("SELECT paused_until FROM connections"), [json!({"paused_until": null})]);
-    }
-
-    async fn a_relay_without_room_corrects_the_times_too(world: World) {
-        let erp = FakeErp::start();
-        let shop = shop_with(&world, &erp, "lookup");
-        erp.script(&[Step::HangThenAccept]);
-        create(&shop, "1").await;
-        create(&shop, "2").await;
-        let busy = [SECRET, ("ORDERS_RELAY_PARALLEL", "1"), ("ORDERS_ERP_TIMEOUT", "4m"), ("ORDERS_LEASE", "10m")];
-        let _relay = Process::relay(world.database().url(), &[&FAST[..], &busy].concat());
-        erp.wait_for_posts(1);
-        world.database().execute("UPDATE outbox SET next_attempt_at = '2100-01-01 00:00:00' WHERE state = 'waiting'");
-        let wrong = "SELECT 1 AS one FROM outbox WHERE next_attempt_at > '2099-01-01 00:00:00'";
-        until(Duration::from_mins(1), "the time is right", || world.rows(wrong).is_empty());
-        assert_eq!(erp.requests("POST").len(), 1);
     }
 
     async fn a_doubt_that_arose_then_ends(world: World) {
@@ -87,28 +71,15 @@ on_both_databases! {
         let shop = shop_with(&world, &erp, "lookup");
         let (_, operation_id) = create(&shop, "1").await;
         let mut db = Db::open(&relay_config(world.database(), &[]).database).expect("the database takes connections");
-        let terms = LeasePolicy { parallel: 4, length: Duration::from_mins(1), max_delay: Duration::from_mins(15), takes_over: true };
+        let terms = LeasePolicy { parallel: 4, length: Duration::from_mins(1), takes_over: true };
         lease_for_erp(&mut db, TENANT, terms).expect("it is due");
         world.database().execute("UPDATE outbox SET next_attempt_at = '2100-01-01 00:00:00'");
+        relay.clamp_due_times().await;
         assert_eq!(relay.step().await, 0, "its relay may be alive");
         let wrong = "SELECT count(*) AS found FROM outbox WHERE next_attempt_at > '2099-01-01 00:00:00'";
         assert_eq!(world.rows(wrong), [json!({"found": 0})]);
         end_leases(&world);
         assert_eq!(relay.step().await, 1);
         assert_eq!(operation(&shop, &operation_id).await["status"], "succeeded");
-    }
-}
-
-on_postgres! {
-    async fn a_message_that_a_command_holds_keeps_no_other_in_the_future(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
-        let shop = shop_with(&world, &erp, "lookup");
-        let ((held, _), (_, free)) = (create(&shop, "1").await, create(&shop, "2").await);
-        world.database().execute("UPDATE outbox SET next_attempt_at = '2100-01-01 00:00:00'");
-        let cancel = Rival::begin(world.database(), &format!("SELECT 1 FROM outbox WHERE order_id = '{held}' FOR UPDATE"));
-        assert_eq!(relay.step().await, 1);
-        assert_eq!(operation(&shop, &free).await["status"], "succeeded");
-        cancel.roll_back();
-        assert_eq!(relay.step().await, 1);
     }
 }

@@ -88,7 +88,7 @@ on_both_databases! {
         erp.script_look_ups(&[Step::Hang]);
         let deploy = async {
             eventually(SOON, "the look-up is under way", async || (!erp.requests("GET").is_empty()).then_some(())).await;
-            relay.cut_off();
+            relay.abort_attempts();
         };
         assert_eq!((tokio::join!(relay.step(), deploy).0, erp.payments().len()), (1, 0));
         HandRelay::new(&world, &[]).drain(&world).await;
@@ -104,7 +104,7 @@ on_both_databases! {
             if world.dialect() == Dialect::Postgres {
                 until_waiting(world.database(), 1).await;
             }
-            relay.cut_off();
+            relay.abort_attempts();
             lock.roll_back();
         };
         tokio::join!(biased; relay.serve_erp(), deploy);
@@ -224,7 +224,7 @@ on_both_databases! {
         let shop = shop_with(&world, &erp, "resend");
         let (_, operation_id) = create(&shop, "1").await;
         let mut db = Db::open(&relay_config(world.database(), &[]).database).expect("the database takes connections");
-        let none = LeasePolicy { parallel: 4, length: Duration::ZERO, max_delay: Duration::from_mins(15), takes_over: true };
+        let none = LeasePolicy { parallel: 4, length: Duration::ZERO, takes_over: true };
         for _ in 0..3 {
             lease_for_erp(&mut db, TENANT, none).expect("it is due");
         }

@@ -129,7 +129,7 @@ on_both_databases! {
         let relay = Process::relay(world.database().url(), &[&FAST[..], &[SECRET, ("ORDERS_DRAIN", "0s")]].concat());
         until(SOON, "the ERP has the order", || !erp.orders().is_empty());
         let (status, log) = relay.terminate();
-        assert!(status.success() && log.contains("the service stopped before the answer came"), "{status}: {log}");
+        assert!(status.success() && log.contains("the service stopped before the response arrived"), "{status}: {log}");
         assert_eq!(world.count("outbox WHERE state = 'waiting' AND unknown_since IS NOT NULL"), 1);
         the_next_relay_ends_it_well(&world, &erp, &shop, &operation_id).await;
         assert_eq!(erp.requests("POST").len(), 1);

@@ -22,8 +22,7 @@ use crate::harness::world::{TENANT, World, on_both_databases, on_postgres};
 use crate::retention::{FORGOTTEN, age_where};
 
 const SOON: Duration = Duration::from_mins(3);
-const TERMS: LeasePolicy =
-    LeasePolicy { parallel: 4, length: Duration::from_mins(1), max_delay: Duration::from_mins(15), takes_over: true };
+const TERMS: LeasePolicy = LeasePolicy { parallel: 4, length: Duration::from_mins(1), takes_over: true };
 
 on_both_databases! {
     /// Stuck claims 13, and field case 67: the stale relay's write is refused.
@@ -46,7 +45,7 @@ on_both_databases! {
         let answer = Err(Failure::Refused(String::new()));
         let written = db.transaction(SOON, |db| {
             let now = db.now()?;
-            let refused = Plan { state: State::Refused, next_attempt_at: now, unknown_since: None, counts: false, not_found: false };
+            let refused = Plan { state: State::Refused, next_attempt_at: now, unknown_since: None, counts: false, code: None };
             record::write(db, TENANT, &[(&stale, &answer, refused)], now)
         });
         assert!(written.expect("it works").is_empty(), "who lost the lease changes nothing");
@@ -265,38 +264,19 @@ on_postgres! {
         assert_eq!(world.rows("SELECT DISTINCT attempts FROM outbox"), [json!({"attempts": 1})]);
     }
 
-    /// A doubt about this order would be work for a person.
-    async fn a_lease_for_which_the_relay_has_stopped_waiting_is_rolled_back(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
-        let shop = shop_with(&world, &erp, "hold");
-        let (_, operation_id) = create(&shop, "1").await;
-        world.database().execute(
-            "CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql SET lock_timeout = 0 AS \
-             $$ BEGIN PERFORM pg_advisory_xact_lock(1); RETURN NEW; END $$; \
-             CREATE TRIGGER slow BEFORE UPDATE ON outbox FOR EACH ROW EXECUTE FUNCTION slow()",
-        );
-        let slowness = Rival::begin(world.database(), "SELECT pg_advisory_xact_lock(1)");
-        let waits = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'advisory' AND datname = current_database()";
-        tokio::select! {
-            _ = relay.step() => panic!("the lease waits for the lock"),
-            _ = eventually(SOON, "the lease has begun", async || world.rows(waits).pop()) => {}
-        }
-        slowness.commit();
-        assert_eq!(relay.step().await, 1);
-        let done = operation(&shop, &operation_id).await;
-        assert_eq!((outcomes(&done), erp.orders().len()), (vec!["delivered".into()], 1));
-    }
-
-    async fn a_lease_whose_commit_gets_no_answer_is_given_back(world: World) {
+    async fn a_lease_whose_commit_is_in_doubt_is_not_used_and_expires(world: World) {
         let (erp, (proxy, url)) = (FakeErp::start(), Proxy::to(world.database().url()));
-        let (shop, relay) = (shop_with(&world, &erp, "hold"), HandRelay::on(&Database::guest(&url), &[]));
-        let cases = [(Mode::BreakAfterCommit, &["not_delivered", "delivered"][..]), (Mode::BreakBeforeCommit, &["delivered"])];
+        let shop = shop_with(&world, &erp, "lookup");
+        let relay = HandRelay::on(&Database::guest(&url), &[("ORDERS_ERP_SETTLE", "0s")]);
+        let cases = [(Mode::BreakAfterCommit, &["unknown", "delivered"][..]), (Mode::BreakBeforeCommit, &["delivered"])];
         for (number, (mode, expected)) in cases.into_iter().enumerate() {
             let (_, operation_id) = create(&shop, &number.to_string()).await;
             proxy.set(mode);
-            assert_eq!((relay.step().await, relay.step().await), (0, 1));
+            assert_eq!((relay.step().await, erp.orders().len()), (0, number));
+            end_leases(&world);
+            assert_eq!(relay.step().await, 1);
             assert_eq!(outcomes(&operation(&shop, &operation_id).await), expected);
-            assert_eq!(erp.orders().len(), number + 1);
+            assert_eq!(erp.requests("POST").len(), number + 1);
         }
     }
 

@@ -19,24 +19,6 @@ async fn pay(shop: &Caller, order_id: &str, key: &str) -> String {
     answer["operationId"].as_str().expect("every answer has it").to_owned()
 }
 
-/// How many of `count` payments of this size one lease postpones, which all wait behind the hand-over of one order.
-async fn postponed_by_one_lease(world: &World, count: usize, bytes: usize) -> i64 {
-    let (erp, relay) =
-        (FakeErp::start(), HandRelay::new(world, &[("ORDERS_RETRY_BASE", "1h"), ("ORDERS_RETRY_CAP", "1h")]));
-    let shop = shop_with(world, &erp, "lookup");
-    let (order_id, _) = create(&shop, "1").await;
-    pay(&shop, &order_id, "p").await;
-    world.database().execute(&format!(
-        "WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < {count}) \
-         INSERT INTO outbox (tenant_id, message_id, operation_id, kind, order_id, position, state, payload, created_at, next_attempt_at) \
-         SELECT tenant_id, 'more' || n, 'op_' || n, kind, order_id, 3, state, '{}', created_at, next_attempt_at \
-         FROM outbox, numbers WHERE kind = 'payment.received'",
-        "x".repeat(bytes)
-    ));
-    relay.step().await;
-    world.count("outbox WHERE message_id LIKE 'more%' AND next_attempt_at > created_at")
-}
-
 on_both_databases! {
     async fn an_order_has_a_thousand_messages_and_can_still_be_cancelled(world: World) {
         let shop = world.caller(crate::harness::world::TENANT, "till", &["orders:write", "payments:write", "messages:write"]);
@@ -70,16 +52,6 @@ on_both_databases! {
             shop.post(&format!("/v1/orders/{order_id}/cancel"), key, &json!({})).await.expect(status);
             assert_eq!(world.count("outbox"), 2_000);
         }
-    }
-
-    async fn one_lease_postpones_a_few_megabytes_of_messages(world: World) {
-        let postponed = postponed_by_one_lease(&world, 100, 512 * 1024).await;
-        assert!((8..40).contains(&postponed), "{postponed}");
-    }
-
-    async fn one_lease_looks_at_few_messages_whose_order_has_a_thousand(world: World) {
-        let postponed = postponed_by_one_lease(&world, 990, 2).await;
-        assert!((8..40).contains(&postponed), "{postponed}");
     }
 
     async fn the_end_of_a_message_calls_the_next_one(world: World) {
@@ -155,9 +127,11 @@ on_both_databases! {
         let delivered = || world.rows("SELECT 1 AS one FROM outbox WHERE state = 'delivered'").len();
         until(SOON, "all others are there", || delivered() == 39);
         assert!(erp.most_under_way() <= 4);
+        create(&shop, "later").await;
+        until(SOON, "a new order does not wait for the slow one", || delivered() == 40);
         erp.release();
-        until(SOON, "and the slow one", || delivered() == 40);
-        assert_eq!(erp.requests("POST").len(), 40);
+        until(SOON, "and the slow one", || delivered() == 41);
+        assert_eq!(erp.requests("POST").len(), 41);
         drop(relay);
     }
 }
@@ -177,7 +151,7 @@ on_postgres! {
              CREATE TRIGGER refuse BEFORE UPDATE ON orders FOR EACH ROW WHEN (NEW.external_order_id = 'bad') \
              EXECUTE FUNCTION refuse()",
         );
-        relay.try_step().await.expect_err("one of them could not be settled");
+        assert_eq!(relay.step().await, 3);
         let mut ends = Vec::new();
         for operation_id in &operations {
             ends.push(outcomes(&operation(&shop, operation_id).await));

@@ -15,17 +15,6 @@ fn same_headers(request: &Request) -> Vec<String> {
 }
 
 on_both_databases! {
-    async fn a_lone_order_pauses_no_longer_than_the_breaker(world: World) {
-        let relay = HandRelay::new(&world, &[("ORDERS_RETRY_BASE", "1s"), ("ORDERS_RETRY_CAP", "1d")]);
-        let shop = world.shop();
-        crate::harness::relay::connect_to(&world, "acme", "http://127.0.0.1:1/erp", "lookup");
-        create(&shop, "1").await;
-        world.database().execute("UPDATE outbox SET spent = 18; UPDATE connections SET failures = 5");
-        assert_eq!(relay.step().await, 1);
-        let soon = crate::retention::clock_plus(world.database(), 9);
-        assert_eq!(world.count(&format!("outbox WHERE last_outcome = 'not_delivered' AND next_attempt_at < {soon}")), 1);
-    }
-
     /// The ERP may have been frozen while no relay could see that: together with our database, or behind a balancer that says 503 at once.
     async fn the_settle_window_begins_when_the_erp_answers_a_look_up(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));

@@ -2,19 +2,17 @@
 
 use std::time::Duration;
 
-use order_service::connection::Destination;
 use order_service::db::Db;
 use order_service::outbox::due;
 use order_service::outbox::lease::LeasePolicy;
 
 use crate::harness::database::{Database, Dialect};
-use crate::harness::relay::lease_for_erp;
+use crate::harness::relay::{erp_queue, lease_for_erp};
 use crate::harness::world::{World, on_both_databases};
 use crate::retention::clock_plus;
 use crate::retention::plans::{PLAN_OF, plan, statements_of};
 
-const TERMS: LeasePolicy =
-    LeasePolicy { parallel: 4, length: Duration::from_mins(1), max_delay: Duration::from_mins(15), takes_over: true };
+const TERMS: LeasePolicy = LeasePolicy { parallel: 4, length: Duration::from_mins(1), takes_over: true };
 
 /// A thousand tenants with an ERP and nothing to do, and one whose 20,000 orders wait for it, half of them with a payment.
 fn fill(database: &Database) {
@@ -52,7 +50,7 @@ on_both_databases! {
     async fn one_question_names_the_connections_with_something_due(world: World) {
         fill(world.database());
         let asked = statements_of(world.database(), |db| {
-            assert_eq!(due::connections(db, TERMS.max_delay).expect("it works"), [("busy".to_owned(), Destination::Erp)]);
+            assert_eq!(due::queues(db).expect("it works"), [erp_queue("busy")]);
         });
         assert_eq!(asked.len(), 1, "{asked:#?}");
         assert_by_index(world.database(), &asked[0], "outbox_by_due");
@@ -61,7 +59,7 @@ on_both_databases! {
         assert_by_index(world.database(), &asked[0], "outbox_by_due");
         let later = clock_plus(world.database(), 60);
         world.database().execute(&format!("UPDATE connections SET paused_until = {later}"));
-        statements_of(world.database(), |db| assert_eq!(due::connections(db, TERMS.max_delay).expect("it works"), []));
+        statements_of(world.database(), |db| assert_eq!(due::queues(db).expect("it works"), []));
     }
 
     async fn a_lease_reads_what_it_takes_and_not_what_waits(world: World) {

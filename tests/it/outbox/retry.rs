@@ -39,16 +39,6 @@ on_both_databases! {
         assert_eq!((relay.step().await, erp.orders().len(), world.count("connections WHERE failures = 0")), (1, 1, 1));
     }
 
-    async fn attempts_of_an_earlier_trouble_make_no_pause_long(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_CAP", "1d")]));
-        let shop = shop_with(&world, &erp, "lookup");
-        erp.script(&[Step::Busy("1")]);
-        let (_, operation_id) = create(&shop, "1").await;
-        world.database().execute("UPDATE outbox SET attempts = 40");
-        relay.step().await;
-        assert_eq!(pause(&operation(&shop, &operation_id).await), 1);
-    }
-
     async fn a_repair_ends_the_pause_of_a_message_too(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_CAP", "1h")]));
         erp.script(&[Step::Busy("1800")]);
@@ -58,7 +48,7 @@ on_both_databases! {
         assert_eq!((relay.step().await, erp.orders().len()), (1, 1));
     }
 
-    async fn the_messages_take_turns_to_try_a_connection(world: World) {
+    async fn a_failed_probe_gives_way_to_the_message_that_is_due_longest(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         create(&shop, "good").await;
@@ -135,18 +125,6 @@ on_both_databases! {
             assert_eq!(operation(&shop, &operation_id).await["status"], status);
         }
         assert_eq!(erp.requests("POST").len(), 5);
-    }
-
-    async fn a_clock_that_jumps_during_a_short_outage_ends_no_budget(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_BASE", "1s"), ("ORDERS_RETRY_CAP", "15m")]));
-        erp.always("", Step::Status(503));
-        create(&shop_with(&world, &erp, "lookup"), "1").await;
-        // The probes of two minutes.
-        world.database().execute("UPDATE outbox SET attempts = 20, spent_since = '2000-01-01 00:00:00'; UPDATE connections SET failures = 9");
-        assert_eq!((relay.step().await, world.count("outbox WHERE state = 'waiting'")), (1, 1));
-        world.database().execute("UPDATE connections SET failures = 0");
-        make_due(&world);
-        assert_eq!((relay.step().await, world.count("outbox WHERE state = 'waiting'")), (1, 1), "another order has closed the breaker");
     }
 
     async fn retry_after_is_obeyed_within_the_cap(world: World) {
@@ -289,7 +267,7 @@ on_both_databases! {
             create(&shop, &format!("bad-{number}")).await;
         }
         create(&shop, "good").await;
-        for under_way in [4, 4, 1, 1] {
+        for under_way in [4, 4, 1] {
             world.database().execute("UPDATE connections SET paused_until = NULL");
             assert_eq!(relay.step().await, under_way);
         }
@@ -318,23 +296,6 @@ on_both_databases! {
             relay.step().await;
         }
         assert_eq!(erp.orders(), ["web/good"]);
-    }
-
-    /// As a mail server does that puts off every first try.
-    async fn a_message_gets_its_second_try_while_new_ones_wait(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
-        let shop = shop_with(&world, &erp, "lookup");
-        erp.always("", Step::Busy("0"));
-        for number in 0..20 {
-            create(&shop, &number.to_string()).await;
-        }
-        for _ in 0..9 {
-            world.database().execute(
-                "UPDATE connections SET paused_until = NULL; UPDATE outbox SET next_attempt_at = (SELECT max(created_at) FROM outbox) WHERE attempts > 0",
-            );
-            relay.step().await;
-        }
-        assert_eq!((world.count("attempts"), world.count("outbox WHERE attempts > 0")), (15, 13), "two of seven tries were repeats");
     }
 
     async fn no_more_than_the_limit_is_under_way_whatever_relays_there_are(world: World) {

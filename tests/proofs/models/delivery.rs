@@ -141,7 +141,7 @@ struct Lease {
     spent: u8,
 }
 
-/// What an attempt leaves of the doubt: `unknown_since` of `outbox::deliver::Report`.
+/// What an attempt leaves of the doubt: `outbox::report::Uncertainty`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Doubt {
     None,
@@ -149,7 +149,7 @@ enum Doubt {
     Arose,
 }
 
-/// How an attempt ended: `outbox::deliver::Report`.
+/// How an attempt ended: `outbox::report::Report`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Report {
     outcome: Outcome,
@@ -201,17 +201,17 @@ struct Request {
 enum Action {
     /// `outbox::lease::lease`: a relay takes the message, or takes it over. Relays have no names: the number is a place.
     Lease(usize),
-    /// `outbox::deliver::look_first`, with an answer to the look where there is one.
+    /// `outbox::deliver::Attempt::verify`, with an answer to the look where there is one.
     Verify(usize),
     /// The same, when the look fails.
     LookFails(usize),
-    /// `Way::send`: the request leaves.
+    /// `Transport::send`: the request leaves.
     Send(usize),
     /// The same, when no connection is made; or `outbox::deliver::deliver` finds its lease nearly over.
     DoNotSend(usize),
     /// The answer to the request arrives.
     Hear(usize),
-    /// The `until` of `Way::send`: no answer came, or it was cut off.
+    /// The `until` of `Transport::send`: no answer came, or it was cut off.
     TimeOut(usize),
     /// `outbox::record::commit_attempts`: message, order and operation in one transaction.
     Settle(usize),

@@ -6,11 +6,11 @@ use std::time::Duration;
 use order_service::config::{Config, Secrets};
 use order_service::connection::Connection;
 use order_service::connection::Destination;
-use order_service::db::{Db, DbError, Pool, Pools};
+use order_service::db::{Db, Pool, Pools};
 use order_service::metrics::{Metrics, PoolConnections};
 use order_service::outbox;
-use order_service::outbox::Relay;
-use order_service::outbox::lease::{self, LeasePolicy, Leased};
+use order_service::outbox::lease::{self, LeasePolicy};
+use order_service::outbox::{Leased, Queue, Relay};
 use order_service::sync::ErpPoller;
 use serde_json::Value;
 
@@ -46,7 +46,12 @@ pub fn relay_config(database: &Database, settings: &[(&str, &str)]) -> Config {
 
 /// Leases what is due for the tenant's ERP, as a relay does that then dies.
 pub fn lease_for_erp(db: &mut Db, tenant: &str, terms: LeasePolicy) -> Option<(Connection, Vec<Leased>)> {
-    lease::lease(db, tenant, Destination::Erp, terms.max_delay, |_| terms, |_| Ok(())).expect("it works")
+    lease::lease(db, &erp_queue(tenant), terms).expect("it works")
+}
+
+/// The queue of a tenant's messages to its ERP.
+pub fn erp_queue(tenant: &str) -> Queue {
+    Queue { tenant_id: tenant.to_owned(), destination: Destination::Erp }
 }
 
 /// A relay that is moved by hand, and what it counted.
@@ -76,22 +81,22 @@ impl HandRelay {
 
     /// One round; returns how many attempts it made.
     pub async fn step(&self) -> usize {
-        self.try_step().await.expect("the database of the test works")
+        self.relay.run_once().await.expect("the database of the test works")
     }
 
-    /// One round, on a database that may fail.
-    pub async fn try_step(&self) -> Result<usize, DbError> {
-        self.relay.run_once().await
+    /// Runs the maintenance query that resets times written by a wrong clock.
+    pub async fn clamp_due_times(&self) {
+        self.relay.clamp_due_times().await.expect("the database of the test works");
     }
 
     /// Attempts what is due for the tenant's ERP. It asks for its lease with the first poll.
     pub async fn serve_erp(&self) {
-        Arc::clone(&self.relay).run_for(TENANT, Destination::Erp).await;
+        self.relay.serve(&erp_queue(TENANT)).await.expect("the database of the test works");
     }
 
     /// Ends the attempts under way, as a stop does that cannot wait for them.
-    pub fn cut_off(&self) {
-        self.relay.cut_off();
+    pub fn abort_attempts(&self) {
+        self.relay.abort_attempts();
     }
 
     /// Runs by itself until `scene` is over, and then ends what is under way.

@@ -1,0 +1,222 @@
+//! An outbox message: its kind, its state, its queue, and what a relay knows while it holds it.
+
+use std::fmt;
+use std::time::Duration;
+
+use diesel::deserialize::FromSqlRow;
+use diesel::expression::AsExpression;
+use diesel::sql_types::Text;
+
+use crate::connection::Destination;
+use crate::db::Timestamp;
+use crate::erp::Notice;
+use crate::{text_column, text_enum};
+
+/// The predicate of the partial index `outbox_by_due`. A query must repeat it to use the index.
+pub(super) const PENDING: &str = "outbox.state IN ('waiting', 'leased')";
+
+text_enum! {
+    /// The state of a message.
+    pub enum State {
+        /// To be sent at `next_attempt_at`.
+        Waiting = "waiting",
+        /// A relay is sending it, or crashed while doing so. The lease ends at `next_attempt_at`.
+        Leased = "leased",
+        /// Needs an operator, and blocks its order's later messages to the same destination.
+        DeadLetter = "parked",
+        /// The destination has it. Final.
+        Delivered = "delivered",
+        /// The destination rejected it. Final.
+        Refused = "refused",
+        /// An operator gave it up. Final.
+        Abandoned = "abandoned",
+        /// A command withdrew it before it was sent, or the tenant has no ERP. Final.
+        Withdrawn = "withdrawn",
+    }
+}
+
+impl State {
+    /// The states that are not final.
+    #[must_use]
+    pub fn open() -> Vec<State> {
+        let is_open = |state: &State| match state {
+            State::Waiting | State::Leased | State::DeadLetter => true,
+            State::Delivered | State::Refused | State::Abandoned | State::Withdrawn => false,
+        };
+        State::ALL.iter().copied().filter(is_open).collect()
+    }
+}
+
+/// What a message announces.
+///
+/// During a rolling upgrade a newer version may write kinds that this one does not know. Queries
+/// skip them by filtering on [`Kind::known`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, AsExpression, FromSqlRow)]
+#[diesel(sql_type = Text)]
+pub enum Kind {
+    /// To the ERP: an order, or something that happened to it.
+    Erp(Notice),
+    /// To the customer: a mail.
+    Mail,
+    /// To the shop: a shipment left, or its tracking data changed.
+    Shipped,
+    /// To the shop: the order was cancelled in the ERP.
+    CancelledAtErp,
+}
+
+text_column!(Kind);
+
+impl Kind {
+    /// Every kind that this version can deliver.
+    #[must_use]
+    pub fn known() -> Vec<Kind> {
+        Notice::ALL.iter().copied().map(Kind::Erp).chain([Kind::Mail, Kind::Shipped, Kind::CancelledAtErp]).collect()
+    }
+
+    /// Whether it exports a whole order to the ERP.
+    #[must_use]
+    pub fn is_hand_over(self) -> bool {
+        match self {
+            Kind::Erp(notice) => notice.is_hand_over(),
+            Kind::Mail | Kind::Shipped | Kind::CancelledAtErp => false,
+        }
+    }
+
+    /// The kinds that export a whole order.
+    #[must_use]
+    pub fn hand_overs() -> Vec<Kind> {
+        Kind::known().into_iter().filter(|kind| kind.is_hand_over()).collect()
+    }
+
+    /// Its name in the database, in metrics, and in the payload's `type` field.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Kind::Erp(notice) => notice.as_str(),
+            Kind::Mail => "message.requested",
+            Kind::Shipped => "order.shipped",
+            Kind::CancelledAtErp => "order.cancelled_at_erp",
+        }
+    }
+
+    /// The kind with this name.
+    #[must_use]
+    pub fn from_text(text: &str) -> Option<Kind> {
+        Kind::known().into_iter().find(|kind| kind.as_str() == text)
+    }
+
+    /// Whether it goes to a shop.
+    #[must_use]
+    pub fn is_for_shop(self) -> bool {
+        matches!(self, Kind::Shipped | Kind::CancelledAtErp)
+    }
+}
+
+/// The messages of one tenant to one destination. Queues are served independently.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Queue {
+    /// The tenant.
+    pub tenant_id: String,
+    /// Where the messages go.
+    pub destination: Destination,
+}
+
+impl fmt::Display for Queue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.tenant_id, self.destination)
+    }
+}
+
+/// A leased message, with everything that an attempt needs. All times are database times.
+#[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts, not states of one thing")]
+pub struct Leased {
+    /// The tenant.
+    pub tenant_id: String,
+    /// The message id, which is the same in every attempt.
+    pub message_id: String,
+    /// The operation that the message completes.
+    pub operation_id: String,
+    /// What it announces.
+    pub kind: Kind,
+    /// Where it goes.
+    pub destination: Destination,
+    /// The order that it is about.
+    pub order_id: String,
+    /// The JSON text to send.
+    pub payload: String,
+    /// The W3C trace id of the command that wrote it.
+    pub trace_id: String,
+    /// The number of this attempt, from 1.
+    pub number: i32,
+    /// How many earlier attempts count against the retry budget.
+    pub spent: i32,
+    /// When the first attempt failed. The time limit of the retry budget starts here.
+    pub spent_since: Option<Timestamp>,
+    /// Since when the destination may have the message. `None` if it certainly does not.
+    pub unknown_since: Option<Timestamp>,
+    /// When a lookup first found nothing after `unknown_since`.
+    pub not_found_since: Option<Timestamp>,
+    /// When a probe of this connection last timed out.
+    pub stalled_at: Option<Timestamp>,
+    /// When the database was last restored from a backup.
+    pub restored_at: Option<Timestamp>,
+    /// Whether an operator allowed this attempt to resend without a lookup.
+    pub resend_asked: bool,
+    /// Whether it may have arrived at the address that the connection had before.
+    pub elsewhere: bool,
+    /// When the lease began.
+    pub leased_at: Timestamp,
+    /// Whether it was taken over from an expired lease.
+    pub reclaimed: bool,
+    /// Whether it is the probe of a half-open circuit breaker.
+    pub is_probe: bool,
+    /// When the connection was last configured. Identifies the settings that the attempt uses.
+    pub connection_created_at: Timestamp,
+    /// The fencing token. Only its holder can record the attempt.
+    pub(super) token: String,
+}
+
+impl Leased {
+    /// The end of a settle window that began at `start`. A later stall of the destination restarts
+    /// the window, because a frozen server may still hold the earlier request.
+    pub(super) fn settle_window_end(&self, start: Timestamp, window: Duration) -> Timestamp {
+        start.max(self.stalled_at.unwrap_or(start)) + window
+    }
+
+    /// The time after which no earlier request is expected to arrive. Without an unknown outcome,
+    /// only a restore can have hidden such a request.
+    pub(super) fn settled_at(&self, window: Duration) -> Option<Timestamp> {
+        let Some(unknown_since) = self.unknown_since else { return self.restored_at };
+        Some(self.settle_window_end(self.not_found_since.unwrap_or(unknown_since), window))
+    }
+
+    /// The first attempt of an order export.
+    #[cfg(test)]
+    pub(super) fn example() -> Leased {
+        Leased {
+            tenant_id: "acme".to_owned(),
+            message_id: "msg_1".to_owned(),
+            operation_id: "op_1".to_owned(),
+            kind: Kind::Erp(Notice::OrderCreated),
+            destination: Destination::Erp,
+            order_id: "ord_1".to_owned(),
+            payload: "{}".to_owned(),
+            trace_id: String::new(),
+            number: 1,
+            spent: 0,
+            spent_since: None,
+            unknown_since: None,
+            not_found_since: None,
+            stalled_at: None,
+            restored_at: None,
+            resend_asked: false,
+            elsewhere: false,
+            leased_at: Timestamp::default(),
+            reclaimed: false,
+            is_probe: false,
+            connection_created_at: Timestamp::default(),
+            token: String::new(),
+        }
+    }
+}
