@@ -3,7 +3,7 @@
 //! Callers write one Diesel expression, and [`on_db!`](crate::on_db) compiles it for both backends.
 //! Async code gets a connection from [`Pool::run`]. The files depend on each other in this order:
 //!
-//! `pools → {watchdog, wal} → pool → pooled → connect → connection → {postgres, sqlite} → error`
+//! `pools → {watchdog, wal} → pool → pooled → connect → connection → {postgres, error}`
 
 pub mod backup;
 mod citus;

@@ -1,4 +1,4 @@
-//! Why work on the database fails, and what a client is told of it.
+//! Database errors, and their mapping to API problems.
 
 use std::io;
 use std::path::PathBuf;
@@ -7,46 +7,46 @@ use diesel::result::{DatabaseErrorKind, Error as DieselError};
 
 use crate::problem::{Code, Problem};
 
-/// The target of the log of faults, for `RUST_LOG`.
+/// The log target of internal and database errors, for `RUST_LOG`.
 pub const FAULT_LOG: &str = "order_service::fault";
 
-/// Seconds after which a database that was away or busy is worth another try.
+/// The `Retry-After` of a 503 caused by the database.
 const RETRY_AFTER_SECONDS: u64 = 1;
 
-/// Why a piece of work on the database did not come to an end. Its transaction is rolled back, unless the variant says otherwise.
+/// Why database work failed. Its transaction was rolled back, unless the variant says otherwise.
 #[derive(Debug, thiserror::Error)]
 pub enum DbError {
-    /// No turn or no connection came within the pool's timeout. Nothing was sent to the database.
-    #[error("no turn to use the database came in time")]
+    /// All connections stayed in use for the whole pool timeout. The work did not run.
+    #[error("timed out waiting for a database connection")]
     Busy,
-    /// No connection could be made within the pool's timeout. Nothing was sent to the database.
-    #[error("the database cannot be reached: {0}")]
+    /// No connection could be opened within the pool timeout. The work did not run.
+    #[error("the database is unreachable: {0}")]
     Unreachable(String),
-    /// SQLite's volume has no more room than its journal needs to be emptied. Nothing was sent to the database.
-    #[error("the disk is full, but for the room that it takes to empty the journal (-wal)")]
+    /// SQLite's volume has only the space left that a WAL checkpoint needs. The work did not run.
+    #[error("the disk is full, except for the space reserved for a WAL checkpoint")]
     NoRoom,
-    /// A rival held the claim of the same key for longer than the caller may wait.
-    #[error("the key is at work elsewhere")]
+    /// A concurrent request held the claim of the same key for longer than the caller may wait.
+    #[error("the idempotency key is held by a concurrent request")]
     ClaimHeld,
     /// The key's earlier claim is past its retention, or was deleted while it was being read.
     #[error("the earlier claim of the idempotency key is being deleted")]
     ClaimStale,
-    /// A row that was to be inserted exists already: a rival has committed it. Who tries again finds it.
-    #[error("a row exists already: {0}")]
+    /// A unique violation: a concurrent transaction committed the row first. A retry will find it.
+    #[error("unique violation: {0}")]
     AlreadyExists(String),
-    /// The database refused or failed: away, locked, full, read-only, out of time.
-    #[error("the database failed: {0}")]
+    /// A failure that may pass: a lost connection, a timeout, a full disk, a read-only server.
+    #[error("database error: {0}")]
     Database(#[source] DieselError),
-    /// The database asked for the whole transaction to be run again (SQLSTATE 40001).
-    #[error("the transaction met a rival and has to run again: {0}")]
+    /// A serialization failure (SQLSTATE 40001). The whole transaction must be retried.
+    #[error("serialization failure: {0}")]
     Serialization(#[source] DieselError),
-    /// The connection was lost at COMMIT: the transaction is whole or absent, and nobody here knows which.
-    #[error("the outcome of COMMIT is not known: {0}")]
+    /// COMMIT failed without a clear rejection. The transaction may or may not have committed.
+    #[error("the outcome of COMMIT is unknown: {0}")]
     CommitUnknown(#[source] DieselError),
-    /// The database, or a worker of Citus, did not answer in time. The work may still come to its end.
-    #[error("a server of the database does not answer")]
+    /// The database stopped responding. The work may still commit.
+    #[error("the database does not respond")]
     Unanswered,
-    /// The program or the data contradicts itself, or the work panicked.
+    /// A broken invariant in the code or the data, or a panic.
     #[error("{0}")]
     Bug(String),
 }
@@ -67,15 +67,14 @@ impl From<DieselError> for DbError {
             )
             | DieselError::BrokenTransactionManager
             | DieselError::RollbackErrorOnCommit { .. } => DbError::Database(error),
-            // A constraint that the code should have looked after, a row that does not fit its type, a query that was
-            // not built: none of these passes by waiting.
+            // A violated constraint, an undecodable row or a malformed query: a retry cannot help.
             other => DbError::Bug(other.to_string()),
         }
     }
 }
 
 impl DbError {
-    /// The fault in an error at COMMIT: either the database said no and rolled back, or the answer was lost.
+    /// Classifies an error at COMMIT: either the database rolled back, or the response was lost.
     pub(super) fn at_commit(error: DieselError) -> DbError {
         match DbError::from(error) {
             DbError::Database(error) => DbError::CommitUnknown(error),
@@ -83,40 +82,41 @@ impl DbError {
         }
     }
 
-    /// Whether the disk of the database is full. Diesel has no kind for that, so this reads the words: those of SQLite, and the English ones
-    /// of PostgreSQL. To SQLite, a spent quota is an I/O error.
+    /// Whether the database's disk is full. Diesel has no error kind for this, so it matches the
+    /// messages of SQLite and the English ones of PostgreSQL. SQLite reports an exceeded quota as
+    /// an I/O error.
     pub(crate) fn is_disk_full(&self) -> bool {
         let (DbError::Database(error) | DbError::CommitUnknown(error)) = self else {
             return matches!(self, DbError::NoRoom);
         };
-        let words = error.to_string();
+        let message = error.to_string();
         ["could not extend file", "database or disk is full", "disk I/O error"]
             .iter()
-            .any(|full| words.starts_with(full))
+            .any(|full| message.starts_with(full))
     }
 
-    /// What a client is told of it, which shows nothing internal. The fault itself is logged here, once, with the trace of the
-    /// request that met it.
+    /// Logs the error under the request's `trace_id`, and returns the problem for the client, which
+    /// reveals nothing internal.
     #[must_use]
     pub fn problem(&self, trace_id: &str) -> Problem {
         log::error!(target: FAULT_LOG, trace_id, error:% = self; "database error");
         let unavailable = |detail| Problem::unavailable(detail, RETRY_AFTER_SECONDS);
         match self {
-            DbError::Busy => unavailable("Too many requests wait for the database. Nothing happened."),
+            DbError::Busy => unavailable("Too many requests are waiting for the database. Nothing happened."),
             DbError::ClaimHeld
             | DbError::ClaimStale
             | DbError::Unreachable(_)
             | DbError::NoRoom
             | DbError::Database(_) => unavailable("The database cannot be used right now. Nothing happened."),
-            DbError::Serialization(_) => unavailable("Too many rivals changed the same rows. Nothing happened."),
+            DbError::Serialization(_) => unavailable("Concurrent requests changed the same rows. Nothing happened."),
             DbError::CommitUnknown(_) => {
-                unavailable("The database failed while it committed: the outcome is not known. The same key finds out.")
+                unavailable("The database failed during commit, so the outcome is not known. Retry with the same key.")
             }
             DbError::Unanswered => {
-                unavailable("The database does not answer: the outcome is not known. The same key finds out.")
+                unavailable("The database is not responding, so the outcome is not known. Retry with the same key.")
             }
             DbError::AlreadyExists(_) | DbError::Bug(_) => {
-                Problem::new(Code::InternalError, "The service failed in a way that it did not expect.")
+                Problem::new(Code::InternalError, "An unexpected error occurred.")
             }
         }
     }
@@ -165,13 +165,13 @@ mod tests {
     use super::DbError;
 
     #[test]
-    fn a_spent_quota_is_a_full_disk() {
-        let is_full = |words: &str| {
-            DbError::Database(Error::DatabaseError(DatabaseErrorKind::Unknown, Box::new(words.to_owned())))
+    fn an_exceeded_quota_counts_as_a_full_disk() {
+        let is_full = |message: &str| {
+            DbError::Database(Error::DatabaseError(DatabaseErrorKind::Unknown, Box::new(message.to_owned())))
                 .is_disk_full()
         };
-        let said =
+        let messages =
             ["disk I/O error", "could not extend file \"base/1/2\": Disk quota exceeded", "no such table: orders"];
-        assert_eq!(said.map(is_full), [true, true, false]);
+        assert_eq!(messages.map(is_full), [true, true, false]);
     }
 }
