@@ -269,6 +269,7 @@ on_both_databases! {
         till.post("/v1/orders", "one", &smallest()).await.expect(201);
         till.get("/v1/orders").await.expect(200);
         database.execute("UPDATE api_keys SET revoked_at = created_at");
+        crate::harness::wait::caches_expire().await;
         for key in ["one", "two"] {
             till.post("/v1/orders", key, &smallest()).await.expect(401);
         }

@@ -131,7 +131,7 @@ on_both_databases! {
         let corrected = shop.post("/v1/orders", "one", &smallest()).await.expect(409);
         assert_eq!(corrected.error(), "IdempotencyKeyConflict");
         let detail = corrected.json()["detail"].as_str().expect("a text").to_owned();
-        assert!(detail.contains("refused as invalid") && detail.contains("new intent"), "{detail}");
+        assert!(detail.contains("rejected as invalid") && detail.contains("new key"), "{detail}");
         assert_eq!(Tally::of(world.database()), Tally::answers(1));
         shop.post("/v1/orders", "two", &smallest()).await.expect(201);
     }

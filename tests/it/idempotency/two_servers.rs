@@ -126,7 +126,7 @@ on_both_databases! {
         let rival = client.command(Method::POST, "/v1/orders", "one", &smallest()).header("Prefer", "wait=1");
         let rival = send(rival.header("Prefer", "respond-async")).await.expect(202);
         assert_eq!(rival.json()["status"], json!("processing"));
-        assert_eq!(rival.header("preference-applied"), Some("wait=1"));
+        assert_eq!(rival.header("preference-applied"), Some("wait=1, respond-async"));
         if let Some(hold) = hold {
             hold.roll_back();
             let first = first.await.expect("it ends").expect("it is answered").expect(201);
