@@ -4,13 +4,16 @@ window.onload = () => {
   const key = Array.from(crypto.getRandomValues(new Uint8Array(16)), (byte) => byte.toString(16).padStart(2, "0")).join("");
   const orders = crypto.getRandomValues(new Uint32Array(1))[0].toString();
 
-  // Keeps the behaviour table, the Authorize button and the first endpoint on the first screen.
+  // Keeps the behaviour table, the Authorize button and the first endpoint on the first screen, and
+  // shows the generic errors as one line each: they all have the same schema as 400 and 409.
+  const generic = [401, 403, 406, 408, 413, 415, 429, 500, 503].map((status) => `[data-code="${status}"]`).join(",");
   document.head.appendChild(document.createElement("style")).textContent = `
     .swagger-ui .info { margin: 24px 0 16px; }
     .swagger-ui .info table :is(th, td) { padding: 8px 16px 8px 0; border-bottom: 1px solid #8884; text-align: left; vertical-align: baseline; }
     .swagger-ui .info table td:first-of-type { padding-right: 16px; }
     .swagger-ui .info summary { margin: 14px 0; cursor: pointer; font-size: 14px; color: #4990e2; }
-    .swagger-ui .scheme-container { padding: 12px 0; }`;
+    .swagger-ui .scheme-container { padding: 12px 0; }
+    .swagger-ui .responses-table:not(.live-responses-table) :is(${generic}) .response-col_description > :not(:first-child) { display: none; }`;
 
   // Within a path, the command comes before the read.
   const sortKey = (operation) => `${operation.get("path")} ${operation.get("method") === "get" ? 1 : 0}`;
