@@ -29,7 +29,7 @@ pub const SCOPES: &[(&str, &str)] = &[
     ("messages:read", "read messages to customers"),
     ("messages:write", "send messages to customers"),
     ("operations:read", "read the operations of every client of the tenant"),
-    ("operations:manage", "retry and resolve operations (duty desk)"),
+    ("operations:manage", "retry and resolve operations"),
 ];
 
 /// How a key begins, so that people and secret scanners recognise one.

@@ -26,44 +26,45 @@ type Amount = SignedDecimal<15, 6>;
 type Quantity = PositiveDecimal<9, 6>;
 
 crate::body! {
-    /// An order, as a shop hands it over.
+    /// An order as a shop submits it.
     #[rules(rules::check)]
     pub struct Order {
         /// The shop's id of the customer; required unless `customer` is given.
         customer_id: Option<Id>,
-        /// Who orders; required unless `customerId` is given.
+        /// The customer. Required unless `customerId` is given.
         customer: Option<Customer>,
-        /// The currency of all amounts: ISO 4217, either case in, upper case out.
+        /// The currency of all amounts (ISO 4217). Case-insensitive; returned in upper case.
         currency: CurrencyCode,
-        /// The lines. Their order is content; lines never merge.
+        /// The order lines. Their sequence is significant, and they are never merged.
         items: List<OrderLine, 1, MAX_LINES>,
         /// Whether `unitPrice` and `total` of the lines include tax.
         prices_include_tax: bool = false,
-        /// The sender's totals: kept, never recomputed, and checked against the lines where every line has a `total`.
+        /// The shop's totals. They are never recomputed, but are checked against the lines if every
+        /// line has a `total`.
         totals: Option<Totals>,
-        /// Discounts, for information: the totals of the lines are after discounts.
+        /// Informational: the line totals already include the discounts.
         discounts: List<Discount, 0, 1_000>,
-        /// Where the invoice goes.
+        /// The billing address.
         billing_address: Option<Address>,
-        /// Where the goods go.
+        /// The shipping address.
         shipping_address: Option<Address>,
         /// How the customer pays.
         payment: Option<OrderPayment>,
         /// The shop or sales channel within the tenant, such as `woocommerce/sk-eshop`.
         channel: Option<Id>,
-        /// The shop's technical id of the order: unique for ever within tenant and channel.
+        /// The shop's internal order id. Permanently unique per tenant and channel.
         external_order_id: Option<Id>,
-        /// The order number that people see.
+        /// The customer-facing order number.
         external_order_number: Option<Id>,
         /// When the customer placed the order.
         placed_at: Option<Instant>,
-        /// The customer's note; markup in it is text.
+        /// The customer's note. Markup is treated as plain text.
         note: Option<Text<0, 5_000>>,
-        /// Data of the sender's own; kept as sent.
+        /// Custom data, stored as sent.
         extensions: Option<Bag<{ 16 * 1024 }>>,
     }
 
-    /// Who orders.
+    /// The customer of an order.
     pub struct Customer {
         /// Whether the customer has no account in the shop.
         guest: Option<bool>,
@@ -79,15 +80,15 @@ crate::body! {
         phone: Option<Code>,
         /// The language of messages to the customer, such as `sk-SK`.
         locale: Option<Code>,
-        /// The firm, where a firm orders.
+        /// The company, for a business order.
         business: Option<Business>,
     }
 
-    /// A firm that orders.
+    /// A business customer.
     pub struct Business {
         /// The registered name.
         name: Option<Name>,
-        /// The company number, as text: leading zeros stay.
+        /// The company registration number. Leading zeros are kept.
         registration_number: Option<Code>,
         /// The tax number, as text; no checksum is enforced.
         tax_number: Option<Code>,
@@ -95,23 +96,24 @@ crate::body! {
         vat_number: Option<Code>,
     }
 
-    /// A line of an order. Where lines have a `lineId`, it and not the SKU is the line's identity.
+    /// An order line. It is identified by its `lineId`, not by its SKU.
     pub struct OrderLine {
         /// The shop's id of the line, unique in the order.
         line_id: Option<Id>,
         /// The `lineId` of the line that this one belongs to, such as a set.
         parent_line_id: Option<Id>,
-        /// What the line is.
+        /// The kind of line.
         kind: LineKind = "product",
-        /// The stock keeping unit, in any script; may repeat. A product line needs `sku` or `name`.
+        /// The stock keeping unit; several lines may have the same. A product line needs `sku` or
+        /// `name`.
         sku: Option<Text<1, 255>>,
-        /// What the customer saw.
+        /// The name shown to the customer.
         name: Option<Text<0, 500>>,
         /// The quantity: at most 9 digits before and 6 after the point.
         qty: Quantity,
         /// The unit of `qty`: a UN/ECE code, such as C62 (piece) or KGM.
         unit: UnitCode = "C62",
-        /// The quantity that `unitPrice` is the price of.
+        /// The quantity that `unitPrice` refers to.
         price_base_qty: Quantity = 1,
         /// The price of `priceBaseQty` units.
         unit_price: Option<Amount>,
@@ -119,7 +121,7 @@ crate::body! {
         total: Option<Amount>,
         /// The taxes on the line.
         taxes: List<Tax, 0, 50>,
-        /// What the customer chose or wrote for this line, such as an engraving.
+        /// Options that the customer chose for this line, such as an engraving.
         attributes: List<Attribute, 0, 50>,
     }
 
@@ -133,7 +135,7 @@ crate::body! {
         category: Option<Code>,
     }
 
-    /// What the customer chose or wrote for a line.
+    /// An option that the customer chose for a line.
     pub struct Attribute {
         /// The name of the attribute.
         name: Text<1, 255>,
@@ -157,29 +159,29 @@ crate::body! {
     pub struct Discount {
         /// The coupon's code.
         code: Option<Name>,
-        /// What kind of discount it is, in the shop's words.
+        /// The shop's name for the kind of discount.
         kind: Option<Code>,
-        /// The discount, in the sense of `pricesIncludeTax`.
+        /// The discount, including tax if `pricesIncludeTax` is set.
         amount: Option<Amount>,
         /// The tax on the discount.
         tax_amount: Option<Amount>,
-        /// The `lineId`s of the lines that it lowered. All discounts together name 20,000 at most.
+        /// The `lineId`s of the discounted lines. At most 20,000 across all discounts.
         applies_to: List<Id, 0, MAX_LINES>,
     }
 
-    /// Where something goes.
+    /// A postal address.
     pub struct Address {
         /// The given name.
         first_name: Option<Name>,
         /// The family name.
         last_name: Option<Name>,
-        /// The firm.
+        /// The company name.
         company: Option<Name>,
         /// Street, house, entrance: one to four lines.
         lines: List<Name, 0, 4>,
         /// The city.
         city: Option<Name>,
-        /// The postal code, as text: leading zeros and blanks stay.
+        /// The postal code. Leading zeros and spaces are kept.
         postal_code: Option<Code>,
         /// The state, province or county.
         region: Option<Name>,
@@ -193,7 +195,7 @@ crate::body! {
     pub struct OrderPayment {
         /// The shop's name of the method, such as `cod`.
         method: Option<Name>,
-        /// The shop's word for where the payment stands, such as `pending`.
+        /// The shop's payment status, such as `pending`.
         status: Option<Code>,
         /// The payment provider's reference.
         reference: Option<Name>,

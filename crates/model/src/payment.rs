@@ -10,13 +10,14 @@ crate::body! {
     pub struct Payment {
         /// The order that was paid.
         order_id: Text<1, 64>,
-        /// What was paid: greater than 0, with at most the currency's minor digits (JPY 0, EUR 2, KWD 3).
+        /// The amount paid: positive, with at most the currency's minor digits (JPY 0, EUR 2, KWD
+        /// 3).
         amount: PositiveDecimal<15, 6>,
-        /// The currency of the order: ISO 4217, either case in.
+        /// The order's currency (ISO 4217, case-insensitive).
         currency: CurrencyCode,
         /// The shop's name of the method, such as `card`, `bank_transfer` or `cod`.
         method: Text<1, 255>,
-        /// The payment provider's name of the payment, unique in the order for ever.
+        /// The payment provider's reference. Permanently unique per order.
         reference: Option<Text<1, 255>>,
         /// When it was paid.
         paid_at: Option<Instant>,

@@ -9,19 +9,21 @@ crate::body! {
     /// A refund of an order, or of a part of it.
     #[rules(check_amounts)]
     pub struct Refund {
-        /// The order whose money went back.
+        /// The order that was refunded.
         order_id: Text<1, 64>,
-        /// What went back, tax included: greater than 0, with at most the currency's minor digits (JPY 0, EUR 2, KWD 3).
+        /// The amount refunded, including tax: positive, with at most the currency's minor digits
+        /// (JPY 0, EUR 2, KWD 3).
         amount: PositiveDecimal<15, 6>,
-        /// The currency of the order: ISO 4217, either case in.
+        /// The order's currency (ISO 4217, case-insensitive).
         currency: CurrencyCode,
-        /// The shop's id of the refund, unique in the order for ever.
+        /// The shop's refund id. Permanently unique per order.
         external_refund_id: Option<Text<1, 64>>,
-        /// Why, for the people at the ERP.
+        /// The reason, shown to the ERP's users.
         reason: Option<Text<1, 500>>,
-        /// What the money was for, so that a credit note can name it. The `amount` counts, whatever these add up to.
+        /// The refunded lines, for the credit note. `amount` applies even if these add up
+        /// differently.
         items: List<RefundedLine, 0, MAX_LINES>,
-        /// When the money went back.
+        /// When the refund was made.
         refunded_at: Option<Instant>,
     }
 
@@ -29,9 +31,9 @@ crate::body! {
     pub struct RefundedLine {
         /// The `lineId` of the order's line.
         line_id: Text<1, 64>,
-        /// How much of the line came back; 0 where the customer keeps the goods.
+        /// The quantity returned, or 0 if the customer keeps the goods.
         qty: UnsignedDecimal<9, 6>,
-        /// What went back for the line, tax included.
+        /// The amount refunded for the line, including tax.
         amount: Option<UnsignedDecimal<15, 6>>,
     }
 }

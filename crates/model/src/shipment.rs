@@ -25,17 +25,17 @@ crate::body! {
     pub struct Shipment {
         /// The order that was shipped.
         order_id: Text<1, 64>,
-        /// The ERP's own name of the shipment, such as the number of the delivery note; unique in the order for ever.
+        /// The ERP's shipment id, such as the delivery note number. Permanently unique per order.
         external_shipment_id: Text<1, MAX_SHIPMENT_NAME>,
-        /// Who carries it, such as `DHL`.
+        /// The carrier, such as `DHL`.
         carrier: Option<Carrier>,
-        /// The carrier's number of the parcel.
+        /// The tracking number.
         tracking_number: Option<TrackingNumber>,
-        /// Where the customer can follow the parcel: an address with `https://` or `http://`.
+        /// The tracking URL, starting with `https://` or `http://`.
         tracking_url: Option<TrackingUrl>,
         /// When it left the warehouse.
         shipped_at: Option<Instant>,
-        /// What is in it. Without items it is all that is open of the order.
+        /// The shipped lines. If omitted, everything that is still open.
         items: List<ShippedLine, 0, MAX_LINES>,
     }
 
@@ -43,18 +43,18 @@ crate::body! {
     pub struct ShippedLine {
         /// The `lineId` of the order's line.
         line_id: Text<1, 64>,
-        /// How much of the line: at most 9 digits before and 6 after the point.
+        /// The quantity: at most 9 digits before and 6 after the decimal point.
         qty: PositiveDecimal<9, 6>,
     }
 
-    /// How a shipment can be followed.
+    /// The tracking data of a shipment.
     #[rules(check_tracking_url)]
     pub struct Tracking {
-        /// Who carries it, such as `DHL`.
+        /// The carrier, such as `DHL`.
         carrier: Option<Carrier>,
-        /// The carrier's number of the parcel.
+        /// The tracking number.
         tracking_number: Option<TrackingNumber>,
-        /// Where the customer can follow the parcel: an address with `https://` or `http://`.
+        /// The tracking URL, starting with `https://` or `http://`.
         tracking_url: Option<TrackingUrl>,
         /// When it left the warehouse.
         shipped_at: Option<Instant>,
