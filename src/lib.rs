@@ -48,17 +48,17 @@ pub mod shop;
 
 pub mod api_key;
 
-pub mod stock;
+pub mod store;
+pub use store::{payment, refund, shipment, stock};
 
-pub mod payment;
+/// An order's content together with its rows.
+pub mod order {
+    pub use model::order::*;
 
-pub mod refund;
-
-pub mod shipment;
+    pub use crate::store::order::{self as rows, Fulfilment, Status, excerpt, names};
+}
 
 pub mod message;
-
-pub mod order;
 
 pub mod db;
 

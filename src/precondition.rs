@@ -1,14 +1,14 @@
-//! Preconditions of a command that writes to a name the client chose (RFC 9110, section 13.1): create only if it does not
-//! exist, replace only if it is the version that the client knows.
+//! Conditional requests (RFC 9110, section 13.1) for a resource whose id the client chose: create
+//! it only if it does not exist, and replace it only in the version that the client knows.
 
 use crate::problem::{Code, Problem};
 
-/// What has to hold for the command to be carried out.
+/// The condition under which a command is executed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Precondition {
-    /// `If-None-Match: *`: there is nothing of that name.
+    /// `If-None-Match: *`: the resource does not exist.
     Absent,
-    /// `If-Match: *`: there is something of that name.
+    /// `If-Match: *`: the resource exists.
     Present,
     /// `If-Match` with entity tags: it is one of these versions. Holds the opaque parts of the strong tags; weak tags
     /// match nothing (section 8.8.3.2).
@@ -16,10 +16,11 @@ pub enum Precondition {
 }
 
 impl Precondition {
-    /// Reads the precondition of a request that needs one from its `If-Match` and `If-None-Match`.
+    /// Parses a required precondition from `If-Match` and `If-None-Match`.
     ///
     /// # Errors
-    /// 428 `PreconditionRequired` without one, 400 `MalformedRequest` for one that cannot be read. Neither is recorded.
+    /// 428 `PreconditionRequired` if there is none, 400 `MalformedRequest` if it is invalid.
+    /// Neither response is stored.
     pub fn read(if_match: Option<&str>, if_none_match: Option<&str>) -> Result<Precondition, Problem> {
         let malformed = |detail| Problem::new(Code::MalformedRequest, detail);
         match (if_match, if_none_match) {
@@ -38,7 +39,7 @@ impl Precondition {
     }
 }
 
-/// The opaque parts of the strong tags in a list (section 8.8.3); nothing when the list is malformed.
+/// The opaque parts of the strong tags in a list (section 8.8.3), or `None` if it is malformed.
 fn entity_tags(list: &str) -> Option<Vec<String>> {
     let mut strong = Vec::new();
     let mut rest = list.trim();

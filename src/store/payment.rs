@@ -7,34 +7,34 @@ use crate::db::schema::payments;
 use crate::db::{self, Db, DbError};
 use crate::on_db;
 
-/// A payment as it is stored.
+/// A row of `payments`.
 #[derive(Clone, Debug, Queryable, Selectable, Insertable)]
 #[diesel(table_name = payments, treat_none_as_default_value = false)]
 pub struct PaymentRow {
-    /// The tenant whose order was paid.
+    /// The tenant that owns it.
     pub tenant_id: String,
-    /// Its name, made by the program.
+    /// Its generated id.
     pub payment_id: String,
     /// The order that was paid.
     pub order_id: String,
-    /// The application that told of it.
+    /// The client that reported it.
     pub client_id: String,
-    /// The operation that wrote it down.
+    /// The operation that created it.
     pub operation_id: String,
-    /// The payment provider's name of it, unique in the order for ever.
+    /// The payment provider's reference, unique within the order.
     pub reference: Option<String>,
-    /// What was sent, normalised.
+    /// The normalised request body.
     pub document: String,
-    /// When it was written down.
+    /// When it was created.
     pub created_at: db::Timestamp,
 }
 
-/// Writes a payment down. The order's row must be locked, and the reference new to the order.
+/// Inserts a payment. The order must be locked, and the reference new to it.
 pub fn insert(db: &mut Db, payment: PaymentRow) -> Result<(), DbError> {
     db.insert(payments::table, payment)
 }
 
-/// The payment of an order that has this reference, by its id.
+/// The id of the order's payment with this reference.
 pub fn with_reference(
     db: &mut Db,
     tenant_id: &str,
@@ -51,7 +51,7 @@ pub fn with_reference(
     Ok(found?)
 }
 
-/// The payment of this id.
+/// Finds a payment by id.
 pub fn find(db: &mut Db, tenant_id: &str, payment_id: &str) -> Result<Option<PaymentRow>, DbError> {
     let found = on_db!(db, conn => payments::table
         .find((tenant_id, payment_id))

@@ -1,5 +1,5 @@
-//! What a list shows of an order: a few members of its stored document, which the database takes out. A document can have a megabyte,
-//! and a list holds many.
+//! The few fields of an order that lists show. The database extracts them, because a document can
+//! be a megabyte and a list holds many.
 
 use std::collections::HashMap;
 
@@ -12,8 +12,8 @@ use crate::db::schema::orders;
 use crate::db::{Db, DbError, PlannedAnew};
 use crate::on_db;
 
-/// Stands in the place of `orders::document` in a query of several orders. [`read`](super::rows::read) makes an order of the text, with
-/// nothing but who ordered, what it costs and what people call it.
+/// Use instead of `orders::document` in a list query. [`read`](super::read) parses it into an order
+/// that has only the customer, the totals and the shop's ids.
 pub fn excerpt(db: &Db) -> SqlLiteral<Text> {
     sql(match db {
         Db::Postgres(_) | Db::Citus(_) => {
@@ -27,10 +27,10 @@ pub fn excerpt(db: &Db) -> SqlLiteral<Text> {
     })
 }
 
-/// The most bytes of the orders of a page, which the database has to parse.
-const MOST_BYTES: i32 = 32 * 1024 * 1024;
+/// The limit on the documents of one page, which the database has to parse.
+const MAX_PAGE_BYTES: i32 = 32 * 1024 * 1024;
 
-/// How many of these orders, from the first one, fit into 32 MiB. Neither database reads the text for that.
+/// How many of these orders, from the first, fit into 32 MiB. This reads only their sizes.
 pub fn fitting(db: &mut Db, tenant_id: &str, ids: &[&str]) -> Result<usize, DbError> {
     let sizes: Vec<(String, i32)> = on_db!(db, conn => PlannedAnew(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
@@ -40,7 +40,7 @@ pub fn fitting(db: &mut Db, tenant_id: &str, ids: &[&str]) -> Result<usize, DbEr
     let (mut sizes, mut bytes) = (sizes.into_iter().collect::<HashMap<_, _>>(), 0);
     let fits = |id: &&&str| {
         bytes += sizes.remove(**id).unwrap_or_default();
-        bytes <= MOST_BYTES
+        bytes <= MAX_PAGE_BYTES
     };
     Ok(ids.iter().take_while(fits).count())
 }

@@ -8,34 +8,34 @@ use crate::db::schema::refunds;
 use crate::db::{self, Db, DbError};
 use crate::on_db;
 
-/// A refund as it is stored.
+/// A row of `refunds`.
 #[derive(Clone, Debug, Queryable, Selectable, Insertable)]
 #[diesel(table_name = refunds, treat_none_as_default_value = false)]
 pub struct RefundRow {
-    /// The tenant whose order it is.
+    /// The tenant that owns it.
     pub tenant_id: String,
-    /// Its name, made by the program.
+    /// Its generated id.
     pub refund_id: String,
-    /// The order whose money went back.
+    /// The order that was refunded.
     pub order_id: String,
-    /// The application that told of it.
+    /// The client that reported it.
     pub client_id: String,
-    /// The operation that wrote it down.
+    /// The operation that created it.
     pub operation_id: String,
-    /// The shop's id of it, unique in the order for ever.
+    /// The shop's id, unique within the order.
     pub external_refund_id: Option<String>,
-    /// What was sent, normalised.
+    /// The normalised request body.
     pub document: String,
-    /// When it was written down.
+    /// When it was created.
     pub created_at: db::Timestamp,
 }
 
-/// Writes a refund down. The order's row must be locked, and the shop's id of the refund new to the order.
+/// Inserts a refund. The order must be locked, and the shop's id new to it.
 pub fn insert(db: &mut Db, refund: RefundRow) -> Result<(), DbError> {
     db.insert(refunds::table, refund)
 }
 
-/// Puts `new` in the place of what is known of a refund. The order's row must be locked.
+/// Replaces a refund's document. The order must be locked.
 pub fn replace(db: &mut Db, old: &RefundRow, new: &Refund) -> Result<(), DbError> {
     on_db!(db, conn => diesel::update(refunds::table.find((&old.tenant_id, &old.refund_id)))
         .set(refunds::document.eq(new.to_json().to_string()))
@@ -43,7 +43,7 @@ pub fn replace(db: &mut Db, old: &RefundRow, new: &Refund) -> Result<(), DbError
     Ok(())
 }
 
-/// The refund of this id.
+/// Finds a refund by id.
 pub fn find(db: &mut Db, tenant_id: &str, refund_id: &str) -> Result<Option<RefundRow>, DbError> {
     let found = on_db!(db, conn => refunds::table
         .find((tenant_id, refund_id))
@@ -53,7 +53,7 @@ pub fn find(db: &mut Db, tenant_id: &str, refund_id: &str) -> Result<Option<Refu
     Ok(found?)
 }
 
-/// The refunds of an order, the oldest first.
+/// The refunds of an order, oldest first.
 pub fn of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<RefundRow>, DbError> {
     let found = on_db!(db, conn => refunds::table
         .filter(refunds::tenant_id.eq(tenant_id))

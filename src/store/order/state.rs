@@ -1,25 +1,19 @@
-//! The states of an order. Its content is declared in [`model::order`].
-
-pub use model::order::*;
+//! The states of an order.
 
 use crate::text_enum;
 
-pub mod excerpt;
-pub mod names;
-pub mod rows;
-
 text_enum! {
-    /// How far an order is.
+    /// The state of an order.
     pub enum Status {
-        /// It is written down, and on its way to the ERP.
+        /// Stored, and on its way to the ERP.
         Accepted = "accepted",
         /// The ERP has it.
         Confirmed = "confirmed",
-        /// The ERP refused it, or a person gave it up.
+        /// Rejected by the ERP, or abandoned by an operator.
         Rejected = "rejected",
-        /// The ERP was asked to cancel it.
+        /// A cancellation is on its way to the ERP.
         Cancelling = "cancelling",
-        /// It is cancelled.
+        /// Cancelled.
         Cancelled = "cancelled",
     }
 }
@@ -31,7 +25,7 @@ text_enum! {
         Open = "open",
         /// A part.
         Partly = "partly",
-        /// All that was ordered.
+        /// Everything.
         Shipped = "shipped",
     }
 }

@@ -1,8 +1,8 @@
-//! The rows of an order: insert, lock, change, replace. A rival that changes the same order waits at the lock of its row.
+//! The `orders` and `order_lines` tables. Concurrent changes of an order wait for its row lock.
 
 use diesel::prelude::*;
+use model::order::Order;
 
-use super::{Fulfilment, Order, Status, names};
 use crate::body::Body;
 use crate::db::schema::{order_lines, orders};
 use crate::db::{self, Db, DbError, PlannedAnew};
@@ -10,29 +10,35 @@ use crate::json::{self, Json};
 use crate::problem::{Code, Problem};
 use crate::{locked_on_db, on_db};
 
+pub mod excerpt;
+pub mod names;
+mod state;
+
+pub use state::{Fulfilment, Status};
+
 /// The first version of every order.
 pub const FIRST_VERSION: i64 = 1;
 
-/// The path of an order.
+/// The URL path of an order.
 #[must_use]
 pub fn order_path(order_id: &str) -> String {
     format!("/v1/orders/{order_id}")
 }
 
-/// An order that is to be written down, and by which command.
+/// An order to be inserted.
 #[derive(Clone, Copy, Debug)]
 pub struct NewOrder<'a> {
-    /// The tenant whose order it is.
+    /// The tenant that owns it.
     pub tenant_id: &'a str,
     /// Its id.
     pub order_id: &'a str,
-    /// The application that sent it.
+    /// The client that sent it.
     pub client_id: &'a str,
-    /// The operation that hands it over.
+    /// The operation that exports it.
     pub operation_id: &'a str,
-    /// What was sent.
+    /// The request body.
     pub order: &'a Order,
-    /// When the key was claimed.
+    /// When the idempotency key was claimed.
     pub now: db::Timestamp,
 }
 
@@ -56,23 +62,23 @@ struct NewRow {
     updated_at: db::Timestamp,
 }
 
-/// What is stored of an order beside its lines, a JSON text. `content` is the whole order.
+/// The stored JSON of an order without its lines. `content` is the whole order.
 #[must_use]
 pub fn head(content: Json) -> String {
     Json::Object(content.members_but("items")).to_string()
 }
 
-/// Reads a stored document: an order without its lines, a line.
+/// Parses a stored document.
 ///
 /// # Errors
-/// [`DbError::Bug`] when it is none.
+/// [`DbError::Bug`] if it is unreadable.
 pub fn read<T: Body>(document: &str) -> Result<T, DbError> {
     let stored = json::parse(document.as_bytes()).ok().and_then(|document| T::read(&document));
     stored.ok_or_else(|| DbError::Bug("a stored order cannot be read".to_owned()))
 }
 
-/// Writes the order, its lines and its names. If its id or its shop order exists already, the transaction fails with
-/// [`DbError::AlreadyExists`].
+/// Inserts the order with its lines and search terms. If its id or shop order already exists, the
+/// transaction fails with [`DbError::AlreadyExists`].
 pub fn insert(db: &mut Db, new: &NewOrder<'_>) -> Result<(), DbError> {
     let (order, content) = (new.order, new.order.to_json());
     let lines = stored_lines(order, &content);
@@ -98,9 +104,11 @@ pub fn insert(db: &mut Db, new: &NewOrder<'_>) -> Result<(), DbError> {
     names::insert(db, (new.tenant_id, new.order_id), order)
 }
 
-/// Our permanent name of the order inside the ERP: the shop's own name where there is one, so that even a database that was
-/// restored from an old backup cannot make a second sale. A slash inside the shop's id is escaped, because a channel may hold
-/// slashes too and two shop orders must never share a name; the last slash is always the one between the two.
+/// The order's permanent reference in the ERP. Its format must never change.
+///
+/// It is derived from the shop's id if there is one, so that even a restore from an old backup
+/// cannot create a second sale. Slashes in that id are escaped, because a channel may contain them
+/// too: the last slash is always the separator.
 #[must_use]
 pub fn reference(order_id: &str, order: &Order) -> String {
     match &order.external_order_id {
@@ -109,12 +117,12 @@ pub fn reference(order_id: &str, order: &Order) -> String {
     }
 }
 
-/// What an order is found by that has a certain name inside the ERP.
+/// The key that a reference encodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Identity<'a> {
     /// The order's id.
     Id(&'a str),
-    /// The shop's own name of it.
+    /// The shop's key of the order.
     ShopOrder {
         /// The sales channel.
         channel: &'a str,
@@ -123,7 +131,8 @@ pub enum Identity<'a> {
     },
 }
 
-/// What an order is found by that has this name inside the ERP. The order has to be looked at: anybody can write such a name.
+/// Decodes a reference. Verify the order that it leads to: anybody can write such a text in the
+/// ERP.
 #[must_use]
 pub fn identity(reference: &str) -> Identity<'_> {
     match reference.rsplit_once('/') {
@@ -134,15 +143,13 @@ pub fn identity(reference: &str) -> Identity<'_> {
     }
 }
 
-/// What is stored of a line.
+/// A row of `order_lines`.
 #[derive(Clone, Debug, Insertable)]
 #[diesel(table_name = order_lines, treat_none_as_default_value = false)]
 struct StoredLine {
-    /// Its place, from 1.
+    /// Its position, from 1.
     line_no: i32,
-    /// What the line is.
     kind: &'static str,
-    /// The stock keeping unit.
     sku: Option<String>,
     /// The quantity, an exact decimal.
     qty: String,
@@ -150,7 +157,7 @@ struct StoredLine {
     document: String,
 }
 
-/// What is stored of the lines of an order. `content` is the same order as JSON.
+/// The rows of an order's lines. `content` is the same order as JSON.
 fn stored_lines(order: &Order, content: &Json) -> Vec<StoredLine> {
     let documents = content.get("items").and_then(Json::as_array).unwrap_or_default();
     let lines = (1..).zip(order.items.iter().zip(documents)).map(|(line_no, (line, document))| StoredLine {
@@ -163,8 +170,8 @@ fn stored_lines(order: &Order, content: &Json) -> Vec<StoredLine> {
     lines.collect()
 }
 
-/// Up to so many lines travel with the order's other rows. PostgreSQL prepares that statement once for each number of lines; those of
-/// a longer order are one insert more, which it plans anew.
+/// Up to this many lines are batched with the order's other rows. PostgreSQL prepares that
+/// statement once per number of lines, so longer orders use a separate insert.
 const FEW_LINES: usize = 8;
 
 fn insert_lines(db: &mut Db, (tenant_id, order_id): (&str, &str), lines: Vec<StoredLine>) -> Result<(), DbError> {
@@ -178,7 +185,7 @@ fn insert_lines(db: &mut Db, (tenant_id, order_id): (&str, &str), lines: Vec<Sto
     Ok(())
 }
 
-/// The refusal of an order whose shop order exists, with the way to the one that does; `None` when there is none.
+/// The rejection, with a link, if this shop order already exists.
 pub fn duplicate(db: &mut Db, tenant_id: &str, order: &Order) -> Result<Option<Problem>, DbError> {
     let Some(external) = &order.external_order_id else { return Ok(None) };
     let existing = by_shop_id(db, tenant_id, (order.channel_or_empty(), external))?;
@@ -186,25 +193,25 @@ pub fn duplicate(db: &mut Db, tenant_id: &str, order: &Order) -> Result<Option<P
     Ok(existing.map(|existing| Problem::about_order(Code::DuplicateOrder, detail, &existing.order_id)))
 }
 
-/// What commands need to know of an order that exists.
+/// A row of `orders`.
 #[derive(Clone, Debug, Queryable, Selectable)]
 #[diesel(table_name = orders)]
 pub struct OrderRow {
     /// Its id.
     pub order_id: String,
-    /// The operation that handed it over.
+    /// The operation that exports it.
     pub operation_id: String,
-    /// The sales channel; empty where the shop named none.
+    /// The sales channel, or empty.
     pub channel: String,
     /// The shop's own id.
     pub external_order_id: Option<String>,
     /// ISO 4217, upper case.
     pub currency: String,
-    /// How far it is.
+    /// Its state.
     pub status: Status,
-    /// Our permanent name of it inside the ERP.
+    /// Its permanent [`reference()`] in the ERP.
     pub reference: String,
-    /// The ERP's own name of it.
+    /// The ERP's order number.
     pub erp_reference: Option<String>,
     /// The sum of its payments, an exact decimal.
     pub paid_amount: String,
@@ -212,31 +219,31 @@ pub struct OrderRow {
     pub refunded_amount: String,
     /// How much of it is shipped.
     pub fulfilment: Fulfilment,
-    /// What was sent, normalised, without the lines.
+    /// The normalised request body, without the lines.
     pub document: String,
-    /// Goes up with every visible change; the `ETag`.
+    /// Incremented with every visible change; the `ETag`.
     pub version: i64,
-    /// When a person decided that it stays `rejected`.
+    /// When an operator decided that it stays `rejected`.
     pub given_up_at: Option<db::Timestamp>,
-    /// When what names a person was taken out of it. Nothing puts it back.
+    /// When its personal data was erased, which is irreversible.
     pub erased_at: Option<db::Timestamp>,
-    /// When it came.
+    /// When it was created.
     pub created_at: db::Timestamp,
-    /// When it changed last.
+    /// When it was last changed.
     pub updated_at: db::Timestamp,
 }
 
 impl OrderRow {
-    /// Whether the ERP refused it, and nobody has decided what becomes of it.
+    /// Whether the ERP rejected it and no operator has decided yet.
     #[must_use]
     pub fn is_refused(&self) -> bool {
         self.status == Status::Rejected && self.given_up_at.is_none()
     }
 }
 
-/// The order that an ERP has under this reference.
+/// Finds an order by its reference in the ERP.
 pub fn by_reference(db: &mut Db, tenant_id: &str, reference: &str) -> Result<Option<OrderRow>, DbError> {
-    // The reference has no index; its parts have.
+    // The reference has no index, but its parts do.
     let found = match identity(reference) {
         Identity::Id(order_id) => {
             let row = orders::table.find((tenant_id, order_id));
@@ -247,7 +254,8 @@ pub fn by_reference(db: &mut Db, tenant_id: &str, reference: &str) -> Result<Opt
     Ok(found.filter(|row| row.reference == reference))
 }
 
-/// The order that a channel knows by this id. A tenant may name a new channel in each order, and a plan for all channels would then read a whole one.
+/// Finds an order by channel and shop id. It is planned on every call, because a generic plan may
+/// scan a whole channel.
 pub fn by_shop_id(
     db: &mut Db,
     tenant_id: &str,
@@ -262,7 +270,7 @@ pub fn by_shop_id(
     Ok(found.optional()?)
 }
 
-/// Finds an order and keeps rivals from changing it until the transaction ends.
+/// Finds an order and locks it until the transaction ends.
 pub fn lock(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<OrderRow>, DbError> {
     let row = locked_on_db!(
         db,
@@ -272,8 +280,7 @@ pub fn lock(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<Order
     Ok(row?)
 }
 
-/// As [`lock`], for several orders. Code that locks more than one order must use this function, so that no two
-/// transactions wait for each other.
+/// Like [`lock`], for several orders. Always use this for more than one, to avoid deadlocks.
 pub fn lock_all(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec<OrderRow>, DbError> {
     let rows = locked_on_db!(
         db,
@@ -287,21 +294,21 @@ pub fn lock_all(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec<
     Ok(rows?)
 }
 
-/// What a command says of an order that does not exist.
+/// The rejection for an order that does not exist.
 #[must_use]
 pub fn not_found() -> Problem {
     Problem::new(Code::OrderNotFound, "There is no order with this id.")
 }
 
-/// What changes of an order; what is `None` stays.
+/// A partial update of an order. `None` leaves a column unchanged.
 #[derive(AsChangeset, Clone, Copy, Debug, Default)]
 #[diesel(table_name = orders)]
 pub struct Change<'a> {
-    /// The operation that hands it over.
+    /// The operation that exports it.
     pub operation_id: Option<&'a str>,
-    /// How far it is.
+    /// Its state.
     pub status: Option<Status>,
-    /// The ERP's own name of it.
+    /// The ERP's order number.
     pub erp_reference: Option<&'a str>,
     /// The sum of its payments.
     pub paid_amount: Option<&'a str>,
@@ -309,11 +316,11 @@ pub struct Change<'a> {
     pub refunded_amount: Option<&'a str>,
     /// How much of it is shipped.
     pub fulfilment: Option<Fulfilment>,
-    /// When a person decided that it stays `rejected`; an inner `None`: nobody has.
+    /// When an operator decided that it stays `rejected`. An inner `None` clears it.
     pub given_up_at: Option<Option<db::Timestamp>>,
 }
 
-/// Changes a locked order: that makes a new version of it.
+/// Updates a locked order and increments its version.
 pub fn change(
     db: &mut Db,
     tenant_id: &str,
@@ -327,7 +334,7 @@ pub fn change(
     Ok(())
 }
 
-/// Puts `new` in the place of a locked order, as a new version that the operation of `new` hands over.
+/// Replaces a locked order with a new version, which the operation of `new` exports.
 pub fn replace(db: &mut Db, old: &OrderRow, new: &NewOrder<'_>) -> Result<(), DbError> {
     let (tenant_id, order) = (new.tenant_id, new.order);
     on_db!(&mut *db, conn => diesel::update(orders::table.find((tenant_id, &old.order_id)))
@@ -344,7 +351,7 @@ pub fn replace(db: &mut Db, old: &OrderRow, new: &NewOrder<'_>) -> Result<(), Db
     replace_content(db, tenant_id, old, order)
 }
 
-/// Puts the lines and the names of `new` in the place of those of a locked order.
+/// Replaces the lines and search terms of a locked order.
 pub fn replace_content(db: &mut Db, tenant_id: &str, old: &OrderRow, new: &Order) -> Result<(), DbError> {
     on_db!(&mut *db, conn => diesel::delete(order_lines::table
         .filter(order_lines::tenant_id.eq(tenant_id))
@@ -354,7 +361,7 @@ pub fn replace_content(db: &mut Db, tenant_id: &str, old: &OrderRow, new: &Order
     names::replace(db, (tenant_id, &old.order_id), &read(&old.document)?, new)
 }
 
-/// The stored lines of an order, each as JSON text, in their order.
+/// The stored JSON of each line, in order.
 pub fn lines(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<String>, DbError> {
     let lines = on_db!(db, conn => order_lines::table
         .filter(order_lines::tenant_id.eq(tenant_id))
@@ -365,10 +372,7 @@ pub fn lines(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<String>
     Ok(lines?)
 }
 
-/// An order as it was sent, with its lines.
-///
-/// # Errors
-/// A [`DbError`] of the query, or for a document that cannot be read.
+/// The order as it was sent, including its lines.
 pub fn whole(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<Order, DbError> {
     let lines = lines(db, tenant_id, &order.order_id)?;
     let items = lines.iter().map(|line| read(line)).collect::<Result<_, _>>()?;
@@ -391,7 +395,7 @@ mod tests {
                 r#"{{"customerId":"c","currency":"EUR","items":[{{"sku":"A","qty":1}}],
                     "channel":"{channel}","externalOrderId":"{external}"}}"#
             );
-            // No channel is the empty one.
+            // A missing channel equals the empty one.
             let body = body.replace(r#""channel":"","#, "");
             let order = Order::parse(&parse(body.as_bytes()).expect("it is JSON")).expect("it is valid");
             let external = external.to_owned();

@@ -1,24 +1,24 @@
-//! What people call an order. The shop's number of it, the ERP's number and the customer's e-mail address are in a look-up table,
-//! written with the order. Our own id, the shop's id and the `customerId` have an index where they are.
+//! The `order_names` table: the search terms of an order (the shop's number, the ERP's number and
+//! the customer's email address). The ids are indexed in `orders` itself.
 
 use std::collections::BTreeSet;
 
 use diesel::prelude::*;
 use diesel::sql_query;
 use diesel::sql_types::Text;
+use model::order::Order;
 
-use super::Order;
 use crate::db::schema::{order_names, orders};
 use crate::db::{Db, DbError};
 use crate::{email, on_db};
 
-/// The most orders that are found by one name, the newest: a shop's counter may sell everything to one customer.
-const MOST: i64 = 1_000;
+/// Only the newest matches are returned: a shop's till may sell everything to one customer.
+const MAX_MATCHES: i64 = 1_000;
 
-/// The most names that one statement writes: each has three values, and SQLite takes 32,766.
-const AT_ONCE: usize = 10_000;
+/// Each term takes three bind parameters, and SQLite allows 32,766 per statement.
+const BATCH_SIZE: usize = 10_000;
 
-/// The names in what was sent that belong into the table, each once.
+/// The search terms of an order.
 #[must_use]
 pub fn of(order: &Order) -> BTreeSet<String> {
     let email = order.customer.as_ref().and_then(|customer| customer.email.as_deref());
@@ -30,12 +30,12 @@ pub fn of(order: &Order) -> BTreeSet<String> {
         .collect()
 }
 
-/// A name as it is stored and looked for. An e-mail address is the same in any case.
+/// Email addresses are compared case-insensitively.
 fn folded(name: &str) -> String {
     if name.contains('@') { name.to_lowercase() } else { name.to_owned() }
 }
 
-/// Writes the names of a new order down.
+/// Inserts the terms of a new order.
 pub fn insert(db: &mut Db, (tenant_id, order_id): (&str, &str), order: &Order) -> Result<(), DbError> {
     of(order).into_iter().try_for_each(|name| {
         let row = (
@@ -47,7 +47,7 @@ pub fn insert(db: &mut Db, (tenant_id, order_id): (&str, &str), order: &Order) -
     })
 }
 
-/// Writes names of orders down, each an order's id and the name. One that is there stays.
+/// Inserts `(order id, term)` pairs, ignoring those that exist.
 pub fn add<'a>(
     db: &mut Db,
     tenant_id: &str,
@@ -57,7 +57,7 @@ pub fn add<'a>(
         (order_names::tenant_id.eq(tenant_id), order_names::name.eq(folded(&name)), order_names::order_id.eq(order_id))
     };
     let rows: Vec<_> = names.into_iter().map(row).collect();
-    for rows in rows.chunks(AT_ONCE) {
+    for rows in rows.chunks(BATCH_SIZE) {
         on_db!(&mut *db, conn => diesel::insert_into(order_names::table)
             .values(rows)
             .on_conflict_do_nothing()
@@ -66,8 +66,8 @@ pub fn add<'a>(
     Ok(())
 }
 
-/// Lets an order be found by the names in `new`, and no longer by those that only `old` had. So personal data that is erased from an
-/// order is erased here, too. The order's row must be locked.
+/// Replaces the terms of `old` with those of `new`, so that erased personal data is removed here
+/// too. The order must be locked.
 pub fn replace(db: &mut Db, (tenant_id, order_id): (&str, &str), old: &Order, new: &Order) -> Result<(), DbError> {
     let (old, new) = (of(old), of(new));
     let over: Vec<&String> = old.difference(&new).collect();
@@ -79,8 +79,8 @@ pub fn replace(db: &mut Db, (tenant_id, order_id): (&str, &str), old: &Order, ne
     add(db, tenant_id, new.into_iter().map(|name| (order_id, name)))
 }
 
-/// The shop's id of an order is unique in its channel, and the channel comes first in the index. So this goes from one channel to the
-/// next by the index, and looks into each: few looks, and no index more. It ends after 2,000, because a client names channels freely.
+/// A skip scan over the index (channel, shop id), which saves a second index. It stops after 2,000
+/// channels, because clients choose them freely.
 const BY_SHOP_ID: &str = "WITH RECURSIVE known (channel, number) AS ( \
         SELECT MIN(channel), 1 FROM orders WHERE tenant_id = $1 AND channel >= $2 \
         UNION ALL \
@@ -89,15 +89,14 @@ const BY_SHOP_ID: &str = "WITH RECURSIVE known (channel, number) AS ( \
     ) \
     SELECT order_id FROM known JOIN orders USING (channel) WHERE tenant_id = $1 AND external_order_id = $3 LIMIT 1000";
 
-/// What [`BY_SHOP_ID`] finds.
+/// A row of [`BY_SHOP_ID`].
 #[derive(QueryableByName)]
 struct Found {
     #[diesel(sql_type = Text)]
     order_id: String,
 }
 
-/// The ids of the orders with this id of the shop, one a channel, and 1,000 at most. It looks in 2,000 channels, from the
-/// name `first` on.
+/// The ids of up to 1,000 orders with this shop id, searching 2,000 channels from `first` on.
 pub fn by_shop_id(db: &mut Db, tenant_id: &str, first: &str, external_order_id: &str) -> Result<Vec<String>, DbError> {
     let found: Vec<Found> = on_db!(db, conn => sql_query(BY_SHOP_ID)
         .bind::<Text, _>(tenant_id)
@@ -107,7 +106,7 @@ pub fn by_shop_id(db: &mut Db, tenant_id: &str, first: &str, external_order_id: 
     Ok(found.into_iter().map(|found| found.order_id).collect())
 }
 
-/// The ids of the orders that have this very name, of whatever kind: at most the newest 1,000 of each kind.
+/// The ids of the orders that match this term exactly: the newest 1,000 of each kind of term.
 pub fn find(db: &mut Db, tenant_id: &str, name: &str) -> Result<Vec<String>, DbError> {
     let of_tenant = || orders::table.filter(orders::tenant_id.eq(tenant_id)).select(orders::order_id);
     let mut found: Vec<String> = on_db!(&mut *db, conn => of_tenant().filter(orders::order_id.eq(name)).load(conn))?;
@@ -115,16 +114,16 @@ pub fn find(db: &mut Db, tenant_id: &str, name: &str) -> Result<Vec<String>, DbE
     found.extend(on_db!(&mut *db, conn => of_tenant()
         .filter(orders::customer_id.eq(name))
         .order(orders::created_at.desc())
-        .limit(MOST)
+        .limit(MAX_MATCHES)
         .load::<String>(conn))?);
     let spellings = if name.contains('@') { email::spellings(name) } else { [name.to_owned()].into() };
     for name in spellings {
         found.extend(on_db!(&mut *db, conn => order_names::table
             .filter(order_names::tenant_id.eq(tenant_id))
             .filter(order_names::name.eq(name))
-            // Our ids are made of the time.
+            // Generated ids are time-ordered.
             .order(order_names::order_id.desc())
-            .limit(MOST)
+            .limit(MAX_MATCHES)
             .select(order_names::order_id)
             .load::<String>(conn))?);
     }

@@ -1,4 +1,4 @@
-//! Shipments: what left the warehouse for an order, as the ERP tells it; how it is stored, and what of the order is still open.
+//! The `shipments` table, and the quantities of an order that are still open.
 
 use std::collections::HashMap;
 
@@ -12,7 +12,7 @@ use crate::db::{self, Db, DbError, PlannedAnew};
 use crate::on_db;
 use crate::order::{Fulfilment, LineKind, Order, OrderLine, rows};
 
-/// How much of a line has left the warehouse already.
+/// The quantity of a line that is already shipped.
 fn shipped_of(line: &OrderLine, before: &[Shipment]) -> Decimal {
     let Some(line_id) = &line.line_id else { return Decimal::ZERO };
     before
@@ -23,8 +23,8 @@ fn shipped_of(line: &OrderLine, before: &[Shipment]) -> Decimal {
         .sum()
 }
 
-/// What of a line is still to be shipped. Nothing is of what is no goods, such as a fee. A line without a `lineId` is shipped with
-/// the rest of its order.
+/// The quantity of a line that is still to be shipped. Only products are shipped, and a line
+/// without a `lineId` ships with the rest of its order.
 #[must_use]
 pub fn open_of(line: &OrderLine, before: &[Shipment], fulfilment: Fulfilment) -> Decimal {
     if line.kind != LineKind::Product || fulfilment == Fulfilment::Shipped {
@@ -33,11 +33,11 @@ pub fn open_of(line: &OrderLine, before: &[Shipment], fulfilment: Fulfilment) ->
     (line.qty - shipped_of(line, before)).max(Decimal::ZERO)
 }
 
-/// What a new shipment holds of an order of which these were shipped before, and how much of the order is shipped with it. `wanted`
-/// is what was sent; nothing means all that is open.
+/// The items of a new shipment, and the order's fulfilment after it. An empty `wanted` means
+/// everything that is open.
 ///
 /// # Errors
-/// Every line of which more would be shipped than was ordered, by its place in the body.
+/// A violation for each item that is unknown or exceeds the open quantity.
 pub fn taken(
     order: &Order,
     before: &[Shipment],
@@ -81,36 +81,36 @@ pub fn taken(
     Ok((wanted, fulfilment))
 }
 
-/// A shipment as it is stored.
+/// A row of `shipments`.
 #[derive(Clone, Debug, Queryable, Selectable, Insertable)]
 #[diesel(table_name = shipments, treat_none_as_default_value = false)]
 pub struct ShipmentRow {
-    /// The tenant whose order it is.
+    /// The tenant that owns it.
     pub tenant_id: String,
-    /// Its name, made by the program.
+    /// Its generated id.
     pub shipment_id: String,
     /// The order that was shipped.
     pub order_id: String,
-    /// The application that told of it.
+    /// The client that reported it.
     pub client_id: String,
-    /// The operation that wrote it down.
+    /// The operation that created it.
     pub operation_id: String,
-    /// The ERP's own name of it, unique in the order for ever.
+    /// The ERP's shipment number, unique within the order.
     pub external_shipment_id: String,
-    /// What was sent, normalised, with the items that it holds.
+    /// The normalised request body, with the resolved items.
     pub document: String,
-    /// When it was written down.
+    /// When it was created.
     pub created_at: db::Timestamp,
-    /// When it changed last.
+    /// When it was last changed.
     pub updated_at: db::Timestamp,
 }
 
-/// Writes a shipment down. The order's row must be locked, and the ERP's name of the shipment new to the order.
+/// Inserts a shipment. The order must be locked, and the ERP's number new to it.
 pub fn insert(db: &mut Db, shipment: ShipmentRow) -> Result<(), DbError> {
     db.insert(shipments::table, shipment)
 }
 
-/// Puts `new` in the place of what is known of a shipment. The order's row must be locked.
+/// Replaces a shipment's document. The order must be locked.
 pub fn replace(db: &mut Db, old: &ShipmentRow, new: &Shipment, now: db::Timestamp) -> Result<(), DbError> {
     on_db!(db, conn => diesel::update(shipments::table.find((&old.tenant_id, &old.shipment_id)))
         .set((shipments::document.eq(new.to_json().to_string()), shipments::updated_at.eq(now)))
@@ -118,7 +118,7 @@ pub fn replace(db: &mut Db, old: &ShipmentRow, new: &Shipment, now: db::Timestam
     Ok(())
 }
 
-/// The shipment of this id.
+/// Finds a shipment by id.
 pub fn find(db: &mut Db, tenant_id: &str, shipment_id: &str) -> Result<Option<ShipmentRow>, DbError> {
     let found = on_db!(db, conn => shipments::table
         .find((tenant_id, shipment_id))
@@ -128,7 +128,7 @@ pub fn find(db: &mut Db, tenant_id: &str, shipment_id: &str) -> Result<Option<Sh
     Ok(found?)
 }
 
-/// The shipments of these orders, the oldest first.
+/// The shipments of these orders, oldest first.
 pub fn of_orders(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec<ShipmentRow>, DbError> {
     if order_ids.is_empty() {
         return Ok(Vec::new());
@@ -142,7 +142,7 @@ pub fn of_orders(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec
     Ok(found?)
 }
 
-/// Reads what is stored of shipments.
+/// Parses the documents of shipment rows.
 pub fn read(rows: &[ShipmentRow]) -> Result<Vec<Shipment>, DbError> {
     rows.iter().map(|row| rows::read(&row.document)).collect()
 }
