@@ -372,7 +372,7 @@ on_both_databases! {
         let set = ["erp", "set", "--tenant", TENANT, "--kind", "odoo", "--url", &url, "--secret-env", SECRET.0, "--database", "shop"];
         let (done, said) = run(&set);
         let choice = "several taxes of 19 %; choose one, or one for each country: --tax 19=14 ('19%') --tax 19=15 ('19% EU D')";
-        assert!(done && said.contains("connected by 'odoo'") && said.contains(choice), "{said}");
+        assert!(done && said.contains("connected to 'odoo'") && said.contains(choice), "{said}");
         assert!(said.contains("name a product for the rounding with --rounding-sku"), "{said}");
         let (done, said) = run(&[&set[..], &["--rounding-sku", "ROUNDING", "--tax", "19=14", "--tax", "21=21", "--tax", "ES:21=22"]].concat());
         let rest = "a country may have a tax of 21 % of its own: --tax NL:21=23 ('21.0% NL VAT')\n";

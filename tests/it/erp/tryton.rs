@@ -385,7 +385,7 @@ on_both_databases! {
         assert!(!done && said.contains("--web-shop"), "{said}");
         let full = ["--web-shop", "1", "--target", "draft", "--tax", "7=2", "--tax", "DE:7=3", "--unit", "XBX=4", "--shipping-sku", "SHIPPING"];
         let (done, said) = run(&[&set[..], &full].concat());
-        assert!(done && said.contains("connected by 'tryton'"), "{said}");
+        assert!(done && said.contains("connected to 'tryton'"), "{said}");
         let options = r#"{"webShop":1,"target":"draft","payments":"note","units":{"XBX":4},"taxes":{"7":2,"DE:7":3},"skus":{"shipping":"SHIPPING"}}"#;
         let rows = format!("{:?}", world.rows("SELECT options FROM connections"));
         assert!(rows.contains(&format!("{options:?}")) || rows.contains(options), "{rows}");
