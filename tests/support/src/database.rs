@@ -1,7 +1,7 @@
-//! The database of one test, on either side, and the tests' own look into it.
+//! The database of one test, and direct SQL access to it.
 //!
-//! A test asserts rows, not only answers. It reads them past the service, by SQL, as JSON values that look the same
-//! on both databases: text is text, an integer is a number, bytes are text `\x…`. Instants are not: their text differs.
+//! Rows are returned as JSON that looks the same on both databases: strings, numbers, and `\x…` for
+//! bytes. Only the text of timestamps differs.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -30,31 +30,31 @@ static SQLITE_TEMPLATE: LazyLock<Vec<u8>> = LazyLock::new(|| {
     fs::read(sqlite_path(database.url())).expect("the migrations created the file")
 });
 
-/// The two databases that every claim is proved on.
+/// The two supported databases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
-    /// A file in a directory of its own.
+    /// A file in a temporary directory.
     Sqlite,
-    /// A database of the private server.
+    /// A database on the shared test server.
     Postgres,
 }
 
-/// A database that belongs to one test, and is removed with this value.
+/// A test's own database, removed when dropped.
 pub struct Database {
     url: String,
     place: Place,
-    /// The test's own connection to PostgreSQL, once it has looked.
+    /// The test's connection to PostgreSQL, opened on first use.
     observer: Mutex<Option<PgConnection>>,
 }
 
-/// What is removed with the value; nothing where the database belongs to somebody else.
+/// What to remove on drop. `None` if the database belongs to someone else.
 enum Place {
     Sqlite { _directory: Option<TempDir> },
     Postgres { name: Option<String> },
 }
 
 impl Database {
-    /// A database with the tables of the newest migration and no rows.
+    /// A migrated database without rows.
     pub fn migrated(dialect: Dialect) -> Self {
         match dialect {
             Dialect::Sqlite => {
@@ -76,7 +76,7 @@ impl Database {
         }
     }
 
-    /// A database of PostgreSQL without tables, in this encoding.
+    /// An empty PostgreSQL database with this encoding.
     pub fn encoded(encoding: &str) -> Self {
         Self::postgres(Cluster::shared().create(&format!("TEMPLATE template0 ENCODING '{encoding}' LOCALE 'C'")))
     }
@@ -99,7 +99,7 @@ impl Database {
         }
     }
 
-    /// A look into a database that belongs to somebody else, and stays when this value goes.
+    /// Accesses an existing database, which is not removed on drop.
     pub fn guest(url: &str) -> Self {
         let place = if url.starts_with("sqlite://") {
             Place::Sqlite { _directory: None }
@@ -109,7 +109,7 @@ impl Database {
         Self { url: url.to_owned(), place, observer: Mutex::default() }
     }
 
-    /// Which of the two it is.
+    /// SQLite or PostgreSQL.
     pub fn dialect(&self) -> Dialect {
         match self.place {
             Place::Sqlite { .. } => Dialect::Sqlite,
@@ -117,18 +117,18 @@ impl Database {
         }
     }
 
-    /// What to give the service as `DATABASE_URL`.
+    /// The value for `DATABASE_URL`.
     pub fn url(&self) -> &str {
         &self.url
     }
 
-    /// How many rows a table has.
+    /// Counts rows. `table` may include a `WHERE` clause.
     pub fn count(&self, table: &str) -> i64 {
         let rows = self.rows(&format!("SELECT count(*) AS found FROM {table}"));
         rows[0]["found"].as_i64().expect("count(*) is an integer")
     }
 
-    /// The rows of a query, each an object with the columns as its members.
+    /// The rows of a query, as JSON objects.
     pub fn rows(&self, query: &str) -> Vec<Value> {
         let rows = match &self.place {
             Place::Sqlite { .. } => sqlite_rows(&mut open_sqlite(&self.url), query),
@@ -141,8 +141,8 @@ impl Database {
         rows.unwrap_or_else(|error| panic!("{query}: {error}"))
     }
 
-    /// Every row of every table, so that a test can say that a request has changed nothing at all. Only the day on which a key was last
-    /// used is left out: a process writes it by itself, once a minute.
+    /// Every row of every table, to assert that a request changed nothing. Omits `last_used_on` of
+    /// API keys, which the service updates in the background.
     pub fn everything(&self) -> BTreeMap<String, Vec<String>> {
         let tables = match self.dialect() {
             Dialect::Sqlite => "SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT LIKE 'sqlite_%'",
@@ -158,7 +158,7 @@ impl Database {
         names.map(|table| (table.clone(), contents(&table))).collect()
     }
 
-    /// Runs statements past the service, to set a scene or to break something.
+    /// Runs statements directly, to prepare or break something.
     pub fn execute(&self, statements: &str) {
         let done = match &self.place {
             Place::Sqlite { .. } => open_sqlite(&self.url).batch_execute(statements),
@@ -167,7 +167,7 @@ impl Database {
         done.unwrap_or_else(|error| panic!("{statements}: {error}"));
     }
 
-    /// Runs a query on the test's own connection, which stays open: a new one for each look costs more than the look.
+    /// Reuses one connection, because connecting costs more than most queries.
     fn on_postgres<T>(&self, query: impl FnOnce(&mut PgConnection) -> T) -> T {
         let mut observer = self.observer.lock().unwrap_or_else(PoisonError::into_inner);
         query(observer.get_or_insert_with(|| {
@@ -180,7 +180,7 @@ impl Drop for Database {
     fn drop(&mut self) {
         if let Place::Postgres { name: Some(name) } = &self.place {
             let dropped = Cluster::shared().drop_database(name);
-            // A second panic would end the whole test run, and the first one is the one to read.
+            // A second panic would abort the test run and hide the first.
             assert!(dropped.is_ok() || std::thread::panicking(), "{name}: {dropped:?}");
         }
     }
@@ -191,7 +191,7 @@ fn without_last_use(mut row: Value) -> String {
     row.to_string()
 }
 
-/// The rows of a query on any SQLite file, each an object with the columns as its members.
+/// The rows of a query on any SQLite file, as JSON objects.
 pub fn sqlite_rows(connection: &mut SqliteConnection, query: &str) -> QueryResult<Vec<Value>> {
     let rows = sql_query(query).load(connection)?;
     Ok(rows.into_iter().map(|SqliteRow(row)| Value::Object(row)).collect())
@@ -211,14 +211,14 @@ fn parse(json: &str) -> Value {
     serde_json::from_str(json).expect("PostgreSQL writes JSON")
 }
 
-/// A row of any query on PostgreSQL, which made it JSON itself.
+/// A row that PostgreSQL has converted to JSON.
 #[derive(QueryableByName)]
 struct PostgresRow {
     #[diesel(sql_type = Text)]
     json: String,
 }
 
-/// A row of any query on SQLite, whose values say of which kind they are.
+/// A SQLite row, converted by the types of its values.
 struct SqliteRow(Map<String, Value>);
 
 impl QueryableByName<Sqlite> for SqliteRow {

@@ -1,4 +1,4 @@
-//! A client application of the tests: an API key, and the service's answers as plain data.
+//! An API client for tests, which returns responses as plain data.
 
 use std::net::SocketAddr;
 use std::sync::LazyLock;
@@ -8,7 +8,7 @@ use reqwest::header::{ACCESS_CONTROL_EXPOSE_HEADERS, HeaderMap, HeaderName};
 use reqwest::{Client, Method, RequestBuilder, StatusCode};
 use serde_json::Value;
 
-/// A call that takes longer fails its test. Far above every limit of the service.
+/// The request timeout; far above every timeout of the service.
 const PATIENCE: Duration = Duration::from_mins(3);
 
 /// Shared by all tests, because building a client parses the system's root certificates.
@@ -26,51 +26,51 @@ static CLIENT: LazyLock<Client> = LazyLock::new(|| {
         .expect("the client's settings are valid")
 });
 
-/// Who calls the service: one API key, or none.
+/// A client of the service, with an API key or without one.
 #[derive(Clone)]
 pub struct Caller {
     base: String,
     api_key: Option<String>,
 }
 
-/// An answer, read to its end.
+/// A complete response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
     /// The status.
     pub status: StatusCode,
-    /// All headers, the transport's (`date`) included.
+    /// All headers, including `date`.
     pub headers: HeaderMap,
     /// The body's bytes.
     pub body: Vec<u8>,
 }
 
 impl Caller {
-    /// A caller of the service at this address. No redirect is followed: an answer is what the service said.
+    /// A client of the service at this address. It follows no redirects.
     pub fn new(address: SocketAddr, api_key: Option<String>) -> Self {
         Self { base: format!("http://{address}"), api_key }
     }
 
-    /// The same client application with another API key, or with none.
+    /// The same client with another API key, or none.
     pub fn with_api_key(&self, api_key: Option<String>) -> Self {
         Self { api_key, ..self.clone() }
     }
 
-    /// The same client application at another server, for two processes on one database.
+    /// The same client at another server.
     pub fn at(&self, address: SocketAddr) -> Self {
         Self { base: format!("http://{address}"), ..self.clone() }
     }
 
-    /// Where the service is, as a browser names it.
+    /// The service's base URL.
     pub fn base(&self) -> &str {
         &self.base
     }
 
-    /// The API key it calls with.
+    /// Its API key.
     pub fn api_key(&self) -> Option<&str> {
         self.api_key.as_deref()
     }
 
-    /// A request with the API key and nothing else, for a test to add to. `path` begins with a slash.
+    /// Starts a request that has only the API key. `path` begins with a slash.
     pub fn request(&self, method: Method, path: &str) -> RequestBuilder {
         let request = CLIENT.request(method, format!("{}{path}", self.base));
         match &self.api_key {
@@ -79,7 +79,7 @@ impl Caller {
         }
     }
 
-    /// A command with an idempotency key and a JSON body, for a test to add headers to.
+    /// Starts a request with an idempotency key and a JSON body.
     pub fn command(&self, method: Method, path: &str, idempotency_key: &str, body: &Value) -> RequestBuilder {
         self.request(method, path).header("Idempotency-Key", idempotency_key).json(body)
     }
@@ -89,19 +89,19 @@ impl Caller {
         send(self.command(Method::POST, path, idempotency_key, body)).await
     }
 
-    /// Sends a command whose body is these bytes, said to be JSON.
+    /// Like [`Caller::post`], with these bytes as the JSON body.
     pub async fn post_bytes(&self, path: &str, idempotency_key: &str, body: impl Into<Vec<u8>>) -> Answer {
         let request = self.request(Method::POST, path).header("Idempotency-Key", idempotency_key);
         send(request.header("Content-Type", "application/json").body(body.into())).await
     }
 
-    /// Reads.
+    /// Sends a `GET`.
     pub async fn get(&self, path: &str) -> Answer {
         send(self.request(Method::GET, path)).await
     }
 }
 
-/// Sends a request and reads the answer to its end. Only a connection that breaks fails the test; a status never does.
+/// Sends a request and reads the response. Panics on a transport error, never on a status.
 pub async fn send(request: RequestBuilder) -> Answer {
     let response = request.send().await.unwrap_or_else(|error| panic!("the service answers: {error:?}"));
     let status = response.status();
@@ -111,7 +111,7 @@ pub async fn send(request: RequestBuilder) -> Answer {
     Answer { status, headers, body }
 }
 
-/// Sorts the names of the headers that a browser may read: they are a set, which each worker of the service writes in an order of its own.
+/// Sorts the exposed CORS headers, whose order differs between workers.
 fn in_order(headers: &mut HeaderMap) {
     if let Some(exposed) = headers.get_mut(ACCESS_CONTROL_EXPOSE_HEADERS) {
         let mut names: Vec<&str> = exposed.to_str().expect("our headers are ASCII").split(", ").collect();
@@ -131,7 +131,7 @@ impl Answer {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
-    /// A header's value as text; `None` where it is absent. A header that is there twice fails the test.
+    /// The value of a header. Panics if the header is repeated.
     pub fn header(&self, name: &str) -> Option<&str> {
         let name: HeaderName = name.parse().expect("the test names a header");
         let mut values = self.headers.get_all(&name).iter();
@@ -140,14 +140,14 @@ impl Answer {
         Some(value.to_str().expect("our headers are ASCII"))
     }
 
-    /// The answer itself, when it has this status; else the test fails and shows it.
+    /// Asserts the status, and shows the body if it differs.
     #[track_caller]
     pub fn expect(self, status: u16) -> Self {
         assert_eq!(self.status.as_u16(), status, "{}", self.text());
         self
     }
 
-    /// The stable code of a problem, in `error`; the test fails where the answer is none.
+    /// The `error` code of a problem response. Panics on any other response.
     #[track_caller]
     pub fn error(&self) -> String {
         assert_eq!(self.header("content-type"), Some("application/problem+json"), "{}", self.text());

@@ -1,4 +1,4 @@
-//! The orders that tests send, and the rows that they expect of them.
+//! Sample orders, and the rows that they create.
 
 use std::ops::Add;
 
@@ -11,7 +11,7 @@ pub fn smallest() -> Value {
     json!({"customerId": "cus_123", "items": [{"sku": "ABC", "qty": 2}], "currency": "RUB"})
 }
 
-/// The smallest order with these members on top of it, or in the place of its own.
+/// The smallest order, with these fields added or replaced.
 pub fn with(members: &Value) -> Value {
     let mut order = smallest();
     let members = members.as_object().expect("members are an object");
@@ -19,7 +19,7 @@ pub fn with(members: &Value) -> Value {
     order
 }
 
-/// How many rows of each table there are: what a command leaves, all of it or nothing.
+/// Row counts of the tables that a command writes in one transaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     /// Rows of `orders`.
@@ -35,7 +35,7 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// What is there now.
+    /// The current counts.
     pub fn of(database: &Database) -> Self {
         let counted = database.rows(
             "SELECT (SELECT count(*) FROM orders) AS orders, (SELECT count(*) FROM order_lines) AS order_lines, \
@@ -52,12 +52,12 @@ impl Tally {
         }
     }
 
-    /// What so many orders of one line leave, each made under a key of its own.
+    /// The counts after this many one-line orders, each with its own key.
     pub fn orders(number: i64) -> Self {
         Self { orders: number, lines: number, messages: number, ..Self::answers(number) }
     }
 
-    /// What so many keys leave whose commands wrote nothing but their answer, such as refusals.
+    /// The counts after this many commands that stored only a response, such as rejections.
     pub fn answers(number: i64) -> Self {
         Self { claims: number, operations: number, ..Self::default() }
     }

@@ -1,16 +1,16 @@
-//! Ports of 127.0.0.1 for servers that cannot tell which port the system gave them.
+//! Free ports on 127.0.0.1, for servers that cannot report a port chosen by the OS.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::sync::atomic::{AtomicU16, Ordering};
 
-/// The first port handed out. The range lies below the ports that systems give to port 0 and to outgoing
-/// connections (Linux: 32768 and up, elsewhere 49152 and up), so those never take a port between the look and the use.
+/// The range lies below the ephemeral ports (32768 and up on Linux), so no outgoing connection
+/// takes a port between the check and its use.
 const FIRST: u16 = 12_000;
-/// How many ports there are before the range begins again.
+/// The size of the range.
 const COUNT: u16 = 20_000;
 
-/// A port that nothing listens on. Every call of one test run gives another one, and runs side by side begin at
-/// different places.
+/// A port that nothing listens on. Each call returns another one, and concurrent test runs start at
+/// different offsets.
 pub fn free_port() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let begin = std::process::id().wrapping_mul(97);

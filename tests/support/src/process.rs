@@ -1,4 +1,4 @@
-//! The real program in a process of its own: for tests of what only a process can do, such as being killed.
+//! The real binary in its own process, for tests of signals, exit codes and output.
 
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -13,35 +13,36 @@ use super::raw::RawConnection;
 use super::settings::QUIET;
 use super::wait::until;
 
-/// A debug build on a busy machine opens its database within a second or two; this is a limit for a start that hangs.
+/// Only ends a start that hangs.
 const START_LIMIT: Duration = Duration::from_mins(3);
-/// Longer than the service waits for requests in flight when it is asked to stop.
+/// Longer than a graceful shutdown.
 const END_LIMIT: Duration = Duration::from_mins(3);
 
-/// A running `order-service serve`. It is killed and reaped with this value, so a test that panics leaves none behind.
+/// A running `order-service`. It is killed when dropped, so a failing test leaves no process
+/// behind.
 pub struct Process {
     child: Child,
     address: SocketAddr,
     log: PathBuf,
-    /// Its working directory, empty, so that no `.env` of a developer reaches the service.
+    /// An empty working directory, so that no developer's `.env` applies.
     _home: TempDir,
 }
 
 impl Process {
-    /// Starts the service on a database and returns when `/readyz` says 200. `settings` come on top of a free port, and may
-    /// name another one by `ORDERS_BIND`.
+    /// Starts the service on a free port and waits until it is ready. `settings` override the
+    /// defaults of the tests.
     pub fn serve(database_url: &str, settings: &[(&str, &str)]) -> Self {
         let mut process = Self::spawn(database_url, settings);
         process.until_ready();
         process
     }
 
-    /// Waits until `/readyz` says 200, and fails the test when the process ends before.
+    /// Waits until `/readyz` returns 200. Panics if the process exits first.
     pub fn until_ready(&mut self) {
         self.until_started(Self::is_ready);
     }
 
-    /// Waits until its log holds a text, and fails the test when the process ends before.
+    /// Waits until the log contains `text`. Panics if the process exits first.
     pub fn until_logged(&mut self, text: &str) {
         self.until_started(|process| process.log().contains(text));
     }
@@ -57,12 +58,12 @@ impl Process {
         }
     }
 
-    /// Starts the service and does not wait for anything, for tests of a start that fails.
+    /// Starts the service without waiting for it.
     pub fn spawn(database_url: &str, settings: &[(&str, &str)]) -> Self {
         Self::start("serve", database_url, settings)
     }
 
-    /// Starts the relay alone.
+    /// Starts `order-service relay`.
     pub fn relay(database_url: &str, settings: &[(&str, &str)]) -> Self {
         Self::start("relay", database_url, settings)
     }
@@ -70,7 +71,7 @@ impl Process {
     fn start(task: &str, database_url: &str, settings: &[(&str, &str)]) -> Self {
         let home = tempfile::Builder::new().prefix("orders-process-").tempdir().expect("a directory for the process");
         let bind = settings.iter().find(|(name, _)| *name == "ORDERS_BIND");
-        // A test of bad settings may name what is no address.
+        // A test of invalid settings may pass something that is not an address.
         let named = bind.and_then(|(_, address)| address.parse().ok());
         let address = named.unwrap_or_else(|| SocketAddr::from((Ipv4Addr::LOCALHOST, free_port())));
         let log = home.path().join("log");
@@ -88,7 +89,7 @@ impl Process {
         Self { child, address, log, _home: home }
     }
 
-    /// Where it listens.
+    /// Its listen address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -98,30 +99,30 @@ impl Process {
         self.child.id()
     }
 
-    /// What it has written so far, standard output and standard error together.
+    /// Its standard output and standard error so far.
     pub fn log(&self) -> String {
         fs::read_to_string(&self.log).expect("the log is text")
     }
 
-    /// Ends it at once, as the kernel does to a process that takes too much memory (SIGKILL), and reaps it.
+    /// Kills it with SIGKILL.
     pub fn kill(mut self) -> ExitStatus {
         self.child.kill().expect("the process is ours");
         self.child.wait().expect("the process is ours")
     }
 
-    /// Asks it to stop, as an operator does (SIGTERM), and returns how it ended and its whole log.
+    /// Sends SIGTERM, and returns the exit status and the whole log.
     pub fn terminate(mut self) -> (ExitStatus, String) {
         assert!(signal("-TERM", self.id()), "the process is ours and not yet reaped");
         let status = self.wait();
         (status, self.log())
     }
 
-    /// How it ended, or nothing while it runs.
+    /// The exit status, or `None` while it runs.
     pub fn ended(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().expect("the process is ours")
     }
 
-    /// Waits until it ends by itself.
+    /// Waits until it exits.
     pub fn wait(&mut self) -> ExitStatus {
         let mut ended = None;
         until(END_LIMIT, "the service has ended", || {
@@ -132,7 +133,7 @@ impl Process {
     }
 
     fn is_ready(&self) -> bool {
-        // Until it listens, a connection is refused; that is an answer too, and not a failure of the test.
+        // Connections are refused until it listens.
         if std::net::TcpStream::connect(self.address).is_err() {
             return false;
         }
@@ -144,22 +145,21 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Both fail only where it has ended and was reaped already, which is what is wanted.
+        // These fail only if the process has already ended.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// Sends a signal, or only looks whether there is somebody to send it to (`-0`), a zombie included.
-///
-/// By the shell's own `kill`: a small system has no program of that name.
+/// Sends a signal such as `-TERM`, and returns whether the process exists. Uses the shell's
+/// built-in `kill`, because minimal systems have no such program.
 pub fn signal(name: &str, process_id: u32) -> bool {
     let mut shell = Command::new("sh");
     shell.args(["-c", "kill \"$1\" \"$2\"", "sh", name, &process_id.to_string()]).stderr(Stdio::null());
     shell.status().expect("every system has a shell").success()
 }
 
-/// Runs the program to its end with these arguments, such as `migrate` or `key add …`.
+/// Runs a CLI command, such as `migrate`, to completion.
 pub fn run(database_url: &str, arguments: &[&str], settings: &[(&str, &str)]) -> Output {
     let home = tempfile::Builder::new().prefix("orders-process-").tempdir().expect("a directory for the process");
     program(&home)
@@ -170,7 +170,7 @@ pub fn run(database_url: &str, arguments: &[&str], settings: &[(&str, &str)]) ->
         .expect("the program was built with the tests")
 }
 
-/// The program with an environment of its own: no setting of a developer's shell reaches it.
+/// The binary, with an empty environment so that the developer's settings do not apply.
 fn program(home: &TempDir) -> Command {
     let mut command = Command::new(release_build().unwrap_or_else(debug_build));
     command.current_dir(home.path()).env_clear().env("RUST_LOG", "info").stdin(Stdio::null());
@@ -184,7 +184,7 @@ fn debug_build() -> PathBuf {
     std::env::var_os("CARGO_BIN_EXE_order-service").map_or_else(|| usual.into(), PathBuf::from)
 }
 
-/// The release build that `TEST_PROGRAM` names by its whole path. It runs in place of the debug build.
+/// The binary at the absolute path `TEST_PROGRAM`, which replaces the debug build.
 #[expect(clippy::disallowed_methods, reason = "it is a setting of the tests, and none of the service")]
 pub fn release_build() -> Option<PathBuf> {
     std::env::var_os("TEST_PROGRAM").map(PathBuf::from)

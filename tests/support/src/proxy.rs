@@ -1,28 +1,28 @@
-//! A wire to PostgreSQL that a test can cut, at the worst moment too: while a COMMIT is on its way.
+//! A TCP proxy in front of PostgreSQL that can fail, including in the middle of a COMMIT.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 
-/// What the wire does.
+/// How the proxy behaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// It carries everything.
+    /// Forwards everything.
     Whole,
-    /// It is cut: what was connected is not any more, and who connects is cut off at once.
+    /// Closes all connections, including new ones.
     Cut,
-    /// What was connected stays so, and no answer comes any more. New connections work.
+    /// Existing connections stay open but get no more responses. New ones work.
     Hang,
-    /// It breaks when a client sends more than so many bytes at once.
+    /// Closes a connection that sends more than this many bytes at once.
     BreakAbove(usize),
-    /// It breaks when the next COMMIT comes, before the server hears of it.
+    /// Closes the connection of the next COMMIT before the server receives it.
     BreakBeforeCommit,
-    /// It breaks when the next COMMIT is answered, before the client hears of it.
+    /// Closes the connection of the next COMMIT before the client receives the response.
     BreakAfterCommit,
 }
 
-/// A wire, from a port of its own to the server. It is cut with this value.
+/// The proxy. Dropping it closes all connections.
 pub struct Proxy(Arc<Shared>);
 
 struct Shared {
@@ -32,14 +32,14 @@ struct Shared {
 struct State {
     server: SocketAddr,
     mode: Mode,
-    /// Both ends of every connection, to be shut from outside.
+    /// Both sockets of every connection.
     ends: Vec<TcpStream>,
-    /// So many of the first of them hang.
+    /// How many of the first sockets hang.
     hanging: usize,
 }
 
 impl Proxy {
-    /// Lays a wire to the server of this URL, and returns it with the URL that goes through it.
+    /// Starts a proxy to the server of this URL. Also returns the URL that goes through the proxy.
     pub fn to(database_url: &str) -> (Self, String) {
         let place =
             database_url.rsplit('@').next().expect("a URL of the harness").split('/').next().expect("it has a host");
@@ -49,17 +49,17 @@ impl Proxy {
         let shared =
             Arc::new(Shared { state: Mutex::new(State { server, mode: Mode::Whole, ends: Vec::new(), hanging: 0 }) });
         let accepting = Arc::clone(&shared);
-        // It ends with the process: its listener takes no harm from standing open.
+        // This thread runs until the process ends.
         thread::spawn(move || accepting.accept(&listener));
         (Self(shared), database_url.replace(place, &address.to_string()))
     }
 
-    /// Leads new connections to the server at this address.
+    /// Sends new connections to another server.
     pub fn lead_to(&self, server: &str) {
         self.0.state.lock().unwrap_or_else(PoisonError::into_inner).server = server.parse().expect("it is an address");
     }
 
-    /// Makes the wire behave otherwise from now on.
+    /// Changes the mode.
     pub fn set(&self, mode: Mode) {
         self.0.set(mode);
     }
@@ -101,7 +101,7 @@ impl Shared {
         }
     }
 
-    /// Carries what the client says, and looks for its COMMIT.
+    /// Forwards the client's bytes, watching for COMMIT.
     fn carry_requests(&self, mut client: TcpStream, mut server: TcpStream, breaks: &Mutex<bool>) {
         carry(
             &mut client,
@@ -112,7 +112,7 @@ impl Shared {
                 if let Mode::BreakAbove(most) = state.mode {
                     return bytes.len() <= most;
                 }
-                // With its end: BEGIN speaks of READ COMMITTED.
+                // With the terminator, because BEGIN mentions READ COMMITTED.
                 if !has(bytes, "COMMIT\0") || !matches!(state.mode, Mode::BreakBeforeCommit | Mode::BreakAfterCommit) {
                     return true;
                 }
@@ -132,7 +132,8 @@ fn carry_answers(mut server: TcpStream, mut client: TcpStream, breaks: &Mutex<bo
     carry(&mut server, &mut client, hangs, |_| !*breaks.lock().unwrap_or_else(PoisonError::into_inner));
 }
 
-/// Carries bytes until one side ends, or until `has_message` says no; then both are shut. While it `hangs`, bytes get lost, and so does the end.
+/// Copies bytes until one side closes or `has_message` returns `false`, then closes both. While
+/// `hangs` is true, bytes and the close are dropped.
 fn carry(
     from: &mut TcpStream,
     to: &mut TcpStream,
@@ -152,7 +153,7 @@ fn carry(
 }
 
 fn shut(end: &TcpStream) {
-    // An end that the other side has shut already is what is wanted.
+    // Fails only if the peer has already closed.
     let _ = end.shutdown(Shutdown::Both);
 }
 

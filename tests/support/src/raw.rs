@@ -1,23 +1,23 @@
-//! A bare TCP connection to the service, for bytes that no HTTP client would send.
+//! A plain TCP connection to the service, for malformed or incomplete requests.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
 
-/// How long a read waits for the next bytes. Longer than any limit of the service, so that what ends is the service.
+/// The read and write timeout; longer than any timeout of the service.
 const SILENCE: Duration = Duration::from_mins(3);
 
-/// One connection. It blocks the test's thread; the service answers on threads of its own.
+/// One connection. It blocks the test's thread; the service runs on its own threads.
 pub struct RawConnection(TcpStream);
 
-/// What came back before the service closed the connection, or the whole of one answer.
+/// A response, or what arrived before the service closed the connection.
 #[derive(Debug)]
 pub struct RawAnswer {
-    /// The status of the status line; `None` where the service closed without an answer.
+    /// `None` if no status line arrived.
     pub status: Option<u16>,
-    /// The head, status line included, as text.
+    /// The status line and the headers.
     pub head: String,
-    /// The body as sent, a chunked one with its chunk sizes.
+    /// The body as sent, including any chunk sizes.
     pub body: Vec<u8>,
 }
 
@@ -31,18 +31,18 @@ impl RawConnection {
         Self(stream)
     }
 
-    /// Sends bytes as they are; `false` when the service has already closed the connection.
+    /// Sends bytes. Returns `false` if the service has closed the connection.
     pub fn send(&mut self, bytes: &[u8]) -> bool {
         self.0.write_all(bytes).is_ok()
     }
 
-    /// Says that nothing more will be sent, and keeps listening.
+    /// Shuts down the sending half.
     pub fn finish_sending(&self) {
-        // A connection that the other side has closed is finished already.
+        // Fails only if the peer has already closed.
         let _ = self.0.shutdown(Shutdown::Write);
     }
 
-    /// Reads one answer: its head, and as much body as `Content-Length` says, or until the service closes.
+    /// Reads one response, up to its `Content-Length` or the end of the connection.
     pub fn answer(&mut self) -> RawAnswer {
         let mut bytes = Vec::new();
         let mut block = [0; 4096];
@@ -51,7 +51,7 @@ impl RawConnection {
                 Ok(0) => break,
                 Ok(count) => bytes.extend_from_slice(&block[..count]),
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                // A reset is how a service drops a client that still sends; what came before it counts.
+                // The service resets a client that is still sending; keep what arrived before.
                 Err(error) if error.kind() == ErrorKind::ConnectionReset => break,
                 Err(error) => {
                     panic!("no answer within {SILENCE:?}, and the connection is open: {error}")
@@ -69,7 +69,7 @@ fn parse(bytes: &[u8]) -> RawAnswer {
     RawAnswer { status, head, body: bytes[end..].to_vec() }
 }
 
-/// Where the head ends: after its empty line.
+/// The offset after the empty line.
 fn head_end(bytes: &[u8]) -> Option<usize> {
     bytes.windows(4).position(|four| four == b"\r\n\r\n").map(|start| start + 4)
 }

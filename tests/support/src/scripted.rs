@@ -1,5 +1,5 @@
-//! A server that stands for an ERP with an API: it does what the ERP does, but where a test has scripted a request. What it is a
-//! server of is its [`Behaviour`].
+//! A fake HTTP API that follows its [`Behaviour`], except for the requests that a test has
+//! scripted.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::Write;
@@ -10,51 +10,51 @@ use std::thread::{self, JoinHandle};
 
 use super::erp::{Request, answer, read};
 
-/// What it does with one request.
+/// How one request is handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Say {
-    /// As the ERP does.
+    /// Normally.
     Truth,
-    /// Does it, and cuts the connection.
+    /// Executes it and disconnects.
     TruthThenCut,
-    /// Does nothing, and cuts the connection.
+    /// Disconnects without executing it.
     Cut,
-    /// Does nothing, and answers what a refusal of the ERP's looks like.
+    /// Rejects it as the real system would.
     Refusal,
-    /// Does nothing, and refuses in these words.
+    /// Rejects it with this message.
     Words(&'static str),
-    /// Does nothing, and answers this with an error of this name in JSON.
+    /// Responds with this status and a JSON error of this name.
     Error(u16, &'static str),
-    /// Does it, and answers 500 with an error of this name in JSON.
+    /// Executes it, but responds with 500 and a JSON error of this name.
     TruthThenError(&'static str),
-    /// Does nothing, and answers this with a page of markup.
+    /// Responds with this status and an HTML page.
     Page(u16),
-    /// Does nothing, and answers 200 with a page of markup.
+    /// Responds with 200 and an HTML page.
     Rubbish,
-    /// Does nothing, and asks for a pause of so many seconds.
+    /// Responds with a `Retry-After` of this many seconds.
     TooOften(u32),
-    /// Finds nothing: what was made is not committed yet.
+    /// Finds nothing, as if an earlier write were not committed yet.
     Nothing,
 }
 
-/// An ERP: what it has, and how it answers.
+/// The state and the normal responses of a fake system.
 pub trait Behaviour: Default + Send + 'static {
     /// The name of a request in a script.
     fn name(request: &Request) -> String;
-    /// Does what is asked.
+    /// Executes a request.
     fn truth(&mut self, request: &Request) -> String;
-    /// How a request of this name is refused.
+    /// The rejection of a request with this name.
     fn refusal(name: &str) -> String;
-    /// As [`Behaviour::refusal`], in these words, where the ERP has words.
+    /// Like [`Behaviour::refusal`], with this message if the system has messages.
     fn refusal_in(name: &str, words: &str) -> String {
         let _ = words;
         Self::refusal(name)
     }
-    /// How a question is answered that finds nothing.
+    /// The response to a lookup that finds nothing.
     fn nothing() -> String;
 }
 
-/// The server. It ends with this value.
+/// The server. It stops when dropped.
 pub struct Scripted<B: Behaviour> {
     address: SocketAddr,
     state: Arc<State<B>>,
@@ -81,7 +81,7 @@ impl<B> State<B> {
 }
 
 impl<B: Behaviour> Scripted<B> {
-    /// An ERP on a free port.
+    /// Starts on a free port.
     pub fn start() -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
         let address = listener.local_addr().expect("it is bound");
@@ -99,22 +99,22 @@ impl<B: Behaviour> Scripted<B> {
         Self { address, state, listening: Some(listening) }
     }
 
-    /// Where it listens.
+    /// Its listen address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// What it does with the next requests of this name.
+    /// Scripts the next requests with this name.
     pub fn script(&self, request: &str, steps: &[Say]) {
         self.state.lock().scripts.entry(request.to_owned()).or_default().extend(steps);
     }
 
-    /// How many requests of this name there were.
+    /// The number of requests with this name.
     pub fn requests(&self, request: &str) -> usize {
         self.state.lock().requests.iter().filter(|seen| *seen == request).count()
     }
 
-    /// Looks at the ERP, or changes it as a person may.
+    /// Reads or changes the fake's state.
     pub fn with<T>(&self, act: impl FnOnce(&mut B) -> T) -> T {
         act(&mut self.state.lock().erp)
     }

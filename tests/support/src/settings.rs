@@ -1,11 +1,10 @@
-//! The settings of the tests' services: what keeps tests independent of each other and of the machine.
+//! Settings that keep tests independent of each other and of the machine.
 
 use std::collections::BTreeMap;
 
 use order_service::config::{Config, Secrets};
 
-/// No fixed port, no demo tenant among the rows, and nothing that moves by itself: no cleaner, no relay. And no 503 only because
-/// the machine is busy.
+/// No fixed port, demo tenant or background work, and no 503 merely because the machine is busy.
 pub const QUIET: [(&str, &str); 5] = [
     ("ORDERS_METRICS_BIND", ""),
     ("ORDERS_DEMO", "off"),
@@ -14,8 +13,8 @@ pub const QUIET: [(&str, &str); 5] = [
     ("ORDERS_POOL_TIMEOUT", "15s"),
 ];
 
-/// The configuration of a service on this database, on a port that the system gives; `settings` come on top, and with them the
-/// secrets of connections.
+/// The configuration for a service on this database and a free port. `settings` override it, and
+/// may include connection secrets.
 pub fn config(database_url: &str, settings: &[(&str, &str)]) -> Config {
     let database_url = &*patient(database_url);
     let mut map =
@@ -28,7 +27,7 @@ pub fn config(database_url: &str, settings: &[(&str, &str)]) -> Config {
     Config { secrets: secrets.collect::<Secrets>(), ..read }
 }
 
-/// The URL of a database with more time to connect: on a busy machine a sign-in takes longer than the service's five seconds.
+/// Extends the connect timeout, which a busy machine can exceed.
 fn patient(database_url: &str) -> String {
     let is_plain = database_url.starts_with("postgres://") && !database_url.contains('?');
     format!("{database_url}{}", if is_plain { "?connect_timeout=25" } else { "" })

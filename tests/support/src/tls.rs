@@ -1,4 +1,4 @@
-//! A certificate of the tests' own: no client trusts it, unless it is told to.
+//! A self-signed certificate, which no client trusts by default.
 
 use std::fs::File;
 use std::io::Write;
@@ -9,16 +9,16 @@ use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
 use tempfile::TempDir;
 
-/// A certificate for this machine, signed by itself, and what a server needs to show it.
+/// A certificate for localhost, with its key.
 pub struct Identity {
     server: Arc<ServerConfig>,
     home: TempDir,
 }
 
 impl Identity {
-    /// A new one.
+    /// Generates one.
     pub fn signed_by_itself() -> Self {
-        // Another part of the process may have chosen a provider already; that one serves as well.
+        // Fails if a provider is already installed, which is just as good.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("an address can be certified");
         let key = PrivateKeyDer::try_from(made.signing_key.serialize_der()).expect("it was made a line ago");
@@ -30,12 +30,12 @@ impl Identity {
         identity
     }
 
-    /// The file of the certificate: who takes it for a root trusts the server.
+    /// The certificate file, to be used as a trusted root.
     pub fn certificate(&self) -> PathBuf {
         self.home.path().join("certificate.pem")
     }
 
-    /// What a server needs.
+    /// The TLS configuration of a server.
     pub fn server(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.server)
     }

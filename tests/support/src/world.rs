@@ -1,8 +1,7 @@
-//! The world of one test: its database, the service running on it, and who calls the service.
+//! The fixture of an integration test: a database, the service running on it, and its clients.
 //!
-//! The service is the `App` that production runs, in this process, on a free port. `on_both_databases!` makes a test
-//! of each body on each database; the service is stopped in order and the database removed when the body ends,
-//! by a panic too.
+//! The service is the production `App`, in this process, on a free port. It is stopped and its
+//! database removed when the test ends, even by a panic.
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -26,21 +25,20 @@ use super::raw::RawConnection;
 use super::settings::config;
 use super::wait::eventually;
 
-/// A test that takes longer hangs, and fails with its name instead of holding up everything. A test that computes for 15 seconds takes
-/// three minutes on a machine with two cores and a load of 20.
+/// Only ends a test that hangs. A busy machine can be ten times slower than an idle one.
 const LIMIT: Duration = Duration::from_mins(15);
 
-/// How long a stopped service may take to end its threads, on a busy machine.
+/// How long a stopped service may take to end its threads.
 const RESTART_LIMIT: Duration = Duration::from_mins(3);
 
-/// The tenant and the client of `World::shop`, and the scopes of its key.
+/// The tenant of [`World::shop`].
 pub const TENANT: &str = "acme";
-/// See [`TENANT`].
+/// The client of [`World::shop`].
 pub const CLIENT: &str = "shop";
-/// See [`TENANT`].
+/// The scopes of [`World::shop`].
 pub const SCOPES: &[&str] = &["orders:write", "orders:read"];
 
-/// Makes two tests of each body: `<name>::sqlite` and `<name>::postgres`.
+/// Generates two tests for each function: `<name>::sqlite` and `<name>::postgres`.
 #[macro_export]
 macro_rules! on_both_databases {
     ($($(#[$attribute:meta])* async fn $name:ident($world:ident: $kind:ty) $body:block)+) => {$(
@@ -64,7 +62,7 @@ macro_rules! on_both_databases {
 }
 pub use on_both_databases;
 
-/// Makes a test of each body that only PostgreSQL can prove, because it takes a rival that holds one row: `<name>::postgres`.
+/// Generates only `<name>::postgres`, for tests that need row locks or several processes.
 #[macro_export]
 macro_rules! on_postgres {
     ($($(#[$attribute:meta])* async fn $name:ident($world:ident: $kind:ty) $body:block)+) => {$(
@@ -83,12 +81,12 @@ macro_rules! on_postgres {
 }
 pub use on_postgres;
 
-/// What a test body is given.
+/// The argument of every test function.
 pub struct World {
     stage: Rc<Stage>,
 }
 
-/// What outlives the test body, so that it can be cleared after a panic.
+/// Outlives the test function, for the cleanup after a panic.
 struct Stage {
     database: Database,
     apps: RefCell<Vec<Running>>,
@@ -102,12 +100,12 @@ struct Running {
     task: JoinHandle<std::io::Result<()>>,
 }
 
-/// Runs a test body in a world of its own, and clears it whatever the outcome.
+/// Runs a test in a new world, and cleans up whatever the outcome.
 pub fn prove<F: Future<Output = ()>>(dialect: Dialect, body: impl FnOnce(World) -> F) {
     prove_within(LIMIT, dialect, body);
 }
 
-/// As [`prove`], for a body that has more to do than others.
+/// Like [`prove`], with another timeout.
 pub fn prove_within<F: Future<Output = ()>>(limit: Duration, dialect: Dialect, body: impl FnOnce(World) -> F) {
     actix_web::rt::System::new().block_on(async {
         let stage = Rc::new(Stage { database: Database::migrated(dialect), apps: RefCell::default() });
@@ -125,40 +123,40 @@ pub fn prove_within<F: Future<Output = ()>>(limit: Duration, dialect: Dialect, b
 }
 
 impl World {
-    /// Which database this is.
+    /// SQLite or PostgreSQL.
     pub fn dialect(&self) -> Dialect {
         self.stage.database.dialect()
     }
 
-    /// The database, for rows and for statements past the service.
+    /// Direct access to the database.
     pub fn database(&self) -> &Database {
         &self.stage.database
     }
 
-    /// How many rows a table has.
+    /// See [`Database::count`].
     pub fn count(&self, table: &str) -> i64 {
         self.database().count(table)
     }
 
-    /// The rows of a query, each an object with the columns as its members.
+    /// See [`Database::rows`].
     pub fn rows(&self, query: &str) -> Vec<Value> {
         self.database().rows(query)
     }
 
-    /// Where the service listens; of several, the one started last.
+    /// The address of the service that was started last.
     pub fn address(&self) -> SocketAddr {
         self.stage.latest(|app| app.address)
     }
 
-    /// Where its metrics are, when the test asked for them by `ORDERS_METRICS_BIND`.
+    /// The address of its metrics, if `ORDERS_METRICS_BIND` is set.
     pub fn metrics_address(&self) -> Option<SocketAddr> {
         self.stage.latest(|app| app.metrics_address)
     }
 
-    /// Stops the service and starts it anew on the same database, with these settings on top of the tests' own.
+    /// Restarts the service on the same database, with these settings.
     pub async fn restart(&self, settings: &[(&str, &str)]) {
         self.stage.stop_all().await;
-        // The threads of the old service let go of a SQLite file a moment after it has said that it ended.
+        // The old service releases its SQLite file shortly after it has stopped.
         let app = eventually(RESTART_LIMIT, "the old service to let go of its file", async || {
             match self.stage.build(settings) {
                 Err(StartError::Open(OpenError::AlreadyServed(_))) => None,
@@ -168,7 +166,7 @@ impl World {
         self.stage.run(app.await).await;
     }
 
-    /// Stops the service, so that a [`World::process`] may serve also a SQLite file.
+    /// Stops the service and waits until its SQLite file is free for [`World::process`].
     pub async fn stop(&self) {
         self.stage.stop_all().await;
         let Some(file) = self.database().url().strip_prefix("sqlite://") else { return };
@@ -177,33 +175,33 @@ impl World {
         lock.unlock().expect("it was just locked");
     }
 
-    /// Starts a further service on the same database, in this process. On SQLite that is refused; see the contract.
+    /// Starts another service on the same database, in this process. PostgreSQL only.
     pub async fn start_another(&self, settings: &[(&str, &str)]) -> SocketAddr {
         self.stage.run(self.stage.build(settings)).await;
         self.address()
     }
 
-    /// Starts the real program on the same database, in a process of its own.
+    /// Starts the real binary on the same database.
     pub fn process(&self, settings: &[(&str, &str)]) -> Process {
         Process::serve(self.database().url(), settings)
     }
 
-    /// The usual client application: may write and read orders of the tenant `acme`.
+    /// The default client, which may write and read the orders of the tenant `acme`.
     pub fn shop(&self) -> Caller {
         self.caller(TENANT, CLIENT, SCOPES)
     }
 
-    /// A client application with a new API key. Tenant and client are made where they are missing.
+    /// A client with a new API key. Creates the tenant and the client if needed.
     pub fn caller(&self, tenant: &str, client: &str, scopes: &[&str]) -> Caller {
         Caller::new(self.address(), Some(issue_api_key(self.database(), tenant, client, scopes)))
     }
 
-    /// Someone without an API key.
+    /// An unauthenticated client.
     pub fn stranger(&self) -> Caller {
         Caller::new(self.address(), None)
     }
 
-    /// A bare connection, for bytes that no HTTP client would send.
+    /// A plain TCP connection to the service.
     pub fn raw(&self) -> RawConnection {
         RawConnection::open(self.address())
     }
@@ -224,7 +222,7 @@ impl Stage {
         };
         let address = running.address;
         self.apps.borrow_mut().push(running);
-        // A server of actix starts its threads when it is first polled: a test that blocks first would wait for ever.
+        // actix starts its workers when first polled, so a test that blocks first would hang.
         Caller::new(address, None).get("/readyz").await.expect(200);
     }
 
@@ -242,7 +240,7 @@ impl Stage {
     }
 }
 
-/// Issues an API key, and returns its only copy.
+/// Creates an API key and returns it.
 pub fn issue_api_key(database: &Database, tenant: &str, client: &str, scopes: &[&str]) -> String {
     let mut db = Db::open(&config(database.url(), &[]).database).expect("the database of the test takes connections");
     api_key::issue(&mut db, tenant, client, scopes).unwrap_or_else(|error| panic!("a key can be issued: {error}"))
