@@ -64,9 +64,9 @@ impl Cluster {
     /// The server that all tests of this process share, started on first use.
     pub fn shared() -> &'static Self {
         static CLUSTER: OnceLock<Cluster> = OnceLock::new();
-        // SCRAM costs the unoptimized libpq 4,096 rounds of SHA-256 for every connection. The other
-        // servers keep it covered.
-        CLUSTER.get_or_init(|| Self::start("--auth=password", &[], None))
+        // SCRAM hashes the password 4,096 times for every connection, a large part of a short
+        // test. The other servers keep it covered.
+        CLUSTER.get_or_init(|| Self::start("--auth=md5", &[], None))
     }
 
     /// A separate server, for a test that breaks it.
