@@ -9,7 +9,7 @@ use std::time::Duration;
 use actix_cors::Cors;
 use actix_web::dev::{Server, ServerHandle};
 use actix_web::middleware::from_fn;
-use actix_web::{HttpResponse, HttpServer, rt, web};
+use actix_web::{HttpResponse, HttpServer, web};
 use futures_util::FutureExt;
 use futures_util::future::try_join;
 use tokio::sync::oneshot;
@@ -28,6 +28,7 @@ use crate::outbox;
 use crate::outbox::{Relay, ToShop};
 use crate::retention::Cleaner;
 use crate::sync::Inbox;
+use crate::worker;
 
 mod background;
 mod relay_alone;
@@ -147,7 +148,9 @@ impl App {
         // A database that stands still must not hold up the end.
         let used_keys = tokio::time::timeout(self.state.config.pool_timeout, write_used_keys(&self.state));
         // In a rolling deploy of a new secret, this process may have refused webhooks after the new one had asked.
-        let _ = tokio::join!(used_keys, self.state.missed.write_all(&self.state.pools.writes));
+        if let (Ok(Err(error)), ()) = tokio::join!(used_keys, self.state.missed.write_all(&self.state.pools.writes)) {
+            log::warn!(error:%; "cannot store when API keys were last used");
+        }
         result
     }
 
@@ -227,34 +230,27 @@ fn mailers(config: &Config) -> Mailers {
 
 /// Once a minute: drops the rate limit state of idle clients, and stores which API keys were used.
 async fn keep_house(state: web::Data<AppState>) {
-    let mut minutes = rt::time::interval(Duration::from_mins(1));
-    loop {
-        minutes.tick().await;
+    let work = async || {
         state.rate_limit.forget_idle();
         state.sign_ins.forget_idle();
-        write_used_keys(&state).await;
-    }
+        write_used_keys(&state).await
+    };
+    worker::every("housekeeping", Duration::from_mins(1), work).await;
 }
 
 /// How often shops are made due whose webhooks were missed.
 const MISSED_TICK: Duration = Duration::from_secs(1);
 
 async fn ask_for_missed(state: web::Data<AppState>) {
-    loop {
-        tokio::time::sleep(MISSED_TICK).await;
-        // Where the database fails, the requests say so.
-        let _ = state.missed.write(&state.pools.writes).await;
-    }
+    worker::every("missed webhooks", MISSED_TICK, async || state.missed.write(&state.pools.writes).await).await;
 }
 
-async fn write_used_keys(state: &AppState) {
+async fn write_used_keys(state: &AppState) -> Result<(), db::DbError> {
     let used = state.used_keys.take();
     if used.is_empty() {
-        return;
+        return Ok(());
     }
-    if let Err(fault) = state.pools.writes.run(move |db| last_use::write(db, &used)).await {
-        log::warn!("the day on which API keys were used is not written down: {fault}");
-    }
+    state.pools.writes.run(move |db| last_use::write(db, &used)).await.map(drop)
 }
 
 /// Open connections of the API. The systemd unit allows enough file descriptors for them.

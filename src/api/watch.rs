@@ -58,12 +58,11 @@ impl Watch {
 
     /// Polls the watched operations until the future is dropped.
     pub async fn run(self, pool: Pool) {
-        let mut ticks = tokio::time::interval(INTERVAL);
-        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        loop {
-            ticks.tick().await;
+        let poll = async || {
             self.poll_once(&pool).await;
-        }
+            Ok::<(), std::convert::Infallible>(())
+        };
+        crate::worker::every("operation watch", INTERVAL, poll).await;
     }
 
     /// Reads the watched operations once, and wakes the clients of those that changed.
