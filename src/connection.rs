@@ -1,5 +1,5 @@
-//! The connection of a tenant to its ERP, its mail server or one of its shops: a row for each, so that it can be changed while
-//! the service runs. It names the variable that holds the secret, and never holds the secret.
+//! A tenant's connections to its ERP, its mail server and its shops. They are rows, so they can
+//! change while the service runs. A row names the variable that holds its secret, never the secret.
 
 use std::time::Duration;
 
@@ -22,37 +22,38 @@ pub use destination::Destination;
 #[derive(Clone, Debug, PartialEq, Eq, Queryable, Selectable)]
 #[diesel(table_name = connections)]
 pub struct Connection {
-    /// The tenant whose connection it is.
+    /// The tenant.
     pub tenant_id: String,
     /// Where its messages go.
     pub destination: Destination,
-    /// Which gateway, such as `webhook`, or which way to send mails, such as `smtp`.
+    /// The connector, such as `webhook` or `smtp`.
     pub kind: String,
-    /// Where the other side is; the kind says whether it needs this.
+    /// The destination's URL, if the kind needs one.
     pub url: Option<String>,
     /// The name of the variable that holds the secret.
     pub secret_name: Option<String>,
-    /// The kind's own settings, a JSON object.
+    /// The connector's options, as a JSON object.
     pub options: String,
-    /// Failures of the connection in a row, whatever the message.
+    /// The circuit breaker's count of consecutive failures.
     pub failures: i32,
-    /// Until when nothing is sent.
+    /// Until when the circuit breaker is open.
     pub paused_until: Option<db::Timestamp>,
-    /// Why, for people.
+    /// Why it is open, for operators.
     pub pause_reason: Option<String>,
-    /// The outcome that caused the pause.
+    /// The outcome that opened it.
     pub pause_outcome: Option<Outcome>,
-    /// Since when no message arrives. A delivery clears this; a change of the settings does not.
+    /// When the outage began. A delivery clears this; new settings do not.
     pub resting_since: Option<db::Timestamp>,
-    /// When a probe last waited in vain. The other side may have stood still until then, with earlier requests in its hands.
+    /// When a probe last timed out. The destination may have been frozen until then, holding
+    /// earlier requests.
     pub stalled_at: Option<db::Timestamp>,
-    /// When the database was last brought back from a copy. The ERP may have orders that the copy lacks.
+    /// When the database was last restored. The ERP may have orders that the backup lacks.
     pub restored_at: Option<db::Timestamp>,
-    /// Until when the shipments and cancelled sales of the ERP are known.
+    /// Up to when the ERP's shipments and cancellations have been fetched.
     pub polled_until: Option<db::Timestamp>,
-    /// Why the last poll of the ERP failed, for people. Messages are sent all the same.
+    /// Why the last poll of the ERP failed, for operators. Delivery is not affected.
     pub poll_fault: Option<String>,
-    /// When it was made or last changed by a person.
+    /// When an operator created or last changed it.
     pub created_at: db::Timestamp,
 }
 
@@ -68,7 +69,7 @@ impl<'a> From<&'a Connection> for connector::Settings<'a> {
     }
 }
 
-/// The connection of the tenant.
+/// The tenant's connection to a destination.
 pub fn find(db: &mut Db, tenant_id: &str, destination: Destination) -> Result<Option<Connection>, DbError> {
     let found = on_db!(db, conn => connections::table
         .find((tenant_id, destination))
@@ -78,7 +79,7 @@ pub fn find(db: &mut Db, tenant_id: &str, destination: Destination) -> Result<Op
     Ok(found?)
 }
 
-/// The connections of the tenant: to the ERP, to the mail server, then to its shops.
+/// The tenant's connections: ERP, mail server, then shops.
 pub fn all(db: &mut Db, tenant_id: &str) -> Result<Vec<Connection>, DbError> {
     let found = on_db!(db, conn => connections::table
         .filter(connections::tenant_id.eq(tenant_id))
@@ -90,16 +91,17 @@ pub fn all(db: &mut Db, tenant_id: &str) -> Result<Vec<Connection>, DbError> {
     Ok(found?)
 }
 
-/// The destinations that people are shown, given [`all`] connections: ERP and mail server, connected or not, and the shops that are told.
+/// The destinations to list, given [`all`] connections: ERP and mail server, connected or not, and
+/// the shops that are notified.
 pub fn shown(all: &[Connection]) -> impl Iterator<Item = Destination> {
     let shops = all.iter().filter(|connection| connection.destination.is_shop() && connection.kind != NO_ERP);
     Destination::CONNECTED.iter().copied().chain(shops.map(|connection| connection.destination))
 }
 
-/// A connection that sends nothing for now: tenant, destination, since when, when it changed last, and why.
+/// An unavailable connection: tenant, destination, start of the outage, last update, and cause.
 pub type Resting = (String, String, Option<db::Timestamp>, db::Timestamp, Option<Outcome>);
 
-/// The connections of all tenants that send nothing for now.
+/// The unavailable connections of all tenants.
 pub fn resting(db: &mut Db) -> Result<Vec<Resting>, DbError> {
     let found = on_db!(db, conn => connections::table
         .filter(connections::paused_until.is_not_null())
@@ -114,7 +116,7 @@ pub fn resting(db: &mut Db) -> Result<Vec<Resting>, DbError> {
     Ok(found?)
 }
 
-/// Locks the connection of `destination`, and returns it with the database's time. Other relays wait until the transaction ends.
+/// Locks the connection that `destination` uses, and returns it with the database time.
 pub fn lock(
     db: &mut Db,
     tenant_id: &str,
@@ -128,13 +130,14 @@ pub fn lock(
     Ok(found?.map(|(connection, now): (Connection, _)| (Connection { destination, ..connection }, now)))
 }
 
-/// When the database was restored from a backup, if that is less than `window` ago. The ERP may have orders that are new here.
+/// When the database was restored, if that was less than `window` ago.
 pub fn restored_within(db: &mut Db, tenant_id: &str, window: Duration) -> Result<Option<db::Timestamp>, DbError> {
     let Some(at) = find(db, tenant_id, Destination::Erp)?.and_then(|erp| erp.restored_at) else { return Ok(None) };
     Ok((db.now()? < at + window).then_some(at))
 }
 
-/// `false` if the kind of the tenant's ERP is `none`. Nobody can change that kind until the caller's transaction ends.
+/// Whether the tenant's ERP kind is not `none`. The kind cannot change until the caller's
+/// transaction ends.
 pub fn has_erp(db: &mut Db, tenant_id: &str) -> Result<bool, DbError> {
     let kind = connections::table.find((tenant_id, Destination::Erp)).select(connections::kind);
     let kind: Option<String> = match db {
@@ -145,7 +148,7 @@ pub fn has_erp(db: &mut Db, tenant_id: &str) -> Result<bool, DbError> {
 }
 
 impl Connection {
-    /// A connection of this kind, without anything else.
+    /// A connection of this kind, without settings.
     #[must_use]
     pub fn new(tenant_id: &str, destination: Destination, kind: &str) -> Connection {
         Connection {
@@ -169,11 +172,15 @@ impl Connection {
     }
 }
 
-/// Replaces the connection in the caller's transaction, with a closed circuit breaker. Returns whether the old connection led elsewhere.
+/// Replaces the connection in the caller's transaction, and closes its circuit breaker. Returns
+/// whether the old connection had a different address.
 pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, DbError> {
-    // Only a transaction that begins with a write keeps its place on SQLite; the clock is asked for after it.
+    // On SQLite a transaction must begin with a write, so the clock is read afterwards.
     let row = connections::table.find((&wanted.tenant_id, wanted.destination));
-    let before: Option<Connection> = on_db!(&mut *db, conn => diesel::delete(row).returning(Connection::as_returning()).get_result(conn).optional())?;
+    let before: Option<Connection> = on_db!(&mut *db, conn => diesel::delete(row)
+        .returning(Connection::as_returning())
+        .get_result(conn)
+        .optional())?;
     let now = db.now()?;
     let same_kind = before.as_ref().filter(|before| before.kind == wanted.kind);
     on_db!(db, conn => diesel::insert_into(connections::table).values((
@@ -194,13 +201,13 @@ pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, DbError> {
     Ok(before.is_some_and(|before| leads_to(&before) != leads_to(wanted)))
 }
 
-/// The database of the ERP that the options name: one address of Odoo may serve several.
+/// The ERP database named in the options. One Odoo URL may serve several.
 fn database(options: &str) -> Option<String> {
     let options: serde_json::Value = serde_json::from_str(options).ok()?;
     options.get("database")?.as_str().map(ToOwned::to_owned)
 }
 
-/// Writes down how the connection does after an attempt: its failures and its pause.
+/// Stores the state of the circuit breaker.
 pub fn save_breaker(db: &mut Db, connection: &Connection, now: db::Timestamp) -> Result<(), DbError> {
     let its_row = (&connection.tenant_id, connection.destination.connection());
     on_db!(db, conn => diesel::update(connections::table.find(its_row))
@@ -217,9 +224,9 @@ pub fn save_breaker(db: &mut Db, connection: &Connection, now: db::Timestamp) ->
     Ok(())
 }
 
-/// Ends the pause of every misconfigured connection. What was wrong may have been a setting, and a process that has just started
-/// has read the settings anew. The count of `failures` begins anew, or each such try would double the next pause.
-pub fn try_misconfigured(db: &mut Db, failures: i32) -> Result<(), DbError> {
+/// Lets every misconfigured connection probe at once. `failures` is reset, or each restart would
+/// double the next delay.
+pub fn resume_misconfigured(db: &mut Db, failures: i32) -> Result<(), DbError> {
     on_db!(db, conn => diesel::update(connections::table
         .filter(connections::pause_outcome.eq(Outcome::Misconfigured))
         .filter(connections::paused_until.gt(Clock.nullable())))
@@ -228,7 +235,7 @@ pub fn try_misconfigured(db: &mut Db, failures: i32) -> Result<(), DbError> {
     Ok(())
 }
 
-/// Logs that the circuit breaker has opened or closed: once, and not at every attempt.
+/// Logs the start and the end of an outage, once each.
 pub fn log_breaker(before: &Connection, after: &Connection) {
     let (tenant_id, destination) = (&after.tenant_id, after.destination.as_str());
     match (before.resting_since, after.resting_since) {

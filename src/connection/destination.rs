@@ -1,5 +1,5 @@
-//! Where a message goes. The ERP, the mail server and each shop have their own connection and circuit breaker. Refunds share those of the
-//! ERP.
+//! Where a message goes. The ERP, the mail server and each shop have their own connection and
+//! circuit breaker. Refunds share those of the ERP.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use diesel::sql_types::Text;
 
 use crate::text_column;
 
-/// How the text of a shop's destination begins. The channel of its orders follows.
+/// The prefix of a shop's destination. The shop's channel follows.
 const SHOP: &str = "shop:";
 
 /// Where a message goes.
@@ -21,8 +21,8 @@ pub enum Destination {
     Erp,
     /// The customer, by e-mail.
     Mail,
-    /// The tenant's ERP, for refunds alone: an ERP that takes no credit notes takes orders all the same. They go by its
-    /// connection.
+    /// The ERP, for refunds only. They have their own queue, so an ERP that denies credit notes
+    /// still gets orders.
     Refunds,
     /// One of the tenant's shops, such as `shop:woocommerce/sk`.
     Shop(ArrayString<{ SHOP.len() + 64 }>),
@@ -31,13 +31,13 @@ pub enum Destination {
 text_column!(Destination);
 
 impl Destination {
-    /// Those that every tenant has.
+    /// The destinations that every tenant has.
     pub const FIXED: &[Destination] = &[Destination::Erp, Destination::Mail, Destination::Refunds];
 
-    /// Those of them that people connect.
+    /// The fixed destinations that an operator connects.
     pub const CONNECTED: &[Destination] = &[Destination::Erp, Destination::Mail];
 
-    /// The shop that sells on this channel. `None`: the channel has more than 64 bytes.
+    /// The shop of this channel. `None` if the channel is longer than 64 bytes.
     #[must_use]
     pub fn shop(channel: &str) -> Option<Destination> {
         Destination::from_text(&format!("{SHOP}{channel}"))
@@ -49,7 +49,7 @@ impl Destination {
         matches!(self, Destination::Shop(_))
     }
 
-    /// The text in the database, in answers and in metrics.
+    /// Its name in the database, in responses and in metrics.
     #[must_use]
     pub fn as_str(&self) -> &str {
         match self {
@@ -60,7 +60,7 @@ impl Destination {
         }
     }
 
-    /// The destination that has this text.
+    /// The destination with this name.
     #[must_use]
     pub fn from_text(text: &str) -> Option<Destination> {
         if text.starts_with(SHOP) {
@@ -69,7 +69,7 @@ impl Destination {
         Destination::FIXED.iter().copied().find(|fixed| fixed.as_str() == text)
     }
 
-    /// The destination whose connection leads there.
+    /// The destination whose connection this one uses.
     #[must_use]
     pub fn connection(self) -> Destination {
         if self == Destination::Refunds { Destination::Erp } else { self }

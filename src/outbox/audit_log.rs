@@ -11,15 +11,15 @@ use crate::on_db;
 pub struct Entry<'a> {
     /// The tenant.
     pub tenant_id: &'a str,
-    /// The operation of the decision, or another name that no decision had before.
+    /// The decision's operation id, or another unique id.
     pub decision_id: &'a str,
-    /// The operation that is decided about.
+    /// The operation that the decision is about.
     pub target: &'a str,
-    /// The client, or the part of this program.
+    /// The client, or the component of this service.
     pub who: &'a str,
-    /// What was decided, in a word.
+    /// The decision, as one word.
     pub decision: &'static str,
-    /// Under which name the ERP has the order, where somebody found it there.
+    /// The ERP's number for the order, if it was found there.
     pub erp_reference: Option<&'a str>,
     /// Why.
     pub reason: Option<&'a str>,
@@ -29,7 +29,7 @@ pub struct Entry<'a> {
     pub now: db::Timestamp,
 }
 
-/// Writes a decision down, inside the transaction that carries it out.
+/// Records a decision in the transaction that applies it.
 pub fn write_down(db: &mut Db, entry: &Entry<'_>) -> Result<(), DbError> {
     let row = (
         interventions::tenant_id.eq(entry.tenant_id),
@@ -46,27 +46,27 @@ pub fn write_down(db: &mut Db, entry: &Entry<'_>) -> Result<(), DbError> {
     Ok(())
 }
 
-/// A decision as it was written down.
+/// A recorded decision.
 #[derive(Clone, Debug, PartialEq, Eq, Queryable, Selectable)]
 #[diesel(table_name = interventions)]
 pub struct Decision {
-    /// The operation of the decision itself, or another name where the command line decided.
+    /// The decision's operation id, or another unique id if it was made with the CLI.
     #[diesel(column_name = operation_id)]
     pub decision_id: String,
     /// Who decided.
     pub client_id: String,
-    /// What, in a word: `retry`, `delivered`, `abandoned`, `hand over`.
+    /// The decision, such as `retry`, `delivered`, `abandoned` or `hand over`.
     pub decision: String,
-    /// Under which name the ERP has the order, where somebody found it there.
+    /// The ERP's number for the order, if it was found there.
     pub erp_reference: Option<String>,
-    /// Why, where somebody said it.
+    /// The reason, if one was given.
     pub reason: Option<String>,
     /// When.
     #[diesel(column_name = created_at)]
     pub at: db::Timestamp,
 }
 
-/// What was decided about these operations, the oldest first, each with the operation that it is about.
+/// The decisions about these operations, oldest first, each with its target's id.
 pub fn about(db: &mut Db, tenant_id: &str, operation_ids: &[String]) -> Result<Vec<(String, Decision)>, DbError> {
     let decisions = on_db!(db, conn => interventions::table
         .filter(interventions::tenant_id.eq(tenant_id))

@@ -20,7 +20,7 @@ const LOCK_WAIT: Duration = Duration::from_secs(5);
 /// Lets misconfigured connections probe at once, and makes denied refunds due. A restart may have
 /// fixed a secret.
 pub(super) fn resume_misconfigured(db: &mut Db) -> Result<(), DbError> {
-    connection::try_misconfigured(db, THRESHOLD)?;
+    connection::resume_misconfigured(db, THRESHOLD)?;
     let now = db.now()?;
     on_db!(db, conn => diesel::update(outbox::table
         .filter(outbox::destination.eq(Destination::Refunds))

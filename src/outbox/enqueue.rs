@@ -1,4 +1,5 @@
-//! A command enqueues its messages in the same transaction as its other rows: if the command rolls back, nothing is sent.
+//! Writes and withdraws messages, always in the transaction of the command that causes it. If the
+//! command rolls back, nothing is sent.
 
 use std::fmt::Write as _;
 
@@ -24,27 +25,27 @@ use crate::tx::Tx;
 /// The command that causes a message.
 #[derive(Clone, Copy, Debug)]
 pub struct Cause<'a> {
-    /// The tenant whose message it is.
+    /// The tenant.
     pub tenant_id: &'a str,
-    /// The operation that goes on with it. An operation has at most one message of a kind.
+    /// The operation that the message completes. It has at most one message of each kind.
     pub operation_id: &'a str,
-    /// The W3C trace that the delivery belongs to.
+    /// The W3C trace id that the delivery continues.
     pub trace_id: &'a str,
     /// When the key was claimed.
     pub now: db::Timestamp,
-    /// `false` only after `erp set --kind none`: then no message is written for the ERP.
+    /// `false` only after `erp set --kind none`. No message is then written for the ERP.
     pub has_erp: bool,
 }
 
-/// The cause of the messages that a command leaves.
+/// The cause of the messages that this command writes.
 #[must_use]
 pub fn cause<'a>(tx: &Tx<'a>) -> Cause<'a> {
     let RequestContext { tenant_id, operation_id, trace_id, .. } = tx.call;
     Cause { tenant_id, operation_id, trace_id, now: tx.now, has_erp: tx.has_erp }
 }
 
-/// Enqueues a message for the ERP about an order, behind those that wait already. `content` are the members that it adds. `false`, and
-/// nothing is written, where no ERP is to hear of the order.
+/// Enqueues a message to the ERP behind the order's earlier ones. `content` adds fields to the
+/// payload. Returns `false` and writes nothing if no ERP gets this order.
 pub fn enqueue_notice(
     db: &mut Db,
     cause: Cause<'_>,
@@ -60,14 +61,14 @@ pub fn enqueue_notice(
     Ok(is_wanted)
 }
 
-/// Whether the ERP gets messages about this order. It does not if its kind is `none`, or was `none` when the order came: such an order is
-/// `accepted`, and has no open hand-over.
+/// Whether the ERP gets messages about this order. It does not if its kind is `none`, or was when
+/// the order arrived: such an order stays `accepted` without a pending export.
 fn goes_to_erp(db: &mut Db, cause: Cause<'_>, order: &OrderRow) -> Result<bool, DbError> {
     Ok(cause.has_erp && (order.status != Status::Accepted || has_open_hand_over(db, cause.tenant_id, &order.order_id)?))
 }
 
-/// Enqueues a refund for the ERP. It waits until the ERP has the order. `false`, and nothing is written, where no ERP has the order or
-/// will get it.
+/// Enqueues a refund, which waits until the ERP has the order. Returns `false` and writes nothing
+/// if no ERP has the order or will get it.
 pub fn enqueue_refund(
     db: &mut Db,
     cause: Cause<'_>,
@@ -76,7 +77,7 @@ pub fn enqueue_refund(
     earlier: &Json,
 ) -> Result<bool, DbError> {
     let is_over = order.status == Status::Cancelled || order.status == Status::Rejected && !order.is_refused();
-    if is_over && !was_taken(db, cause.tenant_id, order)? {
+    if is_over && !was_exported(db, cause.tenant_id, order)? {
         return Ok(false);
     }
     let whole = rows::whole(db, cause.tenant_id, order)?.to_json();
@@ -89,8 +90,8 @@ pub fn enqueue_refund(
     )
 }
 
-/// Whether the ERP has taken an order that is over by now.
-fn was_taken(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<bool, DbError> {
+/// Whether an order that has since been cancelled or rejected ever reached the ERP.
+fn was_exported(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<bool, DbError> {
     if order.erp_reference.is_some() {
         return Ok(true);
     }
@@ -105,7 +106,7 @@ fn was_taken(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<bool, DbE
     Ok(found?.is_some())
 }
 
-/// Whether a hand-over of the order is under way, waits, or is with a person.
+/// Whether an export of the order is waiting, in flight, or a dead letter.
 pub fn has_open_hand_over(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<bool, DbError> {
     let found = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
@@ -118,7 +119,7 @@ pub fn has_open_hand_over(db: &mut Db, tenant_id: &str, order_id: &str) -> Resul
     Ok(found?.is_some())
 }
 
-/// Enqueues a mail to the customer of an order, behind those that wait already, and returns the message's id.
+/// Enqueues a mail to the order's customer behind the earlier ones. Returns the message id.
 pub fn enqueue_mail(db: &mut Db, cause: Cause<'_>, order: &OrderRow, mail: &Json) -> Result<String, DbError> {
     append(
         db,
@@ -129,8 +130,8 @@ pub fn enqueue_mail(db: &mut Db, cause: Cause<'_>, order: &OrderRow, mail: &Json
     )
 }
 
-/// Enqueues a message for the shop that sold the order. Returns `false` and writes nothing if that shop has no connection (it
-/// can poll), or has given the order's id to another customer.
+/// Enqueues a notification to the shop that sold the order. Returns `false` and writes nothing if
+/// the shop has no connection, or has reused the order's id for another order.
 pub fn tell_shop(
     db: &mut Db,
     cause: Cause<'_>,
@@ -150,8 +151,8 @@ pub fn tell_shop(
     Ok(true)
 }
 
-/// Enqueues the hand-over of an order. A hand-over always takes the first position, so a waiting payment also follows a replacement.
-/// Returns `false` and writes nothing if the tenant has no ERP.
+/// Enqueues the export of an order. An export always takes the first position, so a waiting payment
+/// also follows a replacement. Returns `false` and writes nothing if the tenant has no ERP.
 pub fn enqueue_order(
     db: &mut Db,
     cause: Cause<'_>,
@@ -191,9 +192,8 @@ struct NewMessage {
     trace_id: String,
 }
 
-/// Writes a message, inside the caller's transaction, and returns its id. It is due at once. Its payload is written once, so
-/// that every attempt sends the same bytes. `position` is its place among the messages of its order and destination, which are
-/// delivered in this order.
+/// Inserts a message that is due at once, and returns its id. The payload is rendered here, so
+/// every attempt sends the same bytes. `position` orders the messages of one order and destination.
 fn append(
     db: &mut Db,
     cause: Cause<'_>,
@@ -221,7 +221,7 @@ fn append(
     Ok(message_id)
 }
 
-/// A new id of a message: time-ordered (UUID version 7, RFC 9562).
+/// A time-ordered id (UUID version 7, RFC 9562).
 fn new_message_id() -> String {
     format!("msg_{}", uuid::Uuid::now_v7().simple())
 }
@@ -239,18 +239,19 @@ pub fn payload(
     let occurred_at = db::rfc3339(occurred_at);
     let mut text =
         format!(r#"{{"type":{kind},"reference":{reference},"orderId":{order_id},"occurredAt":"{occurred_at}""#);
-    for (name, member) in content {
-        write!(text, r#","{name}":{member}"#).expect("a text can always grow");
+    for (name, value) in content {
+        write!(text, r#","{name}":{value}"#).expect("writing to a String cannot fail");
     }
     text + "}"
 }
 
-/// Withdraws the hand-over of an order that the ERP surely does not have. Returns the operation that it belonged to; `None`
-/// when there is no such hand-over, or the ERP may have it. The order's row must be locked.
+/// Withdraws the export of an order that the ERP certainly does not have, and returns its operation
+/// id. Returns `None` if there is no open export, or the ERP may have it. The order's row must be
+/// locked.
 pub fn withdraw_hand_over(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<String>, DbError> {
     let open = [State::Waiting, State::DeadLetter];
     let hand_overs = Kind::hand_overs();
-    // A relay may want to lease this row at the same moment. The first of the two that changes the row wins.
+    // A relay may be leasing this row at the same moment. Whichever updates it first wins.
     let operation_ids: Vec<String> = on_db!(db, conn => diesel::update(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(order_id))
@@ -263,8 +264,8 @@ pub fn withdraw_hand_over(db: &mut Db, tenant_id: &str, order_id: &str) -> Resul
     Ok(operation_ids.into_iter().next())
 }
 
-/// Withdraws whatever else the ERP is still to be told of an order that it does not have and will not get. Returns the
-/// operations of these messages and the text of each one's kind. The order's row must be locked.
+/// Withdraws the remaining ERP messages of an order that the ERP will never get. Returns the
+/// operation id and the kind of each. The order's row must be locked.
 pub fn withdraw_rest(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<(String, String)>, DbError> {
     let open = [State::Waiting, State::DeadLetter];
     let rows = on_db!(db, conn => diesel::update(outbox::table
@@ -278,7 +279,8 @@ pub fn withdraw_rest(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec
     Ok(rows?)
 }
 
-/// Withdraws the refunds of an order that the ERP will not get: nobody there has to hear of them. The order's row must be locked.
+/// Withdraws the refunds of an order that the ERP will never get, and completes their operations.
+/// The order's row must be locked.
 pub fn withdraw_refunds(
     db: &mut Db,
     (tenant_id, order_id): (&str, &str),
@@ -296,8 +298,9 @@ pub fn withdraw_refunds(
     operation::update(db, (tenant_id, &operation_ids), (operation::Status::Succeeded, None), retention, now)
 }
 
-/// Moves the messages of an order to the ERP from one state to another, and returns their operations: those that wait are held back
-/// when the ERP refuses the order, and wait again when another hand-over follows. The order's row must be locked.
+/// Moves an order's ERP messages from one state to another, and returns their operation ids. They
+/// are held back when the ERP rejects the order, and released by its next export. The order's row
+/// must be locked.
 pub fn move_all(
     db: &mut Db,
     (tenant_id, order_id): (&str, &str),
@@ -315,7 +318,7 @@ pub fn move_all(
     Ok(operation_ids?)
 }
 
-/// How many messages wait for a connection.
+/// The number of waiting messages in a queue.
 pub fn waiting(db: &mut Db, tenant_id: &str, destination: Destination) -> Result<i64, DbError> {
     let waiting = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
@@ -326,20 +329,20 @@ pub fn waiting(db: &mut Db, tenant_id: &str, destination: Destination) -> Result
     Ok(waiting?)
 }
 
-/// The messages of a tenant to one destination that are not delivered yet.
+/// The pending messages of one queue.
 #[derive(Debug, Queryable)]
 pub struct Backlog {
     /// The tenant.
     pub tenant_id: String,
-    /// The text of its destination: a newer version of the program may know more of them.
+    /// The destination, as text because a newer version may know more of them.
     pub destination: String,
-    /// How many messages wait or are under way.
+    /// How many messages are waiting or in flight.
     pub messages: i64,
-    /// When the oldest of them was written.
+    /// When the oldest one was enqueued.
     pub oldest: Option<db::Timestamp>,
 }
 
-/// The backlog of every tenant and destination. It reads only messages that are not delivered, by the index `outbox_by_due`.
+/// The backlog of every queue. Reads only pending messages, through the index `outbox_by_due`.
 pub fn backlog(db: &mut Db) -> Result<Vec<Backlog>, DbError> {
     let found = on_db!(db, conn => outbox::table
         .filter(sql::<Bool>(PENDING))
@@ -349,8 +352,8 @@ pub fn backlog(db: &mut Db) -> Result<Vec<Backlog>, DbError> {
     Ok(found?)
 }
 
-/// Enqueues a copy of a finished message, with a new id, for another operation. It counts as one that may have
-/// arrived, so that it is looked for first. The row of its order must be locked.
+/// Enqueues a copy of a finished message for another operation. The copy starts with an unknown
+/// outcome, so it is looked up before it is sent. The order's row must be locked.
 pub fn repeat(db: &mut Db, cause: Cause<'_>, message_id: &str) -> Result<(), DbError> {
     let (kind, destination, order_id, position, payload): (Kind, Destination, String, i64, String) = on_db!(&mut *db, conn => outbox::table
         .find((cause.tenant_id, message_id))
@@ -374,8 +377,8 @@ pub fn repeat(db: &mut Db, cause: Cause<'_>, message_id: &str) -> Result<(), DbE
     db.insert(outbox::table, row)
 }
 
-/// Deletes the messages of forgotten operations in the caller's transaction, because a reused key gets the same operation id. An open
-/// message stays, without an operation. Only older versions of the program left such messages.
+/// Deletes the messages of expired operations, because a reused key gets the same operation id. A
+/// message that is still open is detached instead, so that it cannot be lost.
 pub fn forget(db: &mut Db, tenant_id: &str, operation_ids: &[String]) -> Result<(), DbError> {
     let open = State::open();
     on_db!(&mut *db, conn => diesel::update(outbox::table

@@ -1,8 +1,8 @@
-//! The ordering of an order's messages. Those to one destination are delivered one after the other, by their position. A relay postpones
-//! a message that has to wait for an earlier one; the transaction that ends a message makes the next one due.
+//! The messages of one order to one destination are delivered in sequence, by position. A relay
+//! postpones a blocked message, and the transaction that finishes its predecessor makes it due.
 //!
-//! Only [`next`] decides which message may be sent. Postponing just saves time: a postponed message becomes due again by itself, even if
-//! an older version of the program ended the message before it.
+//! Only [`next`] decides what may be sent. Postponing is an optimisation: a postponed message
+//! becomes due again by itself.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::erp::{self, Notice};
 use crate::on_db;
 use crate::order::Status;
 
-/// After this time a postponed message is due again by itself.
+/// How long a blocked message is postponed.
 pub(super) const POSTPONED_FOR: Duration = Duration::from_mins(5);
 
 /// A message that is not final.
@@ -28,21 +28,22 @@ pub(super) const POSTPONED_FOR: Duration = Duration::from_mins(5);
 struct OpenMessage {
     order_id: String,
     message_id: String,
-    /// As text: a newer version of the program may have kinds of its own, and only that version can deliver them.
+    /// As text, because a kind that only a newer version knows still blocks later messages.
     kind: String,
     state: State,
     last_outcome: Option<Outcome>,
 }
 
 impl OpenMessage {
-    /// Money that the ERP has refused waits for a person. The ERP surely lacks it, so it holds up nothing.
-    fn is_refused_money(&self) -> bool {
+    /// A rejected payment or refund needs an operator, but blocks nothing: the ERP certainly does
+    /// not have it.
+    fn is_rejected_money(&self) -> bool {
         matches!(Notice::from_text(&self.kind), Some(Notice::PaymentReceived | Notice::RefundCreated))
             && (self.state, self.last_outcome) == (State::DeadLetter, Some(Outcome::Refused))
     }
 }
 
-/// The messages of these orders to this destination that may be sent now.
+/// The ids of the messages of these orders that may be sent to this destination now.
 pub(super) fn next(
     db: &mut Db,
     (tenant_id, destination): (&str, Destination),
@@ -50,8 +51,8 @@ pub(super) fn next(
 ) -> Result<Vec<String>, DbError> {
     let mut open = open_messages(db, (tenant_id, destination), order_ids)?;
     if destination == Destination::Refunds && !open.is_empty() {
-        let (going, busy) = (going_on(db, tenant_id, order_ids)?, under_way(db, tenant_id, order_ids)?);
-        open.retain(|message| going.contains(&message.order_id) && !busy.contains(&message.order_id));
+        let (active, busy) = (active_orders(db, tenant_id, order_ids)?, busy_orders(db, tenant_id, order_ids)?);
+        open.retain(|message| active.contains(&message.order_id) && !busy.contains(&message.order_id));
     }
     let cancels_pass =
         by_order(&open).any(|order| cancel_behind_payments(order).is_some()) && cancels_beside_payments(db, tenant_id)?;
@@ -64,7 +65,7 @@ fn cancels_beside_payments(db: &mut Db, tenant_id: &str) -> Result<bool, DbError
     Ok(erp::drivers().iter().any(|driver| driver.name() == connection.kind && driver.cancels_beside_payments()))
 }
 
-/// The messages of these orders that have a place in the line: order after order, each by its position.
+/// The open messages of these orders, sorted by order and position.
 fn open_messages(
     db: &mut Db,
     (tenant_id, destination): (&str, Destination),
@@ -79,27 +80,27 @@ fn open_messages(
         .order((outbox::order_id, outbox::position, outbox::message_id))
         .select(OpenMessage::as_select()))
         .load(conn))?;
-    Ok(found.into_iter().filter(|message| !message.is_refused_money()).collect())
+    Ok(found.into_iter().filter(|message| !message.is_rejected_money()).collect())
 }
 
 fn by_order(open: &[OpenMessage]) -> impl Iterator<Item = &[OpenMessage]> {
     open.chunk_by(|one, other| one.order_id == other.order_id)
 }
 
-/// Those of these orders about which something else is on its way to the ERP: the order itself, or a payment. An ERP may refuse to
-/// give back what it has not got. A payment that waits for a person holds up no refund.
-fn under_way(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec<String>, DbError> {
+/// The orders whose export or payment is still open. An ERP may reject a refund of money that it
+/// has not received. A payment that needs an operator does not block a refund.
+fn busy_orders(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec<String>, DbError> {
     let open = open_messages(db, (tenant_id, Destination::Erp), order_ids)?;
     let first = by_order(&open).filter_map(<[OpenMessage]>::first);
-    Ok(first.filter(|first| !is_doubtful_payment(first)).map(|first| first.order_id.clone()).collect())
+    Ok(first.filter(|first| !is_parked_payment(first)).map(|first| first.order_id.clone()).collect())
 }
 
-fn is_doubtful_payment(message: &OpenMessage) -> bool {
+fn is_parked_payment(message: &OpenMessage) -> bool {
     message.kind == Notice::PaymentReceived.as_str() && message.state == State::DeadLetter
 }
 
-/// Those of these orders that the ERP has neither refused nor been asked to cancel. A refund of any other waits.
-fn going_on(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec<String>, DbError> {
+/// The orders that are neither rejected nor being cancelled. Refunds of the others wait.
+fn active_orders(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec<String>, DbError> {
     let found = on_db!(db, conn => PlannedAnew(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(orders::order_id.eq_any(order_ids))
@@ -124,8 +125,8 @@ pub(super) fn postpone(
     Ok(())
 }
 
-/// Makes the next message of each order due, after another one became final or a dead letter. The rows of the orders must be locked.
-/// Also one that was tried before: it may have been postponed since, and one early attempt does no harm.
+/// Makes the next message of each order due, after another one became final or a dead letter. This
+/// may cut a backoff short, which is harmless. The orders' rows must be locked.
 pub fn make_next_due(
     db: &mut Db,
     (tenant_id, destination): (&str, Destination),
@@ -149,23 +150,23 @@ pub fn make_next_due(
     Ok(())
 }
 
-/// The messages of one order that may be sent: the first one, even if it is under way or a dead letter. Only a cancel overtakes, and only
-/// payments: the ERP must not send goods because of a doubt about money. Without `cancels_pass`, the first payment must wait for a person.
-/// One that is under way goes on, also where a person has put refused money back before it: else nobody would take over its lease.
+/// The messages of one order that may be sent: the first open one, and any that is already leased,
+/// so that its lease can be taken over. Only a cancellation overtakes, and only payments, because
+/// uncertainty about money must not let goods ship. Unless `cancels_pass`, it does so only when the
+/// first payment needs an operator.
 fn deliverable(order: &[OpenMessage], cancels_pass: bool) -> impl Iterator<Item = &OpenMessage> {
-    let cancel =
-        cancel_behind_payments(order).filter(|_| cancels_pass || order.first().is_some_and(is_doubtful_payment));
+    let cancel = cancel_behind_payments(order).filter(|_| cancels_pass || order.first().is_some_and(is_parked_payment));
     let leased = order.iter().filter(|message| message.state == State::Leased);
     order.first().into_iter().chain(cancel).chain(leased)
 }
 
-/// The cancel of an order, if payments stand before it, and nothing else.
+/// The order's cancellation, if only payments precede it.
 fn cancel_behind_payments(order: &[OpenMessage]) -> Option<&OpenMessage> {
     let payments = order.iter().take_while(|message| message.kind == Notice::PaymentReceived.as_str()).count();
     order.get(payments).filter(|message| payments > 0 && message.kind == Notice::OrderCancelled.as_str())
 }
 
-/// The size of the messages about an order's refunds, in any state.
+/// The total payload size of an order's refund messages, in bytes.
 pub fn bytes_of_refunds(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<i64, DbError> {
     let sizes = outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))

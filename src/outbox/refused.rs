@@ -1,7 +1,10 @@
-//! What becomes of an order that the ERP refused. It stays `rejected` until somebody decides: it is handed over again, as it stands or
-//! corrected, or it is closed. The refused operation is final, so a new hand-over belongs to the operation of the command that decided.
+//! Orders that the ERP rejected. Such an order stays `rejected` until it is exported again,
+//! corrected or not, or closed. Its operation is final, so a new export belongs to the command that
+//! caused it.
 
-use super::{State, cause, enqueue, ordering};
+use super::enqueue::{self, cause};
+use super::message::State;
+use super::ordering;
 use crate::connection::Destination;
 use crate::db::DbError;
 use crate::erp::Notice;
@@ -11,7 +14,8 @@ use crate::order::rows::{self, Change, NewOrder, OrderRow};
 use crate::order::{Order, Status};
 use crate::tx::Tx;
 
-/// Hands `order` over in the place of the refused one, whose row is locked. `false` where the tenant has no ERP any more.
+/// Exports `order` in place of the rejected one, whose row is locked. Returns `false` if the tenant
+/// no longer has an ERP.
 pub fn hand_over(tx: &mut Tx<'_>, refused: &OrderRow, order: &Order) -> Result<bool, DbError> {
     release_held_back(tx, refused)?;
     let RequestContext { tenant_id, client_id, operation_id, .. } = tx.call;
@@ -20,7 +24,7 @@ pub fn hand_over(tx: &mut Tx<'_>, refused: &OrderRow, order: &Order) -> Result<b
     enqueue::enqueue_order(tx.db, cause(tx), Notice::OrderReplaced, &refused.order_id, order)
 }
 
-/// A person has seen that the ERP has the order all the same, under this name.
+/// Confirms the order, because an operator found it in the ERP after all.
 pub fn confirm(tx: &mut Tx<'_>, refused: &OrderRow, erp_reference: Option<&str>) -> Result<(), DbError> {
     release_held_back(tx, refused)?;
     let change = Change { status: Some(Status::Confirmed), erp_reference, ..Change::default() };
@@ -30,14 +34,15 @@ pub fn confirm(tx: &mut Tx<'_>, refused: &OrderRow, erp_reference: Option<&str>)
     Destination::Erp.sharing().into_iter().try_for_each(wake)
 }
 
-/// A person has decided that the order stays `rejected`.
+/// Closes the order, which stays `rejected`.
 pub fn give_up(tx: &mut Tx<'_>, refused: &OrderRow) -> Result<(), DbError> {
     enqueue::withdraw_refunds(tx.db, (&tx.call.tenant_id, &refused.order_id), tx.call.retention, tx.now)?;
     let change = Change { given_up_at: Some(Some(tx.now)), ..Change::default() };
     rows::change(tx.db, &tx.call.tenant_id, refused, &change, tx.now)
 }
 
-/// Requeues the messages that became dead letters when the ERP refused their order, and a shop's payment that came later.
+/// Requeues the messages that were held back by the rejection, and any shop payment that arrived
+/// since.
 fn release_held_back(tx: &mut Tx<'_>, refused: &OrderRow) -> Result<(), DbError> {
     let tenant_id = tx.call.tenant_id.as_str();
     crate::shop::delivery::let_payment_follow(tx.db, tenant_id, refused, tx.now)?;

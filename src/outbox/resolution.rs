@@ -1,11 +1,12 @@
-//! Manual resolution: a person decides about an operation that waits for one. Find and lock it, decide about its message or its refused
-//! order, and write into the audit log who decided what, when and why.
+//! An operator's decision about a dead letter or a rejected order: lock the target, apply the
+//! decision, and record it in the audit log.
 
 use diesel::prelude::*;
 
 use super::audit_log::{self, Entry};
+use super::message::{Kind, State};
+use super::refused;
 use super::transition::{self, Transition};
-use super::{Kind, State, refused};
 use crate::connection::Destination;
 use crate::db::schema::{operations, outbox};
 use crate::db::{self, Db, DbError};
@@ -19,10 +20,10 @@ use crate::tx::Tx;
 /// The path parameter that names the target.
 pub const OPERATION_ID: &str = "operationId";
 
-/// The member of the answer that names the target; `operationId` is the decision's own operation.
+/// The response field that names the target. `operationId` is the decision's own operation.
 pub const TARGET_MEMBER: &str = "targetOperationId";
 
-/// An operation that waits for a person, with its order locked.
+/// An operation that needs attention, with its order locked.
 #[derive(Clone, Debug)]
 pub struct Target {
     operation_id: String,
@@ -31,11 +32,12 @@ pub struct Target {
     pub message: Undelivered,
     /// Since when the operation has its status.
     pub since: db::Timestamp,
-    /// Whether the ERP refused the order. The operation is final then, and what is decided is what becomes of the order.
+    /// Whether the ERP rejected the order. The operation is then final, and the decision is about
+    /// the order.
     is_refused: bool,
 }
 
-/// Finds an operation that is unresolved or whose order the ERP refused, and locks the order.
+/// Finds an operation that is unresolved or whose order was rejected, and locks the order.
 ///
 /// # Errors
 /// `OperationNotFound` or `OperationNotUnresolved`, or a [`DbError`].
@@ -58,12 +60,12 @@ pub fn lock_undecided(tx: &mut Tx<'_>, operation_id: &str) -> Result<Target, Com
         return Err(Problem { links, ..Problem::new(Code::OperationNotUnresolved, detail) }.into());
     };
     let message = undelivered(tx.db, &tx.call.tenant_id, operation_id)?;
-    let no_message = || DbError::Bug(format!("nothing of the operation {operation_id} waits for a person"));
+    let no_message = || DbError::Bug(format!("operation {operation_id} has no undelivered message"));
     let message = message.ok_or_else(no_message)?;
     Ok(Target { operation_id: operation_id.to_owned(), order, message, since, is_refused })
 }
 
-/// How far an operation is, since when, and the order that it is about.
+/// An operation's status, the time of its last change, and its order id.
 fn read(tx: &mut Tx<'_>, operation_id: &str) -> Result<Option<(Status, db::Timestamp, Option<String>)>, DbError> {
     let found = on_db!(&mut *tx.db, conn => operations::table
         .find((&tx.call.tenant_id, operation_id))
@@ -73,25 +75,25 @@ fn read(tx: &mut Tx<'_>, operation_id: &str) -> Result<Option<(Status, db::Times
     Ok(found?)
 }
 
-/// What a person decides about a message that waits for a person.
+/// An operator's decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision<'a> {
-    /// Try again, with a new budget. Where nobody can look whether it arrived, it is sent again all the same.
+    /// Retry with a new budget. A message that cannot be looked up is resent regardless.
     Retry,
-    /// A person has seen that the other side has it; an order has this name at the ERP.
+    /// The destination has the message, under this ERP number if it is an order.
     Delivered(Option<&'a str>),
-    /// It is given up.
+    /// Give the message up.
     Abandoned,
 }
 
 impl Target {
-    /// The order, if the ERP refused it. A retry hands it over by a new message.
+    /// The order, if the ERP rejected it. A retry then exports it with a new message.
     #[must_use]
     pub fn refused_order(&self) -> Option<&OrderRow> {
         self.is_refused.then_some(&self.order)
     }
 
-    /// Carries the decision out, and writes it down with its reason. Returns the answer: the target, and how it stands now.
+    /// Applies the decision and records it. The output names the target and its new status.
     pub fn decide(
         self,
         tx: &mut Tx<'_>,
@@ -132,7 +134,7 @@ impl Target {
         })
     }
 
-    /// Ends the operation, or lets it go on.
+    /// Finishes or resumes the operation, and returns its new status.
     fn decide_message(&self, tx: &mut Tx<'_>, decision: Decision<'_>) -> Result<Status, DbError> {
         let call = tx.call;
         let (status, state, erp_reference) = match decision {
@@ -156,7 +158,8 @@ impl Target {
         Ok(status)
     }
 
-    /// Decides what becomes of the refused order. Says how things stand, and whether the operation of the decision goes on.
+    /// Applies the decision to a rejected order. Returns the status, and whether a new export was
+    /// enqueued.
     fn decide_order(&self, tx: &mut Tx<'_>, decision: Decision<'_>) -> Result<(Status, bool), DbError> {
         match decision {
             Decision::Retry => {
@@ -171,18 +174,18 @@ impl Target {
     }
 }
 
-/// A message that is a dead letter or was refused.
+/// A dead letter, or a rejected message.
 #[derive(Clone, Debug, Queryable, Selectable)]
 #[diesel(table_name = outbox)]
 pub struct Undelivered {
-    /// Its name.
+    /// The message id.
     pub message_id: String,
-    /// What it tells.
+    /// What it announces.
     pub kind: Kind,
     destination: Destination,
 }
 
-/// The undelivered message of an operation. It stands still while the row of its order is locked.
+/// The operation's undelivered message. It cannot change while its order is locked.
 fn undelivered(db: &mut Db, tenant_id: &str, operation_id: &str) -> Result<Option<Undelivered>, DbError> {
     let found = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
@@ -194,7 +197,8 @@ fn undelivered(db: &mut Db, tenant_id: &str, operation_id: &str) -> Result<Optio
     Ok(found?)
 }
 
-/// Applies a person's decision to a dead letter. A retry gets a new budget, and may be sent without a look-up or to a different ERP.
+/// Sets the state of a dead letter. A retry gets a new budget, and permission to be sent without a
+/// lookup or to a new address.
 fn move_message(
     db: &mut Db,
     (tenant_id, message_id): (&str, &str),

@@ -1,12 +1,13 @@
-//! Updates the order and the operation after an attempt, or after a person's decision about a dead letter. A hand-over makes its order
-//! `confirmed` or `rejected`; a cancel makes the order `cancelled`, or `confirmed` again. Messages to customers and shops change no
-//! order.
+//! Updates the order and the operation when a message changes state, after an attempt or an
+//! operator's decision. An export makes its order `confirmed` or `rejected`. A cancellation makes
+//! it `cancelled`, or `confirmed` again. Mails and shop notifications change no order.
 
 use diesel::dsl::case_when;
 use diesel::prelude::*;
 use diesel::sql_types::{Nullable, Text};
 
-use super::{Kind, State, enqueue, ordering};
+use super::message::{Kind, State};
+use super::{enqueue, ordering};
 use crate::connection::Destination;
 use crate::db::schema::orders;
 use crate::db::{self, Db, DbError};
@@ -18,7 +19,7 @@ use crate::order::{self, names};
 use crate::problem::Code;
 use crate::{message, on_db};
 
-/// A message that has a new state, and what the message is about.
+/// A message with a new state.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Transition<'a> {
     pub(super) tenant_id: &'a str,
@@ -27,17 +28,17 @@ pub(super) struct Transition<'a> {
     /// The operation that the message belongs to.
     pub(super) operation_id: &'a str,
     pub(super) message_id: &'a str,
-    /// What it was to tell.
+    /// What the message announces.
     pub(super) kind: Kind,
     pub(super) destination: Destination,
     /// Its new state.
     pub(super) state: State,
-    /// The ERP's own name of the order, where it told one.
+    /// The ERP's number for the order, if it returned one.
     pub(super) erp_reference: Option<&'a str>,
 }
 
-/// Gives orders and operations the status that follows from the new states of their messages. The caller's transaction has written the
-/// messages. They are of one tenant and one destination, each about another order.
+/// Applies the new states of messages that the caller's transaction has already written. They share
+/// one tenant and destination, and each is about a different order.
 pub(super) fn apply(
     db: &mut Db,
     transitions: &[Transition<'_>],
@@ -64,19 +65,20 @@ pub(super) fn apply(
     }
     operation::update(db, (tenant_id, &succeeded), (Status::Succeeded, None), retention, now)?;
     confirm_orders(db, tenant_id, transitions, now)?;
-    // Every later message has changed the version of its order.
+    // Each later message increments the order's version, so a first version has no followers.
     let may_be_followed =
         |transition: &&Transition<'_>| transition.order.version > FIRST_VERSION || !transition.kind.is_hand_over();
     let followed = transitions.iter().filter(may_be_followed);
     let order_ids: Vec<&str> = followed.map(|transition| transition.order.order_id.as_str()).collect();
     for destination in destination.sharing() {
-        // An order or a payment that has just arrived lets its refunds go.
+        // A delivered order or payment also unblocks its refunds.
         ordering::make_next_due(db, (tenant_id, destination), &order_ids, now)?;
     }
     Ok(())
 }
 
-/// Confirms the orders that the ERP has taken, and keeps the ERP's names of them. It is one statement, because a backlog consists of these.
+/// Confirms the delivered orders and stores their ERP numbers. It uses one statement, because a
+/// backlog consists mostly of these.
 fn confirm_orders(
     db: &mut Db,
     tenant_id: &str,
@@ -84,17 +86,17 @@ fn confirm_orders(
     now: db::Timestamp,
 ) -> Result<(), DbError> {
     type Name<'a, DB> = Box<dyn BoxableExpression<orders::table, DB, SqlType = Nullable<Text>> + 'a>;
-    let taken: Vec<(&str, Option<&str>)> = transitions
+    let delivered: Vec<(&str, Option<&str>)> = transitions
         .iter()
         .filter(|transition| transition.state == State::Delivered && transition.kind.is_hand_over())
-        .filter(|taken| taken.order.status == order::Status::Accepted || taken.erp_reference.is_some())
-        .map(|taken| (taken.order.order_id.as_str(), taken.erp_reference))
+        .filter(|delivered| delivered.order.status == order::Status::Accepted || delivered.erp_reference.is_some())
+        .map(|delivered| (delivered.order.order_id.as_str(), delivered.erp_reference))
         .collect();
-    if taken.is_empty() {
+    if delivered.is_empty() {
         return Ok(());
     }
-    let named = || taken.iter().filter_map(|&(order_id, name)| Some((order_id, name?)));
-    // A cancel may be on its way already: then it goes on.
+    let named = || delivered.iter().filter_map(|&(order_id, name)| Some((order_id, name?)));
+    // An order that is already being cancelled keeps that status.
     let confirmed = order::Status::Confirmed.into_sql::<Text>();
     let status = case_when(orders::status.eq(order::Status::Accepted), confirmed).otherwise(orders::status);
     on_db!(&mut *db, conn => {
@@ -105,7 +107,7 @@ fn confirm_orders(
         }
         diesel::update(orders::table)
             .filter(orders::tenant_id.eq(tenant_id))
-            .filter(orders::order_id.eq_any(taken.iter().map(|(order_id, _)| *order_id)))
+            .filter(orders::order_id.eq_any(delivered.iter().map(|(order_id, _)| *order_id)))
             .set((
                 orders::status.eq(status),
                 orders::erp_reference.eq(erp_reference),
@@ -117,23 +119,23 @@ fn confirm_orders(
     names::add(db, tenant_id, named().map(|(order_id, name)| (order_id, name.to_owned())))
 }
 
-/// The status of an operation whose message is in this state, and why the operation failed.
+/// The status and the error code of an operation whose message is in this state.
 fn of_operation(kind: Kind, state: State) -> (Status, Option<Code>) {
     match state {
         State::Waiting | State::Leased => (Status::Processing, None),
         State::DeadLetter => (Status::Unresolved, None),
-        // Where there is no ERP, a command has all that it wanted.
+        // Without an ERP, the command is complete.
         State::Delivered | State::Withdrawn => (Status::Succeeded, None),
         State::Abandoned => (Status::Failed, Some(Code::Abandoned)),
         State::Refused => (
             Status::Failed,
             Some(match kind {
                 Kind::Mail => Code::RefusedByMailServer,
-                // What a shop refuses is a dead letter, and so is refused money: only a person makes it fail.
+                // A rejection of these makes a dead letter, so only an operator fails them.
                 Kind::Shipped | Kind::CancelledAtErp | Kind::Erp(Notice::PaymentReceived | Notice::RefundCreated) => {
                     Code::Abandoned
                 }
-                // An ERP that refuses to cancel says that it is too late.
+                // An ERP rejects a cancellation when it is too late.
                 Kind::Erp(Notice::OrderCancelled) => Code::OrderNotCancellable,
                 Kind::Erp(Notice::OrderCreated | Notice::OrderReplaced) => Code::RefusedByErp,
             }),
@@ -151,7 +153,7 @@ fn of_mail(status: Status) -> message::Status {
     }
 }
 
-/// The order of a message, and what every change needs.
+/// A locked order, and what is needed to update it.
 struct Context<'a> {
     db: &'a mut Db,
     tenant_id: &'a str,
@@ -161,7 +163,7 @@ struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// What the order becomes when the ERP has heard this, or will not. A hand-over that arrived is left to [`confirm_orders`].
+    /// Updates the order's status. A delivered export is left to [`confirm_orders`].
     fn update_order(&mut self, notice: Notice, state: State, operation_id: &str) -> Result<(), DbError> {
         if (notice, state) == (Notice::OrderCancelled, State::Refused) {
             crate::shop::delivery::reopen(self.db, self.tenant_id, self.order, operation_id, self.now)?;
@@ -189,16 +191,17 @@ impl Context<'_> {
         rows::change(self.db, self.tenant_id, self.order, &change, self.now)
     }
 
-    /// The ERP will not get the order. A waiting cancel succeeds, and the other messages are withdrawn. Without a cancel, waiting
-    /// payments become dead letters until the next hand-over. Stock stays reserved, because the shop may send a corrected order. Without
-    /// `given_up_at`, the order waits for a person.
+    /// Handles an order that the ERP will not get. A pending cancellation succeeds, and the other
+    /// messages are withdrawn. Otherwise waiting payments become dead letters until the next
+    /// export. Stock stays reserved, because the shop may send a corrected order. Without
+    /// `given_up_at`, the order needs an operator.
     fn reject_order(&mut self, given_up_at: Option<db::Timestamp>) -> Result<(), DbError> {
         if self.order.status == order::Status::Cancelling {
             let rest = enqueue::withdraw_rest(self.db, self.tenant_id, &self.order.order_id)?;
             let is_cancel = |(_, kind): &(String, String)| kind == Notice::OrderCancelled.as_str();
             let (cancels, others): (Vec<_>, Vec<_>) = rest.into_iter().partition(is_cancel);
-            self.update(&names(cancels), Status::Succeeded, None)?;
-            self.update(&names(others), Status::Failed, Some(Code::OrderWithdrawn))?;
+            self.update(&operation_ids(cancels), Status::Succeeded, None)?;
+            self.update(&operation_ids(others), Status::Failed, Some(Code::OrderWithdrawn))?;
             return self.set_order(order::Status::Cancelled);
         }
         let order = (self.tenant_id, self.order.order_id.as_str());
@@ -213,6 +216,6 @@ impl Context<'_> {
     }
 }
 
-fn names(operations: Vec<(String, String)>) -> Vec<String> {
+fn operation_ids(operations: Vec<(String, String)>) -> Vec<String> {
     operations.into_iter().map(|(operation_id, _)| operation_id).collect()
 }
