@@ -144,7 +144,7 @@ pub(super) fn update(
         let before = CircuitBreaker::of(&connection, now);
         let after = before.after(signal, attempt.leased.is_probe, policy, Jitter::random()?, now);
         (connection.failures, connection.paused_until) = (after.failures, after.open_until);
-        if after.open_until != before.open_until {
+        if after.open_until.is_none() || after.open_until != before.open_until {
             let cause = after.open_until.map(|_| &attempt.report.result);
             connection.pause_outcome = cause.map(Outcome::of);
             connection.pause_reason = cause.map(outcome::detail);
