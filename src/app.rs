@@ -28,7 +28,6 @@ use crate::outbox;
 use crate::outbox::{Relay, ToShop};
 use crate::retention::Cleaner;
 use crate::sync::Inbox;
-use crate::worker;
 
 mod background;
 mod relay_alone;
@@ -235,14 +234,14 @@ async fn keep_house(state: web::Data<AppState>) {
         state.sign_ins.forget_idle();
         write_used_keys(&state).await
     };
-    worker::every("housekeeping", Duration::from_mins(1), work).await;
+    crate::worker::every("housekeeping", Duration::from_mins(1), work).await;
 }
 
 /// How often shops are made due whose webhooks were missed.
 const MISSED_TICK: Duration = Duration::from_secs(1);
 
 async fn ask_for_missed(state: web::Data<AppState>) {
-    worker::every("missed webhooks", MISSED_TICK, async || state.missed.write(&state.pools.writes).await).await;
+    crate::worker::every("missed webhooks", MISSED_TICK, async || state.missed.write(&state.pools.writes).await).await;
 }
 
 async fn write_used_keys(state: &AppState) -> Result<(), db::DbError> {

@@ -33,7 +33,7 @@ mod message;
 mod ordering;
 mod policy;
 pub mod record;
-pub mod refused;
+pub mod rejected;
 mod relay;
 mod report;
 pub mod resolution;

@@ -15,7 +15,7 @@ use crate::order::id::{ORDER_ID, may_be_chosen};
 use crate::order::rows::{self, OrderRow};
 use crate::order::{Fulfilment, Order, Status};
 use crate::outbox;
-use crate::outbox::refused;
+use crate::outbox::rejected;
 use crate::precondition::Precondition;
 use crate::problem::{Code, Problem};
 use crate::tx::Tx;
@@ -91,7 +91,7 @@ impl PutOrder {
         self.check_replaceable(&old)?;
         check_message_limit(tx, &old)?;
         let has_message = if old.status == Status::Rejected {
-            refused::hand_over(tx, &old, &self.order)?
+            rejected::hand_over(tx, &old, &self.order)?
         } else {
             self.replace_before_export(tx, &old)?
         };

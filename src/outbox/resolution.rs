@@ -5,7 +5,7 @@ use diesel::prelude::*;
 
 use super::audit_log::{self, Entry};
 use super::message::{Kind, State};
-use super::refused;
+use super::rejected;
 use super::transition::{self, Transition};
 use crate::connection::Destination;
 use crate::db::schema::{operations, outbox};
@@ -164,11 +164,11 @@ impl Target {
         match decision {
             Decision::Retry => {
                 let order = rows::whole(tx.db, &tx.call.tenant_id, &self.order)?;
-                let has_message = refused::hand_over(tx, &self.order, &order)?;
+                let has_message = rejected::hand_over(tx, &self.order, &order)?;
                 return Ok((if has_message { Status::Processing } else { Status::Succeeded }, has_message));
             }
-            Decision::Delivered(name) => refused::confirm(tx, &self.order, name)?,
-            Decision::Abandoned => refused::give_up(tx, &self.order)?,
+            Decision::Delivered(name) => rejected::confirm(tx, &self.order, name)?,
+            Decision::Abandoned => rejected::give_up(tx, &self.order)?,
         }
         Ok((Status::Failed, false))
     }

@@ -3,7 +3,6 @@
 mod cancel;
 mod clocks;
 mod crashes;
-mod doubts;
 mod frozen;
 mod killed;
 mod leases;
@@ -14,8 +13,9 @@ mod ordering;
 mod outcomes;
 pub mod plans;
 mod refunds;
-mod refused;
+mod rejected;
 mod retry;
 mod shops;
 pub mod stuck;
+mod unknown_outcomes;
 mod without_erp;
