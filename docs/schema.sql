@@ -71,33 +71,6 @@ CREATE TABLE connections (
     FOREIGN KEY (tenant_id) REFERENCES tenants(tenant_id)
 );
 
-CREATE TABLE deliveries (
-    tenant_id         TEXT COLLATE "C" NOT NULL,
-    delivery_id       TEXT COLLATE "C" NOT NULL,
-    channel           TEXT COLLATE "C" NOT NULL,
-    external_order_id TEXT COLLATE "C",
-    modified_at       TIMESTAMP NOT NULL,
-    topic             TEXT NOT NULL,
-    body              TEXT NOT NULL,
-    state             TEXT NOT NULL,
-    reason            TEXT,
-    received_at       TIMESTAMP NOT NULL,
-    updated_at        TIMESTAMP NOT NULL,
-    forget_at         TIMESTAMP,
-    about             TEXT,
-    PRIMARY KEY (tenant_id, delivery_id),
-    FOREIGN KEY (tenant_id) REFERENCES tenants(tenant_id)
-) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
-CREATE INDEX deliveries_of_order ON deliveries (tenant_id, channel, external_order_id, modified_at);
-CREATE INDEX deliveries_stuck ON deliveries (tenant_id, updated_at, delivery_id)
-    WHERE state = 'stuck';
-CREATE INDEX deliveries_to_forget ON deliveries (tenant_id, forget_at)
-    WHERE forget_at IS NOT NULL;
-CREATE INDEX deliveries_told ON deliveries (tenant_id, channel, external_order_id, state, updated_at, delivery_id)
-    WHERE reason <> '';
-CREATE INDEX deliveries_waiting ON deliveries (tenant_id, channel, delivery_id)
-    WHERE state = 'waiting';
-
 CREATE TABLE desk_sessions (
     token_hash TEXT COLLATE "C" NOT NULL,
     key_hash   TEXT COLLATE "C" NOT NULL,
@@ -106,6 +79,26 @@ CREATE TABLE desk_sessions (
     FOREIGN KEY (key_hash) REFERENCES api_keys(key_hash) ON DELETE CASCADE
 );
 CREATE INDEX desk_sessions_by_end ON desk_sessions (expires_at);
+
+CREATE TABLE inbox_events (
+    tenant_id         TEXT COLLATE "C" NOT NULL,
+    event_id          TEXT COLLATE "C" NOT NULL,
+    channel           TEXT COLLATE "C" NOT NULL,
+    external_order_id TEXT COLLATE "C",
+    source            TEXT NOT NULL,
+    topic             TEXT NOT NULL,
+    received_at       TIMESTAMP NOT NULL,
+    due_at            TIMESTAMP,
+    forget_at         TIMESTAMP,
+    body              TEXT NOT NULL,
+    PRIMARY KEY (tenant_id, event_id),
+    FOREIGN KEY (tenant_id) REFERENCES tenants(tenant_id)
+) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
+CREATE INDEX inbox_events_of_order ON inbox_events (tenant_id, channel, external_order_id, received_at, event_id);
+CREATE INDEX inbox_events_pending ON inbox_events (tenant_id, channel, received_at, event_id, due_at)
+    WHERE due_at IS NOT NULL;
+CREATE INDEX inbox_events_to_forget ON inbox_events (tenant_id, forget_at)
+    WHERE forget_at IS NOT NULL;
 
 CREATE TABLE interventions (
     tenant_id           TEXT COLLATE "C" NOT NULL,
@@ -121,6 +114,28 @@ CREATE TABLE interventions (
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
 CREATE INDEX interventions_by_target ON interventions (tenant_id, target_operation_id);
 CREATE INDEX interventions_by_time ON interventions (tenant_id, created_at, operation_id);
+
+CREATE TABLE issues (
+    tenant_id         TEXT COLLATE "C" NOT NULL,
+    issue_id          TEXT COLLATE "C" NOT NULL,
+    channel           TEXT COLLATE "C" NOT NULL,
+    external_order_id TEXT COLLATE "C",
+    code              TEXT NOT NULL,
+    subject           TEXT NOT NULL,
+    params            TEXT NOT NULL,
+    summary           TEXT,
+    state             TEXT NOT NULL,
+    created_at        TIMESTAMP NOT NULL,
+    checked_at        TIMESTAMP NOT NULL,
+    forget_at         TIMESTAMP,
+    PRIMARY KEY (tenant_id, issue_id),
+    FOREIGN KEY (tenant_id) REFERENCES tenants(tenant_id)
+) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
+CREATE INDEX issues_of_order ON issues (tenant_id, channel, external_order_id);
+CREATE INDEX issues_open ON issues (tenant_id, created_at, issue_id)
+    WHERE state = 'open';
+CREATE INDEX issues_to_forget ON issues (tenant_id, forget_at)
+    WHERE forget_at IS NOT NULL;
 
 CREATE TABLE messages (
     tenant_id    TEXT COLLATE "C" NOT NULL,
@@ -324,6 +339,23 @@ CREATE TABLE shipments (
     FOREIGN KEY (tenant_id, order_id) REFERENCES orders(tenant_id, order_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
 
+CREATE TABLE shop_orders (
+    tenant_id         TEXT COLLATE "C" NOT NULL,
+    channel           TEXT COLLATE "C" NOT NULL,
+    external_order_id TEXT COLLATE "C" NOT NULL,
+    modified_at       TIMESTAMP,
+    deleted_at        TIMESTAMP,
+    identity          TEXT,
+    source            TEXT NOT NULL,
+    received_at       TIMESTAMP NOT NULL,
+    forget_at         TIMESTAMP,
+    snapshot          TEXT,
+    PRIMARY KEY (tenant_id, channel, external_order_id),
+    FOREIGN KEY (tenant_id) REFERENCES tenants(tenant_id)
+) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
+CREATE INDEX shop_orders_to_forget ON shop_orders (tenant_id, forget_at)
+    WHERE forget_at IS NOT NULL;
+
 CREATE TABLE shops (
     tenant_id            TEXT COLLATE "C" NOT NULL,
     channel              TEXT COLLATE "C" NOT NULL,
@@ -344,6 +376,7 @@ CREATE TABLE shops (
     catch_up_fault_since TIMESTAMP,
     page_size            INTEGER NOT NULL DEFAULT 100,
     compared_until       TIMESTAMP,
+    webhook_disabled     BOOLEAN NOT NULL DEFAULT false,
     PRIMARY KEY (tenant_id, channel),
     FOREIGN KEY (key_hash) REFERENCES api_keys(key_hash),
     FOREIGN KEY (tenant_id) REFERENCES tenants(tenant_id)

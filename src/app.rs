@@ -22,12 +22,13 @@ use crate::connection::{Connection, Destination, NO_ERP};
 use crate::db::{self, Db, MigrateError, OpenError, Pool, Pools, Usage};
 use crate::desk;
 use crate::erp::{Failure, Gateway, Gateways, sandbox};
+use crate::erp_sync::ErpPoller;
+use crate::inbox::Inbox;
 use crate::mail::{self, Mailers};
 use crate::metrics::{Metrics, PoolConnections};
 use crate::outbox;
 use crate::outbox::{Relay, ToShop};
 use crate::retention::Cleaner;
-use crate::sync::Inbox;
 
 mod background;
 mod relay_alone;
@@ -169,6 +170,7 @@ impl App {
         }
         if self.relay.is_some() {
             chores.push(("the inbox", Box::pin(Inbox::new(config, pools).run())));
+            chores.push(("ERP sync", Box::pin(ErpPoller::new(config, pools).run())));
         }
         chores
     }

@@ -16,8 +16,8 @@ use crate::db::schema::{operations, tenants};
 use crate::db::{self, Db, DbError, Pool};
 use crate::metrics::Metrics;
 use crate::metrics::figure::{self, Figure, Reading};
-use crate::outbox::{self, stuck};
 use crate::{connection, on_db, search, shop, worker};
+use crate::{issues, outbox};
 
 /// How long the figures are shown before they are read again.
 const INTERVAL: Duration = Duration::from_mins(1);
@@ -52,9 +52,9 @@ pub fn read(db: &mut Db) -> Result<Vec<Reading>, DbError> {
         let found = search::channels(db, tenant_id, CHANNELS)?;
         channels.extend(found.into_iter().enumerate().map(|(rank, channel)| (rank, tenant_id, channel)));
         due.extend(oldest_due(db, tenant_id)?);
-        let (stuck, labels) = (stuck::tally(db, tenant_id, i64::MAX)?, [names.of(tenant_id)]);
+        let (stuck, labels) = (issues::tally(db, tenant_id, i64::MAX)?, [names.of(tenant_id)]);
         readings.push(reading(&figure::STUCK, labels.clone(), stuck.count));
-        readings.push(reading(&figure::STUCK_REFUNDS, labels.clone(), stuck::refunds(db, tenant_id)?));
+        readings.push(reading(&figure::STUCK_REFUNDS, labels.clone(), issues::count_refunds(db, tenant_id)?));
         readings.extend(stuck.oldest.map(|oldest| reading(&figure::STUCK_SINCE, labels, seconds(oldest))));
     }
     for shop in shop::all(db)? {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 pub use connector::erp::*;
 pub use connector::http::{self, require_root_certificates, retry_after};
+use connector::shop::ShopConnector;
 pub use connector::{Access, Failure, Receipt};
 use connector::{Secrets, Settings};
 pub use smtp::{KINDS, Letter, Mailer, Mailers, SANDBOX, SMTP, Sender};
@@ -18,6 +19,15 @@ pub fn drivers() -> Vec<Box<dyn Driver>> {
         Box::new(webhook::WebhookDriver),
         Box::new(none::NoErpDriver),
     ]
+}
+
+/// The connectors of all supported shop platforms.
+pub const SHOPS: &[&dyn ShopConnector] = &[&woocommerce::WooCommerce];
+
+/// The connector for shops of this kind.
+#[must_use]
+pub fn shop(kind: &str) -> Option<&'static dyn ShopConnector> {
+    SHOPS.iter().copied().find(|connector| connector.kind() == kind)
 }
 
 /// Opens the ERP gateway of a connection, with the driver of its kind.

@@ -14,7 +14,7 @@ use crate::outbox::audit_log::{self, Entry};
 use crate::outbox::{self as messages, Kind, State};
 use crate::refund::{self, Refund};
 use crate::shipment::{self, Shipment};
-use crate::shop::delivery;
+use crate::shop::{OrderKey, retention as inbox};
 use crate::{email, on_db};
 
 /// Whose data is erased.
@@ -54,7 +54,7 @@ pub fn erase(db: &mut Db, tenant_id: &str, whose: Whose<'_>, reason: &str) -> Re
     db.transaction(LOCK_WAIT, |db| {
         if let Whose::Customer(customer) = whose
             && customer.contains('@')
-            && let Some(order_id) = delivery::open_about(db, tenant_id, customer)?
+            && let Some(order_id) = inbox::find_in_progress(db, tenant_id, customer)?
         {
             return Ok(Err(Refusal::Open { order_id, why: NOT_DEALT_WITH.to_owned() }));
         }
@@ -72,7 +72,9 @@ pub fn erase(db: &mut Db, tenant_id: &str, whose: Whose<'_>, reason: &str) -> Re
             erase_content(db, tenant_id, order, now)?;
             erase_what_followed(db, tenant_id, order, now)?;
             erase_words(db, tenant_id, order)?;
-            delivery::erase(db, tenant_id, name_in_the_shop(order))?;
+            if let Some(key) = OrderKey::of(tenant_id, order) {
+                inbox::erase(db, &key)?;
+            }
             write_down(db, (tenant_id, &order.order_id), reason, now)?;
         }
         Ok(if orders.is_empty() { Err(Refusal::Unknown) } else { Ok(orders.len()) })
@@ -106,17 +108,14 @@ fn find(db: &mut Db, tenant_id: &str, whose: Whose<'_>) -> Result<Vec<String>, D
     Ok(found.into_iter().collect())
 }
 
-/// The channel and the shop's id of an order.
-fn name_in_the_shop(order: &OrderRow) -> (&str, &str) {
-    (&order.channel, order.external_order_id.as_deref().unwrap_or_default())
-}
-
 /// What is still to be told or decided about an order.
 fn what_is_open(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<Option<String>, DbError> {
     if order.is_refused() {
         return Ok(Some("the ERP refused it, and nobody has decided what becomes of it".to_owned()));
     }
-    if delivery::is_open(db, tenant_id, name_in_the_shop(order))? {
+    if let Some(key) = OrderKey::of(tenant_id, order)
+        && inbox::is_in_progress(db, &key)?
+    {
         return Ok(Some(NOT_DEALT_WITH.to_owned()));
     }
     let open: Option<(String, State)> = on_db!(db, conn => outbox::table

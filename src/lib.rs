@@ -4,7 +4,7 @@
 //! [`idempotency::run`] claims the key, executes the command and records the answer in one transaction. A repeat finds the claim and
 //! gets the recorded answer, byte for byte. [`outbox`] holds the messages to the ERP and to customers, and delivers them
 //! through a gateway of [`erp`] or by [`mail`]. [`reconcile`] compares our orders with the ERP's afterwards.
-//! [`sync`] makes commands of what a [`shop`] sends by itself.
+//! [`inbox`] makes commands of what a [`shop`] sends by itself.
 //! [`retention`] removes what nobody may ask for any more, and [`collector`] counts for the metrics what waits.
 
 pub mod app;
@@ -15,7 +15,9 @@ pub mod desk;
 
 pub mod api;
 
-pub mod sync;
+pub mod inbox;
+
+pub mod erp_sync;
 
 pub mod retention;
 
@@ -24,6 +26,8 @@ pub mod collector;
 pub mod commands;
 
 pub mod search;
+
+pub mod issues;
 
 pub mod history;
 

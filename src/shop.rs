@@ -1,123 +1,161 @@
-//! Shops that send their orders by themselves. A row says how a shop is recognised and read; [`delivery`] keeps what it sent;
-//! [`woocommerce`] holds all that is WooCommerce's. The next kind of shop is one more file.
+//! Shops that send their orders by webhook: the `shops` table, and the three tables of the inbox
+//! ([`events`], [`snapshots`], [`issues`]).
 
-use std::collections::HashSet;
 use std::time::Duration;
 
-use diesel::dsl::sql;
 use diesel::prelude::*;
-use diesel::sql_types::{Bool, Text};
 
 use crate::api_key::{self, inner};
-use crate::db::schema::{deliveries, orders, shops};
-use crate::db::{self, Db, DbError};
-use crate::order::rows::{self, OrderRow};
-use crate::order::{Fulfilment, Order, Status};
+use crate::db::schema::{operations, orders, shops};
+use crate::db::{self, Db, DbError, Timestamp};
+use crate::order::rows::OrderRow;
+use crate::order::{Fulfilment, Status};
 use crate::{on_db, text_enum};
 
-pub mod delivery;
+pub mod events;
+pub mod issues;
 mod missed;
-pub mod woocommerce;
+pub mod retention;
+pub mod snapshots;
 
 pub use missed::Missed;
 pub(crate) use missed::make_due;
 
-text_enum! {
-    /// Which program the shop runs on.
-    pub enum Kind {
-        /// WooCommerce, the shop of WordPress.
-        Woocommerce = "woocommerce",
-    }
-}
+/// The route prefix of shop webhooks. The shop's `path` follows it.
+pub const ADDRESS: &str = "/v1/shops/";
 
-/// A shop, and how it is reached.
+/// The largest page size of a poll.
+pub const MAX_PAGE: i32 = 100;
+
+/// The scopes of a shop's commands.
+const SCOPES: &[&str] = &["orders:write", "payments:write"];
+
+/// The longest channel in bytes, as in an order.
+const MAX_CHANNEL: usize = 64;
+
+/// A row of `shops`.
 #[derive(Clone, Debug, PartialEq, Eq, Queryable, Selectable, Insertable)]
 #[diesel(table_name = shops, treat_none_as_default_value = false)]
 pub struct Shop {
-    /// The tenant whose shop it is.
+    /// The tenant that owns the shop.
     pub tenant_id: String,
-    /// The channel of its orders; also the name of the client that its commands come from.
+    /// The channel of its orders, and the client id of its commands.
     pub channel: String,
-    /// The last part of its address below `/v1/shops/`.
+    /// The random last segment of its webhook URL.
     pub path: String,
-    /// Which program it runs on.
-    pub kind: Kind,
-    /// The variable that holds the secret of its signatures.
+    /// The platform: a `ShopConnector::kind`.
+    pub kind: String,
+    /// The variable that holds the webhook secret.
     pub secret_name: String,
-    /// The variable that holds the key of the shop's own API.
+    /// The variable that holds the key of the shop's API.
     pub api_key_name: Option<String>,
-    /// Where the shop is, if it is to be asked for what changed.
+    /// The base URL of the shop's API. Without it the shop is not polled.
     pub url: Option<String>,
-    /// How it is read: a JSON object that its kind knows.
+    /// The connector's settings, a JSON object.
     pub settings: String,
-    /// The API key whose rights its commands have.
+    /// The API key that authorises its commands.
     pub key_hash: String,
-    /// Since when what it sends is only kept.
-    pub paused_at: Option<db::Timestamp>,
-    /// When the shop is asked next for what changed.
-    pub next_look_at: db::Timestamp,
-    /// Until when its changes are known, by its own clock.
-    pub seen_until: db::Timestamp,
-    /// When it was connected first.
-    pub created_at: db::Timestamp,
-    /// What is wrong with its webhooks, for people.
+    /// Since when its events are stored but not processed.
+    pub paused_at: Option<Timestamp>,
+    /// When it is polled next.
+    pub next_look_at: Timestamp,
+    /// The cursor of the poll, by the shop's clock.
+    pub seen_until: Timestamp,
+    /// When it was first connected.
+    pub created_at: Timestamp,
+    /// Why its webhooks do not arrive, for the operator.
     pub webhook_fault: Option<String>,
-    /// Since when.
-    pub webhook_fault_since: Option<db::Timestamp>,
-    /// Why it cannot be asked what has changed, for people.
+    /// When that began.
+    pub webhook_fault_since: Option<Timestamp>,
+    /// Whether that fault is a webhook that the shop has disabled. Only a poll clears such a fault.
+    pub webhook_disabled: bool,
+    /// Why its last poll failed, for the operator.
     pub catch_up_fault: Option<String>,
-    /// Since when.
-    pub catch_up_fault_since: Option<db::Timestamp>,
-    /// How many orders it is asked for at once.
+    /// When polls began to fail.
+    pub catch_up_fault_since: Option<Timestamp>,
+    /// The page size of its polls, reduced while the shop is slow.
     pub page_size: i32,
-    /// Up to which order here the open ones were compared with those in the shop.
-    pub compared_until: Option<db::Timestamp>,
+    /// The `created_at` of the last open order that was compared with the shop.
+    pub compared_until: Option<Timestamp>,
+}
+
+text_enum! {
+    /// How a shop's orders reach the service.
+    pub enum Way {
+        /// The shop sends them.
+        Webhook = "webhook",
+        /// The service polls the shop.
+        CatchUp = "catch_up",
+    }
 }
 
 impl Shop {
-    /// What the log calls it.
+    /// Identifies the shop among those of all tenants.
     #[must_use]
     pub fn name(&self) -> String {
-        format!("tenant={} shop={}", self.tenant_id, self.channel)
+        format!("{}/{}", self.tenant_id, self.channel)
     }
 
-    /// What is wrong with the ways on which its orders come, and since when.
-    pub fn faults(&self) -> impl Iterator<Item = (Way, &str, db::Timestamp)> {
+    /// What keeps its orders from arriving, and since when.
+    pub fn faults(&self) -> impl Iterator<Item = (Way, &str, Timestamp)> {
         let all = [
             (Way::Webhook, &self.webhook_fault, self.webhook_fault_since),
             (Way::CatchUp, &self.catch_up_fault, self.catch_up_fault_since),
         ];
         all.into_iter().filter_map(|(way, fault, since)| Some((way, fault.as_deref()?, since?)))
     }
+
+    /// The key of one of its orders.
+    #[must_use]
+    pub fn order_key(&self, external_order_id: &str) -> OrderKey {
+        OrderKey::new(&self.tenant_id, &self.channel, external_order_id)
+    }
 }
 
-/// Where shops send to; behind it comes the path of the shop.
-pub const ADDRESS: &str = "/v1/shops/";
+/// Identifies an order of a shop, whether or not it was imported.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OrderKey {
+    /// The tenant of the shop.
+    pub tenant_id: String,
+    /// The channel of the shop.
+    pub channel: String,
+    /// The shop's id of the order.
+    pub external_order_id: String,
+}
 
-/// What a shop's commands may do, and no more.
-const SCOPES: &[&str] = &["orders:write", "payments:write"];
+impl OrderKey {
+    /// A key from its parts.
+    #[must_use]
+    pub fn new(tenant_id: &str, channel: &str, external_order_id: &str) -> OrderKey {
+        OrderKey {
+            tenant_id: tenant_id.to_owned(),
+            channel: channel.to_owned(),
+            external_order_id: external_order_id.to_owned(),
+        }
+    }
 
-/// The most characters of a channel, as in an order.
-const MAX_CHANNEL: usize = 64;
+    /// The key of one of our orders, if it has an external id.
+    #[must_use]
+    pub fn of(tenant_id: &str, order: &OrderRow) -> Option<OrderKey> {
+        Some(OrderKey::new(tenant_id, &order.channel, order.external_order_id.as_deref()?))
+    }
+}
 
-/// The most orders that a shop is asked for at once.
-pub const MAX_PAGE: i32 = 100;
-
-/// Whether shops can have this channel: it becomes a part of their idempotency keys.
+/// Whether a shop can have this channel, which becomes part of its idempotency keys.
 #[must_use]
 pub fn is_channel(name: &str) -> bool {
     (1..=MAX_CHANNEL).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
-/// A shop that nobody has connected yet, with a new address. [`save`] gives it rights of its own.
-pub fn new(db: &mut Db, (tenant_id, channel): (&str, &str), kind: Kind, secret_name: &str) -> Result<Shop, DbError> {
+/// A new shop with a random path. [`save`] stores it and issues its API key.
+pub fn new(db: &mut Db, (tenant_id, channel): (&str, &str), kind: &str, secret_name: &str) -> Result<Shop, DbError> {
     let now = db.now()?;
     Ok(Shop {
         key_hash: String::new(),
         tenant_id: tenant_id.to_owned(),
         channel: channel.to_owned(),
         path: uuid::Uuid::new_v4().simple().to_string(),
-        kind,
+        kind: kind.to_owned(),
         secret_name: secret_name.to_owned(),
         api_key_name: None,
         url: None,
@@ -128,6 +166,7 @@ pub fn new(db: &mut Db, (tenant_id, channel): (&str, &str), kind: Kind, secret_n
         created_at: now,
         webhook_fault: None,
         webhook_fault_since: None,
+        webhook_disabled: false,
         catch_up_fault: None,
         catch_up_fault_since: None,
         page_size: MAX_PAGE,
@@ -135,146 +174,97 @@ pub fn new(db: &mut Db, (tenant_id, channel): (&str, &str), kind: Kind, secret_n
     })
 }
 
-/// Writes a shop down, in the place of the one that its channel had. Rights that were revoked are given anew. With these, or with
-/// other settings, what waits for people is tried again.
+/// Inserts or replaces a shop, and issues a new API key if it has no valid one. After a new key or
+/// new settings, its orders with open issues are evaluated again.
 pub fn save(db: &mut Db, mut shop: Shop) -> Result<(), DbError> {
-    let had_no_rights = api_key::find_valid(db, &shop.key_hash)?.is_none();
-    if had_no_rights {
+    let needs_key = api_key::find_valid(db, &shop.key_hash)?.is_none();
+    if needs_key {
         shop.key_hash = inner::issue(db, &shop.tenant_id, &shop.channel, SCOPES)?;
     }
-    let has_other_settings =
-        find(db, &shop.tenant_id, &shop.channel)?.is_some_and(|known| known.settings != shop.settings);
+    let settings_changed = find(db, &shop.tenant_id, &shop.channel)?.is_some_and(|old| old.settings != shop.settings);
     db.transaction(db::LOCK_WAIT, |db| {
-        let place = shops::table.find((&shop.tenant_id, &shop.channel));
-        on_db!(&mut *db, conn => diesel::delete(place).execute(conn))?;
+        let row = shops::table.find((&shop.tenant_id, &shop.channel));
+        on_db!(&mut *db, conn => diesel::delete(row).execute(conn))?;
         on_db!(&mut *db, conn => diesel::insert_into(shops::table).values(&shop).execute(conn))?;
-        if had_no_rights || has_other_settings { delivery::retry_stuck(db, &shop) } else { Ok(()) }
+        if needs_key || settings_changed { issues::recheck_shop(db, &shop) } else { Ok(()) }
     })
 }
 
-/// The shop of this channel.
+/// The shop of a channel.
 pub fn find(db: &mut Db, tenant_id: &str, channel: &str) -> Result<Option<Shop>, DbError> {
-    let found = on_db!(db, conn => shops::table
-        .find((tenant_id, channel))
-        .select(Shop::as_select())
-        .first(conn)
-        .optional());
-    Ok(found?)
+    let row = shops::table.find((tenant_id, channel));
+    Ok(on_db!(db, conn => row.select(Shop::as_select()).first(conn).optional())?)
 }
 
-/// The shop with this address.
+/// The shop with this webhook path.
 pub fn at(db: &mut Db, path: &str) -> Result<Option<Shop>, DbError> {
-    let found = on_db!(db, conn => shops::table
-        .filter(shops::path.eq(path))
-        .select(Shop::as_select())
-        .first(conn)
-        .optional());
-    Ok(found?)
+    Ok(on_db!(db, conn => shops::table.filter(shops::path.eq(path)).select(Shop::as_select()).first(conn).optional())?)
 }
 
-/// Every shop, by tenant and channel.
+/// Every shop, ordered by tenant and channel.
 pub fn all(db: &mut Db) -> Result<Vec<Shop>, DbError> {
-    let found = on_db!(db, conn => shops::table
-        .order((shops::tenant_id, shops::channel))
-        .select(Shop::as_select())
-        .load(conn));
-    Ok(found?)
+    Ok(on_db!(db, conn => shops::table.order((shops::tenant_id, shops::channel)).select(Shop::as_select()).load(conn))?)
 }
 
-/// The shops of a tenant, by channel.
+/// The shops of a tenant, ordered by channel.
 pub fn of_tenant(db: &mut Db, tenant_id: &str) -> Result<Vec<Shop>, DbError> {
-    let found = on_db!(db, conn => shops::table
+    Ok(on_db!(db, conn => shops::table
         .filter(shops::tenant_id.eq(tenant_id))
         .order(shops::channel)
         .select(Shop::as_select())
-        .load(conn));
-    Ok(found?)
+        .load(conn))?)
 }
 
-/// The shops that have sent something that is still to be done, and are not paused.
-///
-/// It reads the index page by page, and each page begins behind the last shop: a backlog of millions costs one page.
-pub fn with_work(db: &mut Db) -> Result<Vec<Shop>, DbError> {
-    let name = (deliveries::tenant_id, deliveries::channel);
-    let names = by_pages(|(tenant_id, channel): (String, String)| {
-        // Each id begins with `dlv_`. Without this bound for it, SQLite would walk through all rows of the last shop.
-        let behind = sql::<Bool>("(deliveries.tenant_id, deliveries.channel, deliveries.delivery_id) > (");
-        let behind = behind.bind::<Text, _>(tenant_id).sql(", ").bind::<Text, _>(channel).sql(", 'zzzz')");
-        let page = deliveries::table.filter(delivery::is_waiting()).filter(behind).select(name).order(name).limit(PAGE);
-        on_db!(&mut *db, conn => page.load(conn))
-    })?;
-    let mut found = not_paused(db, names.iter().map(|(tenant_id, _)| tenant_id.clone()).collect())?;
-    let names: HashSet<_> = names.iter().map(|(tenant_id, channel)| (tenant_id, channel)).collect();
-    found.retain(|shop| names.contains(&(&shop.tenant_id, &shop.channel)));
+/// The shops that have an event due and are not paused.
+pub fn with_events_due(db: &mut Db) -> Result<Vec<Shop>, DbError> {
+    let due = events::channels_due(db)?;
+    if due.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut found: Vec<Shop> = on_db!(db, conn => shops::table
+        .filter(shops::tenant_id.eq_any(due.iter().map(|(tenant_id, _)| tenant_id)))
+        .filter(shops::paused_at.is_null())
+        .select(Shop::as_select())
+        .load(conn))?;
+    found
+        .retain(|shop| due.iter().any(|(tenant_id, channel)| *tenant_id == shop.tenant_id && *channel == shop.channel));
     Ok(found)
 }
 
-/// As [`with_work`], the shops of the tenants that have something that waits for a person.
-pub fn with_stuck(db: &mut Db) -> Result<Vec<Shop>, DbError> {
-    let name = deliveries::tenant_id;
-    let names = by_pages(|last: String| {
-        let page =
-            deliveries::table.filter(delivery::is_stuck()).filter(name.gt(last)).select(name).order(name).limit(PAGE);
-        on_db!(&mut *db, conn => page.load(conn))
-    })?;
-    not_paused(db, names)
-}
-
-/// The shops of these tenants, by one statement. With one for each, a backlog would take the time that is needed to work it off.
-fn not_paused(db: &mut Db, tenants: Vec<String>) -> Result<Vec<Shop>, DbError> {
-    if tenants.is_empty() {
-        return Ok(Vec::new());
-    }
-    let theirs = shops::table.filter(shops::tenant_id.eq_any(tenants)).filter(shops::paused_at.is_null());
-    Ok(on_db!(db, conn => theirs.order((shops::tenant_id, shops::channel)).select(Shop::as_select()).load(conn))?)
-}
-
-/// The rows of a page of [`by_pages`].
-const PAGE: i64 = 200;
-
-/// All names, each once. `page_behind` reads sorted names that are greater than the given one.
-fn by_pages<T: Clone + Default + PartialEq>(
-    mut page_behind: impl FnMut(T) -> QueryResult<Vec<T>>,
-) -> QueryResult<Vec<T>> {
-    let mut names: Vec<T> = Vec::new();
-    loop {
-        let page = page_behind(names.last().cloned().unwrap_or_default())?;
-        let is_full = i64::try_from(page.len()) == Ok(PAGE);
-        names.extend(page);
-        names.dedup();
-        if !is_full {
-            return Ok(names);
-        }
-    }
-}
-
-/// Takes the shops that are to be asked now for changes, or `all`. Each of them is due again after `interval`.
-pub fn take_looks(db: &mut Db, interval: Duration, all: bool) -> Result<Vec<Shop>, DbError> {
+/// The shops whose next poll is due.
+pub fn with_poll_due(db: &mut Db) -> Result<Vec<Shop>, DbError> {
     let now = db.now()?;
-    let due_until = if all { now + 2 * interval } else { now };
-    let found = on_db!(db, conn => diesel::update(shops::table
+    Ok(on_db!(db, conn => shops::table
         .filter(shops::url.is_not_null())
         .filter(shops::paused_at.is_null())
-        // A later time than any look sets was set by a wrong clock.
-        .filter(shops::next_look_at.le(due_until).or(shops::next_look_at.gt(now + 2 * interval))))
-        .set(shops::next_look_at.eq(now + interval))
-        .returning(Shop::as_select())
-        .get_results(conn));
-    Ok(found?)
+        .filter(shops::next_look_at.le(now))
+        .select(Shop::as_select())
+        .load(conn))?)
 }
 
-/// Has a shop asked after `pause`, unless it is due earlier.
-pub fn look_after(db: &mut Db, shop: &Shop, pause: Duration) -> Result<(), DbError> {
-    let at = db.now()? + pause;
-    on_db!(db, conn => diesel::update(shops::table.find((&shop.tenant_id, &shop.channel)).filter(shops::next_look_at.gt(at)))
-        .set(shops::next_look_at.eq(at))
-        .execute(conn))?;
+/// Claims a due poll by scheduling the next one. Returns the current row, or `None` if another
+/// process was first.
+pub fn claim_poll(db: &mut Db, shop: &Shop, interval: Duration) -> Result<Option<Shop>, DbError> {
+    let now = db.now()?;
+    let due = shops::table.find((&shop.tenant_id, &shop.channel)).filter(shops::next_look_at.le(now));
+    Ok(on_db!(db, conn => diesel::update(due)
+        .set(shops::next_look_at.eq(now + interval))
+        .returning(Shop::as_select())
+        .get_result(conn)
+        .optional())?)
+}
+
+/// Schedules a poll after `delay`, unless one is due earlier.
+pub fn poll_after(db: &mut Db, shop: &Shop, delay: Duration) -> Result<(), DbError> {
+    let at = db.now()? + delay;
+    let later = shops::table.find((&shop.tenant_id, &shop.channel)).filter(shops::next_look_at.gt(at));
+    on_db!(db, conn => diesel::update(later).set(shops::next_look_at.eq(at)).execute(conn))?;
     Ok(())
 }
 
-/// Writes down until when the changes of a shop are known. Not where `shop set` has asked for earlier ones, or for other settings, since
-/// `shop` was read.
-pub fn seen(db: &mut Db, shop: &Shop, until: db::Timestamp) -> Result<(), DbError> {
+/// Saves the poll's cursor, unless `shop set` has rewound it or changed the settings since `shop`
+/// was read.
+pub fn save_cursor(db: &mut Db, shop: &Shop, until: Timestamp) -> Result<(), DbError> {
     on_db!(db, conn => diesel::update(shops::table
         .find((&shop.tenant_id, &shop.channel))
         .filter(shops::seen_until.ge(shop.seen_until))
@@ -285,89 +275,77 @@ pub fn seen(db: &mut Db, shop: &Shop, until: db::Timestamp) -> Result<(), DbErro
     Ok(())
 }
 
-/// Has the shop asked for at most so many orders from now on.
-pub fn ask_for(db: &mut Db, shop: &Shop, page_size: i32) -> Result<(), DbError> {
+/// Sets the page size of future polls.
+pub fn set_page_size(db: &mut Db, shop: &Shop, page_size: i32) -> Result<(), DbError> {
+    if page_size != shop.page_size {
+        let row = shops::table.find((&shop.tenant_id, &shop.channel));
+        on_db!(db, conn => diesel::update(row).set(shops::page_size.eq(page_size)).execute(conn))?;
+    }
+    Ok(())
+}
+
+/// Sets or clears the fault of the webhooks. `disabled` is the new [`Shop::webhook_disabled`].
+pub fn set_webhook_fault(db: &mut Db, shop: &Shop, fault: Option<&str>, disabled: bool) -> Result<(), DbError> {
+    let fault = fault.map(connector::outcome::storable);
+    if shop.webhook_fault == fault {
+        return Ok(());
+    }
+    let since = if fault.is_some() { Some(shop.webhook_fault_since.unwrap_or(db.now()?)) } else { None };
     on_db!(db, conn => diesel::update(shops::table.find((&shop.tenant_id, &shop.channel)))
-        .set(shops::page_size.eq(page_size))
+        .set((shops::webhook_fault.eq(fault), shops::webhook_fault_since.eq(since), shops::webhook_disabled.eq(disabled)))
         .execute(conn))?;
     Ok(())
 }
 
-text_enum! {
-    /// The ways on which a shop's orders come.
-    pub enum Way {
-        /// The shop sends them.
-        Webhook = "webhook",
-        /// The shop is asked.
-        CatchUp = "catch_up",
-    }
-}
-
-/// How the fault begins that a look at the shop's webhooks finds. No delivery of another webhook ends it.
-pub const WEBHOOK_OFF: &str = "The shop has switched off the webhook";
-
-/// Writes down what is wrong with a way, or that all is well. The time is that of the first fault.
-pub fn set_fault(db: &mut Db, shop: &Shop, way: Way, fault: Option<&str>) -> Result<(), DbError> {
-    let (known, known_since) = match way {
-        Way::Webhook => (&shop.webhook_fault, shop.webhook_fault_since),
-        Way::CatchUp => (&shop.catch_up_fault, shop.catch_up_fault_since),
-    };
-    let fault = fault.map(crate::connection::outcome::storable);
-    if *known == fault {
+/// Sets or clears the fault of the poll.
+pub fn set_poll_fault(db: &mut Db, shop: &Shop, fault: Option<&str>) -> Result<(), DbError> {
+    let fault = fault.map(connector::outcome::storable);
+    if shop.catch_up_fault == fault {
         return Ok(());
     }
-    let since = if fault.is_some() { Some(known_since.unwrap_or(db.now()?)) } else { None };
-    let place = shops::table.find((&shop.tenant_id, &shop.channel));
-    on_db!(db, conn => match way {
-        Way::Webhook => diesel::update(place)
-            .set((shops::webhook_fault.eq(fault), shops::webhook_fault_since.eq(since)))
-            .execute(conn),
-        Way::CatchUp => diesel::update(place)
-            .set((shops::catch_up_fault.eq(fault), shops::catch_up_fault_since.eq(since)))
-            .execute(conn),
-    })?;
+    let since = if fault.is_some() { Some(shop.catch_up_fault_since.unwrap_or(db.now()?)) } else { None };
+    on_db!(db, conn => diesel::update(shops::table.find((&shop.tenant_id, &shop.channel)))
+        .set((shops::catch_up_fault.eq(fault), shops::catch_up_fault_since.eq(since)))
+        .execute(conn))?;
     Ok(())
 }
 
-/// At most `limit` of the shop's orders that are to be delivered and came after `after`, the oldest first: when each came, and
-/// the shop's id.
-pub fn open_orders(
-    db: &mut Db,
-    shop: &Shop,
-    after: db::Timestamp,
-    limit: i64,
-) -> Result<Vec<(db::Timestamp, String)>, DbError> {
-    let found: Vec<(db::Timestamp, Option<String>)> = on_db!(db, conn => orders::table
+/// The shop's ids of the next `limit` orders that are not shipped yet and younger than `max_age`.
+/// Successive calls rotate through all of them.
+pub fn next_open_orders(db: &mut Db, shop: &Shop, max_age: Duration, limit: u8) -> Result<Vec<String>, DbError> {
+    let oldest = db.now()? - max_age;
+    let found: Vec<(Timestamp, String)> = on_db!(&mut *db, conn => orders::table
         .filter(orders::tenant_id.eq(&shop.tenant_id))
         .filter(orders::channel.eq(&shop.channel))
-        .filter(orders::created_at.gt(after))
+        .filter(orders::created_at.gt(shop.compared_until.map_or(oldest, |until| until.max(oldest))))
         .filter(orders::status.eq_any([Status::Accepted, Status::Confirmed]))
         .filter(orders::fulfilment.ne(Fulfilment::Shipped))
         .filter(orders::external_order_id.is_not_null())
         .order(orders::created_at)
-        .limit(limit)
-        .select((orders::created_at, orders::external_order_id))
+        .limit(limit.into())
+        .select((orders::created_at, orders::external_order_id.assume_not_null()))
         .load(conn))?;
-    Ok(found.into_iter().filter_map(|(at, id)| Some((at, id?))).collect())
-}
-
-/// Writes down up to which order the open ones were compared.
-pub fn compared(db: &mut Db, shop: &Shop, until: Option<db::Timestamp>) -> Result<(), DbError> {
-    if until == shop.compared_until {
-        return Ok(());
+    let until = found.last().filter(|_| found.len() == usize::from(limit)).map(|(created_at, _)| *created_at);
+    if until != shop.compared_until {
+        let row = shops::table.find((&shop.tenant_id, &shop.channel));
+        on_db!(db, conn => diesel::update(row).set(shops::compared_until.eq(until)).execute(conn))?;
     }
-    on_db!(db, conn => diesel::update(shops::table.find((&shop.tenant_id, &shop.channel)))
-        .set(shops::compared_until.eq(until))
-        .execute(conn))?;
-    Ok(())
+    Ok(found.into_iter().map(|(_, id)| id).collect())
 }
 
-/// The order that a shop knows by this id, as it stands here.
-pub fn order(
+/// When a client other than the shop replaced the order, if that is the order's current content.
+/// `command` is the name of the command that replaces orders.
+pub fn corrected_at(
     db: &mut Db,
-    tenant_id: &str,
-    (channel, external_order_id): (&str, &str),
-) -> Result<Option<(OrderRow, Order)>, DbError> {
-    let row = rows::by_shop_id(db, tenant_id, (channel, external_order_id))?;
-    row.map(|row| rows::whole(db, tenant_id, &row).map(|order| (row, order))).transpose()
+    key: &OrderKey,
+    order: &OrderRow,
+    command: &str,
+) -> Result<Option<Timestamp>, DbError> {
+    Ok(on_db!(db, conn => operations::table
+        .find((&key.tenant_id, &order.operation_id))
+        .filter(operations::client_id.ne(&key.channel))
+        .filter(operations::command.eq(command))
+        .select(operations::created_at)
+        .first(conn)
+        .optional())?)
 }

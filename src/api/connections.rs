@@ -75,7 +75,7 @@ struct ShopView {
     /// The channel of the shop's orders.
     channel: String,
     /// The shop software, such as `woocommerce`.
-    kind: &'static str,
+    kind: String,
     /// Whether its events are stored without being processed.
     paused: bool,
     /// The errors that block the import. Empty if it is healthy.
@@ -138,7 +138,7 @@ fn view_shop(shop: &Shop) -> ShopView {
     };
     ShopView {
         channel: shop.channel.clone(),
-        kind: shop.kind.as_str(),
+        kind: shop.kind.clone(),
         paused: shop.paused_at.is_some(),
         faults: shop.faults().map(fault).collect(),
     }

@@ -1,9 +1,10 @@
-//! `POST /v1/shops/{path}`: what shops send by themselves. It is kept, the shop hears 200 at once, and the rest happens
-//! afterwards: a shop sends one delivery after the other, sends none twice, and stops altogether after a few that failed.
+//! `POST /v1/shops/{path}`: the webhooks of shops. An event is stored before the response and
+//! processed afterwards, because a shop never retries and disables a webhook after a few failures.
 
 use std::time::Duration;
 
 use actix_web::{HttpRequest, HttpResponse, web};
+use connector::shop::{Authentication, Webhook};
 
 use super::access::RequestNotes;
 use super::error::{ApiError, problem_of};
@@ -11,12 +12,13 @@ use super::openapi::errors::error_responses;
 use super::state::AppState;
 use super::{body, limits, path};
 use crate::connection::outcome::shortened;
+use crate::connectors;
 use crate::db::{Db, DbError};
 use crate::problem::{Code, Problem};
-use crate::shop::delivery::{self, Delivery};
-use crate::shop::{self, Shop, Way, woocommerce};
+use crate::shop::events::{self, Event, Source};
+use crate::shop::{self, Shop};
 
-/// How long the answer to a webhook that is kept waits until the shop's fault is cleared.
+/// How long a response waits for the shop's fault to be cleared.
 const CLEARING: Duration = Duration::from_secs(2);
 
 error_responses! {
@@ -52,17 +54,17 @@ pub async fn receive(
     let path = path::param(&request)?;
     // A shop never resends a webhook, so the work must not end with the connection.
     let store = async move {
-        let kept = keep(&request, payload, &state, &path).await;
+        let stored = store_event(&request, payload, &state, &path).await;
         // The body was cut off, too slow or too large, or we could not store it: poll the shop instead.
-        if kept.as_ref().is_err_and(|error| matches!(error.problem.status(), 400 | 408 | 413 | 429 | 500..)) {
+        if stored.as_ref().is_err_and(|error| matches!(error.problem.status(), 400 | 408 | 413 | 429 | 500..)) {
             state.missed.add(&path);
         }
-        kept
+        stored
     };
     actix_web::rt::spawn(store).await.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
 }
 
-async fn keep(
+async fn store_event(
     request: &HttpRequest,
     payload: web::Payload,
     state: &AppState,
@@ -75,85 +77,75 @@ async fn keep(
     RequestNotes::of(request).caller(&shop.tenant_id, &shop.channel);
     limits::admit(request, &shop.tenant_id)?;
     let body = body::read_any(request, payload, state.config.max_body, state.config.body_timeout).await?;
-    let Some(signature) = header(request, woocommerce::SIGNATURE) else {
-        return if woocommerce::is_test_call(&body) { Ok(HttpResponse::Ok().finish()) } else { Err(unsigned().into()) };
-    };
-    let (fault, problem) = match state.config.secrets.get(&shop.secret_name) {
-        None => (
-            Some(format!("The service has no variable {}: set it, and start the service again.", shop.secret_name)),
-            Some(without_secret(&shop)),
-        ),
-        Some(secret) if woocommerce::is_signed(secret, &body, signature) => (None, None),
-        Some(_) => {
-            let words = format!(
-                "The shop signs with another secret than the one in {}: enter that in its webhooks.",
-                shop.secret_name
-            );
-            (Some(words), Some(unsigned()))
+    let connector = connectors::shop(&shop.kind);
+    let connector = connector.ok_or_else(|| Problem::unavailable("The service has no connector for this shop.", 60))?;
+    let header = |name: &str| Some(request.headers().get(name)?.to_str().ok()?.to_owned());
+    let webhook = Webhook { header: &header, body: &body };
+    let secret = state.config.secrets.get(&shop.secret_name);
+    match connector.authenticate(&webhook, secret) {
+        Authentication::Valid => {}
+        Authentication::Ping => return Ok(HttpResponse::Ok().finish()),
+        Authentication::Unsigned => return Err(unsigned().into()),
+        Authentication::Invalid => {
+            let (fault, problem) = invalid_signature(&shop, secret.is_some());
+            if shop.webhook_fault.as_ref() != Some(&fault) {
+                set_fault(state, shop, Some(fault)).await.map_err(|error| problem_of(request, &error))?;
+            }
+            return Err(problem.into());
         }
-    };
-    if let Some(problem) = problem {
-        if shop.webhook_fault != fault {
-            set_fault(state, shop, fault).await.map_err(|fault| problem_of(request, &fault))?;
-        }
-        return Err(problem.into());
     }
-    if let Some(source) = other_site(request, &shop) {
-        log::warn!("{}: a webhook names the site {source:?}, so the shop is asked in its place", shop.name());
+    // The shop itself may have a second hostname, so it gets 200, and is polled instead.
+    if let Some(sender) = shop.url.as_deref().and_then(|url| connector.foreign_sender(&webhook, url)) {
+        log::warn!(tenant = shop.tenant_id.as_str(), shop = shop.channel.as_str(), sender:% = shortened(&sender); "ignored a webhook of another site");
         state.missed.add_once_well(path);
         return Ok(accept(state, shop).await);
     }
     let text = storable(&body, state.config.max_body);
-    let topic = shortened(header(request, woocommerce::TOPIC).unwrap_or_default());
+    let topic = shortened(&connector.topic(&webhook));
     let of_shop = shop.clone();
-    let kept = state.service.write(&shop.tenant_id, move |db| {
-        let mut delivery = Delivery::new(&of_shop, &topic, text, db.now()?);
-        woocommerce::label(&mut delivery);
-        delivery::receive(db, delivery)
+    let stored = state.service.write(&shop.tenant_id, move |db| {
+        let event = Event::new(&of_shop.tenant_id, &of_shop.channel, Source::Webhook, db.now()?);
+        events::insert(db, &Event { external_order_id: connector.order_id(&text), topic, body: text, ..event })
     });
-    kept.await.map_err(|fault| problem_of(request, &fault))?;
+    stored.await.map_err(|fault| problem_of(request, &fault))?;
     Ok(accept(state, shop).await)
 }
 
-/// The answer to a good webhook, which ends a fault of the secret.
+/// Responds to an authentic webhook, and clears a fault of the secret.
 async fn accept(state: &AppState, shop: Shop) -> HttpResponse {
-    if shop.webhook_fault.as_deref().is_some_and(|fault| !fault.starts_with(shop::WEBHOOK_OFF)) {
-        // The webhooks before this one were refused.
+    if shop.webhook_fault.is_some() && !shop.webhook_disabled {
+        // The webhooks before this one were rejected.
         state.missed.add(&shop.path);
-        // Where this fails, the next webhook does it.
+        // If this fails, the next webhook does it.
         let _ = tokio::time::timeout(CLEARING, set_fault(state, shop, None)).await;
     }
     HttpResponse::Ok().finish()
 }
 
-/// The sender, where it is not the shop that can be asked. A copy of a shop keeps its webhooks and their secret, and would cancel real
-/// orders. The shop itself may have a second name, so it hears 200 all the same.
-fn other_site(request: &HttpRequest, shop: &Shop) -> Option<String> {
-    let (source, url) = header(request, woocommerce::SOURCE).zip(shop.url.as_deref())?;
-    woocommerce::is_another_site(source, url).then(|| shortened(source))
-}
-
 async fn set_fault(state: &AppState, shop: Shop, fault: Option<String>) -> Result<(), DbError> {
-    let write = move |db: &mut Db| shop::set_fault(db, &shop, Way::Webhook, fault.as_deref());
+    let write = move |db: &mut Db| shop::set_webhook_fault(db, &shop, fault.as_deref(), false);
     state.pools.writes.run(write).await
 }
 
-/// What is signed is kept, whatever it is. No text of a database holds U+0000.
+/// Whatever is signed is stored, but PostgreSQL cannot store U+0000.
 fn storable(body: &[u8], max_body: usize) -> String {
     let text = String::from_utf8_lossy(body).replace('\0', "\u{fffd}");
-    // That mark has three bytes, and would make orders of three times the largest size.
+    // The replacement character has three bytes, which could triple the size.
     if text.len() > max_body { text.replace('\u{fffd}', "?") } else { text }
-}
-
-fn header<'a>(request: &'a HttpRequest, name: &str) -> Option<&'a str> {
-    request.headers().get(name)?.to_str().ok()
 }
 
 fn unsigned() -> Problem {
     Problem::new(Code::SignatureInvalid, "The request is not signed with the secret of this shop.")
 }
 
-fn without_secret(shop: &Shop) -> Problem {
-    log::error!("the variable {} is not set: nothing of the shop '{}' is taken", shop.secret_name, shop.channel);
-    Problem::unavailable("The service does not know the secret of this shop.", 60)
+/// The fault to record for the operator, and the error for the shop.
+fn invalid_signature(shop: &Shop, has_secret: bool) -> (String, Problem) {
+    let name = &shop.secret_name;
+    if has_secret {
+        let fault = format!("The shop signs with another secret than the one in {name}: enter that in its webhooks.");
+        return (fault, unsigned());
+    }
+    log::error!(tenant = shop.tenant_id.as_str(), shop = shop.channel.as_str(), variable = name.as_str(); "the webhook secret is not set");
+    let fault = format!("The service has no variable {name}: set it, and restart the service.");
+    (fault, Problem::unavailable("The service does not know the secret of this shop.", 60))
 }

@@ -23,13 +23,14 @@ use crate::connection::outcome::Outcome;
 use crate::db::schema::orders;
 use crate::db::{self, Cursor, Db, DbError, PlannedAnew};
 use crate::idempotency::response::operation_path;
+use crate::issues;
 use crate::on_db;
 use crate::order::Order;
 use crate::order::excerpt::{excerpt, fitting};
 use crate::order::rows::{self, order_path};
-use crate::outbox::stuck::{self, Reason, Stuck, StuckCursor};
+use crate::outbox::stuck::{Reason, Stuck};
 use crate::problem::Links;
-use crate::shop::delivery;
+use crate::shop::issues::ShopEntry;
 
 /// List what needs attention
 ///
@@ -123,6 +124,8 @@ struct View {
     since: String,
     #[schema(schema_with = REASON)]
     reason: &'static str,
+    /// The issue code, such as `order_rejected` or `outcome_unknown`. More may be added.
+    code: &'static str,
     /// The order id.
     order_id: String,
     /// The permanent reference under which the ERP stores the order.
@@ -156,6 +159,9 @@ struct Sent {
     since: String,
     /// The id to resolve.
     delivery_id: String,
+    /// The code of the order's most important issue, such as `order_changed`. `docs/shops.md` lists
+    /// the codes; more may be added.
+    code: &'static str,
     /// The channel of the shop.
     channel: String,
     /// The shop's order id, or `null` if the event has none.
@@ -203,38 +209,37 @@ struct Page {
 }
 
 fn read_page(db: &mut Db, tenant_id: &str, query: &Query) -> Result<Page, DbError> {
-    let after = query.cursor().map(|Cursor { created_at, id }| StuckCursor { since: created_at, operation_id: id });
-    let place = after.as_ref().map(|place| (place.since, place.operation_id.as_str()));
-    let mut sent = delivery::stuck(db, tenant_id, place, query.limit() + 1)?;
-    let mut found = stuck::list(db, tenant_id, after.as_ref(), query.limit() + 1)?;
-    let ids: Vec<&str> = found.iter().map(|stuck| stuck.order_id.as_str()).collect();
+    let cursor = query.cursor();
+    let after = cursor.as_ref().map(|cursor| (cursor.created_at, cursor.id.as_str()));
+    let mut entries = issues::list(db, tenant_id, after, query.limit() + 1)?;
+    let (messages, _) = issues::split(entries.clone());
+    let ids: Vec<&str> = messages.iter().map(|message| message.order_id.as_str()).collect();
     let fit = fitting(db, tenant_id, &ids)?.max(1).min(ids.len());
     let names = names(db, tenant_id, &ids[..fit])?;
-    let shorter = i64::try_from(fit).ok().filter(|_| fit < ids.len());
-    let of_found = found.iter().map(|stuck| (stuck.since, stuck.operation_id.clone()));
-    let mut places: Vec<_> = of_found.chain(sent.iter().map(|sent| (sent.since, sent.delivery_id.clone()))).collect();
-    places.sort_unstable_by(|one, other| other.cmp(one));
-    let cursor = |(since, id): &(db::Timestamp, String)| Cursor { created_at: *since, id: id.clone() };
-    let next_cursor = Cursor::cut(&mut places, shorter.unwrap_or(query.limit()), cursor).as_ref().map(Cursor::encode);
-    let is_here = |since, id: &str| places.last().is_some_and(|(last, name)| (since, id) >= (*last, name.as_str()));
-    found.retain(|stuck| is_here(stuck.since, &stuck.operation_id));
-    sent.retain(|sent| is_here(sent.since, &sent.delivery_id));
-    let stuck = found.into_iter().map(|stuck| view(&names, stuck)).collect();
-    Ok(Page { stuck, next_cursor, deliveries: sent.into_iter().map(view_sent).collect() })
+    let limit = i64::try_from(fit).ok().filter(|_| fit < ids.len()).unwrap_or(query.limit());
+    let cursor_of = |entry: &issues::Entry| {
+        let (created_at, id) = entry.position();
+        Cursor { created_at, id: id.to_owned() }
+    };
+    let next_cursor = Cursor::cut(&mut entries, limit, cursor_of).as_ref().map(Cursor::encode);
+    let (messages, shop_entries) = issues::split(entries);
+    let stuck = messages.into_iter().map(|message| view(&names, message)).collect();
+    Ok(Page { stuck, next_cursor, deliveries: shop_entries.into_iter().map(view_sent).collect() })
 }
 
-fn view_sent(delivery: delivery::Stuck) -> Sent {
+fn view_sent(entry: ShopEntry) -> Sent {
     Sent {
-        since: db::rfc3339(delivery.since),
-        delivery_id: delivery.delivery_id,
-        channel: delivery.channel,
-        external_order_id: delivery.external_order_id,
-        order_id: delivery.order_id,
-        detail: delivery.reason,
-        external_order_number: delivery.about.number,
-        customer: delivery.about.customer,
-        amount: delivery.about.amount,
-        shop_link: delivery.about.link,
+        since: db::rfc3339(entry.since),
+        code: entry.code().as_str(),
+        detail: entry.text(),
+        delivery_id: entry.issue_id,
+        channel: entry.channel,
+        external_order_id: entry.external_order_id,
+        order_id: entry.order_id,
+        external_order_number: entry.summary.number,
+        customer: entry.summary.customer,
+        amount: entry.summary.amount,
+        shop_link: entry.summary.link,
     }
 }
 
@@ -263,6 +268,7 @@ fn view(names: &HashMap<String, Names>, stuck: Stuck) -> View {
     View {
         since: db::rfc3339(stuck.since),
         reason: stuck.reason.as_str(),
+        code: stuck.code().as_str(),
         order_id: stuck.order_id,
         reference,
         external_order_number,
@@ -282,6 +288,7 @@ fn page_example() -> Value {
         "stuck": [{
             "since": TIMESTAMP,
             "reason": "refused",
+            "code": "order_rejected",
             "orderId": ORDER_ID,
             "reference": "web/1042",
             "externalOrderNumber": "2026-1042",
@@ -296,10 +303,11 @@ fn page_example() -> Value {
         "deliveries": [{
             "since": TIMESTAMP,
             "deliveryId": EXAMPLE_ID,
+            "code": "refund_not_sent",
             "channel": "woocommerce/sk",
             "externalOrderId": "1042",
             "orderId": ORDER_ID,
-            "detail": "The shop refunded 5.00 EUR. Create the credit note in the ERP manually.",
+            "detail": "The shop has a refund (5.00 EUR) that was not sent. Make sure that the ERP has a credit note for it.",
             "externalOrderNumber": "2026-1042",
             "customer": "Jana Vzorová",
             "amount": "38.93 EUR",

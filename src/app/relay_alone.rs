@@ -13,9 +13,10 @@ use tokio::sync::oneshot;
 use super::{Chore, StartError, background, metrics_of, serve_metrics};
 use crate::config::Config;
 use crate::db::Pools;
+use crate::erp_sync::ErpPoller;
+use crate::inbox::Inbox;
 use crate::outbox::Relay;
 use crate::shop::Missed;
-use crate::sync::Inbox;
 
 /// The relay alone, ready to run. On SQLite it works beside the serving process, and waits for its writes.
 #[allow(missing_debug_implementations, reason = "servers of actix have no Debug")]
@@ -52,7 +53,10 @@ impl RelayAlone {
     /// Brings orders to the ERP until SIGTERM or SIGINT; attempts under way end first.
     pub async fn run(self) -> io::Result<()> {
         let relay = (Some(self.relay), self.config.drain, self.config.drain);
-        let chores: Vec<Chore> = vec![("the inbox", Box::pin(self.inbox.run()))];
+        let chores: Vec<Chore> = vec![
+            ("the inbox", Box::pin(self.inbox.run())),
+            ("ERP sync", Box::pin(ErpPoller::new(&self.config, &self.pools).run())),
+        ];
         // Another relay is to repeat the looks that a stop cuts off. Not only after the drain: Docker kills a process before its end.
         let hand_over = async || Missed::default().write_all(&self.pools.writes).await;
         let (stops, stopped) = oneshot::channel::<()>();

@@ -3,13 +3,15 @@
 use std::io::{Write, stdout};
 
 use chrono::{NaiveDate, NaiveTime};
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{Args, Subcommand};
+use connector::shop::ShopConnector;
 use order_service::api_key;
 use order_service::config::{Config, SECRET_PREFIX};
 use order_service::connection::{Connection, Destination, NO_ERP};
+use order_service::connectors;
 use order_service::db::{self, Db};
-use order_service::shop::{self, Kind, Shop, delivery, woocommerce};
-use order_service::sync;
+use order_service::inbox::ShopApis;
+use order_service::shop::{self, Shop, events, snapshots};
 use serde_json::{Value, json};
 
 use super::{CliError, connection, open_existing, printable};
@@ -46,8 +48,8 @@ pub(crate) struct Set {
     #[command(flatten)]
     shop_name: ShopName,
     /// The shop software.
-    #[arg(long, value_enum)]
-    kind: Program,
+    #[arg(long, value_parser = platforms().collect::<Vec<_>>())]
+    kind: String,
     /// The variable that holds the webhook secret; its name begins with `ORDERS_SECRET_`.
     #[arg(long, value_name = "NAME")]
     secret_env: String,
@@ -77,10 +79,10 @@ pub(crate) struct Notify {
     shop_name: ShopName,
     /// woocommerce: through its REST API. webhook: by a signed POST, for any other shop. none: stop
     /// notifying.
-    #[arg(long, value_parser = ["woocommerce", "webhook", NO_ERP])]
+    #[arg(long, value_parser = platforms().chain(["webhook", NO_ERP]).collect::<Vec<_>>())]
     kind: String,
     /// The URL of the WooCommerce shop, such as <https://shop.example>, or of the webhook.
-    #[arg(long, required_if_eq_any = [("kind", "woocommerce"), ("kind", "webhook")], requires = "secret_env")]
+    #[arg(long, required_if_eq_any = platforms().chain(["webhook"]).map(|kind| ("kind", kind)), requires = "secret_env")]
     url: Option<String>,
     /// The variable that holds a WooCommerce API key with write access, as ck_…:cs_…, or the
     /// webhook secret; its name begins with `ORDERS_SECRET_`.
@@ -96,10 +98,8 @@ pub(crate) struct Notify {
     unknown_outcome: Option<String>,
 }
 
-/// The supported shop software.
-#[derive(Clone, Copy, ValueEnum)]
-enum Program {
-    Woocommerce,
+fn platforms() -> impl Iterator<Item = &'static str> {
+    connectors::SHOPS.iter().map(|connector| connector.kind())
 }
 
 pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
@@ -151,7 +151,7 @@ fn notify(config: &Config, db: &mut Db, args: Notify) -> Result<(), CliError> {
     let Notify { shop_name, kind, url, secret_env: secret_name, note, unknown_outcome } = args;
     let unsupported = [
         ("url", url.is_some() && kind == NO_ERP),
-        ("note", note.is_some() && kind != "woocommerce"),
+        ("note", note.is_some() && connectors::shop(&kind).is_none()),
         ("unknown-outcome", unknown_outcome.is_some() && kind != "webhook"),
     ];
     let unsupported =
@@ -179,17 +179,17 @@ fn set(config: &Config, db: &mut Db, args: Set) -> Result<(), CliError> {
         check_secret(config, "--api-key-env", name)?;
     }
     let known = shop::find(db, tenant, channel)?;
-    let (settings, since) = settings(db, &args, known.as_ref())?;
+    let connector = connectors::shop(&args.kind).ok_or("there is no connector of this --kind")?;
+    let (settings, since) = settings(db, connector, &args, known.as_ref())?;
     if args.from.is_none() && known.as_ref().is_some_and(|known| known.settings != settings) {
         eprintln!(
             "The settings have changed. Orders that the old ones skipped are imported only if you add --from with their date."
         );
     }
-    let Program::Woocommerce = args.kind;
     let known = if let Some(known) = known {
         known
     } else {
-        let new = shop::new(db, (tenant, channel), Kind::Woocommerce, &args.secret_env)?;
+        let new = shop::new(db, (tenant, channel), connector.kind(), &args.secret_env)?;
         Shop { seen_until: since.map_or(new.seen_until, |since| since.and_time(NaiveTime::MIN)), ..new }
     };
     let seen_until = args.from.map_or(known.seen_until, |from| from.and_time(NaiveTime::MIN));
@@ -199,11 +199,11 @@ fn set(config: &Config, db: &mut Db, args: Set) -> Result<(), CliError> {
     // only sign that the shop may have disabled its webhooks, so it is kept.
     let mut known = Shop { catch_up_fault: None, catch_up_fault_since: None, ..known };
     if url.is_some() {
-        (known.webhook_fault, known.webhook_fault_since) = (None, None);
+        (known.webhook_fault, known.webhook_fault_since, known.webhook_disabled) = (None, None, false);
     }
     let shop = Shop { secret_name, url, api_key_name, settings, seen_until, page_size, next_look_at, ..known };
     if shop.url.is_some() {
-        sync::check(config, &shop)?;
+        ShopApis::new(config).open(&shop)?;
         if let Some(from) = args.from {
             print_import_preview(config, &shop, from)?;
         }
@@ -211,11 +211,11 @@ fn set(config: &Config, db: &mut Db, args: Set) -> Result<(), CliError> {
     if args.dry_run {
         return Ok(());
     }
-    eprintln!("{}", woocommerce::INSTRUCTIONS.replace("{secret}", &shop.secret_name));
+    eprintln!("{}", connector.setup_instructions(&shop.secret_name));
     let address = format!("http://{}{}{}", config.bind, shop::ADDRESS, shop.path);
     // Before saving, because the shop is polled as soon as it is saved.
     if args.from.is_some() && shop.url.is_some() {
-        delivery::forget_untaken(db, &shop)?;
+        snapshots::forget_skipped(db, &shop)?;
     }
     shop::save(db, shop)?;
     writeln!(stdout(), "{address}")?;
@@ -224,12 +224,17 @@ fn set(config: &Config, db: &mut Db, args: Set) -> Result<(), CliError> {
 
 /// The shop's settings, and the date from which orders are imported: the requested one, else the
 /// previous one, else today.
-fn settings(db: &mut Db, args: &Set, known: Option<&Shop>) -> Result<(String, Option<NaiveDate>), CliError> {
-    let read = |text: &str| woocommerce::Settings::read(text).map_err(|error| format!("--settings: {error}"));
+fn settings(
+    db: &mut Db,
+    connector: &dyn ShopConnector,
+    args: &Set,
+    known: Option<&Shop>,
+) -> Result<(String, Option<NaiveDate>), CliError> {
+    let read = |text: &str| connector.first_day(text).map_err(|error| format!("--settings: {error}"));
     let wanted = read(&args.settings)?;
     let before = known.map(|known| read(&known.settings)).transpose()?;
     let today = db.now()?.date();
-    let since = args.from.or(wanted.since).or(before.map_or(Some(today), |before| before.since));
+    let since = args.from.or(wanted).or(before.unwrap_or(Some(today)));
     let Some(since) = since else { return Ok((args.settings.clone(), None)) };
     let mut settings: Value = serde_json::from_str(&args.settings)?;
     settings["since"] = since.to_string().into();
@@ -237,7 +242,8 @@ fn settings(db: &mut Db, args: &Set, known: Option<&Shop>) -> Result<(String, Op
 }
 
 fn print_import_preview(config: &Config, shop: &Shop, from: NaiveDate) -> Result<(), CliError> {
-    let numbers = actix_web::rt::System::new().block_on(sync::from_day(config, shop, from));
+    let api = ShopApis::new(config).open(shop)?;
+    let numbers = actix_web::rt::System::new().block_on(api.order_numbers(from));
     let numbers = numbers.map_err(|error| printable(&error.to_string()))?;
     match &numbers[..] {
         [] => eprintln!("From {from} on, the shop has no orders."),
@@ -260,7 +266,7 @@ fn check(config: &Config, db: &mut Db, shop: &Shop) -> Result<(), CliError> {
     for (_, fault, since) in shop.faults() {
         writeln!(stdout(), "error since {}: {}", db::rfc3339(since), printable(fault))?;
     }
-    match delivery::last(db, shop)? {
+    match events::last_received_at(db, shop)? {
         Some(last) => writeln!(stdout(), "last webhook event: {}", db::rfc3339(last))?,
         None => writeln!(stdout(), "no webhook event received yet")?,
     }
@@ -268,9 +274,14 @@ fn check(config: &Config, db: &mut Db, shop: &Shop) -> Result<(), CliError> {
         writeln!(stdout(), "not polled for changes: 'shop set' had no --url")?;
         return Ok(());
     }
-    let lines = actix_web::rt::System::new().block_on(sync::webhooks(config, shop));
-    for line in lines.map_err(|error| printable(&error.to_string()))? {
-        writeln!(stdout(), "{}", printable(&line))?;
+    let (api, path) = (ShopApis::new(config).open(shop)?, format!("{}{}", shop::ADDRESS, shop.path));
+    let webhooks = actix_web::rt::System::new().block_on(api.webhooks(&path));
+    let webhooks = webhooks.map_err(|error| printable(&error.message))?;
+    if webhooks.is_empty() {
+        writeln!(stdout(), "the shop responds, and has no webhook with our URL")?;
+    }
+    for webhook in webhooks {
+        writeln!(stdout(), "the webhook for {} is {}", printable(&webhook.topic), printable(&webhook.status))?;
     }
     Ok(())
 }

@@ -8,7 +8,7 @@ use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::json::Json;
 use crate::outbox::audit_log::{self, Entry};
 use crate::problem::{Code, Problem};
-use crate::shop::delivery;
+use crate::shop::issues::{self, Resolution};
 use crate::tx::Tx;
 
 /// The path parameter that names the delivery.
@@ -66,17 +66,14 @@ impl Command for ResolveDelivery {
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let call = tx.call;
-        let (state, decision) = match self.resolution.outcome {
-            DeliveryEnd::Again => (delivery::DeliveryState::Waiting, "retry"),
-            DeliveryEnd::Take => (delivery::DeliveryState::Waiting, "take"),
-            DeliveryEnd::Done => (delivery::DeliveryState::Done, "done"),
+        let (resolution, state, decision) = match self.resolution.outcome {
+            DeliveryEnd::Again => (Resolution::Retry, "waiting", "retry"),
+            DeliveryEnd::Take => (Resolution::Import, "waiting", "take"),
+            DeliveryEnd::Done => (Resolution::Close, "done", "done"),
         };
-        if !delivery::decide(tx.db, (&call.tenant_id, &self.delivery_id), state, tx.now, call.retention.key_memory)? {
+        if !issues::resolve(tx.db, &call.tenant_id, &self.delivery_id, resolution, call.retention.key_memory)? {
             let detail = "Nothing of a shop's waits for a person under this id.";
             return Err(Problem::new(Code::DeliveryNotStuck, detail).into());
-        }
-        if self.resolution.outcome == DeliveryEnd::Take {
-            delivery::take(tx.db, &call.tenant_id, &self.delivery_id)?;
         }
         let entry = Entry {
             tenant_id: &call.tenant_id,
@@ -92,7 +89,7 @@ impl Command for ResolveDelivery {
         audit_log::write_down(tx.db, &entry)?;
         Ok(CommandOutput {
             status: 200,
-            state: state.as_str(),
+            state,
             id_member: DELIVERY_ID,
             path: "/v1/stuck".to_owned(),
             id: self.delivery_id,

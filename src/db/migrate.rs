@@ -125,7 +125,7 @@ fn is_up_to_date(db: &mut Db) -> Result<bool, MigrateError> {
 /// one. A parallel restore creates it early, but adds each table's primary key only after its
 /// rows, and its unique key after that.
 const HAS_CONSTRAINTS: &str = "EXISTS (SELECT FROM pg_constraint WHERE conrelid = to_regclass('api_keys') AND contype = 'f') \
-    AND NOT EXISTS (SELECT FROM unnest('{claims,orders,order_lines,order_names,operations,outbox,payments,refunds,deliveries}'::text[]) AS name \
+    AND NOT EXISTS (SELECT FROM unnest('{claims,orders,order_lines,order_names,operations,outbox,payments,refunds,inbox_events,shop_orders,issues}'::text[]) AS name \
     WHERE to_regclass(name) NOT IN (SELECT conrelid FROM pg_constraint WHERE contype = 'p')) \
     AND NOT EXISTS (SELECT FROM unnest('{orders,payments,refunds,shipments}'::text[]) AS name \
     WHERE to_regclass(name) NOT IN (SELECT conrelid FROM pg_constraint WHERE contype = 'u'))";

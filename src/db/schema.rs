@@ -308,29 +308,59 @@ diesel::table! {
         catch_up_fault_since -> Nullable<Timestamp>,
         page_size -> Integer,
         compared_until -> Nullable<Timestamp>,
+        webhook_disabled -> Bool,
     }
 }
 
 diesel::table! {
-    deliveries (tenant_id, delivery_id) {
+    inbox_events (tenant_id, event_id) {
         tenant_id -> Text,
-        delivery_id -> Text,
+        event_id -> Text,
         channel -> Text,
         external_order_id -> Nullable<Text>,
-        modified_at -> Timestamp,
+        source -> Text,
         topic -> Text,
-        body -> Text,
-        state -> Text,
-        reason -> Nullable<Text>,
         received_at -> Timestamp,
-        updated_at -> Timestamp,
+        due_at -> Nullable<Timestamp>,
         forget_at -> Nullable<Timestamp>,
-        about -> Nullable<Text>,
+        body -> Text,
+    }
+}
+
+diesel::table! {
+    shop_orders (tenant_id, channel, external_order_id) {
+        tenant_id -> Text,
+        channel -> Text,
+        external_order_id -> Text,
+        modified_at -> Nullable<Timestamp>,
+        deleted_at -> Nullable<Timestamp>,
+        identity -> Nullable<Text>,
+        source -> Text,
+        received_at -> Timestamp,
+        forget_at -> Nullable<Timestamp>,
+        snapshot -> Nullable<Text>,
+    }
+}
+
+diesel::table! {
+    issues (tenant_id, issue_id) {
+        tenant_id -> Text,
+        issue_id -> Text,
+        channel -> Text,
+        external_order_id -> Nullable<Text>,
+        code -> Text,
+        subject -> Text,
+        params -> Text,
+        summary -> Nullable<Text>,
+        state -> Text,
+        created_at -> Timestamp,
+        checked_at -> Timestamp,
+        forget_at -> Nullable<Timestamp>,
     }
 }
 
 diesel::allow_tables_to_appear_in_same_query!(tenants, clients, api_keys, desk_sessions);
-diesel::allow_tables_to_appear_in_same_query!(shops, deliveries, orders);
+diesel::allow_tables_to_appear_in_same_query!(orders, inbox_events, shop_orders, issues);
 diesel::allow_tables_to_appear_in_same_query!(api_keys, connections, claims, operations);
 diesel::allow_tables_to_appear_in_same_query!(orders, order_lines, outbox);
 diesel::allow_tables_to_appear_in_same_query!(outbox, attempts, connections);

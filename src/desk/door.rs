@@ -15,7 +15,7 @@ use crate::api::{AppState, body, path};
 use crate::api_key::{Principal, session};
 use crate::db::{Db, DbError};
 use crate::erp::Gateways;
-use crate::outbox::stuck;
+use crate::issues;
 use crate::problem::{Code, Problem};
 
 /// What a key needs to look at the desk. What it may do there, each command decides.
@@ -74,7 +74,7 @@ impl Visit {
         let here = self.request.uri().path_and_query().map_or("/desk", |path| own_path(path.as_str()));
         let (who, [here, q, done]) = (self.who.clone(), [here, self.field("q"), self.field("done")].map(str::to_owned));
         let read = move |db: &mut Db, of: &str| {
-            let frame = Frame::new(&who, &here, [&q, &done], db.now()?, stuck::tally(db, of, MOST_COUNTED)?.count);
+            let frame = Frame::new(&who, &here, [&q, &done], db.now()?, issues::tally(db, of, MOST_COUNTED)?.count);
             query(db, of, frame)
         };
         self.read(read).await

@@ -13,7 +13,7 @@ use super::queries;
 use super::words::{MOST_COUNTED, Moment, counted, span};
 use crate::connection::{self, Connection, Destination};
 use crate::db::{self, Db, DbError};
-use crate::outbox::stuck::{self, Tally};
+use crate::issues::{self, Tally};
 use crate::problem::Problem;
 use crate::search;
 use crate::shop::{self, Shop};
@@ -141,7 +141,7 @@ fn read(db: &mut Db, tenant_id: &str) -> Result<Found, DbError> {
     let now = db.now()?;
     let since = now - TimeDelta::hours(HOURS);
     Ok(Found {
-        tally: stuck::tally(db, tenant_id, MOST_COUNTED)?,
+        tally: issues::tally(db, tenant_id, MOST_COUNTED)?,
         connections: connection::all(db, tenant_id)?,
         shops: shop::of_tenant(db, tenant_id)?,
         channels: channels(db, tenant_id, now)?,

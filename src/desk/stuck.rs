@@ -11,10 +11,11 @@ use super::frame::{Frame, with_done};
 use super::words::{Moment, span};
 use crate::db::{self, Db, DbError};
 use crate::erp::Gateways;
+use crate::issues;
 use crate::order::excerpt;
-use crate::outbox::stuck;
+use crate::outbox::stuck::Stuck;
 use crate::problem::Problem;
-use crate::shop::delivery;
+use crate::shop::issues::ShopEntry;
 
 /// The most cases of a page, and of one decision about many.
 const LIMIT: i64 = 500;
@@ -41,6 +42,7 @@ struct Sent {
     order_id: Option<String>,
     channel: String,
     words: String,
+    allows_import: bool,
     since: Moment,
     customer: String,
     amount: String,
@@ -49,18 +51,19 @@ struct Sent {
 }
 
 impl Sent {
-    fn of(delivery: delivery::Stuck) -> Sent {
+    fn of(entry: ShopEntry) -> Sent {
         Sent {
-            delivery_id: delivery.delivery_id,
-            order: delivery.about.number.or(delivery.external_order_id).unwrap_or_else(|| "no order".to_owned()),
-            order_id: delivery.order_id,
-            channel: delivery.channel,
-            words: delivery.reason,
-            since: Moment(delivery.since),
-            customer: delivery.about.customer.unwrap_or_default(),
-            amount: delivery.about.amount.unwrap_or_default(),
-            // A shop sends it, and a browser follows more than these.
-            link: delivery.about.link.filter(|link| link.starts_with("https://") || link.starts_with("http://")),
+            words: entry.text(),
+            allows_import: entry.allows_import(),
+            delivery_id: entry.issue_id,
+            order: entry.summary.number.or(entry.external_order_id).unwrap_or_else(|| "no order".to_owned()),
+            order_id: entry.order_id,
+            channel: entry.channel,
+            since: Moment(entry.since),
+            customer: entry.summary.customer.unwrap_or_default(),
+            amount: entry.summary.amount.unwrap_or_default(),
+            // The link comes from the shop, and a browser would also follow `javascript:`.
+            link: entry.summary.link.filter(|link| link.starts_with("https://") || link.starts_with("http://")),
         }
     }
 }
@@ -107,15 +110,16 @@ impl Preview {
 pub async fn show(visit: Visit) -> Result<HttpResponse, Problem> {
     let (cause, gateways) = (visit.field("cause").to_owned(), visit.gateways());
     let page = visit.make(move |db, tenant_id, frame| {
-        let cases = find(db, tenant_id, &cause, &gateways)?;
-        let sent = delivery::stuck(db, tenant_id, None, if cause.is_empty() { LIMIT } else { 0 })?;
+        let (messages, mut sent) = issues::split(issues::list(db, tenant_id, None, LIMIT)?);
+        let cases = cases_of(db, tenant_id, messages, &cause, &gateways)?;
+        sent.retain(|_| cause.is_empty());
         Ok(written(&page(frame, &cause, cases, sent)))
     });
     page.await.map(ok)
 }
 
 /// The page of what waits; `only` names one cause, or is empty.
-fn page(frame: Frame, only: &str, cases: Vec<Case>, sent: Vec<delivery::Stuck>) -> Page {
+fn page(frame: Frame, only: &str, cases: Vec<Case>, sent: Vec<ShopEntry>) -> Page {
     let shown = i64::try_from(cases.len() + sent.len()).unwrap_or(LIMIT);
     let mut groups: Vec<(String, Vec<Case>)> = Vec::new();
     for case in cases {
@@ -183,7 +187,17 @@ pub async fn retry(visit: Visit) -> Result<HttpResponse, Problem> {
 
 /// What waits; of one cause, where that is not empty.
 fn find(db: &mut Db, tenant_id: &str, cause: &str, gateways: &Gateways) -> Result<Vec<Case>, DbError> {
-    let stuck = stuck::list(db, tenant_id, None, LIMIT)?;
+    let (messages, _) = issues::split(issues::list(db, tenant_id, None, LIMIT)?);
+    cases_of(db, tenant_id, messages, cause, gateways)
+}
+
+fn cases_of(
+    db: &mut Db,
+    tenant_id: &str,
+    stuck: Vec<Stuck>,
+    cause: &str,
+    gateways: &Gateways,
+) -> Result<Vec<Case>, DbError> {
     let ids: Vec<&str> = stuck.iter().map(|stuck| stuck.order_id.as_str()).collect();
     let fitting = excerpt::fitting(db, tenant_id, &ids)?;
     let mut cases = Found::read(db, tenant_id, stuck.into_iter().take(fitting).collect())?.judge(gateways);

@@ -19,7 +19,7 @@ use crate::json::Json;
 use crate::on_db;
 use crate::order::rows::{self, FIRST_VERSION, OrderRow, reference};
 use crate::order::{Order, Status};
-use crate::shop::delivery;
+use crate::shop::issues::{self, IssueCode};
 use crate::tx::Tx;
 
 /// The command that causes a message.
@@ -141,7 +141,7 @@ pub fn tell_shop(
 ) -> Result<bool, DbError> {
     let Some(shop) = Destination::shop(&order.channel) else { return Ok(false) };
     if connection::find(db, cause.tenant_id, shop)?.is_none_or(|connection| connection.kind == NO_ERP)
-        || delivery::is_given_again(db, cause.tenant_id, (&order.channel, order.external_order_id.as_deref()))?
+        || issues::exists_for(db, cause.tenant_id, order, IssueCode::OrderIdReused)?
     {
         return Ok(false);
     }

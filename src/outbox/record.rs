@@ -24,7 +24,7 @@ use crate::db::schema::outbox;
 use crate::db::{Db, DbError, Timestamp};
 use crate::on_db;
 use crate::order::rows;
-use crate::shop::delivery;
+use crate::shop::issues::{self, IssueCode};
 
 /// How long to wait for a command that is changing the same order.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
@@ -148,7 +148,7 @@ fn record(
         if plan.state == State::Waiting && !is_late {
             // The ERP certainly lacks the order, so a change that the shop sent meanwhile can apply.
             if leased.kind.is_hand_over() && plan.unknown_since.is_none() {
-                delivery::revisit_saying(db, tenant_id, order, super::MAY_BE_THERE)?;
+                issues::recheck_if(db, tenant_id, order, IssueCode::OrderChanged)?;
             }
             continue;
         }

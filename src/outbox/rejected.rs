@@ -12,6 +12,7 @@ use crate::idempotency::RequestContext;
 use crate::idempotency::operation;
 use crate::order::rows::{self, Change, NewOrder, OrderRow};
 use crate::order::{Order, Status};
+use crate::shop::issues::{self, IssueCode};
 use crate::tx::Tx;
 
 /// Exports `order` in place of the rejected one, whose row is locked. Returns `false` if the tenant
@@ -45,7 +46,7 @@ pub fn give_up(tx: &mut Tx<'_>, refused: &OrderRow) -> Result<(), DbError> {
 /// since.
 fn release_held_back(tx: &mut Tx<'_>, refused: &OrderRow) -> Result<(), DbError> {
     let tenant_id = tx.call.tenant_id.as_str();
-    crate::shop::delivery::let_payment_follow(tx.db, tenant_id, refused, tx.now)?;
+    issues::recheck_if(tx.db, tenant_id, refused, IssueCode::PaymentAwaitingOrder)?;
     let released = enqueue::move_all(tx.db, (tenant_id, &refused.order_id), State::DeadLetter, State::Waiting)?;
     operation::update(tx.db, (tenant_id, &released), (operation::Status::Processing, None), tx.call.retention, tx.now)
 }

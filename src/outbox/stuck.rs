@@ -1,8 +1,6 @@
-//! What stands still until a person decides: operations that are `unresolved`, and orders that the ERP refused. This is the one
-//! place that answers which they are, since when, and why. What shops have sent waits in a list of its own
-//! ([`crate::shop::delivery::stuck`]), and is counted here, too.
-//!
-//! Both are read by an index that holds nothing else, so that a look costs the same however many orders there are.
+//! The outbox's part of the list of [issues](crate::issues): operations that are `unresolved`, and
+//! orders that the ERP rejected. Both are read by partial indexes, so the cost does not grow with
+//! the number of orders.
 
 use std::collections::HashMap;
 
@@ -15,7 +13,7 @@ use crate::connection::outcome::Outcome;
 use crate::db::schema::{attempts, operations, orders, outbox};
 use crate::db::{self, Db, DbError};
 use crate::erp::Notice;
-use crate::{on_db, shop};
+use crate::on_db;
 
 crate::token_enum! {
     /// Why a person is needed.
@@ -95,24 +93,15 @@ pub struct StuckCursor {
     pub operation_id: String,
 }
 
-/// How much waits for people.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
-    /// The entries of the list.
-    pub count: i64,
-    /// When the oldest entry began to wait.
-    pub oldest: Option<db::Timestamp>,
-}
-
 /// The predicate of the partial index `operations_unresolved`. A query must repeat it to use the index.
 pub(crate) const UNRESOLVED: &str = "operations.status = 'unresolved'";
 
 /// What the index `orders_refused` holds.
 const REFUSED: &str = "orders.status = 'rejected' AND orders.given_up_at IS NULL";
 
-/// Counts a tenant's stuck entries, including those of the inbox, up to `most`. Without that end, the backlog of another tenant can make
-/// PostgreSQL expect so many that it reads the whole table.
-pub fn tally(db: &mut Db, tenant_id: &str, most: i64) -> Result<Tally, DbError> {
+/// The `since` of a tenant's oldest entries, up to `most` of each kind. Without a limit, another
+/// tenant's backlog can make PostgreSQL read the whole table.
+pub fn oldest(db: &mut Db, tenant_id: &str, most: i64) -> Result<Vec<db::Timestamp>, DbError> {
     let unresolved: Vec<db::Timestamp> = on_db!(&mut *db, conn => operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(sql::<Bool>(UNRESOLVED))
@@ -127,19 +116,18 @@ pub fn tally(db: &mut Db, tenant_id: &str, most: i64) -> Result<Tally, DbError> 
         .order(orders::updated_at)
         .limit(most)
         .load(conn))?;
-    let since = [unresolved, refused, shop::delivery::stuck_since(db, tenant_id, most)?].concat();
-    Ok(Tally { count: i64::try_from(since.len()).unwrap_or(most).min(most), oldest: since.into_iter().min() })
+    Ok([unresolved, refused].concat())
 }
 
-/// How much of the [`tally`] is refunds. The customer has the money, and only the books wait.
-pub fn refunds(db: &mut Db, tenant_id: &str) -> Result<i64, DbError> {
+/// How many of a tenant's entries are refunds.
+pub fn count_refunds(db: &mut Db, tenant_id: &str) -> Result<i64, DbError> {
     let unresolved: i64 = on_db!(&mut *db, conn => operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(sql::<Bool>(UNRESOLVED))
         .filter(operations::command.eq("refunds.create"))
         .count()
         .get_result(conn))?;
-    Ok(unresolved + shop::delivery::only_refunds(db, tenant_id)?)
+    Ok(unresolved)
 }
 
 /// Up to `limit` stuck entries of a tenant after the cursor `after`, newest first.

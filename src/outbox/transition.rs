@@ -166,7 +166,7 @@ impl Context<'_> {
     /// Updates the order's status. A delivered export is left to [`confirm_orders`].
     fn update_order(&mut self, notice: Notice, state: State, operation_id: &str) -> Result<(), DbError> {
         if (notice, state) == (Notice::OrderCancelled, State::Refused) {
-            crate::shop::delivery::reopen(self.db, self.tenant_id, self.order, operation_id, self.now)?;
+            crate::shop::issues::on_cancel_rejected(self.db, self.tenant_id, self.order, operation_id)?;
         }
         match (notice, state) {
             (_, State::Waiting | State::Leased | State::DeadLetter)

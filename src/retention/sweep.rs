@@ -9,9 +9,10 @@ use diesel::dsl::{self, exists};
 use diesel::prelude::*;
 
 use crate::api_key;
-use crate::db::schema::{claims, deliveries, operations};
+use crate::db::schema::{claims, operations};
 use crate::db::{Db, DbError, Timestamp};
 use crate::key_expiry::forget;
+use crate::shop::retention as inbox;
 use crate::{load_skip_locked, on_db};
 
 crate::token_enum! {
@@ -102,7 +103,7 @@ impl Sweep {
         let rows = db.transaction(LOCK_WAIT, |db| match step {
             Step::Keys => forget_keys(db, &tenant_id, self.now, self.limit),
             Step::Bodies => drop_bodies(db, &tenant_id, self.now, self.limit),
-            Step::Deliveries => remove_deliveries(db, &tenant_id, self.now, self.limit),
+            Step::Deliveries => inbox::purge(db, &tenant_id, self.now, rows(self.limit)),
         })?;
         // Not "fewer than the limit": a few locked rows must not put off all the others.
         let next = if rows > 0 { Some(step) } else { step.next() };
@@ -132,25 +133,16 @@ fn bodies_due<'a>(tenant_id: &'a str, now: Timestamp) -> _ {
         .filter(operations::replay_until.le(now))
 }
 
-/// What the shops of a tenant sent, and what is kept no longer. What still waits has no end.
-#[dsl::auto_type]
-#[expect(clippy::elidable_lifetime_names, reason = "the macro needs the name")]
-fn deliveries_due<'a>(tenant_id: &'a str, now: Timestamp) -> _ {
-    deliveries::table.filter(deliveries::tenant_id.eq(tenant_id)).filter(deliveries::forget_at.le(now))
-}
-
 fn first_step(db: &mut Db, tenant_id: &str, now: Timestamp) -> Result<Option<Step>, DbError> {
-    let due: (bool, bool, bool) = on_db!(db, conn => diesel::select((
+    let due: (bool, bool) = on_db!(&mut *db, conn => diesel::select((
         exists(keys_due(tenant_id, now)),
         exists(bodies_due(tenant_id, now)),
-        exists(deliveries_due(tenant_id, now)),
     ))
     .get_result(conn))?;
     Ok(match due {
-        (true, ..) => Some(Step::Keys),
-        (_, true, ..) => Some(Step::Bodies),
-        (.., true) => Some(Step::Deliveries),
-        (false, false, false) => None,
+        (true, _) => Some(Step::Keys),
+        (_, true) => Some(Step::Bodies),
+        (false, false) => inbox::has_expired(db, tenant_id, now)?.then_some(Step::Deliveries),
     })
 }
 
@@ -198,17 +190,6 @@ fn drop_bodies(db: &mut Db, tenant_id: &str, now: Timestamp, limit: usize) -> Re
         .execute(conn))?)
 }
 
-/// Removes at most `limit` deliveries, those first whose time was over first.
-fn remove_deliveries(db: &mut Db, tenant_id: &str, now: Timestamp, limit: usize) -> Result<usize, DbError> {
-    let found =
-        deliveries_due(tenant_id, now).order(deliveries::forget_at).limit(rows(limit)).select(deliveries::delivery_id);
-    let found: Vec<String> = load_skip_locked!(&mut *db, found)?;
-    Ok(on_db!(db, conn => diesel::delete(deliveries::table
-        .filter(deliveries::tenant_id.eq(tenant_id))
-        .filter(deliveries::delivery_id.eq_any(&found)))
-        .execute(conn))?)
-}
-
 fn rows(limit: usize) -> i64 {
     i64::try_from(limit).expect("a batch has at most 10,000 rows")
 }
@@ -237,7 +218,7 @@ pub fn due(db: &mut Db) -> Result<Vec<Due>, DbError> {
                 .filter(operations::remember_until.gt(now))
                 .count()
                 .get_result(conn))?;
-            let deliveries = on_db!(&mut *db, conn => deliveries_due(&tenant_id, now).count().get_result(conn))?;
+            let deliveries = inbox::count_expired(db, &tenant_id, now)?;
             if (keys, bodies, deliveries) != (0, 0, 0) {
                 due.push(Due { tenant_id, keys, bodies, deliveries });
             }

@@ -1,5 +1,5 @@
-//! A shop sends no webhook twice. The process that has missed one has the shop asked for it: the inbox may be in another process, and
-//! cannot know.
+//! Shops do not retry webhooks. A process that has missed one schedules a poll in the database,
+//! because the inbox may run in another process.
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,7 +15,7 @@ use crate::on_db;
 /// A bound on memory: during a database outage, made-up addresses cannot be told from real ones.
 const MAX_PATHS: usize = 10_000;
 
-/// The shops that are to be asked, by their addresses, until the database takes that wish.
+/// The paths of the shops to poll, held in memory until the database is reachable.
 #[derive(Debug, Default)]
 pub struct Missed {
     all: AtomicBool,
@@ -24,7 +24,7 @@ pub struct Missed {
 }
 
 impl Missed {
-    /// Makes all shops due, at the start or the end of a process. A worker of Citus that is away holds that up for a second at most.
+    /// Schedules a poll of every shop, when a process starts or stops. Waits for a second at most.
     pub async fn write_all(&self, pool: &Pool) {
         self.all.store(true, Ordering::Relaxed);
         let _ = tokio::time::timeout(Duration::from_secs(1), self.write(pool)).await;
@@ -38,14 +38,13 @@ impl Missed {
         }
     }
 
-    /// Adds a known shop, but not while its looks fail: it keeps the pause that it needs. The look that ends the fault may have read its
-    /// list just before the webhook, so the wish stays until then.
+    /// Adds a known shop once its polls succeed, so that a failing shop keeps its backoff. The poll
+    /// that succeeds may have begun before the webhook, so another one follows.
     pub fn add_once_well(&self, path: &str) {
         lock(&self.once_well).insert(path.to_owned());
     }
 
-    /// Makes them due for a look, and forgets them then. It is one statement for all tenants: on Citus it waits for every worker, and must
-    /// not take their connections.
+    /// Schedules the polls, and forgets the paths.
     pub async fn write(&self, pool: &Pool) -> Result<(), DbError> {
         let waiting = lock(&self.once_well).clone();
         if !waiting.is_empty() {
@@ -80,7 +79,7 @@ fn without_failing(db: &mut Db, mut paths: HashSet<String>) -> Result<HashSet<St
     Ok(paths)
 }
 
-/// Has all shops asked now, or `only` those at these addresses.
+/// Makes the poll of every shop due, or `only` of those with these paths.
 pub(crate) fn make_due(db: &mut Db, only: Option<&HashSet<String>>) -> Result<(), DbError> {
     let now = db.now()?;
     on_db!(db, conn => {

@@ -310,8 +310,8 @@ on_both_databases! {
     async fn what_a_shop_sent_is_shown_and_decided(world: World) {
         let (browser, cookie) = signed_in(&world, &["orders:read", "operations:read", "operations:manage"]).await;
         world.database().execute(
-            "INSERT INTO deliveries (tenant_id, delivery_id, channel, external_order_id, modified_at, topic, body, state, reason, \
-             received_at, updated_at) SELECT tenant_id, 'dlv_1', 'web', '1042', created_at, 'refund', '', 'stuck', 'Refunded <5>', \
+            "INSERT INTO issues (tenant_id, issue_id, channel, external_order_id, code, subject, params, state, created_at, checked_at) \
+             SELECT tenant_id, 'dlv_1', 'web', '1042', 'refund_not_sent', '', '{\"detail\":\"Refunded <5>\"}', 'open', \
              created_at, created_at FROM tenants",
         );
         let page = ask(&browser, Method::GET, "/desk/stuck", &cookie, &[]).await.expect(200).text();

@@ -9,8 +9,6 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use futures_util::future::{Either, FutureExt, select};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
@@ -183,37 +181,6 @@ impl Client {
             }
             // An orderly close lets the kernel deliver what it still holds.
             let _ = socket.shutdown().await;
-        }
-        Ok(response)
-    }
-
-    /// Sends a request, with an optional JSON body, authenticated by a WooCommerce consumer key.
-    ///
-    /// Some hosts strip the `Authorization` header. After a 401, which had no effect, the request
-    /// is therefore repeated with the key in the query string.
-    pub async fn send_with_consumer_key(
-        &self,
-        (method, mut url, json): (&str, Url, Option<String>),
-        (key, secret): (&str, &str),
-        max_response: usize,
-    ) -> Result<Response, Failure> {
-        let request = |url: Url| {
-            let request = Request::new(method, url).max_response(max_response);
-            match &json {
-                Some(json) => request.header("content-type", "application/json").body(json.clone()),
-                None => request,
-            }
-        };
-        let basic = format!("Basic {}", STANDARD.encode(format!("{key}:{secret}")));
-        let response = self.send(request(url.clone()).header("authorization", basic)).await?;
-        if response.status != 401 {
-            return Ok(response);
-        }
-        url.query_pairs_mut().append_pair("consumer_key", key).append_pair("consumer_secret", secret);
-        let mut response = self.send(request(url)).await?;
-        if !(200..300).contains(&response.status) {
-            // An error page may quote the URL, and its text ends up in logs and operations.
-            response.body = response.body.replace(secret, "…");
         }
         Ok(response)
     }

@@ -1,4 +1,4 @@
-//! What all connectors share: the ERP traits, the failure kinds, and the outbound network code.
+//! What all connectors share: the ERP and shop traits, the failure kinds, and the outbound network code.
 //!
 //! A connector makes one attempt and reports what happened. It never retries and has no access to
 //! the database: both are the job of the application's outbox.
@@ -11,6 +11,7 @@ pub mod outcome;
 mod public_address;
 mod secrets;
 mod settings;
+pub mod shop;
 pub mod socket;
 
 pub use outcome::{Failure, Receipt};

@@ -4,7 +4,7 @@
 use order_service::db::{Db, migrate};
 use order_service::search::{self, Filter};
 use order_service::shipment;
-use order_service::shop::delivery;
+use order_service::shop::{OrderKey, events, issues};
 
 use crate::harness::database::Database;
 use crate::harness::settings::config;
@@ -39,7 +39,10 @@ fn a_few_rows_are_found_without_reading_all_of_their_tenant() {
     let (ids, name) = (["a", "b", "c", "d"], Some("nobody".to_owned()));
     by("(tenant_id=? AND order_id=?)", &|db| drop(shipment::of_orders(db, "acme", &ids)));
     by("COVERING INDEX outbox_by_due", &|db| drop(order_service::outbox::backlog(db)));
-    by("deliveries_stuck", &|db| drop(delivery::stuck_since(db, "acme", 1_000)));
+    by("issues_open", &|db| drop(issues::oldest(db, "acme", 1_000)));
+    let key = OrderKey::new("acme", "shop", "1");
+    by("issues_of_order", &|db| drop(issues::of_order(db, &key)));
+    by("inbox_events_of_order", &|db| drop(events::first_pending(db, &key)));
     for (index, filter) in [
         ("(tenant_id=? AND order_id=?)", Filter { ids: Some(ids.map(str::to_owned).into()), ..Filter::default() }),
         ("orders_by_customer", Filter { customer_id: name.clone(), ..Filter::default() }),

@@ -18,7 +18,7 @@ use order_service::api::{self, AppState, limits, trace};
 use order_service::api_key;
 use order_service::db::Db;
 use order_service::limits::{MAX_MEMORY, MAX_REQUESTS};
-use order_service::shop::{self, Kind};
+use order_service::shop;
 use serde_json::{Value, json};
 
 use crate::harness::database::{Database, Dialect};
@@ -228,7 +228,7 @@ on_both_databases! {
         let inside = Inside::open(world.dialect(), &[SECRET]).await;
         assert!((inside.ask)(webhook(&inside)).now_or_never().is_none());
         eventually(Duration::from_mins(1), "the webhook to be stored", async || {
-            (inside.database.count("deliveries") == 1).then_some(())
+            (inside.database.count("inbox_events") == 1).then_some(())
         })
         .await;
     }
@@ -248,7 +248,7 @@ on_both_databases! {
 /// Connects a shop, and builds a signed webhook from it.
 fn webhook(inside: &Inside) -> TestRequest {
     let mut db = Db::open(&inside.state.config.database).expect("the database opens");
-    let woo = shop::new(&mut db, (TENANT, "woo"), Kind::Woocommerce, SECRET.0).expect("the shop is valid");
+    let woo = shop::new(&mut db, (TENANT, "woo"), "woocommerce", SECRET.0).expect("the shop is valid");
     shop::save(&mut db, woo.clone()).expect("the shop is stored");
     let Capture { headers, body } = Capture::signed("coupon.created", &json!({}));
     let request = TestRequest::post().uri(&format!("/v1/shops/{}", woo.path)).set_payload(body);

@@ -103,7 +103,7 @@ impl<'a> Sold<'a> {
         let before = all();
         self.webhooks.send_order(&self.shop.with(|shop| shop.order.clone())).await;
         work(self.world, &inbox(self.world, &[])).await;
-        assert_eq!((all(), self.world.count("deliveries WHERE state <> 'done'")), (before, 0));
+        assert_eq!((all(), self.world.count("issues")), (before, 0));
     }
 
     async fn step(&self) -> usize {

@@ -1,6 +1,7 @@
 //! What waits for a person is in one list, with what that person has to know.
 
-use order_service::outbox::stuck::{self, Tally};
+use order_service::issues::{self, Tally};
+use order_service::outbox::stuck;
 use serde_json::{Value, json};
 
 use super::plans::assert_by_index;
@@ -79,11 +80,11 @@ on_both_databases! {
         assert_eq!(found, made);
         let oldest = made.pop().expect("there are five");
         let mut db = connect(world.database());
-        let Tally { count, oldest: since } = stuck::tally(&mut db, "acme", 100).expect("it works");
+        let Tally { count, oldest: since } = issues::tally(&mut db, "acme", 100).expect("it works");
         let last = stuck::list(&mut db, "acme", None, 10).expect("it works").pop().expect("there are five");
         assert_eq!((count, since, last.order_id), (5, Some(last.since), oldest));
-        assert_eq!(stuck::tally(&mut db, "other", 100).expect("it works"), Tally::default());
-        assert_eq!(stuck::tally(&mut db, "acme", 1).expect("it works"), Tally { count: 1, oldest: since }, "it has an end");
+        assert_eq!(issues::tally(&mut db, "other", 100).expect("it works"), Tally::default());
+        assert_eq!(issues::tally(&mut db, "acme", 1).expect("it works"), Tally { count: 1, oldest: since }, "it has an end");
 
         assert_eq!(world.shop().get("/v1/stuck").await.expect(403).error(), "Forbidden");
         let other = world.caller("other", "desk", &["operations:read"]);
@@ -114,7 +115,7 @@ on_both_databases! {
             world.database().execute(&format!("{PLAN_OF}; SET enable_seqscan = off"));
         }
         let sent = statements_of(world.database(), |db| {
-            stuck::tally(db, "acme", 100).expect("it works");
+            issues::tally(db, "acme", 100).expect("it works");
             assert_eq!(stuck::list(db, "acme", None, 10).expect("it works").len(), 2);
         });
         for (table, index) in [("operations", "operations_unresolved"), ("orders", "orders_refused")] {

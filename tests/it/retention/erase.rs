@@ -180,15 +180,15 @@ on_both_databases! {
         }
         for body in [r#"{"email":"jana@m\u00fcller.example"}"#, r#"{"email":"jana@müller.example"}"#] {
             world.database().execute(&format!(
-                "INSERT INTO deliveries (tenant_id, delivery_id, channel, external_order_id, modified_at, topic, body, state, \
-                 received_at, updated_at) SELECT tenant_id, 'dlv_1', 'web', '1042', created_at, 'order.updated', '{body}', 'stuck', \
-                 created_at, created_at FROM tenants",
+                "INSERT INTO inbox_events (tenant_id, event_id, channel, external_order_id, source, topic, body, received_at, \
+                 due_at) SELECT tenant_id, 'dlv_1', 'web', '1042', 'webhook', 'order.updated', '{body}', created_at, \
+                 created_at FROM tenants",
             ));
             for email in ["jana@müller.example", "JANA@XN--MLLER-KVA.example"] {
                 let said = refused(&erase(world.database(), ["--customer", email]));
                 assert!(said.contains("web/1042") && said.contains("not dealt with"), "{body}: {said}");
             }
-            world.database().execute("DELETE FROM deliveries");
+            world.database().execute("DELETE FROM inbox_events");
         }
         erased(&erase(world.database(), ["--customer", "jana@müller.example"]), 2);
     }

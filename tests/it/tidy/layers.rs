@@ -11,7 +11,8 @@ const HEIGHTS: &[(&str, u8)] = &[
     // It answers by the same means as the API, and tells the same.
     ("desk", 15),
     ("api", 14),
-    ("sync", 14),
+    ("inbox", 14),
+    ("erp_sync", 14),
     ("retention", 14),
     ("collector", 14),
     // Tries the keys of every command.
@@ -23,6 +24,7 @@ const HEIGHTS: &[(&str, u8)] = &[
     ("erase", 11),
     // What the edge and the desk tell of an order.
     ("history", 11),
+    ("issues", 11),
     // What the end of a message does to its order ends the operation, too.
     ("outbox", 10),
     ("tx", 9),

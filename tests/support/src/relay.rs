@@ -7,11 +7,11 @@ use order_service::config::{Config, Secrets};
 use order_service::connection::Connection;
 use order_service::connection::Destination;
 use order_service::db::{Db, Pool, Pools};
+use order_service::erp_sync::ErpPoller;
 use order_service::metrics::{Metrics, PoolConnections};
 use order_service::outbox;
 use order_service::outbox::lease::{self, LeasePolicy};
 use order_service::outbox::{Leased, Queue, Relay};
-use order_service::sync::ErpPoller;
 use serde_json::Value;
 
 use super::database::Database;

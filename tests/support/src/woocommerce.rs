@@ -7,12 +7,12 @@ use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
 use order_service::config::Config;
 use order_service::db::Pools;
-use order_service::shop::delivery::FAILED;
-use order_service::sync::Inbox;
+use order_service::inbox::Inbox;
 use reqwest::{Method, RequestBuilder};
 use serde_json::Value;
 use sha2::Sha256;
 
+use super::database::Database;
 use super::http::{Answer, Caller, send};
 use super::process;
 use super::relay::FAST;
@@ -129,23 +129,25 @@ impl Woo {
     }
 }
 
-/// What turns deliveries into commands, moved by hand.
+/// An inbox that the test drives.
 pub fn inbox(world: &World, settings: &[(&str, &str)]) -> Inbox {
+    inbox_on(world.database(), settings)
+}
+
+/// Like [`inbox`], on any database.
+pub fn inbox_on(database: &Database, settings: &[(&str, &str)]) -> Inbox {
     // What the shop sent has fixed dates, and a refund that is older than the memory of keys is left to a person.
     let memory = [("ORDERS_KEY_MEMORY", "36500d")];
     let all: Vec<(&str, &str)> = FAST.iter().chain(&memory).chain(settings).copied().collect();
-    let config: Config = config(world.database().url(), &all);
+    let config: Config = config(database.url(), &all);
     let pools = Pools::single(&config.database, Duration::from_secs(10)).expect("the database opens");
     Inbox::new(&config, &pools)
 }
 
-/// Has everything dealt with that the shop has sent, but for what waits behind a delivery that has failed.
+/// Processes every event that is due. Only an event that has failed may be left, and those behind it.
 pub async fn work(world: &World, inbox: &Inbox) {
-    let failed = format!("SELECT external_order_id FROM deliveries WHERE state = 'stuck' AND reason LIKE '{FAILED}%'");
-    while world
-        .count(&format!("deliveries WHERE state = 'waiting' AND coalesce(external_order_id, '') NOT IN ({failed})"))
-        > 0
-    {
-        inbox.run_once().await.expect("the database of the test works");
-    }
+    inbox.process_once().await.expect("no event fails temporarily");
+    let failed = "SELECT external_order_id FROM issues WHERE code IN ('internal_error', 'shop_key_revoked')";
+    let left = format!("inbox_events WHERE due_at IS NOT NULL AND external_order_id NOT IN ({failed})");
+    assert_eq!(world.count(&left), 0);
 }

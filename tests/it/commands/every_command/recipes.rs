@@ -58,9 +58,8 @@ pub const UNRESOLVED: &str = "UPDATE operations SET status = 'unresolved', compl
      UPDATE outbox SET state = 'parked' WHERE operation_id = '{operationId}'";
 
 /// Something that a shop sent, and that waits for a person.
-pub const SENT: &str = "INSERT INTO deliveries \
-     (tenant_id, delivery_id, channel, modified_at, topic, body, state, reason, received_at, updated_at) \
-     SELECT tenant_id, 'dlv_{orderId}', 'web', created_at, 'order.updated', '{}', 'stuck', 'a test', created_at, created_at \
+pub const SENT: &str = "INSERT INTO issues (tenant_id, issue_id, channel, external_order_id, code, subject, params, state, created_at, checked_at) \
+     SELECT tenant_id, 'dlv_{orderId}', 'web', NULL, 'event_unreadable', '', '{}', 'open', created_at, created_at \
      FROM orders WHERE order_id = '{orderId}'";
 /// How that is decided.
 pub const DEALT_WITH: Call = post("/v1/deliveries/dlv_{orderId}/resolve", r#"{"outcome":"done","reason":"a test"}"#);

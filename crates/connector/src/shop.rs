@@ -1,0 +1,314 @@
+//! The interface between the service and a shop platform.
+//!
+//! A connector translates: it authenticates webhooks, turns a shop's order into a [`Snapshot`] and
+//! talks to the shop's API. What a snapshot leads to is decided by the inbox.
+
+use std::pin::Pin;
+use std::time::Duration;
+
+use chrono::NaiveDate;
+use model::money::Currency;
+use model::order::Order;
+use model::time::Timestamp;
+use rust_decimal::Decimal;
+use serde::{Deserialize, Serialize};
+
+use crate::erp::Gateway;
+use crate::http::Client;
+use crate::{Access, Failure, Settings};
+
+/// A shop platform. Implementations are stateless.
+pub trait ShopConnector: Send + Sync {
+    /// The value of `--kind`, which is stored with each shop.
+    fn kind(&self) -> &'static str;
+
+    /// Tells an operator how to set up the webhooks. `secret_name` is the variable with their secret.
+    fn setup_instructions(&self, secret_name: &str) -> String;
+
+    /// Validates a shop's settings, a JSON object, and returns its `since`: the first day (UTC)
+    /// whose orders are imported.
+    ///
+    /// # Errors
+    /// A message that names the invalid setting.
+    fn first_day(&self, settings: &str) -> Result<Option<NaiveDate>, String>;
+
+    /// Authenticates a webhook. `secret` is `None` if the service does not have it.
+    fn authenticate(&self, webhook: &Webhook<'_>, secret: Option<&str>) -> Authentication;
+
+    /// Returns the sender of a webhook if it is not the shop at `shop_url`. A staging copy of a shop
+    /// keeps the webhooks and their secret, and would otherwise cancel real orders.
+    fn foreign_sender(&self, webhook: &Webhook<'_>, shop_url: &str) -> Option<String>;
+
+    /// The topic of a webhook, in the platform's terms.
+    fn topic(&self, webhook: &Webhook<'_>) -> String;
+
+    /// Classifies a result of [`ShopConnector::topic`].
+    fn classify(&self, topic: &str) -> Topic;
+
+    /// The id of the order in a payload, if it has one.
+    fn order_id(&self, payload: &str) -> Option<String>;
+
+    /// Parses an order, from a webhook or from the API.
+    ///
+    /// # Errors
+    /// A message for the operator, if the payload is not an order at all. An order that cannot be
+    /// imported is a snapshot, with the reason in [`Snapshot::order`].
+    fn snapshot(&self, payload: &str, channel: &str, settings: &str) -> Result<Snapshot, String>;
+
+    /// Builds a client of one shop's API, without contacting it.
+    ///
+    /// # Errors
+    /// If the URL, the key or the settings are not usable.
+    fn api(&self, access: ApiAccess<'_>) -> Result<Box<dyn ShopApi>, ShopError>;
+
+    /// Builds the gateway that sends shipments and cancellations to a shop, without contacting it.
+    /// A shipment is a `Notice::OrderCreated`: it is made once, and can be looked up.
+    ///
+    /// # Errors
+    /// [`Failure::Misconfigured`], with a message that says what to change.
+    fn notifier(&self, settings: Settings<'_>, access: &Access) -> Result<Box<dyn Gateway>, Failure>;
+}
+
+/// An HTTP request from a shop.
+pub struct Webhook<'a> {
+    /// Looks up a header by its lower-case name.
+    pub header: &'a dyn Fn(&str) -> Option<String>,
+    /// The body, exactly as it was signed.
+    pub body: &'a [u8],
+}
+
+/// The result of checking a webhook's signature.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Authentication {
+    /// The shop signed it.
+    Valid,
+    /// The signature does not match the secret, or there is no secret to check it with.
+    Invalid,
+    /// It has no signature.
+    Unsigned,
+    /// An unsigned connectivity test, which expects 200 and carries no data.
+    Ping,
+}
+
+/// What a webhook is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Topic {
+    /// An order was just placed.
+    Created,
+    /// An order was restored after its deletion.
+    Restored,
+    /// Any other event of an order.
+    Updated,
+    /// Something other than an order.
+    Unrelated,
+}
+
+/// Where an order is in the shop's lifecycle.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Stage {
+    /// A draft, or waiting for its payment.
+    Open,
+    /// Purchased, and to be delivered.
+    Purchased,
+    /// Not to be delivered.
+    Cancelled,
+    /// Refunded in full.
+    Refunded,
+    /// A custom status that the settings do not list, or no status at all.
+    #[default]
+    Unknown,
+}
+
+/// An order as it was in the shop at one moment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Snapshot {
+    /// For a deleted order, the stage before its deletion.
+    pub stage: Stage,
+    /// The shop's own name of the status. Empty if the payload has only the order's id.
+    pub status: String,
+    /// Whether the order is deleted or in the trash.
+    pub deleted: bool,
+    /// Whether the shop failed to load the order's details. Only `stage` is reliable then.
+    pub incomplete: bool,
+    /// Whether the shop has ever marked the order as delivered.
+    pub completed: bool,
+    /// A value that differs between two orders with the same id.
+    pub identity: Option<String>,
+    /// When the checkout began, by the shop's clock.
+    pub created_at: Option<Timestamp>,
+    /// When the order last changed, by the shop's clock. A deletion has no date.
+    pub modified_at: Option<Timestamp>,
+    /// The body of `orders.create`, or a message that tells the operator why there is none.
+    pub order: Result<Order, String>,
+    /// What the customer pays.
+    pub total: Option<(Decimal, Currency)>,
+    /// The payment, once the order is paid. It has no amount, because shops report none.
+    pub payment: Option<ShopPayment>,
+    /// The ids of the refunds, oldest first.
+    pub refund_ids: Vec<String>,
+    /// The same refunds without lines. `None` if one of them is unreadable.
+    pub refunds: Option<Vec<ShopRefund>>,
+    /// How an operator recognises the order.
+    pub summary: Summary,
+}
+
+impl Default for Snapshot {
+    /// An order of which nothing is known.
+    fn default() -> Snapshot {
+        Snapshot {
+            stage: Stage::Unknown,
+            status: String::new(),
+            deleted: false,
+            incomplete: false,
+            completed: false,
+            identity: None,
+            created_at: None,
+            modified_at: None,
+            order: Err("The shop sent only the id of the order.".to_owned()),
+            total: None,
+            payment: None,
+            refund_ids: Vec::new(),
+            refunds: Some(Vec::new()),
+            summary: Summary::default(),
+        }
+    }
+}
+
+/// The payment of a whole order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShopPayment {
+    /// When the shop marked the order as paid.
+    pub paid_at: Timestamp,
+    /// The shop's name of the payment method.
+    pub method: String,
+    /// Unique within the order. It is the permanent guard against a second payment.
+    pub reference: String,
+    /// Whether this method is paid long after the purchase, like cash on delivery.
+    pub deferred: bool,
+}
+
+/// A refund in the shop.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShopRefund {
+    /// The shop's id of the refund.
+    pub id: String,
+    /// The amount, including tax.
+    pub amount: Decimal,
+    /// The reason that the shop's staff entered.
+    pub reason: Option<String>,
+    /// Known only from [`ShopApi::refunds`].
+    pub refunded_at: Option<Timestamp>,
+    /// Known only from [`ShopApi::refunds`].
+    pub lines: Vec<ShopRefundLine>,
+}
+
+/// The part of a refund that belongs to one order line.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShopRefundLine {
+    /// The `lineId` in the order.
+    pub line_id: String,
+    /// The quantity returned; zero for shipping and fees.
+    pub qty: Decimal,
+    /// The amount, including tax.
+    pub amount: Decimal,
+}
+
+/// What is shown with an issue, so that an operator recognises the order.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Summary {
+    /// The order number that the customer sees.
+    pub number: Option<String>,
+    /// The customer's name.
+    pub customer: Option<String>,
+    /// The total with its currency, such as `38.93 EUR`.
+    pub amount: Option<String>,
+    /// The order's page in the shop's admin.
+    pub link: Option<String>,
+}
+
+/// What it takes to reach one shop's API.
+#[derive(Clone, Copy)]
+pub struct ApiAccess<'a> {
+    /// The HTTP client.
+    pub client: &'a Client,
+    /// The shop's base URL.
+    pub url: &'a str,
+    /// The variable that holds the API key, for error messages.
+    pub key_name: &'a str,
+    /// The API key, if that variable is set.
+    pub key: Option<&'a str>,
+    /// The shop's settings, a JSON object.
+    pub settings: &'a str,
+}
+
+/// The result of a request to a shop's API.
+pub type ShopResult<'a, T> = Pin<Box<dyn Future<Output = Result<T, ShopError>> + Send + 'a>>;
+
+/// Read access to one shop. Orders are returned as payloads for [`ShopConnector::snapshot`].
+pub trait ShopApi: Send + Sync {
+    /// The latest time, not after `wanted`, from which [`ShopApi::changed_orders`] is reliable.
+    fn safe_cursor(&self, wanted: Timestamp) -> ShopResult<'_, Timestamp>;
+
+    /// One page of the orders modified after `since`, oldest change first. Pages start at 1.
+    fn changed_orders(&self, since: Timestamp, page_size: i32, page: u32) -> ShopResult<'_, Vec<String>>;
+
+    /// The stage of each of these orders (at most 100). Deleted orders are left out.
+    fn stages<'a>(&'a self, order_ids: &'a [String]) -> ShopResult<'a, Vec<(String, Stage)>>;
+
+    /// The ids of the orders most recently deleted after `since`, as far as the shop can list them.
+    fn deleted_orders(&self, since: Timestamp) -> ShopResult<'_, Vec<String>>;
+
+    /// The current state of one order, which may be a deletion. `None` if the shop cannot tell.
+    fn order<'a>(&'a self, order_id: &'a str) -> ShopResult<'a, Option<String>>;
+
+    /// The readable refunds of an order, with their lines and dates.
+    fn refunds<'a>(&'a self, order_id: &'a str, currency: Currency) -> ShopResult<'a, Vec<ShopRefund>>;
+
+    /// When an order was purchased, which may be long after its checkout began.
+    fn purchased_at<'a>(&'a self, order_id: &'a str) -> ShopResult<'a, Option<Timestamp>>;
+
+    /// The shop's webhooks whose URL ends with `path`.
+    fn webhooks<'a>(&'a self, path: &'a str) -> ShopResult<'a, Vec<WebhookStatus>>;
+
+    /// The numbers of the orders created on `day` or later, oldest first.
+    fn order_numbers(&self, day: NaiveDate) -> ShopResult<'_, Vec<String>>;
+}
+
+/// A webhook as it is configured in the shop.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WebhookStatus {
+    /// Its topic, in the platform's terms.
+    pub topic: String,
+    /// Its status, in the platform's terms.
+    pub status: String,
+    /// Whether the shop sends it.
+    pub active: bool,
+}
+
+/// Why a request to a shop's API failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct ShopError {
+    /// Decides when to try again.
+    pub kind: ShopErrorKind,
+    /// The cause and the remedy, for the operator.
+    pub message: String,
+}
+
+/// The classes of [`ShopError`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ShopErrorKind {
+    /// No request was sent, and none can be until the configuration changes.
+    Misconfigured,
+    /// The shop rejected the API key. Frequent retries may get us locked out.
+    Denied,
+    /// HTTP 429, with its `Retry-After` if it had one.
+    RateLimited(Option<Duration>),
+    /// A timeout, a 5xx or a truncated response. A smaller page may succeed.
+    Overloaded,
+    /// The shop cannot be reached.
+    Unreachable,
+    /// The shop responded with something else than what was requested.
+    BadResponse,
+}

@@ -1,0 +1,254 @@
+//! The paths of the REST API, and the parsing of its responses.
+
+use chrono::{NaiveDate, TimeDelta, TimeZone, Timelike};
+use chrono_tz::{TZ_VARIANTS, Tz};
+use model::json::{self, Json};
+use model::time::Timestamp;
+use serde::de::IgnoredAny;
+use serde_json::value::RawValue;
+
+use super::read::{id, instant, text};
+
+const ORDERS: &str = "/wp-json/wc/v3/orders";
+
+/// The path of the shop's time zone.
+pub const ZONE: &str = "/wp-json/?_fields=timezone_string";
+
+/// Parses the response to [`ZONE`]. A shop with a fixed offset names no zone, and counts as UTC.
+#[must_use]
+pub fn zone(body: &str) -> Option<Tz> {
+    let body = read(body)?;
+    body.text("timezone_string").and_then(|name| if name.is_empty() { Some(Tz::UTC) } else { name.parse().ok() })
+}
+
+/// The latest time, not after `moment`, outside the hours in which `zone` (or any zone) changes its
+/// clocks.
+///
+/// WordPress reads even a UTC bound as local time, and moves it forward if that hour is skipped.
+/// Its older order store also sorts by local time, which mixes the hour that occurs twice.
+#[must_use]
+pub fn safe_cursor(mut moment: Timestamp, zone: Option<&Tz>) -> Timestamp {
+    let zones = zone.map_or(&TZ_VARIANTS[..], std::slice::from_ref);
+    let is_skipped = |zone: &Tz, moment| zone.from_local_datetime(&moment).earliest().is_none();
+    let is_twice =
+        |zone: &Tz, moment| zone.from_local_datetime(&zone.from_utc_datetime(&moment).naive_local()).single().is_none();
+    while zones.iter().any(|zone| is_skipped(zone, moment) || is_twice(zone, moment)) {
+        moment -= TimeDelta::seconds(i64::from(moment.num_seconds_from_midnight() % 3600 + 1));
+    }
+    moment
+}
+
+/// The path of the orders modified after `since`, oldest change first.
+#[must_use]
+pub fn changes(since: Timestamp, page_size: i32, page: u32) -> String {
+    by_date("asc", since, page_size, page)
+}
+
+fn by_date(order: &str, since: Timestamp, page_size: i32, page: u32) -> String {
+    let since = since.format("%Y-%m-%dT%H:%M:%S");
+    format!(
+        "{ORDERS}?orderby=modified&order={order}&modified_after={since}&dates_are_gmt=true&per_page={page_size}&page={page}"
+    )
+}
+
+/// The path of the statuses of these orders. Orders in the trash are not listed.
+#[must_use]
+pub fn statuses_of(ids: &[String]) -> String {
+    format!("{ORDERS}?include={}&per_page={}&_fields=id,status", ids.join(","), ids.len())
+}
+
+/// The path of the last 100 orders that were moved to the trash after `since`.
+#[must_use]
+pub fn trashed(since: Timestamp) -> String {
+    format!("{}&status=trash&_fields=id,status", by_date("desc", since, 100, 1))
+}
+
+/// The path of an order's refunds, with their lines.
+#[must_use]
+pub fn refunds(order_id: &str) -> String {
+    format!("{ORDERS}/{order_id}/refunds?per_page=100&dp=6")
+}
+
+/// The path of one order.
+#[must_use]
+pub fn one(order_id: &str) -> String {
+    format!("{ORDERS}/{order_id}")
+}
+
+/// The path of the orders created on `day` or later, oldest first.
+#[must_use]
+pub fn from_day(day: NaiveDate, page: u32) -> String {
+    let fields = "id,number,status,currency,total,date_created_gmt";
+    format!(
+        "{ORDERS}?orderby=date&order=asc&after={day}T00:00:00&dates_are_gmt=true&per_page=100&page={page}&_fields={fields}"
+    )
+}
+
+/// The path of an order's notes.
+#[must_use]
+pub fn notes(order_id: &str) -> String {
+    format!("{ORDERS}/{order_id}/notes")
+}
+
+/// The path of any one order. It is empty while the shop's database is failing.
+pub const ANY: &str = "/wp-json/wc/v3/orders?per_page=1&_fields=id,status";
+
+/// The end of the error code for an order that does not exist.
+pub const NO_ORDER: &str = "order_invalid_id";
+
+/// The path of the shop's webhooks.
+pub const WEBHOOKS: &str = "/wp-json/wc/v3/webhooks?per_page=100";
+
+/// How many positions are tried as the start of the JSON, behind PHP's warnings.
+const MAX_TRIES: usize = 5;
+
+/// The most orders in a response: twice the largest page that is requested.
+const MAX_ORDERS: usize = 200;
+
+/// Parses the JSON in a response. A byte order mark or PHP warnings may precede it.
+#[must_use]
+pub fn read(body: &str) -> Option<Json> {
+    candidates(body).find_map(|text| json::parse_answer(text).ok())
+}
+
+/// The suffixes of a response that may be its JSON.
+fn candidates(body: &str) -> impl Iterator<Item = &str> {
+    let body = body.trim_start_matches([' ', '\u{feff}']);
+    // A bracket in the middle of a line belongs to a warning, or to truncated JSON.
+    let is_begin = move |place: &usize| body[..*place].trim_end_matches([' ', '\u{feff}']).ends_with(['\n', '>']);
+    let begins = body.match_indices(['[', '{']).map(|(place, _)| place);
+    let begins = begins.filter(move |place| *place == 0 || is_begin(place));
+    begins.take(MAX_TRIES).map(move |place| &body[place..])
+}
+
+/// Splits a list into its orders without parsing them, so that an unreadable one hides no other.
+/// `None` if it is not a list, or longer than any page.
+#[must_use]
+pub fn orders(body: &str) -> Option<Vec<String>> {
+    let is_page = |text: &&str| serde_json::from_str::<Vec<IgnoredAny>>(text).is_ok_and(|all| all.len() <= MAX_ORDERS);
+    let orders: Vec<&RawValue> = serde_json::from_str(candidates(body).find(is_page)?).ok()?;
+    Some(orders.into_iter().map(to_payload).collect())
+}
+
+/// Like [`orders`], for the response to [`one`].
+#[must_use]
+pub fn order(body: &str) -> Option<String> {
+    candidates(body).find_map(|text| serde_json::from_str(text).ok()).map(to_payload)
+}
+
+/// The most bytes of an order that are stored: the default limit of a webhook.
+const MAX_ORDER: usize = 1024 * 1024;
+
+/// The field that marks the stub of a larger order.
+pub(super) const TOO_LARGE: &str = "_too_large";
+
+/// The order as its webhook would send it. Of a larger one only id and date are kept, for an issue.
+fn to_payload(order: &RawValue) -> String {
+    #[derive(Default, serde::Deserialize)]
+    struct Head {
+        id: Option<u64>,
+        date_modified_gmt: Option<Timestamp>,
+    }
+    if order.get().len() <= MAX_ORDER {
+        return order.get().to_owned();
+    }
+    let head: Head = serde_json::from_str(order.get()).unwrap_or_default();
+    serde_json::json!({ "id": head.id, "date_modified_gmt": head.date_modified_gmt, TOO_LARGE: true }).to_string()
+}
+
+/// The id and the status of each listed order. `None` if it is not a list.
+#[must_use]
+pub fn statuses(body: &str) -> Option<Vec<(String, String)>> {
+    let body = read(body)?;
+    let orders = body.as_array().filter(|orders| orders.len() <= MAX_ORDERS)?.iter();
+    Some(orders.filter_map(|order| Some((id(order)?, order.text("status")?.to_owned()))).collect())
+}
+
+/// When the earliest of these notes was written.
+#[must_use]
+pub fn first_note(notes: &[Json]) -> Option<Timestamp> {
+    notes.iter().filter_map(|note| instant(note, "date_created_gmt")).min()
+}
+
+/// The `message` of an error, or the title of an error page.
+#[must_use]
+pub fn error_message(body: &str) -> String {
+    let said = read(body).and_then(|body| text(&body, "message").map(String::from));
+    let title = || Some(body.split_once("<title>")?.1.split_once("</title>")?.0.trim().to_owned());
+    said.or_else(title).unwrap_or_default()
+}
+
+/// The topic and status of each webhook whose URL ends with `path`. `None` if it is not a list.
+#[must_use]
+pub fn webhooks(body: &str, path: &str) -> Option<Vec<(String, String)>> {
+    let body = read(body)?;
+    let ours = body.as_array()?.iter().filter(|hook| hook.text("delivery_url").is_some_and(|url| url.ends_with(path)));
+    Some(ours.filter_map(|hook| Some((hook.text("topic")?.to_owned(), hook.text("status")?.to_owned()))).collect())
+}
+
+/// The number of each listed order. `None` if it is not a list.
+#[must_use]
+pub fn numbers(body: &str) -> Option<Vec<String>> {
+    Some(read(body)?.as_array()?.iter().filter_map(|order| text(order, "number").map(String::from)).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cost_of_a_response_is_bounded() {
+        let list = |count: usize| format!("[{}0]", "0,".repeat(count - 1));
+        assert!(orders(&list(MAX_ORDERS)).is_some());
+        assert!(orders(&list(MAX_ORDERS + 1)).is_none());
+        assert!(read(&list(200_000)).is_none());
+        let large =
+            format!(r#"[{{"id":7,"date_modified_gmt":"2026-03-02T12:00:00","note":"{}"}}]"#, "x".repeat(MAX_ORDER));
+        assert_eq!(
+            orders(&large).unwrap(),
+            [r#"{"id":7,"date_modified_gmt":"2026-03-02T12:00:00","_too_large":true}"#]
+        );
+        // This would take hours if each bracket scanned all the blanks.
+        assert!(read(&format!("{}x{}", " ".repeat(500_000), "[".repeat(500_000))).is_none());
+    }
+
+    #[test]
+    fn no_cursor_lies_in_a_clock_change() {
+        for (moment, asked) in [
+            ("2026-03-20T02:05:00", "2026-03-20T02:05:00"),
+            // From Helsinki back to Nuuk, one zone after the other skips an hour.
+            ("2026-03-29T03:05:00", "2026-03-28T22:59:59"),
+            // From Europe back to Beirut, one zone after the other repeats an hour.
+            ("2026-10-25T01:15:00", "2026-10-24T19:59:59"),
+            ("2026-10-25T03:00:00", "2026-10-25T03:00:00"),
+        ] {
+            assert_eq!(Ok(safe_cursor(moment.parse().unwrap(), None)), asked.parse());
+        }
+        for (name, asked) in [("Europe/Bratislava", "2026-10-24T23:59:59"), ("", "2026-10-25T01:15:00")] {
+            let zone = zone(&serde_json::json!({ "timezone_string": name }).to_string());
+            assert_eq!(Ok(safe_cursor("2026-10-25T01:15:00".parse().unwrap(), zone.as_ref())), asked.parse());
+        }
+    }
+
+    #[test]
+    fn an_unreadable_order_hides_no_other() {
+        let all = [r#"{"id":1,"note":"\u0000"}"#, r#"{"id":2,"note":"\ud800"}"#, r#"{"id":3}"#];
+        assert_eq!(orders(&format!("[{}]", all.join(","))).unwrap(), all);
+    }
+
+    #[test]
+    fn json_is_found_behind_php_warnings() {
+        let order = r#"[{"id":7,"status":"processing"}]"#;
+        let warning = "<br />\n<b>Warning</b>: Undefined array key [x] in <b>/a.php</b> on line <b>12</b><br />\n";
+        for before in ["", "\u{feff}", warning, "\u{feff}\r\n"] {
+            let found = statuses(&format!("{before}{order}"));
+            assert_eq!(found, Some(vec![("7".to_owned(), "processing".to_owned())]), "{before}");
+        }
+        assert_eq!(orders("<html><title>Maintenance</title></html>"), None);
+        assert_eq!(error_message("<html><title>Maintenance</title></html>"), "Maintenance");
+        assert_eq!(
+            error_message(r#"{"code":"x","message":"Sorry, you cannot list resources."}"#),
+            "Sorry, you cannot list resources."
+        );
+    }
+}

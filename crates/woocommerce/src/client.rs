@@ -1,0 +1,248 @@
+//! Read access to a shop's REST API, with error messages that tell an operator what to do.
+
+use chrono::NaiveDate;
+use connector::Failure;
+use connector::http::{Client, Response, retry_after};
+use connector::outcome::shortened;
+use connector::shop::{ApiAccess, ShopApi, ShopError, ShopErrorKind, ShopRefund, ShopResult, Stage, WebhookStatus};
+use model::json::Json;
+use model::money::Currency;
+use model::time::Timestamp;
+use serde_json::json;
+use url::Url;
+
+use super::auth::ApiKey;
+use super::{Settings, api, refund};
+
+/// The response size limit in bytes: a page of large orders.
+const MAX_RESPONSE: usize = 16 * 1024 * 1024;
+
+/// The most pages that [`ShopApi::order_numbers`] reads.
+const MAX_PAGES: u32 = 100;
+
+pub(super) struct RestClient {
+    client: Client,
+    home: String,
+    key: ApiKey,
+    settings: Settings,
+}
+
+impl RestClient {
+    pub(super) fn new(access: ApiAccess<'_>) -> Result<RestClient, ShopError> {
+        let misconfigured = |message| ShopError { kind: ShopErrorKind::Misconfigured, message };
+        access.client.check(access.url).map_err(|failure| transport_error(&failure))?;
+        let Some(key) = access.key.and_then(ApiKey::parse) else {
+            return Err(misconfigured(format!(
+                "the service has no API key for the shop: set the variable {} to ck_…:cs_… and restart it",
+                access.key_name
+            )));
+        };
+        Ok(RestClient {
+            client: access.client.clone(),
+            home: access.url.trim_end_matches('/').to_owned(),
+            key,
+            settings: Settings::parse(access.settings).map_err(misconfigured)?,
+        })
+    }
+
+    async fn send(&self, path: &str) -> Result<(Url, Response), ShopError> {
+        let url = self.client.check(&format!("{}{path}", self.home)).map_err(|failure| transport_error(&failure))?;
+        let request = ("GET", url.clone(), None);
+        let response = self.key.send(&self.client, request, MAX_RESPONSE).await;
+        Ok((url, response.map_err(|failure| transport_error(&failure))?))
+    }
+
+    /// Sends a GET and parses its body with `parse`, which returns `None` for an unexpected one.
+    async fn get<T>(&self, path: &str, parse: impl FnOnce(&str) -> Option<T>) -> Result<T, ShopError> {
+        let (url, response) = self.send(path).await?;
+        check_status(&url, &response)?;
+        parse(&response.body).ok_or_else(|| unexpected_body(&response.body))
+    }
+
+    /// Returns `None` if WooCommerce itself says that the order does not exist. A proxy's 404 is
+    /// an error.
+    async fn find_order(&self, order_id: &str) -> Result<Option<String>, ShopError> {
+        let (url, response) = self.send(&api::one(order_id)).await?;
+        if response.status == 404 && response.body.contains(api::NO_ORDER) {
+            return Ok(None);
+        }
+        // A plugin that crashes on one order must not keep the others from being fetched.
+        check_status(&url, &response).map_err(|error| match response.status {
+            500 => ShopError { kind: ShopErrorKind::BadResponse, ..error },
+            _ => error,
+        })?;
+        api::order(&response.body).map(Some).ok_or_else(|| unexpected_body(&response.body))
+    }
+}
+
+impl ShopApi for RestClient {
+    fn safe_cursor(&self, wanted: Timestamp) -> ShopResult<'_, Timestamp> {
+        Box::pin(async move {
+            // The shop's time zone matters only while some zone changes its clocks.
+            if api::safe_cursor(wanted, None) == wanted {
+                return Ok(wanted);
+            }
+            Ok(api::safe_cursor(wanted, self.get(api::ZONE, api::zone).await.ok().as_ref()))
+        })
+    }
+
+    fn changed_orders(&self, since: Timestamp, page_size: i32, page: u32) -> ShopResult<'_, Vec<String>> {
+        Box::pin(async move { self.get(&api::changes(since, page_size, page), api::orders).await })
+    }
+
+    fn stages<'a>(&'a self, order_ids: &'a [String]) -> ShopResult<'a, Vec<(String, Stage)>> {
+        Box::pin(async move {
+            let statuses = self.get(&api::statuses_of(order_ids), api::statuses).await?;
+            Ok(statuses.into_iter().map(|(id, status)| (id, self.settings.stage_of(&status))).collect())
+        })
+    }
+
+    fn deleted_orders(&self, since: Timestamp) -> ShopResult<'_, Vec<String>> {
+        Box::pin(async move {
+            let listed = self.get(&api::trashed(since), api::statuses).await?;
+            Ok(listed.into_iter().filter(|(_, status)| status == "trash").map(|(id, _)| id).collect())
+        })
+    }
+
+    fn order<'a>(&'a self, order_id: &'a str) -> ShopResult<'a, Option<String>> {
+        Box::pin(async move {
+            if let Some(order) = self.find_order(order_id).await? {
+                return Ok(Some(order));
+            }
+            // A shop whose database is failing says of every order that it does not exist.
+            if self.get(api::ANY, api::statuses).await?.is_empty() {
+                return Ok(None);
+            }
+            // It may have recovered between the two requests.
+            let order = self.find_order(order_id).await?;
+            Ok(Some(order.unwrap_or_else(|| json!({ "id": order_id }).to_string())))
+        })
+    }
+
+    fn refunds<'a>(&'a self, order_id: &'a str, currency: Currency) -> ShopResult<'a, Vec<ShopRefund>> {
+        Box::pin(async move {
+            let parse = |body: &str| {
+                let listed = api::read(body)?;
+                Some(listed.as_array()?.iter().filter_map(|listed| refund::parse(listed, currency)).collect())
+            };
+            self.get(&api::refunds(order_id), parse).await
+        })
+    }
+
+    fn purchased_at<'a>(&'a self, order_id: &'a str) -> ShopResult<'a, Option<Timestamp>> {
+        // WooCommerce writes an order's first note when it is purchased.
+        let parse = |body: &str| api::read(body).as_ref().and_then(Json::as_array).map(api::first_note);
+        Box::pin(async move { self.get(&api::notes(order_id), parse).await })
+    }
+
+    fn webhooks<'a>(&'a self, path: &'a str) -> ShopResult<'a, Vec<WebhookStatus>> {
+        Box::pin(async move {
+            let webhooks = self.get(api::WEBHOOKS, |body| api::webhooks(body, path)).await?;
+            let describe =
+                |(topic, status): (String, String)| WebhookStatus { active: status == "active", topic, status };
+            Ok(webhooks.into_iter().map(describe).collect())
+        })
+    }
+
+    fn order_numbers(&self, day: NaiveDate) -> ShopResult<'_, Vec<String>> {
+        Box::pin(async move {
+            let mut numbers = Vec::new();
+            for page in 1..=MAX_PAGES {
+                let found = self.get(&api::from_day(day, page), api::numbers).await?;
+                let is_last = found.len() < 100 || found.last() == numbers.last();
+                numbers.extend(found);
+                if is_last {
+                    break;
+                }
+            }
+            Ok(numbers)
+        })
+    }
+}
+
+fn transport_error(failure: &Failure) -> ShopError {
+    let kind =
+        if matches!(failure, Failure::Unknown(_)) { ShopErrorKind::Overloaded } else { ShopErrorKind::Unreachable };
+    ShopError { kind, message: failure.to_string().replace("the ERP", "the shop") }
+}
+
+fn check_status(url: &Url, response: &Response) -> Result<(), ShopError> {
+    use ShopErrorKind::{BadResponse, Denied, Overloaded, RateLimited, Unreachable};
+    let header = |name: &str| response.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let status = |advice: &str| {
+        format!("the shop responds with the status {}{}; {advice}", response.status, quote(&response.body))
+    };
+    let (kind, message) = match response.status {
+        200 => return Ok(()),
+        300..=399 => {
+            let target = shortened(header("location").split('?').next().unwrap_or_default());
+            (Unreachable, format!("the shop redirects to {target}: give 'shop set' its current --url"))
+        }
+        401 if url.scheme() == "https" && header("link").starts_with("<http://") => (
+            Unreachable,
+            "WordPress does not know that it is reached by HTTPS, and accepts no key: make its proxy send \
+             X-Forwarded-Proto, and wp-config.php read it"
+                .to_owned(),
+        ),
+        // WordPress itself responds in JSON.
+        403 if api::read(&response.body).is_none() => {
+            (Unreachable, status("a firewall or a maintenance page blocks the request"))
+        }
+        401 | 403 => {
+            (Denied, status("the key has no read access: create one in WooCommerce > Settings > Advanced > REST API"))
+        }
+        404 => {
+            (BadResponse, status("the order is gone, this --url is not a WooCommerce, or its permalinks are 'plain'"))
+        }
+        429 => {
+            let delay = retry_after(&response.headers, response.date().unwrap_or_default());
+            (RateLimited(delay), status("the request will be retried"))
+        }
+        500.. => (Overloaded, status("the request will be retried")),
+        _ => (BadResponse, status("check the shop")),
+    };
+    Err(ShopError { kind, message })
+}
+
+fn unexpected_body(body: &str) -> ShopError {
+    let quote = quote(body);
+    // Without a title or a message, the body was probably truncated, by our limit or by PHP's.
+    let kind = if quote.is_empty() { ShopErrorKind::Overloaded } else { ShopErrorKind::BadResponse };
+    let message =
+        format!("the shop's response is not what was requested{quote}: is it in maintenance, or not a WooCommerce?");
+    ShopError { kind, message }
+}
+
+/// The shop's own error message in parentheses, or nothing.
+fn quote(body: &str) -> String {
+    let message: String = api::error_message(body).chars().filter(|c| !c.is_control()).take(200).collect();
+    if message.is_empty() { message } else { format!(" ('{message}')") }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn each_status_has_a_kind_and_a_message_that_says_what_to_do() {
+        use ShopErrorKind::{Denied, Overloaded, RateLimited, Unreachable};
+        let denied = r#"{"code":"woocommerce_rest_cannot_view","message":"Sorry."}"#;
+        let page = "<html><title>Maintenance</title></html>";
+        for (status, (name, value), body, kind, expected) in [
+            (301, ("location", "https://new.example/?key=5"), "", Unreachable, "to https://new.example/: give"),
+            (401, ("link", "<http://shop.example/wp-json/>"), denied, Unreachable, "reached by HTTPS"),
+            (401, ("link", "<https://shop.example/wp-json/>"), denied, Denied, "401 ('Sorry.'); the key has no read"),
+            (403, ("server", "nginx"), denied, Denied, "403 ('Sorry.'); the key has no read"),
+            (403, ("server", "nginx"), page, Unreachable, "a firewall"),
+            (429, ("retry-after", "30"), "", RateLimited(Some(Duration::from_secs(30))), "429"),
+            (503, ("retry-after", "60"), page, Overloaded, "503 ('Maintenance')"),
+        ] {
+            let headers = [(name.parse().unwrap(), value.parse().unwrap())].into_iter().collect();
+            let response = Response { status, headers, body: body.to_owned(), ..Response::default() };
+            let error = check_status(&"https://shop.example".parse().unwrap(), &response).unwrap_err();
+            assert!(error.kind == kind && error.message.contains(expected), "{error:?}");
+        }
+    }
+}

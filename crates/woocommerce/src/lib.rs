@@ -1,0 +1,94 @@
+//! The WooCommerce connector.
+//!
+//! WooCommerce has no order events. Every webhook carries the whole order as it is at the time of
+//! sending, even when a visitor has only opened the checkout.
+
+use chrono::NaiveDate;
+use connector::erp::Gateway;
+use connector::shop::{ApiAccess, Authentication, ShopApi, ShopConnector, ShopError, Snapshot, Topic, Webhook};
+use connector::{Access, Failure};
+
+mod api;
+mod auth;
+mod client;
+mod lines;
+mod notifier;
+mod order;
+mod parcel;
+mod read;
+mod refund;
+mod settings;
+mod snapshot;
+mod totals;
+mod webhook;
+
+use settings::Settings;
+
+/// The [`ShopConnector`] for WooCommerce.
+#[derive(Clone, Copy, Debug)]
+pub struct WooCommerce;
+
+impl ShopConnector for WooCommerce {
+    fn kind(&self) -> &'static str {
+        "woocommerce"
+    }
+
+    fn setup_instructions(&self, secret_name: &str) -> String {
+        format!(
+            "In the shop, open WooCommerce > Settings > Advanced > Webhooks and add four webhooks, with the topics \
+             'Order created', 'Order updated', 'Order deleted' and 'Order restored'. Give each the status 'Active', \
+             the secret in {secret_name}, and the delivery URL below.\n\
+             The shop must be able to reach that URL: replace 'http://' and the host with the public address of your \
+             proxy. WordPress sends only to ports 80, 443 and 8080, and not to private addresses.\n\
+             If the service was already running when {secret_name} was set, restart it."
+        )
+    }
+
+    fn first_day(&self, settings: &str) -> Result<Option<NaiveDate>, String> {
+        Ok(Settings::parse(settings)?.since)
+    }
+
+    fn authenticate(&self, webhook: &Webhook<'_>, secret: Option<&str>) -> Authentication {
+        match ((webhook.header)(webhook::SIGNATURE), secret) {
+            (None, _) if webhook::is_ping(webhook.body) => Authentication::Ping,
+            (None, _) => Authentication::Unsigned,
+            (Some(signature), Some(secret)) if webhook::is_signed(secret, webhook.body, &signature) => {
+                Authentication::Valid
+            }
+            (Some(_), _) => Authentication::Invalid,
+        }
+    }
+
+    fn foreign_sender(&self, webhook: &Webhook<'_>, shop_url: &str) -> Option<String> {
+        (webhook.header)(webhook::SOURCE).filter(|source| webhook::is_another_site(source, shop_url))
+    }
+
+    fn topic(&self, webhook: &Webhook<'_>) -> String {
+        (webhook.header)(webhook::TOPIC).unwrap_or_default()
+    }
+
+    fn classify(&self, topic: &str) -> Topic {
+        match topic {
+            "order.created" => Topic::Created,
+            "order.restored" => Topic::Restored,
+            _ if topic.starts_with("order.") => Topic::Updated,
+            _ => Topic::Unrelated,
+        }
+    }
+
+    fn order_id(&self, payload: &str) -> Option<String> {
+        read::id(&snapshot::parse_json(payload).ok()?)
+    }
+
+    fn snapshot(&self, payload: &str, channel: &str, settings: &str) -> Result<Snapshot, String> {
+        snapshot::parse(payload, channel, &Settings::parse(settings)?)
+    }
+
+    fn api(&self, access: ApiAccess<'_>) -> Result<Box<dyn ShopApi>, ShopError> {
+        Ok(Box::new(client::RestClient::new(access)?))
+    }
+
+    fn notifier(&self, settings: connector::Settings<'_>, access: &Access) -> Result<Box<dyn Gateway>, Failure> {
+        Ok(Box::new(notifier::Notifier::new(settings, access)?))
+    }
+}

@@ -1,0 +1,246 @@
+//! Sends shipments and cancellations to a shop. Its API has no idempotency keys, so every attempt
+//! first reads what the shop has, and writes only what is missing.
+
+use std::time::Duration;
+
+use connector::erp::{Gateway, Notice, Outgoing, Pending, Verification};
+use connector::http::{Client, nothing_changed, retry_after};
+use connector::outcome::shortened;
+use connector::{Access, Failure, Receipt, Settings};
+use model::body::Body;
+use model::json::Json;
+use model::shipment::Shipment;
+use model::time::Timestamp;
+use serde_json::{Value, json};
+
+use crate::api;
+use crate::auth::ApiKey;
+use crate::order::is_blank;
+use crate::parcel::{self, ShownIn, Write};
+
+/// The response size limit in bytes: a large order, or all its notes.
+const MAX_RESPONSE: usize = 4 * 1024 * 1024;
+
+/// The size limit in bytes of an order's fulfillments or trackings. An update copies one of them.
+const MAX_PARCELS: usize = 256 * 1024;
+
+/// The `Retry-After` that WordPress sends during every update, however short.
+const DURING_AN_UPDATE: Duration = Duration::from_mins(10);
+
+/// The first versions with fulfillments wrap them in an object, under these names.
+const WRAPPED_LIST: &str = "fulfillments";
+const WRAPPED_RECORD: &str = "fulfillment";
+
+pub(super) struct Notifier {
+    client: Client,
+    home: String,
+    key: ApiKey,
+    /// The beginning of a note to the customer.
+    heading: String,
+}
+
+impl Gateway for Notifier {
+    fn verification(&self, _: Notice) -> Verification {
+        // PHP goes on with a request whose client has disconnected.
+        Verification::LookAndWait
+    }
+
+    fn ping(&self, now: Timestamp) -> Pending<'_, String> {
+        Box::pin(async move {
+            self.get(&api::statuses_of(&["0".to_owned()]), now).await?;
+            Ok("the shop accepts the key".to_owned())
+        })
+    }
+
+    fn find<'a>(&'a self, message: &'a Outgoing) -> Pending<'a, Option<Receipt>> {
+        Box::pin(async move {
+            let (_, writes) = self.missing_writes(message).await?;
+            Ok(writes.is_empty().then(|| Receipt::already_there(None)))
+        })
+    }
+
+    fn tell<'a>(&'a self, message: &'a Outgoing) -> Pending<'a, Receipt> {
+        Box::pin(self.write_missing(message))
+    }
+
+    fn advance<'a>(&'a self, message: &'a Outgoing) -> Pending<'a, Option<String>> {
+        Box::pin(async move {
+            if message.document.text("fulfilment") == Some("shipped") {
+                self.complete(message).await?;
+            }
+            Ok(None)
+        })
+    }
+}
+
+impl Notifier {
+    pub(super) fn new(settings: Settings<'_>, access: &Access) -> Result<Notifier, Failure> {
+        let options: Value = serde_json::from_str(settings.options).unwrap_or_default();
+        let (url, (name, key)) = access.of(settings)?;
+        let no_key = || Failure::Misconfigured(format!("{name} holds no key of the shop's API: set it to ck_…:cs_…"));
+        Ok(Notifier {
+            client: access.client.clone(),
+            home: url.as_str().trim_end_matches('/').to_owned(),
+            key: ApiKey::parse(key).ok_or_else(no_key)?,
+            // Frozen: a retry recognises its earlier note by this text.
+            heading: options["note"].as_str().unwrap_or("Shipped").to_owned(),
+        })
+    }
+
+    /// Returns the base path, and the writes that the shop still needs for this message.
+    async fn missing_writes(&self, message: &Outgoing) -> Result<(String, Vec<Write>), Failure> {
+        let order_id = order_id(message)?;
+        if message.notice == Notice::OrderCancelled {
+            let path = api::one(order_id);
+            return match self.get(&path, message.now).await?.text("status") {
+                Some("cancelled" | "refunded" | "trash") => Ok((path, Vec::new())),
+                Some("completed") => {
+                    Err(Failure::Refused("the shop has completed the order; cancel or refund it there".to_owned()))
+                }
+                _ if message.document.text("fulfilment") != Some("open") => Err(Failure::Refused(
+                    "goods of the order have left already; refund the rest in the shop".to_owned(),
+                )),
+                _ => Ok((path, vec![("PUT", String::new(), Some(json!({ "status": "cancelled" })))])),
+            };
+        }
+        let unreadable = || Failure::Conflict("the stored message cannot be read".to_owned());
+        let shipment = message.document.get("shipment").and_then(Shipment::read).ok_or_else(unreadable)?;
+        let replaced = message.document.text("replacedTrackingNumber");
+        for list in ShownIn::fitting(&shipment, replaced) {
+            let path = list.path(order_id);
+            let Some(listed) = self.request("GET", &path, None, message.now).await.map_err(nothing_changed)? else {
+                continue;
+            };
+            if !matches!(list, ShownIn::Notes) && listed.to_string().len() > MAX_PARCELS {
+                return Err(Failure::Refused(format!(
+                    "{path} of the shop is too long; enter the parcel there by hand"
+                )));
+            }
+            let listed = listed.get(WRAPPED_LIST).unwrap_or(&listed);
+            let listed =
+                listed.as_array().ok_or_else(|| Failure::NotDelivered(format!("{path} of the shop is no list")))?;
+            let writes = match list {
+                ShownIn::Fulfillments => Vec::from_iter(parcel::fulfillment(listed, &shipment)),
+                ShownIn::Trackings => parcel::trackings(listed, &shipment, replaced),
+                ShownIn::Notes => Vec::from_iter(parcel::note(listed, &shipment, &self.heading)),
+            };
+            return Ok((path, writes));
+        }
+        Err(not_woocommerce())
+    }
+
+    async fn write_missing(&self, message: &Outgoing) -> Result<Receipt, Failure> {
+        let (path, writes) = self.missing_writes(message).await?;
+        let receipt = if writes.is_empty() { Receipt::already_there(None) } else { Receipt::created(None) };
+        for (method, rest, body) in writes {
+            let written = self.request(method, &format!("{path}{rest}"), body, message.now).await?;
+            let written = written.ok_or_else(not_woocommerce)?;
+            if message.notice == Notice::OrderCancelled && written.text("status") != Some("cancelled") {
+                return Err(not_saved());
+            }
+            // Each plugin responds to a DELETE in its own way, and so does a firewall.
+            if !is_from_the_shop(&written)
+                && self.missing_writes(message).await?.1.iter().any(|write| write.0 == "DELETE")
+            {
+                return Err(Failure::NotDelivered(
+                    "the shop answered 200, and still shows the wrong number".to_owned(),
+                ));
+            }
+        }
+        Ok(receipt)
+    }
+
+    async fn complete(&self, message: &Outgoing) -> Result<(), Failure> {
+        let path = api::one(order_id(message)?);
+        let order = self.get(&path, message.now).await?;
+        if is_blank(&order) {
+            let detail = "the shop shows the order without its key and its customer".to_owned();
+            return Err(Failure::Unavailable { detail, retry_after: None });
+        }
+        if parcel::may_be_completed(&order) {
+            let written = self.request("PUT", &path, Some(json!({ "status": "completed" })), message.now).await?;
+            // A plugin may substitute a custom status, which is fine.
+            if parcel::may_be_completed(&written.ok_or_else(not_woocommerce)?) {
+                return Err(not_saved());
+            }
+        }
+        Ok(())
+    }
+
+    async fn get(&self, path: &str, now: Timestamp) -> Result<Json, Failure> {
+        self.request("GET", path, None, now).await.map_err(nothing_changed)?.ok_or_else(not_woocommerce)
+    }
+
+    /// Returns `None` if the shop has no such route.
+    async fn request(
+        &self,
+        method: &str,
+        path: &str,
+        body: Option<Value>,
+        now: Timestamp,
+    ) -> Result<Option<Json>, Failure> {
+        let url = self.client.check(&format!("{}{path}", self.home))?;
+        let body = body.as_ref().map(Value::to_string);
+        let mut response = self.key.send(&self.client, (method, url.clone(), body.clone()), MAX_RESPONSE).await?;
+        if matches!(response.status, 400 | 404) && response.body.contains(api::NO_ORDER) && path != api::ANY {
+            // A shop whose database is failing says of every order that it does not exist.
+            let any_order: Pending<'_, Json> = self.any_order(now);
+            if any_order.await?.as_array().is_none_or(<[Json]>::is_empty) {
+                let detail = "the shop shows no order at all".to_owned();
+                return Err(Failure::Unavailable { detail, retry_after: None });
+            }
+            // It may have recovered between the two requests.
+            response = self.key.send(&self.client, (method, url, body), MAX_RESPONSE).await?;
+        }
+        let detail =
+            || format!("the shop answered {} '{}'", response.status, shortened(&api::error_message(&response.body)));
+        match (response.status, api::read(&response.body)) {
+            (200..=299, Some(json)) if method == "DELETE" || is_from_the_shop(&json) => Ok(Some(json)),
+            (404, Some(json)) if json.text("code") == Some("rest_no_route") => Ok(None),
+            (300..=399, _) | (404, None) => Err(not_woocommerce()),
+            (401, _) | (403, Some(_)) => {
+                Err(Failure::Unauthorized(format!("{}; the key needs the permission Read/Write", detail())))
+            }
+            (400..=407 | 409..=428 | 430..=499, Some(json)) if json.text("code").is_some() => {
+                Err(Failure::Refused(detail()))
+            }
+            (503, _) if method != "GET" && response.may_have_reached_upstream() => Err(Failure::Unknown(detail())),
+            // A 4xx without a WordPress error code comes from a firewall or a gateway.
+            (400..=499 | 503, _) => {
+                let is_meant = |delay: &Duration| (response.status, *delay) != (503, DURING_AN_UPDATE);
+                let retry_after = retry_after(&response.headers, now).filter(is_meant);
+                Err(Failure::Unavailable { detail: detail(), retry_after })
+            }
+            _ => Err(Failure::Unknown(detail())),
+        }
+    }
+
+    /// Boxed, because it recurses into [`Notifier::request`].
+    fn any_order(&self, now: Timestamp) -> Pending<'_, Json> {
+        Box::pin(self.get(api::ANY, now))
+    }
+}
+
+/// Whether this is a list or a record. A firewall may respond 200 with JSON of its own.
+fn is_from_the_shop(json: &Json) -> bool {
+    json.as_array().is_some()
+        || ["id", "tracking_id", WRAPPED_LIST, WRAPPED_RECORD].iter().any(|name| json.get(name).is_some())
+}
+
+/// The id becomes part of a path, and any client may have chosen it.
+fn order_id(message: &Outgoing) -> Result<&str, Failure> {
+    let id = message.document.text("externalOrderId").filter(|id| id.bytes().all(|byte| byte.is_ascii_digit()));
+    id.ok_or_else(|| Failure::Refused("the externalOrderId of the order is no id of WooCommerce's".to_owned()))
+}
+
+/// A shop with a read-only database responds 200 with the old status. It may have mailed the
+/// customer all the same, so the outcome is unknown.
+fn not_saved() -> Failure {
+    Failure::Unknown("the shop answered 200, and has not saved the new status of the order".to_owned())
+}
+
+fn not_woocommerce() -> Failure {
+    Failure::Unreachable(
+        "no WooCommerce answers at this address: give 'shop tell' the --url that the shop has now".to_owned(),
+    )
+}

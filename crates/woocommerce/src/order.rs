@@ -1,0 +1,206 @@
+//! Maps a WooCommerce order to the body of `orders.create`.
+//!
+//! The result is part of a command's fingerprint, so the mapping of an existing field is frozen.
+
+use std::borrow::Cow;
+
+use model::body::{Body, Kind, is_country};
+use model::json::Json;
+use model::order::Order;
+use serde_json::{Map, Value, json};
+
+use super::Settings;
+use super::lines::{self, Line, Tax};
+use super::read::{id, id_in, list, text};
+use super::totals::Totals;
+
+const BLANK: &str = "The shop sent the order without its key and its customer, as it does while its database is \
+    failing. If this persists, save the order in the shop.";
+
+/// Whether the shop failed to load the order's metadata. Only status and lines are right then: the
+/// order looks unpaid and never completed.
+#[must_use]
+pub fn is_blank(order: &Json) -> bool {
+    let billing = order.get("billing").unwrap_or(&Json::Null);
+    order.text("order_key") == Some("") && ["last_name", "email"].into_iter().all(|name| text(billing, name).is_none())
+}
+
+/// The body of `orders.create`. The error is a message for the operator.
+pub(super) fn body(shop: &Json, channel: &str, settings: &Settings) -> Result<Value, String> {
+    let totals = Totals::read(shop)?;
+    let mut lines = lines::read(shop, totals.currency.minor_unit(), settings)?;
+    if lines.is_empty() {
+        return Err("The order has no lines in the shop. Add what was bought, and save the order there.".to_owned());
+    }
+    lines.extend(totals.difference(shop, &lines));
+    let customer = id_in(shop, "customer_id").filter(|id| id != "0");
+    let billing = shop.get("billing").unwrap_or(&Json::Null);
+    if is_blank(shop) {
+        return Err(BLANK.to_owned());
+    }
+    let shipping = shop.get("shipping").unwrap_or(&Json::Null);
+    let pickup_point =
+        [shop].into_iter().chain(list(shop, "shipping_lines")).find_map(|of| number(of, &[], PICKUP_POINT));
+    let number = |given, known| number(shop, given, known);
+    let business = filled(json!({
+        "name": text(billing, "company"),
+        "registrationNumber": number(&settings.registration_number, REGISTRATION_NUMBER),
+        "taxNumber": number(&settings.tax_number, TAX_NUMBER),
+        "vatNumber": number(&settings.vat_number, VAT_NUMBER),
+    }));
+    let mut body = json!({
+        "channel": channel,
+        "externalOrderId": id(shop),
+        "externalOrderNumber": text(shop, "number"),
+        "placedAt": text(shop, "date_created_gmt").map(|moment| format!("{moment}Z")),
+        "customer": {
+            "guest": customer.is_none(),
+            "firstName": text(billing, "first_name"),
+            "lastName": text(billing, "last_name"),
+            "email": text(billing, "email"),
+            "phone": text(billing, "phone"),
+            "business": business,
+        },
+        "customerId": customer,
+        "currency": text(shop, "currency"),
+        "items": lines.iter().map(item).collect::<Vec<_>>(),
+        "totals": totals.to_json(),
+        "discounts": list(shop, "coupon_lines").into_iter().map(discount).collect::<Vec<_>>(),
+        "billingAddress": address(billing, None),
+        "shippingAddress": address(shipping, pickup_point.as_deref()),
+        "payment": filled(json!({ "method": text(shop, "payment_method") })),
+        "note": text(shop, "customer_note"),
+    });
+    let beside = [
+        ("buyerOrderNumber", number(&settings.buyer_order_number, BUYER_NUMBER)),
+        ("shippingPhone", text(shipping, "phone").filter(|phone| Some(phone) != text(billing, "phone").as_ref())),
+    ];
+    fit(&mut body, beside.into_iter().filter_map(|(name, text)| Some((name.to_owned(), text?.into()))).collect());
+    Ok(body)
+}
+
+fn item(line: &Line) -> Value {
+    let tax = |tax: &Tax| json!({ "rate": tax.rate.map(|rate| rate.to_string()), "amount": tax.amount.to_string() });
+    json!({
+        "lineId": line.id,
+        "parentLineId": line.parent,
+        "kind": line.kind.as_str(),
+        "sku": line.sku,
+        "name": line.name,
+        "qty": line.quantity.to_string(),
+        "total": line.total.to_string(),
+        "taxes": line.taxes.iter().map(tax).collect::<Vec<_>>(),
+        "attributes": line.attributes,
+    })
+}
+
+fn discount(coupon: &Json) -> Value {
+    json!({
+        "code": text(coupon, "code"),
+        "kind": text(coupon, "discount_type"),
+        "amount": text(coupon, "discount"),
+        "taxAmount": text(coupon, "discount_tax"),
+    })
+}
+
+fn address(of: &Json, pickup_point: Option<&str>) -> Value {
+    let lines: Vec<Cow<'_, str>> = ["address_1", "address_2"].into_iter().filter_map(|name| text(of, name)).collect();
+    filled(json!({
+        "firstName": text(of, "first_name"),
+        "lastName": text(of, "last_name"),
+        "company": text(of, "company"),
+        "lines": (!lines.is_empty()).then_some(lines),
+        "city": text(of, "city"),
+        "postalCode": text(of, "postcode"),
+        "region": text(of, "state"),
+        "country": text(of, "country"),
+        "pickupPointId": pickup_point,
+    }))
+}
+
+/// The keys of company numbers in plugins and checkout fields, after [`bare`].
+const REGISTRATION_NUMBER: &[&str] = &["ic", "ico", "company_wi_id", "company_id", "company_number"];
+const TAX_NUMBER: &[&str] = &["dic", "company_wi_tax", "tax_id", "tax_number"];
+const VAT_NUMBER: &[&str] =
+    &["ic_dph", "icdph", "dic_dph", "company_wi_vat", "vat", "vat_id", "vat_number", "eu_vat_number"];
+
+/// The keys of the carrier's id of a pickup point.
+const PICKUP_POINT: &[&str] = &[
+    "packetery_point_id",
+    "packeta_point_id",
+    "paczkomat_id",
+    "parcel_machine_id",
+    "pakettikauppa_pickup_point_id",
+    "pickup_point_id",
+    "delivery_point_id",
+];
+/// The keys of the buyer's own order number.
+const BUYER_NUMBER: &[&str] = &["po_number", "purchase_order_number", "customer_order_number", "order_reference"];
+
+/// A value in `meta_data`: under a configured key, or else under a known one.
+fn number<'a>(shop: &'a Json, given: &[String], known: &[&str]) -> Option<Cow<'a, str>> {
+    let found = |is_meant: &dyn Fn(&str) -> bool| {
+        let mut meant = list(shop, "meta_data").into_iter().filter(|entry| entry.text("key").is_some_and(is_meant));
+        meant.find_map(|entry| text(entry, "value"))
+    };
+    found(&|key| given.iter().any(|given| given == key)).or_else(|| found(&|key| known.contains(&bare(key).as_str())))
+}
+
+/// `vat_number` for `_billing_vat_number`, and for `_wc_billing/a-plugin/vat-number`.
+fn bare(key: &str) -> String {
+    let name = key.rsplit('/').next().unwrap_or(key).replace('-', "_").to_ascii_lowercase();
+    let name = name.trim_start_matches('_');
+    name.strip_prefix("billing_").unwrap_or(name).to_owned()
+}
+
+/// Replaces an object whose fields are all null with null.
+fn filled(object: Value) -> Value {
+    let says_something = object.as_object().is_some_and(|members| members.values().any(|value| !value.is_null()));
+    if says_something { object } else { Value::Null }
+}
+
+/// The most bytes of untruncated texts in `extensions`, a little below its limit.
+const MAX_WHOLE: usize = 12 * 1024;
+
+/// Truncates display texts that are too long, and keeps them whole in `extensions.shop`, next to
+/// the fields in `whole`.
+fn fit(body: &mut Value, mut whole: Map<String, Value>) {
+    for field in Order::TABLE.members {
+        if let Some(value) = body.get_mut(field.name) {
+            cut(value, &field.kind, field.name, &mut whole);
+        }
+    }
+    if !whole.is_empty() {
+        body["extensions"] = json!({ "shop": whole });
+    }
+}
+
+fn cut(value: &mut Value, kind: &Kind, place: &str, whole: &mut Map<String, Value>) {
+    match (kind, &mut *value) {
+        // A text that must not be empty is an id, and ids are never truncated.
+        (Kind::Text { min, max }, Value::String(text))
+            if (*min == 0 || place.rsplit('.').next() == Some("name")) && text.chars().nth(*max).is_some() =>
+        {
+            let used: usize = whole.values().filter_map(Value::as_str).map(str::len).sum();
+            let kept = text.floor_char_boundary(MAX_WHOLE.saturating_sub(used));
+            whole.insert(place.to_owned(), text[..kept].into());
+            *text = text.chars().take(*max - 1).chain(['…']).collect();
+        }
+        (Kind::Country, Value::String(code)) if !is_country(&code.to_ascii_uppercase()) => {
+            whole.insert(place.to_owned(), value.take());
+        }
+        (Kind::Object(object), Value::Object(_)) => {
+            for field in object.members {
+                if let Some(value) = value.get_mut(field.name) {
+                    cut(value, &field.kind, &format!("{place}.{}", field.name), whole);
+                }
+            }
+        }
+        (Kind::List { of, .. }, Value::Array(elements)) => {
+            for (index, element) in elements.iter_mut().enumerate() {
+                cut(element, of, &format!("{place}.{index}"), whole);
+            }
+        }
+        _ => {}
+    }
+}

@@ -1,0 +1,135 @@
+//! Parses a WooCommerce order into a [`Snapshot`].
+
+use connector::outcome::shortened;
+use connector::shop::{ShopPayment, Snapshot, Stage, Summary};
+use model::body::{Body, Violation};
+use model::json::{self, Json};
+use model::order::Order;
+
+use super::read::{id, instant, list, text};
+use super::totals::Totals;
+use super::{Settings, api, order, refund};
+
+/// A real order of one megabyte has fewer JSON values.
+const MAX_VALUES: usize = 100_000;
+
+/// More entries in one list than any valid order has.
+const MAX_ENTRIES: usize = 2_000;
+
+/// Payment methods whose money arrives long after the purchase.
+const DEFERRED_METHODS: [&str; 3] = ["bacs", "cheque", "cod"];
+
+pub(super) fn parse_json(payload: &str) -> Result<Json, json::Malformed> {
+    json::parse_up_to(payload.as_bytes(), MAX_VALUES)
+}
+
+pub(super) fn parse(payload: &str, channel: &str, settings: &Settings) -> Result<Snapshot, String> {
+    let body = parse_json(payload).map_err(|error| format!("The shop sent invalid JSON: {error}"))?;
+    let order_id = check_limits(&body)?;
+    let Some(status) = text(&body, "status") else {
+        // The webhook of a deletion has nothing but the id.
+        return Ok(Snapshot { deleted: true, ..Snapshot::default() });
+    };
+    let deleted = status == "trash";
+    let totals = Totals::read(&body).ok();
+    let refunds: Vec<&Json> = list(&body, "refunds").into_iter().rev().collect();
+    Ok(Snapshot {
+        stage: if deleted { stage_before_trash(&body, settings) } else { settings.stage_of(&status) },
+        status: shortened(&status),
+        deleted,
+        incomplete: order::is_blank(&body),
+        completed: text(&body, "date_completed_gmt").is_some(),
+        identity: text(&body, "order_key").map(|key| shortened(&key)),
+        created_at: instant(&body, "date_created_gmt"),
+        // An order in the trash may still have the date of its last edit.
+        modified_at: instant(&body, "date_modified_gmt").filter(|_| !deleted),
+        order: to_order(&body, channel, settings),
+        total: totals.as_ref().map(|totals| (totals.gross, totals.currency)),
+        payment: payment(&body, &order_id),
+        refund_ids: refunds.iter().map(|refund| id(refund).unwrap_or_default()).collect(),
+        refunds: refunds.iter().map(|listed| refund::parse(listed, totals.as_ref()?.currency)).collect(),
+        summary: summary(&body, &order_id, totals.as_ref()),
+    })
+}
+
+/// Returns the order's id, unless the payload is an error or too large to process.
+fn check_limits(body: &Json) -> Result<String, String> {
+    let Some(order_id) = id(body) else {
+        return Err(format!(
+            "The shop sent an error instead of an order: {} Either the order was deleted before it was sent, or the \
+             user who created the webhook no longer exists: then save the webhook again.",
+            shortened(body.text("message").unwrap_or("It has no id."))
+        ));
+    };
+    if body.get(api::TOO_LARGE).is_some() {
+        return Err("The order is larger than one megabyte. If it is to be delivered, enter it by hand.".to_owned());
+    }
+    let lists = ["line_items", "fee_lines", "shipping_lines", "coupon_lines", "refunds"];
+    match lists.into_iter().find(|name| list(body, name).len() > MAX_ENTRIES) {
+        Some(name) => Err(format!("The order has more than {MAX_ENTRIES} entries in '{name}'. Enter it by hand.")),
+        None => Ok(order_id),
+    }
+}
+
+fn stage_before_trash(body: &Json, settings: &Settings) -> Stage {
+    let entries = list(body, "meta_data").into_iter();
+    let entries: Vec<&Json> = entries.filter(|entry| entry.text("key") == Some("_wp_trash_meta_status")).collect();
+    // An entry outlives a restore, and nothing tells which of several is the latest.
+    let [entry] = entries[..] else { return Stage::Unknown };
+    entry.text("value").map_or(Stage::Unknown, |status| settings.stage_of(status.trim_start_matches("wc-")))
+}
+
+fn to_order(body: &Json, channel: &str, settings: &Settings) -> Result<Order, String> {
+    let mapped = order::body(body, channel, settings)?.to_string();
+    let mapped = json::parse(mapped.as_bytes()).map_err(|error| error.to_string())?;
+    Order::parse(&mapped).map_err(|violations| {
+        let describe = |violation: &Violation| format!("{}: {}", field_name(&violation.pointer), violation.message);
+        let violations: Vec<String> = violations.iter().map(describe).collect();
+        format!("The order is invalid: {} Correct it in the shop and save it.", violations.join(" "))
+    })
+}
+
+/// `billing address country` for `/billingAddress/country`.
+fn field_name(pointer: &str) -> String {
+    let mut name = String::new();
+    for character in pointer.trim_start_matches('/').chars() {
+        match character {
+            '/' => name.push(' '),
+            upper if upper.is_ascii_uppercase() => name.extend([' ', upper.to_ascii_lowercase()]),
+            other => name.push(other),
+        }
+    }
+    name
+}
+
+fn payment(body: &Json, order_id: &str) -> Option<ShopPayment> {
+    let paid_at = instant(body, "date_paid_gmt")?;
+    let method = text(body, "payment_method").unwrap_or("other".into());
+    let transaction = text(body, "transaction_id");
+    // A plugin's cash on delivery has no transaction, and counts as paid on completion.
+    let paid_on_completion = transaction.is_none() && text(body, "date_paid_gmt") == text(body, "date_completed_gmt");
+    Some(ShopPayment {
+        paid_at,
+        deferred: DEFERRED_METHODS.contains(&method.as_ref()) || paid_on_completion,
+        method: method.into_owned(),
+        reference: transaction.map_or_else(|| order_id.to_owned(), String::from),
+    })
+}
+
+fn summary(body: &Json, order_id: &str, totals: Option<&Totals>) -> Summary {
+    let billing = body.get("billing").unwrap_or(&Json::Null);
+    let names: Vec<_> = ["first_name", "last_name"].into_iter().filter_map(|name| text(billing, name)).collect();
+    let customer = if names.is_empty() {
+        text(billing, "company").or_else(|| text(billing, "email"))
+    } else {
+        Some(names.join(" ").into())
+    };
+    let links = body.get("_links").map(|links| list(links, "self")).unwrap_or_default();
+    let home = links.first().and_then(|link| link.text("href")?.split_once("/wp-json/"));
+    Summary {
+        number: text(body, "number").map(|number| shortened(&number)),
+        customer: customer.map(|name| shortened(&name)),
+        amount: totals.map(|totals| totals.currency.written(totals.gross)),
+        link: home.map(|(home, _)| shortened(&format!("{home}/wp-admin/post.php?post={order_id}&action=edit"))),
+    }
+}

@@ -1,0 +1,214 @@
+//! The table `inbox_events`: the queue of what shops sent or returned, stored unparsed.
+//!
+//! An event is stored before the shop gets its response. The events of one order are processed
+//! strictly in order of arrival; an event that fails holds up only its own order.
+
+use std::time::Duration;
+
+use diesel::dsl::{max, sql};
+use diesel::expression::SqlLiteral;
+use diesel::prelude::*;
+use diesel::sql_types::Bool;
+
+use super::{OrderKey, Shop};
+use crate::db::schema::inbox_events as events;
+use crate::db::{Db, DbError, Timestamp};
+use crate::{on_db, text_enum};
+
+text_enum! {
+    /// Where an event came from.
+    pub enum Source {
+        /// The shop sent it.
+        Webhook = "webhook",
+        /// It was in the shop's list of changed orders.
+        Poll = "poll",
+        /// The order was requested by its id.
+        Fetch = "fetch",
+        /// Something changed on our side, so the stored snapshot is evaluated again. No body.
+        Recheck = "recheck",
+        /// An operator confirmed that the order was purchased. Usually no body.
+        Import = "import",
+    }
+}
+
+/// A row of `inbox_events`.
+#[derive(Clone, Debug, PartialEq, Eq, Queryable, Selectable, Insertable)]
+#[diesel(table_name = events, treat_none_as_default_value = false)]
+pub struct Event {
+    /// The tenant of the shop.
+    pub tenant_id: String,
+    /// `dlv_` and a UUID.
+    pub event_id: String,
+    /// The channel of the shop.
+    pub channel: String,
+    /// The shop's id of the order; `None` if the body has none.
+    pub external_order_id: Option<String>,
+    /// Where it came from.
+    pub source: Source,
+    /// The topic of a webhook, in the platform's terms.
+    pub topic: String,
+    /// When it was stored, by the database's clock.
+    pub received_at: Timestamp,
+    /// When to process it; `None` once it is processed.
+    pub due_at: Option<Timestamp>,
+    /// The payload, as it arrived. Empty after `erase`.
+    pub body: String,
+}
+
+impl Event {
+    /// A pending event without topic and body.
+    #[must_use]
+    pub fn new(tenant_id: &str, channel: &str, source: Source, now: Timestamp) -> Event {
+        Event {
+            tenant_id: tenant_id.to_owned(),
+            event_id: new_id(),
+            channel: channel.to_owned(),
+            external_order_id: None,
+            source,
+            topic: String::new(),
+            received_at: now,
+            due_at: Some(now),
+            body: String::new(),
+        }
+    }
+
+    /// The order that the event is about.
+    #[must_use]
+    pub fn order_key(&self) -> Option<OrderKey> {
+        Some(OrderKey::new(&self.tenant_id, &self.channel, self.external_order_id.as_deref()?))
+    }
+
+    /// The trace id of the event's commands, so that each operation leads back to its event.
+    #[must_use]
+    pub fn trace_id(&self) -> &str {
+        self.event_id.trim_start_matches("dlv_")
+    }
+}
+
+/// A new id of an event or an issue. The API calls both `deliveryId`.
+pub(super) fn new_id() -> String {
+    format!("dlv_{}", uuid::Uuid::now_v7().simple())
+}
+
+/// The predicate of the partial index `inbox_events_pending`. A query must repeat it to use it.
+pub(super) fn is_pending() -> SqlLiteral<Bool> {
+    sql("inbox_events.due_at IS NOT NULL")
+}
+
+/// Filters `inbox_events`, `shop_orders` or `issues` by an [`OrderKey`].
+macro_rules! of_order {
+    ($table:ident, $key:expr) => {
+        $table::table
+            .filter($table::tenant_id.eq(&$key.tenant_id))
+            .filter($table::channel.eq(&$key.channel))
+            .filter($table::external_order_id.eq(&$key.external_order_id))
+    };
+}
+pub(super) use of_order;
+
+/// Stores an event.
+pub fn insert(db: &mut Db, event: &Event) -> Result<(), DbError> {
+    on_db!(db, conn => diesel::insert_into(events::table).values(event).execute(conn))?;
+    Ok(())
+}
+
+/// Stores an event about an order, without a topic.
+pub fn enqueue(db: &mut Db, key: &OrderKey, source: Source, body: String) -> Result<(), DbError> {
+    let event = Event::new(&key.tenant_id, &key.channel, source, db.now()?);
+    insert(db, &Event { external_order_id: Some(key.external_order_id.clone()), body, ..event })
+}
+
+/// The tenants and channels that have an event due.
+pub(super) fn channels_due(db: &mut Db) -> Result<Vec<(String, String)>, DbError> {
+    let now = db.now()?;
+    Ok(on_db!(db, conn => events::table
+        .filter(is_pending())
+        .filter(events::due_at.le(now))
+        .select((events::tenant_id, events::channel))
+        .distinct()
+        .load(conn))?)
+}
+
+/// The event of a shop to process next.
+///
+/// If the oldest due event is behind a deferred one of the same order, it returns that one. So
+/// news about an order ends its wait, and never overtakes it.
+pub fn next(db: &mut Db, shop: &Shop) -> Result<Option<Event>, DbError> {
+    let now = db.now()?;
+    let due: Option<Event> = on_db!(&mut *db, conn => events::table
+        .filter(events::tenant_id.eq(&shop.tenant_id))
+        .filter(events::channel.eq(&shop.channel))
+        .filter(is_pending())
+        .filter(events::due_at.le(now))
+        .order((events::received_at, events::event_id))
+        .select(Event::as_select())
+        .first(conn)
+        .optional())?;
+    let Some(due) = due else { return Ok(None) };
+    let Some(key) = due.order_key() else { return Ok(Some(due)) };
+    match first_pending(db, &key)? {
+        Some(event_id) if event_id != due.event_id => find(db, &key.tenant_id, &event_id),
+        _ => Ok(Some(due)),
+    }
+}
+
+fn find(db: &mut Db, tenant_id: &str, event_id: &str) -> Result<Option<Event>, DbError> {
+    let row = events::table.find((tenant_id, event_id));
+    Ok(on_db!(db, conn => row.select(Event::as_select()).first(conn).optional())?)
+}
+
+/// The id of the oldest pending event of an order. No other event of that order may be processed.
+pub fn first_pending(db: &mut Db, key: &OrderKey) -> Result<Option<String>, DbError> {
+    Ok(on_db!(db, conn => of_order!(events, key)
+        .filter(events::due_at.is_not_null())
+        .order((events::received_at, events::event_id))
+        .select(events::event_id)
+        .first(conn)
+        .optional())?)
+}
+
+/// The last event in which the shop described an order, processed or not.
+pub fn latest(db: &mut Db, key: &OrderKey) -> Result<Option<Event>, DbError> {
+    Ok(on_db!(db, conn => of_order!(events, key)
+        .filter(events::source.eq_any([Source::Webhook, Source::Poll, Source::Fetch]))
+        .order((events::received_at.desc(), events::event_id.desc()))
+        .select(Event::as_select())
+        .first(conn)
+        .optional())?)
+}
+
+/// When the last stored event of a shop arrived.
+pub fn last_received_at(db: &mut Db, shop: &Shop) -> Result<Option<Timestamp>, DbError> {
+    Ok(on_db!(db, conn => events::table
+        .filter(events::tenant_id.eq(&shop.tenant_id))
+        .filter(events::channel.eq(&shop.channel))
+        .select(max(events::received_at))
+        .first(conn))?)
+}
+
+/// Marks an event as processed, and keeps it until `forget_at`; `None` deletes it.
+///
+/// Returns `false` if it was not pending any more. Of two processes, only one gets `true`.
+pub fn complete(db: &mut Db, tenant_id: &str, event_id: &str, forget_at: Option<Timestamp>) -> Result<bool, DbError> {
+    let row = events::table.find((tenant_id, event_id)).filter(events::due_at.is_not_null());
+    let changed = on_db!(db, conn => match forget_at {
+        Some(at) => diesel::update(row).set((events::due_at.eq(None::<Timestamp>), events::forget_at.eq(at))).execute(conn),
+        None => diesel::delete(row).execute(conn),
+    })?;
+    Ok(changed == 1)
+}
+
+/// Postpones an event that failed, and the pending events of its order. Returns `false` if the
+/// event was not pending any more.
+pub fn defer(db: &mut Db, event: &Event, delay: Duration) -> Result<bool, DbError> {
+    let due_at = db.now()? + delay;
+    let row = events::table.find((&event.tenant_id, &event.event_id)).filter(events::due_at.is_not_null());
+    if on_db!(&mut *db, conn => diesel::update(row).set(events::due_at.eq(due_at)).execute(conn))? == 0 {
+        return Ok(false);
+    }
+    if let Some(key) = event.order_key() {
+        let pending = of_order!(events, key).filter(events::due_at.is_not_null());
+        on_db!(db, conn => diesel::update(pending).set(events::due_at.eq(due_at)).execute(conn))?;
+    }
+    Ok(true)
+}

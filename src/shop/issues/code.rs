@@ -1,0 +1,351 @@
+//! The codes of shop issues, and the texts that are rendered from them. Only codes and parameters
+//! are stored, so a text can be reworded freely.
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use crate::text_enum;
+
+text_enum! {
+    /// Why an order of a shop needs an operator.
+    pub enum IssueCode {
+        /// The service failed on an event, and retries it.
+        InternalError = "internal_error",
+        /// The API key of the shop's commands was revoked.
+        ShopKeyRevoked = "shop_key_revoked",
+        /// A payload is not an order at all.
+        EventUnreadable = "event_unreadable",
+        /// An older snapshot has a purchase, payment, refund or cancellation that the newer lacks.
+        StaleSnapshot = "stale_snapshot",
+        /// The shop gave the id of an imported order to another order.
+        OrderIdReused = "order_id_reused",
+        /// The shop's order cannot be mapped to ours.
+        OrderUnreadable = "order_unreadable",
+        /// The shop failed to load the details of an imported order.
+        OrderIncomplete = "order_incomplete",
+        /// `orders.create` was rejected.
+        ImportRejected = "import_rejected",
+        /// A custom status may or may not mean a purchase.
+        UnknownStatus = "unknown_status",
+        /// The order may have been purchased before the shop's first day.
+        PurchaseDateUnknown = "purchase_date_unknown",
+        /// A new purchase is dated before the shop's first day.
+        PurchaseBackdated = "purchase_backdated",
+        /// A purchase was deleted before it was imported.
+        DeletedBeforeImport = "deleted_before_import",
+        /// An order that ended in the shop is not in the restored database, but the ERP may have it.
+        MissingAfterRestore = "missing_after_restore",
+        /// The shop changed an order that cannot be replaced.
+        OrderChanged = "order_changed",
+        /// The shop changed an order that was also corrected here.
+        ChangeConflict = "change_conflict",
+        /// The shop reverted a change that an operator had made in the ERP.
+        ChangeReverted = "change_reverted",
+        /// The shop deleted an order that is still being delivered.
+        OrderDeleted = "order_deleted",
+        /// The shop reopened an order that is cancelled here.
+        OrderReopened = "order_reopened",
+        /// The shop's cancellation was rejected.
+        CancelRejected = "cancel_rejected",
+        /// An order was refunded in full, and goods have been shipped.
+        RefundedButShipped = "refunded_but_shipped",
+        /// An order was refunded except for what a gift card paid.
+        RefundedExceptGiftCard = "refunded_except_gift_card",
+        /// A payment waits until the ERP accepts its order.
+        PaymentAwaitingOrder = "payment_awaiting_order",
+        /// The amount of a payment depends on the date of a refund.
+        PaymentAwaitingRefund = "payment_awaiting_refund",
+        /// A payment exceeds the order's total, or is in another currency.
+        PaymentMismatch = "payment_mismatch",
+        /// A payment has to be booked by hand.
+        PaymentNotSent = "payment_not_sent",
+        /// A refund waits until the shop returns its lines.
+        RefundAwaitingDetails = "refund_awaiting_details",
+        /// A refund has to be booked by hand.
+        RefundNotSent = "refund_not_sent",
+        /// The order has too many refunds, or unreadable ones.
+        RefundsUnreadable = "refunds_unreadable",
+        /// The shop hides the refunds of a deleted order.
+        RefundsHidden = "refunds_hidden",
+        /// A refund that was sent is not listed any more, and the shop cannot confirm its deletion.
+        RefundMissing = "refund_missing",
+        /// The shop deleted a refund that was sent.
+        RefundDeleted = "refund_deleted",
+    }
+}
+
+impl IssueCode {
+    /// Issues about refunds. The customer has the money and only the books wait, so they raise a
+    /// warning instead of an alert.
+    pub const REFUNDS: &[IssueCode] = &[
+        IssueCode::RefundAwaitingDetails,
+        IssueCode::RefundNotSent,
+        IssueCode::RefundsUnreadable,
+        IssueCode::RefundsHidden,
+        IssueCode::RefundMissing,
+        IssueCode::RefundDeleted,
+    ];
+
+    /// Issues that a response of the shop's API can end. Each poll fetches such orders again.
+    pub const AWAITING_SHOP: &[IssueCode] = &[
+        IssueCode::StaleSnapshot,
+        IssueCode::OrderIncomplete,
+        IssueCode::PurchaseDateUnknown,
+        IssueCode::PaymentAwaitingRefund,
+        IssueCode::RefundAwaitingDetails,
+        IssueCode::RefundMissing,
+    ];
+
+    /// Whether the event is still pending, and is retried.
+    #[must_use]
+    pub fn is_failure(self) -> bool {
+        matches!(self, IssueCode::InternalError | IssueCode::ShopKeyRevoked)
+    }
+
+    /// Whether an operator can resolve the issue by importing the order as it is.
+    #[must_use]
+    pub fn allows_import(self) -> bool {
+        use IssueCode::{PurchaseBackdated, PurchaseDateUnknown, StaleSnapshot, UnknownStatus};
+        matches!(self, UnknownStatus | PurchaseDateUnknown | PurchaseBackdated | StaleSnapshot)
+    }
+
+    /// Whether a closed issue is kept for ever, because it prevents a command: the operator has
+    /// booked the money by hand, or the id belongs to another order.
+    #[must_use]
+    pub fn is_permanent(self) -> bool {
+        matches!(
+            self,
+            IssueCode::OrderIdReused
+                | IssueCode::PaymentMismatch
+                | IssueCode::PaymentNotSent
+                | IssueCode::RefundAwaitingDetails
+                | IssueCode::RefundNotSent
+                | IssueCode::RefundsUnreadable
+                | IssueCode::RefundDeleted
+        )
+    }
+}
+
+/// The values that an issue's text is rendered from.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Params {
+    /// The amount of the payment or refund, an exact decimal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub amount: Option<String>,
+    /// The currency of `amount`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub currency: Option<String>,
+    /// What the issue is about: a status, a list of changes, the id of a refund.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub value: Option<String>,
+    /// The message of the shop, the connector or the rejected command.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub detail: Option<String>,
+    /// The whole text of an issue migrated from version 0.1, which stored no parameters.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub text: Option<String>,
+}
+
+/// Something about an order that needs an operator.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Issue {
+    /// What kind of issue it is.
+    pub code: IssueCode,
+    /// Tells apart several issues of an order with one code, such as one for each refund.
+    pub subject: String,
+    /// The values for its text.
+    pub params: Params,
+}
+
+/// The subject of the issues about one refund.
+///
+/// Frozen: version 0.1 stored only this digest for the refunds that operators booked by hand.
+#[must_use]
+pub fn refund_subject(channel: &str, external_order_id: &str, refund_id: &str) -> String {
+    let digest = Sha256::digest(format!("{channel}/{external_order_id}/{refund_id}"));
+    format!("dlv_{}", hex::encode(&digest[..16]))
+}
+
+/// Parameters quote the shop, so their length has to be limited.
+fn truncated(text: &str) -> String {
+    text.chars().take(1_000).collect()
+}
+
+impl Issue {
+    /// An issue without subject and parameters.
+    #[must_use]
+    pub fn new(code: IssueCode) -> Issue {
+        Issue { code, subject: String::new(), params: Params::default() }
+    }
+
+    /// Sets the subject.
+    #[must_use]
+    pub fn subject(self, subject: &str) -> Issue {
+        Issue { subject: subject.to_owned(), ..self }
+    }
+
+    /// Sets [`Params::value`].
+    #[must_use]
+    pub fn value(mut self, value: &str) -> Issue {
+        self.params.value = Some(truncated(value));
+        self
+    }
+
+    /// Sets [`Params::detail`].
+    #[must_use]
+    pub fn detail(mut self, detail: &str) -> Issue {
+        self.params.detail = Some(truncated(detail));
+        self
+    }
+
+    /// Sets [`Params::amount`] and [`Params::currency`].
+    #[must_use]
+    pub fn amount(mut self, amount: rust_decimal::Decimal, currency: crate::money::Currency) -> Issue {
+        self.params.amount = Some(format!("{amount:.*}", currency.minor_digits() as usize));
+        self.params.currency = Some(currency.code().to_owned());
+        self
+    }
+
+    /// Tells the operator what happened and what to do.
+    #[must_use]
+    pub fn text(&self) -> String {
+        let Params { amount, currency, value, detail, text } = &self.params;
+        if let Some(text) = text {
+            return text.clone();
+        }
+        let amount = amount.as_ref().zip(currency.as_ref()).map(|(amount, currency)| format!(" ({amount} {currency})"));
+        let detail = detail.as_ref().map(|detail| {
+            let mut characters = detail.trim_end_matches('.').chars();
+            let first: String = characters.next().into_iter().flat_map(char::to_uppercase).collect();
+            let rest = characters.as_str();
+            format!("{first}{rest}{}", if rest.ends_with('?') { "" } else { "." })
+        });
+        let (what, advice) = template(self.code);
+        let what = what.replace("{amount}", &amount.unwrap_or_default());
+        let what = what.replace("{value}", value.as_deref().unwrap_or("?"));
+        let parts = [what.as_str(), detail.as_deref().unwrap_or_default(), advice];
+        parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(" ")
+    }
+}
+
+/// What happened, and what to do. [`Params::detail`] is shown between the two.
+#[expect(clippy::too_many_lines, reason = "a table with one row for each code")]
+fn template(code: IssueCode) -> (&'static str, &'static str) {
+    use IssueCode as C;
+    const STOP_THE_GOODS: &str = "Stop the goods in the ERP, or ask the customer to return them.";
+    const IMPORT: &str = "If the order is to be delivered, import it.";
+    const BOOK_PAYMENT: &str = "Book the payment in the ERP by hand, unless the ERP has it.";
+    const CHANGE_BY_HAND: &str = "Change it in the ERP by hand, or cancel it here.";
+    match code {
+        C::InternalError => (
+            "Internal error (trace {value}). It will be retried automatically.",
+            "Enter nothing in the ERP by hand: it would arrive twice.",
+        ),
+        C::ShopKeyRevoked => (
+            "The shop's key was revoked. Run 'shop set' to issue a new one.",
+            "Enter nothing in the ERP by hand: it would arrive twice.",
+        ),
+        C::EventUnreadable | C::OrderUnreadable | C::OrderIncomplete => ("", ""),
+        C::StaleSnapshot => (
+            "The shop sent {value} that a newer version of the order lacks. Was its clock put back?",
+            "Check the order in the shop and save it again.",
+        ),
+        C::OrderIdReused => (
+            "The shop has given the id of an imported order to another order (status '{value}'). Was the shop \
+             restored from a backup?",
+            "Nothing about this id is sent to the ERP any more. To deliver the new order, create it again in the shop.",
+        ),
+        C::ImportRejected => ("The order could not be imported.", ""),
+        C::UnknownStatus => (
+            "The order has the custom status '{value}'. Was it purchased?",
+            "If so, import it, and add the status to 'bought' with 'shop set --settings'.",
+        ),
+        C::PurchaseDateUnknown => {
+            ("The checkout began before the first day of imports, and the purchase date is unknown.", IMPORT)
+        }
+        C::PurchaseBackdated => (
+            "The shop reports a new purchase, but dates it before the first day of imports. Is its clock behind?",
+            IMPORT,
+        ),
+        C::DeletedBeforeImport => (
+            "The order was purchased, and the shop deleted it before it was imported.",
+            "If it is to be delivered, restore it in the shop or create it again.",
+        ),
+        C::MissingAfterRestore => (
+            "The shop has cancelled, refunded or deleted this order, and the restored backup does not contain it.",
+            "If the ERP has it, cancel it or write the credit note there.",
+        ),
+        C::OrderChanged => ("The shop has changed the order: {value}.", CHANGE_BY_HAND),
+        C::ChangeConflict => ("The shop has changed the order: {value}. It was also corrected here.", CHANGE_BY_HAND),
+        C::ChangeReverted => ("The shop has reverted its change of the order.", "Revert it in the ERP by hand, too."),
+        C::OrderDeleted => {
+            ("The shop has deleted the order, which is still being delivered.", "To stop the delivery, cancel it here.")
+        }
+        C::OrderReopened => (
+            "The order is active in the shop again, but cancelled here.",
+            "If it is to be delivered, create a new order in the shop. If not, return any payment.",
+        ),
+        C::CancelRejected => ("The shop has called the order off, but it could not be cancelled.", STOP_THE_GOODS),
+        C::RefundedButShipped => ("The order is refunded in the shop, and goods have been shipped.", STOP_THE_GOODS),
+        C::RefundedExceptGiftCard => {
+            ("The shop has refunded all but what a gift card paid.", "To stop the delivery, cancel the order here.")
+        }
+        C::PaymentAwaitingOrder => (
+            "The order is paid in the shop{amount}, but the ERP rejected the order.",
+            "Resolve the order; the payment follows.",
+        ),
+        C::PaymentAwaitingRefund => (
+            "The order is paid in the shop, and the amount depends on the date of a refund.",
+            "The payment follows when the shop responds.",
+        ),
+        C::PaymentMismatch => (
+            "The order is paid in the shop{amount}, with more than its total here or in another currency.",
+            BOOK_PAYMENT,
+        ),
+        C::PaymentNotSent => ("The order is paid in the shop{amount}, but the payment was not sent.", BOOK_PAYMENT),
+        C::RefundAwaitingDetails => (
+            "The shop has a refund{amount}, but its lines cannot be fetched.",
+            "This is retried automatically. Choose Done only if you write the credit note yourself.",
+        ),
+        C::RefundNotSent => {
+            ("The shop has a refund{amount} that was not sent.", "Make sure that the ERP has a credit note for it.")
+        }
+        C::RefundsUnreadable => (
+            "The shop has {value} refunds of this order: too many, or one is unreadable.",
+            "Make sure that the ERP has a credit note for each.",
+        ),
+        C::RefundsHidden => (
+            "The order is refunded and in the shop's trash, where refunds are hidden.",
+            "Restore it in the shop, so that the ERP gets the credit notes.",
+        ),
+        C::RefundMissing => (
+            "The order no longer lists a refund that was sent, and the shop cannot confirm that it was deleted.",
+            "This is retried automatically.",
+        ),
+        C::RefundDeleted => (
+            "The shop has deleted its refund {value}.",
+            "Delete the credit note in the ERP. If the refund still waits at the desk, give it up there.",
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_subject_of_a_refund_is_the_one_that_version_0_1_stored() {
+        assert_eq!(refund_subject("woocommerce/sk", "30", "31"), "dlv_ff1c5fb4d3f9cf847623e7a4b6c27d5d");
+    }
+
+    #[test]
+    fn a_text_is_rendered_from_code_and_parameters() {
+        let euro = crate::money::Currency::from_code("EUR").unwrap();
+        let issue = Issue::new(IssueCode::RefundNotSent).amount(5.into(), euro).detail("it is too high");
+        assert_eq!(
+            issue.text(),
+            "The shop has a refund (5.00 EUR) that was not sent. It is too high. Make sure that the ERP has a credit note for it."
+        );
+    }
+}

@@ -1,0 +1,137 @@
+//! Expiry and erasure of what the inbox stores. Events and snapshots contain personal data; closed
+//! issues do not.
+
+use std::collections::BTreeSet;
+
+use diesel::dsl::{exists, sql};
+use diesel::prelude::*;
+use diesel::sql_types::{Bool, Text};
+
+use super::OrderKey;
+use super::events::{self, of_order};
+use super::issues::{self as shop_issues, State};
+use crate::db::schema::{inbox_events, issues, shop_orders};
+use crate::db::{Db, DbError, Timestamp};
+use crate::order::rows;
+use crate::{email, load_skip_locked, on_db};
+
+/// The rows of a tenant in one of the three tables whose `forget_at` has passed.
+macro_rules! expired {
+    ($table:ident, $tenant_id:expr, $now:expr) => {
+        $table::table.filter($table::tenant_id.eq($tenant_id)).filter($table::forget_at.le($now))
+    };
+}
+
+/// Whether [`purge`] has anything to do.
+pub fn has_expired(db: &mut Db, tenant_id: &str, now: Timestamp) -> Result<bool, DbError> {
+    let found: (bool, bool, bool) = on_db!(db, conn => diesel::select((
+        exists(expired!(inbox_events, tenant_id, now)),
+        exists(expired!(shop_orders, tenant_id, now)),
+        exists(expired!(issues, tenant_id, now)),
+    ))
+    .get_result(conn))?;
+    Ok(found != (false, false, false))
+}
+
+/// How many rows [`purge`] would process.
+pub fn count_expired(db: &mut Db, tenant_id: &str, now: Timestamp) -> Result<i64, DbError> {
+    Ok(on_db!(db, conn => {
+        expired!(inbox_events, tenant_id, now).count().get_result::<i64>(conn)?
+            + expired!(shop_orders, tenant_id, now).count().get_result::<i64>(conn)?
+            + expired!(issues, tenant_id, now).count().get_result::<i64>(conn)?
+    }))
+}
+
+/// Removes up to `limit` expired events, snapshots or closed issues inside the caller's
+/// transaction, and returns their number. It skips locked rows.
+pub fn purge(db: &mut Db, tenant_id: &str, now: Timestamp, limit: i64) -> Result<usize, DbError> {
+    let due = expired!(inbox_events, tenant_id, now).order(inbox_events::forget_at).limit(limit);
+    let ids: Vec<String> = load_skip_locked!(&mut *db, due.select(inbox_events::event_id))?;
+    if !ids.is_empty() {
+        let of_tenant = inbox_events::table.filter(inbox_events::tenant_id.eq(tenant_id));
+        return Ok(
+            on_db!(db, conn => diesel::delete(of_tenant.filter(inbox_events::event_id.eq_any(&ids))).execute(conn))?,
+        );
+    }
+    let due = expired!(issues, tenant_id, now).order(issues::forget_at).limit(limit);
+    let ids: Vec<String> = load_skip_locked!(&mut *db, due.select(issues::issue_id))?;
+    if !ids.is_empty() {
+        let of_tenant = issues::table.filter(issues::tenant_id.eq(tenant_id));
+        return Ok(on_db!(db, conn => diesel::delete(of_tenant.filter(issues::issue_id.eq_any(&ids))).execute(conn))?);
+    }
+    let due = expired!(shop_orders, tenant_id, now).order(shop_orders::forget_at).limit(limit);
+    let keys: Vec<(String, String)> =
+        load_skip_locked!(&mut *db, due.select((shop_orders::channel, shop_orders::external_order_id)))?;
+    for (channel, external_order_id) in &keys {
+        drop_snapshot(db, &OrderKey::new(tenant_id, channel, external_order_id))?;
+    }
+    Ok(keys.len())
+}
+
+/// An imported order keeps its row, whose date and identity still reveal stale snapshots and a
+/// reused id.
+fn drop_snapshot(db: &mut Db, key: &OrderKey) -> Result<(), DbError> {
+    let is_imported = rows::by_shop_id(db, &key.tenant_id, (&key.channel, &key.external_order_id))?.is_some();
+    let row = of_order!(shop_orders, key);
+    let dropped = (shop_orders::snapshot.eq(None::<String>), shop_orders::forget_at.eq(None::<Timestamp>));
+    on_db!(db, conn => if is_imported {
+        diesel::update(row).set(dropped).execute(conn)
+    } else {
+        diesel::delete(row).execute(conn)
+    })?;
+    Ok(())
+}
+
+/// Whether an order has a pending event or an open issue.
+pub fn is_in_progress(db: &mut Db, key: &OrderKey) -> Result<bool, DbError> {
+    Ok(events::first_pending(db, key)?.is_some()
+        || shop_issues::of_order(db, key)?.iter().any(|(_, state)| *state == State::Open))
+}
+
+/// Finds an order with a pending event or an open issue that mentions an e-mail address. Returns
+/// `channel/id`, because such an order may not have been imported.
+pub fn find_in_progress(db: &mut Db, tenant_id: &str, email: &str) -> Result<Option<String>, DbError> {
+    for spelling in email::spellings(email).iter().flat_map(|email| json_spellings(email)) {
+        let pattern = format!("%{}%", spelling.replace('_', "|_").replace('%', "|%"));
+        let mentions = |column: &str| {
+            sql::<Bool>(&format!("LOWER({column}) LIKE ")).bind::<Text, _>(pattern.clone()).sql(" ESCAPE '|'")
+        };
+        let pending: Option<(String, Option<String>)> = on_db!(&mut *db, conn => inbox_events::table
+            .filter(inbox_events::tenant_id.eq(tenant_id))
+            .filter(events::is_pending())
+            .filter(mentions("inbox_events.body"))
+            .select((inbox_events::channel, inbox_events::external_order_id))
+            .first(conn)
+            .optional())?;
+        let with_issue: Option<(String, Option<String>)> = on_db!(&mut *db, conn => shop_orders::table
+            .filter(shop_orders::tenant_id.eq(tenant_id))
+            .filter(shop_orders::forget_at.is_null())
+            .filter(mentions("shop_orders.snapshot"))
+            .select((shop_orders::channel, shop_orders::external_order_id.nullable()))
+            .first(conn)
+            .optional())?;
+        if let Some((channel, order_id)) = pending.or(with_issue) {
+            return Ok(Some(format!("{channel}/{}", order_id.unwrap_or_default())));
+        }
+    }
+    Ok(None)
+}
+
+/// The ways in which a lower-case text can appear in JSON. PHP escapes `/` and non-ASCII by default.
+fn json_spellings(text: &str) -> BTreeSet<String> {
+    let escape = |character: char| {
+        if character.is_ascii() {
+            return character.to_string();
+        }
+        character.encode_utf16(&mut [0; 2]).iter().fold(String::new(), |text, unit| format!("{text}\\u{unit:04x}"))
+    };
+    let escaped: String = text.chars().map(escape).collect();
+    [text, &escaped].into_iter().flat_map(|text| [text.to_owned(), text.replace('/', "\\/")]).collect()
+}
+
+/// Erases what the shop sent about an order that is not [in progress](is_in_progress). Dates and
+/// closed issues stay, so that nothing is sent twice.
+pub fn erase(db: &mut Db, key: &OrderKey) -> Result<(), DbError> {
+    on_db!(&mut *db, conn => diesel::update(of_order!(inbox_events, key)).set(inbox_events::body.eq("")).execute(conn))?;
+    drop_snapshot(db, key)
+}

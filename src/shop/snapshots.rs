@@ -1,0 +1,83 @@
+//! The table `shop_orders`: the last snapshot that was applied for each order of a shop.
+
+use diesel::dsl::{exists, not};
+use diesel::prelude::*;
+
+use super::events::{Source, of_order};
+use super::{OrderKey, Shop};
+use crate::db::schema::{inbox_events, orders, shop_orders};
+use crate::db::{Db, DbError, Timestamp};
+use crate::on_db;
+
+/// A row of `shop_orders`, without its key.
+#[derive(Clone, Debug, PartialEq, Eq, Queryable, Selectable, Insertable, AsChangeset)]
+#[diesel(table_name = shop_orders, treat_none_as_default_value = false, treat_none_as_null = true)]
+pub struct ShopOrder {
+    /// The snapshot's date in the shop. Older snapshots are not applied.
+    pub modified_at: Option<Timestamp>,
+    /// When we learned that the shop has deleted the order.
+    pub deleted_at: Option<Timestamp>,
+    /// The `Snapshot::identity` of the imported order. It never changes, and reveals a reused id.
+    pub identity: Option<String>,
+    /// Where the last applied event came from.
+    pub source: Source,
+    /// When that event arrived.
+    pub received_at: Timestamp,
+    /// When the snapshot is dropped; `None` while the order has an open issue.
+    pub forget_at: Option<Timestamp>,
+    /// The payload as it arrived, so that new settings apply to it. `None` once it is dropped.
+    pub snapshot: Option<String>,
+}
+
+/// Loads the row of an order.
+pub fn find(db: &mut Db, key: &OrderKey) -> Result<Option<ShopOrder>, DbError> {
+    Ok(on_db!(db, conn => of_order!(shop_orders, key).select(ShopOrder::as_select()).first(conn).optional())?)
+}
+
+/// Inserts or replaces the row of an order.
+pub fn save(db: &mut Db, key: &OrderKey, row: &ShopOrder) -> Result<(), DbError> {
+    let key = (
+        shop_orders::tenant_id.eq(&key.tenant_id),
+        shop_orders::channel.eq(&key.channel),
+        shop_orders::external_order_id.eq(&key.external_order_id),
+    );
+    on_db!(db, conn => diesel::insert_into(shop_orders::table)
+        .values((key, row))
+        .on_conflict((shop_orders::tenant_id, shop_orders::channel, shop_orders::external_order_id))
+        .do_update()
+        .set(row)
+        .execute(conn))?;
+    Ok(())
+}
+
+/// Sets when the snapshot of an order is dropped.
+pub(super) fn keep_until(db: &mut Db, key: &OrderKey, forget_at: Timestamp) -> Result<(), DbError> {
+    on_db!(db, conn => diesel::update(of_order!(shop_orders, key))
+        .set(shop_orders::forget_at.eq(forget_at))
+        .execute(conn))?;
+    Ok(())
+}
+
+/// Forgets the orders of a shop that were skipped, so that the next poll evaluates them again.
+/// Orders with an open issue stay, and so do all issues.
+pub fn forget_skipped(db: &mut Db, shop: &Shop) -> Result<(), DbError> {
+    let imported =
+        orders::table.filter(orders::tenant_id.eq(&shop.tenant_id)).filter(orders::channel.eq(&shop.channel));
+    on_db!(&mut *db, conn => diesel::delete(shop_orders::table
+        .filter(shop_orders::tenant_id.eq(&shop.tenant_id))
+        .filter(shop_orders::channel.eq(&shop.channel))
+        .filter(shop_orders::forget_at.is_not_null())
+        .filter(not(exists(imported
+            .filter(orders::tenant_id.eq(shop_orders::tenant_id))
+            .filter(orders::external_order_id.eq(shop_orders::external_order_id.nullable()))))))
+        .execute(conn))?;
+    on_db!(db, conn => diesel::delete(inbox_events::table
+        .filter(inbox_events::tenant_id.eq(&shop.tenant_id))
+        .filter(inbox_events::channel.eq(&shop.channel))
+        .filter(inbox_events::due_at.is_null())
+        .filter(not(exists(imported
+            .filter(orders::tenant_id.eq(inbox_events::tenant_id))
+            .filter(orders::external_order_id.eq(inbox_events::external_order_id))))))
+        .execute(conn))?;
+    Ok(())
+}

@@ -1,0 +1,222 @@
+//! The poll of an ERP, before a fake that answers as a real Odoo 19 did. `tests/e2e/tryton/poll.rs` polls a real Tryton.
+
+use order_service::connection::{Connection, Destination};
+use order_service::db::{Db, Pools, Timestamp};
+use order_service::erp_sync::ErpPoller;
+use serde_json::{Value, json};
+
+use crate::harness::http::Caller;
+use crate::harness::odoo::{FakeOdoo, OPTIONS};
+use crate::harness::process;
+use crate::harness::relay::{HandRelay, poll_erps, relay_config, remote, set};
+use crate::harness::world::{TENANT, World, on_both_databases};
+
+fn connect(world: &World, odoo: &FakeOdoo) -> Caller {
+    let shop = world.caller(TENANT, "shop", &["orders:write", "orders:read", "operations:read", "operations:manage"]);
+    set(world, &Connection { options: OPTIONS.to_owned(), ..remote((TENANT, Destination::Erp), "odoo", &odoo.url()) });
+    shop
+}
+
+/// Brings an order of two lines of one SKU, 500 grams and a service to the ERP.
+async fn sell(world: &World, shop: &Caller, number: u32) {
+    let order = json!({"customerId": "c", "currency": "EUR", "channel": "web", "externalOrderId": number.to_string(), "items": [
+        {"lineId": "a", "sku": "TEE", "qty": 2}, {"lineId": "b", "sku": "TEE", "qty": 1},
+        {"lineId": "c", "sku": "COFFEE", "qty": 500, "unit": "GRM"}, {"lineId": "d", "sku": "ABC", "qty": 1}]});
+    shop.post("/v1/orders", &number.to_string(), &order).await.expect(201);
+    HandRelay::new(world, &[]).step().await;
+}
+
+/// Its sale. A transfer is where it goes, its tracking number, and how much of each line of goods it holds.
+fn sale(id: u32, state: &str, transfers: &[(&str, &str, [f64; 3])]) -> Value {
+    let line = |place: usize, sku: &str, qty: f64| {
+        let moves = (1..)
+            .zip(transfers)
+            .map(|(id, (.., held))| json!({"picking_id": id, "quantity": held[place], "state": "done"}));
+        json!({"id": place, "product_uom_qty": qty, "product_id": {"default_code": sku, "type": "consu"}, "move_ids": moves.collect::<Value>()})
+    };
+    let service = json!({"id": 3, "product_uom_qty": 1.0, "product_id": {"default_code": "ABC", "type": "service"}, "move_ids": []});
+    let pickings = (1..).zip(transfers).map(|(id, (usage, number, _))| {
+        json!({"id": id, "name": format!("Výdej {id}"), "state": "done", "date_done": "2026-03-04 16:20:00", "location_dest_id": {"usage": usage},
+            "carrier_id": {"name": "DHL"}, "carrier_tracking_ref": if number.is_empty() { json!(false) } else { json!(number) }, "carrier_tracking_url": false})
+    });
+    json!({"id": id, "origin": format!("web/{id}"), "state": state, "write_date": "2999-01-01 00:00:00", "picking_ids": pickings.collect::<Value>(),
+        "order_line": [line(1, "TEE", 1.0), line(0, "TEE", 2.0), line(2, "COFFEE", 0.5), service]})
+}
+
+fn days_ago(world: &World, days: i64) -> Timestamp {
+    let now = Db::open(&relay_config(world.database(), &[]).database).expect("it opens").now().expect("it has a clock");
+    now - chrono::TimeDelta::days(days)
+}
+
+/// The first sale, with a parcel that left two days ago.
+fn shipped_days_ago(world: &World) -> Value {
+    let mut shipped = sale(1, "sale", &[("customer", "JD1", [1.0, 0.0, 0.0])]);
+    shipped["write_date"] = json!(days_ago(world, 2).format("%F %T").to_string());
+    shipped
+}
+
+/// Polls twice an ERP that shows these sales; the second poll must change nothing. Returns tracking number and items of each shipment.
+async fn poll(world: &World, odoo: &FakeOdoo, sales: &[Value]) -> Vec<Value> {
+    odoo.with(|odoo| odoo.changed = sales.to_vec());
+    let config = relay_config(world.database(), &[]);
+    poll_erps(world, &config).await;
+    let operations = world.count("operations");
+    poll_erps(world, &config).await;
+    assert_eq!(world.count("operations"), operations);
+    let brief = |row: &Value| {
+        let one: Value = serde_json::from_str(row["document"].as_str().expect("text")).expect("JSON");
+        json!([one["trackingNumber"], one["items"]])
+    };
+    world.rows("SELECT document FROM shipments ORDER BY external_shipment_id").iter().map(brief).collect()
+}
+
+on_both_databases! {
+    async fn each_parcel_is_one_shipment_with_the_lines_and_units_of_the_order(world: World) {
+        let odoo = FakeOdoo::start();
+        sell(&world, &connect(&world, &odoo), 1).await;
+        let items = json!([{"lineId": "b", "qty": "1"}, {"lineId": "c", "qty": "200"}]);
+        let first = |number| ("customer", number, [0.0, 3.0, 0.2]);
+        assert_eq!(poll(&world, &odoo, &[sale(1, "sale", &[first("")])]).await, [json!([null, items])]);
+        for number in ["JD1", "JD7", "JD1"] {
+            assert_eq!(poll(&world, &odoo, &[sale(1, "sale", &[first(number)])]).await, [json!([number, items])]);
+        }
+        assert_eq!(world.count("orders WHERE fulfilment = 'partly'"), 1);
+        // A return, the rest, and a replacement when nothing is open.
+        let all = [first("JD1"), ("internal", "", [0.0, 2.0, 0.0]), ("customer", "JD2,JD3", [2.0, 0.0, 0.3]), ("customer", "JD4", [1.0, 0.0, 0.0])];
+        let rest = json!([{"lineId": "a", "qty": "2"}, {"lineId": "c", "qty": "300"}, {"lineId": "d", "qty": "1"}]);
+        assert_eq!(poll(&world, &odoo, &[sale(1, "sale", &all)]).await, [json!(["JD1", items]), json!(["JD2, JD3", rest])]);
+        assert_eq!(world.count("orders WHERE fulfilment = 'shipped'"), 1);
+        assert_eq!(world.count("operations WHERE status = 'failed'"), 1);
+    }
+
+    async fn polls_stop_with_their_key_and_go_on_after_erp_set_whatever_a_clock_said(world: World) {
+        let odoo = FakeOdoo::start();
+        let shop = connect(&world, &odoo);
+        for number in 1..=2 {
+            sell(&world, &shop, number).await;
+        }
+        let sales = [sale(1, "cancel", &[]), sale(2, "cancel", &[])];
+        poll(&world, &odoo, &sales[..1]).await;
+        world.database().execute("UPDATE api_keys SET is_revoked = TRUE, revoked_at = '2999-01-01 00:00:00' WHERE client_id = 'erp/poll'");
+        poll(&world, &odoo, &sales).await;
+        assert_eq!(world.count("orders WHERE status = 'cancelled'"), 1);
+
+        let set = process::run(world.database().url(), &["erp", "set", "--tenant", TENANT, "--kind", "sandbox"], &[]);
+        assert!(set.status.success(), "{set:?}");
+        connect(&world, &odoo);
+        world.database().execute("UPDATE connections SET created_at = '2020-01-01 00:00:00'");
+        world.database().execute("UPDATE api_keys SET revoked_at = '2021-01-01 00:00:00' WHERE is_revoked");
+        poll(&world, &odoo, &sales).await;
+        assert_eq!(world.count("orders WHERE status = 'cancelled'"), 2);
+    }
+
+    async fn substitutes_are_shipped_a_late_cancel_leaves_the_order_and_an_erased_one_gets_no_number(world: World) {
+        let odoo = FakeOdoo::start();
+        sell(&world, &connect(&world, &odoo), 1).await;
+        world.database().execute("UPDATE orders SET erased_at = created_at");
+        let mut sale = sale(1, "cancel", &[("customer", "JD1", [0.0; 3])]);
+        sale["delivery_status"] = json!("full");
+        assert_eq!(poll(&world, &odoo, &[sale]).await[0][0], Value::Null);
+        assert_eq!(world.count("orders WHERE status = 'confirmed' AND fulfilment = 'shipped'"), 1);
+    }
+
+    async fn cancelled_sales_of_several_pages_cancel_their_orders_and_a_copy_cancels_none(world: World) {
+        let odoo = FakeOdoo::start();
+        let shop = connect(&world, &odoo);
+        for number in 1..=12 {
+            sell(&world, &shop, number).await;
+        }
+        let mut sales: Vec<Value> = (2..=13).map(|id| sale(id, "cancel", &[])).collect();
+        sales[11]["origin"] = json!("web/1");
+        poll(&world, &odoo, &sales).await;
+        assert_eq!(world.rows("SELECT reference FROM orders WHERE status <> 'cancelled'"), [json!({"reference": "web/1"})]);
+    }
+
+    async fn a_parcel_that_left_while_our_clock_was_ahead_is_found(world: World) {
+        let odoo = FakeOdoo::start();
+        sell(&world, &connect(&world, &odoo), 1).await;
+        world.database().execute("UPDATE connections SET polled_until = '2999-01-01 12:00:00'");
+        assert_eq!(poll(&world, &odoo, &[shipped_days_ago(&world)]).await.len(), 1);
+    }
+
+    async fn a_parcel_whose_commit_hung_is_found_within_the_hour(world: World) {
+        let odoo = FakeOdoo::start();
+        sell(&world, &connect(&world, &odoo), 1).await;
+        let hours_ago = |hours| (days_ago(&world, 0) - chrono::TimeDelta::hours(hours)).format("%F %T").to_string();
+        for (number, numbered) in [("", 0), ("JD1", 1), ("JD2", 1)] {
+            let mut shipped = sale(1, "sale", &[("customer", number, [1.0, 0.0, 0.0])]);
+            shipped["write_date"] = json!(hours_ago(3));
+            world.database().execute(&format!("UPDATE connections SET polled_until = '{}'", hours_ago(1)));
+            poll(&world, &odoo, &[shipped]).await;
+            assert_eq!((world.count("shipments"), world.count("shipments WHERE document LIKE '%JD1%'")), (1, numbered), "{number}");
+        }
+    }
+
+    async fn a_parcel_is_found_while_the_clock_of_the_erp_is_behind_ours(world: World) {
+        let odoo = FakeOdoo::start();
+        sell(&world, &connect(&world, &odoo), 1).await;
+        let parcel = shipped_days_ago(&world);
+        let set_clock = |days| odoo.with(|odoo| odoo.headers = days_ago(&world, days).format("date: %a, %d %b %Y %T GMT\r\n").to_string());
+        for (days, earliest, latest) in [(-400, 1, 0), (9_000, 9_001, 8_999)] {
+            set_clock(days);
+            poll(&world, &odoo, &[]).await;
+            let (earliest, latest) = (days_ago(&world, earliest), days_ago(&world, latest));
+            assert_eq!(world.count(&format!("connections WHERE polled_until BETWEEN '{earliest}' AND '{latest}'")), 1, "{days}");
+        }
+        set_clock(2);
+        poll(&world, &odoo, &[]).await;
+        assert_eq!(poll(&world, &odoo, &[parcel]).await.len(), 1);
+    }
+
+    async fn an_order_that_comes_again_after_a_restore_gets_its_parcel(world: World) {
+        let odoo = FakeOdoo::start();
+        sell(&world, &connect(&world, &odoo), 1).await;
+        assert_eq!(poll(&world, &odoo, &[shipped_days_ago(&world)]).await.len(), 0, "the polls are past it");
+        world.database().execute(
+            "UPDATE connections SET restored_at = created_at; UPDATE orders SET status = 'accepted'; UPDATE outbox SET state = 'waiting'",
+        );
+        assert_eq!(HandRelay::new(&world, &[]).step().await, 1);
+        assert_eq!(poll(&world, &odoo, &[shipped_days_ago(&world)]).await.len(), 1);
+    }
+
+    async fn a_poll_goes_on_where_a_rate_limit_ended_the_last(world: World) {
+        let odoo = FakeOdoo::start();
+        let shop = connect(&world, &odoo);
+        for id in 1..=11 {
+            sell(&world, &shop, id).await;
+            odoo.with(|odoo| odoo.changed.push(sale(id, "sale", &[("customer", "JD1", [1.0, 0.0, 0.0])])));
+        }
+        let config = relay_config(world.database(), &[]);
+        let poller = ErpPoller::new(&config, &Pools::single(&config.database, config.erp_timeout).expect("it opens"));
+        for expected in [(10, 1), (11, 0)] {
+            odoo.with(|odoo| odoo.pages_left = Some(1));
+            world.database().execute("UPDATE connections SET next_poll_at = NULL");
+            poller.run_once().await.expect("the database works");
+            assert_eq!((world.count("shipments"), world.count("connections WHERE poll_fault IS NOT NULL")), expected);
+        }
+    }
+
+    async fn a_missing_right_is_shown_stops_no_order_and_loses_no_parcel(world: World) {
+        let odoo = FakeOdoo::start();
+        let shop = connect(&world, &odoo);
+        let health = async || shop.get("/v1/connections").await.expect(200).json()["connections"][0].clone();
+        world.database().execute("UPDATE connections SET polled_until = '2020-01-01 12:00:00'");
+        for (forbidden, said) in [("sales of others", "only its own sales"), ("stock.picking", "may not do this")] {
+            odoo.with(|odoo| odoo.forbidden = Some(forbidden));
+            poll(&world, &odoo, &[]).await;
+            let erp = health().await;
+            assert!(erp["state"] == "working" && erp["pollFault"].to_string().contains(said), "{erp}");
+        }
+        sell(&world, &shop, 1).await;
+        assert_eq!(world.count("orders WHERE status = 'confirmed'"), 1);
+
+        // Its transaction began before the last poll that worked. A new `erp set` forgets nothing.
+        let mut shipped = sale(1, "sale", &[("customer", "JD1", [1.0, 0.0, 0.0])]);
+        shipped["write_date"] = json!("2020-01-01 11:55:00");
+        odoo.with(|odoo| odoo.forbidden = None);
+        connect(&world, &odoo);
+        assert_eq!(poll(&world, &odoo, &[shipped]).await.len(), 1);
+        assert_eq!(health().await["pollFault"], Value::Null);
+        assert_eq!(world.count("connections WHERE polled_until > '2021-01-01'"), 1);
+    }
+}
