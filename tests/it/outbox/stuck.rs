@@ -48,11 +48,11 @@ on_both_databases! {
         assert_eq!((&doubt["reference"], &doubt["externalOrderNumber"]), (&unknown["orderId"], &json!("2026-17")));
         assert_eq!((&doubt["kind"], &doubt["lastOutcome"]), (&json!("order.created"), &json!("unknown")));
         let refusal = json!({
-            "reason": "refused", "orderId": refused, "reference": "web/refused", "externalOrderNumber": null,
+            "reason": "refused", "code": "order_rejected", "orderId": refused, "reference": "web/refused", "externalOrderNumber": null,
             "operationId": of_refused, "kind": "order.created", "lastOutcome": "refused", "detail": "the ERP answered 422: the ERP's own words", "unknownSince": null,
         });
         let held_back = json!({
-            "reason": "unresolved", "orderId": refused, "reference": "web/refused", "externalOrderNumber": null,
+            "reason": "unresolved", "code": "order_not_exported", "orderId": refused, "reference": "web/refused", "externalOrderNumber": null,
             "operationId": payment["operationId"], "kind": "payment.received", "lastOutcome": null, "detail": "it was not sent, because the ERP does not have its order", "unknownSince": null,
         });
         // Both wait since the same moment.
