@@ -30,14 +30,14 @@ pub fn problem_of(request: &HttpRequest, error: &DbError) -> Problem {
 #[derive(Debug)]
 pub struct ApiError {
     /// The error to send.
-    pub problem: Problem,
+    pub problem: Box<Problem>,
     /// The request's idempotency key, if it had a valid one.
     pub idempotency_key: Option<String>,
 }
 
 impl From<Problem> for ApiError {
     fn from(problem: Problem) -> ApiError {
-        ApiError { problem, idempotency_key: None }
+        ApiError { problem: Box::new(problem), idempotency_key: None }
     }
 }
 

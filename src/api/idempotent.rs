@@ -128,7 +128,7 @@ fn joined_header(http: &HttpRequest, name: HeaderName) -> Option<String> {
 }
 
 fn with_key(problem: Problem, key: &IdempotencyKey) -> ApiError {
-    ApiError { problem, idempotency_key: Some(key.as_str().to_owned()) }
+    ApiError { problem: Box::new(problem), idempotency_key: Some(key.as_str().to_owned()) }
 }
 
 /// The `outcome` label of logs and metrics.

@@ -37,6 +37,7 @@ pub fn admit(request: &HttpRequest, tenant_id: &str) -> Result<(), Problem> {
 }
 
 /// Counts an admitted request as a long poll from now on. Returns `false` if the tenant has too many.
+#[must_use]
 pub fn admit_long_poll(request: &HttpRequest) -> bool {
     let mut extensions = request.extensions_mut();
     let Some(admission) = extensions.get_mut::<Admission>() else { return false };

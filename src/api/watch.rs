@@ -58,11 +58,11 @@ impl Watch {
 
     /// Polls the watched operations until the future is dropped.
     pub async fn run(self, pool: Pool) {
-        let poll = async || {
+        let work = async || {
             self.poll_once(&pool).await;
             Ok::<(), std::convert::Infallible>(())
         };
-        crate::worker::every("operation watch", INTERVAL, poll).await;
+        crate::worker::every("operation watch", INTERVAL, work).await;
     }
 
     /// Reads the watched operations once, and wakes the clients of those that changed.
@@ -75,7 +75,7 @@ impl Watch {
                     // Clients keep waiting. They get the error themselves if it persists until
                     // their final read.
                     Err(error) => {
-                        log::warn!(tenant = tenant_id.as_str(), error:% = error; "polling watched operations failed")
+                        log::warn!(tenant = tenant_id.as_str(), error:% = error; "polling watched operations failed");
                     }
                 }
             }

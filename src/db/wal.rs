@@ -80,9 +80,9 @@ mod tests {
         reader.batch_execute("BEGIN; SELECT count(*) FROM large").unwrap();
         writer.batch_execute(&format!("INSERT INTO large VALUES (zeroblob({WAL_SIZE_LIMIT}))")).unwrap();
         let reads = Pool::single(&DatabaseUrl::Sqlite(link.clone()), Duration::from_mins(1));
-        let writes = reads.sibling(1);
+        let write_pool = reads.sibling(1);
 
-        truncate(&link, &reads, &writes).await.unwrap_err();
+        truncate(&link, &reads, &write_pool).await.unwrap_err();
         assert!(wal_size() > WAL_SIZE_LIMIT);
 
         reader.batch_execute("COMMIT").unwrap();
@@ -92,7 +92,7 @@ mod tests {
             }
         };
         tokio::select! {
-            never = keep_small(&link, &reads, &writes) => never,
+            never = keep_small(&link, &reads, &write_pool) => never,
             result = tokio::time::timeout(Duration::from_mins(1), truncated) => result.unwrap(),
         }
     }

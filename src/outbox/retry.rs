@@ -140,8 +140,10 @@ mod tests {
         plan(&FinishedAttempt { leased, report }, &DeliveryPolicy::example(), Jitter(u16::MAX), now())
     }
 
-    /// Each case gives the expected state, the longest delay in seconds, and whether it counts.
-    fn check<const N: usize>(cases: [(&str, Leased, Report, (State, i64, bool)); N]) {
+    /// The next state, the longest delay in seconds, and whether the attempt counts.
+    type Expected = (State, i64, bool);
+
+    fn check<const N: usize>(cases: [(&str, Leased, Report, Expected); N]) {
         for (name, leased, report, expected) in cases {
             let plan = plan_of(leased, report);
             assert_eq!((plan.state, (plan.next_attempt_at - now()).num_seconds(), plan.counts), expected, "{name}");
