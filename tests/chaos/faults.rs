@@ -2,13 +2,13 @@
 
 use crate::crowds;
 use crate::greedy;
-use crate::harness::lossy_proxy::NetworkFault;
 use crate::names::Names;
 use crate::network::ALL;
 use crate::shop::Shop;
 use crate::stage::{Stage, library};
 use crate::strikes::Strike;
 use crate::volume::Volume;
+use support::lossy_proxy::NetworkFault;
 
 /// One fault, or several together.
 pub struct Fault {

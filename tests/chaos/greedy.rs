@@ -12,13 +12,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 use std::{fs, iter};
 
-use crate::harness::process::release_build;
 use crate::http::{self, request};
 use crate::nginx::Nginx;
 use crate::progress::pause;
 use crate::shop::intent::Intent;
 use crate::shop::{End, Shop};
 use crate::stage::Stage;
+use support::process::release_build;
 
 /// The most memory of the process, in MB.
 const MAX_MEMORY: u64 = 400;

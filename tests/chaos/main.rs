@@ -34,7 +34,6 @@ use erp::Promise;
 use faults::{FAULTS, Fault};
 use report::{Circumstances, Report};
 use run::Scale;
-use support as harness;
 use support::http1 as http;
 
 #[derive(Parser)]

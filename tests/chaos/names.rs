@@ -7,7 +7,7 @@ use std::process::{Command, id};
 
 use tempfile::TempDir;
 
-use crate::harness::cluster::unprivileged_user;
+use support::cluster::unprivileged_user;
 
 /// The name of the ERP.
 pub const ERP: &str = "erp.bench.example";

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use crate::harness::ports::free_port;
 use crate::progress::comes_true;
+use support::ports::free_port;
 
 const LIMIT: Duration = Duration::from_secs(20);
 

@@ -99,7 +99,7 @@ impl Report {
             "One run of `make bench-faults` on {day}: {minutes} minutes, rounds: {rounds}, seeds {seed} and up, a {} build on \
              {} cores that ran the service, both databases, the ERP and the shop. What each fault does is in \
              `tests/chaos/faults.rs`; `cargo test --test chaos -- --only FAULT --seed SEED` repeats a run.\n\n",
-            if crate::harness::process::release_build().is_some() { "release" } else { "debug" },
+            if support::process::release_build().is_some() { "release" } else { "debug" },
             cores()
         )
         .expect("a text takes all that is written");

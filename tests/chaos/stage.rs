@@ -10,16 +10,16 @@ use tempfile::TempDir;
 
 use crate::erp::{Erp, Promise};
 use crate::faults::{Fault, Ground, Place, With};
-use crate::harness::cluster::{Cluster, Frozen};
-use crate::harness::database::Database;
-use crate::harness::lossy_proxy::LossyProxy;
-use crate::harness::ports::free_port;
-use crate::harness::process::{self, Process, signal};
-use crate::harness::proxy::Proxy;
 use crate::names::{self, Names};
 use crate::network;
 use crate::nginx::Nginx;
 use crate::volume::Volume;
+use support::cluster::{Cluster, Frozen};
+use support::database::Database;
+use support::lossy_proxy::LossyProxy;
+use support::ports::free_port;
+use support::process::{self, Process, signal};
+use support::proxy::Proxy;
 
 /// The PostgreSQL database of every run.
 pub const DATABASE: &str = "orders";

@@ -9,10 +9,10 @@ use diesel::connection::SimpleConnection;
 use diesel::{Connection, PgConnection};
 use fastrand::Rng;
 
-use crate::harness::proxy::Mode;
 use crate::http;
 use crate::progress::{Progress, comes_true, pause};
 use crate::stage::{DATABASE, Service, Stage};
+use support::proxy::Mode;
 
 /// A cause that stands in the way of nobody ends after this time.
 const LONGEST: Duration = Duration::from_secs(3);

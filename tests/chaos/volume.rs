@@ -8,7 +8,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use crate::harness::cluster::unprivileged_user;
+use support::cluster::unprivileged_user;
 
 /// The volume. It is taken away with this value, when nobody uses it any more.
 pub struct Volume(TempDir);

@@ -10,11 +10,11 @@ use std::time::Duration;
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::harness::database::{Database, Dialect};
-use crate::harness::lossy_proxy::{LossyProxy, NetworkFault};
-use crate::harness::ports::free_port;
-use crate::harness::process::{self, Process};
-use crate::harness::wait::until;
+use support::database::{Database, Dialect};
+use support::lossy_proxy::{LossyProxy, NetworkFault};
+use support::ports::free_port;
+use support::process::{self, Process};
+use support::wait::until;
 
 /// Seconds that are enough for every pause between the tries of a test.
 const PATIENT: &str = "60";

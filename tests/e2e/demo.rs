@@ -11,9 +11,8 @@ mod vendure {
 
 use std::time::Duration;
 
-use crate::harness::database::{Database, Dialect};
-use crate::harness::wait::eventually;
-use support as harness;
+use support::database::{Database, Dialect};
+use support::wait::eventually;
 use tryton::server::Tryton;
 use vendure::trade::{Shop, new_key, poll_now, serve, tell};
 

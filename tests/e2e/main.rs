@@ -2,8 +2,6 @@
 //! what it needs and runs it: `test-clients`, `test-desk`, `test-odoo`, `test-erp` (Tryton) and
 //! `test-shop` (Vendure).
 
-use support as harness;
-
 mod clients;
 mod desk;
 mod odoo;

@@ -5,12 +5,12 @@ mod trade;
 
 use std::time::Duration;
 
-use crate::harness::database::{Database, Dialect};
-use crate::harness::lossy_proxy::LossyProxy;
-use crate::harness::wait::until;
 use crate::tryton::server::Tryton;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
+use support::database::{Database, Dialect};
+use support::lossy_proxy::LossyProxy;
+use support::wait::until;
 use trade::{Shop, poll_now, serve, tell};
 
 /// How long the way of one order to the ERP may take on a busy machine.

@@ -7,14 +7,14 @@ use futures_util::future::join_all;
 use reqwest::{Method, RequestBuilder};
 use serde_json::json;
 
-use crate::harness::erp::{FakeErp, Step};
-use crate::harness::http::{Answer, Caller, send};
-use crate::harness::orders::{smallest, with};
-use crate::harness::proxy::{Mode, Proxy};
-use crate::harness::relay::{HandRelay, connect, create, shop_with};
-use crate::harness::rival::{Rival, until_waiting};
-use crate::harness::wait::eventually;
-use crate::harness::world::{CLIENT, TENANT, World, on_both_databases, on_postgres};
+use support::erp::{FakeErp, Step};
+use support::http::{Answer, Caller, send};
+use support::orders::{smallest, with};
+use support::proxy::{Mode, Proxy};
+use support::relay::{HandRelay, connect, create, shop_with};
+use support::rival::{Rival, until_waiting};
+use support::wait::eventually;
+use support::world::{CLIENT, TENANT, World, on_both_databases, on_postgres};
 
 const LOOK: &[&str] = &["orders:read", "operations:read"];
 

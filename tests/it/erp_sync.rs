@@ -5,11 +5,11 @@ use order_service::db::{Db, Pools, Timestamp};
 use order_service::erp_sync::ErpPoller;
 use serde_json::{Value, json};
 
-use crate::harness::http::Caller;
-use crate::harness::odoo::{FakeOdoo, OPTIONS};
-use crate::harness::process;
-use crate::harness::relay::{HandRelay, poll_erps, relay_config, remote, set};
-use crate::harness::world::{TENANT, World, on_both_databases};
+use support::http::Caller;
+use support::odoo::{FakeOdoo, OPTIONS};
+use support::process;
+use support::relay::{HandRelay, poll_erps, relay_config, remote, set};
+use support::world::{TENANT, World, on_both_databases};
 
 fn connect(world: &World, odoo: &FakeOdoo) -> Caller {
     let shop = world.caller(TENANT, "shop", &["orders:write", "orders:read", "operations:read", "operations:manage"]);

@@ -28,8 +28,8 @@ use order_service::shop::issues::{Resolution, ShopEntry};
 use order_service::shop::{self, retention};
 use serde_json::{Value, json};
 
-use crate::harness::world::{TENANT, World};
 use crate::retention::connect;
+use support::world::{TENANT, World};
 
 /// The shop's id, the status and the paid amount of every order.
 fn orders(world: &World) -> Vec<Value> {

@@ -9,10 +9,10 @@ mod unknown;
 
 use serde_json::{Value, json};
 
-use crate::harness::http::Caller;
-use crate::harness::relay::operation;
-use crate::harness::smtp::{FakeSmtp, connect_mail};
-use crate::harness::world::{TENANT, World};
+use support::http::Caller;
+use support::relay::operation;
+use support::smtp::{FakeSmtp, connect_mail};
+use support::world::{TENANT, World};
 
 /// A shop that may do everything, of a tenant that sends its mails by this server.
 fn shop_with_mail(world: &World, server: &FakeSmtp) -> Caller {

@@ -1,7 +1,5 @@
 //! The integration tests, one program: the same claims, proved on SQLite and on PostgreSQL. They are grouped by the rooms of `src`.
 
-use support as harness;
-
 mod api;
 mod app;
 mod commands;

@@ -5,8 +5,8 @@ use std::process::Command;
 
 use regex::Regex;
 
-use crate::harness::database::{Database, Dialect};
-use crate::harness::process::Process;
+use support::database::{Database, Dialect};
+use support::process::Process;
 
 /// One after the other, as a reader follows them.
 const PAGES: &str = concat!(include_str!("../../README.md"), include_str!("../../docs/tour.md"));

@@ -7,9 +7,9 @@ use order_service::db::Db;
 use order_service::retention::{Batch, Sweep};
 use serde_json::{Value, json};
 
-use crate::harness::database::{Database, Dialect};
-use crate::harness::http::Answer;
-use crate::harness::settings::config;
+use support::database::{Database, Dialect};
+use support::http::Answer;
+use support::settings::config;
 
 mod answers;
 mod cleaner;

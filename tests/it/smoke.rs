@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::harness::cluster::Cluster;
-use crate::harness::database::{Database, Dialect};
-use crate::harness::http::Caller;
-use crate::harness::process;
-use crate::harness::wait::until;
-use crate::harness::world::{World, on_both_databases, prove};
+use support::cluster::Cluster;
+use support::database::{Database, Dialect};
+use support::http::Caller;
+use support::process;
+use support::wait::until;
+use support::world::{World, on_both_databases, prove};
 
 const SOON: Duration = Duration::from_mins(3);
 

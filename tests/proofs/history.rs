@@ -13,8 +13,8 @@ mod linear;
 mod run;
 mod workload;
 
-use crate::harness::database::Dialect;
 use run::Plan;
+use support::database::Dialect;
 
 mod a_mixed_run_is_one_order_of_steps {
     use super::{Dialect, Plan, explained};

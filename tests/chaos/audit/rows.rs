@@ -6,9 +6,9 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::{Findings, by, text};
-use crate::harness::database::{Database, Dialect};
 use crate::progress::comes_true;
 use crate::shop::journal::Entry;
+use support::database::{Database, Dialect};
 
 /// A transaction that is open for longer is stuck.
 const LIMIT: Duration = Duration::from_secs(20);

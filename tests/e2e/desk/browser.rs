@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use thirtyfour::prelude::*;
 
-use crate::harness::ports::free_port;
-use crate::harness::wait::eventually;
+use support::ports::free_port;
+use support::wait::eventually;
 
 /// How long a page may take to show something, on a busy machine. The desk renews itself every ten seconds.
 const SOON: Duration = Duration::from_secs(40);

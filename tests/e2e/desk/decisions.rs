@@ -3,11 +3,11 @@
 use serde_json::{Value, json};
 
 use super::browser::{Browser, browse};
-use crate::harness::database::Dialect;
-use crate::harness::erp::{FakeErp, Step};
-use crate::harness::http::Caller;
-use crate::harness::relay::{HandRelay, create, shop_with};
-use crate::harness::world::{TENANT, World, prove};
+use support::database::Dialect;
+use support::erp::{FakeErp, Step};
+use support::http::Caller;
+use support::relay::{HandRelay, create, shop_with};
+use support::world::{TENANT, World, prove};
 
 /// The scopes of a person who decides.
 const SCOPES: &[&str] = &["orders:read", "orders:write", "operations:read", "operations:manage"];

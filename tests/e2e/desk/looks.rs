@@ -4,10 +4,10 @@ use serde_json::json;
 use thirtyfour::prelude::*;
 
 use super::browser::{Browser, browse};
-use crate::harness::database::Dialect;
-use crate::harness::erp::{FakeErp, Step};
-use crate::harness::relay::{HandRelay, create, shop_with};
-use crate::harness::world::prove;
+use support::database::Dialect;
+use support::erp::{FakeErp, Step};
+use support::relay::{HandRelay, create, shop_with};
+use support::world::prove;
 
 #[test]
 fn no_page_keeps_anybody_out() {

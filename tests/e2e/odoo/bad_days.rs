@@ -6,9 +6,9 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::tenant::Tenant;
-use crate::harness::relay::make_due;
-use crate::harness::wait::eventually;
-use crate::harness::world::{World, on_both_databases};
+use support::relay::make_due;
+use support::wait::eventually;
+use support::world::{World, on_both_databases};
 
 /// How long Odoo may take for an order on a busy machine.
 const LIMIT: Duration = Duration::from_mins(3);

@@ -9,10 +9,10 @@ use serde_json::{Value, json};
 
 use super::server::Odoo;
 use super::tenant::{Tenant, connection, secrets};
-use crate::harness::conformance::{
+use support::conformance::{
     Trial, doubts_a_payment_from_before_a_restore, keeps_the_promises, notes_each_payment_once,
 };
-use crate::harness::world::{World, on_both_databases};
+use support::world::{World, on_both_databases};
 
 #[actix_web::test]
 async fn the_gateway_keeps_what_every_gateway_keeps() {

@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::harness::cluster::Cluster;
-use crate::harness::database::Database;
-use crate::harness::ports::free_port;
-use crate::harness::raw::RawConnection;
-use crate::harness::wait::until;
+use support::cluster::Cluster;
+use support::database::Database;
+use support::ports::free_port;
+use support::raw::RawConnection;
+use support::wait::until;
 
 const MASTER_DATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/tools/odoo/master_data.py");
 const APPS: &str = "--init=sale_management,stock_delivery";

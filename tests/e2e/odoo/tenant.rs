@@ -7,10 +7,10 @@ use order_service::connection::{Connection, Destination};
 use serde_json::{Value, json};
 
 use super::server::Odoo;
-use crate::harness::http::Caller;
-use crate::harness::lossy_proxy::LossyProxy;
-use crate::harness::relay::{HandRelay, SECRET, poll_erps, relay_config, remote, set};
-use crate::harness::world::{TENANT, World};
+use support::http::Caller;
+use support::lossy_proxy::LossyProxy;
+use support::relay::{HandRelay, SECRET, poll_erps, relay_config, remote, set};
+use support::world::{TENANT, World};
 
 /// Odoo takes its time on a busy machine. No test lets a request run on, so a doubt need not settle.
 const SETTINGS: &[(&str, &str)] = &[("ORDERS_ERP_TIMEOUT", "4m"), ("ORDERS_LEASE", "10m"), ("ORDERS_ERP_SETTLE", "0s")];

@@ -5,9 +5,9 @@ use serde_json::{Value, json};
 
 use super::server::Tryton;
 use super::tenant::{create, order, relay, shop, shop_at};
-use crate::harness::lossy_proxy::LossyProxy;
-use crate::harness::relay::{HandRelay, operation, outcomes};
-use crate::harness::world::{World, on_both_databases};
+use support::lossy_proxy::LossyProxy;
+use support::relay::{HandRelay, operation, outcomes};
+use support::world::{World, on_both_databases};
 
 /// An order of three lines, two rates, two addresses, and the figures of a shop that has rounded each line.
 fn rich_order() -> Value {
@@ -52,7 +52,7 @@ async fn is_refused(world: &World, tryton: &Tryton, relay: &HandRelay, order: &V
     let refused = operation(&shop, &operation_id).await;
     assert_eq!((&refused["status"], &refused["error"]), (&json!("failed"), &json!("RefusedByErp")));
     assert_eq!(outcomes(&refused), ["refused"]);
-    assert_eq!(crate::harness::relay::order(&shop, &order_id).await["status"], "rejected");
+    assert_eq!(support::relay::order(&shop, &order_id).await["status"], "rejected");
     refused["erp"]["attempts"][0]["detail"].as_str().expect("an attempt says why").to_owned()
 }
 
@@ -80,7 +80,7 @@ on_both_databases! {
             json!({"role": "shipment", "party_name": "Pekáreň – výdaj", "attn": null, "street": "Skúšobná 1\nbrána 2", "postal_code": "94032", "city": "Passau", "country": "DE"}),
         ]);
 
-        let (done, ours) = (operation(&shop, &operation_id).await, crate::harness::relay::order(&shop, &order_id).await);
+        let (done, ours) = (operation(&shop, &operation_id).await, support::relay::order(&shop, &order_id).await);
         assert_eq!((&done["status"], outcomes(&done)), (&json!("succeeded"), vec!["delivered".to_owned()]));
         assert_eq!((&ours["status"], &ours["erpReference"], &ours["totals"]["gross"]), (&json!("confirmed"), &json!(number), &json!("83.69")));
     }

@@ -5,10 +5,10 @@ use serde_json::{Value, json};
 
 use super::server::Tryton;
 use super::tenant::{create, order, relay, shop, shop_at};
-use crate::harness::http::Caller;
-use crate::harness::lossy_proxy::LossyProxy;
-use crate::harness::relay::{operation, outcomes};
-use crate::harness::world::{World, on_both_databases};
+use support::http::Caller;
+use support::lossy_proxy::LossyProxy;
+use support::relay::{operation, outcomes};
+use support::world::{World, on_both_databases};
 
 async fn cancel(shop: &Caller, order_id: &str) -> (String, String) {
     let answer = shop.post(&format!("/v1/orders/{order_id}/cancel"), "cancel", &json!({})).await.expect(200).json();
@@ -17,7 +17,7 @@ async fn cancel(shop: &Caller, order_id: &str) -> (String, String) {
 }
 
 async fn status(shop: &Caller, order_id: &str) -> Value {
-    crate::harness::relay::order(shop, order_id).await["status"].clone()
+    support::relay::order(shop, order_id).await["status"].clone()
 }
 
 fn states(tryton: &Tryton) -> Vec<Value> {

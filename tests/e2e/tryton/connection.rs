@@ -5,9 +5,9 @@ use serde_json::json;
 
 use super::server::Tryton;
 use super::tenant::{self, KEY, create, order, process_settings, relay, relay_with_key, shop};
-use crate::harness::process;
-use crate::harness::relay::{make_due, operation, outcomes};
-use crate::harness::world::{World, on_both_databases};
+use support::process;
+use support::relay::{make_due, operation, outcomes};
+use support::world::{World, on_both_databases};
 
 const PAUSED: &str =
     "SELECT pause_reason IS NOT NULL AS paused, (SELECT sum(spent) FROM outbox) AS spent FROM connections";

@@ -7,10 +7,10 @@ use serde_json::json;
 
 use super::server::Tryton;
 use super::tenant::{create, order, process_settings, shop};
-use crate::harness::database::Dialect;
-use crate::harness::process::Process;
-use crate::harness::wait::until;
-use crate::harness::world::{World, prove_within};
+use support::database::Dialect;
+use support::process::Process;
+use support::wait::until;
+use support::world::{World, prove_within};
 
 /// More than a lease holds many times over, and little enough for a build.
 const ORDERS: usize = 200;

@@ -6,10 +6,10 @@ use serde_json::json;
 
 use super::server::Tryton;
 use super::tenant::{create, order, relay, shop, shop_at};
-use crate::harness::http::Caller;
-use crate::harness::lossy_proxy::LossyProxy;
-use crate::harness::relay::{HandRelay, make_due, operation, outcomes};
-use crate::harness::world::{World, on_both_databases};
+use support::http::Caller;
+use support::lossy_proxy::LossyProxy;
+use support::relay::{HandRelay, make_due, operation, outcomes};
+use support::world::{World, on_both_databases};
 
 /// The requests of a hand-over that change something, in their order.
 const PARTY: &str = "/party.party?";
@@ -31,7 +31,7 @@ async fn is_sold_once(bench: (&World, &Tryton, &HandRelay, &Caller), (order_id, 
     let done = operation(shop, operation_id).await;
     assert_eq!(done["status"], "succeeded", "{done}");
     let reference = done["erp"]["reference"].as_str().expect("a hand-over has a reference");
-    let number = crate::harness::relay::order(shop, order_id).await["erpReference"].clone();
+    let number = support::relay::order(shop, order_id).await["erpReference"].clone();
     let lines = "(SELECT count(*) FROM sale_line WHERE sale = sale_sale.id) AS lines";
     let sales = format!("sale_sale WHERE web_id = '{reference}'");
     assert_eq!(tryton.rows(&format!("SELECT number, {lines} FROM {sales}")), [json!({"number": number, "lines": 1})]);

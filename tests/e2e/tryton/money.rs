@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 
 use super::server::Tryton;
 use super::tenant::{connection, create, order, relay, shop};
-use crate::harness::lossy_proxy::LossyProxy;
-use crate::harness::relay::set;
-use crate::harness::world::{World, on_both_databases, on_postgres};
+use support::lossy_proxy::LossyProxy;
+use support::relay::set;
+use support::world::{World, on_both_databases, on_postgres};
 
 /// More time than a busy machine needs for 200 lines.
 const SETTINGS: &[(&str, &str)] = &[("ORDERS_ERP_TIMEOUT", "4m"), ("ORDERS_LEASE", "10m"), ("ORDERS_ERP_SETTLE", "0s")];

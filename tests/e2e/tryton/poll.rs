@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 
 use super::server::Tryton;
 use super::tenant::{config, create, order, relay, shop};
-use crate::harness::relay::poll_erps;
-use crate::harness::world::{World, on_both_databases};
+use support::relay::poll_erps;
+use support::world::{World, on_both_databases};
 
 /// Polls twice; the second poll must find nothing new. Returns number, carrier, tracking number and items of each shipment.
 async fn poll(world: &World, tryton: &Tryton) -> Vec<Value> {

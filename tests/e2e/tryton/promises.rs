@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::server::Tryton;
 use super::tenant::{KEY, connection};
-use crate::harness::conformance::{
+use support::conformance::{
     Trial, doubts_a_payment_from_before_a_restore, keeps_the_promises, notes_each_payment_once,
 };
 

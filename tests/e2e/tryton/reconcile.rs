@@ -5,8 +5,8 @@ use order_service::erp::Target;
 
 use super::server::Tryton;
 use super::tenant::{create, order, process_settings, relay, shop};
-use crate::harness::process;
-use crate::harness::world::{TENANT, World, on_both_databases};
+use support::process;
+use support::world::{TENANT, World, on_both_databases};
 
 /// Runs the program; returns its exit code, and the difference and the reference of each line, or the whole summary.
 fn reconcile(world: &World, tryton: &Tryton, more: &[&str]) -> (i32, Vec<String>) {

@@ -15,10 +15,10 @@ use diesel::{Connection, SqliteConnection};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::harness::database::sqlite_rows;
-use crate::harness::ports::free_port;
-use crate::harness::raw::RawConnection;
-use crate::harness::wait::until;
+use support::database::sqlite_rows;
+use support::ports::free_port;
+use support::raw::RawConnection;
+use support::wait::until;
 
 const SERVE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/tools/tryton/serve.py");
 const MISSING: &str = "the ERP of the tests is not set up; `make test-erp` does that, and runs them";

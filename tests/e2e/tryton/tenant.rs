@@ -8,9 +8,9 @@ use order_service::erp::Target;
 use serde_json::{Value, json};
 
 use super::server::Tryton;
-use crate::harness::http::Caller;
-use crate::harness::relay::{FAST, HandRelay, relay_config, set};
-use crate::harness::world::{TENANT, World};
+use support::http::Caller;
+use support::relay::{FAST, HandRelay, relay_config, set};
+use support::world::{TENANT, World};
 
 /// The variable that holds the key.
 pub const KEY: &str = "ORDERS_SECRET_TRYTON";

@@ -7,11 +7,11 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::harness::database::Database;
-use crate::harness::ports::free_port;
-use crate::harness::process::{self, Process};
-use crate::harness::raw::RawConnection;
 use crate::tryton::server::Tryton;
+use support::database::Database;
+use support::ports::free_port;
+use support::process::{self, Process};
+use support::raw::RawConnection;
 
 /// The tenant that owns the shop and the ERP.
 const TENANT: &str = "acme";
@@ -20,7 +20,7 @@ const TENANT: &str = "acme";
 const ERP_KEY: &str = "ORDERS_SECRET_TRYTON";
 
 /// The variable that holds the secret which the service and the shop share, and what it holds.
-const SHOP_SECRET: (&str, &str) = ("ORDERS_SECRET_SHOP", crate::harness::relay::SECRET.1);
+const SHOP_SECRET: (&str, &str) = ("ORDERS_SECRET_SHOP", support::relay::SECRET.1);
 
 const ON_THIS_MACHINE: (&str, &str) = ("ORDERS_ERP_ALLOW_PRIVATE", "on");
 

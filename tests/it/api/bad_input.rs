@@ -3,11 +3,11 @@
 
 use serde_json::Value;
 
-use crate::harness::head::Head;
-use crate::harness::http::Caller;
-use crate::harness::orders::{Tally, smallest, with};
-use crate::harness::raw::{RawAnswer, RawConnection};
-use crate::harness::world::{World, on_both_databases};
+use support::head::Head;
+use support::http::Caller;
+use support::orders::{Tally, smallest, with};
+use support::raw::{RawAnswer, RawConnection};
+use support::world::{World, on_both_databases};
 
 #[path = "../../fuzz/readers.rs"]
 mod readers;

@@ -15,16 +15,16 @@ use order_service::problem::{Code, Storage};
 
 use crate::commands::every_command::recipes::{Call, RECIPES};
 use crate::commands::every_command::{Names, client, is_replay_of, request, take_steps, with_bad_body};
-use crate::harness::database::Dialect;
-use crate::harness::http::{Answer, Caller, send};
-use crate::harness::rival::{Rival, until_waiting};
-use crate::harness::wait::caches_expire;
-use crate::harness::world::{CLIENT, World, on_both_databases};
 use crate::retention::{SPENT, age_where};
 use declared::Operation;
 use ledger::Ledger;
 use means::{Contradiction, KEY, MAX_BODY, OF_THE_REQUEST, Working};
 use recipes::{READS, REFUSALS, get};
+use support::database::Dialect;
+use support::http::{Answer, Caller, send};
+use support::rival::{Rival, until_waiting};
+use support::wait::caches_expire;
+use support::world::{CLIENT, World, on_both_databases};
 
 /// A single connection, which one blocked request exhausts, and limits that a test can reach.
 const NARROW: &[(&str, &str)] = &[

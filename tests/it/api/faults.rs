@@ -6,15 +6,15 @@ use std::time::Duration;
 use actix_web::rt;
 use reqwest::Method;
 
-use crate::harness::database::{Database, Dialect};
-use crate::harness::head::Head;
-use crate::harness::http::{Answer, Caller, send};
-use crate::harness::orders::{Tally, smallest};
-use crate::harness::proxy::{Mode, Proxy};
-use crate::harness::raw::RawConnection;
-use crate::harness::rival::{Rival, until_waiting};
-use crate::harness::wait::eventually;
-use crate::harness::world::{World, on_both_databases, on_postgres};
+use support::database::{Database, Dialect};
+use support::head::Head;
+use support::http::{Answer, Caller, send};
+use support::orders::{Tally, smallest};
+use support::proxy::{Mode, Proxy};
+use support::raw::RawConnection;
+use support::rival::{Rival, until_waiting};
+use support::wait::eventually;
+use support::world::{World, on_both_databases, on_postgres};
 
 /// How long the service and the server may take to see that a connection is gone.
 const LIMIT: Duration = Duration::from_mins(3);

@@ -6,11 +6,11 @@ use actix_web::rt;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::harness::http::{Caller, send};
-use crate::harness::orders::smallest;
-use crate::harness::relay::shop_without_erp;
-use crate::harness::wait::eventually;
-use crate::harness::world::{CLIENT, TENANT, World, on_both_databases};
+use support::http::{Caller, send};
+use support::orders::smallest;
+use support::relay::shop_without_erp;
+use support::wait::eventually;
+use support::world::{CLIENT, TENANT, World, on_both_databases};
 
 /// How long a busy machine may take to tell of a change.
 const LIMIT: Duration = Duration::from_mins(3);
@@ -68,7 +68,7 @@ on_both_databases! {
         }
         world.database().execute(
             "UPDATE api_keys SET revoked_at = created_at WHERE client_id = 'shop'");
-        crate::harness::wait::caches_expire().await;
+        support::wait::caches_expire().await;
         world.database().execute("UPDATE operations SET status = 'succeeded', updated_at = '2099-01-01 00:00:00'",
         );
         waits.await.expect("the request ends").expect(401);

@@ -4,11 +4,11 @@
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::harness::head::Head;
-use crate::harness::http::send;
-use crate::harness::orders::{Tally, smallest};
-use crate::harness::raw::RawConnection;
-use crate::harness::world::{CLIENT, TENANT, World, on_both_databases};
+use support::head::Head;
+use support::http::send;
+use support::orders::{Tally, smallest};
+use support::raw::RawConnection;
+use support::world::{CLIENT, TENANT, World, on_both_databases};
 
 /// The faults in the order of the contract, each with its status and code. A request has all from one of them on.
 const FAULTS: &[(u16, &str)] = &[

@@ -4,12 +4,12 @@ use order_service::api_key;
 use order_service::db::Db;
 use serde_json::{Value, json};
 
-use crate::harness::database::Database;
-use crate::harness::http::Caller;
-use crate::harness::orders::{Tally, smallest};
-use crate::harness::settings::config;
-use crate::harness::wait::caches_expire;
-use crate::harness::world::{CLIENT, TENANT, World, on_both_databases};
+use support::database::Database;
+use support::http::Caller;
+use support::orders::{Tally, smallest};
+use support::settings::config;
+use support::wait::caches_expire;
+use support::world::{CLIENT, TENANT, World, on_both_databases};
 
 /// Gives every API key of the usual client these scopes, as an operator does who changes a right.
 async fn grant(world: &World, scopes: &str) {
@@ -128,12 +128,12 @@ on_both_databases! {
         let stranger = world.stranger();
         for value in ["", "Bearer", "Bearer ", &secret, &format!("Basic {secret}"), &format!("Bearer {secret}x")] {
             let request = stranger.request(reqwest::Method::GET, "/v1/orders").header("Authorization", value);
-            let refused = crate::harness::http::send(request).await.expect(401);
+            let refused = support::http::send(request).await.expect(401);
             assert_eq!(refused.error(), "Unauthenticated", "{value}");
         }
         let twice = shop.request(reqwest::Method::GET, "/v1/orders").header("Authorization", format!("Bearer {secret}"));
-        crate::harness::http::send(twice).await.expect(401);
+        support::http::send(twice).await.expect(401);
         let lower = stranger.request(reqwest::Method::GET, "/v1/orders").header("Authorization", format!("bearer  {secret}"));
-        crate::harness::http::send(lower).await.expect(200);
+        support::http::send(lower).await.expect(200);
     }
 }

@@ -4,11 +4,11 @@
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::harness::head::Head;
-use crate::harness::http::{Caller, send};
-use crate::harness::orders::{Tally, smallest};
-use crate::harness::raw::{RawAnswer, RawConnection};
-use crate::harness::world::{World, on_both_databases};
+use support::head::Head;
+use support::http::{Caller, send};
+use support::orders::{Tally, smallest};
+use support::raw::{RawAnswer, RawConnection};
+use support::world::{World, on_both_databases};
 
 /// Sends the smallest order with these header lines beside the usual ones.
 fn post(caller: &Caller, world: &World, lines: &[&[u8]]) -> RawAnswer {

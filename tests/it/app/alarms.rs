@@ -10,13 +10,13 @@ use order_service::collector;
 use order_service::metrics::{Metrics, PoolConnections};
 use serde_json::json;
 
-use crate::harness::erp::{FakeErp, Step};
-use crate::harness::http::Caller;
-use crate::harness::process::Process;
-use crate::harness::relay::{self, FAST, HandRelay, SECRET, create, operation, shop_with};
-use crate::harness::wait::eventually;
-use crate::harness::world::{TENANT, World, on_both_databases};
 use crate::retention::{self, DAY, clock_plus, connect};
+use support::erp::{FakeErp, Step};
+use support::http::Caller;
+use support::process::Process;
+use support::relay::{self, FAST, HandRelay, SECRET, create, operation, shop_with};
+use support::wait::eventually;
+use support::world::{TENANT, World, on_both_databases};
 
 const SOON: Duration = Duration::from_mins(3);
 

@@ -4,11 +4,11 @@
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::harness::database::Database;
-use crate::harness::http::{Caller, send};
-use crate::harness::orders::with;
-use crate::harness::process::{self, Process};
-use crate::harness::world::{World, on_both_databases};
+use support::database::Database;
+use support::http::{Caller, send};
+use support::orders::with;
+use support::process::{self, Process};
+use support::world::{World, on_both_databases};
 
 /// What must be in no line, beside the API key.
 const PRIVATE: &[&str] = &["s3cret", "ann@shop.example", "cus_private", "Novák"];

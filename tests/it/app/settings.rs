@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use order_service::config::{self, Config, ConfigError, CorsOrigins, DatabaseUrl, LogFormat};
 
-use crate::harness::database::{Database, Dialect};
-use crate::harness::process;
+use support::database::{Database, Dialect};
+use support::process;
 
 fn read(settings: &[(&str, &str)]) -> Result<Config, ConfigError> {
     Config::read(|name| settings.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned()))

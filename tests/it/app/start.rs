@@ -9,14 +9,14 @@ use std::time::{Duration, Instant};
 use actix_web::rt;
 use serde_json::json;
 
-use crate::harness::database::{Database, Dialect};
-use crate::harness::http::Caller;
-use crate::harness::orders::{Tally, smallest};
-use crate::harness::process::{self, Process};
-use crate::harness::raw::RawConnection;
-use crate::harness::rival::{Rival, until_waiting};
-use crate::harness::wait::until;
-use crate::harness::world::{CLIENT, SCOPES, TENANT, World, issue_api_key, on_both_databases, on_postgres};
+use support::database::{Database, Dialect};
+use support::http::Caller;
+use support::orders::{Tally, smallest};
+use support::process::{self, Process};
+use support::raw::RawConnection;
+use support::rival::{Rival, until_waiting};
+use support::wait::until;
+use support::world::{CLIENT, SCOPES, TENANT, World, issue_api_key, on_both_databases, on_postgres};
 
 const LIMIT: Duration = Duration::from_mins(3);
 
@@ -269,7 +269,7 @@ on_both_databases! {
         till.post("/v1/orders", "one", &smallest()).await.expect(201);
         till.get("/v1/orders").await.expect(200);
         database.execute("UPDATE api_keys SET revoked_at = created_at");
-        crate::harness::wait::caches_expire().await;
+        support::wait::caches_expire().await;
         for key in ["one", "two"] {
             till.post("/v1/orders", key, &smallest()).await.expect(401);
         }

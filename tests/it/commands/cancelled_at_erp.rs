@@ -11,11 +11,11 @@ use order_service::idempotency::response::Outcome;
 use reqwest::Method;
 use serde_json::json;
 
-use crate::harness::erp::FakeErp;
-use crate::harness::http::send;
-use crate::harness::relay::{HandRelay, create, order, shop_with};
-use crate::harness::settings::config;
-use crate::harness::world::{TENANT, World, on_both_databases};
+use support::erp::FakeErp;
+use support::http::send;
+use support::relay::{HandRelay, create, order, shop_with};
+use support::settings::config;
+use support::world::{TENANT, World, on_both_databases};
 
 /// Hands the command in as the room does that asks the ERP.
 pub async fn cancelled(world: &World, order_id: &str, key: &[u8]) -> Outcome {

@@ -13,11 +13,11 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::api::contract::{made, operation_of};
-use crate::harness::database::Database;
-use crate::harness::http::{Answer, Caller, send};
-use crate::harness::rival::Rival;
-use crate::harness::world::{CLIENT, TENANT, World, on_both_databases, on_postgres};
 use recipes::{Call, RECIPES, Recipe, Step};
+use support::database::Database;
+use support::http::{Answer, Caller, send};
+use support::rival::Rival;
+use support::world::{CLIENT, TENANT, World, on_both_databases, on_postgres};
 
 /// The commands of the program, each with its recipe.
 fn commands() -> Vec<(Spec, &'static Recipe)> {

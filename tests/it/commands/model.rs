@@ -10,10 +10,10 @@ use order_service::db::Db;
 use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestError, TestRng, TestRunner};
 use tokio::runtime::Runtime;
 
-use crate::harness::erp::FakeErp;
-use crate::harness::relay::HandRelay;
-use crate::harness::settings::config;
-use crate::harness::world::{World, on_both_databases};
+use support::erp::FakeErp;
+use support::relay::HandRelay;
+use support::settings::config;
+use support::world::{World, on_both_databases};
 
 mod ask;
 mod body;

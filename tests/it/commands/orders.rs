@@ -3,9 +3,9 @@
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::harness::http::{Answer, Caller, send};
-use crate::harness::orders::{Tally, smallest, with};
-use crate::harness::world::{World, on_both_databases};
+use support::http::{Answer, Caller, send};
+use support::orders::{Tally, smallest, with};
+use support::world::{World, on_both_databases};
 
 /// What the service adds to what was sent.
 const ADDED: &[&str] = &[

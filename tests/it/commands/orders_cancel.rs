@@ -2,11 +2,11 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::head::Head;
-use crate::harness::http::{Answer, Caller};
-use crate::harness::orders::{Tally, smallest};
-use crate::harness::raw::RawConnection;
-use crate::harness::world::{World, on_both_databases};
+use support::head::Head;
+use support::http::{Answer, Caller};
+use support::orders::{Tally, smallest};
+use support::raw::RawConnection;
+use support::world::{World, on_both_databases};
 
 /// Makes an order and returns its path and the path of its operation.
 async fn order(caller: &Caller, key: &str) -> (String, String) {

@@ -5,9 +5,9 @@ use futures_util::future::join;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::harness::http::{Answer, Caller, send};
-use crate::harness::orders::{Tally, smallest, with};
-use crate::harness::world::{World, on_both_databases};
+use support::http::{Answer, Caller, send};
+use support::orders::{Tally, smallest, with};
+use support::world::{World, on_both_databases};
 
 const PATH: &str = "/v1/orders/web-1";
 const NEW: Option<(&str, &str)> = Some(("If-None-Match", "*"));

@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use crate::commands::stock::{assert_replay, without_request};
-use crate::harness::http::{Answer, Caller};
-use crate::harness::world::{World, on_both_databases};
+use support::http::{Answer, Caller};
+use support::world::{World, on_both_databases};
 
 /// An application of the tenant of `World::shop` that tells of payments.
 pub fn teller(world: &World) -> Caller {

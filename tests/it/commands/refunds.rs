@@ -4,9 +4,9 @@ use serde_json::{Value, json};
 
 use crate::commands::payments::{order, pay};
 use crate::commands::stock::{assert_replay, without_request};
-use crate::harness::http::{Answer, Caller};
-use crate::harness::orders::with;
-use crate::harness::world::{World, on_both_databases};
+use support::http::{Answer, Caller};
+use support::orders::with;
+use support::world::{World, on_both_databases};
 
 /// An application of the tenant of `World::shop` that tells of payments and refunds.
 fn teller(world: &World) -> Caller {

@@ -5,9 +5,9 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::commands::stock::{assert_replay, level, put, warehouse, without_request};
-use crate::harness::http::{Answer, Caller};
-use crate::harness::wait::eventually;
-use crate::harness::world::{World, on_both_databases};
+use support::http::{Answer, Caller};
+use support::wait::eventually;
+use support::world::{World, on_both_databases};
 
 /// Longer than the shortest expiry of a test, on a busy machine.
 const SOON: Duration = Duration::from_mins(3);
@@ -231,7 +231,7 @@ on_both_databases! {
 
         // An empty body is `{}`.
         let empty = warehouse.request(reqwest::Method::POST, &format!("{path}/release")).header("Idempotency-Key", "r2");
-        let released = crate::harness::http::send(empty).await.expect(200);
+        let released = support::http::send(empty).await.expect(200);
         assert_eq!(released.json()["status"], "released");
         assert_eq!(released.json()["links"]["self"], path);
         assert_eq!(release(&warehouse, "r2", &reservation).await.expect(200).body, released.body);

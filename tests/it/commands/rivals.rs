@@ -13,11 +13,11 @@ use serde_json::json;
 use crate::commands::payments::{order, pay, teller};
 use crate::commands::reservations::reserve;
 use crate::commands::stock::{level, put, warehouse};
-use crate::harness::database::Dialect;
-use crate::harness::http::{Answer, Caller, send};
-use crate::harness::process::Process;
-use crate::harness::wait::eventually;
-use crate::harness::world::{World, on_both_databases, prove};
+use support::database::Dialect;
+use support::http::{Answer, Caller, send};
+use support::process::Process;
+use support::wait::eventually;
+use support::world::{World, on_both_databases, prove};
 
 const SOON: Duration = Duration::from_mins(3);
 

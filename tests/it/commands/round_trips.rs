@@ -17,10 +17,10 @@ use order_service::json;
 use order_service::order::Order;
 use order_service::tx::Tx;
 
-use crate::harness::database::Dialect;
-use crate::harness::world::{CLIENT, TENANT, World, on_both_databases, on_postgres};
 use crate::retention::plans::{PLAN_OF, plan, statements_of};
 use crate::retention::{DAY, connect, seed};
+use support::database::Dialect;
+use support::world::{CLIENT, TENANT, World, on_both_databases, on_postgres};
 
 /// A request for a new order with this number, as `Service::submit` builds it.
 fn request(number: u32) -> RequestContext {

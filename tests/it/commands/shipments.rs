@@ -4,9 +4,9 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::commands::stock::{assert_replay, without_request};
-use crate::harness::http::{Answer, Caller, send};
-use crate::harness::orders::with;
-use crate::harness::world::{World, on_both_databases};
+use support::http::{Answer, Caller, send};
+use support::orders::with;
+use support::world::{World, on_both_databases};
 
 /// An ERP of the tenant of `World::shop` that tells of shipments.
 fn warehouse(world: &World) -> Caller {

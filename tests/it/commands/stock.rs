@@ -4,8 +4,8 @@ use futures_util::future::join_all;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::harness::http::{Answer, Caller, send};
-use crate::harness::world::{World, on_both_databases};
+use support::http::{Answer, Caller, send};
+use support::world::{World, on_both_databases};
 
 /// The warehouse of the tenant of `World::shop`: may do everything with stock.
 pub fn warehouse(world: &World) -> Caller {

@@ -9,9 +9,9 @@ use order_service::idempotency::response::Outcome;
 use order_service::problem::{Code, Problem};
 use std::time::Duration;
 
-use crate::harness::database::{Database, Dialect};
-use crate::harness::orders::{Tally, smallest};
-use crate::harness::settings::config;
+use support::database::{Database, Dialect};
+use support::orders::{Tally, smallest};
+use support::settings::config;
 
 /// Hands an order in for the owner of a key with these scopes, without any request.
 async fn hand_in(database: &Database, service: &Service, scopes: &[&str]) -> Result<Outcome, Problem> {

@@ -12,15 +12,15 @@ use reqwest::Method;
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::harness::cluster::find_programs;
-use crate::harness::database::{Database, Dialect};
-use crate::harness::erp::FakeErp;
-use crate::harness::http::{Caller, send};
-use crate::harness::orders::with;
-use crate::harness::process;
-use crate::harness::relay::{HandRelay, create, shop_with};
-use crate::harness::wait::eventually;
-use crate::harness::world::{TENANT, World, on_both_databases, on_postgres};
+use support::cluster::find_programs;
+use support::database::{Database, Dialect};
+use support::erp::FakeErp;
+use support::http::{Caller, send};
+use support::orders::with;
+use support::process;
+use support::relay::{HandRelay, create, shop_with};
+use support::wait::eventually;
+use support::world::{TENANT, World, on_both_databases, on_postgres};
 
 /// Shops that send one order after the other.
 const SHOPS: usize = 4;

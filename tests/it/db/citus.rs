@@ -10,14 +10,14 @@ use order_service::db::{Db, migrate};
 use order_service::outbox::due;
 use serde_json::{Value, json};
 
-use crate::harness::database::{Database, Dialect};
-use crate::harness::erp::FakeErp;
-use crate::harness::orders::{Tally, smallest};
-use crate::harness::relay::{HandRelay, SECRET, connect, create, shop_with};
-use crate::harness::settings::config;
-use crate::harness::wait::eventually;
-use crate::harness::world::{TENANT, World, on_postgres};
 use crate::retention::plans::statements_of;
+use support::database::{Database, Dialect};
+use support::erp::FakeErp;
+use support::orders::{Tally, smallest};
+use support::relay::{HandRelay, SECRET, connect, create, shop_with};
+use support::settings::config;
+use support::wait::eventually;
+use support::world::{TENANT, World, on_postgres};
 
 /// The part of Citus that the service uses, in a schema of its own like the real one.
 const STAND_IN: &str = "CREATE SCHEMA stand_in; \

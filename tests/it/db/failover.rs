@@ -13,14 +13,14 @@ use futures_util::future::{join_all, poll_immediate};
 use order_service::db::{Db, DbError, Pool, Pools, migrate};
 use order_service::on_db;
 
-use crate::harness::cluster::Cluster;
-use crate::harness::database::Database;
-use crate::harness::http::Caller;
-use crate::harness::orders::{Tally, smallest};
-use crate::harness::proxy::{Mode, Proxy};
-use crate::harness::settings::config;
-use crate::harness::wait::{eventually, until};
-use crate::harness::world::{CLIENT, SCOPES, TENANT, World, issue_api_key, on_postgres};
+use support::cluster::Cluster;
+use support::database::Database;
+use support::http::Caller;
+use support::orders::{Tally, smallest};
+use support::proxy::{Mode, Proxy};
+use support::settings::config;
+use support::wait::{eventually, until};
+use support::world::{CLIENT, SCOPES, TENANT, World, issue_api_key, on_postgres};
 
 /// The recovery time allowed on a busy machine. The chaos tests hold the service to ten seconds.
 const RECOVERY: Duration = Duration::from_mins(1);

@@ -11,15 +11,15 @@ use tempfile::TempDir;
 use url::Url;
 
 use super::failover::{address_of, create_database, start_promotable_copy, wait_until_connected_to};
-use crate::harness::cluster::{Cluster, unprivileged_user};
-use crate::harness::database::Database;
-use crate::harness::orders::{Tally, smallest};
-use crate::harness::ports::free_port;
-use crate::harness::proxy::{Mode, Proxy};
-use crate::harness::rival::Rival;
-use crate::harness::settings::config;
-use crate::harness::wait::{eventually, until};
-use crate::harness::world::{World, on_postgres};
+use support::cluster::{Cluster, unprivileged_user};
+use support::database::Database;
+use support::orders::{Tally, smallest};
+use support::ports::free_port;
+use support::proxy::{Mode, Proxy};
+use support::rival::Rival;
+use support::settings::config;
+use support::wait::{eventually, until};
+use support::world::{World, on_postgres};
 
 /// A `PgBouncer` process, killed on drop.
 struct Pooler {

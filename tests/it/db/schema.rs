@@ -1,6 +1,6 @@
 //! `docs/schema.sql` is generated from the migrations.
 
-use crate::harness::database::{Database, Dialect};
+use support::database::{Database, Dialect};
 
 #[test]
 fn the_documented_schema_matches_the_migrations() {

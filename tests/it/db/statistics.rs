@@ -6,10 +6,10 @@ use order_service::search::{self, Filter};
 use order_service::shipment;
 use order_service::shop::{OrderKey, events, issues};
 
-use crate::harness::database::Database;
-use crate::harness::settings::config;
-use crate::harness::world::{World, on_postgres};
 use crate::retention::plans::{plan, statements_of};
+use support::database::Database;
+use support::settings::config;
+use support::world::{World, on_postgres};
 
 fn database(home: &tempfile::TempDir) -> Database {
     let url = format!("sqlite://{}", home.path().join("orders.db").display());

@@ -6,17 +6,17 @@ use order_service::outbox::stuck;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::harness::database::{Database, Dialect};
-use crate::harness::erp::FakeErp;
-use crate::harness::http::{Caller, send};
-use crate::harness::orders::Tally;
-use crate::harness::process::Process;
-use crate::harness::relay::{HandRelay, create, make_due_on, shop_with};
-use crate::harness::rival::Rival;
-use crate::harness::settings::config;
-use crate::harness::smtp::FakeSmtp;
-use crate::harness::wait::until;
-use crate::harness::world::{World, on_both_databases, on_postgres};
+use support::database::{Database, Dialect};
+use support::erp::FakeErp;
+use support::http::{Caller, send};
+use support::orders::Tally;
+use support::process::Process;
+use support::relay::{HandRelay, create, make_due_on, shop_with};
+use support::rival::Rival;
+use support::settings::config;
+use support::smtp::FakeSmtp;
+use support::wait::until;
+use support::world::{World, on_both_databases, on_postgres};
 
 const DIALECTS: [Dialect; 2] = [Dialect::Sqlite, Dialect::Postgres];
 

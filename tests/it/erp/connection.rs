@@ -6,16 +6,16 @@ use order_service::config::{Config, Secrets};
 use order_service::connection::{Connection, Destination};
 use serde_json::{Value, json};
 
-use crate::harness::erp::{FakeErp, Step};
-use crate::harness::http::Caller;
-use crate::harness::process::Process;
-use crate::harness::relay::{
+use support::erp::{FakeErp, Step};
+use support::http::Caller;
+use support::process::Process;
+use support::relay::{
     FAST, HandRelay, SECRET, connect, connect_to, create, make_due, operation, outcomes, relay_config, remote, set,
     shop_with,
 };
-use crate::harness::tls::Identity;
-use crate::harness::wait::eventually;
-use crate::harness::world::{TENANT, World, on_both_databases};
+use support::tls::Identity;
+use support::wait::eventually;
+use support::world::{TENANT, World, on_both_databases};
 
 const SOON: Duration = Duration::from_mins(3);
 
@@ -164,7 +164,7 @@ let attempts = log.lines().filter(|line| line.contains(&format!("tenant={} opera
     async fn a_relay_alone_serves_its_metrics_and_nothing_else(world: World) {
         let erp = FakeErp::start();
         let shop = shop_with(&world, &erp, "lookup");
-        let address = std::net::SocketAddr::from((std::net::Ipv4Addr::LOCALHOST, crate::harness::ports::free_port()));
+        let address = std::net::SocketAddr::from((std::net::Ipv4Addr::LOCALHOST, support::ports::free_port()));
         let (_, operation_id) = create(&shop, "1").await;
         let bind = address.to_string();
         let settings: Vec<(&str, &str)> =

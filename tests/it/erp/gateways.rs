@@ -7,15 +7,15 @@ use order_service::connection::{Connection, Destination, NO_ERP};
 use order_service::erp::{Failure, Gateway, Gateways, Notice, drivers};
 use serde_json::json;
 
-use crate::harness::conformance::{
+use support::conformance::{
     Trial, doubts_a_payment_from_before_a_restore, keeps_the_promises, notes_each_payment_once,
 };
-use crate::harness::erp::{FakeErp, Step};
-use crate::harness::odoo::{self, FakeOdoo};
-use crate::harness::process;
-use crate::harness::relay::{SECRET, remote};
-use crate::harness::tryton::{self, FakeTryton};
-use crate::harness::world::{World, on_both_databases};
+use support::erp::{FakeErp, Step};
+use support::odoo::{self, FakeOdoo};
+use support::process;
+use support::relay::{SECRET, remote};
+use support::tryton::{self, FakeTryton};
+use support::world::{World, on_both_databases};
 
 fn connection(kind: &str, url: &str) -> Connection {
     remote(("acme", Destination::Erp), kind, url)

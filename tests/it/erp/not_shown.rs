@@ -4,9 +4,9 @@ use order_service::erp::{Failure, Listing, Notice, Outgoing, Receipt};
 use serde_json::{Value, json};
 
 use super::sales::{connection, delivery, gateway, name_of, refund, small};
-use crate::harness::odoo::{self, FakeOdoo};
-use crate::harness::scripted::Say;
-use crate::harness::tryton::{self, FakeTryton};
+use support::odoo::{self, FakeOdoo};
+use support::scripted::Say;
+use support::tryton::{self, FakeTryton};
 
 #[actix_web::test]
 async fn an_odoo_whose_replica_is_behind_is_asked_again() {

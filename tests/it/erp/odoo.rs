@@ -11,11 +11,11 @@ mod money;
 mod refunds;
 
 use super::sales::{self, delivery, hand_over, name_of, small};
-use crate::harness::odoo::{FakeOdoo, OPTIONS};
-use crate::harness::process;
-use crate::harness::relay::{FAST, HandRelay, SECRET, operation, order, outcomes, set};
-use crate::harness::scripted::Say;
-use crate::harness::world::{TENANT, World, on_both_databases};
+use support::odoo::{FakeOdoo, OPTIONS};
+use support::process;
+use support::relay::{FAST, HandRelay, SECRET, operation, order, outcomes, set};
+use support::scripted::Say;
+use support::world::{TENANT, World, on_both_databases};
 
 fn connection(odoo: &FakeOdoo, options: &str) -> Connection {
     sales::connection("odoo", &odoo.url(), options)

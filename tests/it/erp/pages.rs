@@ -7,11 +7,11 @@ use std::thread::JoinHandle;
 use order_service::connection::Destination;
 use serde_json::json;
 
-use crate::harness::erp::{FakeErp, Request, Step, answer, read};
-use crate::harness::relay::{
+use support::erp::{FakeErp, Request, Step, answer, read};
+use support::relay::{
     HandRelay, create, end_settle_window, make_due, operation, order, outcomes, remote, set, shop_with,
 };
-use crate::harness::world::{TENANT, World, on_both_databases};
+use support::world::{TENANT, World, on_both_databases};
 
 const WINDOW_IS_OVER: (&str, &str) = ("ORDERS_ERP_SETTLE", "0s");
 

@@ -8,15 +8,15 @@ use order_service::erp::{Failure, Gateway, Listed, Listing, Notice, Outgoing, Pe
 use order_service::reconcile::{Difference, Event, Finding, Reconciler, Summary};
 use serde_json::{Value, json};
 
-use crate::harness::database::Database;
-use crate::harness::erp::{FakeErp, Step};
-use crate::harness::http::Caller;
-use crate::harness::process;
-use crate::harness::relay::{
+use crate::outbox::stuck::list;
+use support::database::Database;
+use support::erp::{FakeErp, Step};
+use support::http::Caller;
+use support::process;
+use support::relay::{
     FAST, HandRelay, SECRET, connect, connect_sandbox, create, make_due, operation, order, relay_config, shop_with,
 };
-use crate::harness::world::{TENANT, World, on_both_databases};
-use crate::outbox::stuck::list;
+use support::world::{TENANT, World, on_both_databases};
 
 const WINDOW_IS_OVER: &[(&str, &str)] = &[("ORDERS_ERP_SETTLE", "0s")];
 

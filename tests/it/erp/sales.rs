@@ -7,9 +7,9 @@ use order_service::connection::{Connection, Destination};
 use order_service::erp::{Failure, Gateway, Gateways, Notice, Outgoing};
 use serde_json::{Value, json};
 
-use crate::harness::http::Caller;
-use crate::harness::relay::{SECRET, remote};
-use crate::harness::world::TENANT;
+use support::http::Caller;
+use support::relay::{SECRET, remote};
+use support::world::TENANT;
 
 /// The connection of the tests' tenant to an ERP of this kind.
 pub fn connection(kind: &str, url: &str, options: &str) -> Connection {

@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::http::Caller;
-use crate::harness::relay::{HandRelay, connect_sandbox, end_settle_window, operation, order, outcomes};
-use crate::harness::wait::eventually;
-use crate::harness::world::{TENANT, World, on_both_databases};
+use support::http::Caller;
+use support::relay::{HandRelay, connect_sandbox, end_settle_window, operation, order, outcomes};
+use support::wait::eventually;
+use support::world::{TENANT, World, on_both_databases};
 
 const SOON: std::time::Duration = std::time::Duration::from_mins(3);
 

@@ -8,11 +8,11 @@ use order_service::order::Order;
 use serde_json::{Value, json};
 
 use super::sales::{self, delivery, hand_over, name_of, small};
-use crate::harness::process;
-use crate::harness::relay::{FAST, HandRelay, SECRET, make_due, operation, order, outcomes, set};
-use crate::harness::scripted::Say;
-use crate::harness::tryton::{FakeTryton, OPTIONS};
-use crate::harness::world::{TENANT, World, on_both_databases};
+use support::process;
+use support::relay::{FAST, HandRelay, SECRET, make_due, operation, order, outcomes, set};
+use support::scripted::Say;
+use support::tryton::{FakeTryton, OPTIONS};
+use support::world::{TENANT, World, on_both_databases};
 
 fn connection(tryton: &FakeTryton, options: &str) -> Connection {
     sales::connection("tryton", &tryton.url(), options)

@@ -21,13 +21,13 @@ use order_service::limits::{MAX_MEMORY, MAX_REQUESTS};
 use order_service::shop;
 use serde_json::{Value, json};
 
-use crate::harness::database::{Database, Dialect};
-use crate::harness::orders::{Tally, smallest, with};
-use crate::harness::rival::{Rival, until_waiting};
-use crate::harness::settings::config;
-use crate::harness::wait::eventually;
-use crate::harness::woocommerce::{Capture, SECRET};
-use crate::harness::world::{CLIENT, SCOPES, TENANT, World, issue_api_key, on_both_databases};
+use support::database::{Database, Dialect};
+use support::orders::{Tally, smallest, with};
+use support::rival::{Rival, until_waiting};
+use support::settings::config;
+use support::wait::eventually;
+use support::woocommerce::{Capture, SECRET};
+use support::world::{CLIENT, SCOPES, TENANT, World, issue_api_key, on_both_databases};
 
 /// An answer: its status and its body.
 type Answer = (u16, Value);

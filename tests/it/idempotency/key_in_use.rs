@@ -9,11 +9,11 @@ use serde_json::{Value, json};
 use order_service::idempotency::claim::operation_id;
 
 use crate::api::rights::revoke;
-use crate::harness::http::{Answer, Caller, send};
-use crate::harness::orders::{Tally, smallest, with};
-use crate::harness::rival::{Rival, until_waiting};
-use crate::harness::wait::caches_expire;
-use crate::harness::world::{CLIENT, TENANT, World, on_postgres};
+use support::http::{Answer, Caller, send};
+use support::orders::{Tally, smallest, with};
+use support::rival::{Rival, until_waiting};
+use support::wait::caches_expire;
+use support::world::{CLIENT, TENANT, World, on_postgres};
 
 const CREATE: &str = "orders.create";
 

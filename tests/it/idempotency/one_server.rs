@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
-use crate::harness::http::{Answer, Caller};
-use crate::harness::orders::{Tally, smallest, with};
-use crate::harness::world::{World, on_both_databases};
+use support::http::{Answer, Caller};
+use support::orders::{Tally, smallest, with};
+use support::world::{World, on_both_databases};
 
 /// Sends the same order so many times at once.
 async fn send_at_once(caller: &Caller, key: &str, order: &Value, times: usize) -> Vec<Answer> {

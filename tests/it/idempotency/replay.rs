@@ -6,11 +6,11 @@ use std::time::Duration;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::harness::http::{Answer, Caller, send};
-use crate::harness::orders::{Tally, smallest, with};
-use crate::harness::raw::RawConnection;
-use crate::harness::wait::eventually;
-use crate::harness::world::{World, on_both_databases};
+use support::http::{Answer, Caller, send};
+use support::orders::{Tally, smallest, with};
+use support::raw::RawConnection;
+use support::wait::eventually;
+use support::world::{World, on_both_databases};
 
 /// How long the service may take to write an order down whose client does not listen.
 const LIMIT: Duration = Duration::from_mins(3);

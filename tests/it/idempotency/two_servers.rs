@@ -7,12 +7,12 @@ use futures_util::future::join_all;
 use reqwest::Method;
 use serde_json::json;
 
-use crate::harness::database::{Database, Dialect};
-use crate::harness::http::{Answer, Caller, send};
-use crate::harness::orders::{Tally, smallest};
-use crate::harness::process::{self, Process};
-use crate::harness::rival::{Rival, stop_at_the_outbox, until_waiting, until_written};
-use crate::harness::world::{World, on_both_databases, on_postgres};
+use support::database::{Database, Dialect};
+use support::http::{Answer, Caller, send};
+use support::orders::{Tally, smallest};
+use support::process::{self, Process};
+use support::rival::{Rival, stop_at_the_outbox, until_waiting, until_written};
+use support::world::{World, on_both_databases, on_postgres};
 
 /// Sends the smallest order while the test goes on; a connection that breaks is no answer.
 fn post_meanwhile(caller: &Caller, key: &str) -> rt::task::JoinHandle<Option<Answer>> {

@@ -5,8 +5,8 @@ use fastrand::Rng;
 use serde_json::{Value, json};
 
 use super::orders;
-use crate::harness::woocommerce::{Capture, Woo, inbox, work};
-use crate::harness::world::{World, on_both_databases};
+use support::woocommerce::{Capture, Woo, inbox, work};
+use support::world::{World, on_both_databases};
 
 const CAPTURES: [&str; 21] = [
     "01a", "01b", "02", "04a", "04b", "05a", "05b", "05c", "05d", "05e", "05f", "07", "08", "10", "12a", "12c", "20",

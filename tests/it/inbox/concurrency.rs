@@ -8,10 +8,10 @@ use super::out_of_order::at;
 use super::outage::meet;
 use super::poll::{Api, KEY, connect};
 use super::{close_all, codes, orders};
-use crate::harness::rival::Rival;
-use crate::harness::scripted::Scripted;
-use crate::harness::woocommerce::{CHANNEL, SECRET, Woo, inbox, work};
-use crate::harness::world::{TENANT, World, on_both_databases, on_postgres};
+use support::rival::Rival;
+use support::scripted::Scripted;
+use support::woocommerce::{CHANNEL, SECRET, Woo, inbox, work};
+use support::world::{TENANT, World, on_both_databases, on_postgres};
 
 on_both_databases! {
     async fn two_processes_on_one_backlog_have_one_effect(world: World) {

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use regex::Regex;
 
-use crate::harness::database::{Database, Dialect};
-use crate::harness::process::Process;
-use crate::harness::wait::until;
+use support::database::{Database, Dialect};
+use support::process::Process;
+use support::wait::until;
 
 const PAGE: &str = include_str!("../../../docs/shops.md");
 const DEMO: [(&str, &str); 2] = [("ORDERS_DEMO", "on"), ("ORDERS_RELAY", "on")];

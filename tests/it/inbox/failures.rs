@@ -6,13 +6,13 @@ use serde_json::json;
 use super::out_of_order::{at, delete, ship};
 use super::poll::{Api, KEY, connect, order, poll};
 use super::{close_all, codes, expire, has, has_only, orders};
-use crate::harness::erp::FakeErp;
-use crate::harness::http::send;
-use crate::harness::orders::smallest;
-use crate::harness::relay::{create, shop_with};
-use crate::harness::scripted::Scripted;
-use crate::harness::woocommerce::{CHANNEL, Capture, SECRET, Woo, inbox, work};
-use crate::harness::world::{TENANT, World, on_both_databases};
+use support::erp::FakeErp;
+use support::http::send;
+use support::orders::smallest;
+use support::relay::{create, shop_with};
+use support::scripted::Scripted;
+use support::woocommerce::{CHANNEL, Capture, SECRET, Woo, inbox, work};
+use support::world::{TENANT, World, on_both_databases};
 
 /// A shop with one paid order, and a database that rejects a second payment, as after a bad migration.
 async fn with_failing_payments(world: &World) -> Woo {

@@ -5,11 +5,11 @@ use serde_json::json;
 use super::issues::{order, send};
 use super::poll::{Api, KEY, poll};
 use super::{codes, orders, retry_all};
-use crate::harness::process;
-use crate::harness::relay::FAST;
-use crate::harness::scripted::Scripted;
-use crate::harness::woocommerce::{CHANNEL, Capture, SECRET, Woo, inbox, work};
-use crate::harness::world::{TENANT, World, on_both_databases};
+use support::process;
+use support::relay::FAST;
+use support::scripted::Scripted;
+use support::woocommerce::{CHANNEL, Capture, SECRET, Woo, inbox, work};
+use support::world::{TENANT, World, on_both_databases};
 
 on_both_databases! {
     async fn a_new_purchase_dated_before_the_first_day_is_an_issue(world: World) {

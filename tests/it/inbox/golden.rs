@@ -6,8 +6,8 @@ use std::fmt::Write;
 
 use regex::Regex;
 
-use crate::harness::woocommerce::{Capture, Woo, inbox, work};
-use crate::harness::world::{World, on_both_databases};
+use support::woocommerce::{Capture, Woo, inbox, work};
+use support::world::{World, on_both_databases};
 
 const GOLDEN: &str = include_str!("golden.txt");
 

@@ -5,9 +5,9 @@ use serde_json::{Value, json};
 use super::out_of_order::at;
 use super::poll::{Api, KEY, connect, poll};
 use super::{codes, has, orders, retry_all};
-use crate::harness::scripted::Scripted;
-use crate::harness::woocommerce::{SECRET, inbox, work};
-use crate::harness::world::{World, on_both_databases};
+use support::scripted::Scripted;
+use support::woocommerce::{SECRET, inbox, work};
+use support::world::{World, on_both_databases};
 
 fn without_lines(order: &mut Value) {
     (order["line_items"], order["shipping_lines"]) = (json!([]), json!([]));

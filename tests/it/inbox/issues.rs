@@ -3,10 +3,10 @@
 use serde_json::{Value, json};
 
 use super::{close_all, codes, expire, figure, has, has_only, orders, text};
-use crate::harness::erp::{FakeErp, Step};
-use crate::harness::relay::{HandRelay, connect};
-use crate::harness::woocommerce::{Capture, Woo, inbox, work};
-use crate::harness::world::{TENANT, World, on_both_databases};
+use support::erp::{FakeErp, Step};
+use support::relay::{HandRelay, connect};
+use support::woocommerce::{Capture, Woo, inbox, work};
+use support::world::{TENANT, World, on_both_databases};
 
 const DESK: &[&str] = &["orders:read", "operations:read", "operations:manage"];
 

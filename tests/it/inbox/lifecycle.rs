@@ -6,13 +6,13 @@ use serde_json::{Value, json};
 
 use super::out_of_order::at;
 use super::{codes, has, has_only, orders, resolve, text};
-use crate::harness::erp::{FakeErp, Step};
-use crate::harness::orders::Tally;
-use crate::harness::process;
-use crate::harness::relay::{HandRelay, connect};
-use crate::harness::woocommerce::{Capture, Woo, inbox, work};
-use crate::harness::world::{TENANT, World, on_both_databases};
 use crate::retention;
+use support::erp::{FakeErp, Step};
+use support::orders::Tally;
+use support::process;
+use support::relay::{HandRelay, connect};
+use support::woocommerce::{Capture, Woo, inbox, work};
+use support::world::{TENANT, World, on_both_databases};
 
 /// Sends captures, and processes each before the next.
 async fn live(world: &World, shop: &Woo, names: &[&str]) {

@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::{codes, orders, text};
-use crate::harness::woocommerce::{Capture, Woo, inbox, work};
-use crate::harness::world::{World, on_both_databases};
+use support::woocommerce::{Capture, Woo, inbox, work};
+use support::world::{World, on_both_databases};
 
 /// The only order, as a client reads it, without what the service adds.
 async fn only_order(world: &World) -> Value {

@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::{codes, orders, text};
-use crate::harness::woocommerce::{Capture, Woo, inbox, work};
-use crate::harness::world::{World, on_both_databases};
+use support::woocommerce::{Capture, Woo, inbox, work};
+use support::world::{World, on_both_databases};
 
 /// An order of two mugs for 24.00 EUR, 4.00 of that tax. The fields of `changes` take the place of its own, those of `line` in its line.
 fn order(id: usize, changes: Value, line: Value) -> Value {

@@ -3,11 +3,11 @@
 use serde_json::json;
 
 use super::{codes, orders, text};
-use crate::harness::erp::{FakeErp, Step};
-use crate::harness::process;
-use crate::harness::relay::{HandRelay, connect_to_none, create, shop_with};
-use crate::harness::woocommerce::{CHANNEL, Capture, Woo, inbox, work};
-use crate::harness::world::{TENANT, World, on_both_databases};
+use support::erp::{FakeErp, Step};
+use support::process;
+use support::relay::{HandRelay, connect_to_none, create, shop_with};
+use support::woocommerce::{CHANNEL, Capture, Woo, inbox, work};
+use support::world::{TENANT, World, on_both_databases};
 
 const DESK: &[&str] = &["orders:read", "operations:read", "operations:manage"];
 

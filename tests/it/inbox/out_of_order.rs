@@ -7,11 +7,11 @@ use serde_json::{Value, json};
 use super::outage::meet;
 use super::poll::{Api, KEY, connect, order, poll};
 use super::{close_all, codes, expire, has, has_only, orders, retry_all};
-use crate::harness::erp::{FakeErp, Step};
-use crate::harness::relay::{self, HandRelay};
-use crate::harness::scripted::Scripted;
-use crate::harness::woocommerce::{Capture, SECRET, Woo, inbox, work};
-use crate::harness::world::{TENANT, World, on_both_databases};
+use support::erp::{FakeErp, Step};
+use support::relay::{self, HandRelay};
+use support::scripted::Scripted;
+use support::woocommerce::{Capture, SECRET, Woo, inbox, work};
+use support::world::{TENANT, World, on_both_databases};
 
 /// Order 1001 as it is at this hour.
 pub(super) fn at(hour: u8, status: &str, is_paid: bool) -> Value {
@@ -194,7 +194,7 @@ on_both_databases! {
     async fn a_refund_that_its_order_does_not_show_is_deleted_only_if_the_shop_lacks_it(world: World) {
         let api = Scripted::<Api>::start();
         let (shop, inbox) = (connect(&world, &api).await, inbox(&world, &[SECRET, KEY]));
-        let without_key = crate::harness::woocommerce::inbox(&world, &[]);
+        let without_key = support::woocommerce::inbox(&world, &[]);
         let refunds = vec![json!({"id": 9, "total": "-5"})];
         for (hour, shown, there) in [(7, true, true), (8, false, true), (9, false, false)] {
             let mut sold = at(hour, "processing", true);

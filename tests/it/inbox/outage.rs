@@ -7,13 +7,13 @@ use serde_json::json;
 
 use super::poll::{Api, KEY, connect, is_polled_soon, order, poll};
 use super::{close_all, codes, expire, has, has_only, orders, retry_all};
-use crate::harness::erp::{FakeErp, Step};
-use crate::harness::process::{Process, signal};
-use crate::harness::relay::{self, FAST, HandRelay};
-use crate::harness::scripted::{Say, Scripted};
-use crate::harness::wait::eventually;
-use crate::harness::woocommerce::{Capture, SECRET, Woo, inbox, work};
-use crate::harness::world::{TENANT, World, on_both_databases, on_postgres};
+use support::erp::{FakeErp, Step};
+use support::process::{Process, signal};
+use support::relay::{self, FAST, HandRelay};
+use support::scripted::{Say, Scripted};
+use support::wait::eventually;
+use support::woocommerce::{Capture, SECRET, Woo, inbox, work};
+use support::world::{TENANT, World, on_both_databases, on_postgres};
 
 const SOON: Duration = Duration::from_mins(1);
 

@@ -7,13 +7,13 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::{codes, figure, has_only, orders, text};
-use crate::harness::erp::{Request, answer};
-use crate::harness::orders::Tally;
-use crate::harness::process;
-use crate::harness::relay::FAST;
-use crate::harness::scripted::{Behaviour, Say, Scripted};
-use crate::harness::woocommerce::{CHANNEL, Capture, SECRET, Woo, inbox, work};
-use crate::harness::world::{TENANT, World, on_both_databases};
+use support::erp::{Request, answer};
+use support::orders::Tally;
+use support::process;
+use support::relay::FAST;
+use support::scripted::{Behaviour, Say, Scripted};
+use support::woocommerce::{CHANNEL, Capture, SECRET, Woo, inbox, work};
+use support::world::{TENANT, World, on_both_databases};
 
 pub(super) const KEY: (&str, &str) = ("ORDERS_SECRET_WOO_API", "ck_1:cs_2");
 

@@ -8,11 +8,11 @@ use serde_json::{Value, json};
 use super::issues::{order, send};
 use super::poll::{self, Api, poll};
 use super::{codes, figure, has, has_only, orders, text};
-use crate::harness::erp::FakeErp;
-use crate::harness::relay::{HandRelay, connect};
-use crate::harness::scripted::{Say, Scripted};
-use crate::harness::woocommerce::{CHANNEL, Capture, SECRET, Woo, inbox};
-use crate::harness::world::{TENANT, World, on_both_databases};
+use support::erp::FakeErp;
+use support::relay::{HandRelay, connect};
+use support::scripted::{Say, Scripted};
+use support::woocommerce::{CHANNEL, Capture, SECRET, Woo, inbox};
+use support::world::{TENANT, World, on_both_databases};
 
 /// Leaves refund 31 of order 30 to an operator.
 pub(super) fn leave_to_operator(world: &World) {

@@ -5,9 +5,9 @@ use serde_json::{Value, json};
 use super::out_of_order::at;
 use super::poll::{Api, connect, poll};
 use super::{codes, has, has_only, orders};
-use crate::harness::scripted::Scripted;
-use crate::harness::woocommerce::{Capture, Woo, inbox, work};
-use crate::harness::world::{World, on_both_databases};
+use support::scripted::Scripted;
+use support::woocommerce::{Capture, Woo, inbox, work};
+use support::world::{World, on_both_databases};
 
 /// An order that had this status before. Only one on hold is not paid.
 fn trashed(id: u32, former: &str) -> Value {

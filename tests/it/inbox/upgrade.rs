@@ -8,12 +8,12 @@ use serde_json::{Value, json};
 
 use super::poll::{Api, KEY};
 use crate::db::upgrade::upgraded;
-use crate::harness::database::{Database, Dialect};
-use crate::harness::http::{Caller, send};
-use crate::harness::process::Process;
-use crate::harness::scripted::Scripted;
-use crate::harness::woocommerce::{Capture, SECRET, inbox_on};
 use crate::retention::connect;
+use support::database::{Database, Dialect};
+use support::http::{Caller, send};
+use support::process::Process;
+use support::scripted::Scripted;
+use support::woocommerce::{Capture, SECRET, inbox_on};
 
 const DIALECTS: [Dialect; 2] = [Dialect::Sqlite, Dialect::Postgres];
 

@@ -7,15 +7,15 @@ use order_service::shop;
 use serde_json::json;
 
 use super::poll::{Api, connect, is_polled_soon};
-use crate::harness::database::Dialect;
-use crate::harness::process;
-use crate::harness::relay::relay_config;
-use crate::harness::scripted::Scripted;
-use crate::harness::wait::eventually;
-use crate::harness::woocommerce::{CHANNEL, Capture, SECRET, Woo};
-use crate::harness::world::{TENANT, World, on_both_databases};
 use crate::outbox::plans::assert_by_index;
 use crate::retention::plans::{PLAN_OF, statements_of};
+use support::database::Dialect;
+use support::process;
+use support::relay::relay_config;
+use support::scripted::Scripted;
+use support::wait::eventually;
+use support::woocommerce::{CHANNEL, Capture, SECRET, Woo};
+use support::world::{TENANT, World, on_both_databases};
 
 on_both_databases! {
     async fn what_a_shop_signed_is_kept_as_it_came(world: World) {

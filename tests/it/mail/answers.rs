@@ -9,9 +9,9 @@ use order_service::mail::{Letter, Mailer, Mailers};
 use serde_json::json;
 
 use super::{ask, order, shop_with_mail, stands};
-use crate::harness::relay::{HandRelay, SECRET, make_due, operation, remote};
-use crate::harness::smtp::{FROM, FakeSmtp, Moment, Step};
-use crate::harness::world::{World, on_both_databases};
+use support::relay::{HandRelay, SECRET, make_due, operation, remote};
+use support::smtp::{FROM, FakeSmtp, Moment, Step};
+use support::world::{World, on_both_databases};
 
 fn mailer(url: &str, allow_private: bool) -> Result<Mailer, Failure> {
     let secrets = Secrets::from_iter([(SECRET.0.to_owned(), SECRET.1.to_owned())]);

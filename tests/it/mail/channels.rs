@@ -3,11 +3,11 @@
 use serde_json::{Value, json};
 
 use super::{ask, mail_shop, order, pay, shop_with_mail, stands};
-use crate::harness::erp::{FakeErp, Step as ErpStep};
-use crate::harness::http::Caller;
-use crate::harness::relay::{HandRelay, connect};
-use crate::harness::smtp::{FakeSmtp, Moment, Step};
-use crate::harness::world::{TENANT, World, on_both_databases};
+use support::erp::{FakeErp, Step as ErpStep};
+use support::http::Caller;
+use support::relay::{HandRelay, connect};
+use support::smtp::{FakeSmtp, Moment, Step};
+use support::world::{TENANT, World, on_both_databases};
 
 async fn order_status(shop: &Caller, order_id: &str) -> Value {
     shop.get(&format!("/v1/orders/{order_id}")).await.expect(200).json()["status"].clone()
@@ -82,7 +82,7 @@ on_both_databases! {
         assert_eq!(answer["status"], "cancelled");
         let states = world.rows("SELECT destination, state FROM outbox ORDER BY destination");
         assert_eq!(states, [json!({"destination": "erp", "state": "withdrawn"}), json!({"destination": "mail", "state": "waiting"})]);
-        crate::harness::smtp::connect_mail(&world, TENANT, &server);
+        support::smtp::connect_mail(&world, TENANT, &server);
         relay.drain(&world).await;
         assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("sent".into(), "succeeded".into()));
     }
@@ -98,7 +98,7 @@ on_both_databases! {
         relay.drain(&world).await;
         assert_eq!(order_status(&shop, &order_id).await, "rejected");
         assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("processing".into(), "processing".into()));
-        crate::harness::smtp::connect_mail(&world, TENANT, &server);
+        support::smtp::connect_mail(&world, TENANT, &server);
         relay.drain(&world).await;
         assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("sent".into(), "succeeded".into()));
         assert_eq!((order_status(&shop, &order_id).await, erp.requests("POST").len()), (json!("rejected"), 1));

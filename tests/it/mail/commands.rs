@@ -3,9 +3,9 @@
 use serde_json::{Value, json};
 
 use super::{ask, mail_shop, order, order_of, outcomes, pay, shop_with_mail, stands};
-use crate::harness::relay::{HandRelay, operation};
-use crate::harness::smtp::{FakeSmtp, connect_mail};
-use crate::harness::world::{TENANT, World, on_both_databases};
+use support::relay::{HandRelay, operation};
+use support::smtp::{FakeSmtp, connect_mail};
+use support::world::{TENANT, World, on_both_databases};
 
 on_both_databases! {
     async fn a_mail_is_sent_once_and_says_what_it_should(world: World) {
@@ -144,6 +144,6 @@ on_both_databases! {
         connect_mail(&world, TENANT, &server);
         relay.drain(&world).await;
         assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("sent".into(), "succeeded".into()));
-        assert_eq!(server.logins(), [format!("\u{0}shop\u{0}{}", crate::harness::relay::SECRET.1)]);
+        assert_eq!(server.logins(), [format!("\u{0}shop\u{0}{}", support::relay::SECRET.1)]);
     }
 }

@@ -5,14 +5,14 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::{ask, order, outcomes, shop_with_mail, stands};
-use crate::harness::database::Dialect;
-use crate::harness::http::Caller;
-use crate::harness::process::{Process, signal};
-use crate::harness::relay::{FAST, HandRelay, SECRET, end_leases, make_due, operation};
-use crate::harness::rival::Rival;
-use crate::harness::smtp::{FakeSmtp, Moment, Step};
-use crate::harness::wait::until;
-use crate::harness::world::{World, on_both_databases};
+use support::database::Dialect;
+use support::http::Caller;
+use support::process::{Process, signal};
+use support::relay::{FAST, HandRelay, SECRET, end_leases, make_due, operation};
+use support::rival::Rival;
+use support::smtp::{FakeSmtp, Moment, Step};
+use support::wait::until;
+use support::world::{World, on_both_databases};
 
 const SOON: Duration = Duration::from_mins(3);
 

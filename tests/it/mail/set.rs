@@ -1,9 +1,9 @@
 //! How a mail server is administered: checked before it is written down, asked by `mail check`, its password nowhere.
 
-use crate::harness::process;
-use crate::harness::relay::SECRET;
-use crate::harness::smtp::{FROM, FakeSmtp, Moment, Step};
-use crate::harness::world::{World, on_both_databases};
+use support::process;
+use support::relay::SECRET;
+use support::smtp::{FROM, FakeSmtp, Moment, Step};
+use support::world::{World, on_both_databases};
 
 on_both_databases! {
     async fn a_mail_server_is_set_and_checked_and_its_password_is_nowhere(world: World) {

@@ -3,10 +3,10 @@
 use serde_json::{Value, json};
 
 use super::{ask, order, outcomes, shop_with_mail, stands};
-use crate::harness::http::{Answer, Caller};
-use crate::harness::relay::{GIVES_UP_SOON, HandRelay, operation};
-use crate::harness::smtp::{FakeSmtp, Moment, Step};
-use crate::harness::world::{World, on_both_databases};
+use support::http::{Answer, Caller};
+use support::relay::{GIVES_UP_SOON, HandRelay, operation};
+use support::smtp::{FakeSmtp, Moment, Step};
+use support::world::{World, on_both_databases};
 
 async fn decide(shop: &Caller, operation_id: &str, what: &str, key: &str, body: &Value) -> Answer {
     shop.post(&format!("/v1/operations/{operation_id}/{what}"), key, body).await

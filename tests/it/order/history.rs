@@ -2,13 +2,13 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::erp::{FakeErp, Step};
-use crate::harness::http::Caller;
-use crate::harness::orders::{smallest, with};
-use crate::harness::relay::{HandRelay, connect};
-use crate::harness::smtp::{FakeSmtp, connect_mail};
-use crate::harness::world::{CLIENT, TENANT, World, on_both_databases};
 use crate::retention::seed;
+use support::erp::{FakeErp, Step};
+use support::http::Caller;
+use support::orders::{smallest, with};
+use support::relay::{HandRelay, connect};
+use support::smtp::{FakeSmtp, connect_mail};
+use support::world::{CLIENT, TENANT, World, on_both_databases};
 
 /// A shop that may do everything but decide, and a person who decides.
 fn shop_and_person(world: &World) -> (Caller, Caller) {

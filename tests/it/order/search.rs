@@ -6,14 +6,14 @@ use diesel::dsl::sql;
 use diesel::sql_types::BigInt;
 use serde_json::{Value, json};
 
-use crate::harness::database::{Database, Dialect};
-use crate::harness::erp::FakeErp;
-use crate::harness::http::Caller;
-use crate::harness::orders::with;
-use crate::harness::relay::{HandRelay, connect as connect_erp};
-use crate::harness::world::{TENANT, World, on_both_databases, on_postgres};
 use crate::retention::clock_plus;
 use crate::retention::plans::{PLAN_OF, plan, statements_of};
+use support::database::{Database, Dialect};
+use support::erp::FakeErp;
+use support::http::Caller;
+use support::orders::with;
+use support::relay::{HandRelay, connect as connect_erp};
+use support::world::{TENANT, World, on_both_databases, on_postgres};
 
 use order_service::search::{self, Keys};
 
@@ -114,7 +114,7 @@ on_both_databases! {
         let shop = world.shop();
         let put = |order: Value, precondition: (&'static str, &'static str)| {
             let request = shop.request(reqwest::Method::PUT, "/v1/orders/mine").header(precondition.0, precondition.1);
-            crate::harness::http::send(request.header("Idempotency-Key", format!("k{}", precondition.0)).json(&order))
+            support::http::send(request.header("Idempotency-Key", format!("k{}", precondition.0)).json(&order))
         };
         put(order(1), ("If-None-Match", "*")).await.expect(201);
         let mut changed = order(1);

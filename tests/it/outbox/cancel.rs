@@ -2,10 +2,10 @@
 
 use serde_json::json;
 
-use crate::harness::erp::{FakeErp, Step};
-use crate::harness::http::Caller;
-use crate::harness::relay::{HandRelay, create, operation, order, shop_with};
-use crate::harness::world::{World, on_both_databases};
+use support::erp::{FakeErp, Step};
+use support::http::Caller;
+use support::relay::{HandRelay, create, operation, order, shop_with};
+use support::world::{World, on_both_databases};
 
 async fn cancel(shop: &Caller, order_id: &str) -> (String, String) {
     let answer = shop.post(&format!("/v1/orders/{order_id}/cancel"), "cancel", &json!({})).await.expect(200).json();

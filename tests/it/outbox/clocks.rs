@@ -8,12 +8,10 @@ use order_service::db::Db;
 use order_service::outbox::lease::LeasePolicy;
 use serde_json::json;
 
-use crate::harness::erp::{FakeErp, Step};
-use crate::harness::relay::{
-    HandRelay, create, end_leases, lease_for_erp, make_due, operation, relay_config, shop_with,
-};
-use crate::harness::wait::eventually;
-use crate::harness::world::{TENANT, World, on_both_databases};
+use support::erp::{FakeErp, Step};
+use support::relay::{HandRelay, create, end_leases, lease_for_erp, make_due, operation, relay_config, shop_with};
+use support::wait::eventually;
+use support::world::{TENANT, World, on_both_databases};
 
 on_both_databases! {
     async fn a_jump_while_a_request_is_under_way_sends_nothing_twice(world: World) {

@@ -3,11 +3,11 @@
 use order_service::connection::{Connection, Destination};
 use serde_json::json;
 
-use crate::harness::http::Caller;
-use crate::harness::odoo::{FakeOdoo, OPTIONS};
-use crate::harness::relay::{HandRelay, create, make_due, remote, set};
-use crate::harness::scripted::Say;
-use crate::harness::world::{TENANT, World, on_both_databases};
+use support::http::Caller;
+use support::odoo::{FakeOdoo, OPTIONS};
+use support::relay::{HandRelay, create, make_due, remote, set};
+use support::scripted::Say;
+use support::world::{TENANT, World, on_both_databases};
 
 const CRASH: Say = Say::Words("Unknown error during import: <class 'IndexError'>: out of range");
 

@@ -4,12 +4,12 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use crate::harness::erp::{self, FakeErp};
-use crate::harness::process::{Process, signal};
-use crate::harness::relay::{FAST, SECRET, shop_with};
-use crate::harness::smtp::{self, FakeSmtp, connect_mail};
-use crate::harness::wait::until;
-use crate::harness::world::{TENANT, World, on_both_databases};
+use support::erp::{self, FakeErp};
+use support::process::{Process, signal};
+use support::relay::{FAST, SECRET, shop_with};
+use support::smtp::{self, FakeSmtp, connect_mail};
+use support::wait::until;
+use support::world::{TENANT, World, on_both_databases};
 
 const SOON: Duration = Duration::from_mins(3);
 

@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::harness::database::Dialect;
-use crate::harness::erp::{FakeErp, Step};
-use crate::harness::http::Caller;
-use crate::harness::process::Process;
-use crate::harness::relay::{
+use crate::retention::clock_plus;
+use support::database::Dialect;
+use support::erp::{FakeErp, Step};
+use support::http::Caller;
+use support::process::Process;
+use support::relay::{
     FAST, HandRelay, SECRET, connect, connect_to, create, end_leases, end_settle_window, make_due, operation, shop_with,
 };
-use crate::harness::rival::Rival;
-use crate::harness::wait::until;
-use crate::harness::world::{TENANT, World, on_both_databases};
-use crate::retention::clock_plus;
+use support::rival::Rival;
+use support::wait::until;
+use support::world::{TENANT, World, on_both_databases};
 
 const SOON: Duration = Duration::from_mins(3);
 
@@ -142,7 +142,7 @@ on_both_databases! {
         let (_, operation_id) = create(&shop, "1").await;
         let relay = start(&world, "10ms");
         erp.wait_for_posts(1);
-        assert!(crate::harness::process::signal("-TERM", relay.id()));
+        assert!(support::process::signal("-TERM", relay.id()));
         erp.release();
         let (status, log) = relay.terminate();
         assert!(status.success() && log.contains("outcome=delivered"), "{status}: {log}");

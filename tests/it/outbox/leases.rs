@@ -9,17 +9,17 @@ use order_service::outbox::{Plan, State, record};
 use serde_json::json;
 use tokio::net::TcpListener;
 
-use crate::harness::database::Database;
-use crate::harness::erp::{FakeErp, Step};
-use crate::harness::proxy::{Mode, Proxy};
-use crate::harness::relay::{
+use crate::retention::{FORGOTTEN, age_where};
+use support::database::Database;
+use support::erp::{FakeErp, Step};
+use support::proxy::{Mode, Proxy};
+use support::relay::{
     HandRelay, connect_to, create, end_leases, end_settle_window, lease_for_erp, make_due, operation, outcomes,
     relay_config, shop_with,
 };
-use crate::harness::rival::Rival;
-use crate::harness::wait::eventually;
-use crate::harness::world::{TENANT, World, on_both_databases, on_postgres};
-use crate::retention::{FORGOTTEN, age_where};
+use support::rival::Rival;
+use support::wait::eventually;
+use support::world::{TENANT, World, on_both_databases, on_postgres};
 
 const SOON: Duration = Duration::from_mins(3);
 const TERMS: LeasePolicy = LeasePolicy { parallel: 4, length: Duration::from_mins(1), takes_over: true };

@@ -12,11 +12,11 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::commands::model::{on_ground, runner};
-use crate::harness::database::Database;
-use crate::harness::erp::{FakeErp, Step as Answer};
-use crate::harness::http::{Caller, send};
-use crate::harness::relay::{HandRelay, connect_on, connect_to_none_on, end_settle_window_on, make_due_on};
-use crate::harness::world::{World, issue_api_key, on_both_databases};
+use support::database::Database;
+use support::erp::{FakeErp, Step as Answer};
+use support::http::{Caller, send};
+use support::relay::{HandRelay, connect_on, connect_to_none_on, end_settle_window_on, make_due_on};
+use support::world::{World, issue_api_key, on_both_databases};
 
 /// Sequences of one run, on each database.
 const SEQUENCES: u32 = 25;
@@ -163,8 +163,7 @@ impl Tale<'_> {
             Step::Next(answer) => self.erps.iter().for_each(|erp| erp.script(&[answer])),
             Step::Relay => self.deliver().await,
             Step::RestoreABackup => {
-                let mut db =
-                    Db::open(&crate::harness::settings::config(self.database.url(), &[]).database).expect("it opens");
+                let mut db = Db::open(&support::settings::config(self.database.url(), &[]).database).expect("it opens");
                 let now = db.now().expect("the database has a clock");
                 restored::doubt_all(&mut db, &self.tenant, now).expect("it is marked");
             }

@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::erp::{FakeErp, Step};
-use crate::harness::http::{Answer, Caller};
-use crate::harness::relay::{HandRelay, create, operation, order, outcomes, shop_with};
-use crate::harness::world::{World, on_both_databases};
+use support::erp::{FakeErp, Step};
+use support::http::{Answer, Caller};
+use support::relay::{HandRelay, create, operation, order, outcomes, shop_with};
+use support::world::{World, on_both_databases};
 
 async fn decide(shop: &Caller, operation_id: &str, what: &str, key: &str, body: &Value) -> Answer {
     shop.post(&format!("/v1/operations/{operation_id}/{what}"), key, body).await

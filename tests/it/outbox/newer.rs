@@ -2,9 +2,9 @@
 
 use serde_json::json;
 
-use crate::harness::erp::FakeErp;
-use crate::harness::relay::{HandRelay, create, operation, order, shop_with};
-use crate::harness::world::{World, on_both_databases};
+use support::erp::FakeErp;
+use support::relay::{HandRelay, create, operation, order, shop_with};
+use support::world::{World, on_both_databases};
 
 on_both_databases! {
     async fn what_only_a_newer_version_knows_is_left_to_it_and_harms_nobody(world: World) {

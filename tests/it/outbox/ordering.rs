@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::harness::erp::{FakeErp, Step};
-use crate::harness::http::Caller;
-use crate::harness::process::Process;
-use crate::harness::relay::{FAST, HandRelay, SECRET, create, make_due, operation, outcomes, shop_with};
-use crate::harness::wait::until;
-use crate::harness::world::{World, on_both_databases, on_postgres};
+use support::erp::{FakeErp, Step};
+use support::http::Caller;
+use support::process::Process;
+use support::relay::{FAST, HandRelay, SECRET, create, make_due, operation, outcomes, shop_with};
+use support::wait::until;
+use support::world::{World, on_both_databases, on_postgres};
 
 const SOON: Duration = Duration::from_mins(3);
 
@@ -21,7 +21,7 @@ async fn pay(shop: &Caller, order_id: &str, key: &str) -> String {
 
 on_both_databases! {
     async fn an_order_has_a_thousand_messages_and_can_still_be_cancelled(world: World) {
-        let shop = world.caller(crate::harness::world::TENANT, "till", &["orders:write", "payments:write", "messages:write"]);
+        let shop = world.caller(support::world::TENANT, "till", &["orders:write", "payments:write", "messages:write"]);
         let (order_id, _) = create(&shop, "1").await;
         world.database().execute(
             "WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 998) \

@@ -2,11 +2,11 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::erp::{FakeErp, Request, Step};
-use crate::harness::relay::{
+use support::erp::{FakeErp, Request, Step};
+use support::relay::{
     GIVES_UP_SOON, HandRelay, create, end_settle_window, make_due, operation, order, outcomes, shop_with,
 };
-use crate::harness::world::{World, on_both_databases};
+use support::world::{World, on_both_databases};
 
 /// The headers that no attempt changes: all but the time, the signature over it, and the span of the trace.
 fn same_headers(request: &Request) -> Vec<String> {
@@ -113,7 +113,7 @@ on_both_databases! {
         let frozen = std::net::TcpListener::bind("127.0.0.1:0").expect("a port is free");
         let url = format!("https://{}/erp", frozen.local_addr().expect("it has an address"));
         let (shop, relay) = (world.shop(), HandRelay::new(&world, &[]));
-        crate::harness::relay::connect_to(&world, "acme", &url, "lookup");
+        support::relay::connect_to(&world, "acme", &url, "lookup");
         create(&shop, "1").await;
         world.database().execute("UPDATE outbox SET unknown_since = created_at");
         assert_eq!((relay.step().await, world.count("outbox WHERE unknown_since > created_at")), (1, 1));
@@ -242,7 +242,7 @@ on_both_databases! {
         assert!(next[0]["later"] == 1 || next[0]["later"] == true, "the next look is when the window ends: {next:?}");
 
         erp.release();
-        crate::harness::wait::until(std::time::Duration::from_mins(3), "the ERP commits late", || !erp.orders().is_empty());
+        support::wait::until(std::time::Duration::from_mins(3), "the ERP commits late", || !erp.orders().is_empty());
         make_due(&world);
         relay.step().await;
         assert_eq!(operation(&shop, &operation_id).await["status"], "succeeded");
@@ -296,7 +296,7 @@ on_both_databases! {
         let shop = shop_with(&world, &erp, "lookup");
         erp.script(&[Step::Status(422)]);
         let stock = |on_hand: i32| json!({"onHand": on_hand});
-        crate::harness::http::send(shop.command(reqwest::Method::PUT, "/v1/stock/ABC", "s", &stock(5))).await.expect(201);
+        support::http::send(shop.command(reqwest::Method::PUT, "/v1/stock/ABC", "s", &stock(5))).await.expect(201);
         let (order_id, operation_id) = create(&shop, "1").await;
         let wish = json!({"orderId": order_id, "items": [{"sku": "ABC", "qty": 2}]});
         let reserved = shop.post("/v1/reservations", "r", &wish).await.expect(201).json();
@@ -320,7 +320,7 @@ on_both_databases! {
                 .header(precondition.0, precondition.1)
                 .json(body)
         };
-        let first = crate::harness::http::send(put("k1", ("If-None-Match", "*".into()), &body)).await.expect(201).json();
+        let first = support::http::send(put("k1", ("If-None-Match", "*".into()), &body)).await.expect(201).json();
         let payment = json!({"orderId": "web-1", "amount": 5, "currency": "EUR", "method": "card"});
         let paid = shop.post("/v1/payments", "pay-1", &payment).await.expect(201).json();
         relay.drain(&world).await;
@@ -334,7 +334,7 @@ on_both_databases! {
         assert_eq!(erp.payments().len(), 0);
 
         let body = json!({"customerId": "c", "items": [{"sku": "ABC", "qty": 1}], "currency": "EUR"});
-        let second = crate::harness::http::send(put("k2", ("If-Match", "*".into()), &body)).await.expect(200).json();
+        let second = support::http::send(put("k2", ("If-Match", "*".into()), &body)).await.expect(200).json();
         assert_eq!(operation(&shop, paid).await["status"], "processing");
         relay.drain(&world).await;
         assert_eq!(operation(&shop, second["operationId"].as_str().expect("an id")).await["status"], "succeeded");

@@ -6,11 +6,11 @@ use order_service::db::Db;
 use order_service::outbox::due;
 use order_service::outbox::lease::LeasePolicy;
 
-use crate::harness::database::{Database, Dialect};
-use crate::harness::relay::{erp_queue, lease_for_erp};
-use crate::harness::world::{World, on_both_databases};
 use crate::retention::clock_plus;
 use crate::retention::plans::{PLAN_OF, plan, statements_of};
+use support::database::{Database, Dialect};
+use support::relay::{erp_queue, lease_for_erp};
+use support::world::{World, on_both_databases};
 
 const TERMS: LeasePolicy = LeasePolicy { parallel: 4, length: Duration::from_mins(1), takes_over: true };
 

@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::erp::{FakeErp, Step};
-use crate::harness::http::Caller;
-use crate::harness::relay::{HandRelay, connect_sandbox, create, operation, shop_with};
-use crate::harness::world::{TENANT, World, on_both_databases};
+use support::erp::{FakeErp, Step};
+use support::http::Caller;
+use support::relay::{HandRelay, connect_sandbox, create, operation, shop_with};
+use support::world::{TENANT, World, on_both_databases};
 
 /// Refunds an order of which nothing was paid by its total.
 async fn give_back(world: &World, shop: &Caller, key: &str, order_id: &str) -> String {
@@ -30,7 +30,7 @@ on_both_databases! {
     async fn a_refund_follows_its_order_to_the_erp(world: World) {
         let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
-        erp.verify(crate::harness::relay::SECRET.1);
+        erp.verify(support::relay::SECRET.1);
         let (order_id, _) = create(&shop, "one").await;
         let told = give_back(&world, &shop, "r1", &order_id).await;
         // The order is on its way; its refund waits for it.

@@ -4,10 +4,10 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::stuck::list;
-use crate::harness::erp::{FakeErp, Step};
-use crate::harness::http::{Answer, Caller, send};
-use crate::harness::relay::{HandRelay, create, operation, order, shop_with};
-use crate::harness::world::{World, on_both_databases};
+use support::erp::{FakeErp, Step};
+use support::http::{Answer, Caller, send};
+use support::relay::{HandRelay, create, operation, order, shop_with};
+use support::world::{World, on_both_databases};
 
 /// An order that the ERP refused, with a payment that waits for it: the order, its operation, and that of the payment.
 async fn refused(world: &World, erp: &FakeErp, relay: &HandRelay) -> (Caller, String, String, String) {

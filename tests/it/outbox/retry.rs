@@ -3,11 +3,11 @@
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
-use crate::harness::erp::{FakeErp, Step};
-use crate::harness::http::Caller;
-use crate::harness::relay::{HandRelay, connect, create, make_due, operation, outcomes, shop_with};
-use crate::harness::wait::eventually;
-use crate::harness::world::{World, on_both_databases};
+use support::erp::{FakeErp, Step};
+use support::http::Caller;
+use support::relay::{HandRelay, connect, create, make_due, operation, outcomes, shop_with};
+use support::wait::eventually;
+use support::world::{World, on_both_databases};
 
 const SOON: std::time::Duration = std::time::Duration::from_mins(3);
 

@@ -6,15 +6,15 @@ use serde_json::{Value, json};
 
 use crate::commands::cancelled_at_erp::cancelled;
 use crate::desk::page_at;
-use crate::harness::erp::{FakeErp, Step};
-use crate::harness::http::{Caller, send};
-use crate::harness::process;
-use crate::harness::relay::{
+use support::erp::{FakeErp, Step};
+use support::http::{Caller, send};
+use support::process;
+use support::relay::{
     FAST, HandRelay, SECRET, connect_sandbox, create, end_settle_window, make_due, operation, relay_config,
 };
-use crate::harness::scripted::{Say, Scripted};
-use crate::harness::woocommerce::{CHANNEL, Capture, Woo, inbox, work};
-use crate::harness::world::{TENANT, World, on_both_databases};
+use support::scripted::{Say, Scripted};
+use support::woocommerce::{CHANNEL, Capture, Woo, inbox, work};
+use support::world::{TENANT, World, on_both_databases};
 
 mod woocommerce;
 

@@ -5,13 +5,13 @@ use order_service::outbox::stuck;
 use serde_json::{Value, json};
 
 use super::plans::assert_by_index;
-use crate::harness::erp::{FakeErp, Step};
-use crate::harness::http::Caller;
-use crate::harness::orders::with;
-use crate::harness::relay::{HandRelay, create, shop_with};
-use crate::harness::world::{World, on_both_databases};
 use crate::retention::connect;
 use crate::retention::plans::{PLAN_OF, statements_of};
+use support::erp::{FakeErp, Step};
+use support::http::Caller;
+use support::orders::with;
+use support::relay::{HandRelay, create, shop_with};
+use support::world::{World, on_both_databases};
 
 /// The entries of the list, without the times.
 pub async fn list(shop: &Caller) -> Vec<Value> {
@@ -111,7 +111,7 @@ on_both_databases! {
         create(&shop, "1").await;
         create(&shop, "2").await;
         relay.drain(&world).await;
-        if matches!(world.dialect(), crate::harness::database::Dialect::Postgres) {
+        if matches!(world.dialect(), support::database::Dialect::Postgres) {
             world.database().execute(&format!("{PLAN_OF}; SET enable_seqscan = off"));
         }
         let sent = statements_of(world.database(), |db| {

@@ -3,22 +3,22 @@
 
 use std::time::Duration;
 
-use crate::harness::database::Dialect;
 use diesel::connection::SimpleConnection;
 use diesel::{Connection, PgConnection};
 use order_service::db::Db;
 use order_service::outbox::lease::LeasePolicy;
 use serde_json::json;
+use support::database::Dialect;
 
-use crate::harness::erp::{FakeErp, Step};
-use crate::harness::relay::{
+use crate::retention::{FORGOTTEN, age_where};
+use support::erp::{FakeErp, Step};
+use support::relay::{
     GIVES_UP_SOON, HandRelay, connect, create, lease_for_erp, make_due, operation, order, outcomes, relay_config,
     shop_with,
 };
-use crate::harness::rival::{Rival, until_waiting};
-use crate::harness::wait::eventually;
-use crate::harness::world::{TENANT, World, on_both_databases, on_postgres};
-use crate::retention::{FORGOTTEN, age_where};
+use support::rival::{Rival, until_waiting};
+use support::wait::eventually;
+use support::world::{TENANT, World, on_both_databases, on_postgres};
 
 const SOON: Duration = Duration::from_mins(3);
 const EVERYTHING: &[&str] = &["orders:write", "orders:read", "payments:write", "operations:read", "operations:manage"];

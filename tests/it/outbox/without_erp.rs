@@ -5,17 +5,17 @@ use order_service::connection::{Connection, Destination};
 use serde_json::{Value, json};
 
 use super::stuck::list;
-use crate::harness::erp::{FakeErp, Step};
-use crate::harness::http::Caller;
-use crate::harness::process;
-use crate::harness::relay::{
+use crate::retention::clock_plus;
+use crate::retention::{FORGOTTEN, age, sweep};
+use support::erp::{FakeErp, Step};
+use support::http::Caller;
+use support::process;
+use support::relay::{
     HandRelay, SECRET, connect, connect_to_none, create, end_leases, make_due, operation, order, outcomes, remote, set,
     shop_with, shop_without_erp,
 };
-use crate::harness::rival::{Rival, until_waiting};
-use crate::harness::world::{TENANT, World, on_both_databases, on_postgres};
-use crate::retention::clock_plus;
-use crate::retention::{FORGOTTEN, age, sweep};
+use support::rival::{Rival, until_waiting};
+use support::world::{TENANT, World, on_both_databases, on_postgres};
 
 /// A shop that may do everything, of a tenant of whose ERP nobody has said anything.
 fn shop(world: &World) -> Caller {

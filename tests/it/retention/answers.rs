@@ -1,12 +1,12 @@
 //! The answers depend on a key's time, and on nothing else: not on the cleaner, not on what it has done half of.
 
 use super::{DAY, FORGOTTEN, SPENT, age, assert_replayed, assert_whole, clock_plus, order, shown, sweep};
-use crate::harness::http::Caller;
-use crate::harness::relay::shop_without_erp;
-use crate::harness::world::{World, on_both_databases};
+use support::http::Caller;
+use support::relay::shop_without_erp;
+use support::world::{World, on_both_databases};
 
 /// The answer to a request with another body than the first one's.
-async fn conflict(shop: &Caller, key: &str) -> crate::harness::http::Answer {
+async fn conflict(shop: &Caller, key: &str) -> support::http::Answer {
     let answer = shop.post("/v1/orders", key, &order(Some("another"))).await.expect(409);
     assert_eq!(answer.error(), "IdempotencyKeyConflict");
     answer

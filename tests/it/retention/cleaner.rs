@@ -7,12 +7,12 @@ use diesel::{RunQueryDsl, sql_query};
 use order_service::db::Db;
 
 use super::{DAY, FORGOTTEN, SPENT, assert_whole, connect, order, seed, sweep};
-use crate::harness::database::{Database, Dialect};
-use crate::harness::http::Caller;
-use crate::harness::process;
-use crate::harness::relay::shop_without_erp;
-use crate::harness::wait::eventually;
-use crate::harness::world::{World, on_both_databases, prove};
+use support::database::{Database, Dialect};
+use support::http::Caller;
+use support::process;
+use support::relay::shop_without_erp;
+use support::wait::eventually;
+use support::world::{World, on_both_databases, prove};
 
 /// A sweep in the background takes less than a second; this is for one that never comes.
 const LIMIT: Duration = Duration::from_mins(3);
@@ -105,10 +105,10 @@ on_both_databases! {
     }
 
     async fn a_clock_that_is_a_year_ahead_costs_no_recorded_answer(world: World) {
-        let database = crate::harness::database::Database::migrated(world.dialect());
+        let database = support::database::Database::migrated(world.dialect());
         database.execute("INSERT INTO tenants (tenant_id) VALUES ('acme')");
         seed(&database, "fresh", 3, -358 * DAY, 35 * DAY);
-        let mut service = crate::harness::process::Process::serve(database.url(), &[("ORDERS_CLEANER_INTERVAL", "100ms")]);
+        let mut service = support::process::Process::serve(database.url(), &[("ORDERS_CLEANER_INTERVAL", "100ms")]);
         service.until_logged("clock may have jumped");
 
         // The clock is right again, and the cleaner goes on.
@@ -250,7 +250,7 @@ fn postgres_answers_while_a_cleaner_is_slow() {
         shop.post("/v1/orders", "new", &order(Some("new"))).await.expect(201);
         // The forgotten key itself is the one thing that has to wait, as long as its client wants, and then hears the truth.
         let request = shop.request(reqwest::Method::POST, "/v1/orders").header("Idempotency-Key", "old");
-        let waiting = crate::harness::http::send(request.header("Prefer", "wait=1").json(&order(Some("old")))).await;
+        let waiting = support::http::send(request.header("Prefer", "wait=1").json(&order(Some("old")))).await;
         assert_eq!(waiting.expect(409).error(), "IdempotencyKeyInProgress");
 
         sql_query("ROLLBACK").execute(conn).expect("a transaction ends");

@@ -6,14 +6,14 @@ use std::process::Output;
 
 use serde_json::{Value, json};
 
-use crate::harness::database::{Database, Dialect};
-use crate::harness::erp::{FakeErp, Step};
-use crate::harness::http::{Caller, send};
-use crate::harness::orders::with;
-use crate::harness::process;
-use crate::harness::relay::{FAST, HandRelay, SECRET, connect, connect_to_none, create, order};
-use crate::harness::smtp::{FakeSmtp, connect_mail};
-use crate::harness::world::{TENANT, World, on_both_databases};
+use support::database::{Database, Dialect};
+use support::erp::{FakeErp, Step};
+use support::http::{Caller, send};
+use support::orders::with;
+use support::process;
+use support::relay::{FAST, HandRelay, SECRET, connect, connect_to_none, create, order};
+use support::smtp::{FakeSmtp, connect_mail};
+use support::world::{TENANT, World, on_both_databases};
 
 /// Stands in everything that names the customer, and in nothing else.
 const NAME: &str = "zuzana";

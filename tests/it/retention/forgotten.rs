@@ -3,8 +3,8 @@
 use serde_json::Value;
 
 use super::{FORGOTTEN, SPENT, age, age_where, assert_replayed, assert_whole, order, shown, sweep};
-use crate::harness::relay::shop_without_erp;
-use crate::harness::world::{World, on_both_databases};
+use support::relay::shop_without_erp;
+use support::world::{World, on_both_databases};
 
 on_both_databases! {
     async fn a_key_spent_and_then_forgotten_makes_no_second_order(world: World) {

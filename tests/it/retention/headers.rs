@@ -3,8 +3,8 @@
 use serde_json::json;
 
 use super::{DAY, SPENT, age, clock_plus, epoch, expires, now, order, sweep};
-use crate::harness::relay::shop_without_erp;
-use crate::harness::world::{World, on_both_databases};
+use support::relay::shop_without_erp;
+use support::world::{World, on_both_databases};
 
 on_both_databases! {
     async fn every_keyed_answer_tells_the_end_of_the_window_by_the_databases_clock(world: World) {

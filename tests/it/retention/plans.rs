@@ -9,8 +9,8 @@ use order_service::db::Db;
 use order_service::retention::Sweep;
 
 use super::{DAY, clock_plus, connect, seed};
-use crate::harness::database::{Database, Dialect};
-use crate::harness::world::{World, on_both_databases};
+use support::database::{Database, Dialect};
+use support::world::{World, on_both_databases};
 
 /// What `work` sends to the database: the SQL, a marker, and the values.
 pub fn statements_of(database: &Database, work: impl FnOnce(&mut Db)) -> Vec<String> {

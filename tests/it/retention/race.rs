@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 use order_service::retention::{Batch, Step, Sweep};
 use serde_json::Value;
 
-use crate::harness::database::Dialect;
-use crate::harness::http::{Answer, Caller};
-use crate::harness::relay::shop_without_erp;
-use crate::harness::wait::eventually;
-use crate::harness::world::{World, on_both_databases, prove};
 use crate::retention::{DAY, FORGOTTEN, SPENT, age_where, assert_whole, connect, order, seed};
+use support::database::Dialect;
+use support::http::{Answer, Caller};
+use support::relay::shop_without_erp;
+use support::wait::eventually;
+use support::world::{World, on_both_databases, prove};
 
 /// How many keys are replayed against the cleaner: half of them spent, half of them forgotten.
 const ROUNDS: usize = 1_000;

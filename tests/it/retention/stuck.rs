@@ -6,11 +6,11 @@ use diesel::connection::SimpleConnection;
 use order_service::db::Db;
 
 use super::{assert_whole, connect, order};
-use crate::harness::database::{Database, Dialect};
-use crate::harness::http::Caller;
-use crate::harness::process::{self, Process};
-use crate::harness::wait::eventually;
-use crate::harness::world::{World, on_both_databases};
+use support::database::{Database, Dialect};
+use support::http::Caller;
+use support::process::{self, Process};
+use support::wait::eventually;
+use support::world::{World, on_both_databases};
 
 /// A command reaches its second statement within a second or two, on a busy machine too.
 const LIMIT: Duration = Duration::from_mins(3);

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use crate::harness::database::{Database, Dialect};
+use support::database::{Database, Dialect};
 
 /// Looked up before anybody knows the tenant.
 const WITHOUT_TENANT: [&str; 3] = ["api_keys", "desk_sessions", "shops"];

@@ -2,7 +2,7 @@
 //! notice. `make test-breaks` runs this.
 
 use super::run::{Plan, history_of};
-use crate::harness::database::Dialect;
+use support::database::Dialect;
 
 /// Runs on a broken database until one is noticed; a break that shows only when rivals meet may hide in one run.
 const RUNS: usize = 5;

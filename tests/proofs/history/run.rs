@@ -16,12 +16,12 @@ use order_service::db::Db;
 use super::event::{self, Answer, Entry, Heard};
 use super::linear::check;
 use super::workload::{Draw, Ground, TENANTS, group};
-use crate::harness::database::{Database, Dialect};
-use crate::harness::http::Caller;
-use crate::harness::orders::Tally;
-use crate::harness::process::Process;
-use crate::harness::settings::config;
-use crate::harness::wait::until;
+use support::database::{Database, Dialect};
+use support::http::Caller;
+use support::orders::Tally;
+use support::process::Process;
+use support::settings::config;
+use support::wait::until;
 
 /// Groups that are at work at a time.
 const SIDE_BY_SIDE: usize = 6;

@@ -12,8 +12,8 @@ use reqwest::{Method, RequestBuilder, Response};
 use serde_json::{Value, json};
 
 use super::event::{Answer, Ask, Entry, Heard, Scope};
-use crate::harness::http::Caller;
-use crate::harness::wait::eventually;
+use support::http::Caller;
+use support::wait::eventually;
 
 /// The tenants. Their clients have the same name, and use the same keys.
 pub const TENANTS: [&str; 2] = ["acme", "other"];

@@ -9,9 +9,9 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::{closed, examples_of, faults, made, operation_of, operations, resolved};
-use crate::harness::database::Dialect;
-use crate::harness::http::{Answer, Caller, send};
-use crate::harness::world::{World, prove};
+use support::database::Dialect;
+use support::http::{Answer, Caller, send};
+use support::world::{World, prove};
 
 /// Headers of the transport and of CORS, which no operation declares.
 const OF_EVERY_ANSWER: &[&str] = &["content-type", "content-length", "date", "vary", "connection", "transfer-encoding"];

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use super::{closed, faults, made, stored};
 use crate::commands::every_command::client;
-use crate::harness::database::Dialect;
-use crate::harness::world::prove;
+use support::database::Dialect;
+use support::world::prove;
 
 #[test]
 fn every_outgoing_event_type_is_documented() {

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::declared::Operation;
 use crate::api::contract::{closed, faults_by, validator};
-use crate::harness::http::Answer;
+use support::http::Answer;
 
 /// Headers of the transport, which no operation declares; those of CORS beside them.
 const OF_EVERY_ANSWER: &[&str] = &["connection", "content-length", "content-type", "date", "vary"];

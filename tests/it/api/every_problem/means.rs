@@ -10,11 +10,11 @@ use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use super::declared::Operation;
 use crate::commands::every_command::recipes::Call;
 use crate::commands::every_command::{Names, ask, filled, request};
-use crate::harness::database::Database;
-use crate::harness::head::Head;
-use crate::harness::http::{Answer, Caller, send};
-use crate::harness::raw::{RawAnswer, RawConnection};
-use crate::harness::world::{TENANT, World};
+use support::database::Database;
+use support::head::Head;
+use support::http::{Answer, Caller, send};
+use support::raw::{RawAnswer, RawConnection};
+use support::world::{TENANT, World};
 
 /// The key of the call that works. Whatever is asked before in a wrong way leaves it free.
 pub const KEY: &str = "walk";

@@ -9,8 +9,8 @@ use serde_json::json;
 use super::declared::Operation;
 use super::ledger::Ledger;
 use crate::commands::every_command::client;
-use crate::harness::http::send;
-use crate::harness::world::{World, on_both_databases};
+use support::http::send;
+use support::world::{World, on_both_databases};
 
 /// Every method of HTTP that asks for something (RFC 9110, section 9.3, and RFC 5789). OPTIONS is a question of browsers.
 const METHODS: [Method; 6] = [Method::GET, Method::HEAD, Method::POST, Method::PUT, Method::PATCH, Method::DELETE];

@@ -2,10 +2,10 @@
 
 use order_service::collector;
 
-use crate::harness::database::Dialect;
-use crate::harness::world::{World, on_both_databases};
 use crate::retention::clock_plus;
 use crate::retention::plans::{PLAN_OF, plan, statements_of};
+use support::database::Dialect;
+use support::world::{World, on_both_databases};
 
 on_both_databases! {
     async fn the_collector_reads_no_big_table_from_end_to_end(world: World) {

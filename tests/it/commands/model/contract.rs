@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::ask::{Ask, Asked, Kind};
 use super::rules::{Names, Outcome, Tenant};
-use crate::harness::http::Answer;
+use support::http::Answer;
 
 /// Which tenant each client belongs to. The first and the last client have the same name.
 pub const TENANT_OF: [usize; 3] = [0, 0, 1];

@@ -7,7 +7,7 @@ use super::contract::Age;
 use super::prove;
 use super::spelling::{Spelling, Twist};
 use super::step::{Content, Expires, OrderName, Precondition, Read, Rights, Step, Try, Wish};
-use crate::harness::world::{World, on_both_databases};
+use support::world::{World, on_both_databases};
 
 fn smallest(external: Option<usize>) -> OrderBody {
     OrderBody { currency: "EUR", lines: vec![(0, "1")], external, channel: true, gross: None, extra: None, fault: None }

@@ -12,10 +12,10 @@ use super::rows::{self, Names};
 use super::spelling::Spelling;
 use super::step::{Rights, Step, Try};
 use super::wish;
-use crate::harness::database::Database;
-use crate::harness::erp::FakeErp;
-use crate::harness::http::{Answer, Caller, send};
-use crate::harness::relay::HandRelay;
+use support::database::Database;
+use support::erp::FakeErp;
+use support::http::{Answer, Caller, send};
+use support::relay::HandRelay;
 
 /// The clients. Two of one tenant, and one of another that has the name of the first.
 pub const CLIENTS: [&str; 3] = ["shop", "connector", "shop"];

@@ -12,7 +12,7 @@ use super::rules::{Order, Outcome, decimal};
 use super::spelling::Spelling;
 use super::step::{Broken, Read, Rights};
 use super::wish;
-use crate::harness::http::{Answer, send};
+use support::http::{Answer, send};
 
 impl Play<'_, '_> {
     /// A request that is refused before the claim: that it leaves nothing is seen in the rows at the end.

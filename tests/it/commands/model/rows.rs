@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::contract::{Model, TENANT_OF, Verdict};
 use super::rules::{Outcome, Tenant};
-use crate::harness::database::{Database, Dialect};
+use support::database::{Database, Dialect};
 
 /// The names under which a model's tenants and clients are known to the database.
 #[derive(Clone, Debug)]

@@ -10,9 +10,9 @@ use super::contract::{Age, Scope, TENANT_OF};
 use super::play::{CLIENTS, Ground, Play, READ, WRITE};
 use super::rules::{HAND_OVERS, Message, Tenant};
 use super::step::Rights;
-use crate::harness::erp::Step as Answer;
-use crate::harness::relay::connect_on as connect;
 use crate::retention::{FORGOTTEN, SPENT, age_where, clock_plus};
+use support::erp::Step as Answer;
+use support::relay::connect_on as connect;
 
 /// Long ago, as both databases write it.
 const LONG_AGO: &str = "2020-01-01 00:00:00";

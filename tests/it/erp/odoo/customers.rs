@@ -6,8 +6,8 @@ use serde_json::json;
 
 use super::{connection, gateway};
 use crate::erp::sales::{self, delivery};
-use crate::harness::odoo::{FakeOdoo, OPTIONS};
-use crate::harness::scripted::Say;
+use support::odoo::{FakeOdoo, OPTIONS};
+use support::scripted::Say;
 
 #[actix_web::test]
 async fn customers_and_their_addresses_are_made_once_and_never_changed() {

@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use super::{connection, created, gateway, orders};
 use crate::erp::sales::{self, delivery, refund, small};
-use crate::harness::odoo::FakeOdoo;
-use crate::harness::scripted::Say;
+use support::odoo::FakeOdoo;
+use support::scripted::Say;
 
 /// The cache shows no record, or, after a crash of PostgreSQL, the record of another customer. It stays wrong after the import, as in a
 /// process that did not get that request.

@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use super::{connection, created, gateway, orders};
 use crate::erp::sales::{self, delivery};
-use crate::harness::odoo::FakeOdoo;
-use crate::harness::scripted::Say;
+use support::odoo::FakeOdoo;
+use support::scripted::Say;
 
 /// The totals of a sales order: without tax, and with tax.
 #[expect(clippy::disallowed_methods, reason = "Odoo itself says binary floats")]

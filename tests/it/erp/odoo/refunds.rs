@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 
 use super::{connection, created, gateway, orders};
 use crate::erp::sales::{self, refund};
-use crate::harness::odoo::FakeOdoo;
-use crate::harness::scripted::Say;
+use support::odoo::FakeOdoo;
+use support::scripted::Say;
 
 fn order() -> Value {
     json!({"customerId": "c", "currency": "EUR", "pricesIncludeTax": true, "totals": {"gross": "64.87"}, "items": [

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::harness::erp::{Request, answer};
-use crate::harness::scripted::Behaviour;
+use support::erp::{Request, answer};
+use support::scripted::Behaviour;
 
 /// What the shop has.
 #[derive(Default)]
