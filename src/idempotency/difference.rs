@@ -59,7 +59,7 @@ pub fn differences(intent: &Intent, stored: &str, fingerprint: &str) -> Vec<Viol
         .filter(|name| first.get(*name) != present.get(name))
         .map(|name| {
             let pointer = format!("/{}", name.replace('~', "~0").replace('/', "~1"));
-            Violation::new(pointer, "Differs", "This member is not what the first request with this key sent.")
+            Violation::new(pointer, "Differs", "This field differs from the first request with this key.")
         })
         .collect()
 }
