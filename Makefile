@@ -26,8 +26,8 @@ test: ## run all tests and a short mix of faults, on both databases (needs curl;
 	@sh tests/tools/need-bench.sh
 	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh
 
-bench: release ## measure the speed and write docs/benchmarks.md; QUICK=1 takes two minutes, ONLY=backlog one part
-	python3 -B tests/perf/bench.py $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY))
+bench: release ## measure the speed and write docs/benchmarks.md; QUICK=1 takes two minutes, ONLY=backlog one part, SECONDS (10) for each measurement
+	python3 -B tests/perf/bench.py $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY)) $(if $(SECONDS),--seconds $(SECONDS))
 
 bench-growth: release ## measure it with 1 and 10 million orders, the cleaner and long polls; ROWS="100000" sets other sizes
 	python3 -B tests/perf/growth.py $(if $(ROWS),--rows $(ROWS))

@@ -161,8 +161,9 @@ def main():
     arguments = argparse.ArgumentParser(description=__doc__)
     arguments.add_argument("--quick", action="store_true", help="one short round, which writes no page")
     arguments.add_argument("--only", default="", help="the part to measure, such as orders-16; it writes no page")
+    arguments.add_argument("--seconds", type=int, default=10, help="the length of each measurement")
     asked = arguments.parse_args()
-    rounds, seconds = (1, 3) if asked.quick else (3, 10)
+    rounds, seconds = (1, 3) if asked.quick else (3, asked.seconds)
     parts = {f"orders-{connections}": partial(orders, connections=connections) for connections in (1, 16, 64)}
     parts |= {"replays": replays, "sqlite": sqlite, "backlog": backlog}
     chosen = [part for name, part in parts.items() if name.startswith(asked.only)]
@@ -175,7 +176,7 @@ def main():
                 measured[*key].append(figures)
                 print(page.aligned(line(measured, key, [figures])), flush=True)
     if not asked.quick and not asked.only:
-        write(machine, measured)
+        write(f"{machine}, {seconds} s for each measurement", measured)
 
 
 if __name__ == "__main__":
