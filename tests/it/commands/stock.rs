@@ -128,7 +128,7 @@ on_both_databases! {
         assert_eq!(refused.error(), "StockBelowReserved");
         assert_eq!(
             refused.json()["detail"],
-            "3.5 of this SKU is reserved; that much at least has to be on hand."
+            "3.5 of this SKU is reserved, so at least that much must be on hand."
         );
         assert_eq!(refused.json()["links"]["stock"], "/v1/stock/ABC");
         assert_eq!(level(&warehouse, "ABC").await, ["5", "3.5", "1.5"]);
