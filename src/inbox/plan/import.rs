@@ -44,6 +44,9 @@ impl Plan<'_> {
             // The operator may have entered the order in the ERP by hand.
             return self.keep(IMPORT_ISSUES);
         }
+        if self.check_same_second() {
+            return;
+        }
         if is_called_off(current) {
             return self.skip_called_off();
         }
@@ -63,6 +66,29 @@ impl Plan<'_> {
         if queued.as_ref().is_none_or(|queued| !is_called_off(queued)) || self.is_early(self.began_at()) {
             self.create();
         }
+    }
+
+    /// Shops date in whole seconds, so a purchase and a cancellation with one date can be in either
+    /// order. Guessing would lose a paid order or ship a cancelled one. Returns whether to hold off.
+    fn check_same_second(&mut self) -> bool {
+        const SUBJECT: &str = "same-second";
+        let Facts { current, previous, event, shop, results, .. } = self.facts;
+        let earlier = previous.as_ref().filter(|previous| previous.modified_at == current.modified_at);
+        let contradicted = match (earlier.map(|earlier| earlier.stage), current.stage) {
+            _ if current.modified_at.is_none() || event.kind == EventKind::Fetched => None,
+            (Some(Stage::Purchased), Stage::Cancelled) => Some("a purchase"),
+            (Some(Stage::Cancelled), Stage::Purchased) => Some("a cancellation"),
+            _ => None,
+        };
+        if let Some(what) = contradicted {
+            if shop.has_api && results.refetch.is_none() {
+                self.actions.push(Action::Refetch);
+            }
+            let detail = "Both versions have the same date, so either may be the newer one.";
+            self.raise(Issue::new(IssueCode::StaleSnapshot).subject(SUBJECT).value(what).detail(detail));
+        }
+        // `check_event` keeps the issue until a newer or a fetched snapshot settles the question.
+        self.actions.iter().any(|action| matches!(action, Action::Raise(issue) if issue.subject == SUBJECT))
     }
 
     fn create(&mut self) {

@@ -272,6 +272,23 @@ fn first_day() {
 
 #[test]
 #[rustfmt::skip]
+fn a_purchase_and_a_cancellation_in_the_same_second() {
+    let late_purchase = || in_sync().not_imported().stage(Stage::Cancelled).then().stage(Stage::Purchased);
+    let late_cancellation = in_sync().not_imported().paid(false).then().stage(Stage::Cancelled);
+    let repeated = || late_purchase().then().issue(Issue::new(C::StaleSnapshot).subject("same-second"), State::Open);
+    check(vec![
+        ("the purchase arrives last", late_purchase(), "!stale_snapshot"),
+        ("the cancellation arrives last", late_cancellation, "!stale_snapshot"),
+        ("with an API", late_purchase().api(), "Refetch"),
+        ("a repeat does not settle it", repeated(), "!stale_snapshot"),
+        ("a fetched snapshot does", repeated().kind(EventKind::Fetched), "create"),
+        ("so does a newer one", repeated().with(|facts| facts.current.modified_at = Some(at(6))), "create"),
+        ("so does an operator", repeated().kind(EventKind::Confirmed), "create"),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
 fn stale_snapshots_and_reused_ids() {
     let reused = || in_sync().with(|facts| facts.current.identity = Some("second".to_owned()));
     let refetched = |result| in_sync().total(25).stale().api().with(|facts| facts.results.refetch = Some(result));
