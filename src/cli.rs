@@ -18,7 +18,7 @@ pub(crate) type CliError = Box<dyn std::error::Error>;
 /// Opens an existing database and applies pending migrations.
 pub(crate) fn open_existing(url: &DatabaseUrl) -> Result<Db, CliError> {
     let db = Db::open(url)?;
-    db::migrate(url)?;
+    db::migrate_unless_served(url)?;
     Ok(db)
 }
 

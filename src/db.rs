@@ -29,7 +29,7 @@ pub use clock::Clock;
 pub use connection::{Db, LOCK_WAIT};
 pub use cursor::Cursor;
 pub use error::{DbError, FAULT_LOG, OpenError};
-pub use migrate::{MigrateError, migrate, migrations_pending, revert};
+pub use migrate::{MigrateError, migrate, migrate_unless_served, migrations_pending, revert};
 pub use model::time::{Timestamp, from_rfc3339, rfc3339};
 pub use planned_anew::PlannedAnew;
 pub use pool::{Pool, Usage};

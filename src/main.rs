@@ -133,7 +133,8 @@ fn run(command: Command) -> Result<ExitCode, CliError> {
     match command {
         Command::Serve => serve(config)?,
         Command::Migrate(migrate) => {
-            let names = if migrate.down { db::revert(&config.database)? } else { db::migrate(&config.database)? };
+            let names =
+                if migrate.down { db::revert(&config.database)? } else { db::migrate_unless_served(&config.database)? };
             for name in names {
                 writeln!(stdout(), "{name}")?;
             }
@@ -185,7 +186,7 @@ fn serve(config: Config) -> Result<(), CliError> {
 
 fn relay(config: Config) -> Result<(), CliError> {
     raise_file_limit();
-    db::migrate(&config.database)?;
+    db::migrate_unless_served(&config.database)?;
     until_stopped(async {
         let relay = RelayAlone::build(config)?;
         log::info!("relay started");

@@ -9,7 +9,7 @@ use diesel::sql_types::{Array, Bool, Nullable, Text};
 use diesel_migrations::{EmbeddedMigrations, MigrationHarness, embed_migrations};
 
 use super::connect::with_setup_timeout;
-use super::{Db, DbError, OpenError, citus};
+use super::{Db, DbError, OpenError, citus, sqlite};
 use crate::config::DatabaseUrl;
 
 const POSTGRES: EmbeddedMigrations = embed_migrations!("migrations/postgres");
@@ -81,6 +81,26 @@ pub fn migrate(url: &DatabaseUrl) -> Result<Vec<String>, MigrateError> {
             conn.immediate_transaction::<_, MigrateError, _>(|conn| versions(conn.run_pending_migrations(SQLITE)))
         }
     }
+}
+
+/// Like [`migrate`], for a process that does not serve the database. It refuses to upgrade a SQLite
+/// file while an older version serves it, because that process would fail every write from then on.
+///
+/// # Errors
+/// [`OpenError::AlreadyServed`] in that case, and those of [`migrate`].
+pub fn migrate_unless_served(url: &DatabaseUrl) -> Result<Vec<String>, MigrateError> {
+    let _lock = match url {
+        DatabaseUrl::Sqlite(path) if needs_upgrade(url) => Some(sqlite::lock_for_serving(path)?),
+        _ => None,
+    };
+    migrate(url)
+}
+
+/// Whether a SQLite file has the schema of an older version. Errors are left to [`migrate`].
+fn needs_upgrade(url: &DatabaseUrl) -> bool {
+    let Ok(Db::Sqlite(mut conn)) = Db::open(url) else { return false };
+    conn.applied_migrations().is_ok_and(|applied| !applied.is_empty())
+        && conn.has_pending_migration(SQLITE).unwrap_or(false)
 }
 
 /// Reverts all migrations, newest first, and returns their versions. This deletes all data.

@@ -41,6 +41,25 @@ fn text(value: &Value) -> &str {
     value.as_str().expect("a string")
 }
 
+#[test]
+fn a_sqlite_file_is_not_upgraded_while_the_old_version_serves_it() {
+    let database = Database::empty(Dialect::Sqlite);
+    database.execute(include_str!("upgrade/sqlite.sql"));
+    let migrations = || database.count("__diesel_schema_migrations");
+    let before = migrations();
+    let file = database.url().strip_prefix("sqlite://").expect("a SQLite URL");
+    let serving = std::fs::File::create(format!("{file}.serving")).expect("the directory is writable");
+    serving.lock().expect("nothing else serves the file");
+    for command in [&["migrate"][..], &["key", "list"]] {
+        let output = support::process::run(database.url(), command, &[]);
+        assert!(String::from_utf8_lossy(&output.stderr).contains("another process serves"), "{output:?}");
+    }
+    assert_eq!(migrations(), before);
+    serving.unlock().expect("it is locked");
+    assert!(support::process::run(database.url(), &["migrate"], &[]).status.success());
+    assert!(migrations() > before);
+}
+
 #[tokio::test]
 async fn stored_responses_replay_byte_for_byte() {
     for dialect in DIALECTS {
