@@ -109,7 +109,9 @@ impl Job<'_> {
             if facts.ours.is_some() && row.identity.is_none() {
                 row.identity.clone_from(&facts.current.identity);
             }
-            return self.commit(key, (row, is_repeat), facts, raised).await.map_err(|error| unavailable(&error));
+            return Box::pin(self.commit(key, (row, is_repeat), facts, raised))
+                .await
+                .map_err(|error| unavailable(&error));
         }
         Err(unavailable(&DbError::Bug(format!("the plan for event {} does not end", self.event.event_id))))
     }
@@ -300,7 +302,10 @@ impl Job<'_> {
     ) -> Result<(), DbError> {
         let (event, ttl, key_retention) = (self.event.clone(), self.inbox.response_ttl, self.inbox.key_retention);
         // Only what arrived is kept. An order that waits for the shop is fetched with every poll.
-        let is_kept = !event.body.is_empty() && !(is_repeat && event.source == Source::Fetch);
+        let is_repeated_fetch = is_repeat && event.source == Source::Fetch;
+        let is_kept = !event.body.is_empty() && !is_repeated_fetch;
+        // The facts take kilobytes, which every enclosing future would copy.
+        let facts = Box::new(facts);
         self.inbox
             .write(self.shop, move |db, shop| {
                 let stored = db.transaction(db::LOCK_WAIT, |db| {

@@ -94,15 +94,13 @@ impl<'a> Plan<'a> {
     }
 
     fn fetch_refunds(&mut self) -> Result<&'a [ShopRefund], &'a str> {
-        match &self.facts.results.refunds {
-            Some(result) => result.as_deref().map_err(String::as_str),
-            None => {
-                if !self.actions.contains(&Action::FetchRefunds) {
-                    self.actions.push(Action::FetchRefunds);
-                }
-                Err("They have not been requested yet.")
-            }
+        if let Some(result) = &self.facts.results.refunds {
+            return result.as_deref().map_err(String::as_str);
         }
+        if !self.actions.contains(&Action::FetchRefunds) {
+            self.actions.push(Action::FetchRefunds);
+        }
+        Err("They have not been requested yet.")
     }
 
     pub(super) fn fetched_refund(&self, id: &str) -> Option<&'a ShopRefund> {
