@@ -181,7 +181,8 @@ CREATE INDEX operations_by_remember_until ON operations (tenant_id, remember_unt
     WHERE remember_until IS NOT NULL;
 CREATE INDEX operations_by_replay_until ON operations (tenant_id, replay_until)
     WHERE reply_body IS NOT NULL AND replay_until IS NOT NULL;
-CREATE INDEX operations_by_time ON operations (tenant_id, created_at, operation_id);
+CREATE INDEX operations_by_time ON operations (tenant_id, created_at, operation_id)
+    WHERE created_at IS NOT NULL;
 CREATE INDEX operations_unresolved ON operations (tenant_id, updated_at, operation_id)
     WHERE status = 'unresolved';
 

@@ -420,6 +420,7 @@ fn read_page(
         let mut rows = operations::table
             .filter(operations::tenant_id.eq(tenant_id))
             .filter(remembered())
+            .filter(by_time())
             .select(Row::as_select())
             .into_boxed();
         behind!(rows, query.cursor(), (operations::created_at, operations::operation_id));
@@ -450,6 +451,12 @@ fn read_page(
     Ok(Page { operations: operations.into_iter().map(view).collect(), next_cursor })
 }
 
+/// Always true. PostgreSQL uses the partial index `operations_by_time` only for a query that
+/// compares `created_at`.
+fn by_time() -> diesel::dsl::GtEq<operations::created_at, db::Timestamp> {
+    operations::created_at.ge(db::Timestamp::default())
+}
+
 /// The ids of the unresolved operations, if there are fewer than [`FEW`].
 fn few_unresolved(db: &mut Db, tenant_id: &str) -> Result<Option<Vec<String>>, DbError> {
     let found = on_db!(db, conn => operations::table
@@ -466,7 +473,11 @@ fn few_unresolved(db: &mut Db, tenant_id: &str) -> Result<Option<Vec<String>>, D
 fn scan_limit(db: &mut Db, tenant_id: &str, query: &Query) -> Result<Option<Cursor>, DbError> {
     let (created_at, id) = (operations::created_at, operations::operation_id);
     let found = on_db!(db, conn => {
-        let mut rows = operations::table.filter(operations::tenant_id.eq(tenant_id)).select((created_at, id)).into_boxed();
+        let mut rows = operations::table
+            .filter(operations::tenant_id.eq(tenant_id))
+            .filter(by_time())
+            .select((created_at, id))
+            .into_boxed();
         behind!(rows, query.cursor(), (created_at, id));
         narrow!(rows, operations::order_id, query.text("orderId"));
         let last = rows.order((created_at.desc(), id.desc())).offset(LOOKS - 1).limit(1);

@@ -84,16 +84,13 @@ pub struct ExistingClaim {
 /// since the insert. The caller deletes what is left and tries again.
 pub fn load(db: &mut Db, request: &RequestContext) -> Result<ExistingClaim, DbError> {
     let (tenant_id, id) = (&request.tenant_id, &request.operation_id);
-    // A one-value range plus ORDER BY pins the plan to the primary key. With plain equality on a
-    // table without statistics, PostgreSQL caches a plan that scans the tenant's time index.
-    let operation = operations::tenant_id.eq(claims::tenant_id).and(operations::operation_id.between(id, id));
+    let operation = operations::tenant_id.eq(claims::tenant_id).and(operations::operation_id.eq(id));
     let found: Option<ExistingClaim> = on_db!(db, conn => claims::table
         .inner_join(operations::table.on(operation))
         .filter(claims::tenant_id.eq(tenant_id))
         .filter(claims::client_id.eq(&request.client_id))
         .filter(claims::command.eq(request.command))
         .filter(claims::idempotency_key.eq(request.key.as_str()))
-        .order(operations::operation_id)
         .select((
             claims::fingerprint,
             operations::operation_id,
