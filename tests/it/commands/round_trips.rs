@@ -109,7 +109,8 @@ on_postgres! {
             Ok(session_value(db, fetched) - before)
         });
         let blocks = blocks.expect("the claim is found");
-        assert!((2..=12).contains(&blocks), "two index lookups read {blocks} blocks");
+        // Each lookup descends a B-tree. Scanning the tenant in an index takes over 100 blocks.
+        assert!((2..=30).contains(&blocks), "two index lookups read {blocks} blocks");
     }
 }
 
