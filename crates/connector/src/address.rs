@@ -9,7 +9,7 @@ use super::outcome::Failure;
 use super::public_address::is_public;
 
 /// The maximum length of a hostname and of each label (RFC 1035, section 2.3.4).
-const MAX_NAME: usize = 253;
+const MAX_HOSTNAME: usize = 253;
 const MAX_LABEL: usize = 63;
 
 /// The host to resolve: an ASCII hostname, or an IP address without brackets.
@@ -19,31 +19,29 @@ const MAX_LABEL: usize = 63;
 pub fn host(url: &Url, allow_private: bool) -> Result<String, Failure> {
     let misconfigured = |text: &str| Err(Failure::Misconfigured(text.to_owned()));
     if !url.username().is_empty() || url.password().is_some() {
-        return misconfigured(
-            "the URL holds a name or a password, which would be stored with it; a secret goes into --secret-env",
-        );
+        return misconfigured("the URL must not contain a username or password; use --secret-env");
     }
     if url.fragment().is_some() {
-        return misconfigured("the URL has a part behind '#', which is never sent; leave it out");
+        return misconfigured("the URL must not contain a fragment ('#')");
     }
     if url.port() == Some(0) {
-        return misconfigured("the URL has the port 0, at which nothing listens");
+        return misconfigured("the URL must not use port 0");
     }
-    let Some(written) = url.host_str().filter(|host| !host.is_empty()) else {
+    let Some(host) = url.host_str().filter(|host| !host.is_empty()) else {
         return misconfigured("the URL has no host");
     };
     // `Url` normalises the host only for web schemes.
-    match Host::parse(written) {
+    match Host::parse(host) {
         Ok(Host::Ipv4(address)) => reachable(IpAddr::V4(address), allow_private),
         Ok(Host::Ipv6(address)) => reachable(IpAddr::V6(address), allow_private),
-        Ok(Host::Domain(name)) if is_name(&name) => Ok(name),
-        Ok(Host::Domain(_)) | Err(_) => misconfigured("the host of the URL is no host name and no IP address"),
+        Ok(Host::Domain(name)) if is_hostname(&name) => Ok(name),
+        Ok(Host::Domain(_)) | Err(_) => misconfigured("the URL has an invalid hostname or IP address"),
     }
 }
 
 /// The error message for a host in a private network.
-pub(crate) fn in_a_private_network(host: &str) -> String {
-    format!("'{host}' is in a private network; only ORDERS_ERP_ALLOW_PRIVATE=on lets the service connect to it")
+pub(crate) fn private_network_error(host: &str) -> String {
+    format!("'{host}' is in a private network; set ORDERS_ERP_ALLOW_PRIVATE=on to allow that")
 }
 
 fn reachable(address: IpAddr, allow_private: bool) -> Result<String, Failure> {
@@ -51,16 +49,16 @@ fn reachable(address: IpAddr, allow_private: bool) -> Result<String, Failure> {
     if allow_private || is_public(address) {
         Ok(host)
     } else {
-        Err(Failure::Misconfigured(in_a_private_network(&host)))
+        Err(Failure::Misconfigured(private_network_error(&host)))
     }
 }
 
 /// RFC 1123, section 2.1, also allowing underscores and a trailing dot.
-fn is_name(name: &str) -> bool {
+fn is_hostname(name: &str) -> bool {
     let name = name.strip_suffix('.').unwrap_or(name);
     let is_letter = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
     let is_label = |label: &str| (1..=MAX_LABEL).contains(&label.len()) && label.bytes().all(is_letter);
-    name.len() <= MAX_NAME && name.split('.').all(is_label)
+    name.len() <= MAX_HOSTNAME && name.split('.').all(is_label)
 }
 
 #[cfg(test)]
@@ -71,14 +69,14 @@ mod tests {
     use crate::Failure;
 
     fn read(url: &str, allow_private: bool) -> Result<String, String> {
-        host(&Url::parse(url).expect("the test writes URLs"), allow_private).map_err(|failure| match failure {
+        host(&Url::parse(url).expect("a valid URL"), allow_private).map_err(|failure| match failure {
             Failure::Misconfigured(text) => text,
             other => panic!("{url}: {other:?}"),
         })
     }
 
     #[test]
-    fn a_host_is_what_will_be_resolved() {
+    fn host_is_normalised() {
         for (url, found) in [
             ("https://erp.example:8443/o?x=1", "erp.example"),
             ("https://ERP.example./o", "erp.example."),
@@ -97,21 +95,21 @@ mod tests {
     fn an_invalid_url_is_rejected_without_quoting_it() {
         let long = format!("https://{}.example", "a".repeat(64));
         for (url, expected) in [
-            ("https://user:topsecret@erp.example/o", "a name or a password"),
-            ("https://topsecret@erp.example/o", "a name or a password"),
-            ("smtp://:topsecret@mail.example", "a name or a password"),
-            ("https://erp.example/o#topsecret", "behind '#'"),
-            ("smtp://mail.example#", "behind '#'"),
+            ("https://user:topsecret@erp.example/o", "a username or password"),
+            ("https://topsecret@erp.example/o", "a username or password"),
+            ("smtp://:topsecret@mail.example", "a username or password"),
+            ("https://erp.example/o#topsecret", "a fragment"),
+            ("smtp://mail.example#", "a fragment"),
             ("https://erp.example:0/o", "port 0"),
             ("smtp://mail.example:0", "port 0"),
             ("smtp://", "no host"),
-            ("https://a..b/", "no host name"),
-            ("https://.example/", "no host name"),
-            ("smtps://..", "no host name"),
-            ("smtp://%20", "no host name"),
-            ("smtp://host_%0d%0aX", "no host name"),
-            ("smtp://a!b.example", "no host name"),
-            (&long, "no host name"),
+            ("https://a..b/", "invalid hostname"),
+            ("https://.example/", "invalid hostname"),
+            ("smtps://..", "invalid hostname"),
+            ("smtp://%20", "invalid hostname"),
+            ("smtp://host_%0d%0aX", "invalid hostname"),
+            ("smtp://a!b.example", "invalid hostname"),
+            (&long, "invalid hostname"),
         ] {
             let message = read(url, true).expect_err(url);
             assert!(message.contains(expected) && !message.contains("topsecret"), "{url}: {message}");

@@ -21,7 +21,7 @@ const LATE: Duration = Duration::from_millis(250);
 ///
 /// It can only read in that time, because a [`Socket`](crate::socket::Socket) writes nothing after
 /// its deadline.
-pub async fn answer_by<T>(until: Instant, response: impl Future<Output = T>) -> Result<T, Elapsed> {
+pub async fn await_response<T>(until: Instant, response: impl Future<Output = T>) -> Result<T, Elapsed> {
     let mut response = pin!(response);
     match timeout_at(until.into(), &mut response).await {
         Err(_) => timeout(until.elapsed().min(GRACE), response).await,

@@ -52,7 +52,7 @@ pub trait Driver: Send + Sync {
     }
 
     /// Whether a cancellation and a payment commute, so that a cancellation need not wait.
-    fn cancels_beside_payments(&self) -> bool {
+    fn cancel_may_overtake_payment(&self) -> bool {
         false
     }
 
@@ -80,7 +80,7 @@ pub type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, Failure>> + Send
 /// The connection to one tenant's ERP.
 pub trait Gateway: Send + Sync {
     /// How an unknown outcome is resolved for this type of message.
-    fn verification(&self, notice: Notice) -> Verification;
+    fn verification(&self, message_type: MessageType) -> Verification;
 
     /// Checks the connection and credentials without side effects, and describes the result. `now`
     /// is used for signatures.
@@ -96,7 +96,7 @@ pub trait Gateway: Send + Sync {
     fn find<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<Receipt>>;
 
     /// Sends the message once. A cancellation that comes too late is rejected.
-    fn tell<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Receipt>;
+    fn send<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Receipt>;
 
     /// Moves the order to its target state in the ERP, unless the ERP does so itself. Returns the
     /// ERP's order number if this step assigns one.
@@ -122,7 +122,7 @@ pub trait Gateway: Send + Sync {
 
 model::token_enum! {
     /// The type of a message to an ERP: the payload's `type` field.
-    pub enum Notice {
+    pub enum MessageType {
         /// A new order.
         OrderCreated = "order.created",
         /// A corrected order that replaces one the ERP rejected.
@@ -136,13 +136,13 @@ model::token_enum! {
     }
 }
 
-impl Notice {
+impl MessageType {
     /// Whether the message exports a whole order.
     #[must_use]
-    pub fn is_hand_over(self) -> bool {
+    pub fn is_export(self) -> bool {
         match self {
-            Notice::OrderCreated | Notice::OrderReplaced => true,
-            Notice::OrderCancelled | Notice::PaymentReceived | Notice::RefundCreated => false,
+            MessageType::OrderCreated | MessageType::OrderReplaced => true,
+            MessageType::OrderCancelled | MessageType::PaymentReceived | MessageType::RefundCreated => false,
         }
     }
 }
@@ -151,13 +151,13 @@ impl Notice {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verification {
     /// Look it up. The ERP rejects duplicates, so after "not found" it can be resent at once.
-    LookThenSend,
+    LookupThenSend,
     /// Look it up, and trust "not found" only after the settle window.
-    LookAndWait,
+    LookupAndWait,
     /// Resend it: the receiver is idempotent.
-    SendAgain,
+    Resend,
     /// An operator has to check.
-    AskAPerson,
+    Manual,
 }
 
 /// An order with this many lines may keep an ERP busy beyond our timeout.
@@ -169,7 +169,7 @@ pub struct Outgoing {
     /// The message id, the same in every attempt.
     pub message_id: String,
     /// The message type.
-    pub notice: Notice,
+    pub message_type: MessageType,
     /// The order's permanent reference in the ERP.
     pub reference: String,
     /// The bytes that are sent, the same in every attempt.
@@ -203,10 +203,10 @@ impl Outgoing {
     ) -> Result<Outgoing, Failure> {
         let unreadable = |what: &str| Failure::Conflict(format!("the stored message {what}"));
         let document = json::parse(payload.as_bytes()).map_err(|_| unreadable("cannot be read"))?;
-        let notice = document.text("type").and_then(Notice::from_text);
+        let message_type = document.text("type").and_then(MessageType::from_text);
         Ok(Outgoing {
             message_id: message_id.to_owned(),
-            notice: notice.ok_or_else(|| unreadable("is of no type that an ERP is told"))?,
+            message_type: message_type.ok_or_else(|| unreadable("has an unknown type"))?,
             reference: document.text("reference").ok_or_else(|| unreadable("has no reference"))?.to_owned(),
             payload: payload.to_owned(),
             document,
@@ -224,9 +224,9 @@ impl Outgoing {
     #[must_use]
     pub fn verification(&self, gateway: &dyn Gateway) -> Verification {
         let lines = self.document.get("order").and_then(|order| order.get("items")).and_then(Json::as_array);
-        match gateway.verification(self.notice) {
-            Verification::LookThenSend if lines.is_some_and(|lines| lines.len() >= MANY_LINES) => {
-                Verification::LookAndWait
+        match gateway.verification(self.message_type) {
+            Verification::LookupThenSend if lines.is_some_and(|lines| lines.len() >= MANY_LINES) => {
+                Verification::LookupAndWait
             }
             other => other,
         }
@@ -238,6 +238,6 @@ impl Outgoing {
     /// [`Failure::Conflict`] if there is none.
     pub fn order(&self) -> Result<Order, Failure> {
         let order = self.document.get("order").and_then(Order::read);
-        order.ok_or_else(|| Failure::Conflict("the stored message has no order that can be read".to_owned()))
+        order.ok_or_else(|| Failure::Conflict("the stored message has no readable order".to_owned()))
     }
 }

@@ -24,7 +24,7 @@ use url::{Position, Url};
 
 use super::Failure;
 use crate::address;
-use crate::deadline::answer_by;
+use crate::deadline::await_response;
 use crate::socket::{self, Socket, Stream};
 
 mod response;
@@ -118,11 +118,11 @@ impl Client {
     /// Parses a configured URL and validates its scheme and host, without resolving it.
     pub fn check(&self, url: &str) -> Result<Url, Failure> {
         let misconfigured = |text: &str| Failure::Misconfigured(text.to_owned());
-        let url = Url::parse(url).map_err(|_| misconfigured("the URL of the connection cannot be read"))?;
+        let url = Url::parse(url).map_err(|_| misconfigured("the connection's URL is invalid"))?;
         let allowed = url.scheme() == "https" || (self.allow_private && url.scheme() == "http");
         if !allowed {
             return Err(misconfigured(
-                "the URL has to begin with https://; http:// is for ORDERS_ERP_ALLOW_PRIVATE=on",
+                "the URL must start with https://; http:// requires ORDERS_ERP_ALLOW_PRIVATE=on",
             ));
         }
         address::host(&url, self.allow_private)?;
@@ -139,17 +139,17 @@ impl Client {
         let accepts_late_response = request.accepts_late_response;
         let response = Box::pin(self.connect_and_send(request, deadline));
         let response = if accepts_late_response {
-            answer_by(deadline, response).await
+            await_response(deadline, response).await
         } else {
             timeout_at(deadline.into(), response).await
         };
-        response.unwrap_or_else(|_| Err(no_answer()))
+        response.unwrap_or_else(|_| Err(response_timeout()))
     }
 
     async fn connect_and_send(&self, request: Request, deadline: Instant) -> Result<Response, Failure> {
         let Request { url, head, body, max_response, .. } = request;
         let body_length = body.len();
-        let invalid = |_| Failure::Misconfigured("the request cannot be made of these settings".to_owned());
+        let invalid = |_| Failure::Misconfigured("these settings produce an invalid HTTP request".to_owned());
         let mut request = head.body(body).map_err(invalid)?;
         // Some firewalls block clients that send no `Accept`.
         request.headers_mut().entry(ACCEPT).or_insert(HeaderValue::from_static("*/*"));
@@ -174,10 +174,10 @@ impl Client {
 
         let response = exchange(stream, request, max_response).await;
         let response = response
-            .map_err(|_| Failure::Unknown("the connection ended before the ERP's answer was complete".to_owned()))?;
+            .map_err(|_| Failure::Unknown("the connection closed before the ERP's response was complete".to_owned()))?;
         if (200..300).contains(&response.status) {
             if socket.flushed_bytes() <= body_length {
-                return Err(Failure::Unknown("the ERP said yes, but did not take the whole message".to_owned()));
+                return Err(Failure::Unknown("the ERP reported success without reading the whole request".to_owned()));
             }
             // An orderly close lets the kernel deliver what it still holds.
             let _ = socket.shutdown().await;
@@ -225,11 +225,11 @@ async fn read_response(response: hyper::Response<Incoming>, limit: usize, starte
 }
 
 fn not_connected() -> Failure {
-    Failure::NotDelivered("no connection to the ERP could be made".to_owned())
+    Failure::NotDelivered("could not connect to the ERP".to_owned())
 }
 
 fn tls_rejected(reason: &dyn Display) -> Failure {
-    Failure::Unreachable(format!("the certificate or the TLS of the ERP is not accepted: {reason}"))
+    Failure::Unreachable(format!("the TLS handshake with the ERP failed, or its certificate is invalid: {reason}"))
 }
 
 /// A handshake that was merely interrupted carries no rustls error, and may succeed next time.
@@ -240,8 +240,8 @@ fn handshake_failure(error: &std::io::Error) -> Failure {
 
 /// The failure of a request that timed out and may have arrived.
 #[must_use]
-pub fn no_answer() -> Failure {
-    Failure::Unknown("the ERP did not answer in time".to_owned())
+pub fn response_timeout() -> Failure {
+    Failure::Unknown("the ERP did not respond in time".to_owned())
 }
 
 /// Turns "outcome unknown" into "not delivered", for a request that cannot have delivered the
@@ -259,7 +259,7 @@ pub fn bearer_key((name, key): (&str, &str), erp: &str) -> Result<String, Failur
     let key = key.trim();
     if key.is_empty() || !key.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Err(Failure::Misconfigured(format!(
-            "{name} holds no key of {erp}'s: it is one word of ASCII characters, and not empty"
+            "{name} is not a valid {erp} API key: expected non-empty ASCII without spaces"
         )));
     }
     Ok(key.to_owned())

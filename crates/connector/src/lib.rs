@@ -1,4 +1,4 @@
-//! What all connectors share: the ERP and shop traits, the failure kinds, and the outbound network code.
+//! What all connectors share: the ERP and shop traits, failure kinds and outbound network code.
 //!
 //! A connector makes one attempt and reports what happened. It never retries and has no access to
 //! the database: both are the job of the application's outbox.

@@ -15,11 +15,11 @@ pub struct Receipt {
 
 impl Receipt {
     /// The ERP has cancelled the order.
-    pub const CANCELLED: Receipt = Receipt { erp_reference: None, before: false, detail: "the ERP has cancelled it" };
+    pub const CANCELLED: Receipt = Receipt { erp_reference: None, before: false, detail: "cancelled in the ERP" };
 
     /// The ERP had cancelled the order before.
     pub const CANCELLED_BEFORE: Receipt =
-        Receipt { before: true, detail: "the ERP had cancelled it already", ..Receipt::CANCELLED };
+        Receipt { before: true, detail: "already cancelled in the ERP", ..Receipt::CANCELLED };
 
     /// The ERP has no such order, so there is nothing to cancel.
     pub const NOTHING_TO_CANCEL: Receipt =
@@ -28,13 +28,13 @@ impl Receipt {
     /// The ERP accepted it in this attempt.
     #[must_use]
     pub fn created(erp_reference: Option<String>) -> Receipt {
-        Receipt { erp_reference, before: false, detail: "the ERP has taken it" }
+        Receipt { erp_reference, before: false, detail: "accepted by the ERP" }
     }
 
     /// The ERP had it before, from an earlier attempt whose response was lost.
     #[must_use]
     pub fn already_there(erp_reference: Option<String>) -> Receipt {
-        Receipt { erp_reference, before: true, detail: "the ERP had it already" }
+        Receipt { erp_reference, before: true, detail: "already exists in the ERP" }
     }
 }
 
@@ -43,7 +43,7 @@ impl Receipt {
 pub enum FailureKind {
     /// The destination rejected the message, and would do so again.
     Rejected,
-    /// The destination's data contradicts the message. An operator has to look.
+    /// The destination's data contradicts the message. An operator has to resolve it.
     Conflict,
     /// The connection is set up wrongly. Nothing happened, and the message is not at fault.
     Misconfigured,
@@ -61,7 +61,7 @@ pub enum FailureKind {
 pub enum Failure {
     /// The destination rejected the message, and would do so again.
     #[error("{0}")]
-    Refused(String),
+    Rejected(String),
     /// The ERP has something else under our reference or does not take the next step, or the stored
     /// message is unreadable.
     #[error("{0}")]
@@ -79,14 +79,14 @@ pub enum Failure {
     /// The request certainly did not arrive.
     #[error("{0}")]
     NotDelivered(String),
-    /// The destination is up, but its code failed on this message without any effect. Other messages
-    /// may get through.
+    /// The destination is up, but its code failed on this message without any effect. Other
+    /// messages may get through.
     #[error("{0}")]
     Crashed(String),
     /// The destination did nothing, and asks for a later retry.
     #[error("{detail}")]
     Unavailable {
-        /// What it said.
+        /// Its error message.
         detail: String,
         /// Its `Retry-After`, if any.
         retry_after: Option<Duration>,
@@ -95,7 +95,7 @@ pub enum Failure {
     #[error("the lookup's 404 is too old by its Age header; if this repeats, disable caching of lookups")]
     StaleLookup,
     /// The connection is of the kind `none`: the tenant has no ERP, or the shop is not notified.
-    #[error("the connection is of the kind 'none', so nobody is told")]
+    #[error("the connection is of the kind 'none', so nothing is sent")]
     NoDestination,
     /// The request may have had its effect.
     #[error("{0}")]
@@ -107,7 +107,7 @@ impl Failure {
     #[must_use]
     pub fn kind(&self) -> FailureKind {
         match self {
-            Failure::Refused(_) => FailureKind::Rejected,
+            Failure::Rejected(_) => FailureKind::Rejected,
             Failure::Conflict(_) => FailureKind::Conflict,
             Failure::Misconfigured(_) | Failure::Unauthorized(_) | Failure::Unreachable(_) => {
                 FailureKind::Misconfigured

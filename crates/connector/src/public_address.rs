@@ -47,7 +47,7 @@ mod tests {
     use super::is_public;
 
     #[test]
-    fn what_only_this_network_reaches_is_not_public() {
+    fn special_purpose_addresses_are_not_public() {
         for address in [
             "127.0.0.1",
             "127.8.8.8",

@@ -22,7 +22,7 @@ pub trait ShopConnector: Send + Sync {
     /// The value of `--kind`, which is stored with each shop.
     fn kind(&self) -> &'static str;
 
-    /// Tells an operator how to set up the webhooks. `secret_name` is the variable with their secret.
+    /// Instructions for setting up the webhooks. `secret_name` is the variable with their secret.
     fn setup_instructions(&self, secret_name: &str) -> String;
 
     /// Validates a shop's settings, a JSON object, and returns its `since`: the first day (UTC)
@@ -35,8 +35,8 @@ pub trait ShopConnector: Send + Sync {
     /// Authenticates a webhook. `secret` is `None` if the service does not have it.
     fn authenticate(&self, webhook: &Webhook<'_>, secret: Option<&str>) -> Authentication;
 
-    /// Returns the sender of a webhook if it is not the shop at `shop_url`. A staging copy of a shop
-    /// keeps the webhooks and their secret, and would otherwise cancel real orders.
+    /// Returns the sender of a webhook if it is not the shop at `shop_url`. A staging copy of a
+    /// shop keeps the webhooks and their secret, and would otherwise cancel real orders.
     fn foreign_sender(&self, webhook: &Webhook<'_>, shop_url: &str) -> Option<String>;
 
     /// The topic of a webhook, in the platform's terms.
@@ -62,7 +62,7 @@ pub trait ShopConnector: Send + Sync {
     fn api(&self, access: ApiAccess<'_>) -> Result<Box<dyn ShopApi>, ShopError>;
 
     /// Builds the gateway that sends shipments and cancellations to a shop, without contacting it.
-    /// A shipment is a `Notice::OrderCreated`: it is made once, and can be looked up.
+    /// A shipment is a `MessageType::OrderCreated`: it is made once, and can be looked up.
     ///
     /// # Errors
     /// [`Failure::Misconfigured`], with a message that says what to change.

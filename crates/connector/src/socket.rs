@@ -58,10 +58,10 @@ impl Socket {
     ) -> Result<Option<Socket>, Failure> {
         let addresses: Vec<SocketAddr> = tokio::net::lookup_host((host, port)).await.into_iter().flatten().collect();
         if addresses.is_empty() {
-            return Err(Failure::Unreachable(format!("the host name '{host}' cannot be resolved")));
+            return Err(Failure::Unreachable(format!("the hostname '{host}' cannot be resolved")));
         }
         if !allow_private && addresses.iter().any(|address| !is_public(address.ip())) {
-            return Err(Failure::Unreachable(address::in_a_private_network(host)));
+            return Err(Failure::Unreachable(address::private_network_error(host)));
         }
         let stream = connect_any(addresses).await.filter(|stream| configure(stream).is_ok());
         Ok(stream.map(|stream| Socket { stream, deadline, written: 0, flushed: 0 }))

@@ -18,10 +18,10 @@ mod violation;
 
 pub use country::is_country;
 pub use decimal::{DecimalRule, Sign};
-pub use declare::{Body, JoinedRules};
+pub use declare::{Body, CrossFieldRules};
 pub use field::Field;
 pub use rule::{
-    Bag, CountryCode, CurrencyCode, Instant, List, PositiveDecimal, Rule, SignedDecimal, Text, UnitCode,
+    CountryCode, CurrencyCode, FreeForm, Instant, List, PositiveDecimal, Rule, SignedDecimal, Text, UnitCode,
     UnsignedDecimal,
 };
 pub use validate::valid;
@@ -35,12 +35,12 @@ pub struct Object {
     /// The schema's name in the OpenAPI spec, such as `Address`.
     pub name: &'static str,
     /// The fields. Unknown ones are rejected, so that nothing is silently dropped.
-    pub members: &'static [Member],
+    pub fields: &'static [FieldSchema],
 }
 
 /// The schema of one field.
 #[derive(Debug)]
-pub struct Member {
+pub struct FieldSchema {
     /// Its name in JSON.
     pub name: &'static str,
     /// Its type and limits.
@@ -100,7 +100,7 @@ pub enum Kind {
     /// A nested object.
     Object(&'static Object),
     /// A free-form object, kept as sent: inside it `null` is significant, and `2` is not `"2"`.
-    Bag {
+    FreeForm {
         /// The maximum size of its canonical JSON.
         max_bytes: usize,
     },
@@ -125,18 +125,18 @@ impl Kind {
 impl Object {
     /// The field called `name`.
     #[must_use]
-    pub fn member(&self, name: &str) -> Option<&'static Member> {
-        self.members.iter().find(|member| member.name == name)
+    pub fn field(&self, name: &str) -> Option<&'static FieldSchema> {
+        self.fields.iter().find(|field| field.name == name)
     }
 }
 
-impl Member {
+impl FieldSchema {
     /// Reads this field from a stored object. The default applies to documents older than the
     /// field.
     #[must_use]
     pub fn load<T: Field>(&self, object: Option<&Json>) -> Option<T> {
-        let members = object.map_or(Some(&[][..]), Json::as_object)?;
-        let stored = members.iter().find(|(name, value)| name == self.name && !value.is_null()).map(|(_, value)| value);
+        let fields = object.map_or(Some(&[][..]), Json::as_object)?;
+        let stored = fields.iter().find(|(name, value)| name == self.name && !value.is_null()).map(|(_, value)| value);
         match (stored, self.presence) {
             (None, Presence::Default(text)) => T::load(Some(&self.kind.default_value(text))),
             _ => T::load(stored),

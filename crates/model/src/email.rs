@@ -30,7 +30,7 @@ mod tests {
     use super::{in_ascii, spellings};
 
     #[test]
-    fn an_address_has_two_spellings_where_its_domain_has_other_letters() {
+    fn international_domain_has_two_spellings() {
         let both = ["jana@müller.example", "jana@xn--mller-kva.example"];
         for address in ["Jana@Müller.example", "jana@MÜLLER.example", "jana@xn--mller-kva.example"] {
             assert_eq!(spellings(address), both.map(str::to_owned).into(), "{address}");
@@ -40,7 +40,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mail_server_is_found_by_the_ascii_of_its_name() {
+    fn domain_is_converted_to_ascii() {
         assert_eq!(in_ascii("Jürgen@müller.example"), "Jürgen@xn--mller-kva.example");
         for address in ["Jana@shop.example", "nobody", "a@"] {
             assert_eq!(in_ascii(address), address);

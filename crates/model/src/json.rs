@@ -8,7 +8,7 @@ mod number;
 mod parse;
 
 pub use number::Number;
-pub use parse::{MAX_LEVELS, Malformed, parse, parse_answer, parse_up_to};
+pub use parse::{MAX_LEVELS, Malformed, parse, parse_response, parse_up_to};
 
 use std::borrow::Cow;
 use std::fmt;
@@ -40,8 +40,8 @@ pub type Name = Cow<'static, str>;
 impl Json {
     /// An object with these fields.
     #[must_use]
-    pub fn object<const N: usize>(members: [(&'static str, Json); N]) -> Json {
-        Json::Object(members.map(|(name, value)| (name.into(), value)).into())
+    pub fn object<const N: usize>(fields: [(&'static str, Json); N]) -> Json {
+        Json::Object(fields.map(|(name, value)| (name.into(), value)).into())
     }
 
     /// The value of the field `name`, when this is an object that has it.
@@ -83,15 +83,15 @@ impl Json {
     /// The fields in the order of arrival, when this is an object.
     #[must_use]
     pub fn as_object(&self) -> Option<&[(Name, Json)]> {
-        if let Json::Object(members) = self { Some(members) } else { None }
+        if let Json::Object(fields) = self { Some(fields) } else { None }
     }
 
     /// The fields of this object without the one called `name`; none when this is no object.
     #[must_use]
-    pub fn members_but(self, name: &str) -> Vec<(Name, Json)> {
-        let Json::Object(mut members) = self else { return Vec::new() };
-        members.retain(|(known, _)| known != name);
-        members
+    pub fn fields_except(self, name: &str) -> Vec<(Name, Json)> {
+        let Json::Object(mut fields) = self else { return Vec::new() };
+        fields.retain(|(known, _)| known != name);
+        fields
     }
 
     /// Whether this is `null`.
@@ -104,7 +104,7 @@ impl Json {
     /// 8785. Numbers are exact decimals without an exponent, where RFC 8785 would round.
     #[must_use]
     pub fn canonical(&self) -> String {
-        text(&Written { value: self, sorted: true })
+        text(&Serializable { value: self, sorted: true })
     }
 }
 
@@ -131,7 +131,7 @@ impl fmt::Display for Json {
 /// `serde_json::Value` would round them.
 impl Serialize for Json {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        Written { value: self, sorted: false }.serialize(serializer)
+        Serializable { value: self, sorted: false }.serialize(serializer)
     }
 }
 
@@ -142,14 +142,14 @@ fn text(value: &impl Serialize) -> String {
 }
 
 /// A value to serialise, with its fields sorted or in their current order.
-struct Written<'a> {
+struct Serializable<'a> {
     value: &'a Json,
     sorted: bool,
 }
 
-impl Serialize for Written<'_> {
+impl Serialize for Serializable<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let written = |value| Written { value, sorted: self.sorted };
+        let wrap = |value| Serializable { value, sorted: self.sorted };
         match self.value {
             Json::Null => serializer.serialize_unit(),
             Json::Bool(value) => serializer.serialize_bool(*value),
@@ -157,15 +157,15 @@ impl Serialize for Written<'_> {
                 serde_json::from_str::<&RawValue>(number.as_str()).map_err(S::Error::custom)?.serialize(serializer)
             }
             Json::Text(text) => serializer.serialize_str(text),
-            Json::Array(elements) => serializer.collect_seq(elements.iter().map(written)),
-            Json::Object(members) => {
-                let members = members.iter().map(|(name, value)| (name, written(value)));
+            Json::Array(elements) => serializer.collect_seq(elements.iter().map(wrap)),
+            Json::Object(fields) => {
+                let fields = fields.iter().map(|(name, value)| (name, wrap(value)));
                 if !self.sorted {
-                    return serializer.collect_map(members);
+                    return serializer.collect_map(fields);
                 }
-                let mut members: Vec<_> = members.collect();
-                members.sort_by(|(left, _), (right, _)| left.encode_utf16().cmp(right.encode_utf16()));
-                serializer.collect_map(members)
+                let mut fields: Vec<_> = fields.collect();
+                fields.sort_by(|(left, _), (right, _)| left.encode_utf16().cmp(right.encode_utf16()));
+                serializer.collect_map(fields)
             }
         }
     }

@@ -48,7 +48,7 @@ impl Currency {
     /// Formats an amount with its currency code, with at least the minor digits and without
     /// rounding.
     #[must_use]
-    pub fn written(self, amount: Decimal) -> String {
+    pub fn format_amount(self, amount: Decimal) -> String {
         let mut amount = amount.normalize();
         amount.rescale(amount.scale().max(self.minor_digits()));
         format!("{amount} {}", self.code())
@@ -77,7 +77,7 @@ pub fn exact(text: &str) -> Option<Decimal> {
 /// Like [`exact`], for a number from an ERP. Also `None` from 10^24 on, where sums and percentages
 /// would overflow.
 #[must_use]
-pub fn told(text: &str) -> Option<Decimal> {
+pub fn bounded(text: &str) -> Option<Decimal> {
     exact(text).filter(|number| number.abs() < Decimal::from(10_u128.pow(24)))
 }
 
@@ -92,11 +92,11 @@ mod tests {
     use super::*;
 
     fn amount(text: &str) -> Decimal {
-        exact(text).expect("the test writes decimals")
+        exact(text).expect("a valid decimal")
     }
 
     #[test]
-    fn a_currency_expresses_amounts_of_its_minor_unit_whatever_zeros_trail() {
+    fn precision_check_ignores_trailing_zeros() {
         for (code, digits, fits, too_fine) in
             [("JPY", 0, "12.000", "12.5"), ("EUR", 2, "12.3400", "12.345"), ("KWD", 3, "12.3450", "12.3456")]
         {
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn the_tolerance_is_one_minor_unit_a_line() {
+    fn tolerance_is_one_minor_unit_per_line() {
         let tolerance = |code: &str, lines| Currency::from_code(code).map(|currency| currency.tolerance(lines));
         assert_eq!(tolerance("JPY", 3), Some(amount("3")));
         assert_eq!(tolerance("EUR", 3), Some(amount("0.03")));
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn money_is_taken_in_currencies_that_have_a_minor_unit_and_in_no_others() {
+    fn only_currencies_with_a_minor_unit_are_accepted() {
         for code in ["EUR", "RUB", "CHE", "HRK", "CLF"] {
             assert!(Currency::from_code(code).is_some(), "{code}");
         }
@@ -130,7 +130,7 @@ mod tests {
         assert_eq!(sum(vec![exact("0.1"); 10]), Some(amount("1")));
         assert_eq!(sum([exact("1"), None]), None);
         assert_eq!(sum([Some(Decimal::MAX), exact("1")]), None);
-        assert_eq!([told("-9.5"), told("-79228162514264337593543950335")], [exact("-9.5"), None]);
+        assert_eq!([bounded("-9.5"), bounded("-79228162514264337593543950335")], [exact("-9.5"), None]);
         assert_eq!(exact("0.12345678901234567890123456789"), None, "29 digits cannot be held exactly");
     }
 }

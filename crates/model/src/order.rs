@@ -7,7 +7,7 @@
 use rust_decimal::Decimal;
 
 use crate::body::{
-    Bag, CountryCode, CurrencyCode, Instant, List, PositiveDecimal, SignedDecimal, Text, UnitCode, UnsignedDecimal,
+    CountryCode, CurrencyCode, FreeForm, Instant, List, PositiveDecimal, SignedDecimal, Text, UnitCode, UnsignedDecimal,
 };
 use crate::token_enum;
 
@@ -61,7 +61,7 @@ crate::body! {
         /// The customer's note. Markup is treated as plain text.
         note: Option<Text<0, 5_000>>,
         /// Custom data, stored as sent.
-        extensions: Option<Bag<{ 16 * 1024 }>>,
+        extensions: Option<FreeForm<{ 16 * 1024 }>>,
     }
 
     /// The customer of an order.

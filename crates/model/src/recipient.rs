@@ -53,7 +53,7 @@ mod tests {
     use crate::order::Order;
 
     fn read(customer: &str) -> Option<Recipient> {
-        let order = json::parse(format!(r#"{{"customer":{customer}}}"#).as_bytes()).expect("the test writes JSON");
+        let order = json::parse(format!(r#"{{"customer":{customer}}}"#).as_bytes()).expect("valid JSON");
         of_order(&Order::read(&order).expect("it can be read"))
     }
 
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recipient_has_one_line_of_name_and_one_address() {
+    fn recipient_name_and_address_are_normalised() {
         let whole = read(r#"{"email":" jana@shop.example ","name":"Jana\r\nBcc: x","firstName":"no"}"#);
         assert_eq!(whole, Some(Recipient { name: Some("Jana Bcc: x".into()), address: "jana@shop.example".into() }));
         let parts = read(r#"{"email":"jürgen@shop.example","firstName":"Jürgen","lastName":"Groß"}"#);

@@ -19,7 +19,7 @@ const MAX_RESPONSE: usize = 8 * 1024 * 1024;
 /// The only sign that an external id does not exist. Odoo does not translate this prefix.
 const NO_SUCH_ID: &str = "External ID not found in the system";
 
-const AMBIGUOUS_RESPONSE: &str = "the ERP's answer does not say whether it was done";
+const AMBIGUOUS_RESPONSE: &str = "the ERP's response does not show whether the request succeeded";
 
 /// The methods that complete a payment: posting it, or writing its note.
 const PAYMENT_FINAL_STEPS: [&str; 2] = ["action_post", "message_post"];
@@ -87,7 +87,7 @@ impl Api {
         arguments: &Value,
     ) -> Result<(Reply, Option<Timestamp>), Failure> {
         let mut url = self.base.clone();
-        let no_path = |()| Failure::Misconfigured("the URL of the connection has no path".to_owned());
+        let no_path = |()| Failure::Misconfigured("the connection's URL has no path".to_owned());
         url.path_segments_mut().map_err(no_path)?.pop_if_empty().extend(["json", "2", model, method]);
         let request = Request::new("POST", url)
             .header("authorization", format!("bearer {}", self.key))
@@ -123,7 +123,7 @@ impl Api {
                 Ok(id.map_or(Cached::Hidden, Cached::Id))
             }
             Reply::Rejected(text) if text.starts_with(NO_SUCH_ID) => Ok(Cached::Nothing),
-            Reply::Rejected(text) => Err(Failure::Unreachable(format!("the ERP cannot be asked for an order: {text}"))),
+            Reply::Rejected(text) => Err(Failure::Unreachable(format!("the ERP rejected the lookup: {text}"))),
         }
     }
 
@@ -159,11 +159,13 @@ impl Api {
         let status = response.status;
         if status == 429 {
             let retry_after = self.now.and_then(|now| retry_after(&response.headers, now));
-            return Err(Failure::Unavailable { detail: "the ERP answered 429".to_owned(), retry_after });
+            return Err(Failure::Unavailable { detail: "the ERP returned 429".to_owned(), retry_after });
         }
-        let Ok(reply) = json::parse_answer(&response.body) else {
-            let text =
-                format!("the ERP answered {status} with a page: is the database '{}' there, and up?", self.database);
+        let Ok(reply) = json::parse_response(&response.body) else {
+            let text = format!(
+                "the ERP returned {status} with a page instead of JSON: does the database '{}' exist, and is it up?",
+                self.database
+            );
             return Err(Failure::Unknown(text));
         };
         let (name, message) = (reply.text("name").unwrap_or_default(), reply.text("message").unwrap_or_default());
@@ -176,20 +178,19 @@ impl Api {
             }
             (200, _) => Ok(Reply::Done(reply)),
             (401, _) => Err(Failure::Unauthorized(format!(
-                "the ERP does not accept the key in {}; it may have expired, as a key of Odoo's lives for 90 days at most: \
-                 make a new one",
+                "the ERP rejected the API key in {}; Odoo's keys expire after at most 90 days, so create a new one",
                 self.key_name
             ))),
-            (403, _) => wrong(format!("the user of the key may not do this in the ERP: {message}")),
+            (403, _) => wrong(format!("the API user lacks a permission in the ERP: {message}")),
             // This model is missing only while Odoo upgrades its modules.
             (404, "werkzeug.exceptions.NotFound") if model == "ir.model.data" => {
-                Err(Failure::Unreachable(format!("the ERP has no {model}; does it upgrade its modules?")))
+                Err(Failure::Unreachable(format!("the ERP has no {model}; is it upgrading its modules?")))
             }
             (404, "werkzeug.exceptions.NotFound") => {
-                wrong(format!("the ERP has no {model}; is the app that brings it installed?"))
+                wrong(format!("the ERP has no {model}; is the app that provides it installed?"))
             }
             // Odoo's errors have a name; a proxy's do not.
-            (400 | 404 | 422, "") => Err(Failure::NotDelivered(format!("the ERP answered {status}: {message}"))),
+            (400 | 404 | 422, "") => Err(Failure::NotDelivered(format!("the ERP returned {status}: {message}"))),
             // These errors are caused by the request. Any other is a problem of the server.
             (400 | 404 | 422, _) | (500, "builtins.ValueError" | "builtins.TypeError" | "builtins.KeyError") => {
                 rejection(message)
@@ -200,12 +201,12 @@ impl Api {
             (500, name)
                 if PAYMENT_FINAL_STEPS.contains(&method) && name.contains('.') && !name.starts_with("psycopg") =>
             {
-                Err(Failure::Crashed(format!("the ERP answered 500: {message}")))
+                Err(Failure::Crashed(format!("the ERP returned 500: {message}")))
             }
             (500, name) if name.starts_with("builtins.") => {
-                Err(Failure::Unknown(format!("the ERP answered 500: {message}")))
+                Err(Failure::Unknown(format!("the ERP returned 500: {message}")))
             }
-            _ => Err(Failure::Unknown(format!("the ERP answered {status}"))),
+            _ => Err(Failure::Unknown(format!("the ERP returned {status}"))),
         }
     }
 }
@@ -218,8 +219,8 @@ fn rejection(message: String) -> Result<Reply, Failure> {
 fn records(reply: Reply, model: &str) -> Result<Vec<Json>, Failure> {
     match reply {
         Reply::Done(Json::Array(records)) => Ok(records),
-        Reply::Done(_) => Err(Failure::NotDelivered(format!("the ERP did not answer with a list of {model}"))),
-        Reply::Rejected(text) => Err(Failure::Misconfigured(format!("the ERP does not show its {model}: {text}"))),
+        Reply::Done(_) => Err(Failure::NotDelivered(format!("the ERP's response is not a list of {model}"))),
+        Reply::Rejected(text) => Err(Failure::Misconfigured(format!("could not read {model} from the ERP: {text}"))),
     }
 }
 

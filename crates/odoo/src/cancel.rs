@@ -27,16 +27,14 @@ impl Session<'_> {
             return cancelled_before(&sale);
         }
         if let Some(why) = too_late(&sale) {
-            return Err(Failure::Refused(format!("the sale {name} is {why} in the ERP")));
+            return Err(Failure::Rejected(format!("the sale {name} is {why} in the ERP")));
         }
         let reply = self.api.call((SALE, "action_cancel"), &json!({"ids": [id]})).await?;
         let now = self.api.read(SALE, id, CANCEL_FIELDS).await;
         let now = now.map_err(|failure| Failure::Unknown(failure.to_string()))?;
         let Some(now) = now.filter(|sale| state(sale) == "cancel") else {
-            let message = super::why_not(reply)?;
-            return Err(super::rejected_unless_transient(format!(
-                "the ERP does not cancel the sale {name}: {message}"
-            )));
+            let message = super::rejection_reason(reply)?;
+            return Err(super::rejected_unless_transient(format!("the ERP did not cancel the sale {name}: {message}")));
         };
         match too_late(&now) {
             None => Ok(Receipt::CANCELLED),

@@ -71,7 +71,7 @@ impl Catalogue {
             (None, several) => {
                 let each = several.iter().map(|list| format!("--pricelist {currency}={} ('{}')", list.id, list.name));
                 let each = each.collect::<Vec<_>>().join(", ");
-                Err(format!("the ERP has several price lists that fit; choose one: {each}"))
+                Err(format!("the ERP has several matching price lists; choose one: {each}"))
             }
         }
     }
@@ -147,7 +147,7 @@ impl Units {
                 (None, Some(name)) if !codes.contains_key(code) => match api.cached(("uom", name)).await? {
                     Cached::Id(id) => Some(id),
                     Cached::Hidden => {
-                        return Err(Failure::NotDelivered(format!("the ERP does not show its unit {name}")));
+                        return Err(Failure::NotDelivered(format!("the unit {name} is not visible in the ERP")));
                     }
                     Cached::Nothing => None,
                 },
@@ -177,7 +177,7 @@ impl Units {
             ours.and_then(|(ours, theirs)| qty.checked_mul(ours.factor)?.checked_div(theirs.factor))
         };
         let unit = &product.unit.1;
-        let advice = format!("if the two are the same, name it with --unit {code}={}", product.unit.0);
+        let advice = format!("if the two are the same, map it with --unit {code}={}", product.unit.0);
         let qty = converted.ok_or_else(|| format!("its unit is {code}, and the ERP sells it in '{unit}'; {advice}"))?;
         // Odoo's factors are floats, so remove the representation error.
         let qty = qty.round_dp(9).normalize();
@@ -186,7 +186,7 @@ impl Units {
             return Ok(qty);
         }
         Err(format!(
-            "{qty} has more decimals than the ERP takes ({digits}); it takes more with more digits for 'Product Unit' under \
+            "{qty} has more decimals than the ERP allows ({digits}); increase the digits for 'Product Unit' under \
              Settings, Technical, Decimal Accuracy"
         ))
     }

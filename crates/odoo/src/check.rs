@@ -17,8 +17,8 @@ const RIGHTS: [(&str, &str); 2] = [(SALE, ALL_SALES), ("res.partner", "base.grou
 /// Fields that are readable only with a complete setup, and the advice if they are not.
 const REQUIRED_FIELDS: [(&str, &[&str], &str); 2] = [
     // Odoo reads it when it stores a customer's address.
-    ("res.partner", &["credit_limit"], "add the group account.group_account_invoice to the user of the key"),
-    (SALE, CANCEL_FIELDS, "install the app Inventory, which knows what was shipped"),
+    ("res.partner", &["credit_limit"], "add the group account.group_account_invoice to the API user"),
+    (SALE, CANCEL_FIELDS, "install the Inventory app, which tracks shipments"),
 ];
 
 impl Session<'_> {
@@ -26,22 +26,23 @@ impl Session<'_> {
     pub(super) async fn check_connection(&self) -> Result<String, Failure> {
         // The first call verifies the URL, the database and the key.
         self.api.call_read_only(("res.users", "context_get"), &json!({})).await.map_err(|failure| match failure {
-            Failure::NotDelivered(detail) if detail.contains("with a page") => Failure::NotDelivered(format!(
-                "{detail} The URL is where a browser finds Odoo, --database its name there, and Odoo is 19 or later"
+            Failure::NotDelivered(detail) => Failure::NotDelivered(format!(
+                "{detail} The URL must be that of Odoo's web interface, --database the database name, \
+                 and Odoo version 19 or later"
             )),
             other => other,
         })?;
         self.check_rights().await?;
         let companies = self.api.search("res.company", json!([]), &["name"]).await?;
         let names = companies.iter().filter_map(|company| company.text("name")).collect::<Vec<_>>().join(", ");
-        Ok(format!("Odoo answers: {names}, and the key may write orders"))
+        Ok(format!("Odoo is reachable: {names}, and the key may write orders"))
     }
 
     /// A missing accounting permission is a conflict of this message only, so orders continue.
     pub(super) async fn check_accounting_right(&self, model: &str, what: &str) -> Result<(), Failure> {
         match self.api.call_read_only((model, "has_access"), &json!({"operation": "create"})).await? {
             Reply::Done(Json::Bool(false)) => Err(Failure::Conflict(format!(
-                "the user of the key may not write {what}; add the group account.group_account_invoice to it, and retry"
+                "the API user may not write {what}; add the group account.group_account_invoice to it, and retry"
             ))),
             _ => Ok(()),
         }
@@ -54,7 +55,7 @@ impl Session<'_> {
         for (model, group) in RIGHTS {
             let reply = self.api.call_read_only((model, "has_access"), &json!({"operation": "create"})).await?;
             if reply == Reply::Done(Json::Bool(false)) {
-                return missing(format!("the user of the key may not create {model}; add the group {group} to it"));
+                return missing(format!("the API user may not create {model}; add the group {group} to it"));
             }
         }
         for (model, fields, advice) in REQUIRED_FIELDS {
@@ -76,7 +77,7 @@ impl Session<'_> {
         };
         let query = json!({"ids": [value::id(&user, &["uid"])], "group_ext_id": ALL_SALES});
         if self.api.call_read_only(("res.users", "has_group"), &query).await? == Reply::Done(Json::Bool(false)) {
-            let text = format!("the user of the key sees only its own sales; add the group {ALL_SALES} to it");
+            let text = format!("the API user sees only its own sales; add the group {ALL_SALES} to it");
             return Err(Failure::Misconfigured(text));
         }
         Ok(())

@@ -76,9 +76,7 @@ async fn load(api: &Api, mut rows: Vec<Row>, delivery: &Outgoing) -> Result<(), 
     }
     match reply? {
         Reply::Done(_) => Ok(()),
-        Reply::Rejected(text) => {
-            Err(rejected_if_final(delivery, format!("the ERP does not take the customer: {text}")))
-        }
+        Reply::Rejected(text) => Err(rejected_if_final(delivery, format!("the ERP rejected the customer: {text}"))),
     }
 }
 

@@ -70,7 +70,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_two_references_share_a_name(reference in prop_oneof![".*", "[_/ .%2Fa]{0,8}"], tenant in "[_a-z5F-]{0,6}") {
+        fn external_ids_never_collide(reference in prop_oneof![".*", "[_/ .%2Fa]{0,8}"], tenant in "[_a-z5F-]{0,6}") {
             let id = ExternalId::of(&[&tenant, "order", &reference]);
             prop_assert_eq!(parts(id.name()), [tenant, "order".to_owned(), reference]);
             prop_assert!(id.name().bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_'));
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_can_be_read_by_people_and_never_changes() {
+    fn external_id_format_is_stable() {
         let id = ExternalId::of(&["acme", "order", "web/48211"]);
         assert_eq!(id.to_string(), "order_service.acme__order__web_2F48211");
         assert_eq!(ExternalId::of(&["a_b", "", "č"]).name(), "a_5Fb_____C4_8D");

@@ -7,7 +7,7 @@
 use clap::{ArgMatches, Args, Command};
 use connector::erp::options::GatewayOptions;
 use connector::erp::sale_options::Target;
-use connector::erp::{Changes, Driver, Gateway, Notice, Outgoing, Pending, Verification, comparison, value};
+use connector::erp::{Changes, Driver, Gateway, MessageType, Outgoing, Pending, Verification, comparison, value};
 use connector::{Access, Failure, Receipt, Settings};
 use model::json::Json;
 use model::money;
@@ -62,7 +62,7 @@ impl Driver for OdooDriver {
         true
     }
 
-    fn cancels_beside_payments(&self) -> bool {
+    fn cancel_may_overtake_payment(&self) -> bool {
         true
     }
 
@@ -106,7 +106,7 @@ impl Odoo {
 impl Session<'_> {
     /// Finds the sales order and verifies that it matches, allowing for rounding in a draft.
     async fn find_order(&self, reference: &str, order: &Order) -> Result<Option<Receipt>, Failure> {
-        let Some(id) = self.lookup_sale(reference).await?.shown() else { return Ok(None) };
+        let Some(id) = self.lookup_sale(reference).await?.visible() else { return Ok(None) };
         let Some(sale) = self.api.read(SALE, id, FIELDS).await? else { return Ok(None) };
         if state(&sale) == "cancel" {
             return Err(cancelled(&sale));
@@ -117,7 +117,7 @@ impl Session<'_> {
 
     async fn create(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let created = self.create_once(delivery).await;
-        if let Err(Failure::Refused(_)) = created {
+        if let Err(Failure::Rejected(_)) = created {
             self.check_rights().await?;
             // A permission may have been restored between the rejection and the check.
             if delivery.number >= FINAL_ATTEMPT {
@@ -155,15 +155,15 @@ impl Session<'_> {
         if companies.iter().any(|company| linked_name(company, "currency_id") == Some(currency)) {
             return Ok(None);
         }
-        Err(Failure::Refused(format!("the ERP has no price list in {currency}")))
+        Err(Failure::Rejected(format!("the ERP has no price list in {currency}")))
     }
 
     /// Adds a rounding line if needed, confirms the draft (Odoo's "quotation") if configured, and
     /// returns the order's name.
     async fn advance(&self, delivery: &Outgoing) -> Result<Option<String>, Failure> {
         let (order, target) = (delivery.order()?, self.options.sales.target);
-        let id = self.id_of(&delivery.reference).await?.ok_or_else(not_shown)?;
-        let read = async || self.api.read(SALE, id, FIELDS).await?.ok_or_else(not_shown);
+        let id = self.id_of(&delivery.reference).await?.ok_or_else(not_visible)?;
+        let read = async || self.api.read(SALE, id, FIELDS).await?.ok_or_else(not_visible);
         let mut sale = read().await?;
         if let Some(remainder) = sale::rounding(&sale, &order)? {
             let name = format!("sale ({})", sale::name(&sale).unwrap_or_default());
@@ -181,9 +181,11 @@ impl Session<'_> {
             let reply = self.api.call((SALE, "action_confirm"), &json!({"ids": [id]})).await?;
             sale = read().await?;
             if is_draft(&sale) {
-                message = why_not(reply)?;
+                message = rejection_reason(reply)?;
                 if MAY_BE_CONFIRMED.contains(&delivery.number) {
-                    return Err(Failure::Unknown(format!("the ERP shows a draft, and does not confirm it: {message}")));
+                    return Err(Failure::Unknown(format!(
+                        "the ERP still shows a draft after the confirmation: {message}"
+                    )));
                 }
             }
         }
@@ -242,7 +244,7 @@ fn imported(delivery: &Outgoing, reply: Reply, found: Result<Option<Receipt>, Fa
         (Err(failure @ Failure::Conflict(_)), _) | (Err(failure), Reply::Rejected(_)) => Err(failure),
         // It was created, even though the lookup failed.
         (Err(failure), Reply::Done(_)) => Err(Failure::Unknown(failure.to_string())),
-        (Ok(None), Reply::Done(_)) => Err(not_shown()),
+        (Ok(None), Reply::Done(_)) => Err(not_visible()),
     }
 }
 
@@ -253,7 +255,7 @@ fn rejected_if_final(delivery: &Outgoing, text: String) -> Failure {
 }
 
 fn rejected_unless_transient(text: String) -> Failure {
-    if is_transient(&text) { unavailable(text) } else { Failure::Refused(text) }
+    if is_transient(&text) { unavailable(text) } else { Failure::Rejected(text) }
 }
 
 /// One huge order may time out repeatedly. As "unavailable" it does not lengthen the pause of all
@@ -266,14 +268,16 @@ fn cancelled(sale: &Json) -> Failure {
     Failure::Conflict(format!("the sale {} was cancelled in the ERP", sale::name(sale).unwrap_or_default()))
 }
 
-fn not_shown() -> Failure {
-    Failure::Unknown("the ERP does not show the record that it has taken".to_owned())
+fn not_visible() -> Failure {
+    Failure::Unknown("the ERP accepted the record, but it is not visible yet".to_owned())
 }
 
 /// Why an action had no visible effect. After `true` it did have one, and a replica is lagging.
-fn why_not(reply: Reply) -> Result<String, Failure> {
+fn rejection_reason(reply: Reply) -> Result<String, Failure> {
     match reply {
-        Reply::Done(Json::Bool(true)) => Err(Failure::Unknown("the ERP does not show yet what it has done".to_owned())),
+        Reply::Done(Json::Bool(true)) => {
+            Err(Failure::Unknown("the ERP reported success, but the change is not visible yet".to_owned()))
+        }
         Reply::Done(_) => Ok("it gave no reason".to_owned()),
         Reply::Rejected(text) => Ok(text),
     }
@@ -298,7 +302,7 @@ fn linked_name<'a>(record: &'a Json, field: &str) -> Option<&'a str> {
 }
 
 fn decimal(record: &Json, field: &str) -> Option<Decimal> {
-    money::told(record.get(field)?.as_number()?.as_str())
+    money::bounded(record.get(field)?.as_number()?.as_str())
 }
 
 /// Escapes text for an HTML field.
@@ -308,13 +312,14 @@ fn html(text: &str) -> String {
 }
 
 impl Gateway for Odoo {
-    fn verification(&self, notice: Notice) -> Verification {
-        match notice {
+    fn verification(&self, message_type: MessageType) -> Verification {
+        match message_type {
             // External ids are unique, and cancelling is idempotent.
-            Notice::OrderCreated | Notice::OrderReplaced | Notice::OrderCancelled | Notice::RefundCreated => {
-                Verification::LookThenSend
-            }
-            Notice::PaymentReceived => self.options.sales.payment_verification(),
+            MessageType::OrderCreated
+            | MessageType::OrderReplaced
+            | MessageType::OrderCancelled
+            | MessageType::RefundCreated => Verification::LookupThenSend,
+            MessageType::PaymentReceived => self.options.sales.payment_verification(),
         }
     }
 
@@ -326,8 +331,8 @@ impl Gateway for Odoo {
         Box::pin(async {
             let mut choices = Catalogue::fetch(&self.api).await?.choices(&self.options);
             if !self.options.sales.skus.has_rounding() {
-                let advice = "name a product for the rounding with --rounding-sku: without it an order waits for a person when the ERP \
-                     rounds it otherwise than the shop";
+                let advice = "set a product for rounding lines with --rounding-sku; without one, an order needs \
+                              attention whenever the ERP rounds it differently from the shop";
                 choices.push(advice.to_owned());
             }
             Ok(choices)
@@ -337,25 +342,25 @@ impl Gateway for Odoo {
     fn find<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<Receipt>> {
         Box::pin(async {
             let session = self.session(delivery.now);
-            match delivery.notice {
-                Notice::OrderCreated | Notice::OrderReplaced => {
+            match delivery.message_type {
+                MessageType::OrderCreated | MessageType::OrderReplaced => {
                     session.find_order(&delivery.reference, &delivery.order()?).await
                 }
-                Notice::PaymentReceived => session.find_payment(delivery).await,
-                Notice::RefundCreated => session.find_refund(delivery).await,
-                Notice::OrderCancelled => session.find_cancel(&delivery.reference).await,
+                MessageType::PaymentReceived => session.find_payment(delivery).await,
+                MessageType::RefundCreated => session.find_refund(delivery).await,
+                MessageType::OrderCancelled => session.find_cancel(&delivery.reference).await,
             }
         })
     }
 
-    fn tell<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Receipt> {
+    fn send<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Receipt> {
         Box::pin(async {
             let session = self.session(delivery.now);
-            match delivery.notice {
-                Notice::OrderCreated | Notice::OrderReplaced => session.create(delivery).await,
-                Notice::OrderCancelled => session.cancel(&delivery.reference).await,
-                Notice::PaymentReceived => session.pay(delivery).await,
-                Notice::RefundCreated => session.refund(delivery).await,
+            match delivery.message_type {
+                MessageType::OrderCreated | MessageType::OrderReplaced => session.create(delivery).await,
+                MessageType::OrderCancelled => session.cancel(&delivery.reference).await,
+                MessageType::PaymentReceived => session.pay(delivery).await,
+                MessageType::RefundCreated => session.refund(delivery).await,
             }
         })
     }

@@ -27,7 +27,7 @@ pub(super) enum Found {
 
 impl Found {
     /// Treats a hidden record as absent. That is safe before an import, which is idempotent.
-    pub(super) fn shown(self) -> Option<i64> {
+    pub(super) fn visible(self) -> Option<i64> {
         match self {
             Found::Record(id) => Some(id),
             Found::Nothing | Found::Hidden => None,
@@ -59,8 +59,10 @@ impl Session<'_> {
         }
         match self.api.call_read_only((model, "get_external_id"), &json!({"ids": ids})).await? {
             Reply::Done(names @ Json::Object(_)) => Ok(names),
-            Reply::Done(_) => Err(Failure::NotDelivered("the ERP did not answer with external ids".to_owned())),
-            Reply::Rejected(text) => Err(Failure::Unreachable(format!("the ERP does not tell external ids: {text}"))),
+            Reply::Done(_) => Err(Failure::NotDelivered("the ERP's response has no external ids".to_owned())),
+            Reply::Rejected(text) => {
+                Err(Failure::Unreachable(format!("the ERP rejected the request for external ids: {text}")))
+            }
         }
     }
 
@@ -81,11 +83,11 @@ impl Session<'_> {
     pub(super) async fn id_of(&self, reference: &str) -> Result<Option<i64>, Failure> {
         match self.lookup_sale(reference).await? {
             Found::Hidden => Err(Failure::NotDelivered(
-                "the ERP does not show the sale; give the user of the key that sale's company, or restart Odoo if its \
+                "the sale is not visible in the ERP; give the API user access to the sale's company, or restart Odoo if its \
                  database has lost it"
                     .to_owned(),
             )),
-            found => Ok(found.shown()),
+            found => Ok(found.visible()),
         }
     }
 

@@ -26,7 +26,7 @@ pub(super) struct Options {
 impl GatewayOptions for Options {
     fn check(&self) -> Result<(), String> {
         if self.database.is_empty() || !self.database.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err("the name of Odoo's database is one word of ASCII characters, and not empty".to_owned());
+            return Err("the name of Odoo's database must be non-empty ASCII without spaces".to_owned());
         }
         check_names("--pricelist", &self.pricelists)?;
         self.sales.check()

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::api::Reply;
 use super::external_id::ExternalId;
-use super::{SALE, Session, html, is_transient, linked_id, not_shown, state};
+use super::{SALE, Session, html, is_transient, linked_id, not_visible, state};
 
 const PAYMENT: &str = "account.payment";
 
@@ -27,7 +27,7 @@ impl Session<'_> {
     }
 
     pub(super) async fn pay(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
-        let gone = || Failure::Refused("the ERP has no sale of this order any more".to_owned());
+        let gone = || Failure::Rejected("the order's sale no longer exists in the ERP".to_owned());
         match entry(delivery, &self.options.sales)? {
             Entry::Booking(booking) => {
                 let sale = self.find(&delivery.reference, &["name", "partner_id", "currency_id"]).await?;
@@ -52,7 +52,7 @@ impl Session<'_> {
 
     async fn payment(&self, id: &ExternalId, booking: &Booking) -> Result<Option<Json>, Failure> {
         let likely = json!([["journal_id", "=", booking.journal], ["date", "=", booking.day.to_string()]]);
-        let Some(id) = self.lookup(PAYMENT, id, likely).await?.shown() else { return Ok(None) };
+        let Some(id) = self.lookup(PAYMENT, id, likely).await?.visible() else { return Ok(None) };
         self.api.read(PAYMENT, id, &["state"]).await
     }
 
@@ -82,7 +82,7 @@ impl Session<'_> {
             ("memo", memo(sale, &booking.name)),
         ];
         done(self.api.load(PAYMENT, &[row]).await?)?;
-        let payment = self.payment(id, booking).await.map_err(outcome_unknown)?.ok_or_else(not_shown)?;
+        let payment = self.payment(id, booking).await.map_err(outcome_unknown)?.ok_or_else(not_visible)?;
         if state(&payment) != "draft" {
             return Ok(Receipt::already_there(None));
         }

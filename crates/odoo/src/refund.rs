@@ -14,7 +14,7 @@ use super::api::Row;
 use super::catalogue::{self, Catalogue, Units};
 use super::external_id::ExternalId;
 use super::sale::{self, Mapping};
-use super::{Session, html, imported, linked_id, not_shown};
+use super::{Session, html, imported, linked_id, not_visible};
 
 const MODEL: &str = "account.move";
 
@@ -36,7 +36,7 @@ impl Session<'_> {
             Some((_, receipt, _)) => receipt,
             None => self.create_credit_note(delivery, &credit).await?,
         };
-        if let (id, _, Some(remainder)) = self.credit_note(&credit).await?.ok_or_else(not_shown)? {
+        if let (id, _, Some(remainder)) = self.credit_note(&credit).await?.ok_or_else(not_visible)? {
             let (name, line) = (format!("credit note (id {id})"), comparison::rounding_line(&credit.order, remainder));
             self.add_rounding((MODEL, id, &name), &refund::reference(&credit.refund_id), &line).await?;
             if let Some((_, _, Some(remainder))) = self.credit_note(&credit).await? {
@@ -50,7 +50,7 @@ impl Session<'_> {
         let sale = self
             .find(&delivery.reference, &["name", "state", "invoice_ids", "partner_invoice_id", "currency_id"])
             .await?;
-        let sale = sale.ok_or_else(|| Failure::Refused("the ERP has no sale of this order any more".to_owned()))?;
+        let sale = sale.ok_or_else(|| Failure::Rejected("the order's sale no longer exists in the ERP".to_owned()))?;
         let order = &credit.order;
         let (catalogue, products) =
             (Catalogue::fetch(&self.api).await?, catalogue::products(&self.api, order, self.options).await?);
@@ -85,7 +85,7 @@ impl Session<'_> {
     /// difference of a draft.
     async fn credit_note(&self, credit: &CreditNote) -> Result<Option<(i64, Receipt, Option<Decimal>)>, Failure> {
         let likely = json!([["ref", "=", shop_name(credit)]]);
-        let Some(id) = self.lookup(MODEL, &self.refund_id(credit), likely).await?.shown() else { return Ok(None) };
+        let Some(id) = self.lookup(MODEL, &self.refund_id(credit), likely).await?.visible() else { return Ok(None) };
         let Some(note) = self.api.read(MODEL, id, FIELDS).await? else { return Ok(None) };
         let theirs = sale::totals(&note, "invoice_line_ids", &credit.order);
         // A draft has no number yet.

@@ -121,7 +121,7 @@ impl Mapping<'_> {
         let product = self.product(line)?;
         let named = name.as_deref().or(sku.as_deref()).unwrap_or(kind.as_str());
         let text = [Some(named.to_owned()), attributes(line)].into_iter().flatten().collect::<Vec<_>>().join("\n");
-        let qty = self.units.quantity((*qty, unit), product).map_err(Failure::Refused)?;
+        let qty = self.units.quantity((*qty, unit), product).map_err(Failure::Rejected)?;
         let taxes = resolver.map_or(Ok(Vec::new()), |resolver| taxes(line, resolver))?;
         let mut row = vec![
             ("order_line/product_id/.id", product.id.to_string()),
@@ -143,14 +143,14 @@ impl Mapping<'_> {
     fn product(&self, line: &OrderLine) -> Result<&Product, Failure> {
         let Some(code) = self.options.sales.skus.code_of(line) else {
             let kind = line.kind.as_str();
-            let option = format!("name a product for such lines with --{}-sku", kind.replace('_', "-"));
+            let option = format!("set a product for such lines with --{}-sku", kind.replace('_', "-"));
             let advice = if kind == "product" { "give it a SKU" } else { &option };
-            return Err(rejected(format!("the ERP takes no line without a product; {advice}")));
+            return Err(rejected(format!("the ERP requires a product on every line; {advice}")));
         };
         match self.products.get(code).map(Vec::as_slice) {
             Some([product]) => Ok(product),
-            None | Some([]) => Err(rejected(format!("unknown SKU {code}: the ERP has no product of this code"))),
-            Some(several) => Err(rejected(format!("the ERP has {} products of the code {code}", several.len()))),
+            None | Some([]) => Err(rejected(format!("unknown SKU {code}: the ERP has no product with this code"))),
+            Some(several) => Err(rejected(format!("the ERP has {} products with the code {code}", several.len()))),
         }
     }
 
@@ -158,7 +158,7 @@ impl Mapping<'_> {
     /// leaves the price to Odoo.
     fn price(&self, line: &OrderLine, qty: Decimal, taxes: &[&Tax], priced: bool) -> Result<Option<String>, Failure> {
         let currency = Currency::from_code(&self.order.currency);
-        let currency = currency.ok_or_else(|| rejected("nobody knows the digits of its currency".to_owned()))?;
+        let currency = currency.ok_or_else(|| rejected("its currency's minor unit is unknown".to_owned()))?;
         let on_top = |tax: &&&Tax| !tax.included && !tax.rate.is_zero();
         let includes_tax = self.order.prices_include_tax;
         let takes_tax_out = includes_tax && taxes.iter().any(|tax| on_top(&tax));
@@ -184,14 +184,14 @@ fn taxes<'a>(line: &OrderLine, resolver: &tax::TaxResolver<'a>) -> Result<Vec<&'
         match resolver.of_rate(rate)? {
             Some(tax) => taxes.push(tax),
             None if rate.is_zero() => {}
-            None => return Err(rejected(format!("the ERP has no tax of {rate} % on sales that fits"))),
+            None => return Err(rejected(format!("the ERP has no tax of {rate} % on sales that matches"))),
         }
     }
     Ok(taxes)
 }
 
 fn rejected(text: String) -> Failure {
-    Failure::Refused(text)
+    Failure::Rejected(text)
 }
 
 /// Odoo's name of a sales order, such as S00028.

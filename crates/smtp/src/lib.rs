@@ -9,11 +9,11 @@ use connector::outcome::{Failure, Receipt};
 use connector::{Secrets, Settings};
 
 mod bounded;
-mod letter;
+mod email;
 mod redact;
 mod session;
 
-pub use letter::Letter;
+pub use email::Email;
 pub use session::Sender;
 
 use session::Smtp;
@@ -51,7 +51,7 @@ impl Mailers {
             SANDBOX => Ok(Mailer::Sandbox),
             SMTP => Ok(Mailer::Smtp(Box::new(Smtp::open(settings, &self.secrets, self.allow_private)?))),
             other => Err(Failure::Misconfigured(format!(
-                "there is no way '{other}' to send mails; known are {}",
+                "unknown mail connection kind '{other}'; expected one of: {}",
                 KINDS.join(", ")
             ))),
         }
@@ -72,23 +72,18 @@ impl Mailer {
     ///
     /// # Errors
     /// [`Failure::Unknown`] if the mail may have been accepted. With any other failure it was not.
-    pub async fn send(
-        &self,
-        letter: &Letter,
-        until: Instant,
-        before_content: impl FnOnce(),
-    ) -> Result<Receipt, Failure> {
+    pub async fn send(&self, email: &Email, until: Instant, before_content: impl FnOnce()) -> Result<Receipt, Failure> {
         match self {
             Mailer::Sandbox => {}
-            Mailer::Smtp(smtp) => smtp.send(letter, until, before_content).await?,
+            Mailer::Smtp(smtp) => smtp.send(email, until, before_content).await?,
         }
-        Ok(Receipt { erp_reference: None, before: false, detail: "the mail server has taken it" })
+        Ok(Receipt { erp_reference: None, before: false, detail: "accepted by the mail server" })
     }
 
     /// Connects and logs in without sending anything, and describes the result.
     pub async fn ping(&self, timeout: Duration) -> Result<String, Failure> {
         match self {
-            Mailer::Sandbox => Ok("the sandbox is part of this program; it takes every mail and sends none".to_owned()),
+            Mailer::Sandbox => Ok("the sandbox is built in; it accepts every mail and sends none".to_owned()),
             Mailer::Smtp(smtp) => smtp.ping(timeout).await,
         }
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use connector::address;
-use connector::deadline::answer_by;
+use connector::deadline::await_response;
 use connector::outcome::{Failure, shortened};
 use connector::socket::{self, Socket};
 use connector::{Secrets, Settings};
@@ -27,7 +27,7 @@ use tokio_rustls::TlsConnector;
 use url::Url;
 
 use super::bounded::Bounded;
-use super::{Letter, redact};
+use super::{Email, redact};
 
 /// Covers DNS and TCP. A resolver falls back to its second server only after five seconds.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -98,15 +98,15 @@ impl Smtp {
         let misconfigured = |text: &str| Failure::Misconfigured(text.to_owned());
         let url = settings.url.and_then(|url| Url::parse(url).ok());
         let url =
-            url.ok_or_else(|| misconfigured("the mail server's URL has to be like smtp://mail.shop.example:587"))?;
+            url.ok_or_else(|| misconfigured("the mail server's URL must look like smtp://mail.shop.example:587"))?;
         let (encryption, port) = match url.scheme() {
             "smtps" => (Encryption::Implicit, 465),
             "smtp" => (Encryption::StartTls, 587),
-            _ => return Err(misconfigured("the mail server's URL has to begin with smtps:// or smtp://")),
+            _ => return Err(misconfigured("the mail server's URL must start with smtps:// or smtp://")),
         };
         let host = address::host(&url, allow_private)?;
         if url.query().is_some() || !matches!(url.path(), "" | "/") {
-            return Err(misconfigured("the mail server's URL holds a host and a port only"));
+            return Err(misconfigured("the mail server's URL may contain only a host and a port"));
         }
         let options = json::parse(settings.options.as_bytes()).ok();
         let option = |name: &str| options.as_ref().and_then(|options| options.text(name));
@@ -119,26 +119,27 @@ impl Smtp {
             encryption,
             allow_private,
             login: login(option("user"), settings.secret_name, secrets)?,
-            from: from
-                .ok_or_else(|| misconfigured("--from has to be an address, such as 'Shop <orders@shop.example>'"))?,
+            from: from.ok_or_else(|| {
+                misconfigured("--from must be an email address, such as 'Shop <orders@shop.example>'")
+            })?,
         })
     }
 
     pub(super) async fn send(
         &self,
-        letter: &Letter,
+        email: &Email,
         until: Instant,
         before_content: impl FnOnce(),
     ) -> Result<(), Failure> {
-        let mail = letter.compose(&self.from)?;
-        let mut connection = before_deadline(until, self.begin_mail(letter, &mail, until)).await?;
+        let mail = email.compose(&self.from)?;
+        let mut connection = before_deadline(until, self.begin_mail(email, &mail, until)).await?;
         before_content();
-        let accepted = answer_by(until, connection.message(&mail.formatted())).await;
+        let accepted = await_response(until, connection.message(&mail.formatted())).await;
         let accepted = match accepted {
             Ok(Ok(_)) => Ok(()),
-            Ok(Err(error)) => Err(self.failure(&error, Stage::Content, Some(letter.recipient()))),
+            Ok(Err(error)) => Err(self.failure(&error, Stage::Content, Some(email.recipient()))),
             Err(_) => {
-                Err(Failure::Unknown("the mail server did not answer in time after it was sent the mail".to_owned()))
+                Err(Failure::Unknown("the mail server did not respond in time after the mail was sent".to_owned()))
             }
         };
         quit(connection).await;
@@ -148,22 +149,17 @@ impl Smtp {
     pub(super) async fn ping(&self, timeout: Duration) -> Result<String, Failure> {
         let opened = tokio::time::timeout(timeout, self.open_session(Instant::now() + timeout)).await;
         let connection =
-            opened.map_err(|_| Failure::NotDelivered("the mail server did not answer in time".to_owned()))??;
+            opened.map_err(|_| Failure::NotDelivered("the mail server did not respond in time".to_owned()))??;
         let is_encrypted = self.encryption == Encryption::Implicit || connection.is_encrypted();
         let encrypted = if is_encrypted { "encrypted" } else { "not encrypted" };
         quit(connection).await;
-        Ok(format!("the mail server lets us in; the connection is {encrypted}"))
+        Ok(format!("the mail server is reachable; the connection is {encrypted}"))
     }
 
     /// Everything before the content. On failure the mail was not sent.
-    async fn begin_mail(
-        &self,
-        letter: &Letter,
-        mail: &Message,
-        until: Instant,
-    ) -> Result<AsyncSmtpConnection, Failure> {
+    async fn begin_mail(&self, email: &Email, mail: &Message, until: Instant) -> Result<AsyncSmtpConnection, Failure> {
         let mut connection = self.open_session(until).await?;
-        let begun = self.send_envelope(&mut connection, letter, mail).await;
+        let begun = self.send_envelope(&mut connection, email, mail).await;
         match begun {
             Ok(()) => Ok(connection),
             Err(failure) => {
@@ -176,17 +172,17 @@ impl Smtp {
     async fn send_envelope(
         &self,
         server: &mut AsyncSmtpConnection,
-        letter: &Letter,
+        email: &Email,
         mail: &Message,
     ) -> Result<(), Failure> {
-        let recipient = letter.recipient();
+        let recipient = email.recipient();
         let envelope = mail.envelope();
         let ascii = envelope.from().into_iter().chain(envelope.to()).all(|address| address.to_string().is_ascii());
         let mut parameters = Vec::new();
         if !ascii {
             if !server.server_info().supports_feature(Extension::SmtpUtfEight) {
-                let detail = "the mail server takes no address with other letters than ASCII (SMTPUTF8)";
-                return Err(Failure::Refused(detail.to_owned()));
+                let detail = "the mail server does not support non-ASCII addresses (SMTPUTF8)";
+                return Err(Failure::Rejected(detail.to_owned()));
             }
             parameters.push(MailParameter::SmtpUtfEight);
         }
@@ -204,7 +200,7 @@ impl Smtp {
         if let Ok(reply) = &reply
             && !reply.has_code(354)
         {
-            let detail = format!("the mail server answered {} to DATA, where 354 asks for the mail", reply.code());
+            let detail = format!("the mail server replied {} to DATA instead of 354", reply.code());
             return Err(Failure::NotDelivered(detail));
         }
         check(Stage::Data, reply)
@@ -236,7 +232,9 @@ impl Smtp {
                 // A client error means that the server offers none of these mechanisms.
                 let none_fits = error.is_client();
                 if none_fits {
-                    return Failure::Misconfigured("the mail server takes no login by name and password".to_owned());
+                    return Failure::Misconfigured(
+                        "the mail server supports neither PLAIN nor LOGIN authentication".to_owned(),
+                    );
                 }
                 fail(error)
             })?;
@@ -273,7 +271,7 @@ impl Smtp {
         };
         let text = error.source().map(ToString::to_string).unwrap_or_default();
         let text = recipient.map_or_else(|| text.clone(), |recipient| redact::without(&text, recipient));
-        let detail = format!("the mail server answered {code}: {}", shortened(&text));
+        let detail = format!("the mail server replied {code}: {}", shortened(&text));
         // Authentication required, or failed (RFC 4954, section 6).
         let wants_login = ["530", "535"].contains(&code.to_string().as_str());
         match stage {
@@ -285,11 +283,11 @@ impl Smtp {
             Stage::Setup => Failure::Unauthorized(detail),
             _ if wants_login => Failure::Unauthorized(detail),
             Stage::Recipient if mentions(&text, &MAILBOX_CODES, &[]) || !is_about_sender(&text) => {
-                Failure::Refused(detail)
+                Failure::Rejected(detail)
             }
             // All mails use the same templates, so blame this mail only if the server does.
             Stage::Data | Stage::Content if is_about_the_mail(&text) && !is_about_sender(&text) => {
-                Failure::Refused(detail)
+                Failure::Rejected(detail)
             }
             Stage::Recipient | Stage::Data | Stage::Content => Failure::Unavailable { detail, retry_after: None },
         }
@@ -298,7 +296,9 @@ impl Smtp {
     /// Classifies an error that has no reply code.
     fn transport_failure(&self, error: &Error, stage: Stage) -> Failure {
         if stage == Stage::Content {
-            return Failure::Unknown("the connection ended before the mail server's answer to the mail".to_owned());
+            return Failure::Unknown(
+                "the connection closed after the mail was sent and before the mail server replied".to_owned(),
+            );
         }
         let mut causes = successors(error.source(), |cause: &&(dyn std::error::Error + 'static)| (*cause).source());
         if error.is_tls() || causes.any(|cause| cause.downcast_ref().is_some_and(is_invalid)) {
@@ -353,7 +353,7 @@ fn is_invalid(error: &io::Error) -> bool {
 }
 
 fn tls_rejected() -> Failure {
-    Failure::Unreachable("the certificate or the TLS of the mail server is not accepted".to_owned())
+    Failure::Unreachable("the TLS handshake with the mail server failed, or its certificate is invalid".to_owned())
 }
 
 fn login(user: Option<&str>, secret_name: Option<&str>, secrets: &Secrets) -> Result<Option<Credentials>, Failure> {
@@ -361,7 +361,7 @@ fn login(user: Option<&str>, secret_name: Option<&str>, secrets: &Secrets) -> Re
     match (user, secret_name) {
         (None, None) => Ok(None),
         (Some(user), Some(_)) if user.is_empty() || user.contains(char::is_control) => {
-            Err(misconfigured("--user is the name to log in with: one line, and not empty".to_owned()))
+            Err(misconfigured("--user must be a non-empty login name without control characters".to_owned()))
         }
         (Some(user), Some(name)) => match secrets.get(name) {
             None => Err(misconfigured(format!("the variable {name} is not set"))),
@@ -377,7 +377,7 @@ async fn before_deadline<T>(until: Instant, work: impl Future<Output = Result<T,
     match tokio::time::timeout_at(until.into(), work).await {
         // After a freeze, ready work wins against an expired timer, so check the clock too.
         Ok(result) if until.elapsed().is_zero() => result,
-        _ => Err(Failure::NotDelivered("the mail server did not answer in time, before the mail was sent".to_owned())),
+        _ => Err(Failure::NotDelivered("the mail server did not respond in time, before the mail was sent".to_owned())),
     }
 }
 

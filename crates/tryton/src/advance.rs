@@ -27,9 +27,9 @@ impl Session<'_> {
             Reply::Done(sale) => Ok(sale),
             Reply::Rejected(text) => {
                 let name = sale::name(sale).unwrap_or_default();
-                Err(Failure::Conflict(format!("the ERP's sale ({name}) takes no line for the rounding: {text}")))
+                Err(Failure::Conflict(format!("the ERP's sale ({name}) rejected the rounding line: {text}")))
             }
-            Reply::Missing => Err(super::not_shown()),
+            Reply::Missing => Err(super::not_visible()),
         }
     }
 
@@ -43,7 +43,7 @@ impl Session<'_> {
         let mut sale = self
             .find(reference)
             .await?
-            .ok_or_else(|| Failure::Unknown("the ERP does not show the sale that it has taken".to_owned()))?;
+            .ok_or_else(|| Failure::Unknown("the ERP accepted the sale, but it is not visible yet".to_owned()))?;
         if let Some(remainder) = sale::rounding(&sale, order)? {
             sale = self.add_rounding(&sale, &comparison::rounding_line(order, remainder)).await?;
             if let Some(remainder) = sale::rounding(&sale, order)? {
@@ -63,7 +63,7 @@ impl Session<'_> {
                 let text = match reply {
                     Reply::Rejected(text) => text,
                     Reply::Done(_) => "it gave no reason".to_owned(),
-                    Reply::Missing => return Err(super::not_shown()),
+                    Reply::Missing => return Err(super::not_visible()),
                 };
                 let detail = format!("the ERP has the sale ({name}, {before}) and does not {button} it: {text}");
                 return Err(match button {

@@ -57,7 +57,7 @@ impl Cache {
         let (since, response) = responses.get(&(model, key.to_owned()))?;
         // If the clock was set back, treat the entry as expired.
         let age = (now? - *since).to_std().ok()?;
-        (age < CACHE_TTL).then(|| json::parse_answer(response).ok())?
+        (age < CACHE_TTL).then(|| json::parse_response(response).ok())?
     }
 
     pub(super) fn clear(&self) {
@@ -273,17 +273,17 @@ impl Fetcher<'_> {
 
 /// Splits codes into batches that fit in a URL.
 fn batches(texts: Vec<String>) -> Vec<Vec<String>> {
-    let (mut batches, mut room) = (Vec::<Vec<String>>::new(), 0);
+    let (mut batches, mut remaining) = (Vec::<Vec<String>>::new(), 0);
     for text in texts {
         // Two quotes and a comma.
         let size = text.len() + 3;
         match batches.last_mut() {
-            Some(batch) if size <= room => {
-                room -= size;
+            Some(batch) if size <= remaining => {
+                remaining -= size;
                 batch.push(text);
             }
             _ => {
-                room = BATCH_BYTES.saturating_sub(size);
+                remaining = BATCH_BYTES.saturating_sub(size);
                 batches.push(vec![text]);
             }
         }
@@ -303,9 +303,9 @@ mod tests {
     #[test]
     fn batches_fit_in_a_url_and_lose_no_code() {
         let codes: Vec<String> = (0..1_000).map(|number| format!("SKU-{number:04}")).collect();
-        let asked = batches(codes.clone());
-        assert!(asked.iter().all(|batch| batch.iter().map(|code| code.len() + 3).sum::<usize>() <= 1_500));
-        assert_eq!(asked.concat(), codes);
+        let batched = batches(codes.clone());
+        assert!(batched.iter().all(|batch| batch.iter().map(|code| code.len() + 3).sum::<usize>() <= 1_500));
+        assert_eq!(batched.concat(), codes);
         let longest = vec!["Ж".repeat(255), "😀".repeat(255), "A".to_owned()];
         assert_eq!(batches(longest.clone()), [vec![longest[0].clone()], longest[1..].to_vec()]);
     }

@@ -6,7 +6,7 @@ use connector::erp::{ChangedSale, Changes};
 use model::json::Json;
 use model::time::Timestamp;
 
-use super::cancel::is_given_up;
+use super::cancel::is_abandoned;
 use super::value::{self, condition, id, list, quantity, records, text};
 use super::{SALE, Session, state};
 
@@ -65,7 +65,7 @@ fn changed_sale(sale: &Json) -> Option<ChangedSale> {
     let lines = records(sale, "lines");
     Some(ChangedSale {
         reference: sale.text("web_id")?.to_owned(),
-        cancelled: state(sale) == "cancelled" || is_given_up(sale),
+        cancelled: state(sale) == "cancelled" || is_abandoned(sale),
         is_shipped: sale.text("shipment_state") == Some("sent"),
         lines: lines.iter().filter_map(sold_line).collect(),
         parcels: records(sale, "shipments")

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use clap::{ArgMatches, Args, Command};
 use connector::erp::options::GatewayOptions;
 use connector::erp::payment::{Entry, entry};
-use connector::erp::{Changes, Driver, Gateway, Listing, Notice, Outgoing, Pending, Verification, tax};
+use connector::erp::{Changes, Driver, Gateway, Listing, MessageType, Outgoing, Pending, Verification, tax};
 use connector::{Access, Failure, Receipt, Settings};
 use futures_util::{FutureExt, TryFutureExt};
 use model::json::Json;
@@ -118,12 +118,11 @@ impl Tryton {
         let row = if let Some(row) = known { row } else { self.fetch_shop(rest, now).await? };
         let text = |path: &[&str]| value::at(&row, path).and_then(Json::as_text).unwrap_or_default().to_owned();
         let company = value::id(&row, &["company", "id"]);
-        let company = company.ok_or_else(|| {
-            Failure::Misconfigured(format!("the user of the key does not see the company of web shop {id}"))
-        })?;
+        let company = company
+            .ok_or_else(|| Failure::Misconfigured(format!("the API user does not see the company of web shop {id}")))?;
         if let Some(other) = self.options.company.filter(|other| i64::from(*other) != company) {
             return Err(Failure::Misconfigured(format!(
-                "web shop {id} is of company {company}, not of company {other}"
+                "web shop {id} belongs to company {company}, not to company {other}"
             )));
         }
         let company_name = text(&["company", "party", "name"]);
@@ -140,7 +139,7 @@ impl Tryton {
             let shops = shops.collect::<Vec<_>>().join(", ");
             let shops =
                 if shops.is_empty() { "none; check the name of the database in the URL".to_owned() } else { shops };
-            return Err(Failure::Unreachable(format!("there is no web shop {id}; the user of the key sees {shops}")));
+            return Err(Failure::Unreachable(format!("there is no web shop {id}; the API user sees {shops}")));
         };
         // Every company has a currency. Do not cache a row that lacks it for want of a permission.
         if value::at(&row, &["company", "currency", "code"]).is_some() {
@@ -153,7 +152,7 @@ impl Tryton {
     /// a company that the user lacks. Also clears the cache, since the fix is often a new tax or
     /// price.
     async fn verify_rejection(&self, failure: Failure) -> Failure {
-        if !matches!(failure, Failure::Refused(_) | Failure::Conflict(_)) {
+        if !matches!(failure, Failure::Rejected(_) | Failure::Conflict(_)) {
             return failure;
         }
         self.cache.clear();
@@ -164,14 +163,14 @@ impl Tryton {
     async fn check_connection(&self) -> Result<String, Failure> {
         // Tryton reports a missing model like any other internal error.
         let session = self.session(None).await.map_err(|failure| match failure {
-            Failure::NotDelivered(detail) if detail.contains("answered") => Failure::NotDelivered(format!(
+            Failure::NotDelivered(detail) => Failure::NotDelivered(format!(
                 "{detail}; is the database up, and are its modules sale and web_shop activated?"
             )),
             other => other,
         })?;
         session.check_rights().await?;
         let Shop { name, company_name, .. } = &session.shop;
-        Ok(format!("Tryton answers: web shop '{name}' of {company_name}, and the key may write sales"))
+        Ok(format!("Tryton is reachable: web shop '{name}' of {company_name}, and the key may write sales"))
     }
 }
 
@@ -186,7 +185,7 @@ impl Session<'_> {
     async fn require(&self, models: &[&str], rights: &[&str], group: &str) -> Result<(), Failure> {
         let query = Json::object([("models", value::list(models.iter().copied().map(Json::from)))]);
         let Reply::Done(access) = self.rest.call("ir.model.access", "get_access", &query).await? else {
-            return Err(Failure::Misconfigured("the ERP does not tell the rights of the user of the key".to_owned()));
+            return Err(Failure::Misconfigured("could not read the permissions of the API user".to_owned()));
         };
         // On a database without booleans, Tryton returns 1.
         let allowed = |response: &Json| {
@@ -225,7 +224,7 @@ impl Session<'_> {
 
     async fn create(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let created = self.create_once(delivery).await;
-        if let Err(Failure::Refused(text)) = &created {
+        if let Err(Failure::Rejected(text)) = &created {
             self.check_rights().await?;
             // Some orders need further permissions, such as creating a phone number.
             if text.contains("You are not allowed to access") {
@@ -255,9 +254,9 @@ impl Session<'_> {
             // It may be rejected as a duplicate of an earlier or concurrent request.
             Reply::Rejected(text) => match self.find_order(&delivery.reference, &order).await? {
                 Some(receipt) => Ok(receipt),
-                None => Err(Failure::Refused(text)),
+                None => Err(Failure::Rejected(text)),
             },
-            Reply::Missing => Err(Failure::Unreachable("the ERP has no sales at this address".to_owned())),
+            Reply::Missing => Err(Failure::Unreachable("the ERP has no sales endpoint at this URL".to_owned())),
         }
     }
 
@@ -285,15 +284,15 @@ fn state(sale: &Json) -> &str {
 }
 
 fn no_id() -> Failure {
-    Failure::NotDelivered("the ERP's answer has no id".to_owned())
+    Failure::NotDelivered("the ERP's response has no id".to_owned())
 }
 
 /// The prefix of the message about a missing permission.
-const NO_RIGHT: &str = "the user of the key may not";
+const NO_RIGHT: &str = "the API user may not";
 
 /// A 404 for a sale that a search has just returned, as from a proxy during a deploy.
-fn not_shown() -> Failure {
-    Failure::NotDelivered("the ERP answered 404 for a sale that it has just shown".to_owned())
+fn not_visible() -> Failure {
+    Failure::NotDelivered("the ERP returned 404 for a sale that it has just listed".to_owned())
 }
 
 fn gone() -> Failure {
@@ -305,13 +304,14 @@ fn cancelled(sale: &Json) -> Failure {
 }
 
 impl Gateway for Tryton {
-    fn verification(&self, notice: Notice) -> Verification {
-        match notice {
+    fn verification(&self, message_type: MessageType) -> Verification {
+        match message_type {
             // References are unique, and cancelling is idempotent.
-            Notice::OrderCreated | Notice::OrderReplaced | Notice::OrderCancelled | Notice::RefundCreated => {
-                Verification::LookThenSend
-            }
-            Notice::PaymentReceived => self.options.sales.payment_verification(),
+            MessageType::OrderCreated
+            | MessageType::OrderReplaced
+            | MessageType::OrderCancelled
+            | MessageType::RefundCreated => Verification::LookupThenSend,
+            MessageType::PaymentReceived => self.options.sales.payment_verification(),
         }
     }
 
@@ -330,13 +330,13 @@ impl Gateway for Tryton {
     fn find<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<Receipt>> {
         Box::pin(async {
             let session = self.session(Some(delivery.now)).await?;
-            match delivery.notice {
-                Notice::OrderCreated | Notice::OrderReplaced => {
+            match delivery.message_type {
+                MessageType::OrderCreated | MessageType::OrderReplaced => {
                     session.find_order(&delivery.reference, &delivery.order()?).await
                 }
-                Notice::PaymentReceived => session.find_payment(delivery).await,
-                Notice::RefundCreated => session.find_refund(delivery).await,
-                Notice::OrderCancelled => {
+                MessageType::PaymentReceived => session.find_payment(delivery).await,
+                MessageType::RefundCreated => session.find_refund(delivery).await,
+                MessageType::OrderCancelled => {
                     let sale = session.find(&delivery.reference).await?.filter(|sale| state(sale) == "cancelled");
                     Ok(sale.map(|_| Receipt::CANCELLED_BEFORE))
                 }
@@ -344,19 +344,19 @@ impl Gateway for Tryton {
         })
     }
 
-    fn tell<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Receipt> {
+    fn send<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Receipt> {
         Box::pin(async {
-            if delivery.notice == Notice::PaymentReceived
+            if delivery.message_type == MessageType::PaymentReceived
                 && matches!(entry(delivery, &self.options.sales)?, Entry::Nothing)
             {
                 return Ok(Receipt::created(None));
             }
             let session = self.session(Some(delivery.now)).await?;
-            let result = match delivery.notice {
-                Notice::OrderCreated | Notice::OrderReplaced => session.create(delivery).await,
-                Notice::OrderCancelled => session.cancel(&delivery.reference).await,
-                Notice::PaymentReceived => session.pay(delivery).await,
-                Notice::RefundCreated => session.refund(delivery).await,
+            let result = match delivery.message_type {
+                MessageType::OrderCreated | MessageType::OrderReplaced => session.create(delivery).await,
+                MessageType::OrderCancelled => session.cancel(&delivery.reference).await,
+                MessageType::PaymentReceived => session.pay(delivery).await,
+                MessageType::RefundCreated => session.refund(delivery).await,
             };
             match result {
                 Ok(receipt) if receipt == Receipt::NOTHING_TO_CANCEL => self.session(None).await.and(Ok(receipt)),

@@ -15,7 +15,8 @@ impl Session<'_> {
     /// of the previous page.
     pub(super) async fn list(&self, since: Timestamp, after: Option<&str>) -> Result<Listing, Failure> {
         let after = after.map_or(Ok(0), str::parse::<i64>);
-        let after = after.map_err(|_| Failure::Misconfigured("this is no place in a list of the ERP's".to_owned()))?;
+        let after =
+            after.map_err(|_| Failure::Misconfigured("invalid cursor for the ERP's list of sales".to_owned()))?;
         let domain = value::list([
             value::condition("web_shop", "=", value::integer(i64::from(self.options.web_shop))),
             value::condition("create_date", ">=", value::instant(since)),

@@ -27,11 +27,11 @@ impl GatewayOptions for Options {
     fn check(&self) -> Result<(), String> {
         let ids = [("webShop", self.web_shop)].into_iter().chain(self.company.map(|id| ("company", id)));
         if let Some((name, _)) = ids.into_iter().find(|(_, id)| *id == 0) {
-            return Err(format!("'{name}' is an id in the ERP, 1 or more, and not 0"));
+            return Err(format!("'{name}' must be an ERP id of at least 1"));
         }
         if !self.sales.journals.is_empty() && self.sales.target != Target::Confirmed {
             return Err(
-                "--journal needs --target confirmed: Tryton takes no payment of a draft, and confirms a paid quotation"
+                "--journal needs --target confirmed: Tryton rejects payments for a draft, and confirms a paid quotation"
                     .to_owned(),
             );
         }

@@ -55,7 +55,7 @@ pub(super) async fn buyer(
         // An order without an address uses the party's first.
         None => all(&party).first().and_then(|address| value::id(address, &["id"])),
     };
-    let no_address = || Failure::Misconfigured("the user of the key may not read addresses of parties".to_owned());
+    let no_address = || Failure::Misconfigured("the API user may not read addresses of parties".to_owned());
     Ok(Buyer {
         party: value::id(&party, &["id"]).ok_or_else(no_address)?,
         invoice_address: place(&invoice).ok_or_else(no_address)?,
@@ -100,9 +100,9 @@ async fn create(rest: &Rest, order: &Order, code: &str, addresses: &[Json]) -> R
         // A concurrent order of this customer may have created the party.
         Reply::Rejected(text) => match find(rest, code).await? {
             Some(party) => with_addresses(rest, party, addresses).await,
-            None => Err(Failure::Refused(format!("the ERP does not take the customer: {text}"))),
+            None => Err(Failure::Rejected(format!("the ERP rejected the customer: {text}"))),
         },
-        Reply::Missing => Err(Failure::Unreachable("the ERP has no parties at this address".to_owned())),
+        Reply::Missing => Err(Failure::Unreachable("the ERP has no parties endpoint at this URL".to_owned())),
     }
 }
 
@@ -115,7 +115,7 @@ async fn with_addresses(rest: &Rest, party: Json, addresses: &[Json]) -> Result<
     let change = Json::object([("addresses", value::create(lacking))]);
     match rest.update((MODEL, id), &change, FIELDS).await.map_err(nothing_changed)? {
         Reply::Done(party) => Ok(party),
-        Reply::Rejected(text) => Err(Failure::Refused(format!("the ERP does not take the address: {text}"))),
+        Reply::Rejected(text) => Err(Failure::Rejected(format!("the ERP rejected the address: {text}"))),
         Reply::Missing => Err(Failure::NotDelivered("the ERP's party has just been deleted".to_owned())),
     }
 }
@@ -204,7 +204,7 @@ fn wanted(address: &Address, countries: &HashMap<String, i64>) -> Result<Json, F
     let country = match country.as_deref() {
         None => Json::Null,
         Some(code) => value::integer(*countries.get(code).ok_or_else(|| {
-            Failure::Refused(format!("the ERP does not know the country {code}; import its countries"))
+            Failure::Rejected(format!("the ERP does not know the country {code}; import its countries"))
         })?),
     };
     Ok(Json::object([

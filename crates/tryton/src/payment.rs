@@ -30,7 +30,7 @@ impl Session<'_> {
 
     pub(super) async fn pay(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let sale = self.sale_id(delivery).await?;
-        let sale = sale.ok_or_else(|| Failure::Refused("the ERP has no sale of this order any more".to_owned()))?;
+        let sale = sale.ok_or_else(|| Failure::Rejected("the order's sale no longer exists in the ERP".to_owned()))?;
         if delivery.number > 1 && delivery.settled_at.is_some() {
             self.await_earlier_commits(sale).await?;
         }
@@ -100,9 +100,7 @@ impl Session<'_> {
     /// message only, so orders continue.
     async fn payments(&self, sale: i64, booking: &Booking) -> Result<Vec<Json>, Failure> {
         if !self.rest.has_field(SALE, "payments").await? {
-            return Err(not_booked(
-                "activate its module sale_payment, and add the group Payment to the user of the key",
-            ));
+            return Err(not_booked("activate its module sale_payment, and add the group Payment to the API user"));
         }
         self.require(&[PAYMENT, GROUP], &["read", "create", "write"], "Payment").await.map_err(
             |failure| match failure {
@@ -133,7 +131,7 @@ impl Session<'_> {
     /// Creates a group with this payment, as the wizard "Process Payments" would. The REST API has
     /// no wizards.
     async fn create_payment(&self, sale: i64, booking: &Booking) -> Result<Json, Failure> {
-        let sold = self.rest.record(SALE, sale, &["party"]).await?.ok_or_else(super::not_shown)?;
+        let sold = self.rest.record(SALE, sale, &["party"]).await?.ok_or_else(super::not_visible)?;
         let (journal, kind) = (("journal", value::integer(booking.journal)), ("kind", Json::from("receivable")));
         let payment = Json::object([
             journal.clone(),
@@ -161,8 +159,8 @@ impl Session<'_> {
             Json::object([("resource", Json::from(resource(sale))), ("message", Json::from(text::payment(delivery)?))]);
         match self.rest.create(NOTE, &note, &[]).await? {
             Reply::Done(_) => Ok(Receipt::created(None)),
-            Reply::Rejected(text) => Err(Failure::Refused(text)),
-            Reply::Missing => Err(Failure::Unreachable("the ERP has no notes at this address".to_owned())),
+            Reply::Rejected(text) => Err(Failure::Rejected(text)),
+            Reply::Missing => Err(Failure::Unreachable("the ERP has no notes endpoint at this URL".to_owned())),
         }
     }
 
@@ -192,7 +190,7 @@ fn done(reply: Reply) -> Result<Json, Failure> {
         Reply::Done(record) => Ok(record),
         Reply::Rejected(text) => Err(not_booked(&text)),
         // A proxy also says this during a deploy. The next attempt looks the payment up.
-        Reply::Missing => Err(Failure::Unknown("the ERP answered 404 while the payment was booked".to_owned())),
+        Reply::Missing => Err(Failure::Unknown("the ERP returned 404 while the payment was booked".to_owned())),
     }
 }
 

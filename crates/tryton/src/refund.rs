@@ -36,11 +36,11 @@ impl Session<'_> {
     }
 
     async fn create_refund_sale(&self, delivery: &Outgoing, reference: &str, order: &Order) -> Result<(), Failure> {
-        let gone = || Failure::Refused("the ERP has no sale of this order any more".to_owned());
+        let gone = || Failure::Rejected("the order's sale no longer exists in the ERP".to_owned());
         let origin = self.find(&delivery.reference).await?.ok_or_else(gone)?;
         let origin = value::id(&origin, &["id"]).ok_or_else(no_id)?;
         let fields = ["party", "invoice_address", "shipment_address"];
-        let sold = self.rest.record(SALE, origin, &fields).await?.ok_or_else(super::not_shown)?;
+        let sold = self.rest.record(SALE, origin, &fields).await?.ok_or_else(super::not_visible)?;
         let linked = |field| value::id(&sold, &[field]).or_else(|| value::id(&sold, &[field, "id"]));
         let [party, invoice_address, shipment_address] = fields.map(linked);
         let buyer = Buyer {
@@ -51,17 +51,17 @@ impl Session<'_> {
         let catalogue = self.catalogue_for(order).await?;
         let mapping = Mapping { order, catalogue: &catalogue, options: self.options, shop: &self.shop };
         let mut sale = mapping.sale(reference, delivery.document.text("occurredAt"), &buyer)?;
-        if let Json::Object(members) = &mut sale {
-            members.push(("origin".into(), Json::from(format!("{SALE},{origin}"))));
+        if let Json::Object(fields) = &mut sale {
+            fields.push(("origin".into(), Json::from(format!("{SALE},{origin}"))));
         }
         match self.rest.create(SALE, &sale, &["web_id"]).await? {
             Reply::Done(_) => Ok(()),
             // It may be rejected as a duplicate of an earlier request.
             Reply::Rejected(text) => match self.find(reference).await? {
                 Some(_) => Ok(()),
-                None => Err(Failure::Refused(text)),
+                None => Err(Failure::Rejected(text)),
             },
-            Reply::Missing => Err(Failure::Unreachable("the ERP has no sales at this address".to_owned())),
+            Reply::Missing => Err(Failure::Unreachable("the ERP has no sales endpoint at this URL".to_owned())),
         }
     }
 }

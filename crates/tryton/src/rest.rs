@@ -50,7 +50,7 @@ impl Rest {
         let database = url.path_segments().map_or(0, |segments| segments.filter(|segment| !segment.is_empty()).count());
         if database == 0 {
             return Err(Failure::Misconfigured(
-                "the URL has to end with the name of Tryton's database: https://HOST/DATABASE".to_owned(),
+                "the URL must end with the name of Tryton's database: https://HOST/DATABASE".to_owned(),
             ));
         }
         let (key, key_name) = (bearer_key((key_name, key), "Tryton")?, key_name.to_owned());
@@ -93,10 +93,12 @@ impl Rest {
             Reply::Done(Json::Array(records)) if limit.is_none_or(|limit| records.len() <= limit) => {
                 Ok((records, date))
             }
-            Reply::Done(_) => Err(Failure::NotDelivered(format!("the ERP did not answer with a list of {model}"))),
-            Reply::Rejected(text) => Err(Failure::Misconfigured(format!("the ERP does not show its {model}: {text}"))),
+            Reply::Done(_) => Err(Failure::NotDelivered(format!("the ERP's response is not a list of {model}"))),
+            Reply::Rejected(text) => {
+                Err(Failure::Misconfigured(format!("could not read {model} from the ERP: {text}")))
+            }
             Reply::Missing => Err(Failure::Unreachable(
-                "the ERP does not know this address; check the name of the database in the URL".to_owned(),
+                "the ERP does not know this URL; check the name of the database in the URL".to_owned(),
             )),
         }
     }
@@ -106,7 +108,9 @@ impl Rest {
         let (reply, _) = self.get(Request::new("GET", self.url(&[model, &id.to_string()], fields)?)).await?;
         match as_record(reply).map_err(nothing_changed)? {
             Reply::Done(record) => Ok(Some(record)),
-            Reply::Rejected(text) => Err(Failure::Misconfigured(format!("the ERP does not show its {model}: {text}"))),
+            Reply::Rejected(text) => {
+                Err(Failure::Misconfigured(format!("could not read {model} from the ERP: {text}")))
+            }
             Reply::Missing => Ok(None),
         }
     }
@@ -148,7 +152,7 @@ impl Rest {
         let query = Json::object([("fields_names", value::list([Json::from(field)]))]);
         match self.call(model, "fields_get", &query).await? {
             Reply::Done(fields) => Ok(fields.get(field).is_some()),
-            _ => Err(Failure::Unreachable(format!("the ERP does not show the fields of {model}"))),
+            _ => Err(Failure::Unreachable(format!("could not read the fields of {model} from the ERP"))),
         }
     }
 
@@ -177,7 +181,7 @@ impl Rest {
 
     fn url(&self, path: &[&str], fields: Fields<'_>) -> Result<Url, Failure> {
         let mut url = self.base.clone();
-        let no_path = |()| Failure::Misconfigured("the URL of the connection has no path".to_owned());
+        let no_path = |()| Failure::Misconfigured("the connection's URL has no path".to_owned());
         url.path_segments_mut().map_err(no_path)?.pop_if_empty().extend(["rest", "model"]).extend(path);
         if !fields.is_empty() {
             url.query_pairs_mut().extend_pairs(fields.iter().map(|field| ("f", field)));
@@ -188,20 +192,20 @@ impl Rest {
     /// Classifies the response to a write. Tryton uses 400 both for a rejection (JSON) and for an
     /// internal or database error (HTML), whose outcome is unknown.
     fn classify(&self, response: &Response) -> Result<Reply, Failure> {
-        let reply = json::parse_answer(&response.body).ok();
+        let reply = json::parse_response(&response.body).ok();
         // A proxy's errors have a `message` too. Tryton's `JSONBadRequest` has two more fields.
         let is_trytons = |reply: &&Json| reply.get("status").is_some() && reply.get("description").is_some();
         let message = reply.as_ref().filter(is_trytons).and_then(|reply| reply.text("message"));
         match response.status {
-            200 => reply.map(Reply::Done).ok_or_else(|| Failure::Unknown("the ERP's answer is no JSON".to_owned())),
+            200 => reply.map(Reply::Done).ok_or_else(|| Failure::Unknown("the ERP's response is not JSON".to_owned())),
             204 => Ok(Reply::Done(Json::Null)),
             404 => Ok(Reply::Missing),
             401 => Err(Failure::Unauthorized(format!(
-                "the ERP does not accept the key in {}; make one in Tryton and allow it (application 'rest')",
+                "the ERP rejected the API key in {}; create and validate one in Tryton (application 'rest')",
                 self.key_name
             ))),
             403 => Err(Failure::Misconfigured(
-                "the ERP answered 403: the user of the key may not do this in the ERP".to_owned(),
+                "the ERP returned 403: the API user lacks a permission in the ERP".to_owned(),
             )),
             300..=399 | 405 => Err(Failure::Unreachable(status_of(response))),
             407 | 408 | 421 | 425 | 429 => {
@@ -209,7 +213,7 @@ impl Rest {
             }
             // This may come from a proxy whose limit can be raised.
             413 => Err(Failure::Unavailable {
-                detail: "the ERP, or a proxy before it, does not take a request of this size".to_owned(),
+                detail: "the request is too large for the ERP or for a proxy in front of it".to_owned(),
                 retry_after: None,
             }),
             400..=499 => match message {
@@ -229,14 +233,14 @@ impl Rest {
 fn as_record(reply: Reply) -> Result<Reply, Failure> {
     match &reply {
         Reply::Done(record) if value::id(record, &["id"]).is_none() => {
-            Err(Failure::Unknown("the ERP's answer is no record".to_owned()))
+            Err(Failure::Unknown("the ERP's response is not a record".to_owned()))
         }
         _ => Ok(reply),
     }
 }
 
 fn status_of(response: &Response) -> String {
-    format!("the ERP answered {}", response.status)
+    format!("the ERP returned {}", response.status)
 }
 
 /// Encodes JSON for a query parameter or header.

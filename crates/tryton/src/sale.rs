@@ -88,7 +88,7 @@ impl Mapping<'_> {
 
     /// The id of the sale's currency.
     pub(super) fn currency(&self) -> Result<i64, Failure> {
-        let unknown = || Failure::Refused(format!("the ERP does not know the currency {}", self.order.currency));
+        let unknown = || Failure::Rejected(format!("the ERP does not know the currency {}", self.order.currency));
         self.catalogue.currency.ok_or_else(unknown)
     }
 
@@ -133,7 +133,7 @@ impl LineMapping<'_, '_> {
         let product = self.product()?;
         let unit = self.unit(product)?;
         if let Some(unit) = unit.filter(|unit| qty.scale() > unit.digits) {
-            return Err(rejected(format!("{qty} has more decimals than the ERP's unit takes ({})", unit.digits)));
+            return Err(rejected(format!("{qty} has more decimals than the ERP's unit allows ({})", unit.digits)));
         }
         let price = self.price(product, unit)?;
         let named = name.as_deref().or(sku.as_deref()).unwrap_or(kind.as_str());
@@ -156,8 +156,8 @@ impl LineMapping<'_, '_> {
         let Some(code) = self.mapping.options.sales.skus.code_of(self.line) else { return Ok(None) };
         match self.mapping.catalogue.products.get(code).map(Vec::as_slice) {
             Some([product]) => Ok(Some(product)),
-            None | Some([]) => Err(rejected(format!("unknown SKU {code}: the ERP has no product of this code"))),
-            Some(several) => Err(rejected(format!("the ERP has {} products of the code {code}", several.len()))),
+            None | Some([]) => Err(rejected(format!("unknown SKU {code}: the ERP has no product with this code"))),
+            Some(several) => Err(rejected(format!("the ERP has {} products with the code {code}", several.len()))),
         }
     }
 
@@ -167,15 +167,15 @@ impl LineMapping<'_, '_> {
             Some([unit]) => Ok(Some(*unit)),
             None | Some([]) if counts_pieces(code) => Ok(product.map(|product| product.unit)),
             None | Some([]) => {
-                Err(rejected(format!("the unit {code} has no unit in the ERP; name one with --unit {code}=ID")))
+                Err(rejected(format!("the unit {code} has no unit in the ERP; choose one with --unit {code}=ID")))
             }
-            Some(_) => Err(rejected(format!("the ERP has several units for {code}; name one with --unit {code}=ID"))),
+            Some(_) => Err(rejected(format!("the ERP has several units for {code}; choose one with --unit {code}=ID"))),
         }
     }
 
     fn price(&self, product: Option<&Product>, unit: Option<Unit>) -> Result<Decimal, Failure> {
         let currency = Currency::from_code(&self.mapping.order.currency);
-        let currency = currency.ok_or_else(|| rejected("nobody knows the digits of its currency".to_owned()))?;
+        let currency = currency.ok_or_else(|| rejected("its currency's minor unit is unknown".to_owned()))?;
         let price = unit_price(self.line, self.line.qty, self.includes_tax, currency.minor_digits());
         match (price.map_err(|wrong| rejected(wrong.to_string()))?, product) {
             (Some(price), _) => Ok(price),
@@ -205,7 +205,7 @@ impl LineMapping<'_, '_> {
             if product.taxes.as_ref().is_some_and(|taxes| taxes.len() > 50) {
                 return Err(rejected("its product has more than 50 taxes in the ERP".to_owned()));
             }
-            let hidden = "the user of the key may not read the taxes of products; add the group Account to it";
+            let hidden = "the API user may not read the taxes of products; add the group Account to it";
             return product.taxes.clone().ok_or_else(|| Failure::Misconfigured(hidden.to_owned()));
         }
         let mut ids = Vec::new();
@@ -221,7 +221,7 @@ impl LineMapping<'_, '_> {
 }
 
 fn rejected(text: String) -> Failure {
-    Failure::Refused(text)
+    Failure::Rejected(text)
 }
 
 /// The sale's number, which it gets when quoted, or else its id.

@@ -20,7 +20,7 @@ use super::sale::{Buyer, Mapping};
 const PIECE: Unit = Unit { id: 1, digits: 0 };
 
 fn amount(text: &str) -> Decimal {
-    exact(text).expect("the test writes decimals")
+    exact(text).expect("a valid decimal")
 }
 
 fn catalogue() -> Catalogue {
@@ -71,7 +71,7 @@ const RICH: &str = r#"{"customerId":"c","currency":"EUR","externalOrderNumber":"
 /// Pins the whole request, so that it cannot change by accident.
 #[test]
 fn an_order_becomes_this_sale() {
-    let sale = mapped(&order(RICH)).expect("it can be said in Tryton").to_string();
+    let sale = mapped(&order(RICH)).expect("it can be mapped").to_string();
     let expected = [
         r#"{"company":4,"party":21,"invoice_address":22,"shipment_address":23,"currency":3,"#,
         r#""sale_date":{"__class__":"date","year":2026,"month":3,"day":1},"reference":"2026-1","web_shop":5,"web_id":"web/1","#,
@@ -92,27 +92,27 @@ fn an_order_becomes_this_sale() {
 }
 
 #[test]
-fn the_smallest_order_takes_the_price_and_the_taxes_of_the_product() {
+fn minimal_order_uses_the_product_price_and_taxes() {
     let sale = mapped(&order(r#"{"customerId":"c","currency":"EUR","items":[{"sku":"TEE","qty":2}]}"#));
-    let sale = sale.expect("it can be said in Tryton").to_string();
+    let sale = sale.expect("it can be mapped").to_string();
     assert!(sale.contains(r#""unit_price":{"__class__":"Decimal","decimal":"19.9"},"taxes":[["add",[7]]]"#), "{sale}");
     // The date falls back to when the order was stored, and the number to our reference.
     assert!(sale.contains(r#""year":2026,"month":3,"day":1},"reference":"web/1""#), "{sale}");
     // Totals without tax mean that the order is tax-free.
     let exempt =
         r#"{"customerId":"c","currency":"EUR","items":[{"sku":"TEE","qty":2,"total":"9"}],"totals":{"gross":"9"}}"#;
-    let sale = mapped(&order(exempt)).expect("it can be said in Tryton").to_string();
+    let sale = mapped(&order(exempt)).expect("it can be mapped").to_string();
     assert!(sale.contains(r#""decimal":"4.5"},"taxes":[["add",[]]]"#), "{sale}");
 }
 
 #[test]
-fn what_cannot_be_said_in_tryton_is_refused_by_the_number_of_its_line() {
+fn unmappable_line_is_rejected_with_its_number() {
     let first = r#"{"sku":"TEE","qty":1,"unitPrice":"1"}"#;
     for (line, reply) in [
-        (r#"{"sku":"NOPE","qty":1}"#, "unknown SKU NOPE: the ERP has no product of this code"),
-        (r#"{"sku":"TWICE","qty":1}"#, "the ERP has 2 products of the code TWICE"),
-        (r#"{"sku":"TEE","qty":"0.5"}"#, "0.5 has more decimals than the ERP's unit takes (0)"),
-        (r#"{"sku":"TEE","qty":1,"unit":"XBX"}"#, "the unit XBX has no unit in the ERP; name one with --unit XBX=ID"),
+        (r#"{"sku":"NOPE","qty":1}"#, "unknown SKU NOPE: the ERP has no product with this code"),
+        (r#"{"sku":"TWICE","qty":1}"#, "the ERP has 2 products with the code TWICE"),
+        (r#"{"sku":"TEE","qty":"0.5"}"#, "0.5 has more decimals than the ERP's unit allows (0)"),
+        (r#"{"sku":"TEE","qty":1,"unit":"XBX"}"#, "the unit XBX has no unit in the ERP; choose one with --unit XBX=ID"),
         (r#"{"sku":"COFFEE","qty":1}"#, "it has no price, and the product has none in the ERP"),
         (r#"{"sku":"TEE","qty":1,"unit":"KGM"}"#, "it has no price, and the ERP's price is for another unit"),
         (r#"{"name":"Something","qty":1}"#, "it has neither a price nor a product that has one"),
@@ -120,26 +120,29 @@ fn what_cannot_be_said_in_tryton_is_refused_by_the_number_of_its_line() {
         (r#"{"sku":"TEE","qty":1,"unitPrice":1,"taxes":[{"amount":1}]}"#, "it has a tax without a rate"),
     ] {
         let order = order(&format!(r#"{{"customerId":"c","currency":"EUR","items":[{first},{line}]}}"#));
-        assert_eq!(mapped(&order), Err(Failure::Refused(format!("item 2: {reply}"))), "{line}");
+        assert_eq!(mapped(&order), Err(Failure::Rejected(format!("item 2: {reply}"))), "{line}");
     }
     let several = order(
         r#"{"customerId":"c","currency":"EUR","items":[{"sku":"TEE","qty":1,"unitPrice":1,"taxes":[{"rate":"7.00"}]}]}"#,
     );
     let reply =
-        "item 1: the ERP has several taxes that fit; choose one: --tax 7=8 ('Tax 8'), --tax 7=9 ('Tax 9')".to_owned();
+        "item 1: the ERP has several matching taxes; choose one: --tax 7=8 ('Tax 8'), --tax 7=9 ('Tax 9')".to_owned();
     assert_eq!(mapped(&several), Err(Failure::Conflict(reply)));
     let foreign = order(r#"{"customerId":"c","currency":"CZK","items":[{"sku":"TEE","qty":1}]}"#);
     let reply = "item 1: it has no price, and the ERP's price is in EUR".to_owned();
-    assert_eq!(mapped(&foreign), Err(Failure::Refused(reply)));
+    assert_eq!(mapped(&foreign), Err(Failure::Rejected(reply)));
     let header = r#"{"customerId":"c","currency":"EUR","items":[{"sku":"TEE","qty":1,"unitPrice":"1"}],"totals":{"tax":"0.19"}}"#;
-    let reply = "the order has tax in its totals and none in its lines".to_owned();
-    assert_eq!(mapped(&order(header)), Err(Failure::Refused(reply)));
+    let reply = "the order's totals include tax, but its lines have none".to_owned();
+    assert_eq!(mapped(&order(header)), Err(Failure::Rejected(reply)));
     let hidden = order(r#"{"customerId":"c","currency":"EUR","items":[{"sku":"HIDDEN","qty":1}]}"#);
-    assert!(matches!(mapped(&hidden), Err(Failure::Misconfigured(_))), "a right that lacks is nobody's order's fault");
+    assert!(
+        matches!(mapped(&hidden), Err(Failure::Misconfigured(_))),
+        "a missing permission does not reject the order"
+    );
 }
 
 #[test]
-fn settings_are_read_strictly_and_written_as_they_are_read() {
+fn options_are_strict_and_round_trip() {
     for kept in [
         r#"{"webShop":5,"target":"confirmed","payments":"note"}"#,
         r#"{"webShop":5,"company":4,"target":"draft","payments":"ignore","units":{"KGM":2},"taxes":{"5.5":3},"skus":{"fee":"F"}}"#,

@@ -51,5 +51,5 @@ pub(super) fn ids(record: &Json, path: &[&str]) -> Option<Vec<i64>> {
 
 /// The decimal at a path.
 pub(super) fn decimal(record: &Json, path: &[&str]) -> Option<Decimal> {
-    money::told(at(record, path)?.text("decimal")?)
+    money::bounded(at(record, path)?.text("decimal")?)
 }

@@ -108,7 +108,7 @@ const MAX_ORDERS: usize = 200;
 /// Parses the JSON in a response. A byte order mark or PHP warnings may precede it.
 #[must_use]
 pub fn read(body: &str) -> Option<Json> {
-    candidates(body).find_map(|text| json::parse_answer(text).ok())
+    candidates(body).find_map(|text| json::parse_response(text).ok())
 }
 
 /// The suffixes of a response that may be its JSON.
@@ -173,9 +173,9 @@ pub fn first_note(notes: &[Json]) -> Option<Timestamp> {
 /// The `message` of an error, or the title of an error page.
 #[must_use]
 pub fn error_message(body: &str) -> String {
-    let said = read(body).and_then(|body| text(&body, "message").map(String::from));
+    let message = read(body).and_then(|body| text(&body, "message").map(String::from));
     let title = || Some(body.split_once("<title>")?.1.split_once("</title>")?.0.trim().to_owned());
-    said.or_else(title).unwrap_or_default()
+    message.or_else(title).unwrap_or_default()
 }
 
 /// The topic and status of each webhook whose URL ends with `path`. `None` if it is not a list.
@@ -214,7 +214,7 @@ mod tests {
 
     #[test]
     fn no_cursor_lies_in_a_clock_change() {
-        for (moment, asked) in [
+        for (moment, expected) in [
             ("2026-03-20T02:05:00", "2026-03-20T02:05:00"),
             // From Helsinki back to Nuuk, one zone after the other skips an hour.
             ("2026-03-29T03:05:00", "2026-03-28T22:59:59"),
@@ -222,11 +222,11 @@ mod tests {
             ("2026-10-25T01:15:00", "2026-10-24T19:59:59"),
             ("2026-10-25T03:00:00", "2026-10-25T03:00:00"),
         ] {
-            assert_eq!(Ok(safe_cursor(moment.parse().unwrap(), None)), asked.parse());
+            assert_eq!(Ok(safe_cursor(moment.parse().unwrap(), None)), expected.parse());
         }
-        for (name, asked) in [("Europe/Bratislava", "2026-10-24T23:59:59"), ("", "2026-10-25T01:15:00")] {
+        for (name, expected) in [("Europe/Bratislava", "2026-10-24T23:59:59"), ("", "2026-10-25T01:15:00")] {
             let zone = zone(&serde_json::json!({ "timezone_string": name }).to_string());
-            assert_eq!(Ok(safe_cursor("2026-10-25T01:15:00".parse().unwrap(), zone.as_ref())), asked.parse());
+            assert_eq!(Ok(safe_cursor("2026-10-25T01:15:00".parse().unwrap(), zone.as_ref())), expected.parse());
         }
     }
 

@@ -21,8 +21,8 @@ impl ApiKey {
 
     /// Sends a request, with an optional JSON body, and reads up to `max_response` bytes.
     ///
-    /// Some hosts strip the `Authorization` header. After a 401, which had no effect, the request is
-    /// therefore repeated with the key in the query string.
+    /// Some hosts strip the `Authorization` header. After a 401, which had no effect, the request
+    /// is therefore repeated with the key in the query string.
     pub(super) async fn send(
         &self,
         client: &Client,

@@ -47,7 +47,7 @@ pub(super) fn read(shop: &Json, unit: Decimal, settings: &Settings) -> Result<Ve
     for (field, kind, name) in others {
         for of in lines_in(shop, field)? {
             let line = common(of, name);
-            let total = number(of, "total").ok_or_else(|| unread("what the customer pays for", &line))?;
+            let total = number(of, "total").ok_or_else(|| missing_field("total", &line))?;
             lines.push(Line { kind: if total < Decimal::ZERO { LineKind::Discount } else { kind }, total, ..line });
         }
     }
@@ -67,15 +67,15 @@ fn lines_in<'a>(shop: &'a Json, field: &str) -> Result<Vec<&'a Json>, String> {
     let lines = list(shop, field);
     if lines.is_empty() && text(shop, field).is_some() {
         return Err(
-            "Nobody can read the lines of the order. Correct them in the shop, and save the order there.".to_owned()
+            "The lines of the order are unreadable. Correct them in the shop, and save the order there.".to_owned()
         );
     }
     Ok(lines)
 }
 
-fn unread(what: &str, line: &Line) -> String {
+fn missing_field(what: &str, line: &Line) -> String {
     let name = line.name.as_deref().unwrap_or("a line");
-    format!("The shop does not say {what} '{name}'. Correct the line in the shop, and save the order there.")
+    format!("The shop sent no valid {what} for '{name}'. Correct the line in the shop, and save the order there.")
 }
 
 /// The fields that lines of every kind have.
@@ -104,8 +104,8 @@ fn common(of: &Json, name: &str) -> Line {
 fn product(of: &Json, unit: Decimal, settings: &Settings) -> Result<Vec<Line>, String> {
     let line = common(of, "name");
     let quantity = number(of, "quantity").filter(|quantity| *quantity >= Decimal::ZERO);
-    let quantity = quantity.ok_or_else(|| unread("how many pieces were bought of", &line))?;
-    let total = number(of, "total").ok_or_else(|| unread("what the customer pays for", &line))?;
+    let quantity = quantity.ok_or_else(|| missing_field("quantity", &line))?;
+    let total = number(of, "total").ok_or_else(|| missing_field("total", &line))?;
     // The balance after a deposit is a second order with the same goods.
     let is_rest = list(of, "meta_data").iter().any(|entry| entry.text("key") == Some("_original_order_id"));
     // A line with no quantity matters only if it still costs something.
@@ -196,7 +196,7 @@ mod tests {
             ("0", "1", 1, None),
             ("1", "-1", 1, None),
         ] {
-            let amount = |text| exact(text).expect("the test writes decimals");
+            let amount = |text| exact(text).expect("a valid decimal");
             let found = rate_of(amount(total), amount(tax), amount("0.01") * Decimal::from(lines));
             assert_eq!(found, rate.map(amount), "{tax} of {total}");
         }

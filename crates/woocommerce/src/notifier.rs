@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use connector::erp::{Gateway, Notice, Outgoing, Pending, Verification};
+use connector::erp::{Gateway, MessageType, Outgoing, Pending, Verification};
 use connector::http::{Client, nothing_changed, retry_after};
 use connector::outcome::shortened;
 use connector::{Access, Failure, Receipt, Settings};
@@ -40,9 +40,9 @@ pub(super) struct Notifier {
 }
 
 impl Gateway for Notifier {
-    fn verification(&self, _: Notice) -> Verification {
+    fn verification(&self, _: MessageType) -> Verification {
         // PHP goes on with a request whose client has disconnected.
-        Verification::LookAndWait
+        Verification::LookupAndWait
     }
 
     fn ping(&self, now: Timestamp) -> Pending<'_, String> {
@@ -59,7 +59,7 @@ impl Gateway for Notifier {
         })
     }
 
-    fn tell<'a>(&'a self, message: &'a Outgoing) -> Pending<'a, Receipt> {
+    fn send<'a>(&'a self, message: &'a Outgoing) -> Pending<'a, Receipt> {
         Box::pin(self.write_missing(message))
     }
 
@@ -77,7 +77,7 @@ impl Notifier {
     pub(super) fn new(settings: Settings<'_>, access: &Access) -> Result<Notifier, Failure> {
         let options: Value = serde_json::from_str(settings.options).unwrap_or_default();
         let (url, (name, key)) = access.of(settings)?;
-        let no_key = || Failure::Misconfigured(format!("{name} holds no key of the shop's API: set it to ck_…:cs_…"));
+        let no_key = || Failure::Misconfigured(format!("{name} is not a WooCommerce API key: set it to ck_…:cs_…"));
         Ok(Notifier {
             client: access.client.clone(),
             home: url.as_str().trim_end_matches('/').to_owned(),
@@ -90,15 +90,15 @@ impl Notifier {
     /// Returns the base path, and the writes that the shop still needs for this message.
     async fn missing_writes(&self, message: &Outgoing) -> Result<(String, Vec<Write>), Failure> {
         let order_id = order_id(message)?;
-        if message.notice == Notice::OrderCancelled {
+        if message.message_type == MessageType::OrderCancelled {
             let path = api::one(order_id);
             return match self.get(&path, message.now).await?.text("status") {
                 Some("cancelled" | "refunded" | "trash") => Ok((path, Vec::new())),
                 Some("completed") => {
-                    Err(Failure::Refused("the shop has completed the order; cancel or refund it there".to_owned()))
+                    Err(Failure::Rejected("the shop has completed the order; cancel or refund it there".to_owned()))
                 }
-                _ if message.document.text("fulfilment") != Some("open") => Err(Failure::Refused(
-                    "goods of the order have left already; refund the rest in the shop".to_owned(),
+                _ if message.document.text("fulfilment") != Some("open") => Err(Failure::Rejected(
+                    "part of the order has already shipped; refund the rest in the shop".to_owned(),
                 )),
                 _ => Ok((path, vec![("PUT", String::new(), Some(json!({ "status": "cancelled" })))])),
             };
@@ -112,13 +112,13 @@ impl Notifier {
                 continue;
             };
             if !matches!(list, ShownIn::Notes) && listed.to_string().len() > MAX_PARCELS {
-                return Err(Failure::Refused(format!(
+                return Err(Failure::Rejected(format!(
                     "{path} of the shop is too long; enter the parcel there by hand"
                 )));
             }
             let listed = listed.get(WRAPPED_LIST).unwrap_or(&listed);
             let listed =
-                listed.as_array().ok_or_else(|| Failure::NotDelivered(format!("{path} of the shop is no list")))?;
+                listed.as_array().ok_or_else(|| Failure::NotDelivered(format!("{path} of the shop is not a list")))?;
             let writes = match list {
                 ShownIn::Fulfillments => Vec::from_iter(parcel::fulfillment(listed, &shipment)),
                 ShownIn::Trackings => parcel::trackings(listed, &shipment, replaced),
@@ -135,7 +135,7 @@ impl Notifier {
         for (method, rest, body) in writes {
             let written = self.request(method, &format!("{path}{rest}"), body, message.now).await?;
             let written = written.ok_or_else(not_woocommerce)?;
-            if message.notice == Notice::OrderCancelled && written.text("status") != Some("cancelled") {
+            if message.message_type == MessageType::OrderCancelled && written.text("status") != Some("cancelled") {
                 return Err(not_saved());
             }
             // Each plugin responds to a DELETE in its own way, and so does a firewall.
@@ -143,7 +143,7 @@ impl Notifier {
                 && self.missing_writes(message).await?.1.iter().any(|write| write.0 == "DELETE")
             {
                 return Err(Failure::NotDelivered(
-                    "the shop answered 200, and still shows the wrong number".to_owned(),
+                    "the shop returned 200, but still shows the wrong tracking number".to_owned(),
                 ));
             }
         }
@@ -193,7 +193,7 @@ impl Notifier {
             response = self.key.send(&self.client, (method, url, body), MAX_RESPONSE).await?;
         }
         let detail =
-            || format!("the shop answered {} '{}'", response.status, shortened(&api::error_message(&response.body)));
+            || format!("the shop returned {} '{}'", response.status, shortened(&api::error_message(&response.body)));
         match (response.status, api::read(&response.body)) {
             (200..=299, Some(json)) if method == "DELETE" || is_from_the_shop(&json) => Ok(Some(json)),
             (404, Some(json)) if json.text("code") == Some("rest_no_route") => Ok(None),
@@ -202,7 +202,7 @@ impl Notifier {
                 Err(Failure::Unauthorized(format!("{}; the key needs the permission Read/Write", detail())))
             }
             (400..=407 | 409..=428 | 430..=499, Some(json)) if json.text("code").is_some() => {
-                Err(Failure::Refused(detail()))
+                Err(Failure::Rejected(detail()))
             }
             (503, _) if method != "GET" && response.may_have_reached_upstream() => Err(Failure::Unknown(detail())),
             // A 4xx without a WordPress error code comes from a firewall or a gateway.
@@ -230,17 +230,15 @@ fn is_from_the_shop(json: &Json) -> bool {
 /// The id becomes part of a path, and any client may have chosen it.
 fn order_id(message: &Outgoing) -> Result<&str, Failure> {
     let id = message.document.text("externalOrderId").filter(|id| id.bytes().all(|byte| byte.is_ascii_digit()));
-    id.ok_or_else(|| Failure::Refused("the externalOrderId of the order is no id of WooCommerce's".to_owned()))
+    id.ok_or_else(|| Failure::Rejected("the externalOrderId of the order is not a WooCommerce order id".to_owned()))
 }
 
 /// A shop with a read-only database responds 200 with the old status. It may have mailed the
 /// customer all the same, so the outcome is unknown.
 fn not_saved() -> Failure {
-    Failure::Unknown("the shop answered 200, and has not saved the new status of the order".to_owned())
+    Failure::Unknown("the shop returned 200, but has not saved the new status of the order".to_owned())
 }
 
 fn not_woocommerce() -> Failure {
-    Failure::Unreachable(
-        "no WooCommerce answers at this address: give 'shop tell' the --url that the shop has now".to_owned(),
-    )
+    Failure::Unreachable("no WooCommerce found at this URL: run 'shop notify' with the shop's current --url".to_owned())
 }

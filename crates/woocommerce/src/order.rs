@@ -71,11 +71,11 @@ pub(super) fn body(shop: &Json, channel: &str, settings: &Settings) -> Result<Va
         "payment": filled(json!({ "method": text(shop, "payment_method") })),
         "note": text(shop, "customer_note"),
     });
-    let beside = [
+    let extra = [
         ("buyerOrderNumber", number(&settings.buyer_order_number, BUYER_NUMBER)),
         ("shippingPhone", text(shipping, "phone").filter(|phone| Some(phone) != text(billing, "phone").as_ref())),
     ];
-    fit(&mut body, beside.into_iter().filter_map(|(name, text)| Some((name.to_owned(), text?.into()))).collect());
+    fit(&mut body, extra.into_iter().filter_map(|(name, text)| Some((name.to_owned(), text?.into()))).collect());
     Ok(body)
 }
 
@@ -139,9 +139,9 @@ const BUYER_NUMBER: &[&str] = &["po_number", "purchase_order_number", "customer_
 
 /// A value in `meta_data`: under a configured key, or else under a known one.
 fn number<'a>(shop: &'a Json, given: &[String], known: &[&str]) -> Option<Cow<'a, str>> {
-    let found = |is_meant: &dyn Fn(&str) -> bool| {
-        let mut meant = list(shop, "meta_data").into_iter().filter(|entry| entry.text("key").is_some_and(is_meant));
-        meant.find_map(|entry| text(entry, "value"))
+    let found = |is_wanted: &dyn Fn(&str) -> bool| {
+        let mut wanted = list(shop, "meta_data").into_iter().filter(|entry| entry.text("key").is_some_and(is_wanted));
+        wanted.find_map(|entry| text(entry, "value"))
     };
     found(&|key| given.iter().any(|given| given == key)).or_else(|| found(&|key| known.contains(&bare(key).as_str())))
 }
@@ -155,8 +155,8 @@ fn bare(key: &str) -> String {
 
 /// Replaces an object whose fields are all null with null.
 fn filled(object: Value) -> Value {
-    let says_something = object.as_object().is_some_and(|members| members.values().any(|value| !value.is_null()));
-    if says_something { object } else { Value::Null }
+    let has_value = object.as_object().is_some_and(|fields| fields.values().any(|value| !value.is_null()));
+    if has_value { object } else { Value::Null }
 }
 
 /// The most bytes of untruncated texts in `extensions`, a little below its limit.
@@ -165,7 +165,7 @@ const MAX_WHOLE: usize = 12 * 1024;
 /// Truncates display texts that are too long, and keeps them whole in `extensions.shop`, next to
 /// the fields in `whole`.
 fn fit(body: &mut Value, mut whole: Map<String, Value>) {
-    for field in Order::TABLE.members {
+    for field in Order::SCHEMA.fields {
         if let Some(value) = body.get_mut(field.name) {
             cut(value, &field.kind, field.name, &mut whole);
         }
@@ -190,7 +190,7 @@ fn cut(value: &mut Value, kind: &Kind, place: &str, whole: &mut Map<String, Valu
             whole.insert(place.to_owned(), value.take());
         }
         (Kind::Object(object), Value::Object(_)) => {
-            for field in object.members {
+            for field in object.fields {
                 if let Some(value) = value.get_mut(field.name) {
                     cut(value, &field.kind, &format!("{place}.{}", field.name), whole);
                 }

@@ -111,11 +111,11 @@ pub fn trackings(listed: &[Json], shipment: &Shipment, replaced: Option<&str>) -
 /// later tracking number is a new note.
 #[must_use]
 pub fn note(listed: &[Json], shipment: &Shipment, heading: &str) -> Option<Write> {
-    let followed = [&shipment.carrier, &shipment.tracking_number, &shipment.tracking_url].into_iter().flatten();
-    let words =
-        followed.fold(format!("{heading}: {}", shipment.external_shipment_id), |words, more| words + ", " + more);
-    let is_there = listed.iter().any(|known| text(known, "note").is_some_and(|known| is_same(&known, &words)));
-    let body = json!({ "note": html_escape::encode_text(&words), "customer_note": true });
+    let tracking = [&shipment.carrier, &shipment.tracking_number, &shipment.tracking_url].into_iter().flatten();
+    let content =
+        tracking.fold(format!("{heading}: {}", shipment.external_shipment_id), |content, more| content + ", " + more);
+    let is_there = listed.iter().any(|known| text(known, "note").is_some_and(|known| is_same(&known, &content)));
+    let body = json!({ "note": html_escape::encode_text(&content), "customer_note": true });
     (!is_there).then(|| ("POST", String::new(), Some(body)))
 }
 

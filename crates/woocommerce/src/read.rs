@@ -24,7 +24,7 @@ pub(super) fn text<'a>(of: &'a Json, name: &str) -> Option<Cow<'a, str>> {
         Json::Number(number) => number.as_str().into(),
         Json::Null | Json::Bool(false) => return None,
         Json::Array(elements) if elements.is_empty() => return None,
-        Json::Object(members) if members.is_empty() => return None,
+        Json::Object(fields) if fields.is_empty() => return None,
         other => other.to_string().into(),
     };
     (!text.is_empty()).then_some(text)
@@ -44,8 +44,8 @@ pub(super) fn list<'a>(of: &'a Json, name: &str) -> Vec<&'a Json> {
     let is_number = |name: &str| name.bytes().all(|byte| byte.is_ascii_digit());
     match of.get(name) {
         Some(Json::Array(elements)) => elements.iter().collect(),
-        Some(Json::Object(members)) if members.iter().all(|(name, _)| is_number(name)) => {
-            members.iter().map(|(_, element)| element).collect()
+        Some(Json::Object(fields)) if fields.iter().all(|(name, _)| is_number(name)) => {
+            fields.iter().map(|(_, element)| element).collect()
         }
         Some(one @ Json::Object(_)) => vec![one],
         _ => Vec::new(),
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn each_shape_of_a_text_and_of_a_number_says_the_same() {
+    fn strings_and_numbers_are_read_in_every_php_form() {
         let of = json::parse(
             br#"{"a":"Salt &amp; <b>Pepper</b> &lt;3","b":42,"c":"","d":false,"e":[],"f":["x"],"g":"2.5","h":2.5,"i":"AVATAX","j":"I <3 & you"}"#,
         );

@@ -14,7 +14,7 @@ const PURCHASED: [&str; 5] = ["processing", "on-hold", "completed", "partial-pay
 
 const CANCELLED: [&str; 2] = ["cancelled", "failed"];
 
-/// What differs between shops. `docs/shops.md` describes each field.
+/// What differs between shops. `docs/guides/woocommerce.md` describes each field.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub(super) struct Settings {

@@ -129,7 +129,7 @@ fn summary(body: &Json, order_id: &str, totals: Option<&Totals>) -> Summary {
     Summary {
         number: text(body, "number").map(|number| shortened(&number)),
         customer: customer.map(|name| shortened(&name)),
-        amount: totals.map(|totals| totals.currency.written(totals.gross)),
+        amount: totals.map(|totals| totals.currency.format_amount(totals.gross)),
         link: home.map(|(home, _)| shortened(&format!("{home}/wp-admin/post.php?post={order_id}&action=edit"))),
     }
 }

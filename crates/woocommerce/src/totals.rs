@@ -22,12 +22,10 @@ impl Totals {
     pub(super) fn read(shop: &Json) -> Result<Totals, String> {
         let code = text(shop, "currency").unwrap_or_default();
         let currency = Currency::from_code(&code.to_ascii_uppercase())
-            .ok_or_else(|| format!("The shop names a currency '{code}' that is none. Correct it in the shop."))?;
+            .ok_or_else(|| format!("The order has the unknown currency '{code}'. Correct it in the shop."))?;
         let amount = |name| number(shop, name).map(|amount| payable(amount, currency));
-        let gross =
-            amount("total").ok_or("The shop does not say what the customer pays. Save the order there anew.")?;
-        let tax =
-            amount("total_tax").ok_or("The shop does not say the tax of the order. Save the order there anew.")?;
+        let gross = amount("total").ok_or("The shop sent no total for the order. Save the order there again.")?;
+        let tax = amount("total_tax").ok_or("The shop sent no tax total for the order. Save the order there again.")?;
         Ok(Totals { currency, tax, gross })
     }
 

@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_parcel_whose_number_does_not_fit_is_named_by_its_id() {
+    fn parcel_name_falls_back_to_its_id() {
         let name =
             |length| Parcel { id: 17, number: "ü".repeat(length), tracking: tracking(None, &[], None, None) }.name();
         assert_eq!([0, 1, MAX_SHIPMENT_NAME + 1].map(name), ["17", "ü", "17"]);

@@ -94,13 +94,13 @@ pub fn rounding_line(order: &Order, amount: Decimal) -> Order {
     let text = |text: &str| Json::from(text);
     let amount = amount.normalize().to_string();
     let line = [("kind", text("rounding")), ("name", text("Rounding")), ("qty", text("1")), ("total", text(&amount))];
-    let members = [
+    let fields = [
         ("currency", text(&order.currency)),
         ("items", Json::Array(vec![Json::object(line)])),
         // With totals, a line without taxes is tax-free.
         ("totals", Json::object([("gross", text(&amount))])),
     ];
-    Order::read(&Json::object(members)).expect("it has what an order needs")
+    Order::read(&Json::object(fields)).expect("it has what an order needs")
 }
 
 #[cfg(test)]
@@ -112,8 +112,8 @@ mod tests {
 
     use super::{Sale, rounding, rounding_line};
 
-    fn order(members: &str) -> Order {
-        let text = format!(r#"{{"customerId":"c","currency":"EUR",{members}}}"#);
+    fn order(fields: &str) -> Order {
+        let text = format!(r#"{{"customerId":"c","currency":"EUR",{fields}}}"#);
         Order::read(&json::parse(text.as_bytes()).expect("JSON")).expect("it is an order")
     }
 

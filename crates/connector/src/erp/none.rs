@@ -3,7 +3,7 @@
 
 use model::time::Timestamp;
 
-use super::{Access, Driver, Failure, Gateway, Notice, Outgoing, Pending, Receipt, Verification};
+use super::{Access, Driver, Failure, Gateway, MessageType, Outgoing, Pending, Receipt, Verification};
 use crate::Settings;
 
 /// The connection kind of a tenant without an ERP. Without any connection, messages wait instead.
@@ -29,19 +29,19 @@ impl Driver for NoErpDriver {
 struct NoErp;
 
 impl Gateway for NoErp {
-    fn verification(&self, _: Notice) -> Verification {
-        Verification::AskAPerson
+    fn verification(&self, _: MessageType) -> Verification {
+        Verification::Manual
     }
 
     fn ping(&self, _: Timestamp) -> Pending<'_, String> {
-        Box::pin(async { Ok("this tenant has no ERP, as somebody said; its orders are told to nobody".to_owned()) })
+        Box::pin(async { Ok("this tenant is configured without an ERP; its orders are not exported".to_owned()) })
     }
 
     fn find<'a>(&'a self, _: &'a Outgoing) -> Pending<'a, Option<Receipt>> {
         Box::pin(async { Ok(None) })
     }
 
-    fn tell<'a>(&'a self, _: &'a Outgoing) -> Pending<'a, Receipt> {
+    fn send<'a>(&'a self, _: &'a Outgoing) -> Pending<'a, Receipt> {
         Box::pin(async { Err(Failure::NoDestination) })
     }
 }

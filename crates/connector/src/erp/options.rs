@@ -21,14 +21,14 @@ pub trait GatewayOptions: Args + Serialize + DeserializeOwned {
     fn read(stored: &str) -> Result<Self, Failure> {
         let options = serde_json::from_str(stored).map_err(|error| error.to_string());
         let checked = options.and_then(|options: Self| options.check().map(|()| options));
-        checked.map_err(|text| Failure::Misconfigured(format!("the options of the connection: {text}")))
+        checked.map_err(|text| Failure::Misconfigured(format!("invalid connection options: {text}")))
     }
 
     /// Validates command-line options and returns the JSON to store.
     fn write(given: &ArgMatches) -> Result<String, Failure> {
         let options = Self::from_arg_matches(given).map_err(|error| Failure::Misconfigured(error.to_string()))?;
         options.check().map_err(Failure::Misconfigured)?;
-        Ok(serde_json::to_string(&options).expect("options are texts and numbers, which always have a JSON form"))
+        Ok(serde_json::to_string(&options).expect("options always serialise to JSON"))
     }
 }
 
@@ -43,7 +43,7 @@ impl FromStr for Named {
     fn from_str(text: &str) -> Result<Named, &'static str> {
         let pair = text.split_once('=').filter(|(name, _)| !name.is_empty());
         let pair = pair.and_then(|(name, id)| Some(Named(name.to_owned(), id.parse().ok()?)));
-        pair.ok_or("write it as NAME=ID, such as 19=1")
+        pair.ok_or("expected NAME=ID, such as 19=1")
     }
 }
 

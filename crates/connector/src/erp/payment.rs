@@ -35,7 +35,7 @@ pub struct Booking {
 /// The payment in a message.
 pub fn read(delivery: &Outgoing) -> Result<Payment, Failure> {
     let payment = delivery.document.get("payment").and_then(Payment::read);
-    payment.ok_or_else(|| Failure::Conflict("the stored message has no payment that can be read".to_owned()))
+    payment.ok_or_else(|| Failure::Conflict("the stored message has no readable payment".to_owned()))
 }
 
 /// Decides from the options how a message's payment is recorded.
@@ -61,12 +61,12 @@ pub fn may_be_renamed(delivery: &Outgoing) -> Result<bool, Failure> {
     Ok(read(delivery)?.paid_at.zip(delivery.restored_at).is_some_and(|(paid_at, restored_at)| paid_at <= restored_at))
 }
 
-/// The sale already has a payment that may be this one. Only an operator can tell.
+/// The sale already has a payment that may be this one. An operator has to check.
 #[must_use]
 pub fn possible_duplicate() -> Failure {
     Failure::Conflict(
-        "the payment is older than the restore of the database, and the sale has one with another reference already: \
-         if that is another payment, enter this one in the ERP by hand"
+        "the payment predates the database restore, and the sale already has one with another reference; \
+         if they are different payments, enter this one in the ERP manually"
             .to_owned(),
     )
 }
@@ -74,5 +74,5 @@ pub fn possible_duplicate() -> Failure {
 /// The ERP rejected a booking. The money has arrived regardless, so an operator decides.
 #[must_use]
 pub fn not_booked(why: &str) -> Failure {
-    Failure::Conflict(format!("the ERP does not book the payment: {why}"))
+    Failure::Conflict(format!("the ERP did not book the payment: {why}"))
 }

@@ -86,7 +86,7 @@ pub fn leaves_taxes_to_the_erp(order: &Order) -> Result<bool, Failure> {
     let untaxed = !order.prices_include_tax && order.items.iter().all(|line| line.taxes.is_empty());
     let tax = order.totals.as_ref().and_then(|totals| totals.tax);
     if untaxed && tax.is_some_and(|tax| !tax.is_zero()) {
-        return Err(Failure::Refused("the order has tax in its totals and none in its lines".to_owned()));
+        return Err(Failure::Rejected("the order's totals include tax, but its lines have none".to_owned()));
     }
     Ok(untaxed && order.totals.is_none())
 }
@@ -96,7 +96,7 @@ pub fn tax_rates(line: &OrderLine) -> Result<Vec<Decimal>, Failure> {
     let costs = |tax: &&Tax| tax.rate.is_some() || tax.amount.is_some_and(|amount| !amount.is_zero());
     let rate = |tax: &Tax| tax.rate.map(|rate| rate.normalize());
     let rates: Option<Vec<Decimal>> = line.taxes.iter().filter(costs).map(rate).collect();
-    rates.ok_or_else(|| Failure::Refused("it has a tax without a rate".to_owned()))
+    rates.ok_or_else(|| Failure::Rejected("it has a tax without a rate".to_owned()))
 }
 
 #[cfg(test)]

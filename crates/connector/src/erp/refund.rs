@@ -31,7 +31,7 @@ pub struct CreditNote {
 /// Builds the credit note from a refund message, which includes the order and earlier refunds.
 pub fn read(delivery: &Outgoing) -> Result<CreditNote, Failure> {
     let stored = delivery.document.get("refund");
-    let unreadable = || Failure::Conflict("the stored message has no refund that can be read".to_owned());
+    let unreadable = || Failure::Conflict("the stored message has no readable refund".to_owned());
     let refund = stored.and_then(Refund::read).ok_or_else(unreadable)?;
     let refund_id = stored.and_then(|stored| stored.text("refundId")).ok_or_else(unreadable)?.to_owned();
     let earlier: Option<Vec<Refund>> = records(&delivery.document, "earlierRefunds").iter().map(Refund::read).collect();
@@ -47,12 +47,11 @@ fn gross(line: &OrderLine, order: &Order) -> Option<Decimal> {
 
 fn credited_order(refund: &Refund, earlier: &[Refund], order: &Order) -> Result<Order, Failure> {
     if leaves_taxes_to_the_erp(order)? {
-        let text =
-            "the order tells no taxes, and so nobody knows those of its refund; write the credit note in the ERP";
+        let text = "the order has no tax data, so the refund's tax is unknown; create the credit note in the ERP";
         return Err(Failure::Conflict(text.to_owned()));
     }
     if by_tax(order.items.iter().map(|line| (line, Decimal::ONE))).len() > MAX_TAXES {
-        let text = format!("the order has more than {MAX_TAXES} different taxes; write the credit note in the ERP");
+        let text = format!("the order has more than {MAX_TAXES} different taxes; create the credit note in the ERP");
         return Err(Failure::Conflict(text));
     }
     let mut credited = Vec::new();
@@ -61,8 +60,7 @@ fn credited_order(refund: &Refund, earlier: &[Refund], order: &Order) -> Result<
     }
     let items = lines(refund, order, &credited);
     if total(&items) != refund.amount {
-        let text =
-            "the order tells no prices, so that nobody knows the tax of its refund; write the credit note in the ERP";
+        let text = "the order has no prices, so the refund's tax is unknown; create the credit note in the ERP";
         return Err(Failure::Conflict(text.to_owned()));
     }
     Ok(Order {
@@ -211,7 +209,7 @@ mod tests {
             let rate = line.taxes.first().and_then(|tax| tax.rate).unwrap_or_default();
             format!("{}: {} at {rate}", line.name.unwrap_or_default(), line.total.unwrap_or_default().normalize())
         };
-        credited_order(last, earlier, &order).expect("it can be said").items.into_iter().map(text).collect()
+        credited_order(last, earlier, &order).expect("it can be mapped").items.into_iter().map(text).collect()
     }
 
     #[test]

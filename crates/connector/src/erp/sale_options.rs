@@ -55,9 +55,9 @@ impl SaleOptions {
     #[must_use]
     pub fn payment_verification(&self) -> Verification {
         if self.payments == Payments::Ignore && self.journals.is_empty() {
-            Verification::SendAgain
+            Verification::Resend
         } else {
-            Verification::LookAndWait
+            Verification::LookupAndWait
         }
     }
 }
@@ -135,7 +135,7 @@ impl Skus {
 
     fn check(&self) -> Result<(), String> {
         match self.all().find(|(_, sku)| sku.trim().is_empty()) {
-            Some((kind, _)) => Err(format!("the product for '{kind}' is a code of the ERP's, and not empty")),
+            Some((kind, _)) => Err(format!("the product code for '{kind}' must not be empty")),
             None => Ok(()),
         }
     }
@@ -161,10 +161,10 @@ impl Skus {
 pub fn check_names(option: &str, all: &[Named]) -> Result<(), String> {
     let mut known = BTreeSet::new();
     if let Some(Named(name, _)) = all.iter().find(|Named(name, _)| !known.insert(name)) {
-        return Err(format!("{option} names '{name}' twice; leave one of them out"));
+        return Err(format!("{option} names '{name}' twice; remove one"));
     }
     match all.iter().find(|Named(_, id)| *id == 0) {
-        Some(Named(name, _)) => Err(format!("'{name}' is an id in the ERP, 1 or more, and not 0")),
+        Some(Named(name, _)) => Err(format!("'{name}' must be an ERP id of at least 1")),
         None => Ok(()),
     }
 }

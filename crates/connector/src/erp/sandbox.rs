@@ -10,7 +10,7 @@ use model::order::Order;
 use model::time::Timestamp;
 use sha2::{Digest, Sha256};
 
-use super::{Access, Driver, Failure, Gateway, Notice, Outgoing, Pending, Receipt, Verification};
+use super::{Access, Driver, Failure, Gateway, MessageType, Outgoing, Pending, Receipt, Verification};
 use crate::Settings;
 
 /// The connection kind.
@@ -60,13 +60,13 @@ const FAULT_FIELD: &str = "sandbox.fault";
 
 model::token_enum! {
     /// The failures that an order can request.
-    enum Fault {
+    enum InjectedFault {
         /// The order is accepted, and the first response is lost.
         LostResponse = "lost-answer",
         /// The first attempts find the sandbox down.
         Down = "down",
         /// The order is rejected.
-        Refuse = "refuse",
+        Reject = "refuse",
         /// The response is delayed.
         Slow = "slow",
         /// The order already exists, as if an earlier attempt had arrived.
@@ -74,19 +74,19 @@ model::token_enum! {
     }
 }
 
-impl Fault {
+impl InjectedFault {
     /// A misspelt fault is an error, so that it is not silently ignored.
-    fn requested_by(delivery: &Outgoing) -> Result<Option<Fault>, Failure> {
+    fn requested_by(delivery: &Outgoing) -> Result<Option<InjectedFault>, Failure> {
         let order = delivery.document.get("order").and_then(Order::read);
         let extensions = order.and_then(|order| order.extensions);
         let Some(name) = extensions.as_ref().and_then(|extensions| extensions.get(FAULT_FIELD)) else {
             return Ok(None);
         };
-        let fault = name.as_text().and_then(Fault::from_text);
-        let known = Fault::TEXTS.join(", ");
+        let fault = name.as_text().and_then(InjectedFault::from_text);
+        let known = InjectedFault::TEXTS.join(", ");
         fault
             .map(Some)
-            .ok_or_else(|| Failure::Refused(format!("the sandbox knows no {FAULT_FIELD} {name}; known are {known}")))
+            .ok_or_else(|| Failure::Rejected(format!("unknown {FAULT_FIELD} {name}; expected one of: {known}")))
     }
 }
 
@@ -105,22 +105,26 @@ impl Sandbox {
         if known { Receipt::already_there(number) } else { Receipt::created(number) }
     }
 
-    async fn take(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
-        match Fault::requested_by(delivery)? {
-            Some(Fault::LostResponse) => match self.store(delivery) {
+    async fn create_order(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
+        match InjectedFault::requested_by(delivery)? {
+            Some(InjectedFault::LostResponse) => match self.store(delivery) {
                 known @ Receipt { before: true, .. } => Ok(known),
-                _ => Err(Failure::Unknown("the sandbox took the order and lost its answer, as asked".to_owned())),
+                _ => Err(Failure::Unknown(
+                    "the sandbox accepted the order and lost the response (injected fault)".to_owned(),
+                )),
             },
-            Some(Fault::Down) if delivery.number <= DOWN_FOR => {
-                Err(Failure::NotDelivered("the sandbox is down, as asked".to_owned()))
+            Some(InjectedFault::Down) if delivery.number <= DOWN_FOR => {
+                Err(Failure::NotDelivered("the sandbox is down (injected fault)".to_owned()))
             }
-            Some(Fault::Down) | None => Ok(self.store(delivery)),
-            Some(Fault::Refuse) => Err(Failure::Refused("the sandbox refuses this order, as asked".to_owned())),
-            Some(Fault::Slow) => {
+            Some(InjectedFault::Down) | None => Ok(self.store(delivery)),
+            Some(InjectedFault::Reject) => {
+                Err(Failure::Rejected("the sandbox rejected the order (injected fault)".to_owned()))
+            }
+            Some(InjectedFault::Slow) => {
                 tokio::time::sleep(SLOW).await;
                 Ok(self.store(delivery))
             }
-            Some(Fault::Duplicate) => Ok(Receipt::already_there(self.store(delivery).erp_reference)),
+            Some(InjectedFault::Duplicate) => Ok(Receipt::already_there(self.store(delivery).erp_reference)),
         }
     }
 
@@ -147,28 +151,30 @@ fn number_of(delivery: &Outgoing) -> String {
 }
 
 impl Gateway for Sandbox {
-    fn verification(&self, notice: Notice) -> Verification {
-        match notice {
-            Notice::OrderCreated | Notice::OrderReplaced => Verification::LookThenSend,
-            Notice::OrderCancelled | Notice::PaymentReceived | Notice::RefundCreated => Verification::SendAgain,
+    fn verification(&self, message_type: MessageType) -> Verification {
+        match message_type {
+            MessageType::OrderCreated | MessageType::OrderReplaced => Verification::LookupThenSend,
+            MessageType::OrderCancelled | MessageType::PaymentReceived | MessageType::RefundCreated => {
+                Verification::Resend
+            }
         }
     }
 
     fn ping(&self, now: Timestamp) -> Pending<'_, String> {
         let _ = now;
-        Box::pin(async { Ok("the sandbox is part of this program, and always there".to_owned()) })
+        Box::pin(async { Ok("the sandbox is built in and always available".to_owned()) })
     }
 
     fn find<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<Receipt>> {
         Box::pin(async { Ok(self.known(delivery)) })
     }
 
-    fn tell<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Receipt> {
+    fn send<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Receipt> {
         Box::pin(async {
-            match delivery.notice {
-                Notice::OrderCreated | Notice::OrderReplaced => self.take(delivery).await,
-                Notice::OrderCancelled => Ok(self.cancel(delivery)),
-                Notice::PaymentReceived | Notice::RefundCreated => Ok(Receipt::created(None)),
+            match delivery.message_type {
+                MessageType::OrderCreated | MessageType::OrderReplaced => self.create_order(delivery).await,
+                MessageType::OrderCancelled => Ok(self.cancel(delivery)),
+                MessageType::PaymentReceived | MessageType::RefundCreated => Ok(Receipt::created(None)),
             }
         })
     }

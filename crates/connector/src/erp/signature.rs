@@ -31,14 +31,14 @@ mod tests {
 
     /// The example of the Standard Webhooks specification's reference libraries.
     #[test]
-    fn the_published_example_gets_its_signature() {
+    fn signature_matches_the_published_example() {
         let key = SigningKey::read("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").expect("it is a secret");
         let signature = key.sign("msg_p5jXN8AQM9LWM0D4loKWxJek", 1_614_265_330, r#"{"test": 2432232314}"#);
         assert_eq!(signature, "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=");
     }
 
     #[test]
-    fn what_is_no_secret_is_refused() {
+    fn invalid_secrets_are_rejected() {
         for secret in ["", "whsec_", "short", "whsec_c2hvcnQ=", "not base64 at all, but long enough to be one"] {
             assert!(SigningKey::read(secret).is_none(), "{secret}");
         }

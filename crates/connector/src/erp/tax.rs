@@ -52,12 +52,12 @@ pub fn check(choices: &[Named]) -> Result<(), String> {
     let mut known = BTreeMap::new();
     for Named(name, _) in choices {
         let (country, rate) = key(name);
-        let rate = exact(rate).ok_or_else(|| format!("'{rate}' is no rate in percent; write it like 19 or 5.5"))?;
+        let rate = exact(rate).ok_or_else(|| format!("'{rate}' is not a rate in percent, such as 19 or 5.5"))?;
         if let Some(country) = country.filter(|country| !is_country(country)) {
-            return Err(format!("'{country}' is no country; write the tax of one like ES:21=57"));
+            return Err(format!("'{country}' is not a country code; expected a value such as ES:21=57"));
         }
         if let Some(before) = known.insert((country, rate), name) {
-            return Err(format!("the rate {before} is there twice, also as {name}; one tax belongs to it"));
+            return Err(format!("the rate {before} is given twice, also as {name}; choose one tax for it"));
         }
     }
     Ok(())
@@ -108,14 +108,15 @@ fn of_rate<'a>(
 ) -> Result<Option<&'a Tax>, Failure> {
     if taxes.len() > MAX_TAXES {
         return Err(Failure::Misconfigured(format!(
-            "the ERP has more than {MAX_TAXES} taxes on sales; archive those of the past"
+            "the ERP has more than {MAX_TAXES} sales taxes; archive the unused ones"
         )));
     }
     // A gross price can be converted to net, but not the reverse. A zero rate fits both.
     let of_rate: Vec<&Tax> =
         taxes.iter().filter(|tax| tax.rate == rate && (included || !tax.included || rate.is_zero())).collect();
     if let Some(id) = country.and_then(|country| chosen(choices, Some(country), rate)) {
-        let none = || Failure::Conflict(format!("the ERP's tax {id} is none of {rate} % that fits; choose another"));
+        let none =
+            || Failure::Conflict(format!("the ERP's tax {id} is not a matching tax of {rate} %; choose another"));
         return of_rate.into_iter().find(|tax| tax.id == id).map(Some).ok_or_else(none);
     }
     let alike: Vec<&Tax> = of_rate.iter().copied().filter(|tax| tax.included == included).collect();
@@ -127,7 +128,7 @@ fn of_rate<'a>(
     match (fitting.iter().find(|tax| Some(tax.id) == general), fitting.as_slice()) {
         // Odoo's One Stop Shop may have 13 % for Greece only, although Austria also uses it.
         (None, [tax]) if is_foreign(tax) && !rate.is_zero() => Err(Failure::Conflict(format!(
-            "the only tax that fits has the name of another country; make one for {}, or choose it all the same: {}",
+            "the only matching tax is named after another country; create one for {}, or choose it explicitly: {}",
             country.unwrap_or_default(),
             as_option(tax, country)
         ))),
@@ -137,9 +138,9 @@ fn of_rate<'a>(
         (None, _) if rate.is_zero() => Ok(None),
         (None, several) => {
             let each = several.iter().map(|tax| as_option(tax, None)).collect::<Vec<_>>().join(", ");
-            let alone = country.map(|country| format!("; for {country} alone write --tax {country}:{rate}=ID"));
+            let alone = country.map(|country| format!("; for {country} only, use --tax {country}:{rate}=ID"));
             let alone = alone.unwrap_or_default();
-            Err(Failure::Conflict(format!("the ERP has several taxes that fit; choose one: {each}{alone}")))
+            Err(Failure::Conflict(format!("the ERP has several matching taxes; choose one: {each}{alone}")))
         }
     }
 }
@@ -162,7 +163,7 @@ pub fn choices(taxes: &[Tax], choices: &[Named]) -> Vec<String> {
         let open = fitting.iter().filter(|tax| !is_named(tax) && (!general || tax.country.is_some()));
         let open = open.map(|tax| as_option(tax, tax.country.as_deref())).collect::<Vec<_>>().join(" ");
         let question = if general {
-            format!("a country may have a tax of {rate} % of its own")
+            format!("a country may need its own tax of {rate} %")
         } else {
             format!("the ERP has several taxes of {rate} %; choose one, or one for each country")
         };
@@ -196,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_choice_for_a_country_comes_first_and_the_general_one_holds_for_the_rest() {
+    fn country_choice_overrides_the_general_one() {
         let both = ["21=14", "ES:21.0=57"];
         for (rate, included, country, choices, found) in [
             (21, false, Some("ES"), &both[..], Ok(Some(57))),
@@ -221,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn the_only_tax_of_a_rate_needs_a_choice_when_it_is_that_of_another_country() {
+    fn tax_of_another_country_needs_an_explicit_choice() {
         let rate = Decimal::from(13);
         let taxes = [Tax::new(73, "13.0% GR VAT".to_owned(), rate, false)];
         let found = |country: Option<&str>, choices: &[&str]| {
@@ -240,13 +241,13 @@ mod tests {
         let all = "--tax 21=14 ('21%') --tax ES:21=57 ('21.0% ES VAT') --tax NL:21=58 ('21.0% NL VAT')";
         let open = format!("the ERP has several taxes of 21 %; choose one, or one for each country: {all}");
         assert_eq!(choices(&taxes(), &[]), [open]);
-        let rest = "a country may have a tax of 21 % of its own: --tax NL:21=58 ('21.0% NL VAT')";
+        let rest = "a country may need its own tax of 21 %: --tax NL:21=58 ('21.0% NL VAT')";
         assert_eq!(choices(&taxes(), &named(&["21=14", "ES:21=57"])), [rest]);
         assert_eq!(choices(&taxes(), &named(&["21=14", "ES:21=57", "NL:21=58"])), [""; 0]);
     }
 
     #[test]
-    fn a_choice_is_a_rate_and_perhaps_a_country_each_once() {
+    fn invalid_and_duplicate_choices_are_rejected() {
         assert_eq!(check(&named(&["21=1", "ES:21=2", "5.5=3"])), Ok(()));
         for wrong in [&["nineteen=1"][..], &["es:21=1"], &["XX:21=1"], &["21=1", "21.0=2"], &["ES:21=1", "ES:21.00=2"]]
         {

@@ -81,7 +81,7 @@ pub fn person(names: [&Option<String>; 2]) -> Option<String> {
 pub fn each_line<T>(order: &Order, make: impl Fn(&OrderLine) -> Result<T, Failure>) -> Result<Vec<T>, Failure> {
     let numbered = |(number, line)| {
         make(line).map_err(|failure| match failure {
-            Failure::Refused(text) => Failure::Refused(format!("item {number}: {text}")),
+            Failure::Rejected(text) => Failure::Rejected(format!("item {number}: {text}")),
             Failure::Conflict(text) => Failure::Conflict(format!("item {number}: {text}")),
             other => other,
         })

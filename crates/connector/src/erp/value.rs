@@ -54,11 +54,11 @@ pub fn records<'a>(record: &'a Json, field: &str) -> &'a [Json] {
 /// The trimmed string at a path, unless it is blank.
 #[must_use]
 pub fn text<'a>(record: &'a Json, path: &[&str]) -> Option<&'a str> {
-    super::text::non_blank(at(record, path)?.as_text()?)
+    Some(at(record, path)?.as_text()?.trim()).filter(|text| !text.is_empty())
 }
 
 /// A quantity, rounded to remove the ERP's floating-point error.
 #[must_use]
 pub fn quantity(record: &Json, field: &str) -> Option<Decimal> {
-    Some(money::told(record.get(field)?.as_number()?.as_str())?.round_dp(6))
+    Some(money::bounded(record.get(field)?.as_number()?.as_str())?.round_dp(6))
 }

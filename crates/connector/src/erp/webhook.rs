@@ -11,14 +11,14 @@ use url::Url;
 
 use super::options::GatewayOptions;
 use super::signature::SigningKey;
-use super::{Driver, Failure, Gateway, Notice, Outgoing, Pending, Receipt, Verification};
+use super::{Driver, Failure, Gateway, MessageType, Outgoing, Pending, Receipt, Verification};
 use crate::http::{Client, Request, Response, retry_after};
 use crate::outcome::shortened;
 use crate::{Access, Settings};
 
 /// The likely causes of a 401.
 const UNAUTHORIZED_HINT: &str =
-    "that both sides hold the same secret, and that the clocks agree: the signature covers the time";
+    "that both sides have the same secret and that their clocks agree, since the signature covers a timestamp";
 
 /// The reference that `erp check` looks up; both 200 and 404 pass. It has a slash like real
 /// references, because Apache rejects `%2F` by default.
@@ -74,7 +74,7 @@ impl Driver for WebhookDriver {
     fn open(&self, settings: Settings<'_>, access: &Access) -> Result<Box<dyn Gateway>, Failure> {
         let (url, (name, secret)) = access.of(settings)?;
         let key = SigningKey::read(secret).ok_or_else(|| {
-            let text = format!("{name} is not the Base64 of 24 to 64 bytes, with or without whsec_ before it");
+            let text = format!("{name} must be the Base64 of 24 to 64 bytes, with an optional whsec_ prefix");
             Failure::Misconfigured(text)
         })?;
         let Options { unknown_outcome } = Options::read(settings.options)?;
@@ -94,7 +94,7 @@ impl Webhook {
     /// `<url>/<reference>`, with the reference escaped as one path segment.
     fn lookup_url(&self, reference: &str) -> Result<Url, Failure> {
         let mut url = self.url.clone();
-        let no_path = || Failure::Misconfigured("the URL of the connection has no path".to_owned());
+        let no_path = || Failure::Misconfigured("the connection's URL has no path".to_owned());
         url.path_segments_mut().map_err(|()| no_path())?.pop_if_empty().push(reference);
         Ok(url)
     }
@@ -148,21 +148,20 @@ impl Webhook {
     /// number in the response, or a lookup if the receiver supports it.
     async fn confirm_duplicate(&self, response: &Response, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let number = erp_reference(response);
-        if number.is_some() || self.verification(delivery.notice) != Verification::LookAndWait {
+        if number.is_some() || self.verification(delivery.message_type) != Verification::LookupAndWait {
             return Ok(Receipt::already_there(number));
         }
-        let not_shown =
-            || format!("the ERP answered 409{}, but its look-up does not show that it has this", reason(response));
-        self.lookup_order(delivery).await.ok().flatten().ok_or_else(|| Failure::Unknown(not_shown()))
+        let not_visible = || format!("the ERP returned 409{}, but the lookup did not find the order", reason(response));
+        self.lookup_order(delivery).await.ok().flatten().ok_or_else(|| Failure::Unknown(not_visible()))
     }
 
     async fn deliver(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let response = self.post(delivery).await?;
-        let is_cancel = delivery.notice == Notice::OrderCancelled;
+        let is_cancel = delivery.message_type == MessageType::OrderCancelled;
         match response.status {
-            503 if response.may_have_reached_upstream() => {
-                Err(Failure::Unknown("a proxy answered 503, perhaps after the ERP had taken the request".to_owned()))
-            }
+            503 if response.may_have_reached_upstream() => Err(Failure::Unknown(
+                "a proxy returned 503, possibly after forwarding the request to the ERP".to_owned(),
+            )),
             _ if response.is_html() => Err(classify(&response, delivery.now)),
             200..=299 if is_cancel => Ok(Receipt::CANCELLED),
             200..=299 => Ok(Receipt::created(erp_reference(&response))),
@@ -174,7 +173,7 @@ impl Webhook {
 }
 
 fn reachable(status: u16) -> String {
-    format!("the ERP answers (status {status} for an order that is not there)")
+    format!("the ERP is reachable (status {status} for an unknown order)")
 }
 
 /// Whether the response predates the end of the settle window (RFC 9111, section 5.1). `Age` alone
@@ -193,7 +192,7 @@ fn erp_reference(response: &Response) -> Option<String> {
 
 /// Classifies a response that is neither a success nor a duplicate.
 fn classify(response: &Response, now: Timestamp) -> Failure {
-    let detail = format!("the ERP answered {}{}", response.status, reason(response));
+    let detail = format!("the ERP returned {}{}", response.status, reason(response));
     let unavailable = |detail| Failure::Unavailable { detail, retry_after: retry_after(&response.headers, now) };
     match response.status {
         // A wrong secret affects every message, and no order may be rejected for it.
@@ -206,7 +205,7 @@ fn classify(response: &Response, now: Timestamp) -> Failure {
         400..=499 if response.is_html() => unavailable(detail),
         // A proxy without a route, as during a deploy. It says nothing about the message.
         403..=405 if has_no_route(response) => unavailable(detail),
-        400..=499 => Failure::Refused(detail),
+        400..=499 => Failure::Rejected(detail),
         _ => Failure::Unknown(detail),
     }
 }
@@ -229,7 +228,7 @@ fn has_no_route(response: &Response) -> bool {
 /// The `message` or `detail` field of a JSON response, as a suffix for an error message.
 fn reason(response: &Response) -> String {
     if response.is_html() {
-        return " with an HTML page: a login, a maintenance notice or a firewall before it".to_owned();
+        return " with an HTML page, probably from a login, a maintenance notice or a firewall".to_owned();
     }
     let Ok(body) = json::parse(response.body.as_bytes()) else { return String::new() };
     let text = body.text("message").or_else(|| body.text("detail")).unwrap_or_default();
@@ -243,15 +242,16 @@ fn traceparent(trace_id: &str) -> String {
 }
 
 impl Gateway for Webhook {
-    fn verification(&self, notice: Notice) -> Verification {
-        match (self.unknown_outcome, notice) {
+    fn verification(&self, message_type: MessageType) -> Verification {
+        match (self.unknown_outcome, message_type) {
             // Cancelling is idempotent for any receiver.
-            (_, Notice::OrderCancelled) | (UnknownOutcome::Resend, _) => Verification::SendAgain,
-            (UnknownOutcome::Lookup, Notice::OrderCreated | Notice::OrderReplaced) => Verification::LookAndWait,
-            // The lookup finds orders, but not payments or refunds.
-            (UnknownOutcome::Lookup, Notice::PaymentReceived | Notice::RefundCreated) | (UnknownOutcome::Hold, _) => {
-                Verification::AskAPerson
+            (_, MessageType::OrderCancelled) | (UnknownOutcome::Resend, _) => Verification::Resend,
+            (UnknownOutcome::Lookup, MessageType::OrderCreated | MessageType::OrderReplaced) => {
+                Verification::LookupAndWait
             }
+            // The lookup finds orders, but not payments or refunds.
+            (UnknownOutcome::Lookup, MessageType::PaymentReceived | MessageType::RefundCreated)
+            | (UnknownOutcome::Hold, _) => Verification::Manual,
         }
     }
 
@@ -260,19 +260,19 @@ impl Gateway for Webhook {
             let request = self.lookup_request(PING, PING_ID, now)?.timeout(PING_TIMEOUT);
             let response = self.client.send(request).await?;
             let (status, looks_up) = (response.status, self.unknown_outcome == UnknownOutcome::Lookup);
-            let wrong = |text: &str| Err(Failure::Misconfigured(format!("the ERP answered {status}: {text}")));
+            let wrong = |text: &str| Err(Failure::Misconfigured(format!("the ERP returned {status}: {text}")));
             match status {
-                401 | 403 => wrong(&format!("the secret is not accepted; check {UNAUTHORIZED_HINT}")),
-                300..=399 => wrong("it is a redirect; set the address it leads to"),
-                500..=599 => wrong("it fails itself; look into its log"),
+                401 | 403 => wrong(&format!("the secret was rejected; check {UNAUTHORIZED_HINT}")),
+                300..=399 => wrong("redirects are not followed; set the URL to the redirect's target"),
+                500..=599 => wrong("server error; check its log"),
                 // A receiver without lookups may serve its own "not found" page.
                 _ if response.is_html() && (looks_up || status < 300) => wrong(
-                    "it is an HTML page, and no answer to a program; look for a login or a firewall before the ERP. \
+                    "got an HTML page instead of an API response; check for a login or a firewall in front of the ERP. \
                      Apache needs 'AllowEncodedSlashes NoDecode'",
                 ),
                 200 | 404 | 408 | 425 | 429 => Ok(reachable(status)),
                 _ if looks_up => {
-                    wrong("a look-up is answered by 200 or 404; or set --unknown-outcome to resend or hold")
+                    wrong("a lookup must return 200 or 404; otherwise set --unknown-outcome to resend or hold")
                 }
                 _ => Ok(reachable(status)),
             }
@@ -283,7 +283,7 @@ impl Gateway for Webhook {
         Box::pin(self.lookup_order(delivery))
     }
 
-    fn tell<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Receipt> {
+    fn send<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Receipt> {
         Box::pin(self.deliver(delivery))
     }
 }

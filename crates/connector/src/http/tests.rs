@@ -133,7 +133,7 @@ async fn a_response_is_read_however_it_is_framed() {
 }
 
 #[tokio::test]
-async fn a_private_target_is_refused_by_address_and_by_name() {
+async fn private_targets_are_rejected_by_address_and_hostname() {
     let client = Client::new(Duration::from_mins(1), false);
     for url in
         ["https://127.0.0.1/x", "https://[::1]/x", "https://169.254.169.254/", "http://example.com/", "ftp://a.b/"]

@@ -26,7 +26,7 @@ pub enum Sign {
 
 /// Why a decimal breaks its rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Breach {
+pub(super) enum DecimalError {
     TooManyDigits,
     TooSmall,
 }
@@ -39,19 +39,19 @@ impl DecimalRule {
         DecimalRule { whole_digits, fraction_digits, sign }
     }
 
-    pub(super) fn check(self, number: &Number) -> Result<(), Breach> {
+    pub(super) fn check(self, number: &Number) -> Result<(), DecimalError> {
         let negative = number.as_str().starts_with('-');
         let unsigned = number.as_str().trim_start_matches('-');
         let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
         if whole.len() > self.whole_digits || fraction.len() > self.fraction_digits {
-            return Err(Breach::TooManyDigits);
+            return Err(DecimalError::TooManyDigits);
         }
         let too_small = match self.sign {
             Sign::Positive => negative || unsigned == "0",
             Sign::NotNegative => negative,
             Sign::Any => false,
         };
-        if too_small { Err(Breach::TooSmall) } else { Ok(()) }
+        if too_small { Err(DecimalError::TooSmall) } else { Ok(()) }
     }
 }
 

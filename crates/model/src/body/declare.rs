@@ -16,22 +16,22 @@ use crate::json::Json;
 /// use model::json::parse;
 ///
 /// model::body! {
-///     /// What is sent.
+///     /// A parcel to ship.
 ///     pub struct Parcel {
 ///         /// The weight in kilograms.
 ///         weight: PositiveDecimal<5, 3>,
-///         /// Whether somebody has to sign.
+///         /// Whether a signature is required.
 ///         signature: bool = false,
-///         /// The name at the door.
-///         door_name: Option<Text<1, 100>> = required,
+///         /// The name of the recipient.
+///         recipient_name: Option<Text<1, 100>> = required,
 ///     }
 /// }
 ///
-/// let sent = parse(br#"{"weight": 2.50, "doorName": "Novak"}"#).unwrap();
-/// assert_eq!(Parcel::parse(&sent).unwrap().door_name.as_deref(), Some("Novak"));
+/// let sent = parse(br#"{"weight": 2.50, "recipientName": "Novak"}"#).unwrap();
+/// assert_eq!(Parcel::parse(&sent).unwrap().recipient_name.as_deref(), Some("Novak"));
 /// let without_name = parse(br#"{"weight": "2.5"}"#).unwrap();
-/// assert_eq!(Parcel::parse(&without_name).unwrap_err()[0].pointer, "/doorName");
-/// assert_eq!(Parcel::read(&without_name).unwrap().door_name, None);
+/// assert_eq!(Parcel::parse(&without_name).unwrap_err()[0].pointer, "/recipientName");
+/// assert_eq!(Parcel::read(&without_name).unwrap().recipient_name, None);
 /// ```
 #[macro_export]
 macro_rules! body {
@@ -52,30 +52,30 @@ macro_rules! body {
         }
 
         impl $crate::body::Body for $name {
-            const TABLE: &'static $crate::body::Object = &$crate::body::Object {
+            const SCHEMA: &'static $crate::body::Object = &$crate::body::Object {
                 name: stringify!($name),
-                members: &[$($crate::body::Member {
+                fields: &[$($crate::body::FieldSchema {
                     name: $crate::const_str::convert_ascii_case!(lower_camel, stringify!($field)),
                     kind: <$rule as $crate::body::Rule>::KIND,
                     presence: $crate::body!(@presence $rule $(= $absent)?),
                     doc: concat!($($doc),+).trim_ascii(),
                 }),*],
             };
-            $(const JOINED_RULES: ::std::option::Option<$crate::body::JoinedRules> = Some($rules);)?
+            $(const CROSS_FIELD_RULES: ::std::option::Option<$crate::body::CrossFieldRules> = Some($rules);)?
             const FIELDS: &'static [fn(&$name) -> ::std::option::Option<$crate::json::Json>] =
                 &[$(|body| $crate::body::Field::store(&body.$field)),*];
         }
 
         impl $crate::body::Rule for $name {
             type Field = $name;
-            const KIND: $crate::body::Kind = $crate::body::Kind::Object(<$name as $crate::body::Body>::TABLE);
+            const KIND: $crate::body::Kind = $crate::body::Kind::Object(<$name as $crate::body::Body>::SCHEMA);
         }
 
         impl $crate::body::Field for $name {
-            #[allow(unused_mut, unused_variables, reason = "a body may have no members")]
+            #[allow(unused_mut, unused_variables, reason = "a body may have no fields")]
             fn load(stored: ::std::option::Option<&$crate::json::Json>) -> ::std::option::Option<$name> {
-                let mut members = <$name as $crate::body::Body>::TABLE.members.iter();
-                Some($name { $($field: members.next()?.load(stored)?,)* })
+                let mut fields = <$name as $crate::body::Body>::SCHEMA.fields.iter();
+                Some($name { $($field: fields.next()?.load(stored)?,)* })
             }
 
             fn store(&self) -> ::std::option::Option<$crate::json::Json> {
@@ -86,32 +86,32 @@ macro_rules! body {
 }
 
 /// Cross-field validation. It runs on the normal form of any body, valid or not.
-pub type JoinedRules = fn(&Json, &mut Violations);
+pub type CrossFieldRules = fn(&Json, &mut Violations);
 
 /// A struct declared with [`body!`](crate::body!).
 pub trait Body: Field + 'static {
     /// Its schema.
-    const TABLE: &'static Object;
+    const SCHEMA: &'static Object;
 
     /// The serialiser of each field, in schema order.
     const FIELDS: &'static [fn(&Self) -> Option<Json>];
 
     /// Its cross-field validation.
-    const JOINED_RULES: Option<JoinedRules> = None;
+    const CROSS_FIELD_RULES: Option<CrossFieldRules> = None;
 
     /// Parses and validates a request body.
     ///
     /// # Errors
     /// All violations, with JSON Pointers. The list is never empty.
     fn parse(body: &Json) -> Result<Self, Vec<Violation>> {
-        Self::parse_normalised(body, &Self::TABLE.normal(body))
+        Self::parse_normalised(body, &Self::SCHEMA.normal(body))
     }
 
     /// Like [`parse`](Body::parse), for a body that is already normalised.
     fn parse_normalised(body: &Json, normal: &Json) -> Result<Self, Vec<Violation>> {
         let mut violations = Violations::default();
-        Self::TABLE.check(body, &mut violations);
-        if let Some(check) = Self::JOINED_RULES {
+        Self::SCHEMA.check(body, &mut violations);
+        if let Some(check) = Self::CROSS_FIELD_RULES {
             check(normal, &mut violations);
         }
         if !violations.is_empty() {
@@ -131,9 +131,9 @@ pub trait Body: Field + 'static {
     /// defaults filled in.
     #[must_use]
     fn to_json(&self) -> Json {
-        let fields = Self::TABLE.members.iter().zip(Self::FIELDS);
+        let fields = Self::SCHEMA.fields.iter().zip(Self::FIELDS);
         let mut stored = Vec::with_capacity(Self::FIELDS.len());
-        stored.extend(fields.filter_map(|(member, store)| Some((member.name.into(), store(self)?))));
+        stored.extend(fields.filter_map(|(field, store)| Some((field.name.into(), store(self)?))));
         Json::Object(stored)
     }
 }

@@ -19,11 +19,11 @@ impl Object {
         let Json::Object(sent) = body else {
             return body.clone();
         };
-        let known = self.members.iter().filter_map(|member| {
-            let value = normalise(&member.kind, body.get(member.name)?);
-            (!member.counts_as_absent(&value)).then(|| (member.name.into(), value))
+        let known = self.fields.iter().filter_map(|field| {
+            let value = normalise(&field.kind, body.get(field.name)?);
+            (!field.counts_as_absent(&value)).then(|| (field.name.into(), value))
         });
-        let unknown = sent.iter().filter(|(name, _)| self.member(name).is_none()).cloned();
+        let unknown = sent.iter().filter(|(name, _)| self.field(name).is_none()).cloned();
         Json::Object(known.chain(unknown).collect())
     }
 }
@@ -34,7 +34,7 @@ fn normalise(kind: &Kind, value: &Json) -> Json {
         // ASCII only, because other case mappings depend on the Unicode version.
         (Kind::Currency | Kind::Country, Json::Text(code)) => Some(Json::Text(code.to_ascii_uppercase())),
         (Kind::Instant, Json::Text(text)) => instant::read(text).map(|moment| Json::Text(instant::write(moment))),
-        (Kind::Object(table), value) => Some(table.normal(value)),
+        (Kind::Object(schema), value) => Some(schema.normal(value)),
         (Kind::List { of, .. }, Json::Array(elements)) => {
             Some(Json::Array(elements.iter().map(|element| normalise(of, element)).collect()))
         }

@@ -51,7 +51,7 @@ rules! {
     /// A date and time with offset; the field holds it in UTC.
     Instant: NaiveDateTime = Kind::Instant;
     /// A free-form object of up to `BYTES` of canonical JSON.
-    Bag[BYTES]: Json = Kind::Bag { max_bytes: BYTES };
+    FreeForm[BYTES]: Json = Kind::FreeForm { max_bytes: BYTES };
 }
 
 impl Rule for bool {

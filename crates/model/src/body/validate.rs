@@ -2,8 +2,10 @@
 //!
 //! A violation in one field never hides another. Cross-field rules run separately.
 
-use super::decimal::{self, Breach};
-use super::{DecimalRule, Field, Kind, Member, Object, Presence, Rule, Sign, Violations, code, instant, is_country};
+use super::decimal::{self, DecimalError};
+use super::{
+    DecimalRule, Field, FieldSchema, Kind, Object, Presence, Rule, Sign, Violations, code, instant, is_country,
+};
 use crate::json::Json;
 use crate::money::Currency;
 
@@ -50,39 +52,39 @@ impl Walk<'_> {
         self.pointer.truncate(length);
     }
 
-    fn object(&mut self, table: &Object, body: &Json) {
+    fn object(&mut self, schema: &Object, body: &Json) {
         let Some(sent) = body.as_object() else {
             return self.violation(code::WRONG_TYPE, "This must be an object.");
         };
-        for member in table.members {
-            self.within(member.name, |walk| walk.member(member, body.get(member.name)));
+        for field in schema.fields {
+            self.within(field.name, |walk| walk.field(field, body.get(field.name)));
         }
         let unknown: Vec<&str> =
-            sent.iter().map(|(name, _)| name.as_ref()).filter(|name| table.member(name).is_none()).collect();
+            sent.iter().map(|(name, _)| name.as_ref()).filter(|name| schema.field(name).is_none()).collect();
         if !unknown.is_empty() {
-            self.unknown(table, &unknown);
+            self.unknown(schema, &unknown);
         }
     }
 
-    fn unknown(&mut self, table: &Object, names: &[&str]) {
-        let known: Vec<&str> = table.members.iter().map(|member| member.name).collect();
-        let bag = table.members.iter().find(|member| matches!(member.kind, Kind::Bag { .. }));
-        let advice = bag.map_or(String::new(), |bag| format!(" Data of your own goes into `{}`.", bag.name));
-        let message = format!("This member is not known here. Known: {}.{advice}", known.join(", "));
+    fn unknown(&mut self, schema: &Object, names: &[&str]) {
+        let known: Vec<&str> = schema.fields.iter().map(|field| field.name).collect();
+        let free_form = schema.fields.iter().find(|field| matches!(field.kind, Kind::FreeForm { .. }));
+        let advice = free_form.map_or(String::new(), |free_form| format!(" Put custom data in `{}`.", free_form.name));
+        let message = format!("Unknown field. Expected one of: {}.{advice}", known.join(", "));
         for name in names {
             if name.len() > NAME_IN_POINTER {
-                self.violation(code::UNKNOWN_MEMBER, "A member with a very long name is not known here; leave it out.");
+                self.violation(code::UNKNOWN_MEMBER, "Unknown field with a very long name.");
             } else {
                 self.within(name, |walk| walk.violation(code::UNKNOWN_MEMBER, message.as_str()));
             }
         }
     }
 
-    fn member(&mut self, member: &Member, value: Option<&Json>) {
-        match value.filter(|value| !member.counts_as_absent(value)) {
-            Some(value) => self.value(&member.kind, value),
-            None if member.presence == Presence::Required => {
-                self.violation(code::REQUIRED, format!("`{}` is required.", member.name));
+    fn field(&mut self, field: &FieldSchema, value: Option<&Json>) {
+        match value.filter(|value| !field.counts_as_absent(value)) {
+            Some(value) => self.value(&field.kind, value),
+            None if field.presence == Presence::Required => {
+                self.violation(code::REQUIRED, format!("`{}` is required.", field.name));
             }
             None => {}
         }
@@ -97,25 +99,25 @@ impl Walk<'_> {
                 value,
                 |code| Currency::from_code(&code.to_ascii_uppercase()).is_some(),
                 code::NOT_A_CURRENCY,
-                "This must be a currency code of ISO 4217 in use for payments, such as EUR.",
+                "This must be the ISO 4217 code of a payment currency, such as EUR.",
             ),
             Kind::Country => self.pattern(
                 value,
                 |code| is_country(&code.to_ascii_uppercase()),
                 code::NOT_A_COUNTRY,
-                "This must be a country code of ISO 3166-1 alpha-2, such as SK.",
+                "This must be an ISO 3166-1 alpha-2 country code, such as SK.",
             ),
             Kind::Instant => self.pattern(
                 value,
                 |text| instant::read(text).is_some(),
                 code::NOT_AN_INSTANT,
-                "This must be a date and time of RFC 3339 with an offset, such as 2026-03-02T08:15:31Z or 2026-03-02T09:15:31+01:00.",
+                "This must be an RFC 3339 timestamp with an offset, such as 2026-03-02T08:15:31Z or 2026-03-02T09:15:31+01:00.",
             ),
             Kind::Unit => self.pattern(
                 value,
                 is_unit,
                 code::NOT_A_UNIT,
-                "This must be a unit of measure code of UN/ECE Recommendation 20, such as C62 (piece) or KGM: up to three capital letters and digits.",
+                "This must be a UN/ECE Recommendation 20 unit code, such as C62 (piece) or KGM: up to three capital letters and digits.",
             ),
             Kind::Bool => {
                 if value.as_bool().is_none() {
@@ -123,27 +125,24 @@ impl Walk<'_> {
                 }
             }
             Kind::List { of, min, max } => self.list(of, *min, *max, value),
-            Kind::Object(table) => self.object(table, value),
-            Kind::Bag { max_bytes } => self.bag(*max_bytes, value),
+            Kind::Object(schema) => self.object(schema, value),
+            Kind::FreeForm { max_bytes } => self.free_form(*max_bytes, value),
         }
     }
 
     fn text(&mut self, value: &Json, check: impl FnOnce(&mut Self, &str)) {
         match value.as_text() {
             Some(text) => check(self, text),
-            None => self.violation(code::WRONG_TYPE, "This must be text in double quotes."),
+            None => self.violation(code::WRONG_TYPE, "This must be a string."),
         }
     }
 
     fn length(&mut self, text: &str, min: usize, max: usize) {
         let length = text.chars().count();
         if length < min {
-            self.violation(code::TOO_SHORT, format!("This text must have at least {}.", count(min, "character")));
+            self.violation(code::TOO_SHORT, format!("This string must have at least {}.", count(min, "character")));
         } else if length > max {
-            self.violation(
-                code::TOO_LONG,
-                format!("This text has {length} characters; at most {max} are allowed. Nothing is cut off."),
-            );
+            self.violation(code::TOO_LONG, format!("This string has {length} characters; at most {max} are allowed."));
         }
     }
 
@@ -168,15 +167,15 @@ impl Walk<'_> {
             let (code, message) = match value {
                 Json::Text(_) => (
                     code::NOT_A_DECIMAL,
-                    "This text must be a decimal such as 2 or -0.50: digits, a point, no exponent.",
+                    "This string must be a decimal such as 2 or -0.50: digits, a point, no exponent.",
                 ),
-                _ => (code::WRONG_TYPE, "This must be a decimal, as a number or as text, such as 2 or \"0.50\"."),
+                _ => (code::WRONG_TYPE, "This must be a decimal, as a number or a string, such as 2 or \"0.50\"."),
             };
             return self.violation(code, message);
         };
         match (rule.check(&number), rule.sign) {
             (Ok(()), _) => {}
-            (Err(Breach::TooManyDigits), _) => self.violation(
+            (Err(DecimalError::TooManyDigits), _) => self.violation(
                 code::TOO_MANY_DIGITS,
                 format!(
                     "This decimal may have at most {} before the point and {} after it.",
@@ -184,8 +183,10 @@ impl Walk<'_> {
                     rule.fraction_digits
                 ),
             ),
-            (Err(Breach::TooSmall), Sign::Positive) => self.violation(code::TOO_SMALL, "This must be greater than 0."),
-            (Err(Breach::TooSmall), _) => self.violation(code::TOO_SMALL, "This must not be negative."),
+            (Err(DecimalError::TooSmall), Sign::Positive) => {
+                self.violation(code::TOO_SMALL, "This must be greater than 0.")
+            }
+            (Err(DecimalError::TooSmall), _) => self.violation(code::TOO_SMALL, "This must not be negative."),
         }
     }
 
@@ -206,7 +207,7 @@ impl Walk<'_> {
         }
     }
 
-    fn bag(&mut self, max_bytes: usize, value: &Json) {
+    fn free_form(&mut self, max_bytes: usize, value: &Json) {
         if value.as_object().is_none() {
             return self.violation(code::WRONG_TYPE, "This must be an object.");
         }
@@ -214,7 +215,7 @@ impl Walk<'_> {
         if bytes > max_bytes {
             self.violation(
                 code::TOO_LARGE,
-                format!("This object has {bytes} bytes of JSON without blanks; at most {max_bytes} are allowed."),
+                format!("This object has {bytes} bytes of compact JSON; at most {max_bytes} are allowed."),
             );
         }
     }

@@ -112,7 +112,7 @@ impl Violations {
     pub fn check_digits(&mut self, pointer: &str, amount: Decimal, currency: Currency) {
         if !currency.can_express(amount) {
             let (name, digits) = (currency.code(), currency.minor_digits());
-            let message = format!("An amount of {name} has at most {digits} digits after the point.");
+            let message = format!("An amount of {name} may have at most {digits} decimal places.");
             self.add(pointer, code::TOO_MANY_DIGITS, message);
         }
     }
@@ -128,7 +128,7 @@ impl Violations {
     #[must_use]
     pub fn into_vec(mut self) -> Vec<Violation> {
         if self.unlisted > 0 {
-            let message = format!("{} more faults were found; correct these first.", self.unlisted);
+            let message = format!("{} more violations were found; fix the listed ones first.", self.unlisted);
             self.listed.push(Violation::new("", code::MORE_FAULTS, message));
         }
         self.listed

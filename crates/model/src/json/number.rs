@@ -19,7 +19,7 @@ impl Number {
         let (mantissa, exponent) = literal.split_once(['e', 'E']).unwrap_or((literal, "0"));
         // An exponent that overflows `i32` is saturated: the number is zero, or too long anyway.
         let largest = if exponent.starts_with('-') { i32::MIN } else { i32::MAX };
-        written_out(mantissa, exponent.parse().unwrap_or(largest).into(), Self::MAX_DIGITS)
+        expand(mantissa, exponent.parse().unwrap_or(largest).into(), Self::MAX_DIGITS)
     }
 
     /// Reads a decimal written as text, `-?[0-9]+(\.[0-9]+)?`: here leading zeros are allowed and
@@ -30,7 +30,7 @@ impl Number {
         let unsigned = text.strip_prefix('-').unwrap_or(text);
         let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, "0"));
         let all_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
-        if all_digits(whole) && all_digits(fraction) { written_out(text, 0, i64::MAX) } else { None }
+        if all_digits(whole) && all_digits(fraction) { expand(text, 0, i64::MAX) } else { None }
     }
 
     /// The canonical text, which is itself a JSON number.
@@ -48,7 +48,7 @@ impl From<u32> for Number {
 
 /// The canonical text of `mantissa` with its point moved by `exponent` digits; `None` when it has
 /// more than `limit` digits.
-fn written_out(mantissa: &str, exponent: i64, limit: i64) -> Option<Number> {
+fn expand(mantissa: &str, exponent: i64, limit: i64) -> Option<Number> {
     let (sign, unsigned) = mantissa.strip_prefix('-').map_or(("", mantissa), |unsigned| ("-", unsigned));
     let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
     let all = [whole, fraction].concat();

@@ -24,7 +24,7 @@ const MAX_VALUES: usize = 512 * 1024;
 const SHOWN_NAME: usize = 64;
 
 /// Up to this many fields, a linear search for duplicates is faster than a set.
-const FEW_MEMBERS: usize = 32;
+const FEW_FIELDS: usize = 32;
 
 /// The input is not exactly one unambiguous JSON value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -50,7 +50,7 @@ pub fn parse(bytes: &[u8]) -> Result<Json, Malformed> {
 
 /// Like [`parse`], for a response of an ERP or shop. Several are in memory at once, so the limit is
 /// 200,000 values: ten sales of a thousand lines.
-pub fn parse_answer(text: &str) -> Result<Json, Malformed> {
+pub fn parse_response(text: &str) -> Result<Json, Malformed> {
     parse_up_to(text.as_bytes(), 200_000)
 }
 
@@ -70,7 +70,7 @@ pub fn parse_up_to(bytes: &[u8], max_values: usize) -> Result<Json, Malformed> {
     let value = parser.value(0)?;
     match parser.next() {
         None => Ok(value),
-        Some(_) => Err(parser.malformed("something follows the JSON value; send one value and nothing after it")),
+        Some(_) => Err(parser.malformed("unexpected content after the JSON value")),
     }
 }
 
@@ -92,9 +92,9 @@ impl Parser<'_> {
 
     /// Skips whitespace and consumes `expected` if it is next.
     fn take(&mut self, expected: u8) -> bool {
-        let there = self.next() == Some(expected);
-        self.at += usize::from(there);
-        there
+        let found = self.next() == Some(expected);
+        self.at += usize::from(found);
+        found
     }
 
     /// Parses a value at nesting depth `levels`.
@@ -105,42 +105,40 @@ impl Parser<'_> {
                 Err(self.malformed(format!("there are more than {} values; send fewer", self.max_values)))
             }
             Some(b'{' | b'[') if levels == MAX_LEVELS => Err(self.malformed(format!(
-                "objects and arrays stand more than {MAX_LEVELS} levels within each other; send a flatter body"
+                "objects and arrays are nested more than {MAX_LEVELS} levels deep; send a flatter body"
             ))),
             Some(b'{') => self.object(levels + 1),
             Some(b'[') => self.array(levels + 1),
             Some(b'"') => self.string().map(Json::Text),
             Some(b'-' | b'0'..=b'9') => self.number().map(Json::Number),
-            _ => self.word(),
+            _ => self.keyword(),
         }
     }
 
     fn object(&mut self, levels: usize) -> Result<Json, Malformed> {
-        let mut members: Vec<(Name, Json)> = Vec::new();
+        let mut fields: Vec<(Name, Json)> = Vec::new();
         let mut names = HashSet::new();
         self.at += 1;
         while !self.take(b'}') {
-            if !members.is_empty() && !self.take(b',') {
+            if !fields.is_empty() && !self.take(b',') {
                 return Err(self.unexpected("a comma or the closing brace of the object"));
             }
             if self.next() != Some(b'"') {
-                return Err(self.unexpected("a member name in double quotes"));
+                return Err(self.unexpected("a field name in double quotes"));
             }
             let start = self.at;
             let name = self.string()?;
-            if is_duplicate(&members, &mut names, &name) {
+            if is_duplicate(&fields, &mut names, &name) {
                 self.at = start;
                 let shown: String = name.chars().take(SHOWN_NAME).collect();
-                return Err(self.malformed(format!(
-                    "the member name {shown:?} stands twice in one object; send each member once"
-                )));
+                return Err(self.malformed(format!("duplicate field {shown:?}; send each field once")));
             }
             if !self.take(b':') {
-                return Err(self.unexpected("a colon after the member name"));
+                return Err(self.unexpected("a colon after the field name"));
             }
-            members.push((name.into(), self.value(levels)?));
+            fields.push((name.into(), self.value(levels)?));
         }
-        Ok(Json::Object(tight(members)))
+        Ok(Json::Object(shrunk(fields)))
     }
 
     fn array(&mut self, levels: usize) -> Result<Json, Malformed> {
@@ -152,7 +150,7 @@ impl Parser<'_> {
             }
             elements.push(self.value(levels)?);
         }
-        Ok(Json::Array(tight(elements)))
+        Ok(Json::Array(shrunk(elements)))
     }
 
     /// Finds the end of the string, and leaves escapes to `serde_json`.
@@ -165,10 +163,10 @@ impl Parser<'_> {
                 Some(b'\\') => (end, escaped) = (end + 2, true),
                 Some(0..0x20) => {
                     self.at = end;
-                    return Err(self.malformed("a control character stands bare in a text; escape it, as in \\n"));
+                    return Err(self.malformed("unescaped control character in a string; escape it, as in \\n"));
                 }
                 Some(_) => end += 1,
-                None => return Err(self.malformed("this text has no closing quote; the body may have been cut off")),
+                None => return Err(self.malformed("this string has no closing quote; the body may be truncated")),
             }
         }
         if !escaped {
@@ -177,12 +175,12 @@ impl Parser<'_> {
         }
         let decoded: String = serde_json::from_str(&self.text[start..=end]).map_err(|_| {
             self.malformed(
-                "this text has a bad escape or half of a surrogate pair; send characters as themselves in UTF-8, \
+                "this string has an invalid escape or half of a surrogate pair; send characters as themselves in UTF-8, \
                  or escape both halves, as in \\ud83d\\ude00",
             )
         })?;
         if decoded.contains('\0') {
-            return Err(self.malformed("this text contains U+0000; send it without that character"));
+            return Err(self.malformed("this string contains U+0000; send it without that character"));
         }
         self.at = end + 1;
         Ok(decoded)
@@ -201,20 +199,20 @@ impl Parser<'_> {
         let number = Number::from_literal(literal).ok_or_else(|| {
             let most = Number::MAX_DIGITS;
             self.malformed(format!(
-                "this number needs more than {most} digits when written out; send a shorter number, or text"
+                "this number needs more than {most} digits when written out; send a shorter number, or a string"
             ))
         })?;
         self.digits_added += number.as_str().len().saturating_sub(literal.len());
         if self.digits_added > self.text.len().clamp(MAX_DIGITS_ADDED.0, MAX_DIGITS_ADDED.1) {
             return Err(
-                self.malformed("the exponents up to here stand for too many digits; write numbers without them")
+                self.malformed("the exponents in this body expand to too many digits; write numbers without them")
             );
         }
         self.at += literal.len();
         Ok(number)
     }
 
-    fn word(&mut self) -> Result<Json, Malformed> {
+    fn keyword(&mut self) -> Result<Json, Malformed> {
         let rest = &self.text[self.at..];
         for (word, value) in [("null", Json::Null), ("true", Json::Bool(true)), ("false", Json::Bool(false))] {
             if rest.starts_with(word) {
@@ -223,14 +221,14 @@ impl Parser<'_> {
             }
         }
         if rest.starts_with("NaN") || rest.starts_with("Infinity") {
-            return Err(self.malformed("NaN and Infinity are not JSON; send a number, or leave the member out"));
+            return Err(self.malformed("NaN and Infinity are not JSON; send a number, or omit the field"));
         }
-        Err(self.unexpected("a value: an object, an array, text in double quotes, a number, true, false or null"))
+        Err(self.unexpected("a value: an object, an array, a string, a number, true, false or null"))
     }
 
     fn unexpected(&self, wanted: &str) -> Malformed {
         let problem = if self.at < self.text.len() { "this is not JSON" } else { "the body ends too early" };
-        self.malformed(format!("{problem}; here should stand {wanted}"))
+        self.malformed(format!("{problem}; expected {wanted}"))
     }
 
     fn malformed(&self, problem: impl Into<String>) -> Malformed {
@@ -238,13 +236,13 @@ impl Parser<'_> {
     }
 }
 
-/// Whether `members` already has the name. `names` is an index, filled once there are many.
-fn is_duplicate(members: &[(Name, Json)], names: &mut HashSet<String>, name: &str) -> bool {
-    if members.len() < FEW_MEMBERS {
-        return members.iter().any(|(known, _)| known == name);
+/// Whether `fields` already has the name. `names` is an index, filled once there are many.
+fn is_duplicate(fields: &[(Name, Json)], names: &mut HashSet<String>, name: &str) -> bool {
+    if fields.len() < FEW_FIELDS {
+        return fields.iter().any(|(known, _)| known == name);
     }
     if names.is_empty() {
-        names.extend(members.iter().map(|(known, _)| known.to_string()));
+        names.extend(fields.iter().map(|(known, _)| known.to_string()));
     }
     !names.insert(name.to_owned())
 }
@@ -261,7 +259,7 @@ fn malformed_at(text: &str, at: usize, problem: impl Into<String>) -> Malformed 
 
 /// A vector starts with capacity four, which would quadruple the memory of nested single-element
 /// arrays.
-fn tight<T>(mut values: Vec<T>) -> Vec<T> {
+fn shrunk<T>(mut values: Vec<T>) -> Vec<T> {
     if values.len() < 3 {
         values.shrink_to_fit();
     }

@@ -26,7 +26,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_may_choose_plain_ids_that_are_not_ours() {
+    fn client_chosen_ids_are_validated() {
         for id in ["1", "web-1", "A.b_c-9", &"x".repeat(64)] {
             assert!(may_be_chosen(id), "{id}");
         }
@@ -36,7 +36,7 @@ mod tests {
     }
 
     #[test]
-    fn our_own_ids_differ_and_cannot_be_chosen() {
+    fn generated_ids_are_unique_and_reserved() {
         let (one, two) = (new_order_id(), new_order_id());
         assert_ne!(one, two);
         assert!(!may_be_chosen(&one));

@@ -63,7 +63,7 @@ fn kind_of(line: &Json) -> Option<LineKind> {
 fn names_its_customer(body: &Json, violations: &mut Violations) {
     let is_object = body.as_object().is_some();
     if is_object && body.get("customerId").is_none() && body.get("customer").is_none() {
-        violations.add("/customerId", code::REQUIRED, "Say who orders: send `customerId`, or `customer`.");
+        violations.add("/customerId", code::REQUIRED, "Either `customerId` or `customer` is required.");
     }
 }
 
@@ -110,7 +110,7 @@ fn no_line_is_its_own_parent(lines: &[Json], ids: &LineIds, violations: &mut Vio
                 violations.add(
                     format!("/items/{index}/parentLineId"),
                     code::CYCLIC_PARENT,
-                    "This line is, through its parents, its own parent; end the chain at a line without `parentLineId`.",
+                    "This line's parents form a cycle; end the chain at a line without `parentLineId`.",
                 );
                 break;
             }
@@ -136,10 +136,7 @@ fn only_reductions_are_negative(lines: &[Json], violations: &mut Violations) {
                 violations.add(
                     format!("/items/{index}/{place}"),
                     code::TOO_SMALL,
-                    format!(
-                        "This must not be negative; only lines of kind {} may lower the order.",
-                        reductions.join(", ")
-                    ),
+                    format!("This must not be negative; only lines of kind {} may be negative.", reductions.join(", ")),
                 );
             }
         }

@@ -83,7 +83,7 @@ impl Check<'_> {
                 format!("/totals/{name}"),
                 code::TOTALS_DIFFER,
                 format!(
-                    "This differs from {what} by more than rounding explains; {} {} is allowed, one minor unit a line.",
+                    "This differs from {what} by more than rounding explains; {} {} is allowed, one minor unit per line.",
                     self.tolerance,
                     self.currency.code()
                 ),

@@ -13,7 +13,7 @@ use model::{email, json};
 
 /// The content and recipient of a mail.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Letter {
+pub struct Email {
     message_id: String,
     to: Mailbox,
     subject: String,
@@ -21,12 +21,12 @@ pub struct Letter {
     date: Timestamp,
 }
 
-impl Letter {
+impl Email {
     /// Parses a stored message.
     ///
     /// # Errors
     /// [`Failure::Conflict`] if the payload is unreadable.
-    pub fn read(message_id: &str, payload: &str) -> Result<Letter, Failure> {
+    pub fn read(message_id: &str, payload: &str) -> Result<Email, Failure> {
         let unreadable = || Failure::Conflict("the stored mail cannot be read".to_owned());
         let document = json::parse(payload.as_bytes()).map_err(|_| unreadable())?;
         let mail = document.get("mail").ok_or_else(unreadable)?;
@@ -34,7 +34,7 @@ impl Letter {
         // The command has already checked this, but lettre would panic on a line break.
         let line = |text: &str| if text.contains(char::is_control) { Err(unreadable()) } else { Ok(text.to_owned()) };
         let address: Address = email::in_ascii(&text("address")?).parse().map_err(|_| unreadable())?;
-        Ok(Letter {
+        Ok(Email {
             message_id: message_id.to_owned(),
             to: Mailbox::new(mail.text("name").map(line).transpose()?, address),
             subject: line(&text("subject")?)?,
@@ -57,7 +57,7 @@ impl Letter {
             .subject(self.subject.clone())
             .header(MIME_VERSION_1_0)
             .header(ContentType::TEXT_PLAIN);
-        let unfit = |_| Failure::Conflict("no mail can be made of the stored one".to_owned());
+        let unfit = |_| Failure::Conflict("could not compose an email from the stored message".to_owned());
         let mut mail = headers.body(self.text.clone()).map_err(unfit)?;
         // Suppresses auto-replies (RFC 3834, section 5).
         let automatic = HeaderName::new_from_ascii_str("Auto-Submitted");
@@ -74,7 +74,7 @@ mod tests {
     use model::order::Order;
     use model::recipient;
 
-    use super::Letter;
+    use super::Email;
 
     fn payload(name: Option<&str>, address: &str, subject: &str) -> String {
         let field = |name: &'static str, text: &str| (name.into(), text.into());
@@ -86,16 +86,15 @@ mod tests {
     }
 
     fn composed(name: Option<&str>, address: &str, subject: &str) -> String {
-        let letter = Letter::read("msg_1", &payload(name, address, subject)).expect("it can be read");
+        let email = Email::read("msg_1", &payload(name, address, subject)).expect("it can be read");
         let from = "Müller & Söhne <orders@shop.example>".parse().expect("a mailbox");
-        let mail =
-            || String::from_utf8(letter.compose(&from).expect("it can be made").formatted()).expect("it is text");
+        let mail = || String::from_utf8(email.compose(&from).expect("it can be made").formatted()).expect("it is text");
         assert_eq!(mail(), mail(), "every attempt sends the same bytes");
         mail()
     }
 
     #[test]
-    fn a_mail_is_ascii_with_a_stable_name_and_the_date_of_the_command() {
+    fn mail_is_ascii_with_a_stable_message_id_and_date() {
         let mail = composed(Some("Jürgen Groß"), "j@shop.example", "Ihre Bestellung №1");
         assert!(mail.is_ascii(), "{mail}");
         for line in [
@@ -111,7 +110,7 @@ mod tests {
     fn input_cannot_inject_a_header() {
         let evil = "a\r\nBcc: victim@shop.example\r\n\r\nbody";
         for payload in [payload(Some(evil), "j@shop.example", "s"), payload(None, "j@shop.example", evil)] {
-            assert!(matches!(Letter::read("msg_1", &payload), Err(Failure::Conflict(_))), "{payload}");
+            assert!(matches!(Email::read("msg_1", &payload), Err(Failure::Conflict(_))), "{payload}");
         }
         let evil = "\",:;<>@[]\\()\u{202e}\u{a0}=?utf-8?q?=0D=0ABcc:_x?= Bcc: victim@shop.example, b@c.example";
         let mail = composed(Some(evil), "j@shop.example", evil);
@@ -134,8 +133,8 @@ mod tests {
 
     /// The envelope recipient of a mail to this address.
     fn sent_to(address: &str) -> Option<String> {
-        let letter = Letter::read("msg_1", &payload(Some("Jana"), address, "s")).ok()?;
-        let mail = letter.compose(&"orders@shop.example".parse().expect("a mailbox")).ok()?;
+        let email = Email::read("msg_1", &payload(Some("Jana"), address, "s")).ok()?;
+        let mail = email.compose(&"orders@shop.example".parse().expect("a mailbox")).ok()?;
         mail.envelope().to().first().map(ToString::to_string)
     }
 
@@ -186,7 +185,7 @@ mod tests {
         for bad in
             ["", "{}", r#"{"mail":{}}"#, &payload(None, "no address", "s"), &payload(None, "a@b.example\r\nx", "s")]
         {
-            assert!(matches!(Letter::read("msg_1", bad), Err(Failure::Conflict(_))), "{bad}");
+            assert!(matches!(Email::read("msg_1", bad), Err(Failure::Conflict(_))), "{bad}");
         }
     }
 }
