@@ -3,6 +3,7 @@
 
 mod accept;
 mod access;
+mod annotations;
 pub(crate) mod body;
 mod caller;
 mod connections;

@@ -1,5 +1,6 @@
-//! API keys: who asks, and what it may do. A key is 256 random bits; only its SHA-256 is stored. A client may hold several,
-//! so that one can be replaced in the middle of a retry without changing who is asking.
+//! API keys: authentication and scopes. A key is 256 random bits, and only its SHA-256 is stored. A
+//! client may hold several, so that a key can be rotated between retries without changing the scope
+//! of the client's idempotency keys.
 
 use std::time::Duration;
 
@@ -12,11 +13,11 @@ use crate::on_db;
 use crate::problem::{Code, Problem};
 
 pub mod cache;
-pub mod inner;
+pub mod internal;
 pub mod last_use;
 pub mod session;
 
-/// Every scope that a key can be given. There is no default and no wildcard.
+/// Every scope with its description. There is no default and no wildcard.
 pub const SCOPES: &[(&str, &str)] = &[
     ("orders:read", "read the tenant's orders"),
     ("orders:write", "create, replace and cancel orders"),
@@ -32,23 +33,23 @@ pub const SCOPES: &[(&str, &str)] = &[
     ("operations:manage", "retry and resolve operations"),
 ];
 
-/// How a key begins, so that people and secret scanners recognise one.
+/// The prefix of every key, so that readers and secret scanners recognise one.
 const PREFIX: &str = "osk_";
 
-/// The owner of a key.
+/// The authenticated owner of an API key.
 #[derive(Clone, Debug)]
 pub struct Principal {
-    /// The company whose orders these are.
+    /// The tenant: the company that owns the data.
     pub tenant_id: String,
-    /// The application that asks.
+    /// The client: the calling application.
     pub client_id: String,
-    /// The hash of its API key.
+    /// The SHA-256 of the API key, in hex.
     pub key_hash: String,
     scopes: Vec<String>,
 }
 
 impl Principal {
-    /// From the columns of a key: its hash, tenant, client and scopes.
+    /// Builds a principal from a row of `api_keys`.
     fn from_row((key_hash, tenant_id, client_id, scopes): (String, String, String, String)) -> Principal {
         Principal { tenant_id, client_id, key_hash, scopes: scopes.split(',').map(str::to_owned).collect() }
     }
@@ -59,34 +60,34 @@ impl Principal {
         Principal { tenant_id, client_id, key_hash: String::new(), scopes: Vec::new() }
     }
 
-    /// Whether the key was given `scope`.
+    /// Whether the key has `scope`.
     #[must_use]
     pub fn has_scope(&self, scope: &str) -> bool {
         self.scopes.iter().any(|own| own == scope)
     }
 
-    /// Checks that the key may do what `scope` covers.
+    /// Fails with 403 `Forbidden` unless the key has `scope`.
     pub fn require(&self, scope: &str) -> Result<(), Problem> {
-        if self.has_scope(scope) { Ok(()) } else { Err(without(scope)) }
+        if self.has_scope(scope) { Ok(()) } else { Err(missing_scope(scope)) }
     }
 }
 
-/// Why a key cannot be issued or revoked as asked.
+/// Why a key cannot be issued or revoked.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyError {
     /// The scope does not exist.
-    #[error("unknown scope '{0}'; known are {known}", known = scope_names())]
+    #[error("unknown scope '{0}'; valid scopes: {known}", known = scope_names())]
     UnknownScope(String),
-    /// No scope was named.
-    #[error("a key needs at least one scope; known are {known}", known = scope_names())]
+    /// No scope was given.
+    #[error("a key needs at least one scope; valid scopes: {known}", known = scope_names())]
     NoScope,
-    /// The name of a tenant or client does not fit.
-    #[error("'{0}' is not a name: 1 to 64 letters, digits, '.', '_' or '-', beginning with a letter or digit")]
-    BadName(String),
-    /// No such key, or it was revoked or has expired before.
-    #[error("there is no valid key '{0}'; 'key list' shows them")]
+    /// The tenant id or client id is invalid.
+    #[error("invalid id '{0}': use 1 to 64 letters, digits, '.', '_' or '-', starting with a letter or digit")]
+    InvalidId(String),
+    /// The key does not exist, or is already revoked or expired.
+    #[error("no valid key has the id '{0}'; see 'key list'")]
     UnknownKey(String),
-    /// The database failed.
+    /// A database error.
     #[error(transparent)]
     Db(#[from] DbError),
 }
@@ -95,16 +96,17 @@ fn scope_names() -> String {
     SCOPES.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ")
 }
 
-/// Makes a new key as [`issue_for`] does, valid until it is revoked.
+/// Issues a key that never expires. See [`issue_for`].
 pub fn issue(db: &mut Db, tenant_id: &str, client_id: &str, scopes: &[&str]) -> Result<String, KeyError> {
     issue_for(db, tenant_id, client_id, scopes, None)
 }
 
-/// Makes a new key for a client, and the tenant and the client where they are missing. After `lifetime`, at most a hundred years, it
-/// is as if it were revoked. Returns the key: this is the only moment at which it exists outside its owner.
+/// Issues a key for a client, and creates the tenant and the client if necessary. The key expires
+/// after `lifetime`, which must be at most 100 years. Returns the key, which cannot be retrieved
+/// later.
 ///
 /// # Errors
-/// [`KeyError`] for an unknown scope, a bad name or a failing database; nothing is made then.
+/// [`KeyError`] for an unknown scope, an invalid id or a database error. Nothing is created then.
 pub fn issue_for(
     db: &mut Db,
     tenant_id: &str,
@@ -112,9 +114,9 @@ pub fn issue_for(
     scopes: &[&str],
     lifetime: Option<Duration>,
 ) -> Result<String, KeyError> {
-    for name in [tenant_id, client_id] {
-        if !is_name(name) {
-            return Err(KeyError::BadName(name.to_owned()));
+    for id in [tenant_id, client_id] {
+        if !is_valid_id(id) {
+            return Err(KeyError::InvalidId(id.to_owned()));
         }
     }
     if let Some(unknown) = scopes.iter().find(|scope| !SCOPES.iter().any(|(name, _)| name == *scope)) {
@@ -130,7 +132,7 @@ pub fn issue_for(
     Ok(key)
 }
 
-/// Writes a key down by its hash, with its tenant and its client where they are missing.
+/// Stores a key's hash, and creates its tenant and client if necessary.
 fn store(
     db: &mut Db,
     key_hash: &str,
@@ -160,7 +162,7 @@ fn store(
     })
 }
 
-/// Whether there is a tenant of this name.
+/// Whether the tenant exists.
 pub fn tenant_exists(db: &mut Db, tenant_id: &str) -> Result<bool, DbError> {
     let found = on_db!(db, conn => tenants::table
         .find(tenant_id)
@@ -170,27 +172,29 @@ pub fn tenant_exists(db: &mut Db, tenant_id: &str) -> Result<bool, DbError> {
     Ok(found?.is_some())
 }
 
-/// The names of all tenants, in their order. A statement works for one of them.
+/// The ids of all tenants, sorted.
 pub fn tenants(db: &mut Db) -> Result<Vec<String>, DbError> {
     Ok(on_db!(db, conn => tenants::table.select(tenants::tenant_id).order(tenants::tenant_id).load(conn))?)
 }
 
-/// Hex digits of the hash that name a key in lists and for revoking.
+/// The length of a key id: the prefix of the hash that identifies a key in `key list` and `key
+/// revoke`.
 const KEY_ID_LENGTH: usize = 16;
 
-/// How long the administration of keys waits for a lock.
+/// The lock timeout for writes to keys and sessions.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
 
-fn is_name(name: &str) -> bool {
-    name.len() <= 64
-        && name.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
+fn is_valid_id(id: &str) -> bool {
+    id.len() <= 64
+        && id.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && id.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
 }
 
-/// 256 random bits, in hexadecimal digits.
+/// 256 random bits, in hex.
 fn secret() -> Result<String, DbError> {
     let mut secret = [0_u8; 32];
-    getrandom::fill(&mut secret).map_err(|error| DbError::Bug(format!("no randomness: {error}")))?;
+    getrandom::fill(&mut secret)
+        .map_err(|error| DbError::Bug(format!("the random number generator failed: {error}")))?;
     Ok(hex::encode(secret))
 }
 
@@ -200,8 +204,8 @@ pub fn hash(key: &str) -> String {
     hex::encode(Sha256::digest(key))
 }
 
-/// A key that expires has the moment of its end in `revoked_at` from the beginning. One that was revoked stays so, whatever a clock
-/// says or said.
+/// The SQL condition for a usable key. `revoked_at` also holds a future expiry time. The separate
+/// `is_revoked` flag keeps a revocation in force even if the clock is set back.
 #[diesel::dsl::auto_type]
 pub(crate) fn valid() -> _ {
     diesel::dsl::not(api_keys::is_revoked)
@@ -224,36 +228,37 @@ pub fn find_valid(db: &mut Db, key_hash: &str) -> Result<Option<Principal>, DbEr
     Ok(found.map(Principal::from_row))
 }
 
-/// What is said of a key that opens nothing.
-pub const UNKNOWN_KEY: &str = "The API key is not known, or it was revoked, or it has expired.";
+/// The `detail` of the 401 for an invalid API key.
+pub const UNKNOWN_KEY: &str = "The API key is unknown, revoked or expired.";
 
-fn without(scope: &str) -> Problem {
-    Problem::new(Code::Forbidden, format!("This needs the scope '{scope}', which the API key does not have."))
+fn missing_scope(scope: &str) -> Problem {
+    Problem::new(Code::Forbidden, format!("The API key lacks the scope '{scope}'."))
 }
 
-/// One key as an operator sees it; the key itself is not stored.
+/// The metadata of a key, as `key list` shows it. The key itself is never stored.
 #[derive(Clone, Debug, Queryable)]
-pub struct Listed {
-    /// The name to revoke it by.
+pub struct KeyInfo {
+    /// The id to pass to [`revoke`].
     pub key_id: String,
-    /// Its tenant.
+    /// The tenant.
     pub tenant_id: String,
-    /// Its client.
+    /// The client.
     pub client_id: String,
-    /// Its scopes, separated by commas.
+    /// The scopes, separated by commas.
     pub scopes: String,
     /// When it was issued.
     pub created_at: db::Timestamp,
-    /// When it was revoked, or when it expires; nothing where it is valid until somebody revokes it.
+    /// When it was revoked or when it expires; `None` if neither applies.
     pub ends_at: Option<db::Timestamp>,
-    /// The day (UTC) of its last use, if there was any.
+    /// The date (UTC) of its last use, if any.
     pub last_used_on: Option<chrono::NaiveDate>,
-    /// Whether somebody has revoked it. `ends_at` may be from a clock that was ahead.
+    /// Whether it was revoked. `ends_at` cannot show that reliably, because the clock may have been
+    /// ahead.
     pub is_revoked: bool,
 }
 
-/// All keys, revoked ones too, by tenant, client and age.
-pub fn list(db: &mut Db) -> Result<Vec<Listed>, DbError> {
+/// All keys, including revoked ones, sorted by tenant, client and creation time.
+pub fn list(db: &mut Db) -> Result<Vec<KeyInfo>, DbError> {
     let keys = on_db!(db, conn => api_keys::table
         .order((api_keys::tenant_id, api_keys::client_id, api_keys::created_at))
         .select((
@@ -266,7 +271,7 @@ pub fn list(db: &mut Db) -> Result<Vec<Listed>, DbError> {
             api_keys::last_used_on,
             api_keys::is_revoked,
         ))
-        .load::<Listed>(conn));
+        .load::<KeyInfo>(conn));
     Ok(keys?)
 }
 
@@ -274,16 +279,16 @@ pub fn list(db: &mut Db) -> Result<Vec<Listed>, DbError> {
 /// this returns, replays included.
 ///
 /// # Errors
-/// [`KeyError::UnknownKey`] when there is no valid key of that name.
+/// [`KeyError::UnknownKey`] if no valid key has this id.
 pub fn revoke(db: &mut Db, key_id: &str) -> Result<(), KeyError> {
     let now = db.now()?;
-    let named = || api_keys::table.filter(api_keys::key_id.eq(key_id));
-    let revoked = on_db!(&mut *db, conn => diesel::update(named().filter(valid()))
+    let by_id = || api_keys::table.filter(api_keys::key_id.eq(key_id));
+    let revoked = on_db!(&mut *db, conn => diesel::update(by_id().filter(valid()))
         .set((api_keys::revoked_at.eq(now), api_keys::is_revoked.eq(true)))
         .execute(conn))
     .map_err(DbError::from)?;
-    // It may have expired only by a clock that is ahead.
-    on_db!(db, conn => diesel::update(named()).set(api_keys::is_revoked.eq(true)).execute(conn))
+    // Flag an expired key too: if the clock is ahead, it would otherwise become valid again.
+    on_db!(db, conn => diesel::update(by_id()).set(api_keys::is_revoked.eq(true)).execute(conn))
         .map_err(DbError::from)?;
     if revoked == 0 {
         return Err(KeyError::UnknownKey(key_id.to_owned()));
@@ -293,8 +298,8 @@ pub fn revoke(db: &mut Db, key_id: &str) -> Result<(), KeyError> {
     Ok(())
 }
 
-/// Whether there is no tenant yet: the database is fresh.
-pub fn nobody_yet(db: &mut Db) -> Result<bool, DbError> {
+/// Whether no tenant exists yet, as in a new database.
+pub fn has_no_tenants(db: &mut Db) -> Result<bool, DbError> {
     let tenants: i64 = on_db!(db, conn => tenants::table.count().get_result(conn))?;
     Ok(tenants == 0)
 }

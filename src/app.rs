@@ -1,5 +1,5 @@
-//! One build of the service, for production and for the tests alike: open the database, bind the addresses, run until told
-//! to stop.
+//! Assembles the service, for production and tests alike: opens the database, binds the addresses,
+//! and runs until shutdown.
 
 use std::io;
 use std::net::SocketAddr;
@@ -19,47 +19,47 @@ use crate::api_key::{self, KeyError, SCOPES, last_use};
 use crate::collector;
 use crate::config::{self, Config, CorsOrigins};
 use crate::connection::{Connection, Destination, NO_ERP};
+use crate::connectors::{self, Failure, Gateway, Gateways, Mailers, sandbox};
 use crate::db::{self, Db, MigrateError, OpenError, Pool, Pools, Usage};
 use crate::desk;
-use crate::erp::{Failure, Gateway, Gateways, sandbox};
 use crate::erp_sync::ErpPoller;
 use crate::inbox::Inbox;
-use crate::mail::{self, Mailers};
 use crate::metrics::{Metrics, PoolConnections};
 use crate::outbox;
 use crate::outbox::{Relay, ToShop};
 use crate::retention::Cleaner;
 
 mod background;
-mod relay_alone;
+mod standalone_relay;
 
-use background::Chore;
-pub use relay_alone::RelayAlone;
+use background::Task;
+pub use standalone_relay::StandaloneRelay;
 
-/// How long a stop waits for attempts after the port is closed. One ERP that hangs must not keep all clients out. But an
-/// attempt that cannot connect says so after seven seconds, and then leaves no doubt.
+/// How long shutdown waits for delivery attempts after the port is closed. It is short, so that a
+/// hung ERP does not prolong the downtime, but above the connect timeout of seven seconds, after
+/// which an attempt is known not to have been sent.
 const RELAY_DRAIN: Duration = Duration::from_millis(7_500);
 
-/// Why the service did not start. Each displays as one line that names what to change.
+/// Why the service did not start. Each displays as one line that says what to change.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The database cannot be opened.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// The schema cannot be brought up to date.
+    /// The migrations failed.
     #[error(transparent)]
     Migrate(#[from] MigrateError),
-    /// The demo tenant cannot be made.
+    /// The demo tenant cannot be created.
     #[error("ORDERS_DEMO: {0}")]
     Demo(#[from] KeyError),
-    /// An address cannot be listened on.
+    /// An address cannot be bound.
     #[error("{setting}: cannot listen on {address}: {error}")]
     Bind {
-        /// The setting that names the address.
+        /// The setting that holds the address.
         setting: &'static str,
         /// The address.
         address: SocketAddr,
-        /// What the system said.
+        /// The operating system's error.
         error: io::Error,
     },
 }
@@ -78,7 +78,8 @@ pub struct App {
 }
 
 impl App {
-    /// Opens and migrates the database, makes the demo tenant where that is wished, and binds the addresses.
+    /// Opens and migrates the database, binds the addresses, and creates the demo tenant if
+    /// enabled.
     pub fn build(config: Config) -> Result<App, StartError> {
         let state = web::Data::new(AppState::open(config)?);
         db::migrate(&state.config.database)?;
@@ -90,51 +91,52 @@ impl App {
         let (server, address) = serve(state.config.bind, state.clone(), metrics.clone())?;
         let (metrics_server, metrics_address) =
             state.config.metrics_bind.map(|bind| serve_metrics(bind, metrics.clone())).transpose()?.unzip();
-        // The last step: a key that is made and then not shown, because the start failed, would be lost.
-        let demo = if state.config.demo_enabled() { make_demo(&state.config)? } else { None };
+        // Last, because the keys would never be shown if a later step failed.
+        let demo = if state.config.demo_enabled() { create_demo(&state.config)? } else { None };
         Ok(App { server, metrics_server, address, metrics_address, demo, state, relay, metrics })
     }
 
-    /// The address of the API, with the port that was really taken.
+    /// The bound address of the API, with the actual port.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// The address of the metrics, where they are on.
+    /// The bound address of the metrics endpoint, if enabled.
     #[must_use]
     pub fn metrics_address(&self) -> Option<SocketAddr> {
         self.metrics_address
     }
 
-    /// The API keys of the demo tenant, when this very start made them.
+    /// The demo tenant's API keys, if this start created them.
     #[must_use]
     pub fn demo(&self) -> Option<&DemoKeys> {
         self.demo.as_ref()
     }
 
-    /// A handle to stop the service with from elsewhere: `stop(true)` lets requests in flight finish.
+    /// A handle to stop the service. `stop(true)` lets requests in flight finish.
     #[must_use]
     pub fn stop_handle(&self) -> ServerHandle {
         self.server.handle()
     }
 
-    /// Serves until SIGTERM, SIGINT or the handle says stop; requests in flight finish first.
+    /// Serves until SIGTERM, SIGINT or a stop through the handle, then shuts down gracefully.
     pub async fn run(self) -> io::Result<()> {
-        // An inbox in this process does so by itself.
+        // With a relay, this process's inbox schedules these polls itself.
         if self.relay.is_none() {
             self.state.missed.write_all(&self.state.pools.writes).await;
         }
-        let (chores, drain) = (self.chores(), self.state.config.drain);
+        let (tasks, drain) = (self.background_tasks(), self.state.config.drain);
         let relay = (self.relay, drain.min(RELAY_DRAIN), drain);
         let (requests_end, requests_ended) = oneshot::channel::<()>();
         let (server, requests) = (self.server.handle(), self.server.inspect(|_| drop(requests_end)));
-        // Only here a signal is heard. A server that listened for it, too, could miss an early one, and go on without its relay.
+        // Signals are handled only here. A server with its own handler could miss an early signal,
+        // and keep running without its relay.
         let stop_requests = |()| {
             drop(server.stop(true));
             self.state.watch.stop();
         };
-        // The port is closed from the signal on. So requests and attempts finish side by side.
+        // The port closes at the signal, so requests and delivery attempts drain concurrently.
         let stop = async {
             tokio::select! {
                 signal = background::stop_signal() => signal.map(stop_requests),
@@ -142,41 +144,42 @@ impl App {
             }
         };
         let result = tokio::select! {
-            result = try_join(background::run(stop, self.metrics_server, relay, chores), requests) => result.map(drop),
+            result = try_join(background::run(stop, self.metrics_server, relay, tasks), requests) => result.map(drop),
             error = self.state.pools.watch() => Err(error),
         };
-        // A database that stands still must not hold up the end.
+        // A frozen database must not delay the exit.
         let used_keys = tokio::time::timeout(self.state.config.pool_timeout, write_used_keys(&self.state));
-        // In a rolling deploy of a new secret, this process may have refused webhooks after the new one had asked.
+        // During a rolling deploy of a new secret, this process may have rejected webhooks after
+        // the new one polled the shop.
         if let (Ok(Err(error)), ()) = tokio::join!(used_keys, self.state.missed.write_all(&self.state.pools.writes)) {
             log::warn!(error:%; "cannot store when API keys were last used");
         }
         result
     }
 
-    fn chores(&self) -> Vec<Chore> {
+    fn background_tasks(&self) -> Vec<Task> {
         let (config, pools, metrics) = (&self.state.config, &self.state.pools, || self.metrics.clone().into_inner());
-        let mut chores: Vec<Chore> = vec![
-            ("the watch of operations", Box::pin(self.state.watch.clone().run(pools.reads.clone()))),
-            ("the housekeeping", Box::pin(keep_house(self.state.clone()))),
-            ("the wish for missed webhooks", Box::pin(ask_for_missed(self.state.clone()))),
+        let mut tasks: Vec<Task> = vec![
+            ("the operation watcher", Box::pin(self.state.watch.clone().run(pools.reads.clone()))),
+            ("housekeeping", Box::pin(housekeeping(self.state.clone()))),
+            ("the scheduler for missed webhooks", Box::pin(schedule_missed_polls(self.state.clone()))),
         ];
         if let Some(interval) = config.cleaner_interval {
             let cleaner = Cleaner::new(pools.background.clone());
-            chores.push(("the cleaner", Box::pin(cleaner.run(interval, metrics()))));
+            tasks.push(("the cleaner", Box::pin(cleaner.run(interval, metrics()))));
         }
         if self.metrics_server.is_some() {
-            chores.push(("the collector", Box::pin(collector::run(pools.for_background().reads, metrics()))));
+            tasks.push(("the collector", Box::pin(collector::run(pools.for_background().reads, metrics()))));
         }
         if self.relay.is_some() {
-            chores.push(("the inbox", Box::pin(Inbox::new(config, pools).run())));
-            chores.push(("ERP sync", Box::pin(ErpPoller::new(config, pools).run())));
+            tasks.push(("the inbox", Box::pin(Inbox::new(config, pools).run())));
+            tasks.push(("ERP sync", Box::pin(ErpPoller::new(config, pools).run())));
         }
-        chores
+        tasks
     }
 }
 
-/// Asks the other side of a connection whether it is there and lets us in.
+/// Checks that a connection's remote system is reachable and accepts the credentials.
 pub async fn ping(config: &Config, connection: &Connection, now: db::Timestamp) -> Result<String, Failure> {
     match connection.destination {
         Destination::Erp | Destination::Refunds => gateway(config, connection)?.ping(now).await,
@@ -192,10 +195,10 @@ pub async fn deliver(config: &Config, tenant_id: &str, destination: Destination)
     Arc::new(relay).serve(&outbox::Queue { tenant_id: tenant_id.to_owned(), destination }).await
 }
 
-/// What a person still has to choose for a connection, a line for each.
+/// The options that an operator still has to choose for a connection, one line each.
 ///
 /// # Errors
-/// What keeps the other side from telling, in words.
+/// The remote system could not be queried.
 pub async fn choices(config: &Config, connection: &Connection) -> Result<Vec<String>, Failure> {
     match connection.destination {
         Destination::Erp | Destination::Refunds => gateway(config, connection)?.choices().await,
@@ -203,10 +206,10 @@ pub async fn choices(config: &Config, connection: &Connection) -> Result<Vec<Str
     }
 }
 
-/// The way to the ERP of a connection.
+/// Opens the gateway of an ERP connection.
 ///
 /// # Errors
-/// What is wrong with the connection, in words.
+/// The connection is misconfigured.
 pub fn gateway(config: &Config, connection: &Connection) -> Result<Box<dyn Gateway>, Failure> {
     gateways(config).open(connection)
 }
@@ -215,7 +218,7 @@ fn gateways(config: &Config) -> Gateways {
     Gateways::new(config.secrets.clone(), config.erp_timeout, config.erp_allow_private)
 }
 
-/// Checks a connection before it is written down, without asking the other side.
+/// Validates a connection before it is saved, without contacting the remote system.
 pub fn check_connection(config: &Config, wanted: &Connection) -> Result<(), Failure> {
     match wanted.destination {
         Destination::Erp | Destination::Refunds => gateway(config, wanted).map(drop),
@@ -230,7 +233,7 @@ fn mailers(config: &Config) -> Mailers {
 }
 
 /// Once a minute: drops the rate limit state of idle clients, and stores which API keys were used.
-async fn keep_house(state: web::Data<AppState>) {
+async fn housekeeping(state: web::Data<AppState>) {
     let work = async || {
         state.rate_limit.forget_idle();
         state.sign_ins.forget_idle();
@@ -239,10 +242,10 @@ async fn keep_house(state: web::Data<AppState>) {
     crate::worker::every("housekeeping", Duration::from_mins(1), work).await;
 }
 
-/// How often shops are made due whose webhooks were missed.
+/// How often polls are scheduled for shops whose webhooks were missed.
 const MISSED_TICK: Duration = Duration::from_secs(1);
 
-async fn ask_for_missed(state: web::Data<AppState>) {
+async fn schedule_missed_polls(state: web::Data<AppState>) {
     crate::worker::every("missed webhooks", MISSED_TICK, async || state.missed.write(&state.pools.writes).await).await;
 }
 
@@ -275,7 +278,8 @@ fn serve(
             .wrap(from_fn(limits::limit_response_memory))
             .wrap(from_fn(trace::middleware))
             .configure(desk::configure)
-            // Other pages may call the API, and never the desk: only there a browser is known by its cookie.
+            // CORS covers only the API. The desk authenticates by cookie, so it must stay
+            // same-origin.
             .service(web::scope("").wrap(cors(&state.config.cors_origins)).configure(api::configure))
     };
     let server = HttpServer::new(app)
@@ -292,7 +296,7 @@ fn serve(
     Ok((server.run(), address))
 }
 
-/// A stop that should wait for less than a second waits for one; for nothing, it waits for nothing.
+/// Rounds up, because actix takes the shutdown timeout in whole seconds.
 fn whole_seconds(drain: Duration) -> u64 {
     drain.as_secs() + u64::from(drain.subsec_nanos() > 0)
 }
@@ -321,8 +325,8 @@ fn connections_of(usage: Usage) -> PoolConnections {
     PoolConnections { idle: usage.idle, in_use: usage.open - usage.idle, max: usage.max }
 }
 
-/// Browsers may send the headers of the contract, and scripts may read those that clients need. Credentials are never
-/// implied: every call carries its API key.
+/// Allows and exposes the headers of the OpenAPI spec. Credentials are not allowed: every request
+/// carries its API key.
 fn cors(origins: &CorsOrigins) -> Cors {
     let cors = Cors::default()
         .allowed_methods(["GET", "HEAD", "POST", "PUT"])
@@ -355,32 +359,32 @@ fn cors(origins: &CorsOrigins) -> Cors {
 
 const DEMO_TENANT: &str = "demo";
 
-/// How long the keys of the demo tenant are valid: they stand on a screen, and perhaps in a log.
-const DEMO_LASTS: Duration = Duration::from_hours(30 * 24);
+/// The lifetime of the demo's API keys. It is limited because they are printed, and may be logged.
+const DEMO_KEY_LIFETIME: Duration = Duration::from_hours(30 * 24);
 
-/// What may be done at the desk of the demo tenant: all that it has buttons for.
+/// The scopes that the desk's actions need.
 const DESK_SCOPES: &[&str] = &["orders:read", "orders:write", "operations:read", "operations:manage"];
 
-/// The API keys of the demo tenant. They are stored nowhere.
+/// The demo tenant's API keys. Only their hashes are stored.
 #[allow(missing_debug_implementations, reason = "they are secrets")]
 pub struct DemoKeys {
-    /// For the client `shop`, which may do all that a shop does.
+    /// The key of the client `shop`, with every scope that a shop needs.
     pub shop: String,
-    /// For the client `desk`: a person who decides.
+    /// The key of the client `desk`, for an operator.
     pub desk: String,
 }
 
-/// On a database without tenants: makes the tenant `demo` with the sandboxes for its ERP and its mails, and returns its keys.
-/// The shop's cannot decide about deliveries: `operations:manage` is for people.
-fn make_demo(config: &Config) -> Result<Option<DemoKeys>, StartError> {
+/// If the database has no tenants, creates the tenant `demo` with a sandbox ERP and mail server,
+/// and returns its keys. The shop's key lacks `operations:manage`, which is for operators.
+fn create_demo(config: &Config) -> Result<Option<DemoKeys>, StartError> {
     let mut db = Db::open(&config.database)?;
-    if !api_key::nobody_yet(&mut db).map_err(KeyError::from)? {
+    if !api_key::has_no_tenants(&mut db).map_err(KeyError::from)? {
         return Ok(None);
     }
     let scopes: Vec<&str> = SCOPES.iter().map(|(name, _)| *name).filter(|name| *name != "operations:manage").collect();
-    let shop = api_key::issue_for(&mut db, DEMO_TENANT, "shop", &scopes, Some(DEMO_LASTS))?;
-    let desk = api_key::issue_for(&mut db, DEMO_TENANT, "desk", DESK_SCOPES, Some(DEMO_LASTS))?;
-    for (destination, kind) in [(Destination::Erp, sandbox::KIND), (Destination::Mail, mail::SANDBOX)] {
+    let shop = api_key::issue_for(&mut db, DEMO_TENANT, "shop", &scopes, Some(DEMO_KEY_LIFETIME))?;
+    let desk = api_key::issue_for(&mut db, DEMO_TENANT, "desk", DESK_SCOPES, Some(DEMO_KEY_LIFETIME))?;
+    for (destination, kind) in [(Destination::Erp, sandbox::KIND), (Destination::Mail, connectors::SANDBOX)] {
         outbox::connect(&mut db, &Connection::new(DEMO_TENANT, destination, kind)).map_err(KeyError::from)?;
     }
     Ok(Some(DemoKeys { shop, desk }))

@@ -1,7 +1,8 @@
-//! The metrics collector: once a minute it reads from the database what `/metrics` tells of the orders of all processes. A scrape never waits
-//! for the database, and however often it comes, it costs nothing there.
+//! The metrics collector. Once a minute it reads the database-wide gauges, so that a scrape never
+//! queries the database.
 //!
-//! Each question is answered by an index, and its cost depends on what is still to be done, not on what there is.
+//! Each query uses an index, and its cost depends on the pending work, not on the size of the
+//! tables.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -15,37 +16,39 @@ use crate::connection::poll;
 use crate::db::schema::{operations, tenants};
 use crate::db::{self, Db, DbError, Pool};
 use crate::metrics::Metrics;
-use crate::metrics::figure::{self, Figure, Reading};
+use crate::metrics::gauge::{self, Gauge, Sample};
 use crate::{connection, on_db, search, shop, worker};
 use crate::{issues, outbox};
 
-/// How long the figures are shown before they are read again.
+/// How often the gauges are refreshed.
 const INTERVAL: Duration = Duration::from_mins(1);
 
-/// The most tenants, and the most channels, that have a name of their own in the metrics. The others share one.
-const NAMED: usize = 100;
+/// The maximum number of tenants, and of channels, with their own label value. This bounds the
+/// cardinality.
+const MAX_LABELS: usize = 100;
 
-/// The name that the others share.
+/// The label value that the others share.
 const OTHER: &str = "other";
 
-/// The most channels of a tenant that are looked at.
-const CHANNELS: usize = 2 * NAMED;
+/// The maximum number of channels queried per tenant.
+const CHANNELS: usize = 2 * MAX_LABELS;
 
-/// Reads the figures now and once a minute, until the future is dropped. While the database is away, the figures stay as they are.
+/// Refreshes the gauges now and once a minute, until the future is dropped. They keep their values
+/// while the database is unavailable.
 pub async fn run(pool: Pool, metrics: Arc<Metrics>) {
-    let collect = async || pool.run(read).await.map(|readings| metrics.show(&readings));
+    let collect = async || pool.run(read).await.map(|samples| metrics.set_gauges(&samples));
     worker::every("metrics collector", INTERVAL, collect).await;
 }
 
-/// Reads every figure.
-pub fn read(db: &mut Db) -> Result<Vec<Reading>, DbError> {
+/// Reads every gauge.
+pub fn read(db: &mut Db) -> Result<Vec<Sample>, DbError> {
     let now = db.now()?;
-    let names = Names::read(db)?;
-    let mut readings = vec![reading(&figure::READ, [], seconds(now))];
+    let names = TenantLabels::read(db)?;
+    let mut samples = vec![sample(&gauge::READ, [], seconds(now))];
     for backlog in outbox::backlog(db)? {
         let labels = [names.of(&backlog.tenant_id), backlog.destination];
-        readings.push(reading(&figure::WAITING, labels.clone(), backlog.messages));
-        readings.extend(backlog.oldest.map(|oldest| reading(&figure::OLDEST, labels, seconds(oldest))));
+        samples.push(sample(&gauge::WAITING, labels.clone(), backlog.messages));
+        samples.extend(backlog.oldest.map(|oldest| sample(&gauge::OLDEST, labels, seconds(oldest))));
     }
     let (mut channels, mut due) = (Vec::new(), Vec::new());
     for tenant_id in &names.tenants {
@@ -53,66 +56,67 @@ pub fn read(db: &mut Db) -> Result<Vec<Reading>, DbError> {
         channels.extend(found.into_iter().enumerate().map(|(rank, channel)| (rank, tenant_id, channel)));
         due.extend(oldest_due(db, tenant_id)?);
         let (stuck, labels) = (issues::tally(db, tenant_id, i64::MAX)?, [names.of(tenant_id)]);
-        readings.push(reading(&figure::STUCK, labels.clone(), stuck.count));
-        readings.push(reading(&figure::STUCK_REFUNDS, labels.clone(), issues::count_refunds(db, tenant_id)?));
-        readings.extend(stuck.oldest.map(|oldest| reading(&figure::STUCK_SINCE, labels, seconds(oldest))));
+        samples.push(sample(&gauge::STUCK, labels.clone(), stuck.count));
+        samples.push(sample(&gauge::STUCK_REFUNDS, labels.clone(), issues::count_refunds(db, tenant_id)?));
+        samples.extend(stuck.oldest.map(|oldest| sample(&gauge::STUCK_SINCE, labels, seconds(oldest))));
     }
     for shop in shop::all(db)? {
-        for (way, _, since) in shop.faults() {
+        for (way, _, since) in shop.errors() {
             let labels = [names.of(&shop.tenant_id), shop.channel.clone(), way.as_str().to_owned()];
-            readings.push(reading(&figure::SHOP_FAULT, labels, seconds(since)));
+            samples.push(sample(&gauge::SHOP_ERROR, labels, seconds(since)));
         }
     }
-    for (tenant_id, destination, since, changed, why) in connection::resting(db)? {
+    for (tenant_id, destination, since, changed, why) in connection::unavailable(db)? {
         let why = why.map_or("unknown", Outcome::as_str).to_owned();
         let labels = [names.of(&tenant_id), destination, why];
-        readings.push(reading(&figure::RESTING, labels, seconds(since.unwrap_or(changed))));
+        samples.push(sample(&gauge::CIRCUIT_OPEN, labels, seconds(since.unwrap_or(changed))));
     }
     for (tenant_id, until) in poll::progress(db)? {
-        readings.extend(until.map(|until| reading(&figure::ERP_POLLED, [names.of(&tenant_id)], seconds(until))));
+        samples.extend(until.map(|until| sample(&gauge::ERP_POLLED, [names.of(&tenant_id)], seconds(until))));
     }
-    // Each tenant's first channel gets a name before anybody's second.
+    // Every tenant's first channel gets a label before any tenant's second.
     channels.sort_by_key(|(rank, ..)| *rank);
     for (index, (_, tenant_id, channel)) in channels.into_iter().enumerate() {
         let last = search::last_order(db, tenant_id, &channel)?;
-        let labels = [names.of(tenant_id), if index < NAMED { channel } else { OTHER.to_owned() }];
-        readings.extend(last.map(|at| reading(&figure::LAST_ORDER, labels, seconds(at))));
+        let labels = [names.of(tenant_id), if index < MAX_LABELS { channel } else { OTHER.to_owned() }];
+        samples.extend(last.map(|at| sample(&gauge::LAST_ORDER, labels, seconds(at))));
     }
-    readings.extend(due.into_iter().min().map(|due| reading(&figure::OLDEST_DUE, [], seconds(due))));
-    Ok(readings)
+    samples.extend(due.into_iter().min().map(|due| sample(&gauge::OLDEST_DUE, [], seconds(due))));
+    Ok(samples)
 }
 
-fn reading<const N: usize>(figure: &'static Figure, labels: [String; N], value: i64) -> Reading {
-    Reading { figure, labels: labels.into(), value }
+fn sample<const N: usize>(gauge: &'static Gauge, labels: [String; N], value: i64) -> Sample {
+    Sample { gauge, labels: labels.into(), value }
 }
 
 fn seconds(instant: db::Timestamp) -> i64 {
     instant.and_utc().timestamp()
 }
 
-/// Every tenant, the first one first. So no name in the metrics ever goes over to another tenant.
-struct Names {
+/// The tenants, oldest first, so that a new tenant never takes over another one's label.
+struct TenantLabels {
     tenants: Vec<String>,
     named: HashSet<String>,
 }
 
-impl Names {
-    fn read(db: &mut Db) -> Result<Names, DbError> {
+impl TenantLabels {
+    fn read(db: &mut Db) -> Result<TenantLabels, DbError> {
         let tenants: Vec<String> = on_db!(db, conn => tenants::table
             .order((tenants::created_at, tenants::tenant_id))
             .select(tenants::tenant_id)
             .load(conn))?;
-        let named = tenants.iter().take(NAMED).cloned().collect();
-        Ok(Names { tenants, named })
+        let named = tenants.iter().take(MAX_LABELS).cloned().collect();
+        Ok(TenantLabels { tenants, named })
     }
 
-    /// The name that a tenant has in the metrics.
+    /// A tenant's label value.
     fn of(&self, tenant_id: &str) -> String {
         if self.named.contains(tenant_id) { tenant_id.to_owned() } else { OTHER.to_owned() }
     }
 }
 
-/// When the cleaner's oldest work for a tenant is due: the first entry of each index that it works by.
+/// When the cleaner's oldest work for a tenant is due. Reads the first entry of each of its
+/// indexes.
 fn oldest_due(db: &mut Db, tenant_id: &str) -> Result<Option<db::Timestamp>, DbError> {
     let of_tenant = operations::table.filter(operations::tenant_id.eq(tenant_id));
     let body: Option<db::Timestamp> = on_db!(&mut *db, conn => of_tenant

@@ -1,15 +1,15 @@
 //! The commands: every request that changes state. Each one executes inside the transaction of
 //! [`idempotency::run`](crate::idempotency::run).
 //!
-//! A command is one file below this module and one line in [`SPECS`]. To have one carried out, call
+//! A command is one file below this module and one line in [`SPECS`]. To execute one, call
 //! [`Service::submit`].
 
 use crate::body;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
-use crate::order::rows::{self, OrderRow};
 use crate::outbox::{self, cause};
 use crate::problem::{Code, Problem};
+use crate::store::order::{self, OrderRow};
 use crate::tx::Tx;
 
 pub mod cancel_order;
@@ -77,15 +77,15 @@ pub trait Command: Sized + Send + 'static {
 /// Loads an order and locks it until the transaction ends.
 fn lock_order(tx: &mut Tx<'_>, order_id: &str) -> Result<OrderRow, CommandError> {
     tx.extend_lock_timeout()?;
-    let order = rows::lock(tx.db, &tx.call.tenant_id, order_id)?;
-    Ok(order.ok_or_else(rows::not_found)?)
+    let order = order::lock(tx.db, &tx.request.tenant_id, order_id)?;
+    Ok(order.ok_or_else(order::not_found)?)
 }
 
 /// Caps the outbox messages of an order, for commands that can add them without bound.
 /// Cancellations and leases read all of an order's messages.
 fn check_message_limit(tx: &mut Tx<'_>, OrderRow { order_id, .. }: &OrderRow) -> Result<(), CommandError> {
     const MAX_MESSAGES: i64 = 1_000;
-    if outbox::count_of_order(tx.db, &tx.call.tenant_id, order_id)? >= MAX_MESSAGES {
+    if outbox::count_of_order(tx.db, &tx.request.tenant_id, order_id)? >= MAX_MESSAGES {
         let detail = format!(
             "The order has reached {MAX_MESSAGES} outbox messages. Check for a client that retries with new keys."
         );

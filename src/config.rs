@@ -102,12 +102,12 @@ pub struct Config {
     /// Response TTL: how long a stored response is replayed, counted from when its operation became
     /// final. It must be longer than clients keep retrying. They see it in `Idempotency-Expires`.
     #[arg(env = "ORDERS_REPLAY_WINDOW", default_value = "7d", value_parser = duration("1m", "3650d"))]
-    pub replay_window: Duration,
+    pub response_ttl: Duration,
 
     /// Key retention: how long an idempotency key stays reserved, counted from the same moment. At
     /// least `ORDERS_REPLAY_WINDOW`. Between the two, a request with that key gets 409.
     #[arg(env = "ORDERS_KEY_MEMORY", default_value = "400d", value_parser = duration("1m", "36500d"))]
-    pub key_memory: Duration,
+    pub key_retention: Duration,
 
     /// Interval of the cleanup that deletes expired responses and keys. Expiry does not depend on
     /// it. To run it by hand: `order-service retention run`.
@@ -274,7 +274,7 @@ impl Config {
     /// Checks the constraints between settings.
     fn validate(&self) -> Result<(), ConfigError> {
         let minimums = [
-            ("ORDERS_KEY_MEMORY", self.key_memory, "ORDERS_REPLAY_WINDOW", self.replay_window),
+            ("ORDERS_KEY_MEMORY", self.key_retention, "ORDERS_REPLAY_WINDOW", self.response_ttl),
             ("ORDERS_LEASE", self.lease, "1.25 times ORDERS_ERP_TIMEOUT", self.erp_timeout * 5 / 4),
             ("ORDERS_RETRY_CAP", self.retry.cap, "ORDERS_RETRY_BASE", self.retry.base),
         ];

@@ -1,5 +1,6 @@
-//! A tenant's connections to its ERP, its mail server and its shops. They are rows, so they can
-//! change while the service runs. A row names the variable that holds its secret, never the secret.
+//! A tenant's connections to its ERP, its mail server and its shops. They are stored in the
+//! database, so they can change while the service runs. A row holds the name of the secret's
+//! environment variable, never the secret.
 
 use std::time::Duration;
 
@@ -30,7 +31,7 @@ pub struct Connection {
     pub kind: String,
     /// The destination's URL, if the kind needs one.
     pub url: Option<String>,
-    /// The name of the variable that holds the secret.
+    /// The name of the environment variable that holds the secret.
     pub secret_name: Option<String>,
     /// The connector's options, as a JSON object.
     pub options: String,
@@ -93,16 +94,16 @@ pub fn all(db: &mut Db, tenant_id: &str) -> Result<Vec<Connection>, DbError> {
 
 /// The destinations to list, given [`all`] connections: ERP and mail server, connected or not, and
 /// the shops that are notified.
-pub fn shown(all: &[Connection]) -> impl Iterator<Item = Destination> {
+pub fn listed_destinations(all: &[Connection]) -> impl Iterator<Item = Destination> {
     let shops = all.iter().filter(|connection| connection.destination.is_shop() && connection.kind != NO_ERP);
     Destination::CONNECTED.iter().copied().chain(shops.map(|connection| connection.destination))
 }
 
 /// An unavailable connection: tenant, destination, start of the outage, last update, and cause.
-pub type Resting = (String, String, Option<db::Timestamp>, db::Timestamp, Option<Outcome>);
+pub type Outage = (String, String, Option<db::Timestamp>, db::Timestamp, Option<Outcome>);
 
 /// The unavailable connections of all tenants.
-pub fn resting(db: &mut Db) -> Result<Vec<Resting>, DbError> {
+pub fn unavailable(db: &mut Db) -> Result<Vec<Outage>, DbError> {
     let found = on_db!(db, conn => connections::table
         .filter(connections::paused_until.is_not_null())
         .select((
@@ -197,8 +198,8 @@ pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, DbError> {
         connections::created_at.eq(now),
         connections::updated_at.eq(now),
     )).execute(conn))?;
-    let leads_to = |one: &Connection| (one.kind.clone(), one.url.clone(), database(&one.options));
-    Ok(before.is_some_and(|before| leads_to(&before) != leads_to(wanted)))
+    let address = |one: &Connection| (one.kind.clone(), one.url.clone(), database(&one.options));
+    Ok(before.is_some_and(|before| address(&before) != address(wanted)))
 }
 
 /// The ERP database named in the options. One Odoo URL may serve several.

@@ -7,7 +7,7 @@ pub use connector::http::{self, require_root_certificates, retry_after};
 use connector::shop::ShopConnector;
 pub use connector::{Access, Failure, Receipt};
 use connector::{Secrets, Settings};
-pub use smtp::{KINDS, Letter, Mailer, Mailers, SANDBOX, SMTP, Sender};
+pub use smtp::{Email, KINDS, Mailer, Mailers, SANDBOX, SMTP, Sender};
 
 /// The drivers of all supported ERPs.
 #[must_use]
@@ -52,7 +52,7 @@ impl Gateways {
         let settings = settings.into();
         let Some(driver) = self.drivers.iter().find(|driver| driver.name() == settings.kind) else {
             let known: Vec<&str> = self.drivers.iter().map(|driver| driver.name()).collect();
-            let message = format!("there is no gateway '{}'; known are {}", settings.kind, known.join(", "));
+            let message = format!("unknown ERP kind '{}'; the supported kinds are {}", settings.kind, known.join(", "));
             return Err(Failure::Misconfigured(message));
         };
         driver.open(settings, &self.access)

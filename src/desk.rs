@@ -1,34 +1,35 @@
-//! The desk: pages at `/desk` for people on duty. They show what the API tells, in words for people, and every decision made
-//! here is a command that goes in at [`Service::submit`](crate::commands::Service::submit) like all others.
+//! The desk: the operator UI at `/desk`. It shows the same data as the API, and every action is a
+//! command that goes through [`Service::submit`](crate::commands::Service::submit).
 //!
-//! A page is a file with its template beside it. `door` decides who gets in; `queries` holds what only the desk asks.
+//! Each page is a module with an Askama template beside it. `request` authenticates, and `queries`
+//! holds the queries that only the desk needs.
 
 use actix_web::middleware::DefaultHeaders;
 use actix_web::web;
 
-mod act;
+mod actions;
 mod assets;
+mod audit_log;
 mod cases;
 mod chart;
 mod csv;
-mod door;
-mod frame;
-mod journal;
+mod display;
+mod layout;
 mod order;
 mod orders;
 mod overview;
 mod queries;
+mod request;
+mod retry_safety;
 mod sign_in;
 mod stuck;
 mod timeline;
-mod verdict;
-mod words;
 
-/// Nothing from elsewhere is loaded, nothing inline is carried out or applied, and no other page can hold this one.
+/// Allows no external resources, no inline scripts or styles, and no framing.
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
     connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
-/// Adds every page of the desk.
+/// Registers the desk's routes.
 pub fn configure(service: &mut web::ServiceConfig) {
     let headers = DefaultHeaders::new()
         .add(("Content-Security-Policy", CONTENT_SECURITY_POLICY))
@@ -38,23 +39,23 @@ pub fn configure(service: &mut web::ServiceConfig) {
     service.service(
         web::scope("/desk")
             .wrap(headers)
-            .route("", door::page(overview::show))
-            .route("/", door::page(overview::show))
-            .route("/stuck", door::page(stuck::show))
-            .route("/stuck/retry", door::page(stuck::preview))
-            .route("/stuck/retry", door::form(stuck::retry))
-            .route("/orders", door::page(orders::show))
-            .route("/orders.csv", door::page(orders::download))
-            .route("/orders/{orderId}", door::page(order::show))
-            .route("/orders/{orderId}/cancel", door::form(act::cancel))
-            .route("/operations/{operationId}/retry", door::form(act::retry))
-            .route("/operations/{operationId}/resolve", door::form(act::resolve))
-            .route("/deliveries/{deliveryId}/resolve", door::form(act::resolve_delivery))
-            .route("/journal", door::page(journal::show))
+            .route("", request::page(overview::show))
+            .route("/", request::page(overview::show))
+            .route("/stuck", request::page(stuck::show))
+            .route("/stuck/retry", request::page(stuck::preview))
+            .route("/stuck/retry", request::form(stuck::retry))
+            .route("/orders", request::page(orders::show))
+            .route("/orders.csv", request::page(orders::download))
+            .route("/orders/{orderId}", request::page(order::show))
+            .route("/orders/{orderId}/cancel", request::form(actions::cancel))
+            .route("/operations/{operationId}/retry", request::form(actions::retry))
+            .route("/operations/{operationId}/resolve", request::form(actions::resolve))
+            .route("/deliveries/{deliveryId}/resolve", request::form(actions::resolve_delivery))
+            .route("/journal", request::page(audit_log::show))
             .route("/sign-in", web::get().to(sign_in::show))
             .route("/sign-in", web::post().to(sign_in::sign_in))
             .route("/sign-out", web::post().to(sign_in::sign_out))
             .route("/assets/{name}", web::get().to(assets::serve))
-            .default_service(web::to(door::nothing_here)),
+            .default_service(web::to(request::not_found)),
     );
 }

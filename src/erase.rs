@@ -1,94 +1,95 @@
-//! Takes what names a person out of orders that are over, for good. What a replay, a comparison with the ERP and the books need
-//! stays: ids, amounts, dates, SKUs, keys and fingerprints. `docs/retention.md` lists where personal data is.
+//! Permanently removes personal data from finished orders. What replays, reconciliation and
+//! accounting need is kept: ids, amounts, dates, SKUs, keys and fingerprints.
 
 use std::collections::BTreeSet;
 
 use diesel::prelude::*;
+use model::order::{Address, Discount, Order, OrderLine, OrderPayment};
 
 use crate::body::Body;
 use crate::db::schema::{attempts, interventions, operations, order_names, orders, outbox};
 use crate::db::{self, Db, DbError, LOCK_WAIT};
-use crate::order::rows::{self, OrderRow};
-use crate::order::{Address, Discount, Order, OrderLine, OrderPayment};
 use crate::outbox::audit_log::{self, Entry};
 use crate::outbox::{self as messages, Kind, State};
-use crate::refund::{self, Refund};
-use crate::shipment::{self, Shipment};
 use crate::shop::{OrderKey, retention as inbox};
+use crate::store::order::{self, OrderRow};
+use crate::store::refund::{self, Refund};
+use crate::store::shipment::{self, Shipment};
 use crate::{email, on_db};
 
-/// Whose data is erased.
+/// Which orders to erase.
 #[derive(Clone, Copy, Debug)]
-pub enum Whose<'a> {
-    /// That of one order, by its id.
+pub enum Target<'a> {
+    /// One order, by its id.
     Order(&'a str),
-    /// That of every order of a customer, by the shop's id of the customer or by the e-mail address.
+    /// All orders of a customer, by the shop's customer id or by email address.
     Customer(&'a str),
 }
 
 /// Why nothing was erased.
 #[derive(Debug, thiserror::Error)]
-pub enum Refusal {
-    /// Nothing is found by this name.
+pub enum EraseError {
+    /// No order matches.
     #[error("the tenant has no such order")]
     Unknown,
-    /// The ERP, the customer or a person on duty still needs the data.
-    #[error("nothing was erased, because order {order_id} is not over: {why}")]
+    /// The data is still needed for a delivery or an open issue.
+    #[error("nothing was erased, because order {order_id} is still in progress: {why}")]
     Open {
-        /// The order.
+        /// The order id.
         order_id: String,
-        /// What is still to come.
+        /// What is still pending.
         why: String,
     },
-    /// The database.
+    /// A database error.
     #[error(transparent)]
     Database(#[from] DbError),
 }
 
-/// Erases the data of one order or of all orders of a customer, all or nothing, and writes down that and why. Returns how many
-/// orders these are. To do it twice does no harm.
+/// Erases the selected orders in one transaction, and writes the reason to the audit log. Returns
+/// their number. It is idempotent.
 ///
 /// # Errors
-/// A [`Refusal`]; nothing has changed then.
-pub fn erase(db: &mut Db, tenant_id: &str, whose: Whose<'_>, reason: &str) -> Result<usize, Refusal> {
+/// An [`EraseError`]; nothing has changed.
+pub fn erase(db: &mut Db, tenant_id: &str, target: Target<'_>, reason: &str) -> Result<usize, EraseError> {
     db.transaction(LOCK_WAIT, |db| {
-        if let Whose::Customer(customer) = whose
+        if let Target::Customer(customer) = target
             && customer.contains('@')
             && let Some(order_id) = inbox::find_in_progress(db, tenant_id, customer)?
         {
-            return Ok(Err(Refusal::Open { order_id, why: NOT_DEALT_WITH.to_owned() }));
+            return Ok(Err(EraseError::Open { order_id, why: UNPROCESSED_EVENT.to_owned() }));
         }
-        let found = find(db, tenant_id, whose)?;
+        let found = find(db, tenant_id, target)?;
         let order_ids: Vec<&str> = found.iter().map(String::as_str).collect();
-        // Every command that writes a message about an order locks the order first.
-        let orders = rows::lock_all(db, tenant_id, &order_ids)?;
+        // Every command locks an order before it enqueues a message for it.
+        let orders = order::lock_all(db, tenant_id, &order_ids)?;
         for order in &orders {
-            if let Some(why) = what_is_open(db, tenant_id, order)? {
-                return Ok(Err(Refusal::Open { order_id: order.order_id.clone(), why }));
+            if let Some(why) = pending_work(db, tenant_id, order)? {
+                return Ok(Err(EraseError::Open { order_id: order.order_id.clone(), why }));
             }
         }
         let now = db.now()?;
         for order in &orders {
             erase_content(db, tenant_id, order, now)?;
-            erase_what_followed(db, tenant_id, order, now)?;
-            erase_words(db, tenant_id, order)?;
+            erase_shipments_and_refunds(db, tenant_id, order, now)?;
+            erase_free_text(db, tenant_id, order)?;
             if let Some(key) = OrderKey::of(tenant_id, order) {
                 inbox::erase(db, &key)?;
             }
-            write_down(db, (tenant_id, &order.order_id), reason, now)?;
+            audit(db, (tenant_id, &order.order_id), reason, now)?;
         }
-        Ok(if orders.is_empty() { Err(Refusal::Unknown) } else { Ok(orders.len()) })
+        Ok(if orders.is_empty() { Err(EraseError::Unknown) } else { Ok(orders.len()) })
     })?
 }
 
-const NOT_DEALT_WITH: &str = "something that the shop sent about it is not dealt with";
+const UNPROCESSED_EVENT: &str = "a webhook event or an issue about it is not dealt with yet";
 
-fn find(db: &mut Db, tenant_id: &str, whose: Whose<'_>) -> Result<Vec<String>, DbError> {
-    let customer = match whose {
-        Whose::Order(order_id) => return Ok(vec![order_id.to_owned()]),
-        Whose::Customer(customer) => customer,
+fn find(db: &mut Db, tenant_id: &str, target: Target<'_>) -> Result<Vec<String>, DbError> {
+    let customer = match target {
+        Target::Order(order_id) => return Ok(vec![order_id.to_owned()]),
+        Target::Customer(customer) => customer,
     };
-    // Numbers of orders are names, too, and nobody is erased by one. Some shops take the address for the id of the customer.
+    // `order_names` also holds order numbers, which must not match, so only email addresses are
+    // looked up there. Some shops use the address as the customer id.
     let addresses = if customer.contains('@') { email::spellings(customer) } else { BTreeSet::new() };
     let mut found = BTreeSet::new();
     for id in addresses.iter().map(String::as_str).chain([customer]) {
@@ -108,15 +109,15 @@ fn find(db: &mut Db, tenant_id: &str, whose: Whose<'_>) -> Result<Vec<String>, D
     Ok(found.into_iter().collect())
 }
 
-/// What is still to be told or decided about an order.
-fn what_is_open(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<Option<String>, DbError> {
-    if order.is_refused() {
-        return Ok(Some("the ERP refused it, and nobody has decided what becomes of it".to_owned()));
+/// Describes what is still pending for an order, if anything.
+fn pending_work(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<Option<String>, DbError> {
+    if order.has_open_rejection() {
+        return Ok(Some("the ERP rejected it, and no operator has resolved that yet".to_owned()));
     }
     if let Some(key) = OrderKey::of(tenant_id, order)
         && inbox::is_in_progress(db, &key)?
     {
-        return Ok(Some(NOT_DEALT_WITH.to_owned()));
+        return Ok(Some(UNPROCESSED_EVENT.to_owned()));
     }
     let open: Option<(String, State)> = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
@@ -128,50 +129,56 @@ fn what_is_open(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<Option
     Ok(open.map(|(kind, state)| format!("its message '{kind}' is {state}")))
 }
 
-/// Takes the person out of the order itself, and marks it, so that nothing that comes later puts the person back.
+/// Removes personal data from the order, and marks it as erased so that no later update restores
+/// it.
 fn erase_content(db: &mut Db, tenant_id: &str, order: &OrderRow, now: db::Timestamp) -> Result<(), DbError> {
-    let kept = without_person(rows::whole(db, tenant_id, order)?);
+    let kept = anonymize(order::whole(db, tenant_id, order)?);
     on_db!(&mut *db, conn => diesel::update(orders::table.find((tenant_id, &order.order_id)))
         .set((
             orders::customer_id.eq(&kept.customer_id),
-            orders::document.eq(rows::head(kept.to_json())),
+            orders::document.eq(order::head(kept.to_json())),
             orders::version.eq(order.version + 1),
             orders::updated_at.eq(now),
             orders::erased_at.eq(now),
         ))
         .execute(conn))?;
-    rows::replace_content(db, tenant_id, order, &kept)
+    order::replace_content(db, tenant_id, order, &kept)
 }
 
-/// Takes the numbers by which a parcel leads to its receiver out of the shipments, and what people wrote out of the refunds.
-fn erase_what_followed(db: &mut Db, tenant_id: &str, order: &OrderRow, now: db::Timestamp) -> Result<(), DbError> {
+/// Removes tracking numbers from the shipments and free text from the refunds.
+fn erase_shipments_and_refunds(
+    db: &mut Db,
+    tenant_id: &str,
+    order: &OrderRow,
+    now: db::Timestamp,
+) -> Result<(), DbError> {
     for row in shipment::of_orders(db, tenant_id, &[&order.order_id])? {
-        let shipment: Shipment = rows::read(&row.document)?;
+        let shipment: Shipment = order::read(&row.document)?;
         let kept = Shipment { tracking_number: None, tracking_url: None, ..shipment };
         shipment::replace(db, &row, &kept, now)?;
     }
     for row in refund::of_order(db, tenant_id, &order.order_id)? {
-        let refund: Refund = rows::read(&row.document)?;
+        let refund: Refund = order::read(&row.document)?;
         refund::replace(db, &row, &Refund { reason: None, ..refund })?;
     }
     Ok(())
 }
 
-/// What of an order names nobody. Each member stands here, so that a new one does not compile before somebody has decided about
-/// it.
-fn without_person(order: Order) -> Order {
+/// The order without personal data. Every field is listed, so that a new one does not compile until
+/// it is handled here.
+fn anonymize(order: Order) -> Order {
     Order {
-        // Some shops take the e-mail address for an id.
+        // Some shops use the email address as the id.
         customer_id: order.customer_id.filter(|id| !id.contains('@')),
         customer: None,
         currency: order.currency,
-        items: order.items.into_iter().map(line_without_person).collect(),
+        items: order.items.into_iter().map(anonymize_line).collect(),
         prices_include_tax: order.prices_include_tax,
         totals: order.totals,
-        discounts: order.discounts.into_iter().map(discount_without_person).collect(),
-        billing_address: order.billing_address.map(country_alone),
-        shipping_address: order.shipping_address.map(country_alone),
-        payment: order.payment.map(payment_without_person),
+        discounts: order.discounts.into_iter().map(anonymize_discount).collect(),
+        billing_address: order.billing_address.map(country_only),
+        shipping_address: order.shipping_address.map(country_only),
+        payment: order.payment.map(anonymize_payment),
         channel: order.channel,
         external_order_id: order.external_order_id,
         external_order_number: order.external_order_number,
@@ -182,7 +189,7 @@ fn without_person(order: Order) -> Order {
 }
 
 /// An attribute may be an engraved name.
-fn line_without_person(line: OrderLine) -> OrderLine {
+fn anonymize_line(line: OrderLine) -> OrderLine {
     OrderLine {
         attributes: Vec::new(),
         line_id: line.line_id,
@@ -199,18 +206,18 @@ fn line_without_person(line: OrderLine) -> OrderLine {
     }
 }
 
-/// A code may be made for one customer.
-fn discount_without_person(Discount { code: _, kind, amount, tax_amount, applies_to }: Discount) -> Discount {
+/// A discount code may be personal.
+fn anonymize_discount(Discount { code: _, kind, amount, tax_amount, applies_to }: Discount) -> Discount {
     Discount { code: None, kind, amount, tax_amount, applies_to }
 }
 
-/// The books need all of it.
-fn payment_without_person(OrderPayment { method, status, reference, amount }: OrderPayment) -> OrderPayment {
+/// Accounting needs every field.
+fn anonymize_payment(OrderPayment { method, status, reference, amount }: OrderPayment) -> OrderPayment {
     OrderPayment { method, status, reference, amount }
 }
 
 /// The tax depends on the country.
-fn country_alone(address: Address) -> Address {
+fn country_only(address: Address) -> Address {
     Address {
         country: address.country,
         first_name: None,
@@ -224,16 +231,16 @@ fn country_alone(address: Address) -> Address {
     }
 }
 
-/// Takes away what was told of an order, what was answered, and what people wrote about it: nobody can say whether it names the
-/// customer. That it was told, when, and how it ended stays.
-fn erase_words(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<(), DbError> {
-    let told: Vec<(String, String, db::Timestamp)> = on_db!(&mut *db, conn => outbox::table
+/// Removes message payloads, remote error messages and operators' reasons, any of which may name
+/// the customer. Times and outcomes are kept.
+fn erase_free_text(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<(), DbError> {
+    let enqueued: Vec<(String, String, db::Timestamp)> = on_db!(&mut *db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(&order.order_id))
         .select((outbox::message_id, outbox::kind, outbox::created_at))
         .load(conn))?;
-    for (message_id, kind, created_at) in told {
-        // What only a newer version knows, it alone can write without the person.
+    for (message_id, kind, created_at) in enqueued {
+        // The payload of a kind that only a newer version knows cannot be rebuilt.
         let payload = Kind::from_text(&kind).map_or_else(
             || "{}".to_owned(),
             |kind| messages::payload(kind, &order.order_id, &order.reference, created_at, &[]),
@@ -259,13 +266,8 @@ fn erase_words(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<(), DbE
     Ok(())
 }
 
-/// Writes the decision down. It is about the order itself, whose operations may be forgotten.
-fn write_down(
-    db: &mut Db,
-    (tenant_id, order_id): (&str, &str),
-    reason: &str,
-    now: db::Timestamp,
-) -> Result<(), DbError> {
+/// Writes the audit log entry. Its target is the order, whose operations may have been deleted.
+fn audit(db: &mut Db, (tenant_id, order_id): (&str, &str), reason: &str, now: db::Timestamp) -> Result<(), DbError> {
     let id = uuid::Uuid::new_v4().simple().to_string();
     let entry = Entry {
         tenant_id,
@@ -278,5 +280,5 @@ fn write_down(
         trace_id: &id,
         now,
     };
-    audit_log::write_down(db, &entry)
+    audit_log::record(db, &entry)
 }

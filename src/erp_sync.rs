@@ -8,9 +8,10 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use chrono::Timelike;
+use model::order::id::ORDER_ID;
 use sha2::{Digest, Sha256};
 
-use crate::api_key::inner;
+use crate::api_key::internal;
 use crate::body::Body;
 use crate::commands::cancelled_at_erp::CancelledAtErp;
 use crate::commands::create_shipment::CreateShipment;
@@ -18,17 +19,16 @@ use crate::commands::put_shipment::{PutShipment, SHIPMENT_ID};
 use crate::commands::{Command, CommandRequest, Service};
 use crate::config::Config;
 use crate::connection::{Connection, poll};
+use crate::connectors::{self, ChangedSale, Contents, Gateways};
 use crate::db::{Db, DbError, Pools, Timestamp};
-use crate::erp::{self, ChangedSale, Contents, Gateways};
 use crate::idempotency::key::IdempotencyKey;
 use crate::idempotency::response::Outcome;
-use crate::order::id::ORDER_ID;
-use crate::order::{Status, rows};
 use crate::problem::Problem;
-use crate::shipment::{self, Shipment, ShipmentRow, Tracking};
+use crate::store::order::{self, Status};
+use crate::store::shipment::{self, Shipment, ShipmentRow, Tracking};
 use crate::worker;
 
-/// How often to look for polls that are due.
+/// How often to check for polls that are due.
 const TICK: Duration = Duration::from_secs(1);
 
 /// How far before its cursor a poll begins. An ERP dates a change by the start of its transaction.
@@ -37,7 +37,7 @@ const OVERLAP: Duration = Duration::from_mins(10);
 /// How far back the hourly poll goes. A change shows up late after a slow commit, or on a replica.
 const LATE: Duration = Duration::from_hours(6);
 
-/// The most pages of one poll.
+/// The maximum number of pages in one poll.
 const MAX_PAGES: usize = 20_000;
 
 /// After this many failures of one page the list starts over, because earlier pages may have
@@ -76,7 +76,7 @@ struct Progress {
 impl ErpPoller {
     /// Issues a new API key for a tenant's polls, if theirs was revoked.
     pub fn renew_key(db: &mut Db, tenant_id: &str) -> Result<(), DbError> {
-        inner::renew(db, (tenant_id, CLIENT), SCOPES)
+        internal::renew(db, (tenant_id, CLIENT), SCOPES)
     }
 
     /// A poller on this database.
@@ -104,7 +104,7 @@ impl ErpPoller {
     async fn due(&self) -> Result<Vec<Connection>, DbError> {
         let due = |db: &mut Db| {
             let kinds: Vec<&str> =
-                erp::drivers().iter().filter(|kind| kind.is_polled()).map(|kind| kind.name()).collect();
+                connectors::drivers().iter().filter(|kind| kind.is_polled()).map(|kind| kind.name()).collect();
             poll::due(db, &kinds)
         };
         self.pools.reads.run(due).await
@@ -121,21 +121,22 @@ impl ErpPoller {
             unfinished().remove(&erp.tenant_id).filter(|known| known.list == list && known.failures < PAGE_TRIES);
         let top = Progress { list, began: now, after: 0, failures: 0, only_missed: false };
         let mut progress = known.unwrap_or(top);
-        let fault = Box::pin(self.follow_changes(&erp, since - OVERLAP, &mut progress)).await.err();
-        let fault = fault.map(|error| format!("Shipments and cancelled sales do not come back from the ERP: {error}"));
-        if let (Some(fault), None) = (&fault, &erp.poll_fault) {
-            log::warn!(tenant = erp.tenant_id.as_str(), reason = fault.as_str(); "ERP poll failed");
+        let poll_error = Box::pin(self.sync_changes(&erp, since - OVERLAP, &mut progress)).await.err();
+        let poll_error =
+            poll_error.map(|error| format!("Cannot fetch shipments and cancellations from the ERP: {error}"));
+        if let (Some(poll_error), None) = (&poll_error, &erp.poll_fault) {
+            log::warn!(tenant = erp.tenant_id.as_str(), reason = poll_error.as_str(); "ERP poll failed");
         }
-        let until = if fault.is_some() { since } else { progress.began };
-        if fault.is_some() && progress.after > 0 {
+        let until = if poll_error.is_some() { since } else { progress.began };
+        if poll_error.is_some() && progress.after > 0 {
             unfinished().insert(erp.tenant_id.clone(), Progress { failures: progress.failures + 1, ..progress });
         }
         let polled = erp.clone();
-        self.pools.writes.run(move |db| poll::end(db, &polled, (since, until), fault.as_deref())).await?;
+        self.pools.writes.run(move |db| poll::end(db, &polled, (since, until), poll_error.as_deref())).await?;
         if since.hour() != until.hour() {
             // The next hourly polls cover this period, too.
             if let Err(error) =
-                Box::pin(self.follow_changes(&erp, since - LATE, &mut Progress { only_missed: true, ..top })).await
+                Box::pin(self.sync_changes(&erp, since - LATE, &mut Progress { only_missed: true, ..top })).await
             {
                 log::warn!(tenant = erp.tenant_id.as_str(), error:%; "the hourly poll for missed shipments failed");
             }
@@ -143,14 +144,14 @@ impl ErpPoller {
         Ok(())
     }
 
-    async fn follow_changes(&self, erp: &Connection, since: Timestamp, progress: &mut Progress) -> Result<(), String> {
+    async fn sync_changes(&self, erp: &Connection, since: Timestamp, progress: &mut Progress) -> Result<(), String> {
         let gateway = self.gateways.open(erp).map_err(|failure| failure.to_string())?;
         let mut has_warned = false;
         for _ in 0..MAX_PAGES {
             let page = gateway.changes(since, progress.after).await.map_err(|failure| failure.to_string())?;
             progress.began = page.erp_time.map_or(progress.began, |erp_time| erp_time.min(progress.began));
             for sale in page.sales {
-                self.follow(erp, sale, progress.only_missed, &mut has_warned)
+                self.sync_sale(erp, sale, progress.only_missed, &mut has_warned)
                     .await
                     .map_err(|problem| problem.detail)?;
             }
@@ -160,12 +161,12 @@ impl ErpPoller {
                 None => return Ok(()),
             }
         }
-        Err("its list of sales has no end".to_owned())
+        Err("its pagination does not terminate".to_owned())
     }
 
     /// Submits what our order lacks. It warns of only one empty parcel in each poll, to bound the
     /// log.
-    async fn follow(
+    async fn sync_sale(
         &self,
         erp: &Connection,
         sale: ChangedSale,
@@ -174,11 +175,11 @@ impl ErpPoller {
     ) -> Result<(), Problem> {
         let (tenant_id, reference, cancelled) = (erp.tenant_id.clone(), sale.reference.clone(), sale.cancelled);
         let read = move |db: &mut Db| {
-            let Some(row) = rows::by_reference(db, &tenant_id, &reference)? else { return Ok(None) };
-            Ok(Some((rows::whole(db, &tenant_id, &row)?, shipment::of_orders(db, &tenant_id, &[&row.order_id])?, row)))
+            let Some(row) = order::by_reference(db, &tenant_id, &reference)? else { return Ok(None) };
+            Ok(Some((order::whole(db, &tenant_id, &row)?, shipment::of_orders(db, &tenant_id, &[&row.order_id])?, row)))
         };
-        // A sale without an order is a matter of `erp reconcile`.
-        let Some((order, known, row)) = self.pools.reads.run(read).await.map_err(|fault| fault.problem(""))? else {
+        // Sales that match no order are reported by `erp reconcile`.
+        let Some((order, known, row)) = self.pools.reads.run(read).await.map_err(|error| error.problem(""))? else {
             return Ok(());
         };
         let shipments = sale.shipments(&order);
@@ -244,10 +245,10 @@ impl ErpPoller {
         tracking: Tracking,
         only_missed: bool,
     ) -> Result<(), Problem> {
-        let before: Shipment = rows::read(&known.document).map_err(|fault| fault.problem(""))?;
+        let before: Shipment = order::read(&known.document).map_err(|error| error.problem(""))?;
         let parameters = vec![(SHIPMENT_ID.to_owned(), known.shipment_id.clone())];
         let request = CommandRequest { parameters, ..with_body(&tracking.to_json()) };
-        if (only_missed && before.tracking_number.is_some()) || before.clone().followed_by(tracking) == before {
+        if (only_missed && before.tracking_number.is_some()) || before.clone().with_tracking(tracking) == before {
             return Ok(());
         }
         // The time of the last change gives a new key to a tracking number that was reverted.
@@ -270,7 +271,7 @@ impl ErpPoller {
         request: CommandRequest,
     ) -> Result<(), Problem> {
         let tenant_id = erp.tenant_id.clone();
-        let principal = self.pools.writes.run(move |db| inner::of_client(db, (&tenant_id, CLIENT), SCOPES)).await;
+        let principal = self.pools.writes.run(move |db| internal::of_client(db, (&tenant_id, CLIENT), SCOPES)).await;
         let principal = principal.map_err(|error| error.problem(""))?;
         let digest = Sha256::new().chain_update(name).chain_update(&request.body).finalize();
         let name: String = name.chars().filter(char::is_ascii_graphic).take(200).collect();
@@ -279,7 +280,7 @@ impl ErpPoller {
         match self.service.submit::<C>(&principal, &key, request).await? {
             Outcome::Replay { .. } | Outcome::Expired(_) => {}
             outcome => {
-                if let Some(rejection) = outcome.recorded()?.refusal() {
+                if let Some(rejection) = outcome.into_stored_response()?.rejection() {
                     log::warn!(tenant = erp.tenant_id.as_str(), command = C::SPEC.name, key:%, detail:% = rejection.detail; "a change in the ERP was rejected");
                 }
             }

@@ -1,7 +1,8 @@
-//! The life of one order in order of time: commands, payments, refunds, shipments, mails, the attempts to deliver each, and what people decided. For
-//! everybody who has to explain an order; the API and the desk show the same.
+//! The history of an order, as the API and the desk show it: commands, payments, refunds,
+//! shipments, emails, delivery attempts and operator decisions.
 //!
-//! What belongs to an operation is told as long as its key is remembered. Payments, refunds and shipments stay as long as their order.
+//! Payments, refunds and shipments are kept as long as their order. The other events belong to an
+//! operation, and disappear when its key retention ends.
 
 use std::collections::HashSet;
 
@@ -11,138 +12,139 @@ use diesel::prelude::*;
 use crate::connection::outcome::Outcome;
 use crate::db::schema::{messages, operations, orders, outbox, payments};
 use crate::db::{self, Db, DbError};
-use crate::idempotency::operation::{Status, remembered};
+use crate::idempotency::operation::{Status, retained};
 use crate::message::{self, Message};
 use crate::on_db;
-use crate::order::rows;
 use crate::outbox::audit_log::{self, Decision};
 use crate::outbox::{Kind, attempt};
-use crate::payment::{Payment, PaymentRow};
-use crate::refund::{self, Refund};
-use crate::shipment::{self, Shipment};
+use crate::store::order;
+use crate::store::payment::{Payment, PaymentRow};
+use crate::store::refund::{self, Refund};
+use crate::store::shipment::{self, Shipment};
 
-/// Something that happened to an order.
+/// An event in an order's history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// When it happened; of an attempt, when it began.
+    /// When it happened. For an attempt, when it started.
     pub at: db::Timestamp,
-    /// The operation that it belongs to; of a decision, the one that was decided about.
+    /// The related operation. For a decision, the operation that was resolved or retried.
     pub operation_id: String,
-    /// What happened.
-    pub what: What,
+    /// The type and details of the event.
+    pub data: EventData,
 }
 
-/// What happened to an order.
+/// The type and details of an [`Event`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum What {
-    /// A client wanted something of the order. A payment, a refund, a shipment, a mail and a decision are told as such, and not here,
-    /// unless they were refused.
+pub enum EventData {
+    /// A command that concerned the order. One that recorded a payment, refund, shipment, email or
+    /// decision appears as that event instead, unless it was rejected.
     Command {
-        /// Its name, such as `orders.create`.
+        /// The command name, such as `orders.create`.
         name: String,
-        /// Who sent it.
+        /// The client that sent it.
         client_id: String,
-        /// How far it has come by now.
+        /// The current status of its operation.
         status: Status,
-        /// The code of the refusal, where it has failed.
+        /// The error code, if it failed.
         error: Option<String>,
     },
-    /// A payment was written down.
+    /// A payment was recorded.
     Payment {
-        /// Its id.
+        /// The payment id.
         payment_id: String,
-        /// Who told of it.
+        /// The client that reported it.
         client_id: String,
-        /// What was paid.
+        /// The payment.
         payment: Payment,
     },
-    /// Money went back to the customer.
+    /// A refund was recorded.
     Refund {
-        /// Its id.
+        /// The refund id.
         refund_id: String,
-        /// Who told of it.
+        /// The client that reported it.
         client_id: String,
-        /// What was refunded.
+        /// The refund.
         refund: Refund,
     },
-    /// Goods left the warehouse.
+    /// A shipment was recorded.
     Shipment {
-        /// Its id.
+        /// The shipment id.
         shipment_id: String,
-        /// Who told of it.
+        /// The client that reported it.
         client_id: String,
-        /// What left, and how it can be followed by now.
+        /// The shipment, with its current tracking data.
         shipment: Shipment,
     },
-    /// A mail to the customer was asked for.
+    /// An email to the customer was queued.
     Mail {
-        /// Its id.
+        /// The message id.
         message_id: String,
-        /// Who asked for it.
+        /// The client that requested it.
         client_id: String,
-        /// Which text.
+        /// The template name.
         template: String,
-        /// How far it has come by now.
+        /// The current delivery status.
         status: message::Status,
     },
-    /// The ERP or the mail server was told something.
+    /// An attempt to deliver an outbox message.
     Attempt {
-        /// What, and whom.
+        /// The message type, which implies the destination.
         kind: Kind,
-        /// Counts from 1 for each message.
+        /// The attempt number, starting at 1 for each message.
         number: i32,
-        /// When it ended; `None` while it is under way.
+        /// When it ended; `None` while it is in progress.
         ended_at: Option<db::Timestamp>,
-        /// How it ended; `None` while it is under way.
+        /// The outcome; `None` while it is in progress.
         outcome: Option<Outcome>,
-        /// A short sentence for people, in the other side's own words where it said something.
+        /// A human-readable result, quoting the receiver if it gave a reason.
         detail: Option<String>,
     },
-    /// A person decided about a delivery, or had it decided by the command line.
+    /// An operator's decision about a message, made through the API, the desk or the CLI.
     Decision(Decision),
 }
 
-/// What happened to an order, the oldest first; `None` when there is no such order.
+/// The events of an order, oldest first, or `None` if the order does not exist.
 pub fn of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<Vec<Event>>, DbError> {
     db.snapshot(|db| {
-        let is_there: bool = on_db!(&mut *db, conn => diesel::select(exists(orders::table.find((tenant_id, order_id))))
+        let order_exists: bool = on_db!(&mut *db, conn => diesel::select(exists(orders::table.find((tenant_id, order_id))))
             .get_result(conn))?;
-        if !is_there {
+        if !order_exists {
             return Ok(None);
         }
         let order = (tenant_id, order_id);
         let commands = commands(db, order)?;
         let operation_ids: Vec<String> = commands.iter().map(|event| event.operation_id.clone()).collect();
         let decisions = audit_log::about(db, tenant_id, &operation_ids)?;
-        let mut told: HashSet<String> = decisions.iter().map(|(_, decision)| decision.decision_id.clone()).collect();
+        let mut covered: HashSet<String> = decisions.iter().map(|(_, decision)| decision.decision_id.clone()).collect();
         let mut events = payments(db, order)?;
         events.extend(refunds(db, order)?);
         events.extend(shipments(db, order)?);
         events.extend(mails(db, tenant_id, &operation_ids)?);
-        told.extend(events.iter().map(|event| event.operation_id.clone()));
-        events.extend(commands.into_iter().filter(|command| !told.contains(&command.operation_id)));
+        covered.extend(events.iter().map(|event| event.operation_id.clone()));
+        events.extend(commands.into_iter().filter(|command| !covered.contains(&command.operation_id)));
         events.extend(decisions.into_iter().map(|(operation_id, decision)| Event {
             at: decision.at,
             operation_id,
-            what: What::Decision(decision),
+            data: EventData::Decision(decision),
         }));
         events.extend(attempts(db, tenant_id, &operation_ids)?);
-        // What happened at one moment stays as it is here: the cause first.
+        // The sort is stable, so a cause stays ahead of an effect with the same timestamp.
         events.sort_by_key(|event| event.at);
         Ok(Some(events))
     })
 }
 
-/// The most commands and the most payments that are told, the newest: a client may send any number of them.
-const MOST: i64 = 500;
+/// Only this many of the newest commands and payments are listed, because a client can send any
+/// number.
+const MAX_EVENTS: i64 = 500;
 
 fn commands(db: &mut Db, (tenant_id, order_id): (&str, &str)) -> Result<Vec<Event>, DbError> {
     let rows: Vec<(db::Timestamp, String, String, String, Status, Option<String>)> = on_db!(db, conn => operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(operations::order_id.eq(order_id))
-        .filter(remembered())
+        .filter(retained())
         .order((operations::created_at.desc(), operations::operation_id.desc()))
-        .limit(MOST)
+        .limit(MAX_EVENTS)
         .select((
             operations::created_at,
             operations::operation_id,
@@ -155,7 +157,7 @@ fn commands(db: &mut Db, (tenant_id, order_id): (&str, &str)) -> Result<Vec<Even
     let event = |(at, operation_id, name, client_id, status, error)| Event {
         at,
         operation_id,
-        what: What::Command { name, client_id, status, error },
+        data: EventData::Command { name, client_id, status, error },
     };
     Ok(rows.into_iter().rev().map(event).collect())
 }
@@ -165,13 +167,13 @@ fn payments(db: &mut Db, (tenant_id, order_id): (&str, &str)) -> Result<Vec<Even
         .filter(payments::tenant_id.eq(tenant_id))
         .filter(payments::order_id.eq(order_id))
         .order(payments::payment_id.desc())
-        .limit(MOST)
+        .limit(MAX_EVENTS)
         .select(PaymentRow::as_select())
         .load(conn))?;
     let event = |row: PaymentRow| {
-        let payment = rows::read(&row.document)?;
-        let what = What::Payment { payment_id: row.payment_id, client_id: row.client_id, payment };
-        Ok(Event { at: row.created_at, operation_id: row.operation_id, what })
+        let payment = order::read(&row.document)?;
+        let data = EventData::Payment { payment_id: row.payment_id, client_id: row.client_id, payment };
+        Ok(Event { at: row.created_at, operation_id: row.operation_id, data })
     };
     rows.into_iter().rev().map(event).collect()
 }
@@ -179,9 +181,9 @@ fn payments(db: &mut Db, (tenant_id, order_id): (&str, &str)) -> Result<Vec<Even
 fn refunds(db: &mut Db, (tenant_id, order_id): (&str, &str)) -> Result<Vec<Event>, DbError> {
     let rows = refund::of_order(db, tenant_id, order_id)?.into_iter();
     rows.map(|row| {
-        let refund = rows::read(&row.document)?;
-        let what = What::Refund { refund_id: row.refund_id, client_id: row.client_id, refund };
-        Ok(Event { at: row.created_at, operation_id: row.operation_id, what })
+        let refund = order::read(&row.document)?;
+        let data = EventData::Refund { refund_id: row.refund_id, client_id: row.client_id, refund };
+        Ok(Event { at: row.created_at, operation_id: row.operation_id, data })
     })
     .collect()
 }
@@ -189,14 +191,14 @@ fn refunds(db: &mut Db, (tenant_id, order_id): (&str, &str)) -> Result<Vec<Event
 fn shipments(db: &mut Db, (tenant_id, order_id): (&str, &str)) -> Result<Vec<Event>, DbError> {
     let rows = shipment::of_orders(db, tenant_id, &[order_id])?.into_iter();
     rows.map(|row| {
-        let shipment = rows::read(&row.document)?;
-        let what = What::Shipment { shipment_id: row.shipment_id, client_id: row.client_id, shipment };
-        Ok(Event { at: row.created_at, operation_id: row.operation_id, what })
+        let shipment = order::read(&row.document)?;
+        let data = EventData::Shipment { shipment_id: row.shipment_id, client_id: row.client_id, shipment };
+        Ok(Event { at: row.created_at, operation_id: row.operation_id, data })
     })
     .collect()
 }
 
-/// The mails that these operations go on with. A mail has the id of its message on the way out.
+/// The emails that these operations queued. An email shares its id with its outbox message.
 fn mails(db: &mut Db, tenant_id: &str, operation_ids: &[String]) -> Result<Vec<Event>, DbError> {
     let rows: Vec<Message> = on_db!(db, conn => messages::table
         .inner_join(outbox::table.on(outbox::tenant_id
@@ -210,7 +212,7 @@ fn mails(db: &mut Db, tenant_id: &str, operation_ids: &[String]) -> Result<Vec<E
     let event = |row: Message| Event {
         at: row.created_at,
         operation_id: row.operation_id,
-        what: What::Mail {
+        data: EventData::Mail {
             message_id: row.message_id,
             client_id: row.client_id,
             template: row.template,
@@ -232,8 +234,8 @@ fn attempts(db: &mut Db, tenant_id: &str, operation_ids: &[String]) -> Result<Ve
     let event = |attempt: attempt::Attempt| {
         let (_, operation_id, kind) = sent.iter().find(|(message_id, ..)| *message_id == attempt.message_id)?;
         let attempt::Attempt { number, ended_at, outcome, detail, .. } = attempt;
-        let what = What::Attempt { kind: *kind, number, ended_at, outcome, detail };
-        Some(Event { at: attempt.started_at, operation_id: operation_id.clone(), what })
+        let data = EventData::Attempt { kind: *kind, number, ended_at, outcome, detail };
+        Some(Event { at: attempt.started_at, operation_id: operation_id.clone(), data })
     };
     Ok(attempts.into_iter().filter_map(event).collect())
 }

@@ -86,7 +86,7 @@ impl RequestContext {
 #[derive(Clone, Copy, Debug)]
 pub struct Retention {
     /// The response TTL: how long the stored response is replayed.
-    pub replay_window: Duration,
+    pub response_ttl: Duration,
     /// The key retention: how long the key cannot be reused. At least the response TTL.
-    pub key_memory: Duration,
+    pub key_retention: Duration,
 }

@@ -28,10 +28,10 @@ mod poll;
 mod process;
 mod staleness;
 
-/// How often to look for shops whose poll is due.
+/// How often to check for shops whose poll is due.
 const POLL_TICK: Duration = Duration::from_secs(5);
 
-/// How often to look for issues whose order has changed on our side.
+/// How often to check for issues whose order has changed on our side.
 const RECHECK_TICK: Duration = Duration::from_secs(10);
 
 /// Processes the events of all shops, and polls the shops that have an API.
@@ -57,8 +57,8 @@ impl Inbox {
             service: Service::new(config, &pools),
             pools,
             apis: ShopApis::new(config),
-            response_ttl: config.replay_window,
-            key_retention: config.key_memory,
+            response_ttl: config.response_ttl,
+            key_retention: config.key_retention,
             tick: config.relay_interval,
             poll_interval: config.shop_interval,
             had_outage: AtomicBool::new(false),

@@ -1,81 +1,77 @@
-//! An order service (e-shop to ERP) with idempotent commands: one intent, one order, however often it is sent.
+//! An order service (e-shop to ERP) with idempotent commands: a request takes effect once, however
+//! often it is retried.
 //!
-//! The life of a command, in reading order: [`api`] turns a request into a call of [`commands::Service::submit`];
-//! [`idempotency::run`] claims the key, executes the command and records the answer in one transaction. A repeat finds the claim and
-//! gets the recorded answer, byte for byte. [`outbox`] holds the messages to the ERP and to customers, and delivers them
-//! through a gateway of [`erp`] or by [`mail`]. [`reconcile`] compares our orders with the ERP's afterwards.
-//! [`inbox`] makes commands of what a [`shop`] sends by itself.
-//! [`retention`] removes what nobody may ask for any more, and [`collector`] counts for the metrics what waits.
+//! # Where to start
+//!
+//! 1. [`api`] turns an HTTP request into a call of [`commands::Service::submit`].
+//! 2. [`idempotency::run`] claims the key, executes the command and stores the response, in one
+//!    transaction. A retry finds the claim and gets the stored response, byte for byte.
+//! 3. [`outbox`] delivers the messages that the command queued in that transaction.
+//!
+//! The modules below are in layer order: each depends only on those after it. `tests/it/tidy`
+//! enforces the layers, and `docs/ARCHITECTURE.md` explains the design.
 
+// Start-up and shutdown.
 pub mod app;
 
-pub mod config;
-
+// The operator UI.
 pub mod desk;
 
-pub mod api;
+// Entry points: HTTP requests and background jobs.
+pub mod api; // routes, handlers, the OpenAPI spec
+pub mod collector; // metrics that need a query
+pub mod erp_sync; // polls ERPs for shipments and cancellations
+pub mod inbox; // turns shop webhook events into commands
+pub mod retention; // deletes expired responses and keys
 
-pub mod inbox;
-
-pub mod erp_sync;
-
-pub mod retention;
-
-pub mod collector;
-
-pub mod commands;
-
+// Order search and pagination.
 pub mod search;
 
-pub mod issues;
+// Every request that changes state, one file each.
+pub mod commands;
 
-pub mod history;
+// Queries and maintenance that span several tables.
+pub mod erase; // removes personal data
+pub mod history; // the events of an order
+pub mod issues; // what needs an operator
+pub mod key_expiry; // deletes expired idempotency keys
+pub mod reconcile; // compares our orders with the ERP's
 
-pub mod reconcile;
-
-pub mod key_expiry;
-
-pub mod erase;
-
+// The transactional outbox and its relay.
 pub mod outbox;
 
+// The open transaction that a command receives.
 pub mod tx;
 
+// The pattern itself: key, fingerprint, claim, stored response.
 pub mod idempotency;
 
-pub mod connectors;
-pub use {connectors as erp, connectors as mail};
+// External systems.
+pub mod connectors; // the registry of ERP, shop and mail connectors
+pub mod shop; // shops and the inbox's tables
 
+// A tenant's connections to those systems.
 pub mod connection;
 
-pub mod shop;
+// Business data.
+pub mod message; // emails to customers
+pub mod store; // orders, payments, refunds, shipments, stock
 
-pub mod api_key;
+// Access control.
+pub mod api_key; // authentication and scopes
+pub mod limits; // per-tenant caps
 
-pub mod store;
-pub use store::{payment, refund, shipment, stock};
+// Infrastructure.
+pub mod db; // PostgreSQL, Citus and SQLite
+pub mod logging; // text and JSON logs
 
-/// An order's content together with its rows.
-pub mod order {
-    pub use model::order::*;
+// Building blocks that do not use the database.
+pub mod config; // settings
+pub mod metrics; // Prometheus metrics
+pub mod precondition; // `If-Match` and `If-None-Match`
+pub mod worker; // background loops
 
-    pub use crate::store::order::{self as rows, Fulfilment, Status, excerpt, names};
-}
-
-pub mod message;
-
-pub mod db;
-
-pub mod logging;
-
-pub mod metrics;
-// The loops that all background work runs in.
-pub mod worker;
-
-pub mod limits;
-
+// The error catalogue (RFC 9457).
 pub mod problem;
-
-pub mod precondition;
 
 pub use model::{body, email, json, money, token_enum};

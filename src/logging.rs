@@ -1,8 +1,9 @@
 //! Log output, as text or JSON, on standard error.
 //!
-//! Attach data to a record as key-values: `log::warn!(tenant = id, error:% = error; "poll failed")`.
-//! Messages and values may contain text from clients and remote systems. Both formats escape and
-//! truncate them, so a record is always one line of bounded size and a value cannot forge a field.
+//! Attach data to a record as key-values: `log::warn!(tenant = id, error:% = error; "poll
+//! failed")`. Messages and values may contain text from clients and remote systems. Both formats
+//! escape and truncate them, so a record is always one line of bounded size and a value cannot
+//! forge a field.
 
 use std::fmt;
 use std::io::Write;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
-use order_service::app::{App, DemoKeys, RelayAlone};
+use order_service::app::{App, DemoKeys, StandaloneRelay};
 use order_service::config::{self, Config};
 use order_service::db::{self, Db, Pool};
 use order_service::retention::{self, Cleaner, Due, Step};
@@ -128,7 +128,7 @@ fn run(command: Command) -> Result<ExitCode, CliError> {
         log::warn!("{warning}");
     }
     if matches!(command, Command::Serve | Command::Relay | Command::Erp(_) | Command::Mail(_) | Command::Shop(_)) {
-        order_service::erp::require_root_certificates()?;
+        order_service::connectors::require_root_certificates()?;
     }
     match command {
         Command::Serve => serve(config)?,
@@ -188,7 +188,7 @@ fn relay(config: Config) -> Result<(), CliError> {
     raise_file_limit();
     db::migrate_unless_served(&config.database)?;
     until_stopped(async {
-        let relay = RelayAlone::build(config)?;
+        let relay = StandaloneRelay::build(config)?;
         log::info!("relay started");
         if let Some(address) = relay.metrics_address() {
             log::info!("metrics at http://{address}/metrics");
@@ -235,7 +235,7 @@ fn clean(config: &Config, dry_run: bool, force: bool) -> Result<(), CliError> {
             let Due { tenant_id, keys, bodies, deliveries } = due;
             writeln!(
                 stdout(),
-                "{tenant_id}\t{keys} keys to forget\t{bodies} bodies to drop\t{deliveries} deliveries to remove"
+                "{tenant_id}\t{keys} keys to delete\t{bodies} responses to delete\t{deliveries} webhook events to delete"
             )?;
         }
         return Ok(());
@@ -259,7 +259,7 @@ fn clean(config: &Config, dry_run: bool, force: bool) -> Result<(), CliError> {
     for (tenant_id, [keys, bodies, deliveries]) in done {
         writeln!(
             stdout(),
-            "{tenant_id}\t{keys} keys forgotten\t{bodies} bodies dropped\t{deliveries} deliveries removed"
+            "{tenant_id}\t{keys} keys deleted\t{bodies} responses deleted\t{deliveries} webhook events deleted"
         )?;
     }
     Ok(swept?)

@@ -1,5 +1,5 @@
-//! Messages to customers: which of them were asked for, and how far each is. What a message says is made by [`template`] when it
-//! is asked for; the text and the address are kept with the message on its way out, and nowhere else.
+//! Mails to customers and their status. [`template`] renders a mail when it is requested; its text
+//! and recipient are stored only in the outbox message.
 
 use diesel::prelude::*;
 
@@ -12,52 +12,52 @@ pub mod template;
 pub use model::recipient;
 
 text_enum! {
-    /// How far a message is.
+    /// The delivery status of a mail.
     pub enum Status {
-        /// It waits for the mail server, or is on its way to it.
+        /// Queued, or being sent.
         Processing = "processing",
-        /// A person has to look whether it was sent.
+        /// An operator has to check whether it was sent.
         Unresolved = "unresolved",
-        /// The mail server has taken it. Final.
+        /// The mail server accepted it. Final.
         Sent = "sent",
-        /// It was refused, or given up. Final.
+        /// Rejected by the mail server, or abandoned. Final.
         Failed = "failed",
     }
 }
 
-/// A message as it is stored.
+/// A row of `messages`.
 #[derive(Clone, Debug, Queryable, Selectable, Insertable)]
 #[diesel(table_name = messages)]
 pub struct Message {
-    /// The tenant whose customer it is for.
+    /// The tenant that owns it.
     pub tenant_id: String,
-    /// Its name, the one of the message on its way out.
+    /// Its id, which is also that of its outbox message.
     pub message_id: String,
     /// The order that it is about.
     pub order_id: String,
-    /// The application that asked for it.
+    /// The client that requested it.
     pub client_id: String,
-    /// The operation that goes on with it.
+    /// The operation that tracks its delivery.
     pub operation_id: String,
-    /// Which text.
+    /// The template name.
     pub template: String,
-    /// In which language.
+    /// The language.
     pub locale: String,
-    /// How far it is.
+    /// Its delivery status.
     pub status: Status,
-    /// When it was asked for.
+    /// When it was requested.
     pub created_at: db::Timestamp,
-    /// When its status changed last.
+    /// When its status last changed.
     pub updated_at: db::Timestamp,
 }
 
-/// Writes a message down.
+/// Inserts a message.
 pub fn insert(db: &mut Db, message: &Message) -> Result<(), DbError> {
     on_db!(db, conn => diesel::insert_into(messages::table).values(message).execute(conn))?;
     Ok(())
 }
 
-/// Sets how far a message is.
+/// Updates a message's status.
 pub fn set_status(
     db: &mut Db,
     (tenant_id, message_id): (&str, &str),
@@ -70,7 +70,7 @@ pub fn set_status(
     Ok(())
 }
 
-/// The message of this id.
+/// Finds a message by id.
 pub fn find(db: &mut Db, tenant_id: &str, message_id: &str) -> Result<Option<Message>, DbError> {
     let found = on_db!(db, conn => messages::table
         .find((tenant_id, message_id))

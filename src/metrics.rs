@@ -1,5 +1,6 @@
-//! What the service counts, for Prometheus. Each app has a registry of its own, so that many apps can run in one process;
-//! labels come from closed sets (commands, outcomes, route templates), so that no client can make them grow.
+//! Prometheus metrics. Each app has its own registry, so that several can run in one process. Label
+//! values come from closed sets (commands, outcomes, route templates), so clients cannot increase
+//! the cardinality.
 
 use std::fmt;
 use std::sync::{Mutex, PoisonError};
@@ -10,45 +11,46 @@ use prometheus::{
     Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGaugeVec, Opts, Registry, TextEncoder,
 };
 
-pub mod figure;
+pub mod gauge;
 
-use figure::{FIGURES, Reading};
+use gauge::{GAUGES, Sample};
 
-/// Upper bounds in seconds: from a replay out of the cache (1 ms) to the longest wait that a client may ask for (60 s).
+/// Bucket bounds in seconds, from a fast replay (1 ms) to the longest wait a client may request (60
+/// s).
 const DURATION_BUCKETS: &[f64] =
     &[0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0];
 
-/// Upper bounds of the share of the replay window that had passed. What is near 1 was nearly too late.
+/// Bucket bounds for the fraction of the response TTL that had elapsed at a replay.
 const SHARE_BUCKETS: &[f64] = &[0.001, 0.01, 0.1, 0.25, 0.5, 0.75, 0.9, 1.0];
 
 crate::token_enum! {
-    /// How a command ended, seen from the client that sent it.
+    /// The outcome of a command, from the client's point of view.
     pub enum CommandOutcome {
-        /// It was executed now, and did what it should.
+        /// Executed successfully.
         Executed = "executed",
-        /// Its recorded answer was sent again.
+        /// The stored response was replayed.
         Replayed = "replayed",
-        /// The rules said no, now; the refusal is recorded.
-        Refused = "refused",
-        /// The key was used for another request.
+        /// Rejected by a business rule. The rejection is stored.
+        Rejected = "refused",
+        /// The key was already used with a different payload.
         Conflict = "conflict",
-        /// The key was still in progress when the wait was over.
+        /// The first request with the key was still in progress when the wait ended.
         InProgress = "in_progress",
-        /// The key is spent.
+        /// The response TTL has passed.
         Expired = "expired",
-        /// The service failed; nothing is recorded.
-        Fault = "fault",
+        /// An internal or database error. Nothing is stored.
+        Error = "fault",
     }
 }
 
-/// The state of the connection pool at one moment.
+/// A snapshot of the connection pool.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PoolConnections {
-    /// Connections that wait for a request.
+    /// Idle connections.
     pub idle: u32,
-    /// Connections that are lent to a request.
+    /// Connections in use.
     pub in_use: u32,
-    /// Connections that the pool may have at most.
+    /// The pool's maximum size.
     pub max: u32,
 }
 
@@ -66,8 +68,8 @@ pub struct Metrics {
     reclaimed: IntCounter,
     lost_leases: IntCounter,
     replay_ages: Histogram,
-    /// What the database was last seen to hold.
-    figures: Mutex<Registry>,
+    /// The gauges that the collector last read from the database.
+    gauges: Mutex<Registry>,
     pool_now: Box<dyn Fn() -> PoolConnections + Send + Sync>,
 }
 
@@ -75,7 +77,7 @@ impl Metrics {
     /// The `Content-Type` of [`Metrics::render`].
     pub const CONTENT_TYPE: &str = prometheus::TEXT_FORMAT;
 
-    /// Metrics that start at zero; `pool_now` is asked for the state of the pool at each scrape.
+    /// Creates the metrics. `pool_now` is called at each scrape.
     ///
     /// # Panics
     /// Never: the names are constants, and the registry is new.
@@ -84,34 +86,36 @@ impl Metrics {
         let commands = counter("orders_commands_total", "Commands by name and outcome.", &["command", "outcome"]);
         let requests = counter(
             "orders_http_requests_total",
-            "HTTP requests by method, route template and status; 499 is a client that left before the answer.",
+            "HTTP requests by method, route template and status; 499 means that the client disconnected first.",
             &["method", "route", "status"],
         );
         let opts = HistogramOpts::new(
             "orders_http_request_duration_seconds",
-            "Seconds from the head of a request to the head of its answer, waiting for a rival included.",
+            "Seconds from request headers to response headers, including any wait for a concurrent request.",
         );
         let durations = HistogramVec::new(opts.buckets(DURATION_BUCKETS.to_vec()), &["route"]).expect(VALID);
         let cleaned = counter(
             "orders_cleaner_rows_total",
-            "What the cleaner did: keys forgotten past the key memory, bodies dropped past the replay window.",
+            "Rows deleted by the cleaner: idempotency keys, stored response bodies and webhook events.",
             &["step"],
         );
         let sweeps = counter("orders_cleaner_sweeps_total", "Sweeps of the cleaner: done or failed.", &["outcome"]);
         let opts = Opts::new(
             "orders_pool_connections",
-            "Database connections of this process: idle, in_use, and max, the most there may be.",
+            "Database connections of this process: idle, in_use, and max, the pool size.",
         );
         let pool = IntGaugeVec::new(opts, &["state"]).expect(VALID);
         let attempts =
-            counter("orders_erp_attempts_total", "Attempts by kind of message and outcome.", &["kind", "outcome"]);
-        let reclaimed = IntCounter::new("orders_erp_reclaimed_total", "Messages taken over from a relay that stopped.");
-        let lost =
-            IntCounter::new("orders_erp_lost_leases_total", "Attempts that lost their lease before they were settled.");
+            counter("orders_erp_attempts_total", "Attempts by message kind and outcome.", &["kind", "outcome"]);
+        let reclaimed = IntCounter::new("orders_erp_reclaimed_total", "Messages reclaimed after their lease expired.");
+        let lost = IntCounter::new(
+            "orders_erp_lost_leases_total",
+            "Attempts that lost their lease before they were recorded.",
+        );
         let (reclaimed, lost_leases) = (reclaimed.expect(VALID), lost.expect(VALID));
         let opts = HistogramOpts::new(
             "orders_replay_window_used_ratio",
-            "Replays by the share of the replay window that had passed: near 1, a client nearly came too late.",
+            "Fraction of the response TTL that had elapsed at each replay; near 1, the retry was almost too late.",
         );
         let replay_ages = Histogram::with_opts(opts.buckets(SHARE_BUCKETS.to_vec())).expect(VALID);
         let collectors: [Box<dyn Collector>; 10] = [
@@ -128,7 +132,7 @@ impl Metrics {
         ];
         let counted =
             collectors.iter().flat_map(|collector| collector.desc()).map(|described| described.fq_name.clone());
-        let names = counted.chain(FIGURES.iter().map(|figure| figure.name.to_owned())).collect();
+        let names = counted.chain(GAUGES.iter().map(|gauge| gauge.name.to_owned())).collect();
         let registry = registry_of(collectors);
         let pool_now = Box::new(pool_now);
         Metrics {
@@ -144,67 +148,67 @@ impl Metrics {
             reclaimed,
             lost_leases,
             replay_ages,
-            figures: Mutex::default(),
+            gauges: Mutex::default(),
             pool_now,
         }
     }
 
-    /// Counts an attempt to deliver a message to an ERP.
+    /// Counts a delivery attempt.
     pub fn count_attempt(&self, kind: &str, outcome: &str) {
         self.attempts.with_label_values(&[kind, outcome]).inc();
     }
 
-    /// Counts a message that was taken over from a relay that did not record its attempt in time.
+    /// Counts a message that was reclaimed after its lease expired.
     pub fn count_reclaimed(&self) {
         self.reclaimed.inc();
     }
 
-    /// Counts an attempt that could not be recorded because its lease was over.
+    /// Counts an attempt that could not be recorded because its lease was lost.
     pub fn count_lost_lease(&self) {
         self.lost_leases.inc();
     }
 
-    /// Counts a command that ended.
+    /// Counts a finished command.
     pub fn count_command(&self, command: &str, outcome: CommandOutcome) {
         self.commands.with_label_values(&[command, outcome.as_str()]).inc();
     }
 
-    /// Counts a replay by how much was left of the replay window.
+    /// Observes a replay. `left` is the remaining part of the response TTL, `window`.
     pub fn count_replay(&self, left: Duration, window: Duration) {
         self.replay_ages.observe(window.saturating_sub(left).div_duration_f64(window));
     }
 
-    /// Shows what the database was seen to hold, in the place of what was seen before.
-    pub fn show(&self, readings: &[Reading]) {
-        *self.figures.lock().unwrap_or_else(PoisonError::into_inner) = figure::registry(readings);
+    /// Replaces the database-wide gauges.
+    pub fn set_gauges(&self, samples: &[Sample]) {
+        *self.gauges.lock().unwrap_or_else(PoisonError::into_inner) = gauge::registry(samples);
     }
 
-    /// Counts a request that ended. `route` is a template, never a path.
+    /// Counts a finished request. `route` is a template, never a path.
     pub fn count_request(&self, method: &str, route: &str, status: u16, took: Duration) {
         self.requests.with_label_values(&[method, route, &status.to_string()]).inc();
         self.durations.with_label_values(&[route]).observe(took.as_secs_f64());
     }
 
-    /// Counts what a batch of the cleaner did. `step` is `keys` or `bodies`.
+    /// Counts the rows of a cleanup batch. `step` is `keys`, `bodies` or `deliveries`.
     pub fn count_cleaned(&self, step: &str, rows: usize) {
         self.cleaned.with_label_values(&[step]).inc_by(rows as u64);
     }
 
-    /// Counts a sweep of the cleaner that has ended, well or not.
+    /// Counts a finished or failed sweep of the cleaner.
     pub fn count_sweep(&self, done: bool) {
         self.sweeps.with_label_values(&[if done { "done" } else { "failed" }]).inc();
     }
 
-    /// The name of every metric, also of those that have no value yet.
+    /// The names of all metrics, including those without a value yet.
     #[must_use]
     pub fn names(&self) -> &[String] {
         &self.names
     }
 
-    /// Everything, in the text format of Prometheus.
+    /// Renders all metrics in the Prometheus text format.
     ///
     /// # Panics
-    /// Never: the registry leaves out what has no values, which is all that the encoder refuses.
+    /// Never: the encoder fails only on empty metric families, which the registry omits.
     #[must_use]
     pub fn render(&self) -> String {
         let now = (self.pool_now)();
@@ -212,7 +216,7 @@ impl Metrics {
             self.pool.with_label_values(&[state]).set(connections.into());
         }
         let mut families = self.registry.gather();
-        families.extend(self.figures.lock().unwrap_or_else(PoisonError::into_inner).gather());
+        families.extend(self.gauges.lock().unwrap_or_else(PoisonError::into_inner).gather());
         TextEncoder::new().encode_to_string(&families).expect("every gathered family has a value")
     }
 }
@@ -246,7 +250,7 @@ mod tests {
     use super::{CommandOutcome, Metrics, PoolConnections};
 
     #[test]
-    fn what_was_counted_is_rendered_with_its_help() {
+    fn counters_are_rendered_with_help_text() {
         let metrics = Metrics::new(|| PoolConnections { idle: 5, in_use: 3, max: 8 });
         metrics.count_command("orders.create", CommandOutcome::Executed);
         metrics.count_command("orders.create", CommandOutcome::Replayed);
@@ -269,10 +273,10 @@ mod tests {
     }
 
     #[test]
-    fn the_pool_is_asked_at_each_scrape() {
+    fn the_pool_is_sampled_at_each_scrape() {
         let in_use = Arc::new(AtomicU32::new(1));
-        let asked = Arc::clone(&in_use);
-        let now = move || PoolConnections { in_use: asked.load(Ordering::Relaxed), ..PoolConnections::default() };
+        let shared = Arc::clone(&in_use);
+        let now = move || PoolConnections { in_use: shared.load(Ordering::Relaxed), ..PoolConnections::default() };
         let metrics = Metrics::new(now);
         assert!(metrics.render().contains(r#"orders_pool_connections{state="in_use"} 1"#));
         in_use.store(2, Ordering::Relaxed);
@@ -280,9 +284,9 @@ mod tests {
     }
 
     #[test]
-    fn two_apps_in_one_process_count_apart() {
+    fn two_apps_have_separate_registries() {
         let (one, two) = (Metrics::new(PoolConnections::default), Metrics::new(PoolConnections::default));
-        one.count_command("stock.put", CommandOutcome::Fault);
+        one.count_command("stock.put", CommandOutcome::Error);
         assert!(one.render().contains("stock.put"));
         assert!(!two.render().contains("stock.put"));
     }

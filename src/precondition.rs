@@ -10,8 +10,8 @@ pub enum Precondition {
     Absent,
     /// `If-Match: *`: the resource exists.
     Present,
-    /// `If-Match` with entity tags: it is one of these versions. Holds the opaque parts of the strong tags; weak tags
-    /// match nothing (section 8.8.3.2).
+    /// `If-Match` with entity tags: the resource has one of these versions. Holds the opaque parts
+    /// of the strong tags; weak tags never match (section 8.8.3.2).
     Version(Vec<String>),
 }
 
@@ -26,14 +26,14 @@ impl Precondition {
         match (if_match, if_none_match) {
             (None, None) => Err(Problem::new(
                 Code::PreconditionRequired,
-                "The request has neither If-None-Match nor If-Match, so that it could overwrite what you do not know.",
+                "The request has neither If-None-Match nor If-Match, so it could overwrite changes you have not seen.",
             )),
             (Some(_), Some(_)) => Err(malformed("Send If-Match or If-None-Match, not both.")),
             (None, Some(tags)) if tags.trim() == "*" => Ok(Precondition::Absent),
             (None, Some(_)) => Err(malformed("If-None-Match can only be '*' here.")),
             (Some(tags), None) if tags.trim() == "*" => Ok(Precondition::Present),
             (Some(tags), None) => entity_tags(tags).map(Precondition::Version).ok_or_else(|| {
-                malformed("If-Match is not a list of entity tags; send the ETag as you got it, with quotes.")
+                malformed("If-Match is not a list of entity tags. Send the ETag unchanged, including its quotes.")
             }),
         }
     }
@@ -46,11 +46,11 @@ fn entity_tags(list: &str) -> Option<Vec<String>> {
     loop {
         let weak = rest.starts_with("W/");
         let opened = rest.strip_prefix("W/").unwrap_or(rest).strip_prefix('"')?;
-        let (tag, behind) = opened.split_once('"')?;
+        let (tag, after) = opened.split_once('"')?;
         if !weak {
             strong.push(tag.to_owned());
         }
-        rest = behind.trim_start();
+        rest = after.trim_start();
         if rest.is_empty() {
             return Some(strong);
         }
@@ -63,7 +63,7 @@ mod tests {
     use super::entity_tags;
 
     #[test]
-    fn lists_of_entity_tags_are_read_and_rubbish_is_not() {
+    fn entity_tag_lists_are_parsed_strictly() {
         let tags = |list| entity_tags(list).map(|tags| tags.join("|"));
         assert_eq!(tags(r#""1""#).as_deref(), Some("1"));
         assert_eq!(tags(r#" "1" , "a,b","" "#).as_deref(), Some("1|a,b|"));

@@ -1,131 +1,136 @@
-//! Compares our orders with the ERP's, by reference, and says what one side lacks and what the other tells differently.
-//! It works in small pages: no transaction is open while the ERP is asked, and each correction is a transaction of its own.
+//! Reconciliation: compares our orders with the ERP's by reference, and reports those that are
+//! missing, extra or different.
 //!
-//! Where the ERP can list, its list is read first and what it lacks is looked up once more. Where it cannot, each of our
-//! orders is looked up, and nobody can tell what the ERP has besides.
+//! If the ERP can list its orders, the list is read first, and each order that it lacks is
+//! confirmed by a lookup. Otherwise every order is looked up, and extra orders cannot be detected.
+//!
+//! Orders are read in small pages. No transaction is open during a request to the ERP, and each fix
+//! is a transaction of its own.
 
 use std::collections::HashSet;
 
 use futures_util::future::join_all;
 
+use crate::connectors::{Failure, Gateway, Listed, Listing, MessageType, Outgoing, Receipt, Verification};
 use crate::db::{self, DbError, Pool};
-use crate::erp::{Failure, Gateway, Listed, Listing, Notice, Outgoing, Receipt, Verification};
-use crate::order::Status;
+use crate::store::order::Status;
 
-pub mod hand_over_again;
-mod judge;
-mod ours;
+mod compare;
+mod local;
+pub mod reexport;
 pub mod restored;
 
-use hand_over_again::{Standing, Why};
-use judge::Judgement;
-use ours::{Order, Position};
+use compare::Comparison;
+use local::{Order, Position};
+use reexport::{ExportState, ReexportRequest};
 
-/// Who asks for a hand-over to be repeated, in the audit log.
-pub const WHO: &str = "reconcile";
+/// The client id of a re-export in the audit log.
+pub const CLIENT_ID: &str = "reconcile";
 
-/// Our orders that are read at a time. Their documents are up to 16 KiB each.
+/// How many of our orders are read per query. Each document takes up to 16 KiB.
 const PAGE: i64 = 100;
 
-/// After so many failed looks in a row the comparison stops: the ERP does not answer, and each look may take its whole time-out.
-const MOST_FAILED_IN_A_ROW: u32 = 100;
+/// The run stops after this many consecutive failed lookups. The ERP is probably down, and each
+/// lookup may take its full timeout.
+const MAX_CONSECUTIVE_FAILURES: u32 = 100;
 
 crate::token_enum! {
-    /// What the two sides differ in.
+    /// How an order differs between this service and the ERP.
     pub enum Difference {
-        /// We say that the ERP has it, and it has not.
+        /// The ERP should have the order, but does not.
         Missing = "missing",
-        /// The ERP has an order under a name like ours that we do not know.
+        /// The ERP has an order with a reference in our format that is unknown here.
         Extra = "extra",
-        /// Both have it, and tell it differently.
+        /// Both have the order, with different data.
         Different = "different",
-        /// Nobody knows: the look for it failed.
+        /// Unknown, because the lookup failed.
         NotCompared = "not_compared",
     }
 }
 
-/// One order in which the two sides differ.
+/// An order that differs, or could not be compared.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// How.
+    /// The kind of difference.
     pub difference: Difference,
-    /// Our permanent name of it inside the ERP.
+    /// The permanent reference under which the order is exported.
     pub reference: String,
-    /// Its id here.
+    /// Our order id; `None` for an extra order.
     pub order_id: Option<String>,
-    /// The ERP's own name of it.
+    /// The ERP's order number, if known.
     pub erp_reference: Option<String>,
-    /// What differs, and what was done about it, in words.
+    /// A description of the difference, and of any fix.
     pub detail: String,
 }
 
-/// What a comparison tells while it runs.
+/// A progress event of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// So many orders of ours are to be compared.
+    /// The total number of our orders to compare.
     Orders(i64),
-    /// The comparison is done with so many more orders of ours.
+    /// This many more orders were processed.
     Compared(u64),
-    /// The two sides differ, or an order could not be compared.
+    /// An order differs, or could not be compared.
     Found(Finding),
 }
 
-/// What a comparison came to.
+/// The totals of a run, in orders.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
-    /// The orders of ours that were compared.
+    /// Our orders that were compared.
     pub compared: u64,
-    /// Those besides that could not be compared, because the look for them failed.
+    /// Our orders that were not compared, because their lookup failed.
     pub not_compared: u64,
-    /// Those of them that are still on their way, so that there is nothing to compare.
-    pub on_their_way: u64,
-    /// The ERP lacks them.
+    /// Compared orders whose first export is still pending. They are not differences.
+    pub pending: u64,
+    /// Orders that the ERP lacks.
     pub missing: u64,
-    /// We do not know them; `None` where the ERP cannot list.
+    /// Orders that only the ERP has; `None` if it cannot list its orders.
     pub extra: Option<u64>,
-    /// They differ.
+    /// Orders whose data differs.
     pub different: u64,
-    /// Those that are handed over once more.
+    /// Missing orders that were queued for re-export.
     pub queued: u64,
 }
 
 impl Summary {
-    /// Whether nothing differs, as far as it was compared.
+    /// Whether the compared orders showed no difference.
     #[must_use]
     pub fn is_equal(&self) -> bool {
         self.missing + self.extra.unwrap_or_default() + self.different == 0
     }
 }
 
-/// Why a comparison did not come to its end.
+/// Why a run was aborted.
 #[derive(Debug, thiserror::Error)]
-pub enum Trouble {
-    /// Nothing of this ERP can be compared.
-    #[error("this ERP can neither list its orders nor be asked for one, so there is nothing to compare with")]
+pub enum ReconcileError {
+    /// The ERP supports neither listing nor lookup.
+    #[error("this ERP can neither list its orders nor look one up, so there is nothing to compare with")]
     NothingToCompare,
-    /// The ERP does not answer as it should.
+    /// Listing failed, or too many lookups did.
     #[error("the comparison stopped: {0}")]
     Erp(#[from] Failure),
-    /// The database.
+    /// A database error.
     #[error("the comparison stopped: {0}")]
     Database(#[from] DbError),
 }
 
-/// The comparison of one tenant.
+/// Reconciles the orders of one tenant.
 #[allow(missing_debug_implementations, reason = "the pool and the gateway have no Debug")]
 pub struct Reconciler {
     pool: Pool,
     gateway: Box<dyn Gateway>,
     tenant_id: String,
-    /// Orders from this moment on.
+    /// Only orders created at or after this time are compared.
     since: db::Timestamp,
-    /// Look-ups at a time.
+    /// The maximum number of concurrent lookups.
     parallel: usize,
     trace_id: String,
 }
 
 impl Reconciler {
-    /// Compares the orders that `tenant_id` has made since a moment with what `gateway` reaches, `parallel` look-ups at a time.
+    /// Creates a reconciler for the orders that `tenant_id` has created since `since`. It sends
+    /// `gateway` up to `parallel` concurrent lookups.
     #[must_use]
     pub fn new(
         pool: Pool,
@@ -139,60 +144,61 @@ impl Reconciler {
         Reconciler { pool, gateway, tenant_id: tenant_id.to_owned(), since, parallel, trace_id }
     }
 
-    /// Compares, and tells `seen` what it finds. With `fix`, what the ERP has lost is handed over once more: to do that twice
-    /// changes nothing the second time.
+    /// Compares the orders, and passes progress and findings to `on_event`. With `fix`, orders that
+    /// the ERP has lost are queued for re-export. Fixing is idempotent.
     ///
     /// # Errors
-    /// A [`Trouble`]. What was told until then holds, and what was queued is queued.
-    pub async fn run(&self, fix: bool, mut seen: impl FnMut(Event)) -> Result<Summary, Trouble> {
+    /// A [`ReconcileError`]. Findings reported before it are valid, and queued re-exports stay
+    /// queued.
+    pub async fn run(&self, fix: bool, mut on_event: impl FnMut(Event)) -> Result<Summary, ReconcileError> {
         let mut summary = Summary::default();
-        // What is made while this runs is on its way, and would keep the comparison from its end.
-        let until = self.on_database(|db, _, _| db.now()).await?;
-        seen(Event::Orders(self.on_database(move |db, tenant, since| ours::count(db, tenant, since, until)).await?));
-        let listed = self.compare_listed(fix, &mut summary, &mut seen).await?;
-        if listed.is_none() && !self.can_look() {
-            return Err(Trouble::NothingToCompare);
+        // Orders created during the run are excluded, or it might never end.
+        let until = self.with_db(|db, _, _| db.now()).await?;
+        on_event(Event::Orders(self.with_db(move |db, tenant, since| local::count(db, tenant, since, until)).await?));
+        let listed = self.compare_listed(fix, &mut summary, &mut on_event).await?;
+        if listed.is_none() && !self.can_look_up() {
+            return Err(ReconcileError::NothingToCompare);
         }
-        let (mut after, mut failed_in_a_row) = (None::<Position>, 0);
+        let (mut after, mut consecutive_failures) = (None::<Position>, 0);
         loop {
             let from = after.clone();
             let page =
-                self.on_database(move |db, tenant, since| ours::page(db, tenant, (since, until), from.as_ref(), PAGE));
+                self.with_db(move |db, tenant, since| local::page(db, tenant, (since, until), from.as_ref(), PAGE));
             let page = page.await?;
             let Some(last) = page.last() else { return Ok(summary) };
-            after = Some(last.place.clone());
+            after = Some(last.position.clone());
             for orders in page.chunks(self.parallel) {
-                let verdicts = join_all(orders.iter().map(|order| self.judge(order, listed.as_ref()))).await;
-                for (order, verdict) in orders.iter().zip(verdicts) {
-                    match verdict {
-                        Ok(judged) => {
-                            self.tell(order, judged, fix, &mut summary, &mut seen).await?;
+                let results = join_all(orders.iter().map(|order| self.compare_order(order, listed.as_ref()))).await;
+                for (order, comparison) in orders.iter().zip(results) {
+                    match comparison {
+                        Ok(result) => {
+                            self.report(order, result, fix, &mut summary, &mut on_event).await?;
                             summary.compared += 1;
-                            failed_in_a_row = 0;
+                            consecutive_failures = 0;
                         }
-                        Err(failure) if failed_in_a_row == MOST_FAILED_IN_A_ROW => return Err(failure.into()),
+                        Err(failure) if consecutive_failures == MAX_CONSECUTIVE_FAILURES => return Err(failure.into()),
                         Err(failure) => {
-                            seen(Event::Found(not_compared(order, &failure)));
+                            on_event(Event::Found(not_compared(order, &failure)));
                             summary.not_compared += 1;
-                            failed_in_a_row += 1;
+                            consecutive_failures += 1;
                         }
                     }
-                    seen(Event::Compared(1));
+                    on_event(Event::Compared(1));
                 }
             }
         }
     }
 
-    /// Whether a single order can be looked up.
-    fn can_look(&self) -> bool {
-        match self.gateway.verification(Notice::OrderCreated) {
-            Verification::LookThenSend | Verification::LookAndWait => true,
-            Verification::SendAgain | Verification::AskAPerson => false,
+    /// Whether the ERP can look up a single order.
+    fn can_look_up(&self) -> bool {
+        match self.gateway.verification(MessageType::OrderCreated) {
+            Verification::LookupThenSend | Verification::LookupAndWait => true,
+            Verification::Resend | Verification::Manual => false,
         }
     }
 
-    /// Works on the database, for the tenant and the moment of the comparison.
-    async fn on_database<T: Send + 'static>(
+    /// Runs `work` on a pooled connection, with the tenant id and `since`.
+    async fn with_db<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut db::Db, &str, db::Timestamp) -> Result<T, DbError> + Send + 'static,
     ) -> Result<T, DbError> {
@@ -200,13 +206,14 @@ impl Reconciler {
         self.pool.run(move |db| work(db, &tenant_id, since)).await
     }
 
-    /// Compares what the ERP lists with ours. Returns the references that it listed; `None` when it cannot list.
+    /// Compares the ERP's list with our orders. Returns the listed references, or `None` if the ERP
+    /// cannot list.
     async fn compare_listed(
         &self,
         fix: bool,
         summary: &mut Summary,
-        seen: &mut impl FnMut(Event),
-    ) -> Result<Option<HashSet<String>>, Trouble> {
+        on_event: &mut impl FnMut(Event),
+    ) -> Result<Option<HashSet<String>>, ReconcileError> {
         let (mut references, mut after) = (HashSet::new(), None::<String>);
         loop {
             let (orders, next) = match self.gateway.list(self.since, after.as_deref()).await? {
@@ -214,23 +221,25 @@ impl Reconciler {
                 Listing::Page { orders, next } => (orders, next),
             };
             summary.extra = summary.extra.or(Some(0));
-            let names: Vec<String> = orders.iter().map(|listed| listed.reference.clone()).collect();
-            let known = self.on_database(move |db, tenant, _| ours::of_references(db, tenant, &names)).await?;
+            let page_references: Vec<String> = orders.iter().map(|listed| listed.reference.clone()).collect();
+            let known = self.with_db(move |db, tenant, _| local::of_references(db, tenant, &page_references)).await?;
             for listed in orders {
-                // An ERP that changes while it is listed may show an order twice.
+                // An order may appear twice if the ERP's data changes between pages.
                 if !references.insert(listed.reference.clone()) {
                     continue;
                 }
                 match known.iter().find(|order| order.reference == listed.reference) {
                     None => {
                         summary.extra = summary.extra.map(|extra| extra + 1);
-                        seen(Event::Found(extra(listed)));
+                        on_event(Event::Found(extra(listed)));
                     }
                     Some(order) => {
-                        if let Judgement::Different(detail) = judge::listed(order, &listed) {
-                            let judged =
-                                Judged { verdict: Judgement::Different(detail), erp_reference: listed.erp_reference };
-                            self.tell(order, judged, fix, summary, seen).await?;
+                        if let Comparison::Different(detail) = compare::listed(order, &listed) {
+                            let result = OrderResult {
+                                comparison: Comparison::Different(detail),
+                                erp_reference: listed.erp_reference,
+                            };
+                            self.report(order, result, fix, summary, on_event).await?;
                         }
                     }
                 }
@@ -242,88 +251,97 @@ impl Reconciler {
         }
     }
 
-    /// Judges an order of ours that the list does not hold, by a look where that can tell more.
-    async fn judge(&self, order: &Order, listed: Option<&HashSet<String>>) -> Result<Judged, Failure> {
-        let of = |verdict| Ok(Judged { verdict, erp_reference: order.erp_reference.clone() });
+    /// Compares one of our orders, with a lookup if the ERP's list did not contain it.
+    async fn compare_order(&self, order: &Order, listed: Option<&HashSet<String>>) -> Result<OrderResult, Failure> {
+        let of = |comparison| Ok(OrderResult { comparison, erp_reference: order.erp_reference.clone() });
         if listed.is_some_and(|listed| listed.contains(&order.reference)) {
-            return of(if judge::is_on_its_way(order) { Judgement::OnItsWay } else { Judgement::Equal });
+            return of(if compare::is_export_pending(order) { Comparison::Pending } else { Comparison::Equal });
         }
-        let may_be_there = judge::is_to_be_there(order) || (listed.is_none() && order.status == Status::Rejected);
-        if !may_be_there || judge::is_on_its_way(order) || !self.can_look() {
-            return of(judge::absent(order));
+        let may_be_in_erp =
+            compare::is_expected_in_erp(order) || (listed.is_none() && order.status == Status::Rejected);
+        if !may_be_in_erp || compare::is_export_pending(order) || !self.can_look_up() {
+            return of(compare::absent(order));
         }
-        match self.gateway.find(&self.look_up(order).await?).await {
-            Ok(None) => of(judge::absent(order)),
+        match self.gateway.find(&self.lookup_message(order).await?).await {
+            Ok(None) => of(compare::absent(order)),
             Ok(Some(Receipt { erp_reference, .. })) => {
-                Ok(Judged { verdict: judge::found(order, erp_reference.as_deref()), erp_reference })
+                Ok(OrderResult { comparison: compare::found(order, erp_reference.as_deref()), erp_reference })
             }
-            // What is about to be cancelled is nowhere sold: what the ERP says of it matters to nobody.
-            Err(Failure::Conflict(_)) if order.status == Status::Cancelling => of(Judgement::Equal),
-            Err(Failure::Conflict(detail)) => of(Judgement::Different(detail)),
+            // The order is being cancelled, so conflicting data no longer matters.
+            Err(Failure::Conflict(_)) if order.status == Status::Cancelling => of(Comparison::Equal),
+            Err(Failure::Conflict(detail)) => of(Comparison::Different(detail)),
             Err(failure) => Err(failure),
         }
     }
 
-    /// What an order is looked up with: its hand-over, or what there would be in one where it was forgotten.
-    async fn look_up(&self, order: &Order) -> Result<Outgoing, Failure> {
-        let (order_id, reference) = (order.place.order_id.clone(), order.reference.clone());
+    /// The message to look an order up with: its last export, or a placeholder if that has expired.
+    async fn lookup_message(&self, order: &Order) -> Result<Outgoing, Failure> {
+        let (order_id, reference) = (order.position.order_id.clone(), order.reference.clone());
         let read =
-            self.on_database(move |db, tenant, _| Ok((ours::hand_over(db, tenant, &order_id)?, db.now()?))).await;
-        let (hand_over, now) = read.map_err(|fault| Failure::NotDelivered(fault.to_string()))?;
-        let (message_id, payload) = hand_over.unwrap_or_else(|| ours::stand_in(&order.place.order_id, &reference));
+            self.with_db(move |db, tenant, _| Ok((local::latest_export(db, tenant, &order_id)?, db.now()?))).await;
+        let (export, now) = read.map_err(|error| Failure::NotDelivered(error.to_string()))?;
+        let (message_id, payload) = export.unwrap_or_else(|| local::placeholder(&order.position.order_id, &reference));
         Outgoing::new(&message_id, &payload, &self.trace_id, (1, now))
     }
 
-    /// Counts what a comparison came to, mends it where that is wished and possible, and tells of it.
-    async fn tell(
+    /// Counts the result and reports a difference. With `fix`, it also queues a re-export.
+    async fn report(
         &self,
         order: &Order,
-        Judged { verdict, erp_reference }: Judged,
+        OrderResult { comparison, erp_reference }: OrderResult,
         fix: bool,
         summary: &mut Summary,
-        seen: &mut impl FnMut(Event),
+        on_event: &mut impl FnMut(Event),
     ) -> Result<(), DbError> {
-        let (difference, detail) = match verdict {
-            Judgement::Equal => return Ok(()),
-            Judgement::OnItsWay => {
-                summary.on_their_way += 1;
+        let (difference, detail) = match comparison {
+            Comparison::Equal => return Ok(()),
+            Comparison::Pending => {
+                summary.pending += 1;
                 return Ok(());
             }
-            Judgement::Missing(detail) => {
+            Comparison::Missing(detail) => {
                 summary.missing += 1;
                 (Difference::Missing, detail)
             }
-            Judgement::Different(detail) => {
+            Comparison::Different(detail) => {
                 summary.different += 1;
                 (Difference::Different, detail)
             }
         };
-        let queued = fix && self.hand_over_again(order, difference).await?;
+        let queued = fix && self.reexport(order, difference).await?;
         summary.queued += u64::from(queued);
-        let detail = if queued { format!("{detail}; it is handed over again") } else { detail };
-        let (reference, order_id) = (order.reference.clone(), Some(order.place.order_id.clone()));
-        seen(Event::Found(Finding { difference, reference, order_id, erp_reference, detail }));
+        let detail = if queued { format!("{detail}; queued for re-export") } else { detail };
+        let (reference, order_id) = (order.reference.clone(), Some(order.position.order_id.clone()));
+        on_event(Event::Found(Finding { difference, reference, order_id, erp_reference, detail }));
         Ok(())
     }
 
-    /// Hands the order over once more, where that mends the difference and is nobody's decision but ours.
-    async fn hand_over_again(&self, order: &Order, difference: Difference) -> Result<bool, DbError> {
-        match (&order.hand_over, difference) {
-            (Standing::Over(_), Difference::Missing) => {}
-            (Standing::Over(_) | Standing::OnItsWay | Standing::WithAPerson | Standing::Gone, _) => return Ok(false),
+    /// Queues a re-export if the order was delivered and is now missing. Any other difference needs
+    /// an operator. Returns whether it was queued.
+    async fn reexport(&self, order: &Order, difference: Difference) -> Result<bool, DbError> {
+        match (&order.export, difference) {
+            (ExportState::Delivered(_), Difference::Missing) => {}
+            (
+                ExportState::Delivered(_) | ExportState::Pending | ExportState::Unresolved | ExportState::NotRepeatable,
+                _,
+            ) => return Ok(false),
         }
-        let (order_id, trace_id) = (order.place.order_id.clone(), self.trace_id.clone());
-        self.on_database(move |db, tenant, _| {
-            let why = Why { who: WHO, reason: "The ERP has no order of this reference.", trace_id: &trace_id };
-            hand_over_again::hand_over_again(db, tenant, &order_id, why)
+        let (order_id, trace_id) = (order.position.order_id.clone(), self.trace_id.clone());
+        self.with_db(move |db, tenant, _| {
+            let request = ReexportRequest {
+                who: CLIENT_ID,
+                reason: "The ERP has no order of this reference.",
+                trace_id: &trace_id,
+            };
+            reexport::reexport(db, tenant, &order_id, request)
         })
         .await
     }
 }
 
-/// What became of the comparison of one order.
-struct Judged {
-    verdict: Judgement,
+/// The result for one order, with the ERP's order number.
+struct OrderResult {
+    comparison: Comparison,
     erp_reference: Option<String>,
 }
 
@@ -337,7 +355,7 @@ fn not_compared(order: &Order, failure: &Failure) -> Finding {
     Finding {
         difference: Difference::NotCompared,
         reference: order.reference.clone(),
-        order_id: Some(order.place.order_id.clone()),
+        order_id: Some(order.position.order_id.clone()),
         erp_reference: order.erp_reference.clone(),
         detail: failure.to_string(),
     }

@@ -1,8 +1,9 @@
-//! The cleaner: it drops recorded bodies past the replay window and forgets keys past the key memory, so that the database
-//! does not grow for ever. It decides nothing. Whether a key is spent or forgotten is a matter of its time and of the
-//! database's clock ([`crate::idempotency::claim`]); a client cannot tell whether the cleaner has been.
+//! The cleaner: deletes stored responses after the response TTL, and idempotency keys after the key
+//! retention. It only frees space. Expiry depends on the database's clock (see
+//! [`crate::idempotency::claim`]), so clients cannot observe whether it has run.
 //!
-//! It has a timer and small transactions of its own, and on PostgreSQL a connection, so that others hardly wait for it.
+//! It uses small transactions, and on PostgreSQL a background connection, so requests rarely wait
+//! for it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,69 +16,70 @@ mod sweep;
 
 pub use sweep::{Batch, Due, Step, Sweep, due};
 
-/// Cleans with the one connection of a pool.
+/// The cleanup job. It uses one connection at a time.
 #[allow(missing_debug_implementations, reason = "the pool has no Debug")]
 pub struct Cleaner {
     connection: Pool,
 }
 
-/// Begins a sweep whose transactions hold up others for a moment only. On SQLite everybody waits while a row is overwritten, and a row
-/// may have a megabyte.
+/// Begins a sweep with short transactions. Batches are smaller on SQLite, where they block all
+/// other writes and a row may be a megabyte.
 fn begin_sweep(db: &mut Db) -> Result<Sweep, DbError> {
     let rows = if matches!(db, Db::Sqlite(_)) { 20 } else { 500 };
     Sweep::begin(db, rows)
 }
 
-/// After each batch the cleaner rests for this many times as long as the batch took, its wait for a turn included: it uses
-/// at most a quarter of the time, and less when the database is busy.
-const REST: u32 = 3;
+/// After each batch the cleaner sleeps this many times as long as the batch took, including its
+/// wait for a connection. It thus uses at most a quarter of the time, and less under load.
+const PAUSE_FACTOR: u32 = 3;
 
-/// Work that is overdue by more than this means a clock that jumped ahead, or a cleaner that was off. The rows tell it, so that a
-/// process which starts under a wrong clock notices, too.
-const JUMP: Duration = Duration::from_hours(48);
+/// Work overdue by more than this means that the clock jumped ahead or the cleaner was off. It is
+/// derived from the rows, so a process that starts under a wrong clock also notices.
+const CLOCK_JUMP: Duration = Duration::from_hours(48);
 
-/// How long the cleaner then waits for the clock to come back. What it removes is gone; to wait costs only space.
-const DOUBT: Duration = Duration::from_hours(24);
+/// How long the cleaner then waits for the clock to be corrected. Deletion is irreversible, while
+/// waiting only costs space.
+const GRACE_PERIOD: Duration = Duration::from_hours(24);
 
-/// Whether the clock may have jumped ahead, for a cleaner that works every `interval`.
-fn is_in_doubt(sweep: &Sweep, db: &mut Db, interval: Duration) -> Result<bool, DbError> {
-    // The rows end the doubt, too: a process may not live for a day.
-    Ok(sweep.is_overdue(db, interval + JUMP)? && !sweep.clock_has_run_for(db, DOUBT)?)
+/// Whether the clock may have jumped ahead, for a cleaner that runs every `interval`.
+fn suspects_clock_jump(sweep: &Sweep, db: &mut Db, interval: Duration) -> Result<bool, DbError> {
+    // The rows also show when the grace period is over, because a process may not live that long.
+    Ok(sweep.is_overdue(db, interval + CLOCK_JUMP)? && !sweep.clock_has_run_for(db, GRACE_PERIOD)?)
 }
 
-/// Whether a sweep now could remove what only a wrong clock has made due.
+/// Whether a sweep now could delete rows that are due only because the clock is wrong.
 ///
 /// # Errors
-/// A [`DbError`] of the database.
+/// A database error.
 pub fn clock_may_have_jumped(db: &mut Db) -> Result<bool, DbError> {
-    is_in_doubt(&begin_sweep(db)?, db, Duration::ZERO)
+    suspects_clock_jump(&begin_sweep(db)?, db, Duration::ZERO)
 }
 
 impl Cleaner {
-    /// A cleaner on this connection.
+    /// A cleaner that uses this pool.
     #[must_use]
     pub fn new(connection: Pool) -> Cleaner {
         Cleaner { connection }
     }
 
-    /// Sweeps, and again `interval` after each sweep has ended, until the future is dropped. A batch that has begun then
-    /// still comes to its end.
+    /// Sweeps with a pause of `interval` between sweeps, until the future is dropped. A running
+    /// batch still finishes.
     ///
-    /// A sweep that fails is logged and counted; the next one begins where it stopped.
+    /// A failed sweep is logged and counted, and the next one continues its work.
     pub async fn run(self, interval: Duration, metrics: Arc<Metrics>) {
         let mut clock_trusted_at = Instant::now();
         let begin = move |db: &mut Db| {
             let sweep = begin_sweep(db)?;
-            let is_overdue = is_in_doubt(&sweep, db, interval)?;
+            let is_overdue = suspects_clock_jump(&sweep, db, interval)?;
             Ok((sweep, is_overdue))
         };
         let clean = async || {
             let (sweep, is_overdue) = self.connection.run(begin).await.inspect_err(|_| metrics.count_sweep(false))?;
             if !is_overdue {
                 clock_trusted_at = Instant::now();
-            } else if clock_trusted_at.elapsed() < interval + DOUBT {
+            } else if clock_trusted_at.elapsed() < interval + GRACE_PERIOD {
                 log::warn!(
-                    "the cleaner waits for a day: its work is days overdue, so the database's clock may have jumped; if the \
+                    "cleanup is postponed for a day: it is days overdue, so the database's clock may have jumped; if the \
                      clock is right, 'order-service retention run --force' cleans now"
                 );
                 return Ok(());
@@ -90,10 +92,10 @@ impl Cleaner {
         worker::every("cleaner", interval, clean).await;
     }
 
-    /// Cleans all that is due now, batch by batch, and tells `seen` of each batch that did something.
+    /// Deletes everything that is due now, and calls `seen` for each non-empty batch.
     ///
     /// # Errors
-    /// A [`DbError`] ends the sweep; the batches before it are done.
+    /// A [`DbError`] ends the sweep. Earlier batches stay committed.
     pub async fn run_once(&self, seen: impl FnMut(&Batch)) -> Result<(), DbError> {
         self.finish(self.connection.run(begin_sweep).await?, seen).await
     }
@@ -113,7 +115,7 @@ impl Cleaner {
             if batch.rows > 0 {
                 seen(&batch);
             }
-            tokio::time::sleep(began.elapsed() * REST).await;
+            tokio::time::sleep(began.elapsed() * PAUSE_FACTOR).await;
         }
     }
 }

@@ -1,5 +1,4 @@
-//! Finds orders: that of the customer who calls, by whatever name the customer, the shop or the ERP has for it, and the pages of the
-//! lists that the API and the desk show.
+//! Order search and keyset pagination, for the API and the desk.
 
 use diesel::dsl::{max, min, sql};
 use diesel::prelude::*;
@@ -7,70 +6,71 @@ use diesel::sql_types::{BigInt, Bool, Text};
 
 use crate::commands::SPECS;
 use crate::db::schema::{clients, operations, orders};
-use crate::db::{self, Cursor, Db, DbError, PlannedAnew};
+use crate::db::{self, Cursor, Db, DbError, Unprepared};
 use crate::idempotency::claim;
-use crate::idempotency::operation::remembered;
-use crate::order::{Status, names};
-use crate::{behind, on_db, up_to};
+use crate::idempotency::operation::retained;
+use crate::store::order::{Status, names};
+use crate::{after_cursor, on_db, up_to_cursor};
 
 /// Whose operations and idempotency keys a search may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keys<'a> {
-    /// Those of one client: what it may see without `operations:read`.
+    /// Those of one client, for a caller without `operations:read`.
     OfClient(&'a str),
     /// Those of the whole tenant.
     OfTenant,
 }
 
-/// Which orders a list shows. What is not set does not count.
+/// The filters of an order list. All that are set must match.
 #[derive(Clone, Debug, Default)]
 pub struct Filter {
-    /// Only these, by their ids.
+    /// The order id is one of these.
     pub ids: Option<Vec<String>>,
-    /// Only those in this state.
+    /// The order status.
     pub status: Option<Status>,
-    /// Only those of this sales channel; empty: those of none.
+    /// The sales channel. An empty string selects orders without one.
     pub channel: Option<String>,
-    /// Only those with this id of the shop.
+    /// The shop's order id.
     pub external_order_id: Option<String>,
-    /// Only those of this customer, by the shop's id.
+    /// The shop's customer id.
     pub customer_id: Option<String>,
-    /// Only those made at this moment or later.
+    /// Created at or after this time.
     pub from: Option<db::Timestamp>,
-    /// Only those made before this moment.
+    /// Created before this time.
     pub to: Option<db::Timestamp>,
-    /// Only those that changed after they were made, at this moment or later.
+    /// Updated at or after this time. Creation does not count as an update.
     pub changed_since: Option<db::Timestamp>,
-    /// Only those behind this one.
+    /// The cursor that the page starts after.
     pub after: Option<Cursor>,
 }
 
-/// A page of a list: the ids of its orders, the newest first, and where the next page begins. It can be shorter than asked for, and
-/// even empty, with a next one behind it.
+/// A page of order ids. It can be short or even empty, and still have a next page.
 #[derive(Clone, Debug, Default)]
 pub struct Page {
-    /// The ids.
+    /// The order ids, newest first.
     pub ids: Vec<String>,
-    /// `None`: there is no more.
+    /// The cursor of the next page, or `None` on the last.
     pub next: Option<Cursor>,
 }
 
-/// The most bytes of the stored documents of a page, if it has more than one order.
+/// The maximum total size of a page's stored documents, unless the page has only one order.
 const PAGE_BYTES: usize = 1024 * 1024;
 
-/// The most rows that one page looks at where no index helps.
-pub(crate) const LOOKS: i64 = 50_000;
+/// The maximum number of rows that one page scans when no index covers its filter.
+pub(crate) const MAX_SCANNED_ROWS: i64 = 50_000;
 
-/// Fewer rows than this are found by their own index first, and sorted then. PostgreSQL has one statistic for all tenants. Where the rows of
-/// another make a condition seem common, it would walk through the whole list in the hope to fill a page soon.
-pub(crate) const FEW: i64 = 2_000;
+/// A filter that matches fewer rows than this is resolved through its own index first, and the
+/// result is sorted afterwards. PostgreSQL's statistics span all tenants: if another tenant's rows
+/// make the filter look common, the planner scans the whole list, expecting to fill a page early.
+pub(crate) const SELECTIVE_LIMIT: i64 = 2_000;
 
-/// The ids that a query with the limit [`FEW`] has found, if it has not reached that.
-pub(crate) fn if_few(ids: Vec<String>) -> Option<Vec<String>> {
-    i64::try_from(ids.len()).is_ok_and(|count| count < FEW).then_some(ids)
+/// The result of a query limited to [`SELECTIVE_LIMIT`] rows, or `None` if it reached that limit.
+pub(crate) fn if_selective(ids: Vec<String>) -> Option<Vec<String>> {
+    i64::try_from(ids.len()).is_ok_and(|count| count < SELECTIVE_LIMIT).then_some(ids)
 }
 
-/// The condition of the index `orders_changed`, in its own words. SQLite prefers it to the one that sorts only for a range with two ends.
+/// Repeats the predicate of the partial index `orders_changed`. The upper bound is for SQLite,
+/// which prefers that index to the sort index only for a bounded range.
 const CHANGED: &str = "orders.version > 1 AND orders.updated_at < '9999-12-31'";
 
 /// The next page of at most `limit` orders.
@@ -79,9 +79,9 @@ pub fn page(db: &mut Db, tenant_id: &str, filter: &Filter, limit: i64) -> Result
     let of_shop =
         filter.external_order_id.as_ref().map(|id| names::by_shop_id(db, tenant_id, channel, id)).transpose()?;
     let end =
-        filter.status.map(|status| last_look(db, tenant_id, status, filter.after.as_ref())).transpose()?.flatten();
-    let changed = filter.changed_since.map(|since| few_changed(db, tenant_id, since)).transpose()?.flatten();
-    // An entry shows its shipments, so they count, too.
+        filter.status.map(|status| scan_limit(db, tenant_id, status, filter.after.as_ref())).transpose()?.flatten();
+    let changed = filter.changed_since.map(|since| changed_ids(db, tenant_id, since)).transpose()?.flatten();
+    // A list entry includes its shipments, so they count towards the size.
     let bytes = sql::<BigInt>(
         "octet_length(orders.document) + CASE orders.fulfilment WHEN 'open' THEN 0 ELSE (SELECT \
          coalesce(sum(octet_length(shipments.document)), 0) FROM shipments WHERE shipments.order_id = orders.order_id \
@@ -93,15 +93,16 @@ pub fn page(db: &mut Db, tenant_id: &str, filter: &Filter, limit: i64) -> Result
             .filter(orders::tenant_id.eq(tenant_id))
             .select((orders::order_id, orders::created_at, bytes))
             .into_boxed();
-        behind!(rows, &filter.after, (orders::created_at, orders::order_id));
-        up_to!(rows, &end, (orders::created_at, orders::order_id));
+        after_cursor!(rows, &filter.after, (orders::created_at, orders::order_id));
+        up_to_cursor!(rows, &end, (orders::created_at, orders::order_id));
         for ids in [&filter.ids, &of_shop, &changed].into_iter().flatten() {
             rows = rows.filter(orders::order_id.eq_any(ids));
         }
         if let Some(status) = filter.status {
-            // Hidden from PostgreSQL's statistics, which the refused orders of another tenant can spoil: it would read the whole table.
+            // `|| ''` hides the column from PostgreSQL's statistics. Another tenant's rejected
+            // orders can skew them and cause a full table scan.
             let column = if status == Status::Confirmed { "orders.status = " } else { "orders.status || '' = " };
-            rows = rows.filter(sql::<Bool>(column).bind::<Text, _>(status.as_str())).filter(sql::<Bool>(index_of(status)));
+            rows = rows.filter(sql::<Bool>(column).bind::<Text, _>(status.as_str())).filter(sql::<Bool>(partial_index_predicate(status)));
         }
         if let Some(channel) = &filter.channel {
             rows = rows.filter(orders::channel.eq(channel));
@@ -118,7 +119,7 @@ pub fn page(db: &mut Db, tenant_id: &str, filter: &Filter, limit: i64) -> Result
         if let Some(since) = filter.changed_since {
             rows = rows.filter(sql::<Bool>(CHANGED)).filter(orders::updated_at.ge(since));
         }
-        PlannedAnew(rows.order((orders::created_at.desc(), orders::order_id.desc())).limit(limit + 1)).load(conn)
+        Unprepared(rows.order((orders::created_at.desc(), orders::order_id.desc())).limit(limit + 1)).load(conn)
     })?;
     let mut bytes = 0;
     let fits = |(_, _, length): &&(String, db::Timestamp, i64)| {
@@ -134,52 +135,53 @@ pub fn page(db: &mut Db, tenant_id: &str, filter: &Filter, limit: i64) -> Result
     Ok(Page { ids: found.into_iter().map(|(id, ..)| id).collect(), next: next.or(end) })
 }
 
-/// The orders that have changed since, if they are [`FEW`].
-fn few_changed(db: &mut Db, tenant_id: &str, since: db::Timestamp) -> Result<Option<Vec<String>>, DbError> {
+/// The ids of the orders updated at or after `since`, if there are fewer than [`SELECTIVE_LIMIT`].
+fn changed_ids(db: &mut Db, tenant_id: &str, since: db::Timestamp) -> Result<Option<Vec<String>>, DbError> {
     let found = on_db!(db, conn => orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(sql::<Bool>(CHANGED))
         .filter(orders::updated_at.ge(since))
         .select(orders::order_id)
         .order(orders::updated_at)
-        .limit(FEW)
+        .limit(SELECTIVE_LIMIT)
         .load(conn))?;
-    Ok(if_few(found))
+    Ok(if_selective(found))
 }
 
-/// Where a page stops to look for a state: at the last of the next 50,000 orders that may have it. `None`: there are fewer.
-fn last_look(db: &mut Db, tenant_id: &str, status: Status, after: Option<&Cursor>) -> Result<Option<Cursor>, DbError> {
+/// The row at which a status filter stops scanning, or `None` if the list ends before it.
+fn scan_limit(db: &mut Db, tenant_id: &str, status: Status, after: Option<&Cursor>) -> Result<Option<Cursor>, DbError> {
     let found: Option<(db::Timestamp, String)> = on_db!(db, conn => {
         let mut rows = orders::table
             .filter(orders::tenant_id.eq(tenant_id))
-            .filter(sql::<Bool>(index_of(status)))
+            .filter(sql::<Bool>(partial_index_predicate(status)))
             .select((orders::created_at, orders::order_id))
             .into_boxed();
-        behind!(rows, after, (orders::created_at, orders::order_id));
-        rows.order((orders::created_at.desc(), orders::order_id.desc())).offset(LOOKS - 1).limit(1).first(conn).optional()
+        after_cursor!(rows, after, (orders::created_at, orders::order_id));
+        rows.order((orders::created_at.desc(), orders::order_id.desc())).offset(MAX_SCANNED_ROWS - 1).limit(1).first(conn).optional()
     })?;
     Ok(found.map(|(created_at, id)| Cursor { created_at, id }))
 }
 
-/// The condition of the index `orders_not_confirmed`, in its own words, for a state that it holds.
-fn index_of(status: Status) -> &'static str {
+/// The predicate of the partial index `orders_not_confirmed`, if that index covers `status`.
+fn partial_index_predicate(status: Status) -> &'static str {
     if status == Status::Confirmed { "1 = 1" } else { "orders.status <> 'confirmed'" }
 }
 
-/// The ids of the orders that have this very name, each once, in no order: our id of the order or of one of its operations, the
-/// shop's id or number, the ERP's number, the shop's id of the customer, the customer's e-mail address in any case, or the
-/// idempotency key of one of its commands. A name that many orders share finds at most the newest 1,000 of them.
-pub fn orders(db: &mut Db, tenant_id: &str, name: &str, keys: Keys<'_>) -> Result<Vec<String>, DbError> {
-    let mut found = names::find(db, tenant_id, name)?;
-    found.extend(of_operations(db, tenant_id, name, keys)?);
+/// The distinct ids of the orders that match `term` exactly. It can be an order id, an operation
+/// id, the shop's order id or number, the ERP's order number, the shop's customer id, the
+/// customer's email address (case-insensitive) or an idempotency key. At most the newest 1,000
+/// matches are returned.
+pub fn orders(db: &mut Db, tenant_id: &str, term: &str, keys: Keys<'_>) -> Result<Vec<String>, DbError> {
+    let mut found = names::find(db, tenant_id, term)?;
+    found.extend(of_operations(db, tenant_id, term, keys)?);
     found.sort_unstable();
     found.dedup();
     Ok(found)
 }
 
-/// A key belongs to a client and a command, and the id of its operation is made of the three. So each client is tried with each
-/// command, which costs no index.
-fn of_operations(db: &mut Db, tenant_id: &str, name: &str, keys: Keys<'_>) -> Result<Vec<String>, DbError> {
+/// Matches `term` as an operation id or an idempotency key. An operation id is derived from the
+/// client, command and key, so trying every client and command avoids an index on keys.
+fn of_operations(db: &mut Db, tenant_id: &str, term: &str, keys: Keys<'_>) -> Result<Vec<String>, DbError> {
     let clients = match keys {
         Keys::OfClient(client_id) => vec![client_id.to_owned()],
         Keys::OfTenant => on_db!(&mut *db, conn => clients::table
@@ -188,25 +190,25 @@ fn of_operations(db: &mut Db, tenant_id: &str, name: &str, keys: Keys<'_>) -> Re
             .load(conn))?,
     };
     let of_key = |client: &String| {
-        SPECS.iter().map(|command| claim::operation_id(tenant_id, client, command.name, name)).collect::<Vec<_>>()
+        SPECS.iter().map(|command| claim::operation_id(tenant_id, client, command.name, term)).collect::<Vec<_>>()
     };
     let mut operation_ids: Vec<String> = clients.iter().flat_map(of_key).collect();
-    operation_ids.push(name.to_owned());
-    let found: Vec<Option<String>> = on_db!(db, conn => PlannedAnew(operations::table
+    operation_ids.push(term.to_owned());
+    let found: Vec<Option<String>> = on_db!(db, conn => Unprepared(operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(operations::operation_id.eq_any(operation_ids))
         .filter(operations::client_id.eq_any(clients))
-        .filter(remembered())
+        .filter(retained())
         .select(operations::order_id))
         .load(conn))?;
     Ok(found.into_iter().flatten().collect())
 }
 
-/// The names of the channels: from one to the next by the index, so that their orders are not read. A client may invent one
-/// for each order, so only the first `most`.
-pub fn channels(db: &mut Db, tenant_id: &str, most: usize) -> Result<Vec<String>, DbError> {
+/// The first `limit` channel names; a client could invent one per order. A loose index scan skips
+/// from one channel to the next without reading its orders.
+pub fn channels(db: &mut Db, tenant_id: &str, limit: usize) -> Result<Vec<String>, DbError> {
     let mut found: Vec<String> = Vec::new();
-    while found.len() < most {
+    while found.len() < limit {
         let next: Option<String> = on_db!(&mut *db, conn => {
             let mut rows =
                 orders::table.filter(orders::tenant_id.eq(tenant_id)).select(min(orders::channel)).into_boxed();
@@ -223,7 +225,8 @@ pub fn channels(db: &mut Db, tenant_id: &str, most: usize) -> Result<Vec<String>
     Ok(found)
 }
 
-/// The last order of a channel. One that a wrong clock has dated in the future would hide that the channel is silent.
+/// When a channel's newest order was created. Orders dated in the future by a wrong clock are
+/// ignored, because they would hide that the channel has gone silent.
 pub fn last_order(db: &mut Db, tenant_id: &str, channel: &str) -> Result<Option<db::Timestamp>, DbError> {
     let soon = db.now()? + chrono::TimeDelta::minutes(1);
     let found = on_db!(db, conn => orders::table

@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use diesel::prelude::*;
 
-use crate::api_key::{self, inner};
+use crate::api_key::{self, internal};
 use crate::db::schema::{operations, orders, shops};
 use crate::db::{self, Db, DbError, Timestamp};
-use crate::order::rows::OrderRow;
-use crate::order::{Fulfilment, Status};
+use crate::store::order::{Fulfilment, OrderRow, Status};
 use crate::{on_db, text_enum};
 
 pub mod events;
@@ -22,7 +21,7 @@ pub use missed::Missed;
 pub(crate) use missed::make_due;
 
 /// The route prefix of shop webhooks. The shop's `path` follows it.
-pub const ADDRESS: &str = "/v1/shops/";
+pub const WEBHOOK_PREFIX: &str = "/v1/shops/";
 
 /// The largest page size of a poll.
 pub const MAX_PAGE: i32 = 100;
@@ -45,9 +44,9 @@ pub struct Shop {
     pub path: String,
     /// The platform: a `ShopConnector::kind`.
     pub kind: String,
-    /// The variable that holds the webhook secret.
+    /// The name of the environment variable that holds the webhook secret.
     pub secret_name: String,
-    /// The variable that holds the key of the shop's API.
+    /// The name of the environment variable that holds the key of the shop's API.
     pub api_key_name: Option<String>,
     /// The base URL of the shop's API. Without it the shop is not polled.
     pub url: Option<String>,
@@ -67,7 +66,7 @@ pub struct Shop {
     pub webhook_fault: Option<String>,
     /// When that began.
     pub webhook_fault_since: Option<Timestamp>,
-    /// Whether that fault is a webhook that the shop has disabled. Only a poll clears such a fault.
+    /// Whether the error is that the shop has disabled a webhook. Only a poll clears it.
     pub webhook_disabled: bool,
     /// Why its last poll failed, for the operator.
     pub catch_up_fault: Option<String>,
@@ -81,7 +80,7 @@ pub struct Shop {
 
 text_enum! {
     /// How a shop's orders reach the service.
-    pub enum Way {
+    pub enum Intake {
         /// The shop sends them.
         Webhook = "webhook",
         /// The service polls the shop.
@@ -96,13 +95,13 @@ impl Shop {
         format!("{}/{}", self.tenant_id, self.channel)
     }
 
-    /// What keeps its orders from arriving, and since when.
-    pub fn faults(&self) -> impl Iterator<Item = (Way, &str, Timestamp)> {
+    /// The current errors of its webhooks and its poll, each with its start time.
+    pub fn errors(&self) -> impl Iterator<Item = (Intake, &str, Timestamp)> {
         let all = [
-            (Way::Webhook, &self.webhook_fault, self.webhook_fault_since),
-            (Way::CatchUp, &self.catch_up_fault, self.catch_up_fault_since),
+            (Intake::Webhook, &self.webhook_fault, self.webhook_fault_since),
+            (Intake::CatchUp, &self.catch_up_fault, self.catch_up_fault_since),
         ];
-        all.into_iter().filter_map(|(way, fault, since)| Some((way, fault.as_deref()?, since?)))
+        all.into_iter().filter_map(|(intake, error, since)| Some((intake, error.as_deref()?, since?)))
     }
 
     /// The key of one of its orders.
@@ -179,7 +178,7 @@ pub fn new(db: &mut Db, (tenant_id, channel): (&str, &str), kind: &str, secret_n
 pub fn save(db: &mut Db, mut shop: Shop) -> Result<(), DbError> {
     let needs_key = api_key::find_valid(db, &shop.key_hash)?.is_none();
     if needs_key {
-        shop.key_hash = inner::issue(db, &shop.tenant_id, &shop.channel, SCOPES)?;
+        shop.key_hash = internal::issue(db, &shop.tenant_id, &shop.channel, SCOPES)?;
     }
     let settings_changed = find(db, &shop.tenant_id, &shop.channel)?.is_some_and(|old| old.settings != shop.settings);
     db.transaction(db::LOCK_WAIT, |db| {
@@ -197,7 +196,7 @@ pub fn find(db: &mut Db, tenant_id: &str, channel: &str) -> Result<Option<Shop>,
 }
 
 /// The shop with this webhook path.
-pub fn at(db: &mut Db, path: &str) -> Result<Option<Shop>, DbError> {
+pub fn find_by_path(db: &mut Db, path: &str) -> Result<Option<Shop>, DbError> {
     Ok(on_db!(db, conn => shops::table.filter(shops::path.eq(path)).select(Shop::as_select()).first(conn).optional())?)
 }
 
@@ -284,28 +283,28 @@ pub fn set_page_size(db: &mut Db, shop: &Shop, page_size: i32) -> Result<(), DbE
     Ok(())
 }
 
-/// Sets or clears the fault of the webhooks. `disabled` is the new [`Shop::webhook_disabled`].
-pub fn set_webhook_fault(db: &mut Db, shop: &Shop, fault: Option<&str>, disabled: bool) -> Result<(), DbError> {
-    let fault = fault.map(connector::outcome::storable);
-    if shop.webhook_fault == fault {
+/// Sets or clears the webhook error. `disabled` is the new [`Shop::webhook_disabled`].
+pub fn set_webhook_error(db: &mut Db, shop: &Shop, error: Option<&str>, disabled: bool) -> Result<(), DbError> {
+    let error = error.map(connector::outcome::storable);
+    if shop.webhook_fault == error {
         return Ok(());
     }
-    let since = if fault.is_some() { Some(shop.webhook_fault_since.unwrap_or(db.now()?)) } else { None };
+    let since = if error.is_some() { Some(shop.webhook_fault_since.unwrap_or(db.now()?)) } else { None };
     on_db!(db, conn => diesel::update(shops::table.find((&shop.tenant_id, &shop.channel)))
-        .set((shops::webhook_fault.eq(fault), shops::webhook_fault_since.eq(since), shops::webhook_disabled.eq(disabled)))
+        .set((shops::webhook_fault.eq(error), shops::webhook_fault_since.eq(since), shops::webhook_disabled.eq(disabled)))
         .execute(conn))?;
     Ok(())
 }
 
-/// Sets or clears the fault of the poll.
-pub fn set_poll_fault(db: &mut Db, shop: &Shop, fault: Option<&str>) -> Result<(), DbError> {
-    let fault = fault.map(connector::outcome::storable);
-    if shop.catch_up_fault == fault {
+/// Sets or clears the poll error.
+pub fn set_poll_error(db: &mut Db, shop: &Shop, error: Option<&str>) -> Result<(), DbError> {
+    let error = error.map(connector::outcome::storable);
+    if shop.catch_up_fault == error {
         return Ok(());
     }
-    let since = if fault.is_some() { Some(shop.catch_up_fault_since.unwrap_or(db.now()?)) } else { None };
+    let since = if error.is_some() { Some(shop.catch_up_fault_since.unwrap_or(db.now()?)) } else { None };
     on_db!(db, conn => diesel::update(shops::table.find((&shop.tenant_id, &shop.channel)))
-        .set((shops::catch_up_fault.eq(fault), shops::catch_up_fault_since.eq(since)))
+        .set((shops::catch_up_fault.eq(error), shops::catch_up_fault_since.eq(since)))
         .execute(conn))?;
     Ok(())
 }

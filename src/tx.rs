@@ -17,7 +17,7 @@ pub struct Tx<'a> {
     /// The connection, inside the transaction.
     pub db: &'a mut Db,
     /// The request that claimed the key.
-    pub call: &'a RequestContext,
+    pub request: &'a RequestContext,
     /// The database time of the claim. Every row that the command writes carries it.
     pub now: Timestamp,
     /// The current lock timeout. It starts as the client's wait for its key, which may be zero.

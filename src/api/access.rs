@@ -57,14 +57,14 @@ impl RequestNotes {
     }
 
     /// Records how much of the TTL remained at a replay.
-    pub fn replay(&self, left: Duration, window: Duration) {
-        self.0.borrow_mut().replay = Some((left, window));
+    pub fn replay(&self, remaining: Duration, ttl: Duration) {
+        self.0.borrow_mut().replay = Some((remaining, ttl));
     }
 }
 
-/// The access log entry of one request. If it is dropped before [`AccessLine::finish`], the request
-/// is logged as abandoned.
-pub(super) struct AccessLine {
+/// The access log entry of one request. If it is dropped before [`AccessLogEntry::finish`], the
+/// request is logged as abandoned.
+pub(super) struct AccessLogEntry {
     started: Instant,
     trace_id: TraceId,
     method: &'static str,
@@ -73,11 +73,11 @@ pub(super) struct AccessLine {
     finished: bool,
 }
 
-impl AccessLine {
-    pub(super) fn begin(request: &ServiceRequest, trace_id: TraceId, notes: RequestNotes) -> AccessLine {
+impl AccessLogEntry {
+    pub(super) fn begin(request: &ServiceRequest, trace_id: TraceId, notes: RequestNotes) -> AccessLogEntry {
         let metrics = request.app_data::<web::Data<Metrics>>().cloned();
         let method = known_method(request.method());
-        AccessLine { started: Instant::now(), trace_id, method, notes, metrics, finished: false }
+        AccessLogEntry { started: Instant::now(), trace_id, method, notes, metrics, finished: false }
     }
 
     /// Logs and counts the request. `route` is the route template, or `None` if none matched.
@@ -87,17 +87,17 @@ impl AccessLine {
 
     fn write(&mut self, status: u16, route: &str) {
         self.finished = true;
-        let took = self.started.elapsed();
+        let elapsed = self.started.elapsed();
         let notes = self.notes.0.borrow();
-        let fault = (notes.command.is_some() && (500..600).contains(&status)).then_some(CommandOutcome::Fault);
-        let outcome = notes.outcome.or(fault);
+        let server_error = (notes.command.is_some() && (500..600).contains(&status)).then_some(CommandOutcome::Error);
+        let outcome = notes.outcome.or(server_error);
         if let Some(metrics) = &self.metrics {
-            metrics.count_request(self.method, route, status, took);
+            metrics.count_request(self.method, route, status, elapsed);
             if let (Some(command), Some(outcome)) = (notes.command, outcome) {
                 metrics.count_command(command, outcome);
             }
-            if let Some((left, window)) = notes.replay {
-                metrics.count_replay(left, window);
+            if let Some((remaining, ttl)) = notes.replay {
+                metrics.count_replay(remaining, ttl);
             }
         }
         log::info!(
@@ -108,7 +108,7 @@ impl AccessLine {
             command = notes.command.unwrap_or("-"),
             outcome = outcome.map_or("-", CommandOutcome::as_str),
             status,
-            ms = (took.as_secs_f64() * 10_000.0).round() / 10.0,
+            ms = (elapsed.as_secs_f64() * 10_000.0).round() / 10.0,
             method = self.method,
             route;
             "request"
@@ -116,7 +116,7 @@ impl AccessLine {
     }
 }
 
-impl Drop for AccessLine {
+impl Drop for AccessLogEntry {
     fn drop(&mut self) {
         if !self.finished {
             self.write(ABANDONED, NO_ROUTE);

@@ -61,7 +61,7 @@ pub async fn read_any(
         if body.len() <= SMALL_BODY && length > SMALL_BODY {
             let queued_at = Instant::now();
             limits::reserve_body(request, expected).await?;
-            // Time in our queue is not the client's fault.
+            // Time in our queue does not count against the client.
             deadline += queued_at.elapsed();
         }
         body.extend_from_slice(&chunk);
@@ -230,14 +230,14 @@ mod tests {
     }
 
     #[actix_web::test]
-    async fn bytes_now_and_then_do_not_move_the_deadline() {
+    async fn a_slow_drip_does_not_extend_the_deadline() {
         let mut ticks = tokio::time::interval(Duration::from_millis(20));
         let dripping = stream::poll_fn(move |cx| ticks.poll_tick(cx).map(|_| Some(Ok(Bytes::new()))));
         assert_eq!(rejection(&[JSON], dripping).await, Code::RequestTimeout);
     }
 
     #[actix_web::test]
-    async fn a_body_that_breaks_off_is_malformed() {
+    async fn a_truncated_body_is_malformed() {
         let broken = of(&["{"]).chain(stream::iter([Err(PayloadError::Incomplete(None))]));
         assert_eq!(rejection(&[JSON], broken).await, Code::MalformedRequest);
     }

@@ -49,12 +49,13 @@ impl FromRequest for Caller {
 pub fn admit_caller(request: &HttpRequest, principal: &Principal) -> Result<(), Problem> {
     let state = AppState::of(request);
     RequestNotes::of(request).caller(&principal.tenant_id, &principal.client_id);
-    state.used_keys.remember(principal);
+    state.used_keys.record(principal);
     state.rate_limit.check(principal)?;
     limits::admit(request, &principal.tenant_id)
 }
 
-/// The token of `Authorization: Bearer <key>` (RFC 6750, section 2.1). The scheme is case-insensitive.
+/// The token of `Authorization: Bearer <key>` (RFC 6750, section 2.1). The scheme is
+/// case-insensitive.
 fn bearer_token(request: &HttpRequest) -> Result<&str, Problem> {
     let reject = |detail: &str| Problem::new(Code::Unauthenticated, detail);
     let mut values = request.headers().get_all(AUTHORIZATION);

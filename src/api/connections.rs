@@ -5,14 +5,14 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
+use super::annotations::errors::error_responses;
+use super::annotations::examples::TIMESTAMP;
+use super::annotations::schemas::{SchemaFn, one_of};
 use super::error::ApiError;
-use super::openapi::errors::error_responses;
-use super::openapi::examples::TIMESTAMP;
-use super::openapi::schemas::{SchemaFn, one_of};
 use super::reader::Reader;
 use crate::connection::{self, Connection, Destination};
 use crate::db;
-use crate::shop::{self, Shop, Way};
+use crate::shop::{self, Intake, Shop};
 
 /// Get the state of the connections
 ///
@@ -36,7 +36,8 @@ pub async fn list_connections(reader: Reader) -> Result<HttpResponse, ApiError> 
         |db: &mut db::Db, tenant_id: &str| Ok((connection::all(db, tenant_id)?, shop::of_tenant(db, tenant_id)?));
     let (found, shops) = reader.query(read).await?;
     let of = |destination| found.iter().find(|connection| connection.destination == destination);
-    let connections = connection::shown(&found).map(|destination| view(destination, of(destination))).collect();
+    let connections =
+        connection::listed_destinations(&found).map(|destination| view(destination, of(destination))).collect();
     Ok(HttpResponse::Ok().json(Connections { connections, shops: shops.iter().map(view_shop).collect() }))
 }
 
@@ -48,9 +49,9 @@ crate::token_enum! {
     /// The health of a connection.
     enum ConnectionState {
         /// Healthy, as far as is known.
-        Working = "working",
+        Healthy = "working",
         /// Unavailable: the circuit breaker is open.
-        Resting = "resting",
+        Unavailable = "resting",
         /// Not configured. Its messages stay queued.
         Missing = "missing",
     }
@@ -80,12 +81,12 @@ struct ShopView {
     paused: bool,
     /// The errors that block the import. Empty if it is healthy.
     #[schema(inline)]
-    faults: Vec<FaultView>,
+    faults: Vec<ImportErrorView>,
 }
 
 /// An error in one of the two import paths.
 #[derive(Serialize, ToSchema)]
-struct FaultView {
+struct ImportErrorView {
     #[schema(schema_with = WAY)]
     way: &'static str,
     /// When the error first occurred.
@@ -123,7 +124,7 @@ struct View {
 }
 
 const WAY: SchemaFn =
-    || one_of(Way::TEXTS, "`webhook`: the shop sends events. `catch_up`: it is polled every five minutes.");
+    || one_of(Intake::TEXTS, "`webhook`: the shop sends events. `catch_up`: it is polled every five minutes.");
 const STATE: SchemaFn = || {
     let doc = "`working`: healthy. `resting`: unavailable, with the circuit breaker open. `missing`: not configured, so \
         its messages stay queued.";
@@ -131,7 +132,7 @@ const STATE: SchemaFn = || {
 };
 
 fn view_shop(shop: &Shop) -> ShopView {
-    let fault = |(way, reason, since): (Way, &str, db::Timestamp)| FaultView {
+    let error = |(way, reason, since): (Intake, &str, db::Timestamp)| ImportErrorView {
         way: way.as_str(),
         since: db::rfc3339(since),
         reason: reason.to_owned(),
@@ -140,24 +141,24 @@ fn view_shop(shop: &Shop) -> ShopView {
         channel: shop.channel.clone(),
         kind: shop.kind.clone(),
         paused: shop.paused_at.is_some(),
-        faults: shop.faults().map(fault).collect(),
+        faults: shop.errors().map(error).collect(),
     }
 }
 
 fn view(destination: Destination, connection: Option<&Connection>) -> View {
-    let resting = connection.filter(|connection| connection.paused_until.is_some());
-    let state = match (connection, resting) {
+    let unavailable = connection.filter(|connection| connection.paused_until.is_some());
+    let state = match (connection, unavailable) {
         (None, _) => ConnectionState::Missing,
-        (_, Some(_)) => ConnectionState::Resting,
-        (_, None) => ConnectionState::Working,
+        (_, Some(_)) => ConnectionState::Unavailable,
+        (_, None) => ConnectionState::Healthy,
     };
     View {
         destination: destination.to_string(),
         kind: connection.map(|connection| connection.kind.clone()),
         state: state.as_str(),
-        resting_since: resting.and_then(|connection| connection.resting_since).map(db::rfc3339),
-        reason: resting.and_then(|connection| connection.pause_reason.clone()),
-        next_attempt_at: resting.and_then(|connection| connection.paused_until).map(db::rfc3339),
+        resting_since: unavailable.and_then(|connection| connection.resting_since).map(db::rfc3339),
+        reason: unavailable.and_then(|connection| connection.pause_reason.clone()),
+        next_attempt_at: unavailable.and_then(|connection| connection.paused_until).map(db::rfc3339),
         poll_fault: connection.and_then(|connection| connection.poll_fault.clone()),
     }
 }

@@ -9,7 +9,7 @@ use actix_web::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use actix_web::{Error, HttpRequest, HttpResponse, ResponseError};
 
 use crate::api::trace_id::TraceId;
-use crate::db::DbError;
+use crate::db::{DbError, ERROR_LOG};
 use crate::problem::{Code, Problem};
 
 /// The media type of every error response.
@@ -71,7 +71,7 @@ pub(super) fn error_response(error: &Error, trace_id: &TraceId) -> HttpResponse 
         415 => Problem::new(Code::UnsupportedMediaType, "The media type is not supported on this path."),
         400..500 => Problem::new(Code::MalformedRequest, error.to_string()),
         _ => {
-            log::error!(target: "order_service::fault", trace_id:%, error:%; "internal error");
+            log::error!(target: ERROR_LOG, trace_id:%, error:%; "internal error");
             Problem::new(Code::InternalError, "An unexpected error occurred.")
         }
     };
@@ -134,7 +134,7 @@ mod tests {
         let request = TestRequest::default().to_http_request();
         let trace_id = TraceId::random();
         request.extensions_mut().insert(trace_id.clone());
-        let response = problem_response(&request, &Problem::unavailable("The database is away.", 7), Some("k1"));
+        let response = problem_response(&request, &Problem::unavailable("The database is unavailable.", 7), Some("k1"));
         assert_eq!(response.status(), 503);
         assert_eq!(header(&response, "content-type"), Some("application/problem+json"));
         assert_eq!(header(&response, "retry-after"), Some("7"));

@@ -7,10 +7,10 @@ use diesel::connection::SimpleConnection;
 use serde_json::json;
 use tokio::task::JoinHandle;
 
+use super::annotations::errors::error_responses;
+use super::annotations::schemas::{impl_schema, object, one_of};
 use super::error::{ApiError, problem_of};
-use super::openapi::errors::error_responses;
-use super::openapi::schemas::{impl_schema, object, one_of};
-use super::state::AppState;
+use super::state::{AppState, Readiness};
 use crate::db::{self, Db, DbError};
 use crate::idempotency::claim;
 use crate::on_db;
@@ -46,18 +46,6 @@ impl_schema!(Ready, "Ready", |_| {
 
 error_responses! {
     ReadinessErrors = Public + [ServiceUnavailable];
-}
-
-/// The state of `/readyz`. A probe writes and the route is public, so concurrent requests share
-/// probes.
-#[derive(Default)]
-pub(super) struct Readiness {
-    /// When the last check started, and its result. That result serves every request that arrived
-    /// before the start.
-    last: Option<(Instant, Result<(), Problem>)>,
-    /// At most two running probes. A second gets past one hung connection; more would exhaust the
-    /// pool if every COMMIT hangs.
-    probes: Vec<JoinHandle<Result<bool, DbError>>>,
 }
 
 /// Readiness check

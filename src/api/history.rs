@@ -5,22 +5,22 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
+use super::annotations::errors::error_responses;
+use super::annotations::examples::{OPERATION_ID, ORDER_ID, ORDER_PATH};
+use super::annotations::schemas::{self, SchemaFn, one_of};
 use super::error::ApiError;
-use super::openapi::errors::error_responses;
-use super::openapi::examples::{OPERATION_ID, ORDER_ID, ORDER_PATH};
-use super::openapi::schemas::{self, SchemaFn, one_of};
 use super::reader::{Reader, json_response, to_json};
 use crate::connection::outcome::Outcome;
 use crate::db;
-use crate::history::{self, Event, What};
+use crate::history::{self, Event, EventData};
 use crate::idempotency::operation::Status;
 use crate::message;
-use crate::order::rows::order_path;
 use crate::outbox::audit_log::Decision;
-use crate::payment::Payment;
 use crate::problem::{Code, Links};
-use crate::refund::Refund;
-use crate::shipment::Shipment;
+use crate::store::order::order_path;
+use crate::store::payment::Payment;
+use crate::store::refund::Refund;
+use crate::store::shipment::Shipment;
 
 /// Get the history of an order
 ///
@@ -232,38 +232,38 @@ const REFUNDED: SchemaFn = || schemas::decimal_text("The amount refunded.");
 impl From<Event> for EventView {
     fn from(event: Event) -> EventView {
         let view = EventView { at: db::rfc3339(event.at), operation_id: event.operation_id, ..EventView::default() };
-        match event.what {
-            What::Command { name, client_id, status, error } => {
+        match event.data {
+            EventData::Command { name, client_id, status, error } => {
                 let command = Some(CommandView { name, status: status.as_str(), error });
                 EventView { by: Some(client_id), command, ..view }
             }
-            What::Payment { payment_id, client_id, payment } => {
+            EventData::Payment { payment_id, client_id, payment } => {
                 let amount = payment.amount.normalize().to_string();
                 let Payment { currency, method, reference, .. } = payment;
                 let payment = Some(PaymentView { payment_id, amount, currency, method, reference });
                 EventView { by: Some(client_id), payment, ..view }
             }
-            What::Refund { refund_id, client_id, refund } => {
+            EventData::Refund { refund_id, client_id, refund } => {
                 let amount = refund.amount.normalize().to_string();
                 let Refund { currency, external_refund_id, reason, .. } = refund;
                 let refund = Some(RefundView { refund_id, amount, currency, external_refund_id, reason });
                 EventView { by: Some(client_id), refund, ..view }
             }
-            What::Shipment { shipment_id, client_id, shipment } => {
+            EventData::Shipment { shipment_id, client_id, shipment } => {
                 let Shipment { external_shipment_id, carrier, tracking_number, .. } = shipment;
                 let shipment = Some(ShipmentView { shipment_id, external_shipment_id, carrier, tracking_number });
                 EventView { by: Some(client_id), shipment, ..view }
             }
-            What::Mail { message_id, client_id, template, status } => {
+            EventData::Mail { message_id, client_id, template, status } => {
                 let mail = Some(MailView { message_id, template, status: status.as_str() });
                 EventView { by: Some(client_id), mail, ..view }
             }
-            What::Attempt { kind, number, ended_at, outcome, detail } => {
+            EventData::Attempt { kind, number, ended_at, outcome, detail } => {
                 let (ended_at, outcome) = (ended_at.map(db::rfc3339), outcome.map(Outcome::as_str));
                 let attempt = Some(AttemptView { message: kind.as_str(), number, ended_at, outcome, detail });
                 EventView { attempt, ..view }
             }
-            What::Decision(Decision { client_id, decision, reason, erp_reference, .. }) => {
+            EventData::Decision(Decision { client_id, decision, reason, erp_reference, .. }) => {
                 let decision = Some(DecisionView { decision, reason, erp_reference });
                 EventView { by: Some(client_id), decision, ..view }
             }

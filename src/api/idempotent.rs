@@ -72,10 +72,10 @@ impl<C: Command + Clone> Idempotent<C> {
 
         let mut applied = Vec::from_iter(wait.map(|wait| prefer::applied(wait).1));
         let mut response = match outcome {
-            Outcome::First { recorded, expires, .. } => stored_response(recorded, &key, expires, false),
-            Outcome::Replay { recorded, expires, left } => {
-                notes.replay(left, app.config.replay_window);
-                stored_response(recorded, &key, expires, true)
+            Outcome::First { response, expires, .. } => stored_response(response, &key, expires, false),
+            Outcome::Replay { response, expires, ttl_remaining } => {
+                notes.replay(ttl_remaining, app.config.response_ttl);
+                stored_response(response, &key, expires, true)
             }
             Outcome::Conflict(problem) | Outcome::Expired(problem) => return Err(error(*problem)),
             Outcome::InProgress { operation_id } if respond_async => {
@@ -134,8 +134,8 @@ fn with_key(problem: Problem, key: &IdempotencyKey) -> ApiError {
 /// The `outcome` label of logs and metrics.
 fn label(outcome: &Outcome) -> CommandOutcome {
     match outcome {
-        Outcome::First { refused: false, .. } => CommandOutcome::Executed,
-        Outcome::First { refused: true, .. } => CommandOutcome::Refused,
+        Outcome::First { rejected: false, .. } => CommandOutcome::Executed,
+        Outcome::First { rejected: true, .. } => CommandOutcome::Rejected,
         Outcome::Replay { .. } => CommandOutcome::Replayed,
         Outcome::Conflict(_) => CommandOutcome::Conflict,
         Outcome::Expired(_) => CommandOutcome::Expired,

@@ -36,7 +36,8 @@ pub fn admit(request: &HttpRequest, tenant_id: &str) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Counts an admitted request as a long poll from now on. Returns `false` if the tenant has too many.
+/// Counts an admitted request as a long poll from now on. Returns `false` if the tenant has too
+/// many.
 #[must_use]
 pub fn admit_long_poll(request: &HttpRequest) -> bool {
     let mut extensions = request.extensions_mut();

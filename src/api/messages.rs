@@ -6,12 +6,12 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
+use super::annotations::errors::error_responses;
+use super::annotations::examples::{OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result};
+use super::annotations::headers::IdempotencyHeaders;
+use super::annotations::schemas::{self, SchemaFn, command_schemas, one_of};
 use super::error::ApiError;
 use super::idempotent::{CommandResponse, Idempotent};
-use super::openapi::errors::error_responses;
-use super::openapi::examples::{OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result};
-use super::openapi::headers::IdempotencyHeaders;
-use super::openapi::schemas::{self, SchemaFn, command_schemas, one_of};
 use super::reader::Reader;
 use super::state::AppState;
 use crate::commands::send_message::{SendMessage, message_path};
@@ -19,8 +19,8 @@ use crate::db;
 use crate::idempotency::response::operation_path;
 use crate::message::template::{Locale, Template};
 use crate::message::{self, Status};
-use crate::order::rows::order_path;
 use crate::problem::{Code, Links};
+use crate::store::order::order_path;
 
 /// Email the customer of an order
 ///

@@ -7,22 +7,20 @@ use serde_json::{Map, Value, json};
 use utoipa::OpenApi;
 use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityScheme};
 
+use super::annotations::errors;
+use super::annotations::headers::{self, ResponseHeader};
+use super::annotations::schemas::Schemas;
 use super::policy::Policy;
 use super::{
-    connections, docs, health, history, messages, operations, orders, payments, policy, refunds, reservations,
-    shipments, shops, stock, stuck,
+    connections, health, history, messages, operations, orders, payments, policy, refunds, reservations, shipments,
+    shops, stock, stuck,
 };
 use crate::api_key::SCOPES;
 use crate::commands::{SPECS, Spec};
 use crate::config::Config;
 use crate::problem::{Code, Storage};
-use headers::ResponseHeader;
-use schemas::Schemas;
 
-pub(super) mod errors;
-pub(super) mod examples;
-pub(super) mod headers;
-pub(super) mod schemas;
+pub(super) mod serve;
 mod webhooks;
 
 #[derive(OpenApi)]
@@ -61,7 +59,7 @@ mod webhooks;
         policy::get_policy,
         health::liveness,
         health::readiness,
-        docs::get_spec,
+        serve::get_spec,
     ),
     tags(
         (name = "orders", description = "Create, replace, cancel and read orders."),
@@ -89,10 +87,10 @@ pub fn default_text() -> String {
 #[must_use]
 pub fn spec(config: &Config) -> Value {
     let defaults = Config::defaults();
-    let ttl = describe_setting(config.replay_window, defaults.replay_window);
+    let ttl = describe_setting(config.response_ttl, defaults.response_ttl);
     let introduction = include_str!("openapi/introduction.md")
         .replace("{ttl}", &ttl)
-        .replace("{key_retention}", &describe_setting(config.key_memory, defaults.key_memory))
+        .replace("{key_retention}", &describe_setting(config.key_retention, defaults.key_retention))
         .replace("{wait_limit}", &describe_setting(config.wait_limit, defaults.wait_limit));
 
     // The rest works on JSON: utoipa's types can neither order examples nor make an `IntoParams`

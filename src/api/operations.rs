@@ -13,12 +13,12 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
+use super::annotations::errors::error_responses;
+use super::annotations::examples::{OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result};
+use super::annotations::headers::IdempotencyHeaders;
+use super::annotations::schemas::{self, SchemaFn, command_schemas, one_of};
 use super::error::ApiError;
 use super::idempotent::{CommandResponse, Idempotent};
-use super::openapi::errors::error_responses;
-use super::openapi::examples::{OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result};
-use super::openapi::headers::IdempotencyHeaders;
-use super::openapi::schemas::{self, SchemaFn, command_schemas, one_of};
 use super::page::{self, Parameter, Query, Values, narrow, query_parameters};
 use super::prefer;
 use super::reader::{Reader, json_response, to_json};
@@ -27,16 +27,16 @@ use crate::commands::resolve_operation::ResolveOperation;
 use crate::commands::retry_operation::RetryOperation;
 use crate::commands::send_message::message_path;
 use crate::db::schema::operations;
-use crate::db::{self, Cursor, Db, DbError, PlannedAnew};
+use crate::db::{self, Cursor, Db, DbError, Unprepared};
 use crate::idempotency::claim;
-use crate::idempotency::operation::{Status, remembered};
+use crate::idempotency::operation::{Status, retained};
 use crate::idempotency::response::operation_path;
-use crate::order::rows::order_path;
-use crate::outbox::resolution::TARGET_MEMBER;
+use crate::outbox::resolution::TARGET_FIELD;
 use crate::outbox::stuck::UNRESOLVED;
 use crate::problem::{Code, Links, Problem};
-use crate::search::{FEW, LOOKS, if_few};
-use crate::{behind, on_db, up_to};
+use crate::search::{MAX_SCANNED_ROWS, SELECTIVE_LIMIT, if_selective};
+use crate::store::order::order_path;
+use crate::{after_cursor, on_db, up_to_cursor};
 
 mod delivery;
 
@@ -178,7 +178,7 @@ pub async fn list_operations(reader: Reader) -> Result<HttpResponse, ApiError> {
             status = 200,
             description = "Retry queued.",
             body = OperationsRetryDone,
-            example = json!(command_result("processing", TARGET_MEMBER, OPERATION_ID, OPERATION_PATH)),
+            example = json!(command_result("processing", TARGET_FIELD, OPERATION_ID, OPERATION_PATH)),
         ),
         RetryOperationErrors,
     ),
@@ -230,7 +230,7 @@ pub async fn retry_operation(
             status = 200,
             description = "Operation resolved.",
             body = OperationsResolveDone,
-            example = json!(command_result("succeeded", TARGET_MEMBER, OPERATION_ID, OPERATION_PATH)),
+            example = json!(command_result("succeeded", TARGET_FIELD, OPERATION_ID, OPERATION_PATH)),
         ),
         ResolveOperationErrors,
     ),
@@ -244,8 +244,8 @@ pub async fn resolve_operation(
 }
 
 command_schemas! {
-    RetryOperation => OperationsRetryDone(TARGET_MEMBER);
-    ResolveOperation => OperationsResolveDone(TARGET_MEMBER);
+    RetryOperation => OperationsRetryDone(TARGET_FIELD);
+    ResolveOperation => OperationsResolveDone(TARGET_FIELD);
 }
 
 error_responses! {
@@ -396,7 +396,7 @@ fn find(db: &mut Db, tenant_id: &str, operation_id: &str) -> Result<Option<(Row,
     db.snapshot(|db| {
         let row = on_db!(&mut *db, conn => operations::table
             .find((tenant_id, operation_id))
-            .filter(remembered())
+            .filter(retained())
             .select(Row::as_select())
             .first::<Row>(conn)
             .optional())?;
@@ -415,20 +415,20 @@ fn read_page(
     let has_index = is_unresolved || operation_id.is_some();
     let is_search = client_id.or(query.text("command")).or(query.text("status")).is_some();
     let end = if is_search && !has_index { scan_limit(db, tenant_id, query)? } else { None };
-    let few = if is_unresolved { few_unresolved(db, tenant_id)? } else { None };
+    let selected = if is_unresolved { unresolved_ids(db, tenant_id)? } else { None };
     let mut operations = on_db!(&mut *db, conn => {
         let mut rows = operations::table
             .filter(operations::tenant_id.eq(tenant_id))
-            .filter(remembered())
+            .filter(retained())
             .filter(by_time())
             .select(Row::as_select())
             .into_boxed();
-        behind!(rows, query.cursor(), (operations::created_at, operations::operation_id));
-        up_to!(rows, &end, (operations::created_at, operations::operation_id));
+        after_cursor!(rows, query.cursor(), (operations::created_at, operations::operation_id));
+        up_to_cursor!(rows, &end, (operations::created_at, operations::operation_id));
         if is_unresolved {
             rows = rows.filter(sql::<Bool>(UNRESOLVED));
         }
-        if let Some(ids) = &few {
+        if let Some(ids) = &selected {
             rows = rows.filter(operations::operation_id.eq_any(ids));
         }
         narrow!(rows, operations::client_id, client_id);
@@ -437,7 +437,7 @@ fn read_page(
         narrow!(rows, operations::status, query.text("status"));
         narrow!(rows, operations::order_id, query.text("orderId"));
         let newest_first = (operations::created_at.desc(), operations::operation_id.desc());
-        PlannedAnew(rows.order(newest_first).limit(query.limit() + 1)).load::<Row>(conn)
+        Unprepared(rows.order(newest_first).limit(query.limit() + 1)).load::<Row>(conn)
     })?;
     let next_cursor = query
         .truncate(&mut operations, |row| Cursor { created_at: row.created_at, id: row.operation_id.clone() })
@@ -457,16 +457,16 @@ fn by_time() -> diesel::dsl::GtEq<operations::created_at, db::Timestamp> {
     operations::created_at.ge(db::Timestamp::default())
 }
 
-/// The ids of the unresolved operations, if there are fewer than [`FEW`].
-fn few_unresolved(db: &mut Db, tenant_id: &str) -> Result<Option<Vec<String>>, DbError> {
+/// The ids of the unresolved operations, if there are fewer than [`SELECTIVE_LIMIT`].
+fn unresolved_ids(db: &mut Db, tenant_id: &str) -> Result<Option<Vec<String>>, DbError> {
     let found = on_db!(db, conn => operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(sql::<Bool>(UNRESOLVED))
         .select(operations::operation_id)
         .order(operations::updated_at)
-        .limit(FEW)
+        .limit(SELECTIVE_LIMIT)
         .load(conn))?;
-    Ok(if_few(found))
+    Ok(if_selective(found))
 }
 
 /// The row at which an unindexed search stops scanning, or `None` if the list ends before it.
@@ -478,10 +478,10 @@ fn scan_limit(db: &mut Db, tenant_id: &str, query: &Query) -> Result<Option<Curs
             .filter(by_time())
             .select((created_at, id))
             .into_boxed();
-        behind!(rows, query.cursor(), (created_at, id));
+        after_cursor!(rows, query.cursor(), (created_at, id));
         narrow!(rows, operations::order_id, query.text("orderId"));
-        let last = rows.order((created_at.desc(), id.desc())).offset(LOOKS - 1).limit(1);
-        PlannedAnew(last).get_result::<(db::Timestamp, String)>(conn).optional()
+        let last = rows.order((created_at.desc(), id.desc())).offset(MAX_SCANNED_ROWS - 1).limit(1);
+        Unprepared(last).get_result::<(db::Timestamp, String)>(conn).optional()
     })?;
     Ok(found.map(|(created_at, id)| Cursor { created_at, id }))
 }

@@ -10,19 +10,20 @@ use actix_web::http::header::{CACHE_CONTROL, ContentType, ETAG, EntityTag, Heade
 use actix_web::web::Data;
 use actix_web::{HttpRequest, HttpResponse};
 use diesel::prelude::*;
+use model::order::Order;
 use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 use utoipa::openapi::schema::{ArrayBuilder, ObjectBuilder};
 
-use super::error::ApiError;
-use super::idempotent::{CommandResponse, Idempotent};
-use super::openapi::errors::error_responses;
-use super::openapi::examples::{self, OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP};
-use super::openapi::headers::{IdempotencyHeaders, PreconditionHeaders};
-use super::openapi::schemas::{
+use super::annotations::errors::error_responses;
+use super::annotations::examples::{self, OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP};
+use super::annotations::headers::{IdempotencyHeaders, PreconditionHeaders};
+use super::annotations::schemas::{
     SchemaFn, Schemas, command_schemas, decimal_text, impl_schema, links, nullable_text, object, one_of,
 };
+use super::error::ApiError;
+use super::idempotent::{CommandResponse, Idempotent};
 use super::page::{self, Parameter, Query, Values, query_parameters};
 use super::reader::{Reader, json_response, to_json};
 use super::state::AppState;
@@ -32,15 +33,14 @@ use crate::commands::cancel_order::CancelOrder;
 use crate::commands::create_order::CreateOrder;
 use crate::commands::put_order::PutOrder;
 use crate::db::schema::orders;
-use crate::db::{self, Cursor, Db, DbError, PlannedAnew};
+use crate::db::{self, Cursor, Db, DbError, Unprepared};
 use crate::idempotency::response::operation_path;
 use crate::json::Json;
 use crate::on_db;
-use crate::order::rows::{self, order_path};
-use crate::order::{Fulfilment, Order, Status};
 use crate::problem::{Code, Links};
 use crate::search::{self, Filter, Keys};
-use crate::shipment::{self, ShipmentRow};
+use crate::store::order::{self, Fulfilment, Status, order_path};
+use crate::store::shipment::{self, ShipmentRow};
 
 /// Create an order
 ///
@@ -361,7 +361,7 @@ impl_schema!(OrderSchema, "Order", |schemas| order_schema(schemas, &[]));
 fn order_schema(schemas: &mut Schemas, omitted: &[&str]) -> ObjectBuilder {
     let shipment = schemas.named("Shipment", shipments::shipment_schema);
     schemas
-        .flattened::<OrderView>(Order::TABLE, omitted)
+        .flattened::<OrderView>(Order::SCHEMA, omitted)
         .property("shipments", ArrayBuilder::new().items(shipment).description(Some("The shipments, oldest first.")))
         .required("shipments")
         .property("links", links(&["self", "operation"]))
@@ -462,7 +462,7 @@ fn find(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<(i64, Str
             .first(conn)
             .optional())?;
         let Some(order) = row else { return Ok(None) };
-        let lines = rows::lines(db, tenant_id, order_id)?;
+        let lines = order::lines(db, tenant_id, order_id)?;
         let shipped = load_shipments(db, tenant_id, slice::from_ref(&order))?;
         Ok(Some((order.version, to_json(&order.view(Some(&lines), shipped)?))))
     })
@@ -477,7 +477,7 @@ fn load_shipments(db: &mut Db, tenant_id: &str, orders: &[Row]) -> Result<Vec<Sh
 
 /// Loads orders as list entries, newest first.
 fn entries(db: &mut Db, tenant_id: &str, ids: &[String]) -> Result<Vec<OrderView>, DbError> {
-    let rows: Vec<Row> = on_db!(&mut *db, conn => PlannedAnew(orders::table
+    let rows: Vec<Row> = on_db!(&mut *db, conn => Unprepared(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(orders::order_id.eq_any(ids))
         .order((orders::created_at.desc(), orders::order_id.desc()))

@@ -6,7 +6,7 @@ use actix_web::{HttpRequest, web};
 use chrono::DateTime;
 use utoipa::openapi::{ObjectBuilder, Required, Type, path};
 
-use super::openapi::schemas::{integer, timestamp};
+use super::annotations::schemas::{integer, timestamp};
 use crate::body::Violation;
 use crate::db::{self, Cursor};
 use crate::problem::{Code, Problem};

@@ -30,7 +30,8 @@ pub fn params(request: &HttpRequest) -> Result<Vec<(String, String)>, Problem> {
     if !request.uri().path().split('%').skip(1).all(is_escape) {
         return Err(malformed("The path contains a '%' that does not start an escape. Write it as '%25'."));
     }
-    // The router has decoded all but the escapes of '%', '/' and '+', which would have changed the path.
+    // The router has decoded all but the escapes of '%', '/' and '+', which would have changed the
+    // path.
     let decoded = |value| percent_decode_str(value).decode_utf8_lossy().into_owned();
     Ok(request.match_info().iter().map(|(name, value)| (name.to_owned(), decoded(value))).collect())
 }

@@ -6,12 +6,12 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
+use super::annotations::errors::error_responses;
+use super::annotations::examples::{OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result};
+use super::annotations::headers::IdempotencyHeaders;
+use super::annotations::schemas::{self, SchemaFn, command_schemas, impl_schema, one_of};
 use super::error::{ApiError, problem_of};
 use super::idempotent::{CommandResponse, Idempotent};
-use super::openapi::errors::error_responses;
-use super::openapi::examples::{OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result};
-use super::openapi::headers::IdempotencyHeaders;
-use super::openapi::schemas::{self, SchemaFn, command_schemas, impl_schema, one_of};
 use super::reader::Reader;
 use super::state::AppState;
 use crate::body::Body;
@@ -19,9 +19,9 @@ use crate::commands::create_payment::{CreatePayment, payment_path};
 use crate::db::{self, DbError};
 use crate::idempotency::response::operation_path;
 use crate::json::Json;
-use crate::order::rows::order_path;
-use crate::payment::{self, Payment};
 use crate::problem::{Code, Links};
+use crate::store::order::order_path;
+use crate::store::payment::{self, Payment};
 
 /// Record a payment
 ///
@@ -106,7 +106,7 @@ error_responses! {
 }
 
 struct PaymentSchema;
-impl_schema!(PaymentSchema, "Payment", |schemas| schemas.flattened::<PaymentView>(Payment::TABLE, &[]));
+impl_schema!(PaymentSchema, "Payment", |schemas| schemas.flattened::<PaymentView>(Payment::SCHEMA, &[]));
 
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]

@@ -7,7 +7,7 @@ use actix_web::HttpResponse;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::openapi::errors::error_responses;
+use super::annotations::errors::error_responses;
 use super::reader::Reader;
 use crate::config::Config;
 use crate::idempotency::{fingerprint, key};
@@ -52,7 +52,7 @@ pub(super) struct Policy {
     #[schema(inline)]
     fingerprint: FingerprintRule,
     #[schema(inline)]
-    recorded: Recorded,
+    recorded: StoragePolicy,
     /// The TTL: how long a stored response is replayed, as an ISO 8601 duration.
     #[schema(pattern = "^P")]
     replay_window: String,
@@ -103,7 +103,7 @@ struct FingerprintRule {
 
 /// Which responses are stored and replayed.
 #[derive(Serialize, ToSchema)]
-struct Recorded {
+struct StoragePolicy {
     /// Whether 200 and 201 responses are stored.
     successes: bool,
     /// The error codes that are stored.
@@ -131,11 +131,15 @@ impl Policy {
                 version: fingerprint::CURRENT_VERSION,
                 covers: &["method", "route", "path parameters", "If-Match", "If-None-Match", "normalised body"],
             },
-            recorded: Recorded { successes: true, errors: codes(Storage::Stored), never: codes(Storage::NotStored) },
-            replay_window: iso_8601(config.replay_window),
-            replay_window_seconds: config.replay_window.as_secs(),
-            key_memory: iso_8601(config.key_memory),
-            key_memory_seconds: config.key_memory.as_secs(),
+            recorded: StoragePolicy {
+                successes: true,
+                errors: codes(Storage::Stored),
+                never: codes(Storage::NotStored),
+            },
+            replay_window: iso_8601(config.response_ttl),
+            replay_window_seconds: config.response_ttl.as_secs(),
+            key_memory: iso_8601(config.key_retention),
+            key_memory_seconds: config.key_retention.as_secs(),
             windows_count_from: "the moment the operation became final",
             wait_limit: iso_8601(config.wait_limit),
             wait_limit_seconds: config.wait_limit.as_secs(),

@@ -1,15 +1,16 @@
-//! The header `Prefer` (RFC 7240): how long the client will wait, and whether it accepts a 202.
+//! The `Prefer` header (RFC 7240): how long the client will wait, and whether it accepts a 202.
 
 use std::time::Duration;
 
 use actix_web::http::header::HeaderMap;
 
-/// What stands for any larger number of seconds (RFC 9111, section 1.2.2), so that no sum with it can overflow.
-const MOST_SECONDS: u64 = 1 << 31;
+/// Larger values are clamped to this (RFC 9111, section 1.2.2), so that adding them cannot
+/// overflow.
+const MAX_SECONDS: u64 = 1 << 31;
 
-/// The time of `Prefer: wait=N`, in whole seconds; `None` where the client did not say. The server's own limit is not
-/// applied here. What cannot be understood is ignored, because a preference never makes a request fail (section 2), and
-/// of a preference that is given twice only the first counts.
+/// The duration of `Prefer: wait=N`, before the server's own limit is applied. An invalid value is
+/// ignored, because a preference never fails a request, and only the first of several counts
+/// (section 2).
 pub fn wait(headers: &HeaderMap) -> Option<Duration> {
     preference(headers, "wait").and_then(seconds).map(Duration::from_secs)
 }
@@ -19,12 +20,12 @@ pub fn respond_async(headers: &HeaderMap) -> bool {
     preference(headers, "respond-async").is_some()
 }
 
-/// The header that tells the client that its `wait` was heeded, with the seconds that hold (section 3).
+/// The `Preference-Applied` header for the `wait` that was honoured (section 3).
 pub fn applied(wait: Duration) -> (&'static str, String) {
     ("preference-applied", format!("wait={}", wait.as_secs()))
 }
 
-/// The value of the first preference called `wanted`; empty if it has no value.
+/// The value of the first preference named `wanted`; empty if it has no value.
 fn preference<'a>(headers: &'a HeaderMap, wanted: &str) -> Option<&'a str> {
     let values = headers.get_all("prefer").filter_map(|value| value.to_str().ok());
     values.flat_map(|value| split_outside_quotes(value, ',')).find_map(|preference| {
@@ -36,15 +37,15 @@ fn preference<'a>(headers: &'a HeaderMap, wanted: &str) -> Option<&'a str> {
 
 fn seconds(digits: &str) -> Option<u64> {
     let all_digits = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
-    all_digits.then(|| digits.parse().unwrap_or(MOST_SECONDS).min(MOST_SECONDS))
+    all_digits.then(|| digits.parse().unwrap_or(MAX_SECONDS).min(MAX_SECONDS))
 }
 
-/// A word may be quoted (section 2): `wait="20"` is `wait=20`.
-fn unquote(word: &str) -> &str {
-    word.strip_prefix('"').and_then(|word| word.strip_suffix('"')).unwrap_or(word)
+/// A value may be quoted (section 2): `wait="20"` equals `wait=20`.
+fn unquote(value: &str) -> &str {
+    value.strip_prefix('"').and_then(|value| value.strip_suffix('"')).unwrap_or(value)
 }
 
-/// The parts between the separators that are not inside a quoted string (RFC 9110, section 5.6.4).
+/// Splits `text` at every separator outside a quoted string (RFC 9110, section 5.6.4).
 fn split_outside_quotes(text: &str, separator: char) -> impl Iterator<Item = &str> {
     let (mut quoted, mut escaped) = (false, false);
     text.split(move |character| {
@@ -75,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wait_is_read_in_every_form_that_the_rfc_allows() {
+    fn wait_is_parsed_in_every_form_that_the_rfc_allows() {
         for value in
             ["wait=20", "wait=\"20\"", "Wait = 20", "WAIT=20;foo=bar", "respond-async, wait=20", " ,, wait=20 ,"]
         {
@@ -86,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn other_preferences_and_rubbish_are_ignored() {
+    fn other_and_invalid_preferences_are_ignored() {
         for value in [
             "",
             "respond-async",
@@ -111,13 +112,13 @@ mod tests {
     }
 
     #[test]
-    fn of_two_waits_the_first_counts() {
+    fn the_first_of_two_waits_applies() {
         assert_eq!(seconds(&["wait=3, wait=20"]), Some(3));
         assert_eq!(seconds(&["wait=3", "wait=20"]), Some(3));
     }
 
     #[test]
-    fn a_huge_wait_is_a_long_one_and_not_an_error() {
+    fn a_huge_wait_is_clamped() {
         assert_eq!(seconds(&["wait=99999999999999999999999"]), Some(1 << 31));
     }
 }

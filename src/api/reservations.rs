@@ -6,21 +6,22 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
+use super::annotations::errors::error_responses;
+use super::annotations::examples::{OPERATION_ID, OPERATION_PATH, TIMESTAMP, command_result};
+use super::annotations::headers::IdempotencyHeaders;
+use super::annotations::schemas::{self, SchemaFn, command_schemas, decimal_text, one_of};
 use super::error::ApiError;
 use super::idempotent::{CommandResponse, Idempotent};
-use super::openapi::errors::error_responses;
-use super::openapi::examples::{OPERATION_ID, OPERATION_PATH, TIMESTAMP, command_result};
-use super::openapi::headers::IdempotencyHeaders;
-use super::openapi::schemas::{self, SchemaFn, command_schemas, decimal_text, one_of};
 use super::reader::Reader;
 use super::state::AppState;
 use crate::commands::create_reservation::{CreateReservation, reservation_path};
 use crate::commands::release_reservation::ReleaseReservation;
 use crate::db;
 use crate::idempotency::response::operation_path;
-use crate::order::rows::order_path;
 use crate::problem::{Code, Links};
-use crate::stock::reservation::{self, ReservationState};
+use crate::store::order::order_path;
+use crate::store::stock::reservation;
+use crate::store::stock::reservation::ReservationState;
 
 /// Reserve stock
 ///

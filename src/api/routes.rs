@@ -46,7 +46,7 @@ fn endpoints() -> Vec<Endpoint> {
         get("/v1/idempotency-policy", policy::get_policy),
         get("/healthz", health::liveness),
         get("/readyz", health::readiness),
-        get("/openapi.json", docs::get_spec),
+        get("/openapi.json", super::openapi::serve::get_spec),
     ]
 }
 

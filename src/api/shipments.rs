@@ -2,17 +2,18 @@
 
 use actix_web::HttpResponse;
 use actix_web::web::Data;
+use model::order::OrderLine;
 use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 use utoipa::openapi::ObjectBuilder;
 
+use super::annotations::errors::error_responses;
+use super::annotations::examples::{OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result};
+use super::annotations::headers::IdempotencyHeaders;
+use super::annotations::schemas::{self, SchemaFn, Schemas, command_schemas, impl_schema, one_of};
 use super::error::{ApiError, problem_of};
 use super::idempotent::{CommandResponse, Idempotent};
-use super::openapi::errors::error_responses;
-use super::openapi::examples::{OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result};
-use super::openapi::headers::IdempotencyHeaders;
-use super::openapi::schemas::{self, SchemaFn, Schemas, command_schemas, impl_schema, one_of};
 use super::reader::Reader;
 use super::state::AppState;
 use crate::body::Body;
@@ -21,10 +22,9 @@ use crate::commands::put_shipment::PutShipment;
 use crate::db::{self, DbError};
 use crate::idempotency::response::operation_path;
 use crate::json::Json;
-use crate::order::rows::{self, order_path};
-use crate::order::{Fulfilment, OrderLine};
 use crate::problem::{Code, Links};
-use crate::shipment::{self, Shipment, ShipmentRow};
+use crate::store::order::{self, Fulfilment, order_path};
+use crate::store::shipment::{self, Shipment, ShipmentRow};
 
 /// Record a shipment
 ///
@@ -171,7 +171,7 @@ struct ShipmentSchema;
 impl_schema!(ShipmentSchema, "Shipment", shipment_schema);
 
 pub(super) fn shipment_schema(schemas: &mut Schemas) -> ObjectBuilder {
-    schemas.flattened::<ShipmentView>(Shipment::TABLE, &[])
+    schemas.flattened::<ShipmentView>(Shipment::SCHEMA, &[])
 }
 
 impl ShipmentView {
@@ -211,7 +211,7 @@ pub(super) struct OpenItem {
 pub(super) fn open_items(lines: &[String], shipped: &[ShipmentRow]) -> Result<Vec<OpenItem>, DbError> {
     let (shipped, mut open) = (shipment::read(shipped)?, Vec::new());
     for line in lines {
-        let line: OrderLine = rows::read(line)?;
+        let line: OrderLine = order::read(line)?;
         let qty = shipment::open_of(&line, &shipped, Fulfilment::Partly);
         if !qty.is_zero() {
             open.push(OpenItem { line_id: line.line_id, sku: line.sku, qty: qty.normalize().to_string() });

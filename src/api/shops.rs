@@ -1,5 +1,6 @@
-//! `POST /v1/shops/{path}`: the webhooks of shops. An event is stored before the response and
-//! processed afterwards, because a shop never retries and disables a webhook after a few failures.
+//! `POST /v1/shops/{path}`: incoming webhooks from shops. An event is stored before the response
+//! and processed afterwards, because a shop never retries, and disables a webhook after a few
+//! failures.
 
 use std::time::Duration;
 
@@ -7,8 +8,8 @@ use actix_web::{HttpRequest, HttpResponse, web};
 use connector::shop::{Authentication, Webhook};
 
 use super::access::RequestNotes;
+use super::annotations::errors::error_responses;
 use super::error::{ApiError, problem_of};
-use super::openapi::errors::error_responses;
 use super::state::AppState;
 use super::{body, limits, path};
 use crate::connection::outcome::shortened;
@@ -18,8 +19,8 @@ use crate::problem::{Code, Problem};
 use crate::shop::events::{self, Event, Source};
 use crate::shop::{self, Shop};
 
-/// How long a response waits for the shop's fault to be cleared.
-const CLEARING: Duration = Duration::from_secs(2);
+/// How long a response waits for the shop's stored webhook error to be cleared.
+const CLEAR_ERROR_TIMEOUT: Duration = Duration::from_secs(2);
 
 error_responses! {
     ReceiveErrors = Public + [
@@ -52,10 +53,11 @@ pub async fn receive(
     state: web::Data<AppState>,
 ) -> Result<HttpResponse, ApiError> {
     let path = path::param(&request)?;
-    // A shop never resends a webhook, so the work must not end with the connection.
+    // Spawned, so that a disconnect does not cancel the write: the shop will not resend the event.
     let store = async move {
         let stored = store_event(&request, payload, &state, &path).await;
-        // The body was cut off, too slow or too large, or we could not store it: poll the shop instead.
+        // The event is lost (incomplete, slow or oversized body, or an error on our side), so
+        // schedule a poll of the shop.
         if stored.as_ref().is_err_and(|error| matches!(error.problem.status(), 400 | 408 | 413 | 429 | 500..)) {
             state.missed.add(&path);
         }
@@ -70,10 +72,10 @@ async fn store_event(
     state: &AppState,
     path: &str,
 ) -> Result<HttpResponse, ApiError> {
-    let address = path.to_owned();
-    let found = state.pools.reads.run(move |db| shop::at(db, &address)).await;
-    let found = found.map_err(|fault| problem_of(request, &fault))?;
-    let shop = found.ok_or_else(|| Problem::new(Code::RouteNotFound, "No shop has this address."))?;
+    let segment = path.to_owned();
+    let found = state.pools.reads.run(move |db| shop::find_by_path(db, &segment)).await;
+    let found = found.map_err(|error| problem_of(request, &error))?;
+    let shop = found.ok_or_else(|| Problem::new(Code::RouteNotFound, "No shop has this webhook URL."))?;
     RequestNotes::of(request).caller(&shop.tenant_id, &shop.channel);
     limits::admit(request, &shop.tenant_id)?;
     let body = body::read_any(request, payload, state.config.max_body, state.config.body_timeout).await?;
@@ -87,17 +89,18 @@ async fn store_event(
         Authentication::Ping => return Ok(HttpResponse::Ok().finish()),
         Authentication::Unsigned => return Err(unsigned().into()),
         Authentication::Invalid => {
-            let (fault, problem) = invalid_signature(&shop, secret.is_some());
-            if shop.webhook_fault.as_ref() != Some(&fault) {
-                set_fault(state, shop, Some(fault)).await.map_err(|error| problem_of(request, &error))?;
+            let (message, problem) = invalid_signature(&shop, secret.is_some());
+            if shop.webhook_fault.as_ref() != Some(&message) {
+                set_webhook_error(state, shop, Some(message)).await.map_err(|error| problem_of(request, &error))?;
             }
             return Err(problem.into());
         }
     }
-    // The shop itself may have a second hostname, so it gets 200, and is polled instead.
+    // The sender may be a staging copy, or the real shop under a second hostname. Ignore the
+    // payload, return 200, and poll the configured shop instead.
     if let Some(sender) = shop.url.as_deref().and_then(|url| connector.foreign_sender(&webhook, url)) {
-        log::warn!(tenant = shop.tenant_id.as_str(), shop = shop.channel.as_str(), sender:% = shortened(&sender); "ignored a webhook of another site");
-        state.missed.add_once_well(path);
+        log::warn!(tenant = shop.tenant_id.as_str(), shop = shop.channel.as_str(), sender:% = shortened(&sender); "ignored a webhook from another site");
+        state.missed.add_when_healthy(path);
         return Ok(accept(state, shop).await);
     }
     let text = storable(&body, state.config.max_body);
@@ -107,45 +110,46 @@ async fn store_event(
         let event = Event::new(&of_shop.tenant_id, &of_shop.channel, Source::Webhook, db.now()?);
         events::insert(db, &Event { external_order_id: connector.order_id(&text), topic, body: text, ..event })
     });
-    stored.await.map_err(|fault| problem_of(request, &fault))?;
+    stored.await.map_err(|error| problem_of(request, &error))?;
     Ok(accept(state, shop).await)
 }
 
-/// Responds to an authentic webhook, and clears a fault of the secret.
+/// Returns 200 for a correctly signed webhook, and clears an earlier signature error.
 async fn accept(state: &AppState, shop: Shop) -> HttpResponse {
     if shop.webhook_fault.is_some() && !shop.webhook_disabled {
-        // The webhooks before this one were rejected.
+        // Earlier webhooks were rejected, so poll for what they carried.
         state.missed.add(&shop.path);
-        // If this fails, the next webhook does it.
-        let _ = tokio::time::timeout(CLEARING, set_fault(state, shop, None)).await;
+        // Best effort: the next webhook tries again.
+        let _ = tokio::time::timeout(CLEAR_ERROR_TIMEOUT, set_webhook_error(state, shop, None)).await;
     }
     HttpResponse::Ok().finish()
 }
 
-async fn set_fault(state: &AppState, shop: Shop, fault: Option<String>) -> Result<(), DbError> {
-    let write = move |db: &mut Db| shop::set_webhook_fault(db, &shop, fault.as_deref(), false);
+async fn set_webhook_error(state: &AppState, shop: Shop, message: Option<String>) -> Result<(), DbError> {
+    let write = move |db: &mut Db| shop::set_webhook_error(db, &shop, message.as_deref(), false);
     state.pools.writes.run(write).await
 }
 
-/// Whatever is signed is stored, but PostgreSQL cannot store U+0000.
+/// Converts a signed body to text that PostgreSQL can store: valid UTF-8 without U+0000.
 fn storable(body: &[u8], max_body: usize) -> String {
     let text = String::from_utf8_lossy(body).replace('\0', "\u{fffd}");
-    // The replacement character has three bytes, which could triple the size.
+    // The replacement character takes three bytes, which could triple the size.
     if text.len() > max_body { text.replace('\u{fffd}', "?") } else { text }
 }
 
 fn unsigned() -> Problem {
-    Problem::new(Code::SignatureInvalid, "The request is not signed with the secret of this shop.")
+    Problem::new(Code::SignatureInvalid, "The request is not signed with this shop's secret.")
 }
 
-/// The fault to record for the operator, and the error for the shop.
+/// The error message to store for the operator, and the problem to return to the shop.
 fn invalid_signature(shop: &Shop, has_secret: bool) -> (String, Problem) {
     let name = &shop.secret_name;
     if has_secret {
-        let fault = format!("The shop signs with another secret than the one in {name}: enter that in its webhooks.");
-        return (fault, unsigned());
+        let message =
+            format!("Invalid webhook signature. Set the secret of the shop's webhooks to the value of {name}.");
+        return (message, unsigned());
     }
     log::error!(tenant = shop.tenant_id.as_str(), shop = shop.channel.as_str(), variable = name.as_str(); "the webhook secret is not set");
-    let fault = format!("The service has no variable {name}: set it, and restart the service.");
-    (fault, Problem::unavailable("The service does not know the secret of this shop.", 60))
+    let message = format!("The environment variable {name} is not set. Set it and restart the service.");
+    (message, Problem::unavailable("This shop's webhook secret is not configured.", 60))
 }

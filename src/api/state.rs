@@ -1,15 +1,18 @@
 //! The state that all handlers share.
 
+use std::time::Instant;
+
 use actix_web::HttpRequest;
 use actix_web::web::Data;
+use tokio::task::JoinHandle;
 
-use super::health::Readiness;
 use super::rate_limit::RateLimit;
 use super::watch::Watch;
 use crate::api_key::last_use::UsedKeys;
 use crate::commands::Service;
 use crate::config::Config;
 use crate::db::{Db, DbError, OpenError, Pools};
+use crate::problem::Problem;
 use crate::shop::Missed;
 
 /// The state that all handlers share.
@@ -33,6 +36,18 @@ pub struct AppState {
     pub missed: Missed,
     /// The last result of `/readyz`.
     pub(super) readiness: tokio::sync::Mutex<Readiness>,
+}
+
+/// The state of `/readyz`. A probe writes and the route is public, so concurrent requests share
+/// probes.
+#[derive(Default)]
+pub(super) struct Readiness {
+    /// When the last check started, and its result. That result serves every request that arrived
+    /// before the start.
+    pub last: Option<(Instant, Result<(), Problem>)>,
+    /// At most two running probes. A second gets past one hung connection; more would exhaust the
+    /// pool if every COMMIT hangs.
+    pub probes: Vec<JoinHandle<Result<bool, DbError>>>,
 }
 
 impl AppState {

@@ -6,18 +6,18 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
+use super::annotations::errors::error_responses;
+use super::annotations::examples::command_result;
+use super::annotations::headers::IdempotencyHeaders;
+use super::annotations::schemas::{self, SchemaFn, command_schemas, decimal_text};
 use super::error::ApiError;
 use super::idempotent::{CommandResponse, Idempotent};
-use super::openapi::errors::error_responses;
-use super::openapi::examples::command_result;
-use super::openapi::headers::IdempotencyHeaders;
-use super::openapi::schemas::{self, SchemaFn, command_schemas, decimal_text};
 use super::path;
 use super::reader::Reader;
 use super::state::AppState;
 use crate::commands::put_stock::{PutStock, stock_path};
 use crate::problem::{Code, Links};
-use crate::stock;
+use crate::store::stock;
 
 /// Set the stock of a SKU
 ///

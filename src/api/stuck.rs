@@ -5,32 +5,32 @@ use std::collections::HashMap;
 use actix_web::HttpResponse;
 use actix_web::web::Data;
 use diesel::prelude::*;
+use model::order::Order;
 use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
+use super::annotations::errors::error_responses;
+use super::annotations::examples::{OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result};
+use super::annotations::headers::IdempotencyHeaders;
+use super::annotations::schemas::{self, SchemaFn, command_schemas, one_of, one_of_or_null};
 use super::error::ApiError;
 use super::idempotent::{CommandResponse, Idempotent};
-use super::openapi::errors::error_responses;
-use super::openapi::examples::{OPERATION_ID, OPERATION_PATH, ORDER_ID, ORDER_PATH, TIMESTAMP, command_result};
-use super::openapi::headers::IdempotencyHeaders;
-use super::openapi::schemas::{self, SchemaFn, command_schemas, one_of, one_of_or_null};
 use super::page::{self, Query, query_parameters};
 use super::reader::{Reader, json_response, to_json};
 use super::state::AppState;
 use crate::commands::resolve_delivery::ResolveDelivery;
 use crate::connection::outcome::Outcome;
 use crate::db::schema::orders;
-use crate::db::{self, Cursor, Db, DbError, PlannedAnew};
+use crate::db::{self, Cursor, Db, DbError, Unprepared};
 use crate::idempotency::response::operation_path;
 use crate::issues;
 use crate::on_db;
-use crate::order::Order;
-use crate::order::excerpt::{excerpt, fitting};
-use crate::order::rows::{self, order_path};
 use crate::outbox::stuck::{Reason, Stuck};
 use crate::problem::Links;
 use crate::shop::issues::ShopEntry;
+use crate::store::order::excerpt::{excerpt, fitting};
+use crate::store::order::{self, order_path};
 
 /// List what needs attention
 ///
@@ -153,14 +153,14 @@ struct View {
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 #[schema(as = StuckDelivery)]
-struct Sent {
+struct ShopEventView {
     /// When it started to need attention.
     #[schema(format = DateTime)]
     since: String,
     /// The id to resolve.
     delivery_id: String,
-    /// The code of the order's most important issue, such as `order_changed`. `docs/shops.md` lists
-    /// the codes; more may be added.
+    /// The code of the order's most important issue, such as `order_changed`. `docs/runbook.md`
+    /// lists the codes; more may be added.
     code: &'static str,
     /// The channel of the shop.
     channel: String,
@@ -205,7 +205,7 @@ struct Page {
     #[schema(required)]
     next_cursor: Option<String>,
     /// Shop events. They count towards `limit` too.
-    deliveries: Vec<Sent>,
+    deliveries: Vec<ShopEventView>,
 }
 
 fn read_page(db: &mut Db, tenant_id: &str, query: &Query) -> Result<Page, DbError> {
@@ -224,11 +224,11 @@ fn read_page(db: &mut Db, tenant_id: &str, query: &Query) -> Result<Page, DbErro
     let next_cursor = Cursor::cut(&mut entries, limit, cursor_of).as_ref().map(Cursor::encode);
     let (messages, shop_entries) = issues::split(entries);
     let stuck = messages.into_iter().map(|message| view(&names, message)).collect();
-    Ok(Page { stuck, next_cursor, deliveries: shop_entries.into_iter().map(view_sent).collect() })
+    Ok(Page { stuck, next_cursor, deliveries: shop_entries.into_iter().map(view_shop_event).collect() })
 }
 
-fn view_sent(entry: ShopEntry) -> Sent {
-    Sent {
+fn view_shop_event(entry: ShopEntry) -> ShopEventView {
+    ShopEventView {
         since: db::rfc3339(entry.since),
         code: entry.code().as_str(),
         detail: entry.text(),
@@ -249,13 +249,13 @@ type Names = (String, Option<String>);
 /// Loads the [`Names`] of orders, by order id.
 fn names(db: &mut Db, tenant_id: &str, ids: &[&str]) -> Result<HashMap<String, Names>, DbError> {
     let excerpt = excerpt(db);
-    let found: Vec<(String, String, String)> = on_db!(db, conn => PlannedAnew(orders::table
+    let found: Vec<(String, String, String)> = on_db!(db, conn => Unprepared(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(orders::order_id.eq_any(ids))
         .select((orders::order_id, orders::reference, excerpt)))
         .load(conn))?;
     let named = found.into_iter().map(|(order_id, reference, document)| {
-        Ok((order_id, (reference, rows::read::<Order>(&document)?.external_order_number)))
+        Ok((order_id, (reference, order::read::<Order>(&document)?.external_order_number)))
     });
     named.collect()
 }

@@ -12,9 +12,10 @@ use actix_web::middleware::Next;
 use actix_web::{Error, HttpMessage, HttpResponse};
 use futures_util::FutureExt;
 
-use crate::api::access::{AccessLine, RequestNotes};
+use crate::api::access::{AccessLogEntry, RequestNotes};
 use crate::api::error::{self, ApiError};
 use crate::api::trace_id::TraceId;
+use crate::db::ERROR_LOG;
 use crate::problem::{Code, Problem};
 
 /// The response header with the request's trace id.
@@ -32,15 +33,15 @@ pub async fn middleware(
 ) -> Result<ServiceResponse<BoxBody>, Error> {
     let trace_id = TraceId::from_headers(request.headers());
     let notes = RequestNotes::default();
-    let line = AccessLine::begin(&request, trace_id.clone(), notes.clone());
+    let log_entry = AccessLogEntry::begin(&request, trace_id.clone(), notes.clone());
     request.extensions_mut().insert(trace_id.clone());
     request.extensions_mut().insert(notes);
-    let ended = AssertUnwindSafe(async { next.call(request).await }).catch_unwind().await;
-    let error = match ended {
+    let result = AssertUnwindSafe(async { next.call(request).await }).catch_unwind().await;
+    let error = match result {
         Ok(Ok(response)) => {
             let mut response = error::finish_error(response, &trace_id);
             set_trace_header(response.headers_mut(), &trace_id);
-            line.finish(response.status().as_u16(), response.request().match_pattern().as_deref());
+            log_entry.finish(response.status().as_u16(), response.request().match_pattern().as_deref());
             return Ok(response);
         }
         Ok(Err(error)) => error,
@@ -48,7 +49,7 @@ pub async fn middleware(
     };
     let mut response = error::error_response(&error, &trace_id);
     set_trace_header(response.headers_mut(), &trace_id);
-    line.finish(response.status().as_u16(), None);
+    log_entry.finish(response.status().as_u16(), None);
     Err(without_request(error, response))
 }
 
@@ -65,7 +66,7 @@ fn without_request(error: Error, response: HttpResponse) -> Error {
 fn panicked(panic: &(dyn Any + Send), trace_id: &TraceId) -> Error {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no text");
-    log::error!(target: "order_service::fault", trace_id:%, panic = text; "handler panicked");
+    log::error!(target: ERROR_LOG, trace_id:%, panic = text; "handler panicked");
     let problem = Problem::new(Code::InternalError, "An unexpected error occurred.");
     ApiError::from(problem).into()
 }

@@ -6,7 +6,8 @@ use actix_web::http::header::HeaderMap;
 use actix_web::{HttpMessage, HttpRequest};
 use uuid::Uuid;
 
-/// The id of a trace: 32 lower-case hexadecimal digits, not all zero (W3C Trace Context, section 3.2.2.3).
+/// The id of a trace: 32 lower-case hexadecimal digits, not all zero (W3C Trace Context, section
+/// 3.2.2.3).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TraceId(String);
 
@@ -14,13 +15,13 @@ impl TraceId {
     /// The placeholder for a missing trace: the id that the specification defines as invalid.
     pub(super) const NONE: &str = "00000000000000000000000000000000";
 
-    /// The trace id of this request, as the middleware put it there.
+    /// The trace id that the middleware assigned to this request.
     #[must_use]
     pub fn of(request: &HttpRequest) -> TraceId {
         request.extensions().get::<TraceId>().cloned().unwrap_or_else(|| TraceId(TraceId::NONE.to_owned()))
     }
 
-    /// A new id, for a request that came without one.
+    /// A new id, for a request without a valid `traceparent`.
     #[must_use]
     pub fn random() -> TraceId {
         TraceId(Uuid::new_v4().simple().to_string())

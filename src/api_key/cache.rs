@@ -40,7 +40,7 @@ impl KeyCache {
     /// # Errors
     /// The entry is missing or older than [`TTL`], and the database is unavailable.
     pub async fn get(&self, key_hash: &str) -> Result<Option<Arc<Principal>>, DbError> {
-        let asked_at = Instant::now();
+        let requested_at = Instant::now();
         let cached = self.entries().get(key_hash).cloned();
         let Some(cached) = cached else {
             let Some(entry) = self.query(key_hash).await? else { return Ok(None) };
@@ -50,7 +50,7 @@ impl KeyCache {
         };
         // One request refreshes an expired entry while the others wait for the lock.
         let mut entry = tokio::time::timeout(self.timeout, cached.lock()).await.map_err(|_| DbError::Busy)?;
-        if asked_at >= entry.queried_at + TTL {
+        if requested_at >= entry.queried_at + TTL {
             let Some(fresh) = self.query(key_hash).await? else {
                 self.entries().remove(key_hash);
                 return Ok(None);

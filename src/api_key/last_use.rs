@@ -1,5 +1,6 @@
-//! The day on which each key was last used, so that an operator finds the keys that nobody needs any more. No request waits for
-//! it: a process collects the keys that it meets, and writes them down once a minute. A key is written at most once a day.
+//! Tracks the date of each API key's last use, so that operators can find unused keys. Requests
+//! only add to an in-memory set, which is flushed once a minute. A key's row is updated at most
+//! once a day.
 
 use std::collections::HashSet;
 use std::sync::{Mutex, PoisonError};
@@ -11,30 +12,30 @@ use crate::db::schema::api_keys;
 use crate::db::{Db, DbError};
 use crate::on_db;
 
-/// The keys that were used since they were last written down, by their stored names.
+/// The hashes of the keys used since the last flush.
 #[derive(Debug, Default)]
 pub struct UsedKeys(Mutex<HashSet<String>>);
 
 impl UsedKeys {
-    /// Remembers that a key was used.
-    pub fn remember(&self, principal: &Principal) {
+    /// Records that a key was used.
+    pub fn record(&self, principal: &Principal) {
         let mut used = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if !used.contains(&principal.key_hash) {
             used.insert(principal.key_hash.clone());
         }
     }
 
-    /// Hands over the keys, and begins anew.
+    /// Returns the hashes and empties the set.
     #[must_use]
     pub fn take(&self) -> Vec<String> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).drain().collect()
     }
 }
 
-/// Writes down that these keys were used today.
+/// Sets the last-use date of these keys to today.
 ///
 /// # Errors
-/// A [`DbError`] of the statements. The keys that are still in use are met again.
+/// A database error. There is no need to retry: a key that is still in use is recorded again.
 pub fn write(db: &mut Db, used: &[String]) -> Result<(), DbError> {
     let today = db.now()?.date();
     on_db!(db, conn => diesel::update(api_keys::table

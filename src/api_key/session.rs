@@ -1,5 +1,6 @@
-//! A person who signed in with an API key, for as long as a browser is known. The browser keeps a random token, the database its
-//! SHA-256 and the key that it stands for. The key is asked for with every request, so that its revocation holds at once.
+//! Browser sessions at the desk. The browser holds a random token; the database stores its SHA-256
+//! and the API key that the operator signed in with. Every request checks that key, so a revocation
+//! takes effect immediately.
 
 use std::time::Duration;
 
@@ -10,11 +11,11 @@ use crate::db::schema::{api_keys, desk_sessions};
 use crate::db::{Clock, Db, DbError};
 use crate::on_db;
 
-/// How long a person stays signed in: a long working day.
-pub const LASTS: Duration = Duration::from_hours(12);
+/// The lifetime of a session: a long working day.
+pub const LIFETIME: Duration = Duration::from_hours(12);
 
-/// Begins a session of the owner of a key, and returns its token: this is the only moment at which it exists outside the browser.
-/// Sessions that are over go on the way.
+/// Starts a session for an API key, and deletes expired sessions. Returns the token, which cannot
+/// be retrieved later.
 pub fn begin(db: &mut Db, key_hash: &str) -> Result<String, DbError> {
     let token = secret()?;
     db.transaction(LOCK_WAIT, |db| {
@@ -23,7 +24,7 @@ pub fn begin(db: &mut Db, key_hash: &str) -> Result<String, DbError> {
         let row = (
             desk_sessions::token_hash.eq(hash(&token)),
             desk_sessions::key_hash.eq(key_hash),
-            desk_sessions::expires_at.eq(db.now()? + LASTS),
+            desk_sessions::expires_at.eq(db.now()? + LIFETIME),
         );
         on_db!(db, conn => diesel::insert_into(desk_sessions::table).values(row).execute(conn))?;
         Ok(())
@@ -31,10 +32,11 @@ pub fn begin(db: &mut Db, key_hash: &str) -> Result<String, DbError> {
     Ok(token)
 }
 
-/// Whose session a token is; nobody's when it is unknown or over, or when the key is not valid any more.
+/// The owner of a session, or `None` if the token is unknown or expired, or its API key is no
+/// longer valid.
 pub fn owner(db: &mut Db, token: &str) -> Result<Option<Principal>, DbError> {
-    // A later end was set by a clock that was ahead. A small step back signs nobody out.
-    let latest = db.now()? + 2 * LASTS;
+    // A later expiry was set by a clock that was ahead. The margin tolerates a small correction.
+    let latest = db.now()? + 2 * LIFETIME;
     let found = on_db!(db, conn => desk_sessions::table
         .inner_join(api_keys::table.on(api_keys::key_hash.eq(desk_sessions::key_hash)))
         .filter(desk_sessions::token_hash.eq(hash(token)))

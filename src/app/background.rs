@@ -1,4 +1,4 @@
-//! What a process does beside its requests: the relay, the inbox, its chores, and the server of its metrics.
+//! Supervises a process's background work: the relay, the metrics server and the periodic tasks.
 
 use std::io;
 use std::sync::Arc;
@@ -13,51 +13,53 @@ use tokio::task::{AbortHandle, JoinSet};
 
 use crate::outbox::Relay;
 
-/// How long a stop waits at least for the record of attempts that it has cut off. Without a record a lease has to end, and a mail needs a person.
-const LAST_RECORD: Duration = Duration::from_secs(1);
+/// The minimum time that shutdown allows for recording aborted attempts. An unrecorded attempt has
+/// to wait for its lease to expire, and a mail then needs an operator.
+const MIN_RECORD_WAIT: Duration = Duration::from_secs(1);
 
-/// A task without an end that may be stopped anywhere, such as the cleaner, and its name.
-pub(super) type Chore = (&'static str, LocalBoxFuture<'static, ()>);
+/// A named task that runs forever and can be aborted at any point, such as the cleaner.
+pub(super) type Task = (&'static str, LocalBoxFuture<'static, ()>);
 
-/// Runs these tasks `until` that is ready. Attempts that are under way then have `drain` to end. One that takes longer is cut off: its
-/// outcome is unknown, and the next relay looks. The records of attempts may wait for the database until the stop has lasted `limit`.
+/// Runs the tasks until `until` completes. Attempts in flight then have `drain` to finish. Slower
+/// ones are aborted with an unknown outcome, which the next relay looks up. Recording attempts may
+/// wait for the database until the shutdown has lasted `limit`.
 ///
 /// # Errors
-/// At once when one of the tasks ends, such as by a panic. A process that is started again is better than one that does half of its work.
+/// As soon as a task ends or panics. A restart is better than a process that does half its work.
 pub(super) async fn run(
     until: impl Future<Output = io::Result<()>>,
     metrics: Option<Server>,
     (relay, drain, limit): (Option<Arc<Relay>>, Duration, Duration),
-    chores: Vec<Chore>,
+    loops: Vec<Task>,
 ) -> io::Result<()> {
     let mut tasks = JoinSet::new();
     let ((stop, stopped), (drains, mut drained)) = (oneshot::channel::<()>(), oneshot::channel::<()>());
     let scrapes = metrics.as_ref().map(Server::handle);
     if let Some(server) = metrics {
-        tasks.spawn_local(server.map(|ended| format!("the server of the metrics has ended: {ended:?}")));
+        tasks.spawn_local(server.map(|ended| format!("the metrics server has ended: {ended:?}")));
     }
     let relaying = relay.clone().map(move |relay| relay.run(stopped.map(drop)).map(|()| drop(drains)));
     if let Some(relaying) = relaying {
         tasks.spawn_local(relaying.map(|()| "the relay has ended".to_owned()));
     }
-    let begin = |(name, chore): Chore| tasks.spawn_local(chore.map(move |()| format!("{name} has ended")));
-    let chores: Vec<AbortHandle> = chores.into_iter().map(begin).collect();
+    let begin = |(name, task): Task| tasks.spawn_local(task.map(move |()| format!("{name} has ended")));
+    let loops: Vec<AbortHandle> = loops.into_iter().map(begin).collect();
     let result = tokio::select! {
         result = until => result,
         Some(ended) = tasks.join_next() => return Err(io::Error::other(ended?)),
     };
     drop(stop);
-    chores.iter().for_each(AbortHandle::abort);
+    loops.iter().for_each(AbortHandle::abort);
     if tokio::time::timeout(drain, &mut drained).await.is_err() {
         relay.inspect(|relay| relay.abort_attempts());
-        if tokio::time::timeout(LAST_RECORD, &mut drained).await.is_err()
-            && let Some(rest) = limit.checked_sub(drain + LAST_RECORD)
+        if tokio::time::timeout(MIN_RECORD_WAIT, &mut drained).await.is_err()
+            && let Some(rest) = limit.checked_sub(drain + MIN_RECORD_WAIT)
         {
-            log::warn!("the stop waits for the database, to record what only this process knows");
+            log::warn!("shutdown is waiting for the database, to record the outcomes of delivery attempts");
             let _ = tokio::time::timeout(rest, drained).await;
         }
     }
-    // What the last attempts came to can be read until here.
+    // Stopped last, so that the outcomes of the final attempts can still be scraped.
     if let Some(scrapes) = scrapes {
         scrapes.stop(false).await;
     }
@@ -71,7 +73,7 @@ pub(super) async fn stop_signal() -> io::Result<()> {
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}
     }
-    log::info!("asked to stop; what is under way finishes first");
+    log::info!("shutting down; draining work in flight");
     Ok(())
 }
 
@@ -86,12 +88,12 @@ mod tests {
         let metrics = actix_web::web::Data::new(Metrics::new(PoolConnections::default));
         let (server, _) = serve_metrics(([127, 0, 0, 1], 0).into(), metrics).unwrap();
         let _stopping = server.handle().stop(false);
-        let cleaner: Chore = ("the cleaner", async { panic!("a fault of the cleaner") }.boxed_local());
-        for (server, chores, words) in [(Some(server), Vec::new(), "metrics"), (None, vec![cleaner], "panicked")] {
-            let running = run(std::future::pending(), server, (None, Duration::ZERO, Duration::ZERO), chores);
-            let ended = tokio::time::timeout(Duration::from_mins(1), running).await.expect("it does not go on");
-            let said = ended.unwrap_err().to_string();
-            assert!(said.contains(words), "{said}");
+        let cleaner: Task = ("the cleaner", async { panic!("a bug in the cleaner") }.boxed_local());
+        for (server, loops, expected) in [(Some(server), Vec::new(), "metrics"), (None, vec![cleaner], "panicked")] {
+            let running = run(std::future::pending(), server, (None, Duration::ZERO, Duration::ZERO), loops);
+            let ended = tokio::time::timeout(Duration::from_mins(1), running).await.expect("it stops");
+            let message = ended.unwrap_err().to_string();
+            assert!(message.contains(expected), "{message}");
         }
     }
 }

@@ -43,7 +43,7 @@ fn mark_possibly_delivered(url: &DatabaseUrl) -> Result<(usize, db::Timestamp), 
     let now = db.now()?;
     let mut pending = 0;
     for tenant_id in api_key::tenants(&mut db)? {
-        pending += restored::doubt_all(&mut db, &tenant_id, now)?;
+        pending += restored::mark_outcomes_unknown(&mut db, &tenant_id, now)?;
     }
     Ok((pending, now))
 }

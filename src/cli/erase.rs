@@ -4,7 +4,7 @@ use std::io::{Write, stdout};
 
 use clap::Args;
 use order_service::config::Config;
-use order_service::erase::{self, Whose};
+use order_service::erase::{self, Target};
 
 use super::{CliError, open_existing};
 
@@ -33,11 +33,11 @@ struct Selection {
 
 /// Erases the orders and prints their number.
 pub(crate) fn run(config: &Config, args: &Erase) -> Result<(), CliError> {
-    let whose = match (&args.selection.order, &args.selection.customer) {
-        (Some(order_id), _) => Whose::Order(order_id),
-        (None, customer) => Whose::Customer(customer.as_deref().unwrap_or_default()),
+    let target = match (&args.selection.order, &args.selection.customer) {
+        (Some(order_id), _) => Target::Order(order_id),
+        (None, customer) => Target::Customer(customer.as_deref().unwrap_or_default()),
     };
-    let orders = erase::erase(&mut open_existing(&config.database)?, &args.tenant, whose, &args.reason)?;
+    let orders = erase::erase(&mut open_existing(&config.database)?, &args.tenant, target, &args.reason)?;
     writeln!(stdout(), "{orders} orders erased; backups, logs, the shop and the ERP may still hold the data")?;
     Ok(())
 }

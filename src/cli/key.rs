@@ -4,7 +4,7 @@ use std::io::{Write, stdout};
 use std::time::Duration;
 
 use clap::Subcommand;
-use order_service::api_key::{self, Listed};
+use order_service::api_key::{self, KeyInfo};
 use order_service::config::DatabaseUrl;
 use order_service::db::{self, Db};
 
@@ -72,7 +72,7 @@ fn absolute(url: &DatabaseUrl) -> DatabaseUrl {
 fn list(db: &mut Db) -> Result<(), CliError> {
     let now = db.now()?;
     for key in api_key::list(db)? {
-        let Listed { key_id, tenant_id, client_id, scopes, created_at, ends_at, last_used_on, is_revoked } = key;
+        let KeyInfo { key_id, tenant_id, client_id, scopes, created_at, ends_at, last_used_on, is_revoked } = key;
         let validity = match ends_at {
             None => "valid".to_owned(),
             Some(end) if end > now && !is_revoked => format!("valid until {}", db::rfc3339(end)),

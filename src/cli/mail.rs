@@ -3,8 +3,8 @@
 use clap::{Args, Subcommand};
 use order_service::config::Config;
 use order_service::connection::{Connection, Destination};
+use order_service::connectors::{KINDS, SMTP, Sender};
 use order_service::db::Db;
-use order_service::mail::{KINDS, SMTP, Sender};
 
 use super::connection::reject_unsupported;
 use super::{CliError, connection, open_existing};

@@ -9,8 +9,8 @@ use indicatif::{ProgressBar, ProgressStyle};
 use order_service::app;
 use order_service::config::Config;
 use order_service::connection::{self, Destination};
+use order_service::connectors::sandbox;
 use order_service::db::{Pool, Timestamp};
-use order_service::erp::sandbox;
 use order_service::reconcile::{Event, Finding, Reconciler, Summary};
 
 use super::{CliError, open_existing, printable};
@@ -97,11 +97,11 @@ fn write_finding(finding: &Finding) -> io::Result<()> {
 }
 
 fn write_summary(summary: &Summary) -> io::Result<()> {
-    let Summary { compared, not_compared, on_their_way, missing, extra, different, queued } = summary;
+    let Summary { compared, not_compared, pending, missing, extra, different, queued } = summary;
     let extra = extra.map_or_else(|| "unknown".to_owned(), |extra| extra.to_string());
     writeln!(
         stdout(),
-        "summary\tcompared={compared}\tnot_compared={not_compared}\ton_their_way={on_their_way}\tmissing={missing}\textra={extra}\tdifferent={different}\tqueued={queued}"
+        "summary\tcompared={compared}\tnot_compared={not_compared}\ton_their_way={pending}\tmissing={missing}\textra={extra}\tdifferent={different}\tqueued={queued}"
     )?;
     if summary.extra.is_none() {
         let note = "this ERP cannot list its orders: each order was looked up, so extra orders are not detected";

@@ -68,7 +68,7 @@ pub(crate) struct Set {
     /// Only print what would be imported.
     #[arg(long, requires = "from", requires = "url")]
     dry_run: bool,
-    /// Shop-specific settings as a JSON object; see docs/shops.md.
+    /// Shop-specific settings as a JSON object; see docs/guides/woocommerce.md.
     #[arg(long, value_name = "JSON", default_value = "{}")]
     settings: String,
 }
@@ -122,7 +122,7 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
         Command::List => {
             for Shop { tenant_id, channel, kind, path, paused_at, .. } in shop::all(&mut db)? {
                 let state = paused_at.map_or_else(|| "working".to_owned(), |at| format!("paused {}", db::rfc3339(at)));
-                writeln!(stdout(), "{tenant_id}\t{channel}\t{kind}\t{}{path}\t{state}", shop::ADDRESS)?;
+                writeln!(stdout(), "{tenant_id}\t{channel}\t{kind}\t{}{path}\t{state}", shop::WEBHOOK_PREFIX)?;
             }
         }
         Command::Pause(shop_name) => {
@@ -212,10 +212,10 @@ fn set(config: &Config, db: &mut Db, args: Set) -> Result<(), CliError> {
         return Ok(());
     }
     eprintln!("{}", connector.setup_instructions(&shop.secret_name));
-    let address = format!("http://{}{}{}", config.bind, shop::ADDRESS, shop.path);
+    let address = format!("http://{}{}{}", config.bind, shop::WEBHOOK_PREFIX, shop.path);
     // Before saving, because the shop is polled as soon as it is saved.
     if args.from.is_some() && shop.url.is_some() {
-        snapshots::forget_skipped(db, &shop)?;
+        snapshots::delete_skipped(db, &shop)?;
     }
     shop::save(db, shop)?;
     writeln!(stdout(), "{address}")?;
@@ -263,8 +263,8 @@ fn print_import_preview(config: &Config, shop: &Shop, from: NaiveDate) -> Result
 
 fn check(config: &Config, db: &mut Db, shop: &Shop) -> Result<(), CliError> {
     check_secret(config, "the shop", &shop.secret_name)?;
-    for (_, fault, since) in shop.faults() {
-        writeln!(stdout(), "error since {}: {}", db::rfc3339(since), printable(fault))?;
+    for (_, error, since) in shop.errors() {
+        writeln!(stdout(), "error since {}: {}", db::rfc3339(since), printable(error))?;
     }
     match events::last_received_at(db, shop)? {
         Some(last) => writeln!(stdout(), "last webhook event: {}", db::rfc3339(last))?,
@@ -274,7 +274,7 @@ fn check(config: &Config, db: &mut Db, shop: &Shop) -> Result<(), CliError> {
         writeln!(stdout(), "not polled for changes: 'shop set' had no --url")?;
         return Ok(());
     }
-    let (api, path) = (ShopApis::new(config).open(shop)?, format!("{}{}", shop::ADDRESS, shop.path));
+    let (api, path) = (ShopApis::new(config).open(shop)?, format!("{}{}", shop::WEBHOOK_PREFIX, shop.path));
     let webhooks = actix_web::rt::System::new().block_on(api.webhooks(&path));
     let webhooks = webhooks.map_err(|error| printable(&error.message))?;
     if webhooks.is_empty() {

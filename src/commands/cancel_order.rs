@@ -2,21 +2,21 @@
 //! withdrawn in the same transaction. Otherwise a cancellation is queued, which the ERP may
 //! decline.
 
+use model::order::id::ORDER_ID;
+
 use super::{Command, Method, Spec, cause, lock_order};
 use crate::body::{Body, Text};
 use crate::connection;
+use crate::connectors::MessageType;
 use crate::db::DbError;
-use crate::erp::Notice;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::operation;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::json::Json;
-use crate::order::Status;
-use crate::order::id::ORDER_ID;
-use crate::order::rows::{self, Change, OrderRow};
 use crate::outbox;
 use crate::problem::{Code, Problem};
-use crate::stock::reservation;
+use crate::store::order::{self, Change, OrderRow, Status};
+use crate::store::stock::reservation;
 use crate::tx::Tx;
 
 /// Every declined cancellation leaves an outbox message. Other commands stop at half this limit, so
@@ -44,7 +44,7 @@ impl Command for CancelOrder {
         method: Method::Post,
         route: "/v1/orders/{orderId}/cancel",
         scope: "orders:write",
-        body: Cancellation::TABLE,
+        body: Cancellation::SCHEMA,
         body_may_be_empty: true,
     };
 
@@ -57,14 +57,14 @@ impl Command for CancelOrder {
         let order = lock_order(tx, &self.order_id)?;
         match order.status {
             Status::Confirmed
-                if outbox::count_of_order(tx.db, &tx.call.tenant_id, &order.order_id)? >= MAX_MESSAGES =>
+                if outbox::count_of_order(tx.db, &tx.request.tenant_id, &order.order_id)? >= MAX_MESSAGES =>
             {
                 let detail = format!("The order has reached {MAX_MESSAGES} outbox messages. Cancel it in the ERP.");
                 return Err(Problem::about_order(Code::OrderNotCancellable, detail, &order.order_id).into());
             }
             Status::Accepted | Status::Confirmed => {}
             // The rejection is still open, and cancelling resolves it.
-            Status::Rejected if order.is_refused() => {}
+            Status::Rejected if order.has_open_rejection() => {}
             Status::Cancelled | Status::Cancelling => {
                 let detail = format!("The order is already {}.", order.status);
                 return Err(Problem::about_order(Code::OrderAlreadyCancelled, detail, &order.order_id).into());
@@ -77,25 +77,25 @@ impl Command for CancelOrder {
         let reason = self.reason.map(Json::Text);
         let content = reason.as_ref().map(|reason| ("reason", reason));
         let is_queued = !withdraw(tx, &order)?
-            && outbox::enqueue_notice(tx.db, cause(tx), Notice::OrderCancelled, &order, content.as_slice())?;
+            && outbox::enqueue_notice(tx.db, cause(tx), MessageType::OrderCancelled, &order, content.as_slice())?;
         if is_queued && order.paid_amount != "0" {
             // A payment queued ahead of the cancellation may be in a long backoff.
             outbox::make_next_due(
                 tx.db,
-                (&tx.call.tenant_id, connection::Destination::Erp),
+                (&tx.request.tenant_id, connection::Destination::Erp),
                 &[&order.order_id],
                 tx.now,
             )?;
         }
         let state = if is_queued { Status::Cancelling } else { Status::Cancelled };
         let change = Change { status: Some(state), ..Change::default() };
-        rows::change(tx.db, &tx.call.tenant_id, &order, &change, tx.now)?;
-        reservation::release_of_order(tx.db, &tx.call.tenant_id, &order.order_id, tx.now)?;
+        order::change(tx.db, &tx.request.tenant_id, &order, &change, tx.now)?;
+        reservation::release_of_order(tx.db, &tx.request.tenant_id, &order.order_id, tx.now)?;
         Ok(CommandOutput {
             status: 200,
             state: state.as_str(),
-            id_member: "orderId",
-            path: rows::order_path(&order.order_id),
+            id_field: "orderId",
+            path: order::order_path(&order.order_id),
             order_id: Some(order.order_id.clone()),
             id: order.order_id,
             has_message: state == Status::Cancelling,
@@ -106,13 +106,13 @@ impl Command for CancelOrder {
 /// Withdraws the order's queued messages if the ERP certainly does not have the order. Returns
 /// whether it did.
 fn withdraw(tx: &mut Tx<'_>, order: &OrderRow) -> Result<bool, DbError> {
-    let (tenant_id, retention) = (tx.call.tenant_id.as_str(), tx.call.retention);
+    let (tenant_id, retention) = (tx.request.tenant_id.as_str(), tx.request.retention);
     // After a restore the ERP may already have the order, under the shop's id.
     let erp_may_have_it = order.external_order_id.is_some() && order.status != Status::Rejected;
-    if erp_may_have_it && connection::restored_within(tx.db, tenant_id, retention.replay_window)?.is_some() {
+    if erp_may_have_it && connection::restored_within(tx.db, tenant_id, retention.response_ttl)?.is_some() {
         return Ok(false);
     }
-    let export = outbox::withdraw_hand_over(tx.db, tenant_id, &order.order_id)?;
+    let export = outbox::withdraw_export(tx.db, tenant_id, &order.order_id)?;
     if export.is_none() && order.status != Status::Rejected {
         return Ok(false);
     }

@@ -2,16 +2,16 @@
 //!
 //! This command has no route. The ERP poller submits it.
 
+use model::order::id::ORDER_ID;
+
 use super::{Command, Method, Spec, cause, lock_order};
 use crate::body::{Body, Nothing};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
-use crate::order::Status;
-use crate::order::id::ORDER_ID;
-use crate::order::rows::{self, Change};
 use crate::outbox::{self, Kind};
 use crate::problem::{Code, Problem};
-use crate::stock::reservation;
+use crate::store::order::{self, Change, Status};
+use crate::store::stock::reservation;
 use crate::tx::Tx;
 
 /// The order that was cancelled in the ERP.
@@ -26,7 +26,7 @@ impl Command for CancelledAtErp {
         method: Method::Post,
         route: "/v1/orders/{orderId}/cancelled",
         scope: "orders:write",
-        body: Nothing::TABLE,
+        body: Nothing::SCHEMA,
         body_may_be_empty: true,
     };
 
@@ -43,15 +43,15 @@ impl Command for CancelledAtErp {
         }
         // A cancellation that is still queued for the ERP will find nothing left to do.
         let change = Change { status: Some(Status::Cancelled), ..Change::default() };
-        rows::change(tx.db, &tx.call.tenant_id, &order, &change, tx.now)?;
-        reservation::release_of_order(tx.db, &tx.call.tenant_id, &order.order_id, tx.now)?;
+        order::change(tx.db, &tx.request.tenant_id, &order, &change, tx.now)?;
+        reservation::release_of_order(tx.db, &tx.request.tenant_id, &order.order_id, tx.now)?;
         let content = [("fulfilment", &order.fulfilment.as_str().into())];
-        let has_message = outbox::tell_shop(tx.db, cause(tx), Kind::CancelledAtErp, &order, &content)?;
+        let has_message = outbox::enqueue_shop_notification(tx.db, cause(tx), Kind::CancelledAtErp, &order, &content)?;
         Ok(CommandOutput {
             status: 200,
             state: Status::Cancelled.as_str(),
-            id_member: "orderId",
-            path: rows::order_path(&order.order_id),
+            id_field: "orderId",
+            path: order::order_path(&order.order_id),
             order_id: Some(order.order_id.clone()),
             id: order.order_id,
             has_message,

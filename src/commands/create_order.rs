@@ -1,18 +1,19 @@
 //! `orders.create`: stores an order, its lines and its outbox message for the ERP, in the
 //! transaction that claimed the idempotency key.
 
+use model::order::Order;
+use model::order::id::new_order_id;
+
 use super::{Command, Method, Spec, cause};
 use crate::body::Body;
+use crate::connectors::MessageType;
 use crate::db::DbError;
-use crate::erp::Notice;
 use crate::idempotency::RequestContext;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
-use crate::order::id::new_order_id;
-use crate::order::rows::{self, NewOrder};
-use crate::order::{Order, Status};
 use crate::outbox;
 use crate::problem::Problem;
+use crate::store::order::{self, NewOrder, Status};
 use crate::tx::Tx;
 
 /// The order to create. It is boxed because it takes a kilobyte, which every future that holds it
@@ -26,7 +27,7 @@ impl Command for CreateOrder {
         method: Method::Post,
         route: "/v1/orders",
         scope: "orders:write",
-        body: Order::TABLE,
+        body: Order::SCHEMA,
         body_may_be_empty: false,
     };
 
@@ -50,8 +51,8 @@ fn output(order_id: String, has_message: bool) -> CommandOutput {
     CommandOutput {
         status: 201,
         state: Status::Accepted.as_str(),
-        id_member: "orderId",
-        path: rows::order_path(&order_id),
+        id_field: "orderId",
+        path: order::order_path(&order_id),
         order_id: Some(order_id.clone()),
         id: order_id,
         has_message,
@@ -63,18 +64,18 @@ fn output(order_id: String, has_message: bool) -> CommandOutput {
 pub(super) fn write_order(tx: &mut Tx<'_>, order_id: &str, order: &Order) -> Result<bool, DbError> {
     // A concurrent request may be inserting the same shop order with another key.
     tx.extend_lock_timeout()?;
-    rows::insert(tx.db, &new_order(tx, order_id, order))?;
-    outbox::enqueue_order(tx.db, cause(tx), Notice::OrderCreated, order_id, order)
+    order::insert(tx.db, &new_order(tx, order_id, order))?;
+    outbox::enqueue_order(tx.db, cause(tx), MessageType::OrderCreated, order_id, order)
 }
 
 /// The row of `order` as this request inserts it.
 pub(super) fn new_order<'a>(tx: &Tx<'a>, order_id: &'a str, order: &'a Order) -> NewOrder<'a> {
-    let RequestContext { tenant_id, client_id, operation_id, .. } = tx.call;
+    let RequestContext { tenant_id, client_id, operation_id, .. } = tx.request;
     NewOrder { tenant_id, order_id, client_id, operation_id, order, now: tx.now }
 }
 
 /// Rejects a shop order that already exists, with a link to the existing order.
 pub(super) fn reject_duplicate(tx: &mut Tx<'_>, order: &Order) -> Result<(), CommandError> {
-    let duplicate = rows::duplicate(tx.db, &tx.call.tenant_id, order)?;
+    let duplicate = order::duplicate(tx.db, &tx.request.tenant_id, order)?;
     duplicate.map_or(Ok(()), |problem| Err(problem.into()))
 }

@@ -1,21 +1,21 @@
 //! `payments.create`: records a full or partial payment. The payment, the order's paid amount and
 //! the outbox message for the ERP commit together.
 
+use model::order::Order;
 use rust_decimal::Decimal;
 
 use super::{Command, Method, Spec, cause, check_message_limit, lock_order};
 use crate::body::Body;
+use crate::connectors::MessageType;
 use crate::db::DbError;
-use crate::erp::Notice;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::json::Json;
 use crate::money::{exact, sum};
-use crate::order::rows::{self, Change, OrderRow};
-use crate::order::{Order, Status};
 use crate::outbox;
-use crate::payment::{self, Payment, PaymentRow};
 use crate::problem::{Code, Links, Problem};
+use crate::store::order::{self, Change, OrderRow, Status};
+use crate::store::payment::{self, Payment, PaymentRow};
 use crate::tx::Tx;
 
 /// The payment to record.
@@ -28,7 +28,7 @@ impl Command for CreatePayment {
         method: Method::Post,
         route: "/v1/payments",
         scope: "payments:write",
-        body: Payment::TABLE,
+        body: Payment::SCHEMA,
         body_may_be_empty: false,
     };
 
@@ -46,11 +46,11 @@ impl Command for CreatePayment {
         let paid = self.paid_with(&order)?;
         let payment_id = format!("pay_{}", uuid::Uuid::now_v7().simple());
         let row = PaymentRow {
-            tenant_id: tx.call.tenant_id.clone(),
+            tenant_id: tx.request.tenant_id.clone(),
             payment_id: payment_id.clone(),
             order_id: order.order_id.clone(),
-            client_id: tx.call.client_id.clone(),
-            operation_id: tx.call.operation_id.clone(),
+            client_id: tx.request.client_id.clone(),
+            operation_id: tx.request.operation_id.clone(),
             reference: self.0.reference.clone(),
             document: self.0.to_json().to_string(),
             created_at: tx.now,
@@ -58,12 +58,12 @@ impl Command for CreatePayment {
         payment::insert(tx.db, row)?;
         let paid = paid.normalize().to_string();
         let change = Change { paid_amount: Some(&paid), ..Change::default() };
-        rows::change(tx.db, &tx.call.tenant_id, &order, &change, tx.now)?;
+        order::change(tx.db, &tx.request.tenant_id, &order, &change, tx.now)?;
         let has_message = self.enqueue_for_erp(tx, &order, &payment_id)?;
         Ok(CommandOutput {
             status: 201,
             state: "received",
-            id_member: "paymentId",
+            id_field: "paymentId",
             path: payment_path(&payment_id),
             id: payment_id,
             order_id: Some(order.order_id),
@@ -92,7 +92,7 @@ impl CreatePayment {
     /// Checked before the amount, so that a duplicate is not reported as an overpayment.
     fn reject_duplicate(&self, tx: &mut Tx<'_>, order: &OrderRow) -> Result<(), CommandError> {
         let Some(reference) = &self.0.reference else { return Ok(()) };
-        let existing = payment::with_reference(tx.db, &tx.call.tenant_id, &order.order_id, reference)?;
+        let existing = payment::with_reference(tx.db, &tx.request.tenant_id, &order.order_id, reference)?;
         let Some(existing) = existing else { return Ok(()) };
         let detail = "A payment with this reference was recorded with another idempotency key.";
         let problem = Problem::about_order(Code::DuplicatePayment, detail, &order.order_id);
@@ -113,7 +113,7 @@ impl CreatePayment {
     fn paid_with(&self, order: &OrderRow) -> Result<Decimal, CommandError> {
         let unreadable = |what: &str| DbError::Bug(format!("the {what} of a stored order cannot be read"));
         let before = exact(&order.paid_amount).ok_or_else(|| unreadable("paid amount"))?;
-        let gross = rows::read::<Order>(&order.document)?.gross();
+        let gross = order::read::<Order>(&order.document)?.gross();
         let paid = sum([Some(before), Some(self.0.amount)]).ok_or_else(|| unreadable("paid amount"))?;
         match gross {
             Some(gross) if paid > gross => {
@@ -128,8 +128,8 @@ impl CreatePayment {
     /// Queues the payment and its id for the ERP. Returns `false` if the order goes to no ERP.
     fn enqueue_for_erp(&self, tx: &mut Tx<'_>, order: &OrderRow, payment_id: &str) -> Result<bool, DbError> {
         let mut payment = vec![("paymentId".into(), payment_id.into())];
-        payment.extend(self.0.to_json().members_but("orderId"));
+        payment.extend(self.0.to_json().fields_except("orderId"));
         let content = Json::Object(payment);
-        outbox::enqueue_notice(tx.db, cause(tx), Notice::PaymentReceived, order, &[("payment", &content)])
+        outbox::enqueue_notice(tx.db, cause(tx), MessageType::PaymentReceived, order, &[("payment", &content)])
     }
 }

@@ -1,6 +1,7 @@
 //! `refunds.create`: records money returned to the customer. The refund, the order's refunded
 //! amount and the outbox message for the ERP commit together.
 
+use model::order::Order;
 use rust_decimal::Decimal;
 use sha2::{Digest, Sha256};
 
@@ -11,11 +12,10 @@ use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::json::Json;
 use crate::money::{exact, sum};
-use crate::order::Order;
-use crate::order::rows::{self, Change, OrderRow};
 use crate::outbox;
 use crate::problem::{Code, Links, Problem};
-use crate::refund::{self, Refund, RefundRow};
+use crate::store::order::{self, Change, OrderRow};
+use crate::store::refund::{self, Refund, RefundRow};
 use crate::tx::Tx;
 
 /// Limits per order, because each message to the ERP repeats all earlier refunds.
@@ -36,7 +36,7 @@ impl Command for CreateRefund {
         method: Method::Post,
         route: "/v1/refunds",
         scope: "payments:write",
-        body: Refund::TABLE,
+        body: Refund::SCHEMA,
         body_may_be_empty: false,
     };
 
@@ -47,20 +47,20 @@ impl Command for CreateRefund {
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         // The lock serializes the refunds of one order, so each sees the earlier ones.
         let order = lock_order(tx, &self.0.order_id)?;
-        let known = refund::of_order(tx.db, &tx.call.tenant_id, &order.order_id)?;
+        let known = refund::of_order(tx.db, &tx.request.tenant_id, &order.order_id)?;
         self.reject_duplicate(&order, &known)?;
         let earlier = self.earlier(&order, &known)?;
         reject_large_messages(tx, &order)?;
         self.reject_other_currency(&order)?;
         self.reject_unknown_lines(tx, &order)?;
         let refunded = self.refunded_with(&order)?;
-        let refund_id = self.refund_id(&tx.call.tenant_id, &order);
+        let refund_id = self.refund_id(&tx.request.tenant_id, &order);
         let row = RefundRow {
-            tenant_id: tx.call.tenant_id.clone(),
+            tenant_id: tx.request.tenant_id.clone(),
             refund_id: refund_id.clone(),
             order_id: order.order_id.clone(),
-            client_id: tx.call.client_id.clone(),
-            operation_id: tx.call.operation_id.clone(),
+            client_id: tx.request.client_id.clone(),
+            operation_id: tx.request.operation_id.clone(),
             external_refund_id: self.0.external_refund_id.clone(),
             document: self.0.to_json().to_string(),
             created_at: tx.now,
@@ -68,14 +68,14 @@ impl Command for CreateRefund {
         refund::insert(tx.db, row)?;
         let refunded = refunded.normalize().to_string();
         let change = Change { refunded_amount: Some(&refunded), ..Change::default() };
-        rows::change(tx.db, &tx.call.tenant_id, &order, &change, tx.now)?;
+        order::change(tx.db, &tx.request.tenant_id, &order, &change, tx.now)?;
         let mut payload = vec![("refundId".into(), refund_id.as_str().into())];
-        payload.extend(self.0.to_json().members_but("refundId"));
+        payload.extend(self.0.to_json().fields_except("refundId"));
         let has_message = outbox::enqueue_refund(tx.db, cause(tx), &order, &Json::Object(payload), &earlier)?;
         Ok(CommandOutput {
             status: 201,
             state: "refunded",
-            id_member: "refundId",
+            id_field: "refundId",
             path: refund_path(&refund_id),
             id: refund_id,
             order_id: Some(order.order_id),
@@ -91,7 +91,7 @@ pub fn refund_path(refund_id: &str) -> String {
 }
 
 fn reject_large_messages(tx: &mut Tx<'_>, OrderRow { order_id, .. }: &OrderRow) -> Result<(), CommandError> {
-    if outbox::bytes_of_refunds(tx.db, &tx.call.tenant_id, order_id)? < MAX_MESSAGES_MIB << 20 {
+    if outbox::bytes_of_refunds(tx.db, &tx.request.tenant_id, order_id)? < MAX_MESSAGES_MIB << 20 {
         return Ok(());
     }
     let detail =
@@ -124,7 +124,7 @@ impl CreateRefund {
     /// The earlier refunds, without their reasons, which may hold personal data. Rejects this
     /// refund if the order has reached its limits.
     fn earlier(&self, order: &OrderRow, known: &[RefundRow]) -> Result<Json, CommandError> {
-        let earlier = known.iter().map(|row| rows::read(&row.document)).collect::<Result<Vec<Refund>, DbError>>()?;
+        let earlier = known.iter().map(|row| order::read(&row.document)).collect::<Result<Vec<Refund>, DbError>>()?;
         let lines: usize = earlier.iter().chain([&self.0]).map(|refund| refund.items.len()).sum();
         if earlier.len() >= MAX_REFUNDS || lines > MAX_REFUNDED_LINES {
             let detail = format!(
@@ -147,7 +147,7 @@ impl CreateRefund {
         if self.0.items.is_empty() {
             return Ok(());
         }
-        let Order { items, .. } = rows::whole(tx.db, &tx.call.tenant_id, order)?;
+        let Order { items, .. } = order::whole(tx.db, &tx.request.tenant_id, order)?;
         let mut violations = Violations::default();
         for (index, refunded) in self.0.items.iter().enumerate() {
             if items.iter().all(|line| line.line_id.as_ref() != Some(&refunded.line_id)) {
@@ -164,7 +164,7 @@ impl CreateRefund {
         let unreadable = || DbError::Bug("the amounts of a stored order cannot be read".to_owned());
         let before = exact(&order.refunded_amount).ok_or_else(unreadable)?;
         let refunded = sum([Some(before), Some(self.0.amount)]).ok_or_else(unreadable)?;
-        let (limit, what) = match rows::read::<Order>(&order.document)?.gross() {
+        let (limit, what) = match order::read::<Order>(&order.document)?.gross() {
             Some(gross) => (gross, "the order's total"),
             None => (exact(&order.paid_amount).ok_or_else(unreadable)?, "the paid amount"),
         };

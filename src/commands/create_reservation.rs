@@ -2,16 +2,17 @@
 //! optional expiry.
 
 use chrono::SubsecRound;
+use model::order::MAX_LINES;
 
 use super::{Command, Method, Spec, lock_order};
 use crate::body::{Body, Instant, List, PositiveDecimal, Text, Violation, Violations, code};
 use crate::db;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
-use crate::order::{MAX_LINES, Status};
 use crate::problem::{Code, Problem};
-use crate::stock::MAX_SKU;
-use crate::stock::reservation::{self, Line, Shortage, Wanted};
+use crate::store::order::Status;
+use crate::store::stock::reservation::{Line, Shortage, Wanted};
+use crate::store::stock::{MAX_SKU, reservation};
 use crate::tx::Tx;
 
 /// The limit per order, because a cancellation releases all its lines in one transaction.
@@ -59,7 +60,7 @@ impl Command for CreateReservation {
         method: Method::Post,
         route: "/v1/reservations",
         scope: "stock:write",
-        body: Reservation::TABLE,
+        body: Reservation::SCHEMA,
         body_may_be_empty: false,
     };
 
@@ -79,7 +80,7 @@ impl Command for CreateReservation {
         }
         let longest = self.lines.iter().map(|line| line.sku.len()).fold(1, usize::max);
         let limit = MAX_HELD_LINES.min(MAX_HELD_BYTES / longest);
-        if reservation::holds_lines(tx.db, &tx.call.tenant_id, &self.lines, limit, tx.now)? {
+        if reservation::holds_lines(tx.db, &tx.request.tenant_id, &self.lines, limit, tx.now)? {
             let detail = format!(
                 "These SKUs already have {limit} reserved lines. Release shipped reservations, or reserve fewer SKUs at once."
             );
@@ -88,10 +89,10 @@ impl Command for CreateReservation {
         tx.extend_lock_timeout()?;
         let reservation_id = format!("rsv_{}", uuid::Uuid::now_v7().simple());
         let wanted = Wanted {
-            tenant_id: &tx.call.tenant_id,
+            tenant_id: &tx.request.tenant_id,
             reservation_id: &reservation_id,
-            client_id: &tx.call.client_id,
-            operation_id: &tx.call.operation_id,
+            client_id: &tx.request.client_id,
+            operation_id: &tx.request.operation_id,
             order_id: self.order_id.as_deref(),
             expires_at: self.expires_at,
             lines: &self.lines,
@@ -103,7 +104,7 @@ impl Command for CreateReservation {
         Ok(CommandOutput {
             status: 201,
             state: reservation::ReservationState::Reserved.name(),
-            id_member: "reservationId",
+            id_field: "reservationId",
             path: reservation_path(&reservation_id),
             id: reservation_id,
             order_id: self.order_id,
@@ -127,7 +128,7 @@ fn not_in_the_future() -> Problem {
 /// Also rejects a `cancelling` order, whose reservations have already been released.
 fn require_open(tx: &mut Tx<'_>, order_id: &str) -> Result<(), CommandError> {
     let order = lock_order(tx, order_id)?;
-    if reservation::lines_of_order(tx.db, &tx.call.tenant_id, order_id)? >= MAX_RESERVED_LINES {
+    if reservation::lines_of_order(tx.db, &tx.request.tenant_id, order_id)? >= MAX_RESERVED_LINES {
         let detail = format!("The order's reservations have {MAX_RESERVED_LINES} lines. Reserve without an orderId.");
         return Err(Problem::about_order(Code::OrderClosed, detail, order_id).into());
     }

@@ -4,11 +4,10 @@ use super::{Command, Method, Spec, cause, lock_order};
 use crate::body::Body;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
-use crate::order::Fulfilment;
-use crate::order::rows::{self, Change, OrderRow};
 use crate::outbox::{self, Kind};
 use crate::problem::{Code, Links, Problem};
-use crate::shipment::{self, Shipment, ShipmentRow};
+use crate::store::order::{self, Change, Fulfilment, OrderRow};
+use crate::store::shipment::{self, Shipment, ShipmentRow};
 use crate::tx::Tx;
 
 /// The limit per order, because every read of an order loads all its shipments.
@@ -27,7 +26,7 @@ impl Command for CreateShipment {
         method: Method::Post,
         route: "/v1/shipments",
         scope: "shipments:write",
-        body: Shipment::TABLE,
+        body: Shipment::SCHEMA,
         body_may_be_empty: false,
     };
 
@@ -37,7 +36,7 @@ impl Command for CreateShipment {
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         let order = lock_order(tx, &self.0.order_id)?;
-        let tenant_id = tx.call.tenant_id.as_str();
+        let tenant_id = tx.request.tenant_id.as_str();
         let known = shipment::of_orders(tx.db, tenant_id, &[&order.order_id])?;
         self.reject_duplicate(&order, &known)?;
         let (shipment, fulfilment) = self.with_items(tx, &order, &known)?;
@@ -46,8 +45,8 @@ impl Command for CreateShipment {
             tenant_id: tenant_id.to_owned(),
             shipment_id: shipment_id.clone(),
             order_id: order.order_id.clone(),
-            client_id: tx.call.client_id.clone(),
-            operation_id: tx.call.operation_id.clone(),
+            client_id: tx.request.client_id.clone(),
+            operation_id: tx.request.operation_id.clone(),
             external_shipment_id: shipment.external_shipment_id.clone(),
             document: shipment.to_json().to_string(),
             created_at: tx.now,
@@ -55,9 +54,9 @@ impl Command for CreateShipment {
         };
         shipment::insert(tx.db, row)?;
         let change = Change { fulfilment: Some(fulfilment), ..Change::default() };
-        rows::change(tx.db, tenant_id, &order, &change, tx.now)?;
+        order::change(tx.db, tenant_id, &order, &change, tx.now)?;
         let content = [("fulfilment", &fulfilment.as_str().into()), ("shipment", &shipment.to_json())];
-        let has_message = outbox::tell_shop(tx.db, cause(tx), Kind::Shipped, &order, &content)?;
+        let has_message = outbox::enqueue_shop_notification(tx.db, cause(tx), Kind::Shipped, &order, &content)?;
         Ok(CommandOutput { has_message, ..output(201, shipment_id, order.order_id) })
     }
 }
@@ -73,7 +72,7 @@ pub(super) fn output(status: u16, shipment_id: String, order_id: String) -> Comm
     CommandOutput {
         status,
         state: "shipped",
-        id_member: "shipmentId",
+        id_field: "shipmentId",
         path: shipment_path(&shipment_id),
         id: shipment_id,
         order_id: Some(order_id),
@@ -103,9 +102,9 @@ impl CreateShipment {
         if order.fulfilment == Fulfilment::Shipped {
             return Err(too_much("The order has already shipped in full.").into());
         }
-        let sent = rows::whole(tx.db, &tx.call.tenant_id, order)?;
+        let content = order::whole(tx.db, &tx.request.tenant_id, order)?;
         let before = shipment::read(known)?;
-        let taken = shipment::taken(&sent, &before, self.0.items);
+        let taken = shipment::taken(&content, &before, self.0.items);
         let (items, fulfilment) = taken.map_err(|details| {
             let detail = "The lines in 'details' exceed their open quantity.";
             Problem { details, ..too_much(detail) }

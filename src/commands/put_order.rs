@@ -1,23 +1,24 @@
 //! `orders.put`: creates or replaces an order with an id that the client chose. A required
 //! precondition says which, so that no client overwrites a version it has not seen.
 
+use model::order::Order;
+use model::order::id::{ORDER_ID, may_be_chosen};
+
 use super::create_order::{new_order, reject_duplicate, write_order};
 use super::{Command, Method, Spec, cause, check_message_limit};
 use crate::body::{Body, Violation};
 use crate::connection;
+use crate::connectors::MessageType;
 use crate::db::DbError;
-use crate::erp::Notice;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::operation;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::money::exact;
-use crate::order::id::{ORDER_ID, may_be_chosen};
-use crate::order::rows::{self, OrderRow};
-use crate::order::{Fulfilment, Order, Status};
 use crate::outbox;
 use crate::outbox::rejected;
 use crate::precondition::Precondition;
 use crate::problem::{Code, Problem};
+use crate::store::order::{self, Fulfilment, OrderRow, Status};
 use crate::tx::Tx;
 
 /// The desired order, and the precondition for storing it.
@@ -34,7 +35,7 @@ impl Command for PutOrder {
         method: Method::Put,
         route: "/v1/orders/{orderId}",
         scope: "orders:write",
-        body: Order::TABLE,
+        body: Order::SCHEMA,
         body_may_be_empty: false,
     };
 
@@ -67,7 +68,7 @@ impl PutOrder {
     fn create(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         // As in `orders.create`, the insert detects a duplicate and the retry identifies it.
         if tx.already_exists {
-            if rows::lock(tx.db, &tx.call.tenant_id, &self.order_id)?.is_some() {
+            if order::lock(tx.db, &tx.request.tenant_id, &self.order_id)?.is_some() {
                 return Err(self.failed("An order with this id already exists."));
             }
             reject_duplicate(tx, &self.order)?;
@@ -78,7 +79,7 @@ impl PutOrder {
 
     fn replace(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         tx.extend_lock_timeout()?;
-        let Some(old) = rows::lock(tx.db, &tx.call.tenant_id, &self.order_id)? else {
+        let Some(old) = order::lock(tx.db, &tx.request.tenant_id, &self.order_id)? else {
             return Err(self.failed("There is no order with this id."));
         };
         // Resubmitting a rejected order is a request to send it again, even if it is unchanged.
@@ -91,7 +92,7 @@ impl PutOrder {
         self.check_replaceable(&old)?;
         check_message_limit(tx, &old)?;
         let has_message = if old.status == Status::Rejected {
-            rejected::hand_over(tx, &old, &self.order)?
+            rejected::reexport(tx, &old, &self.order)?
         } else {
             self.replace_before_export(tx, &old)?
         };
@@ -101,27 +102,26 @@ impl PutOrder {
     /// Replaces an order that has certainly not reached the ERP. Returns whether a message was
     /// queued.
     fn replace_before_export(&self, tx: &mut Tx<'_>, old: &OrderRow) -> Result<bool, CommandError> {
-        let tenant_id = tx.call.tenant_id.as_str();
+        let tenant_id = tx.request.tenant_id.as_str();
         // After a restore the ERP may already have the old version. The relay's lookup would find
         // it and mistake it for the new one.
         let erp_may_have_it = old.external_order_id.is_some()
-            && connection::restored_within(tx.db, tenant_id, tx.call.retention.replay_window)?.is_some();
-        let withdrawn =
-            if erp_may_have_it { None } else { outbox::withdraw_hand_over(tx.db, tenant_id, &old.order_id)? };
-        if withdrawn.is_none() && outbox::has_open_hand_over(tx.db, tenant_id, &old.order_id)? {
-            return Err(Problem::about_order(Code::OrderNotReplaceable, outbox::MAY_BE_THERE, &old.order_id).into());
+            && connection::restored_within(tx.db, tenant_id, tx.request.retention.response_ttl)?.is_some();
+        let withdrawn = if erp_may_have_it { None } else { outbox::withdraw_export(tx.db, tenant_id, &old.order_id)? };
+        if withdrawn.is_none() && outbox::has_open_export(tx.db, tenant_id, &old.order_id)? {
+            return Err(Problem::about_order(Code::OrderNotReplaceable, outbox::MAY_BE_EXPORTED, &old.order_id).into());
         }
-        rows::replace(tx.db, old, &new_order(tx, &old.order_id, &self.order))?;
+        order::replace(tx.db, old, &new_order(tx, &old.order_id, &self.order))?;
         // An order created while the tenant had no ERP is not sent to one that was connected later.
         let Some(operation_id) = withdrawn else { return Ok(false) };
         operation::update(
             tx.db,
             (tenant_id, &[operation_id]),
             (operation::Status::Failed, Some(Code::OrderWithdrawn)),
-            tx.call.retention,
+            tx.request.retention,
             tx.now,
         )?;
-        Ok(outbox::enqueue_order(tx.db, cause(tx), Notice::OrderCreated, &old.order_id, &self.order)?)
+        Ok(outbox::enqueue_order(tx.db, cause(tx), MessageType::OrderCreated, &old.order_id, &self.order)?)
     }
 
     /// Whether `If-Match` matches the stored order.
@@ -147,7 +147,7 @@ impl PutOrder {
     /// Whether the stored order equals the submitted one. Canonical JSON makes field order and
     /// number notation irrelevant, also inside `extensions`.
     fn is_unchanged(&self, tx: &mut Tx<'_>, old: &OrderRow) -> Result<bool, DbError> {
-        let stored = rows::whole(tx.db, &tx.call.tenant_id, old)?;
+        let stored = order::whole(tx.db, &tx.request.tenant_id, old)?;
         Ok(stored.to_json().canonical() == self.order.to_json().canonical())
     }
 
@@ -191,8 +191,8 @@ fn output(order_id: String, status: u16, state: Status, has_message: bool) -> Co
     CommandOutput {
         status,
         state: state.as_str(),
-        id_member: "orderId",
-        path: rows::order_path(&order_id),
+        id_field: "orderId",
+        path: order::order_path(&order_id),
         order_id: Some(order_id.clone()),
         id: order_id,
         has_message,

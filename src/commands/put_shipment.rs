@@ -6,10 +6,10 @@ use crate::body::Body;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::json::Json;
-use crate::order::rows::{self, Change};
 use crate::outbox::{self, Kind};
 use crate::problem::{Code, Problem};
-use crate::shipment::{self, Shipment, Tracking};
+use crate::store::order::{self, Change};
+use crate::store::shipment::{self, Shipment, Tracking};
 use crate::tx::Tx;
 
 /// The path parameter with the shipment id.
@@ -28,7 +28,7 @@ impl Command for PutShipment {
         method: Method::Put,
         route: "/v1/shipments/{shipmentId}",
         scope: "shipments:write",
-        body: Tracking::TABLE,
+        body: Tracking::SCHEMA,
         body_may_be_empty: false,
     };
 
@@ -37,27 +37,27 @@ impl Command for PutShipment {
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
-        let tenant_id = tx.call.tenant_id.as_str();
+        let tenant_id = tx.request.tenant_id.as_str();
         let not_found = || Problem::new(Code::ShipmentNotFound, "There is no shipment with this id.");
         let found = shipment::find(tx.db, tenant_id, &self.shipment_id)?.ok_or_else(not_found)?;
         let order = lock_order(tx, &found.order_id)?;
         check_message_limit(tx, &order)?;
         // Read again: the shipment can change until its order is locked.
         let known = shipment::find(tx.db, tenant_id, &self.shipment_id)?.ok_or_else(not_found)?;
-        let before: Shipment = rows::read(&known.document)?;
-        let after = before.clone().followed_by(self.tracking);
+        let before: Shipment = order::read(&known.document)?;
+        let after = before.clone().with_tracking(self.tracking);
         if after == before {
             return Ok(output(200, self.shipment_id, order.order_id));
         }
         shipment::replace(tx.db, &known, &after, tx.now)?;
-        rows::change(tx.db, tenant_id, &order, &Change::default(), tx.now)?;
+        order::change(tx.db, tenant_id, &order, &Change::default(), tx.now)?;
         // The old number may still be valid for another shipment of the order.
         let all = shipment::read(&shipment::of_orders(tx.db, tenant_id, &[&order.order_id])?)?;
         let replaced =
             before.tracking_number.filter(|number| all.iter().all(|one| one.tracking_number.as_ref() != Some(number)));
         let content =
             [("shipment", &after.to_json()), ("replacedTrackingNumber", &replaced.map_or(Json::Null, Json::Text))];
-        let has_message = outbox::tell_shop(tx.db, cause(tx), Kind::Shipped, &order, &content)?;
+        let has_message = outbox::enqueue_shop_notification(tx.db, cause(tx), Kind::Shipped, &order, &content)?;
         Ok(CommandOutput { has_message, ..output(200, self.shipment_id, order.order_id) })
     }
 }

@@ -7,7 +7,7 @@ use crate::body::{Body, UnsignedDecimal, Violation, code};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::problem::{Code, Links, Problem};
-use crate::stock::{self, MAX_SKU, Put, Quantity};
+use crate::store::stock::{self, MAX_SKU, Put, Quantity};
 use crate::tx::Tx;
 
 /// A SKU and its new on-hand quantity.
@@ -32,7 +32,7 @@ impl Command for PutStock {
         method: Method::Put,
         route: "/v1/stock/{sku}",
         scope: "stock:write",
-        body: StockOnHand::TABLE,
+        body: StockOnHand::SCHEMA,
         body_may_be_empty: false,
     };
 
@@ -53,7 +53,7 @@ impl Command for PutStock {
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         tx.extend_lock_timeout()?;
         let path = stock_path(&self.sku);
-        let status = match stock::put(tx.db, &tx.call.tenant_id, &self.sku, self.on_hand, tx.now)? {
+        let status = match stock::put(tx.db, &tx.request.tenant_id, &self.sku, self.on_hand, tx.now)? {
             Put::Created => 201,
             Put::Changed => 200,
             Put::BelowReserved(reserved) => {
@@ -65,7 +65,7 @@ impl Command for PutStock {
         Ok(CommandOutput {
             status,
             state: "stored",
-            id_member: "sku",
+            id_field: "sku",
             id: self.sku,
             path,
             order_id: None,

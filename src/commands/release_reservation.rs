@@ -7,7 +7,8 @@ use crate::db;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::problem::{Code, Links, Problem};
-use crate::stock::reservation::{self, Found, ReservationState};
+use crate::store::stock::reservation;
+use crate::store::stock::reservation::{Found, ReservationState};
 use crate::tx::Tx;
 
 /// The reservation to release.
@@ -22,7 +23,7 @@ impl Command for ReleaseReservation {
         method: Method::Post,
         route: "/v1/reservations/{reservationId}/release",
         scope: "stock:write",
-        body: Nothing::TABLE,
+        body: Nothing::SCHEMA,
         body_may_be_empty: true,
     };
 
@@ -33,7 +34,7 @@ impl Command for ReleaseReservation {
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         tx.extend_lock_timeout()?;
-        let found = reservation::release(tx.db, &tx.call.tenant_id, &self.reservation_id, tx.now)?;
+        let found = reservation::release(tx.db, &tx.request.tenant_id, &self.reservation_id, tx.now)?;
         let Some(found) = found else {
             return Err(Problem::new(Code::ReservationNotFound, "There is no reservation with this id.").into());
         };
@@ -42,7 +43,7 @@ impl Command for ReleaseReservation {
             ReservationState::Reserved => Ok(CommandOutput {
                 status: 200,
                 state: "released",
-                id_member: "reservationId",
+                id_field: "reservationId",
                 id: self.reservation_id,
                 path,
                 order_id: found.order_id,

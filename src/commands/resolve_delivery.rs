@@ -1,5 +1,5 @@
-//! `deliveries.resolve`: a person has looked at something that a shop sent and that no machine understood or could do. Who
-//! decided what, when and why is written down, as of an operation.
+//! `deliveries.resolve`: an operator resolves a shop's webhook event that could not be applied
+//! automatically. The decision goes into the audit log.
 
 use super::{Command, Method, Spec};
 use crate::body::{Body, Text, Violations, code};
@@ -11,10 +11,10 @@ use crate::problem::{Code, Problem};
 use crate::shop::issues::{self, Resolution};
 use crate::tx::Tx;
 
-/// The path parameter that names the delivery.
+/// The path parameter with the id from `GET /v1/stuck`.
 pub const DELIVERY_ID: &str = "deliveryId";
 
-/// The delivery that is decided about, and how.
+/// The webhook event to resolve, and the operator's decision.
 #[derive(Clone, Debug)]
 pub struct ResolveDelivery {
     delivery_id: String,
@@ -22,31 +22,32 @@ pub struct ResolveDelivery {
 }
 
 crate::token_enum! {
-    /// What becomes of it.
-    enum DeliveryEnd {
-        /// It is dealt with as if it had just come.
+    /// The action that the operator chose.
+    enum DeliveryAction {
+        /// Process the event again.
         Again = "again",
-        /// It was bought, whatever the shop's words for it are: the order is taken as it is there.
+        /// Import the order as the shop has it, whatever its status there.
         Take = "take",
-        /// A person has done what was to be done.
+        /// Close the issue, because it was handled manually.
         Done = "done",
     }
 }
 
 crate::body! {
     /// The body of the command.
-    #[rules(say_why_it_is_done)]
+    #[rules(require_reason_for_done)]
     struct DeliveryResolution {
-        /// What becomes of it: `again`, after the cause was mended; `take`, where the question is whether it was bought; or `done`.
-        outcome: DeliveryEnd,
-        /// What was done, for those who ask later; required with `done`.
+        /// `again`: process the event again, after fixing the cause. `take`: import an order whose
+        /// purchase was in doubt. `done`: close the issue.
+        outcome: DeliveryAction,
+        /// What was done, for the audit log. Required with `done`.
         reason: Option<Text<1, 500>>,
     }
 }
 
-fn say_why_it_is_done(body: &Json, violations: &mut Violations) {
-    if body.text("outcome") == Some(DeliveryEnd::Done.as_str()) && body.get("reason").is_none() {
-        violations.add("/reason", code::REQUIRED, "Say what was done about it.");
+fn require_reason_for_done(body: &Json, violations: &mut Violations) {
+    if body.text("outcome") == Some(DeliveryAction::Done.as_str()) && body.get("reason").is_none() {
+        violations.add("/reason", code::REQUIRED, "A reason is required to close an issue.");
     }
 }
 
@@ -56,7 +57,7 @@ impl Command for ResolveDelivery {
         method: Method::Post,
         route: "/v1/deliveries/{deliveryId}/resolve",
         scope: "operations:manage",
-        body: DeliveryResolution::TABLE,
+        body: DeliveryResolution::SCHEMA,
         body_may_be_empty: false,
     };
 
@@ -65,32 +66,33 @@ impl Command for ResolveDelivery {
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
-        let call = tx.call;
+        let request = tx.request;
         let (resolution, state, decision) = match self.resolution.outcome {
-            DeliveryEnd::Again => (Resolution::Retry, "waiting", "retry"),
-            DeliveryEnd::Take => (Resolution::Import, "waiting", "take"),
-            DeliveryEnd::Done => (Resolution::Close, "done", "done"),
+            DeliveryAction::Again => (Resolution::Retry, "waiting", "retry"),
+            DeliveryAction::Take => (Resolution::Import, "waiting", "take"),
+            DeliveryAction::Done => (Resolution::Close, "done", "done"),
         };
-        if !issues::resolve(tx.db, &call.tenant_id, &self.delivery_id, resolution, call.retention.key_memory)? {
-            let detail = "Nothing of a shop's waits for a person under this id.";
+        if !issues::resolve(tx.db, &request.tenant_id, &self.delivery_id, resolution, request.retention.key_retention)?
+        {
+            let detail = "There is no open shop issue with this id.";
             return Err(Problem::new(Code::DeliveryNotStuck, detail).into());
         }
         let entry = Entry {
-            tenant_id: &call.tenant_id,
-            decision_id: &call.operation_id,
+            tenant_id: &request.tenant_id,
+            decision_id: &request.operation_id,
             target: &self.delivery_id,
-            who: &call.client_id,
+            who: &request.client_id,
             decision,
             erp_reference: None,
             reason: self.resolution.reason.as_deref(),
-            trace_id: &call.trace_id,
+            trace_id: &request.trace_id,
             now: tx.now,
         };
-        audit_log::write_down(tx.db, &entry)?;
+        audit_log::record(tx.db, &entry)?;
         Ok(CommandOutput {
             status: 200,
             state,
-            id_member: DELIVERY_ID,
+            id_field: DELIVERY_ID,
             path: "/v1/stuck".to_owned(),
             id: self.delivery_id,
             order_id: None,

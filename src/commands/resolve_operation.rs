@@ -20,7 +20,7 @@ pub struct ResolveOperation {
 
 crate::token_enum! {
     /// The outcome that the operator chose.
-    enum OperationEnd {
+    enum OperationOutcome {
         /// The receiver has the message.
         Delivered = "delivered",
         /// The message will not be delivered.
@@ -33,7 +33,7 @@ crate::body! {
     #[rules(check_fields_for_outcome)]
     struct Resolution {
         /// The outcome that the operator verified or chose.
-        outcome: OperationEnd,
+        outcome: OperationOutcome,
         /// The ERP's order number. Required when a message to the ERP is `delivered`, and not
         /// allowed otherwise.
         erp_reference: Option<Text<1, 255>>,
@@ -43,7 +43,7 @@ crate::body! {
 }
 
 fn check_fields_for_outcome(body: &Json, violations: &mut Violations) {
-    if body.text("outcome") != Some(OperationEnd::Abandoned.as_str()) {
+    if body.text("outcome") != Some(OperationOutcome::Abandoned.as_str()) {
         return;
     }
     if body.get("erpReference").is_some() {
@@ -59,7 +59,7 @@ impl Command for ResolveOperation {
         method: Method::Post,
         route: "/v1/operations/{operationId}/resolve",
         scope: "operations:manage",
-        body: Resolution::TABLE,
+        body: Resolution::SCHEMA,
         body_may_be_empty: false,
     };
 
@@ -71,12 +71,12 @@ impl Command for ResolveOperation {
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
-        let target = resolution::lock_undecided(tx, &self.operation_id)?;
+        let target = resolution::lock_target(tx, &self.operation_id)?;
         self.resolution.check_erp_reference(target.message.kind)?;
         let Resolution { outcome, erp_reference, reason } = &self.resolution;
         let decision = match outcome {
-            OperationEnd::Delivered => Decision::Delivered(erp_reference.as_deref()),
-            OperationEnd::Abandoned => Decision::Abandoned,
+            OperationOutcome::Delivered => Decision::Delivered(erp_reference.as_deref()),
+            OperationOutcome::Abandoned => Decision::Abandoned,
         };
         Ok(target.decide(tx, decision, reason.as_deref())?)
     }
@@ -88,11 +88,13 @@ impl Resolution {
     fn check_erp_reference(&self, kind: outbox::Kind) -> Result<(), Problem> {
         let is_for_erp = matches!(kind, outbox::Kind::Erp(_));
         let (code, message) = match (self.outcome, &self.erp_reference) {
-            (OperationEnd::Delivered, None) if is_for_erp => (code::REQUIRED, "The ERP's order number is required."),
-            (OperationEnd::Delivered, Some(_)) if !is_for_erp => {
+            (OperationOutcome::Delivered, None) if is_for_erp => {
+                (code::REQUIRED, "The ERP's order number is required.")
+            }
+            (OperationOutcome::Delivered, Some(_)) if !is_for_erp => {
                 (code::UNKNOWN_MEMBER, "A message to a customer or a shop has no ERP reference.")
             }
-            (OperationEnd::Delivered | OperationEnd::Abandoned, _) => return Ok(()),
+            (OperationOutcome::Delivered | OperationOutcome::Abandoned, _) => return Ok(()),
         };
         Err(Problem::invalid(vec![Violation::new("/erpReference", code, message)]))
     }

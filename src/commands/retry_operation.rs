@@ -36,7 +36,7 @@ impl Command for RetryOperation {
         method: Method::Post,
         route: "/v1/operations/{operationId}/retry",
         scope: "operations:manage",
-        body: Retry::TABLE,
+        body: Retry::SCHEMA,
         body_may_be_empty: true,
     };
 
@@ -48,8 +48,8 @@ impl Command for RetryOperation {
     }
 
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
-        let target = resolution::lock_undecided(tx, &self.operation_id)?;
-        if let Some(order) = target.refused_order() {
+        let target = resolution::lock_target(tx, &self.operation_id)?;
+        if let Some(order) = target.rejected_order() {
             check_message_limit(tx, order)?;
         } else if self.request.since.is_some_and(|seen| seen != target.since.trunc_subsecs(3)) {
             let detail =

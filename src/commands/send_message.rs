@@ -10,9 +10,9 @@ use crate::message::recipient::{self, Recipient};
 use crate::message::template::{self, Facts, Locale, Template};
 use crate::message::{self, Message, Status};
 use crate::money::exact;
-use crate::order::rows;
 use crate::outbox;
 use crate::problem::{Code, Problem};
+use crate::store::order;
 use crate::tx::Tx;
 
 /// The message to send.
@@ -38,7 +38,7 @@ impl Command for SendMessage {
         method: Method::Post,
         route: "/v1/messages",
         scope: "messages:write",
-        body: MessageRequest::TABLE,
+        body: MessageRequest::SCHEMA,
         body_may_be_empty: false,
     };
 
@@ -50,8 +50,8 @@ impl Command for SendMessage {
         // The lock keeps the order unchanged while the email is rendered.
         let order = lock_order(tx, &self.0.order_id)?;
         check_message_limit(tx, &order)?;
-        let sent = rows::whole(tx.db, &tx.call.tenant_id, &order)?;
-        let Some(recipient) = recipient::of_order(&sent) else {
+        let content = order::whole(tx.db, &tx.request.tenant_id, &order)?;
+        let Some(recipient) = recipient::of_order(&content) else {
             let detail = "The order's customer.email is missing or invalid.";
             return Err(Problem::about_order(Code::NoRecipient, detail, &order.order_id).into());
         };
@@ -60,16 +60,16 @@ impl Command for SendMessage {
             let detail = "The order's paidAmount is 0, so there is no payment to confirm.";
             return Err(Problem::about_order(Code::NothingPaid, detail, &order.order_id).into());
         }
-        let locale = self.0.locale.unwrap_or_else(|| Locale::of_order(&sent));
-        let facts = Facts { order_id: &order.order_id, order: &sent, paid_amount: &order.paid_amount };
+        let locale = self.0.locale.unwrap_or_else(|| Locale::of_order(&content));
+        let facts = Facts { order_id: &order.order_id, order: &content, paid_amount: &order.paid_amount };
         let mail = mail(&recipient, template::fill(self.0.template, locale, facts)?);
         let message_id = outbox::enqueue_mail(tx.db, cause(tx), &order, &mail)?;
         let row = Message {
-            tenant_id: tx.call.tenant_id.clone(),
+            tenant_id: tx.request.tenant_id.clone(),
             message_id: message_id.clone(),
             order_id: order.order_id.clone(),
-            client_id: tx.call.client_id.clone(),
-            operation_id: tx.call.operation_id.clone(),
+            client_id: tx.request.client_id.clone(),
+            operation_id: tx.request.operation_id.clone(),
             template: self.0.template.to_string(),
             locale: locale.to_string(),
             status: Status::Processing,
@@ -80,7 +80,7 @@ impl Command for SendMessage {
         Ok(CommandOutput {
             status: 201,
             state: Status::Processing.as_str(),
-            id_member: "messageId",
+            id_field: "messageId",
             path: message_path(&message_id),
             id: message_id,
             order_id: Some(order.order_id),

@@ -1,5 +1,5 @@
 //! The single entry point for commands. The API, the desk and the inbox all call
-//! [`Service::submit`], which authorises the caller and hands the command to [`idempotency::run`].
+//! [`Service::submit`], which authorises the caller and passes the command to [`idempotency::run`].
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -67,7 +67,7 @@ impl Service {
             erps: Arc::default(),
             gate: Gate::default(),
             wait_limit: config.wait_limit,
-            retention: Retention { replay_window: config.replay_window, key_memory: config.key_memory },
+            retention: Retention { response_ttl: config.response_ttl, key_retention: config.key_retention },
         }
     }
 
@@ -116,7 +116,7 @@ impl Service {
     /// The current owner and scopes of the API key with this hash, at most [`cache::TTL`] old.
     ///
     /// # Errors
-    /// 401 if the key is unknown, revoked or expired; 503 if the database cannot tell.
+    /// 401 if the key is unknown, revoked or expired; 503 if the database is unavailable.
     pub async fn authenticate(&self, key_hash: &str, trace_id: &str) -> Result<Arc<Principal>, Problem> {
         let principal = self.api_keys.get(key_hash).await.map_err(|error| error.problem(trace_id))?;
         principal.ok_or_else(|| Problem::new(Code::Unauthenticated, UNKNOWN_KEY))
@@ -148,10 +148,10 @@ fn run_with_retries<C: Command + Clone>(
         let mut result = idempotency::run(db, request, |db, now| {
             let command = command.clone()?;
             let has_erp = erps.has_erp(db, &request.tenant_id)?;
-            command.execute(&mut Tx { db, call: request, now, lock_wait, has_erp, already_exists })
+            command.execute(&mut Tx { db, request, now, lock_wait, has_erp, already_exists })
         });
         if matches!(result, Err(DbError::ClaimStale)) {
-            result = key_expiry::forget_key(db, request).and(result);
+            result = key_expiry::delete_expired_key(db, request).and(result);
         }
         match result {
             Err(DbError::AlreadyExists(_)) if attempt < MAX_ATTEMPTS => already_exists = true,
@@ -222,7 +222,7 @@ fn parse<C: Command>(request: CommandRequest) -> Result<Parsed<C>, Problem> {
         Err(problem) if problem.code.entry().storage == Storage::NotStored => Err(problem),
         command => {
             let fingerprint = Fingerprint::of(&intent);
-            let field_digests = difference::member_digests(&intent, &fingerprint);
+            let field_digests = difference::field_digests(&intent, &fingerprint);
             Ok(Parsed { intent, fingerprint, field_digests, command })
         }
     }

@@ -7,7 +7,7 @@ use tempfile::TempDir;
 
 use super::Command;
 use super::create_order::CreateOrder;
-use crate::api_key::inner;
+use crate::api_key::internal;
 use crate::config::DatabaseUrl;
 use crate::db::schema::{claims, orders};
 use crate::db::{Db, DbError, migrate};
@@ -27,7 +27,7 @@ fn database() -> (TempDir, Db) {
     let url = DatabaseUrl::Sqlite(home.path().join("orders.db"));
     migrate(&url).unwrap();
     let mut db = Db::open(&url).unwrap();
-    inner::issue(&mut db, "t", "c", &[CreateOrder::SPEC.scope]).unwrap();
+    internal::issue(&mut db, "t", "c", &[CreateOrder::SPEC.scope]).unwrap();
     (home, db)
 }
 
@@ -45,12 +45,12 @@ fn intent(body: &str) -> Intent {
     }
 }
 
-/// Sends `body` under the one key of these tests.
+/// Sends `body` with the idempotency key that all these tests share.
 fn send(db: &mut Db, body: &str) -> Result<Outcome, DbError> {
     let intent = intent(body);
     let operation_id = claim::operation_id("t", "c", CreateOrder::SPEC.name, "k");
     let deadline = Instant::now() + Duration::from_secs(5);
-    let call = RequestContext {
+    let request = RequestContext {
         tenant_id: "t".to_owned(),
         client_id: "c".to_owned(),
         command: CreateOrder::SPEC.name,
@@ -60,16 +60,16 @@ fn send(db: &mut Db, body: &str) -> Result<Outcome, DbError> {
         field_digests: String::new(),
         trace_id: "0".repeat(32),
         deadline,
-        retention: Retention { replay_window: Duration::from_hours(1), key_memory: Duration::from_hours(2) },
+        retention: Retention { response_ttl: Duration::from_hours(1), key_retention: Duration::from_hours(2) },
         intent: intent.clone(),
     };
-    idempotency::run(db, &call, |db, now| {
-        let mut tx = Tx { db, call: &call, now, lock_wait: Duration::ZERO, has_erp: true, already_exists: false };
+    idempotency::run(db, &request, |db, now| {
+        let mut tx = Tx { db, request: &request, now, lock_wait: Duration::ZERO, has_erp: true, already_exists: false };
         CreateOrder::parse(&intent)?.execute(&mut tx)
     })
 }
 
-/// Makes the stored claim one that another version of the program has written.
+/// Makes the stored claim look as if another release had written it.
 fn rewrite_fingerprint(db: &mut Db, fingerprint: &str) {
     on_db!(db, conn => diesel::update(claims::table).set(claims::fingerprint.eq(fingerprint)).execute(conn)).unwrap();
 }
@@ -78,28 +78,28 @@ fn orders(db: &mut Db) -> i64 {
     on_db!(db, conn => orders::table.count().get_result(conn)).unwrap()
 }
 
-fn first(answer: Result<Outcome, DbError>) -> StoredResponse {
-    match answer {
-        Ok(Outcome::First { recorded, .. }) => recorded,
+fn first(outcome: Result<Outcome, DbError>) -> StoredResponse {
+    match outcome {
+        Ok(Outcome::First { response, .. }) => response,
         other => panic!("expected the first execution, got {other:?}"),
     }
 }
 
 #[test]
-fn a_row_of_an_older_version_is_compared_by_its_rules_and_replayed() {
+fn a_claim_of_an_older_version_is_replayed() {
     let (_home, mut db) = database();
     let first = first(send(&mut db, ORDER));
     rewrite_fingerprint(&mut db, &stored_by_v0(&intent(ORDER)));
     let respelled = r#"{"currency":"EUR","items":[{"qty":2,"sku":"A"}],"customerId":"c"}"#;
     match send(&mut db, respelled) {
-        Ok(Outcome::Replay { recorded, .. }) => assert_eq!(recorded, first),
-        other => panic!("an honest retry across a deploy is a replay, and not {other:?}"),
+        Ok(Outcome::Replay { response, .. }) => assert_eq!(response, first),
+        other => panic!("a retry across a deploy must be replayed, got {other:?}"),
     }
     assert_eq!(orders(&mut db), 1);
 }
 
 #[test]
-fn another_intent_conflicts_with_a_row_of_an_older_version() {
+fn a_different_payload_conflicts_with_a_claim_of_an_older_version() {
     let (_home, mut db) = database();
     first(send(&mut db, ORDER));
     rewrite_fingerprint(&mut db, &stored_by_v0(&intent(ORDER)));
@@ -109,7 +109,7 @@ fn another_intent_conflicts_with_a_row_of_an_older_version() {
 }
 
 #[test]
-fn a_row_of_a_newer_version_is_an_internal_error_and_never_a_conflict() {
+fn a_claim_of_a_newer_version_is_an_internal_error_not_a_conflict() {
     let (_home, mut db) = database();
     first(send(&mut db, ORDER));
     rewrite_fingerprint(&mut db, "v9:00");

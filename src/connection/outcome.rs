@@ -5,14 +5,14 @@ pub use connector::outcome::*;
 use crate::text_enum;
 
 text_enum! {
-    /// The name of an outcome in the database, in answers and in metrics.
+    /// The outcome of an attempt, as it appears in the database, in responses and in metrics.
     pub enum Outcome {
-        /// [`Receipt`], now.
+        /// This attempt delivered the message.
         Delivered = "delivered",
-        /// [`Receipt`], before.
+        /// The destination already had the message.
         AlreadyThere = "already_there",
-        /// [`Failure::Refused`].
-        Refused = "refused",
+        /// [`Failure::Rejected`].
+        Rejected = "refused",
         /// [`Failure::Conflict`].
         Conflict = "conflict",
         /// [`Failure::NotDelivered`], [`Failure::Crashed`] and [`Failure::NoDestination`].
@@ -27,13 +27,13 @@ text_enum! {
 }
 
 impl Outcome {
-    /// The name of what became of a message.
+    /// Classifies the result of an attempt.
     #[must_use]
-    pub fn of(answer: &Result<Receipt, Failure>) -> Outcome {
-        match answer {
-            Ok(taken) if taken.before => Outcome::AlreadyThere,
+    pub fn of(result: &Result<Receipt, Failure>) -> Outcome {
+        match result {
+            Ok(receipt) if receipt.before => Outcome::AlreadyThere,
             Ok(_) => Outcome::Delivered,
-            Err(Failure::Refused(_)) => Outcome::Refused,
+            Err(Failure::Rejected(_)) => Outcome::Rejected,
             Err(Failure::Conflict(_)) => Outcome::Conflict,
             Err(Failure::Misconfigured(_) | Failure::Unauthorized(_) | Failure::Unreachable(_)) => {
                 Outcome::Misconfigured

@@ -1,5 +1,5 @@
-//! When an ERP is polled for its changes, and how far the last poll came. Both stand in the row of the connection, so that one of several
-//! processes polls, and the next goes on where it ended.
+//! The schedule and the cursor of the ERP poll. Both are stored in the connection's row, so only
+//! one process polls at a time, and any process can continue from the cursor.
 
 use std::time::Duration;
 
@@ -13,10 +13,12 @@ use crate::on_db;
 /// How often an ERP is polled.
 const INTERVAL: Duration = Duration::from_secs(30);
 
-/// How far back a poll begins that has missed something: after a restore, or after a clock that was ahead.
+/// How far the cursor is rewound when changes may have been missed: after a restore, or after the
+/// clock was ahead.
 const REWIND: Duration = Duration::from_hours(14 * 24);
 
-/// A poll that lies further ahead than two intervals was planned by a clock that has jumped back since.
+/// A poll that is scheduled more than two intervals ahead is due, too: the clock has jumped back
+/// since it was scheduled.
 #[diesel::dsl::auto_type(no_type_alias)]
 fn is_due(now: Timestamp) -> _ {
     let too_far: Timestamp = now + 2 * INTERVAL;
@@ -30,46 +32,49 @@ pub fn due(db: &mut Db, kinds: &[&str]) -> Result<Vec<Connection>, DbError> {
     Ok(on_db!(db, conn => all.select(Connection::as_select()).load(conn))?)
 }
 
-/// Begins a poll, unless another process was faster. Returns until when the changes are known, and the time. The first poll begins at
-/// the present: no customer wants to hear of a parcel of last year.
+/// Claims a due poll. Returns its cursor and the database time, or `None` if another process was
+/// first. The first poll starts at the current time, so that customers are not notified of old
+/// shipments.
 pub fn begin(db: &mut Db, erp: &Connection) -> Result<Option<(Timestamp, Timestamp)>, DbError> {
     let now = db.now()?;
     let since = match erp.polled_until {
         Some(until) if until > now + INTERVAL => now - REWIND,
         until => until.unwrap_or(now).min(now),
     };
-    let taken = on_db!(db, conn => diesel::update(table.find((&erp.tenant_id, Destination::Erp)).filter(is_due(now)))
-        // After a rewind the next tick reads the row anew.
+    let claimed = on_db!(db, conn => diesel::update(table.find((&erp.tenant_id, Destination::Erp)).filter(is_due(now)))
+        // If the cursor was rewound since `erp` was read, the next tick picks up the new value.
         .filter(polled_until.is_null().or(polled_until.ge(erp.polled_until)))
         .set((next_poll_at.eq(now + INTERVAL), polled_until.eq(since)))
         .execute(conn))?;
-    Ok((taken == 1).then_some((since, now)))
+    Ok((claimed == 1).then_some((since, now)))
 }
 
-/// Ends a poll: until when the changes are known now, and why the poll failed. A [`rewind`] since its begin stands.
+/// Advances the cursor from `since` to `until`, and stores or clears the poll's error. Does nothing
+/// if the cursor was [rewound](rewind) meanwhile.
 pub fn end(
     db: &mut Db,
     erp: &Connection,
     (since, until): (Timestamp, Timestamp),
-    fault: Option<&str>,
+    error: Option<&str>,
 ) -> Result<(), DbError> {
     on_db!(db, conn => diesel::update(table.find((&erp.tenant_id, Destination::Erp)).filter(kind.eq(&erp.kind)))
         .filter(polled_until.eq(since))
-        .set((polled_until.eq(until), poll_fault.eq(fault.map(super::outcome::storable))))
+        .set((polled_until.eq(until), poll_fault.eq(error.map(super::outcome::storable))))
         .execute(conn))?;
     Ok(())
 }
 
-/// Has the next poll begin far back. After a restore the polls pass over the sales of lost orders, until the shop sends these again.
+/// Moves the cursor back by 14 days. After a restore, polls skip the sales of lost orders until the
+/// shop resends them, so that period has to be read again.
 pub fn rewind(db: &mut Db, erp: &Connection, now: Timestamp) -> Result<(), DbError> {
     let Some(until) = erp.polled_until else { return Ok(()) };
-    // Always another time, so that a poll which is under way does not end it.
+    // The value must change, or a running poll would overwrite it.
     let back = (now - REWIND).min(until - Duration::from_secs(1));
     on_db!(db, conn => diesel::update(table.find((&erp.tenant_id, Destination::Erp))).set(polled_until.eq(back)).execute(conn))?;
     Ok(())
 }
 
-/// Each tenant whose ERP is polled, and until when the changes are known.
+/// The cursor of each tenant whose ERP is polled.
 pub fn progress(db: &mut Db) -> Result<Vec<(String, Option<Timestamp>)>, DbError> {
     Ok(on_db!(db, conn => table.filter(polled_until.is_not_null()).select((tenant_id, polled_until)).load(conn))?)
 }

@@ -46,7 +46,7 @@ impl Cursor {
 /// The first comparison is redundant, but lets the database seek to the cursor in the index
 /// instead of scanning from the newest entry.
 #[macro_export]
-macro_rules! behind {
+macro_rules! after_cursor {
     ($rows:ident, $cursor:expr, ($created_at:expr, $id:expr)) => {
         if let Some($crate::db::Cursor { created_at, id }) = $cursor {
             $rows = $rows.filter($created_at.le(created_at)).filter($created_at.lt(created_at).or($id.lt(id)));
@@ -54,9 +54,10 @@ macro_rules! behind {
     };
 }
 
-/// The complement of [`behind!`](crate::behind): the entries up to and including the cursor.
+/// The complement of [`after_cursor!`](crate::after_cursor): the entries up to and including the
+/// cursor.
 #[macro_export]
-macro_rules! up_to {
+macro_rules! up_to_cursor {
     ($rows:ident, $cursor:expr, ($created_at:expr, $id:expr)) => {
         if let Some($crate::db::Cursor { created_at, id }) = $cursor {
             $rows = $rows.filter($created_at.ge(created_at)).filter($created_at.gt(created_at).or($id.ge(id)));

@@ -8,7 +8,7 @@ use diesel::result::{DatabaseErrorKind, Error as DieselError};
 use crate::problem::{Code, Problem};
 
 /// The log target of internal and database errors, for `RUST_LOG`.
-pub const FAULT_LOG: &str = "order_service::fault";
+pub const ERROR_LOG: &str = "order_service::fault";
 
 /// The `Retry-After` of a 503 caused by the database.
 const RETRY_AFTER_SECONDS: u64 = 1;
@@ -24,7 +24,7 @@ pub enum DbError {
     Unreachable(String),
     /// SQLite's volume has only the space left that a WAL checkpoint needs. The work did not run.
     #[error("the disk is full, except for the space reserved for a WAL checkpoint")]
-    NoRoom,
+    DiskFull,
     /// A concurrent request held the claim of the same key for longer than the caller may wait.
     #[error("the idempotency key is held by a concurrent request")]
     ClaimHeld,
@@ -87,7 +87,7 @@ impl DbError {
     /// an I/O error.
     pub(crate) fn is_disk_full(&self) -> bool {
         let (DbError::Database(error) | DbError::CommitUnknown(error)) = self else {
-            return matches!(self, DbError::NoRoom);
+            return matches!(self, DbError::DiskFull);
         };
         let message = error.to_string();
         ["could not extend file", "database or disk is full", "disk I/O error"]
@@ -99,14 +99,14 @@ impl DbError {
     /// reveals nothing internal.
     #[must_use]
     pub fn problem(&self, trace_id: &str) -> Problem {
-        log::error!(target: FAULT_LOG, trace_id, error:% = self; "database error");
+        log::error!(target: ERROR_LOG, trace_id, error:% = self; "database error");
         let unavailable = |detail| Problem::unavailable(detail, RETRY_AFTER_SECONDS);
         match self {
             DbError::Busy => unavailable("Too many requests are waiting for the database. Nothing happened."),
             DbError::ClaimHeld
             | DbError::ClaimStale
             | DbError::Unreachable(_)
-            | DbError::NoRoom
+            | DbError::DiskFull
             | DbError::Database(_) => unavailable("The database cannot be used right now. Nothing happened."),
             DbError::Serialization(_) => unavailable("Concurrent requests changed the same rows. Nothing happened."),
             DbError::CommitUnknown(_) => {

@@ -83,7 +83,7 @@ pub fn migrate(url: &DatabaseUrl) -> Result<Vec<String>, MigrateError> {
     }
 }
 
-/// Like [`migrate`], for a process that does not serve the database. It refuses to upgrade a SQLite
+/// Like [`migrate`], for a process that does not serve the database. It does not upgrade a SQLite
 /// file while an older version serves it, because that process would fail every write from then on.
 ///
 /// # Errors

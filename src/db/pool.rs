@@ -351,7 +351,7 @@ mod tests {
         reads.run(Db::now).await.unwrap();
         let writes = reads.sibling(1).reserving_space_for(wal);
 
-        assert!(matches!(writes.run(Db::now).await, Err(DbError::NoRoom)));
+        assert!(matches!(writes.run(Db::now).await, Err(DbError::DiskFull)));
         assert!(reads.met_full_disk(Duration::MAX));
         file.set_len(0).unwrap();
         writes.run(Db::now).await.unwrap();

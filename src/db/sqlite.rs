@@ -101,7 +101,7 @@ pub(super) fn require_checkpoint_space(wal: &Path) -> Result<(), DbError> {
     let needed = file.len() + file.len().min(WAL_SIZE_LIMIT / 8);
     // Some file systems report a size of zero.
     let is_full = volume.f_blocks > 0 && volume.f_bavail.saturating_mul(volume.f_frsize) < needed;
-    if is_full { Err(DbError::NoRoom) } else { Ok(()) }
+    if is_full { Err(DbError::DiskFull) } else { Ok(()) }
 }
 
 /// The path of the WAL, which SQLite keeps next to the real file, not next to a symlink.

@@ -1,4 +1,4 @@
-//! The style, the script and the icon of the desk, compiled in.
+//! The desk's stylesheet, script and icon, embedded in the binary.
 
 use std::sync::LazyLock;
 
@@ -10,13 +10,13 @@ const STYLE: &str = include_str!("desk.css");
 const SCRIPT: &str = include_str!("desk.js");
 const ICON: &str = include_str!("icon.svg");
 
-/// Changes with every change of the files, and stands in their addresses: a browser keeps them for ever and never has an old one.
-pub static STAMP: LazyLock<String> = LazyLock::new(|| {
+/// A hash of the assets. It is part of their URLs, so browsers can cache them indefinitely.
+pub static VERSION: LazyLock<String> = LazyLock::new(|| {
     let digest = Sha256::new().chain_update(STYLE).chain_update(SCRIPT).chain_update(ICON).finalize();
     hex::encode(&digest[..6])
 });
 
-/// `GET /desk/assets/{name}`: for everybody, because the sign-in needs them too.
+/// `GET /desk/assets/{name}`. Unauthenticated, because the sign-in page needs them too.
 pub async fn serve(name: web::Path<String>) -> HttpResponse {
     let (kind, text) = match name.as_str() {
         "desk.css" => ("text/css; charset=utf-8", STYLE),

@@ -1,55 +1,56 @@
-//! What waits for a person, as the desk shows it: with its order, and with the verdict on another try.
+//! Outbox issues as the desk shows them: with their order, and whether a retry is safe.
 
+use super::display::{DisplayTime, subject};
 use super::queries::{self, Entry};
-use super::verdict::Verdict;
-use super::words::{Moment, subject};
+use super::retry_safety::RetrySafety;
 use crate::connection::{self, Connection, Destination};
+use crate::connectors::{Gateways, Verification};
 use crate::db::{Db, DbError};
-use crate::erp::{Gateways, Verification};
 use crate::outbox::stuck::{Reason, Stuck};
 use crate::outbox::{Kind, ToShop};
 
-/// Something that waits for a person.
+/// An outbox message that needs attention.
 pub struct Case {
-    /// What is known of it.
+    /// The issue.
     pub stuck: Stuck,
     /// Its order.
     pub order: Entry,
-    /// What another try can do.
-    pub verdict: Verdict,
-    /// What it has in common with others: the words of the other side, whatever numbers are in them.
+    /// Whether a retry is safe.
+    pub safety: RetrySafety,
+    /// The grouping key: the remote system's error message without its numbers.
     pub cause: String,
-    /// Whether it waits for the decision about its order, and stands below it.
+    /// Whether it is blocked by an issue of its order, and listed below that one.
     pub is_below: bool,
 }
 
-/// What was read of the cases, before the gateway was asked how it removes a doubt.
-pub struct Found {
+/// The rows from which cases are built.
+pub struct CaseData {
     stuck: Vec<(Stuck, Entry)>,
     connections: Vec<Connection>,
 }
 
-impl Found {
-    /// Reads the orders of what waits, and the connections.
-    pub fn read(db: &mut Db, tenant_id: &str, stuck: Vec<Stuck>) -> Result<Found, DbError> {
+impl CaseData {
+    /// Loads the orders of these issues, and the tenant's connections.
+    pub fn read(db: &mut Db, tenant_id: &str, stuck: Vec<Stuck>) -> Result<CaseData, DbError> {
         let ids: Vec<&str> = stuck.iter().map(|stuck| stuck.order_id.as_str()).collect();
         let orders = queries::entries(db, tenant_id, &ids)?;
         let with_order = |stuck: Stuck| Some((orders.get(&stuck.order_id)?.clone(), stuck));
         let stuck = stuck.into_iter().filter_map(with_order).map(|(order, stuck)| (stuck, order)).collect();
-        Ok(Found { stuck, connections: connection::all(db, tenant_id)? })
+        Ok(CaseData { stuck, connections: connection::all(db, tenant_id)? })
     }
 
-    /// The connection that leads there.
+    /// The connection to a destination.
     pub fn connection(&self, destination: Destination) -> Option<&Connection> {
         self.connections.iter().find(|connection| connection.destination == destination)
     }
 
-    /// Judges each of them. Nobody outside is asked: a gateway knows by itself how a doubt about it is removed.
-    pub fn judge(self, gateways: &Gateways) -> Vec<Case> {
+    /// Builds the cases. Makes no network call: a gateway declares how it resolves unknown
+    /// outcomes.
+    pub fn into_cases(self, gateways: &Gateways) -> Vec<Case> {
         let gateway = self.connection(Destination::Erp).and_then(|connection| gateways.open(connection).ok());
         let how = |kind: Kind, channel: &str| -> Option<Verification> {
             match kind {
-                Kind::Erp(notice) => Some(gateway.as_ref()?.verification(notice)),
+                Kind::Erp(message_type) => Some(gateway.as_ref()?.verification(message_type)),
                 Kind::Mail => None,
                 Kind::Shipped | Kind::CancelledAtErp => {
                     let connection = self.connection(Destination::shop(channel)?)?;
@@ -58,11 +59,11 @@ impl Found {
             }
         };
         let case = |(stuck, order): (Stuck, Entry)| {
-            let verdict = Verdict::of(&stuck, order.status, how(stuck.kind, &order.channel));
-            Case { cause: cause(&stuck.detail), stuck, order, verdict, is_below: false }
+            let safety = RetrySafety::of(&stuck, order.status, how(stuck.kind, &order.channel));
+            Case { cause: cause(&stuck.detail), stuck, order, safety, is_below: false }
         };
         let all = self.stuck.iter().cloned().map(case);
-        let (followers, mut cases): (Vec<_>, Vec<_>) = all.partition(|case| case.verdict == Verdict::OrderFirst);
+        let (followers, mut cases): (Vec<_>, Vec<_>) = all.partition(|case| case.safety == RetrySafety::OrderFirst);
         for follower in followers {
             let is_its_order = |case: &Case| case.order.order_id == follower.order.order_id && case.is_for_erp();
             match cases.iter().position(is_its_order) {
@@ -77,7 +78,7 @@ impl Found {
     }
 }
 
-/// The words of the other side without their numbers.
+/// Replaces each number in an error message with an ellipsis.
 fn cause(detail: &str) -> String {
     let mut cause = String::new();
     for character in detail.chars() {
@@ -91,32 +92,32 @@ fn cause(detail: &str) -> String {
 }
 
 impl Case {
-    /// What is the matter, in a few words.
-    pub fn matter(&self) -> String {
+    /// A one-line description of the problem.
+    pub fn summary(&self) -> String {
         let what = subject(self.stuck.kind);
         match (self.stuck.reason, self.stuck.unknown_since) {
-            _ if self.verdict == Verdict::Conflict => format!("The ERP has a conflict with {what}"),
+            _ if self.safety == RetrySafety::Conflict => format!("The ERP reports a conflict with {what}"),
             (_, Some(_)) if self.stuck.kind.is_for_shop() => {
-                format!("Nobody knows whether the shop has heard of {what}")
+                format!("It is unknown whether the shop was notified of {what}")
             }
-            (_, None) if self.stuck.kind.is_for_shop() => format!("The shop could not be told of {what}"),
-            (Reason::Refused, _) => "The ERP refused the order".to_owned(),
-            (Reason::Unresolved, Some(_)) => format!("Nobody knows whether {what} arrived"),
-            (Reason::Unresolved, None) => format!("It was not possible to deliver {what}"),
+            (_, None) if self.stuck.kind.is_for_shop() => format!("The shop could not be notified of {what}"),
+            (Reason::Rejected, _) => "The ERP rejected the order".to_owned(),
+            (Reason::Unresolved, Some(_)) => format!("It is unknown whether {what} arrived"),
+            (Reason::Unresolved, None) => format!("Could not deliver {what}"),
         }
     }
 
-    /// Since when.
-    pub fn since(&self) -> Moment {
-        Moment(self.stuck.since)
+    /// Since when it has needed attention.
+    pub fn since(&self) -> DisplayTime {
+        DisplayTime(self.stuck.since)
     }
 
-    /// Whether an order was refused: it can be sent again, or closed.
-    pub fn is_refused(&self) -> bool {
-        self.stuck.reason == Reason::Refused
+    /// Whether the ERP rejected the order, which can then be resent or closed.
+    pub fn is_rejected(&self) -> bool {
+        self.stuck.reason == Reason::Rejected
     }
 
-    /// Whether the ERP was to hear it: only then it has a name there.
+    /// Whether the message is for the ERP. Only then does it have an ERP reference.
     pub fn is_for_erp(&self) -> bool {
         matches!(self.stuck.kind, Kind::Erp(_))
     }

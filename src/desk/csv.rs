@@ -1,8 +1,10 @@
-//! Tables for a spreadsheet (RFC 4180). A spreadsheet takes what begins with `=`, `+`, `-` or `@` for a formula, and what a customer
-//! wrote must never be one. Where it begins depends on the country: with `;` or a tab between the cells, a spreadsheet cuts ours
-//! anew. So such a sign gets an apostrophe at the beginning of a cell, and behind everything that somewhere separates cells.
+//! CSV output (RFC 4180), protected against formula injection.
+//!
+//! A spreadsheet evaluates a cell that begins with `=`, `+`, `-` or `@`. Depending on its locale it
+//! may also split cells at `;` or a tab. So these characters are prefixed with an apostrophe at the
+//! start of a cell, and after anything that could be a separator.
 
-/// An empty table. Excel takes a file for UTF-8 only where it begins with this mark.
+/// An empty table. Excel needs the byte order mark to recognise UTF-8.
 pub fn begin() -> String {
     "\u{feff}".to_owned()
 }
@@ -16,7 +18,7 @@ pub fn row(table: &mut String, cells: &[&str]) {
         table.push('"');
         let mut may_begin = true;
         for character in cell.chars() {
-            // The wide forms are signs of a formula, too, where people write in them.
+            // East Asian locales also treat the full-width forms as the start of a formula.
             if may_begin && matches!(character, '=' | '+' | '-' | '@' | '＝' | '＋' | '－' | '＠') {
                 table.push('\'');
             }
@@ -43,14 +45,14 @@ mod tests {
     }
 
     #[test]
-    fn a_cell_is_text_whatever_stands_in_it() {
+    fn cells_are_quoted_and_never_formulas() {
         let mut table = String::new();
         row(&mut table, &["a", "say \"no\"", "=1+1", "+1", "-1", "@a", "a,\nb", ""]);
         assert_eq!(table, "\"a\",\"say \"\"no\"\"\",\"'=1+1\",\"'+1\",\"'-1\",\"'@a\",\"a,\nb\",\"\"\r\n");
     }
 
     #[test]
-    fn no_separator_of_any_country_begins_a_formula() {
+    fn formulas_are_escaped_after_every_separator() {
         for separator in [";", "\t", ",", "|", "\n", "\r\n", "; ", "\"", "\"; \"", "\0"] {
             let written = cell(&format!("Eva{separator}=HYPERLINK(1)"));
             assert!(written.ends_with("'=HYPERLINK(1)"), "{separator:?}: {written}");

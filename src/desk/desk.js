@@ -1,22 +1,22 @@
-// What the desk gains by a script: local times, keys, and pages that renew themselves. Every page is complete without it.
+// Progressive enhancement: local times, keyboard shortcuts and auto-refresh. Every page works without it.
 "use strict";
 
-const RENEW_EVERY = 10_000;
+const REFRESH_INTERVAL = 10_000;
 
-// Times come in UTC; the reader sees those of their own clock, and UTC on hover.
+// Converts UTC times to local time, and shows UTC on hover.
 function localise(root) {
   for (const time of root.querySelectorAll("time:not([title])")) {
     const at = new Date(time.dateTime);
     time.title = time.textContent;
     const today = at.toDateString() === new Date().toDateString();
     const day = today || time.closest(".axis") ? {} : { day: "numeric", month: "short" };
-    // In the life of an order seconds matter.
+    // Seconds matter in an order's history.
     const seconds = time.closest(".timeline") ? { second: "2-digit" } : {};
     time.textContent = at.toLocaleString([], { ...day, hour: "2-digit", minute: "2-digit", ...seconds, hour12: false });
   }
 }
 
-// Whether somebody is at work in this part of the page: it is then left as it is.
+// Whether the user is interacting with this part of the page, which is then not refreshed.
 function isInUse(part) {
   const selection = getSelection();
   const edited = (field) => field.value !== field.defaultValue && field.type !== "hidden";
@@ -26,43 +26,43 @@ function isInUse(part) {
     || [...part.querySelectorAll("input, textarea")].some(edited);
 }
 
-// What a part says, without the keys of its forms, which are new each time.
-function essence(part) {
+// A part's HTML without the idempotency keys of its forms, which change on every load.
+function comparableHtml(part) {
   return part?.innerHTML.replaceAll(/desk-[0-9a-f-]{36}/g, "");
 }
 
-let renewedAt = new Date();
+let refreshedAt = new Date();
 
-// A page that stands still must not say that all is well. It stays, because somebody may be typing.
-function sayStale(advice) {
-  const since = renewedAt.toLocaleString([], { weekday: "short", hour: "2-digit", minute: "2-digit", hour12: false });
-  const [line, words] = [document.getElementById("stale"), `⚠ This page is as of ${since}. ${advice}`];
+// Warns that the page is stale. Its content stays, because the user may be typing.
+function showStaleWarning(advice) {
+  const since = refreshedAt.toLocaleString([], { weekday: "short", hour: "2-digit", minute: "2-digit", hour12: false });
+  const [line, text] = [document.getElementById("stale"), `⚠ This page is as of ${since}. ${advice}`];
   // A screen reader reads each change aloud.
-  if (line.textContent !== words) line.textContent = words;
+  if (line.textContent !== text) line.textContent = text;
 }
 
-async function renew() {
+async function refresh() {
   if (document.hidden || !document.querySelector("[data-live]")) return;
-  const [address, renewedBefore] = [new URL(location.href), renewedAt];
+  const [address, refreshedBefore] = [new URL(location.href), refreshedAt];
   address.searchParams.delete("done");
   let fresh;
   try {
-    const answer = await fetch(address, { headers: { accept: "text/html" }, signal: AbortSignal.timeout(3 * RENEW_EVERY) });
-    if (answer.redirected) return sayStale("You are signed out: load it again, and sign in.");
-    fresh = new DOMParser().parseFromString(await answer.text(), "text/html");
-    // The page of a proxy may come with 200.
-    if (!answer.ok || !fresh.getElementById("stale")) throw new Error("no page of the desk");
+    const response = await fetch(address, { headers: { accept: "text/html" }, signal: AbortSignal.timeout(3 * REFRESH_INTERVAL) });
+    if (response.redirected) return showStaleWarning("Your session has ended: reload the page and sign in.");
+    fresh = new DOMParser().parseFromString(await response.text(), "text/html");
+    // A proxy's error page may have status 200.
+    if (!response.ok || !fresh.getElementById("stale")) throw new Error("not a desk page");
   } catch {
-    // A later question may have got its answer meanwhile.
-    if (renewedAt === renewedBefore) sayStale("The service does not renew it. It is asked again by itself.");
+    // A later request may have succeeded meanwhile.
+    if (refreshedAt === refreshedBefore) showStaleWarning("It could not be refreshed. Retrying automatically.");
     return;
   }
-  renewedAt = new Date();
+  refreshedAt = new Date();
   document.getElementById("stale").textContent = "";
   localise(fresh);
   for (const part of document.querySelectorAll("[data-live]")) {
     const next = fresh.getElementById(part.id);
-    if (!isInUse(part) && essence(next) !== essence(part)) {
+    if (!isInUse(part) && comparableHtml(next) !== comparableHtml(part)) {
       if (next) part.replaceWith(document.adoptNode(next)); else part.remove();
     }
   }
@@ -79,7 +79,7 @@ function onKey(event) {
   event.preventDefault();
 }
 
-// The days of the filters begin and end by the reader's clock, as the times on the page do: each day is sent with its offset from UTC.
+// Date filters use local time, like the times on the page: each date is sent with its UTC offset.
 function sendOffsets({ formData }) {
   for (const [name, time] of [["from", "00:00"], ["to", "23:59"]]) {
     const day = formData.get(name);
@@ -93,8 +93,8 @@ function offset(at) {
   return (at.getTimezoneOffset() > 0 ? "-" : "+") + digits.join(":");
 }
 
-// The first start of the service shows a link with the key behind a `#`, which no browser sends. The person still signs in.
-function takeKey(form) {
+// The demo prints a link with the API key in the fragment, which browsers do not send. This only fills in the form.
+function prefillKey(form) {
   if (location.hash.startsWith("#osk_")) {
     form.elements.key.value = location.hash.slice(1);
     history.replaceState(null, "", location.pathname + location.search);
@@ -105,8 +105,8 @@ localise(document);
 document.addEventListener("keydown", onKey);
 document.getElementById("filters")?.addEventListener("formdata", sendOffsets);
 const signIn = document.getElementById("sign-in");
-if (signIn) takeKey(signIn);
+if (signIn) prefillKey(signIn);
 else {
-  setInterval(renew, RENEW_EVERY);
-  document.addEventListener("visibilitychange", renew);
+  setInterval(refresh, REFRESH_INTERVAL);
+  document.addEventListener("visibilitychange", refresh);
 }

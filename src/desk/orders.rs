@@ -1,4 +1,4 @@
-//! `/desk/orders`: the orders, by any name and by filters that live in the address; and the same as a table for a spreadsheet.
+//! `/desk/orders`: the order list, with search, filters and CSV export.
 
 use std::io;
 
@@ -11,67 +11,67 @@ use futures_util::{StreamExt, stream};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::csv;
-use super::door::{Visit, go_to, html};
-use super::frame::Frame;
+use super::layout::Layout;
 use super::queries::{self, Entry};
+use super::request::{DeskContext, html, redirect};
 use crate::api::page::parse_timestamp;
 use crate::db::{self, Cursor, Db, DbError};
-use crate::order::Status;
 use crate::problem::{Code, Problem};
 use crate::search::{self, Filter, Keys};
+use crate::store::order::Status;
 
-/// The orders of a page.
+/// Orders per page.
 const LIMIT: i64 = 50;
 
-/// The most orders of a download.
-const DOWNLOAD: i64 = 10_000;
+/// The maximum number of orders in a CSV export.
+const MAX_EXPORT: i64 = 10_000;
 
-/// The orders of a download that are read at a time.
-const PART: i64 = 500;
+/// Orders per query of a CSV export.
+const BATCH_SIZE: i64 = 500;
 
 #[derive(Template)]
 #[template(path = "orders.html")]
 struct Page {
-    frame: Frame,
+    layout: Layout,
     orders: Vec<Entry>,
     statuses: &'static [&'static str],
     status: String,
     channel: String,
     from: String,
     to: String,
-    /// The filters as they stand in an address.
+    /// The filters as a query string.
     filters: String,
     next: Option<String>,
 }
 
-/// The length of a day such as 2026-12-17.
+/// The length of a date such as 2026-12-17.
 const DAY: usize = 10;
 
-/// The last day that both databases compare rightly.
+/// The last date that both databases compare correctly.
 const LAST: db::Timestamp = match NaiveDate::from_ymd_opt(9999, 12, 31) {
     Some(day) => day.and_time(NaiveTime::MIN),
     None => db::Timestamp::MAX,
 };
 
-/// The filters, by the names of their fields.
+/// The query parameters that filter the list.
 const FILTERS: [&str; 5] = ["q", "status", "channel", "from", "to"];
 
-/// `GET /desk/orders`. A name that only one order has leads straight to it.
-pub async fn show(visit: Visit) -> Result<HttpResponse, Problem> {
-    let asked = Asked::of(&visit)?;
+/// `GET /desk/orders`. A search with a single match redirects to that order.
+pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
+    let criteria = Criteria::of(&context)?;
     let read = move |db: &mut Db, tenant_id: &str| {
-        let page = asked.page(db, tenant_id, LIMIT)?;
+        let page = criteria.page(db, tenant_id, LIMIT)?;
         Ok((queries::listed(db, tenant_id, &page.ids)?, page.next))
     };
-    let (frame, (orders, next)) = visit.look(read).await?;
+    let (layout, (orders, next)) = context.read_with_layout(read).await?;
     if let [only] = orders.as_slice()
-        && !frame.q.is_empty()
+        && !layout.q.is_empty()
         && next.is_none()
     {
-        return Ok(go_to(&format!("/desk/orders/{}", utf8_percent_encode(&only.order_id, NON_ALPHANUMERIC))));
+        return Ok(redirect(&format!("/desk/orders/{}", utf8_percent_encode(&only.order_id, NON_ALPHANUMERIC))));
     }
-    let field = |name: &str| visit.field(name).to_owned();
-    let day = |name: &str| visit.field(name).chars().take(DAY).collect();
+    let field = |name: &str| context.field(name).to_owned();
+    let day = |name: &str| context.field(name).chars().take(DAY).collect();
     Ok(html(&Page {
         orders,
         statuses: Status::TEXTS,
@@ -79,26 +79,28 @@ pub async fn show(visit: Visit) -> Result<HttpResponse, Problem> {
         channel: field("channel"),
         from: day("from"),
         to: day("to"),
-        filters: filters(&visit),
+        filters: filters(&context),
         next: next.as_ref().map(Cursor::encode),
-        frame,
+        layout,
     }))
 }
 
-/// What is looked for: a name, and filters.
+/// The search term and the filters.
 #[derive(Clone)]
-struct Asked {
+struct Criteria {
     q: Option<String>,
     filter: Filter,
 }
 
-impl Asked {
-    fn of(visit: &Visit) -> Result<Asked, Problem> {
-        let text = |name: &str| Some(visit.field(name).to_owned()).filter(|text| !text.is_empty());
-        // The script of the desk adds the reader's offset from UTC, as in 2026-12-17+13:00. Without one the day counts wherever it is.
-        let moment = |name: &str, time: &str, anywhere: &str| {
+impl Criteria {
+    fn of(context: &DeskContext) -> Result<Criteria, Problem> {
+        let text = |name: &str| Some(context.field(name).to_owned()).filter(|text| !text.is_empty());
+        // `desk.js` appends the user's UTC offset, as in 2026-12-17+13:00. Without one, the range
+        // covers that date in every time zone.
+        let bound = |name: &str, time: &str, anywhere: &str| {
             let read = |text: String| {
-                let wrong = || Problem::new(Code::InvalidParameter, format!("'{name}' is no day such as 2026-12-17."));
+                let wrong =
+                    || Problem::new(Code::InvalidParameter, format!("'{name}' must be a date such as 2026-12-17."));
                 let (day, offset) = text.split_at_checked(DAY).ok_or_else(wrong)?;
                 let offset = if offset.is_empty() { anywhere } else { offset };
                 parse_timestamp(&format!("{day}T{time}{offset}")).ok_or_else(wrong)
@@ -106,15 +108,16 @@ impl Asked {
             text(name).map(read).transpose()
         };
         let filter = Filter {
-            status: Status::from_text(visit.field("status")),
+            status: Status::from_text(context.field("status")),
             channel: text("channel"),
-            from: moment("from", "00:00:00", "+14:00")?,
-            // The last day counts whole: an order is made in a microsecond before this one.
-            to: moment("to", "23:59:59.999999999", "-12:00")?.map(|to| to.min(LAST)),
-            after: Cursor::decode(visit.field("after")),
+            from: bound("from", "00:00:00", "+14:00")?,
+            // The last date is inclusive. Timestamps have microsecond precision, so all are before
+            // this.
+            to: bound("to", "23:59:59.999999999", "-12:00")?.map(|to| to.min(LAST)),
+            after: Cursor::decode(context.field("after")),
             ..Filter::default()
         };
-        Ok(Asked { q: text("q"), filter })
+        Ok(Criteria { q: text("q"), filter })
     }
 
     fn page(&self, db: &mut Db, tenant_id: &str, limit: i64) -> Result<search::Page, DbError> {
@@ -123,41 +126,41 @@ impl Asked {
     }
 }
 
-/// `GET /desk/orders.csv`: the newest orders that match, written as they are read. Who does not read gets no more.
-pub async fn download(visit: Visit) -> Result<HttpResponse, Problem> {
-    let begin = Download { asked: Asked::of(&visit)?, left: DOWNLOAD, visit };
+/// `GET /desk/orders.csv`: streams the newest matching orders, at the pace of the client.
+pub async fn download(context: DeskContext) -> Result<HttpResponse, Problem> {
+    let begin = Download { criteria: Criteria::of(&context)?, left: MAX_EXPORT, context };
     let mut head = csv::begin();
     csv::row(&mut head, &["order", "number", "customer", "channel", "status", "erpReference", "total", "createdAt"]);
-    // What goes wrong with the first part is still told in words.
-    let (first, rest) = begin.part().await?;
+    // Load the first batch before responding, so that its failure still yields an error page.
+    let (first, rest) = begin.next_batch().await?;
     let rest = stream::try_unfold(rest, async |rest: Option<Download>| {
         let Some(rest) = rest else { return Ok(None) };
-        rest.part().await.map(Some).map_err(|problem| io::Error::other(problem.detail))
+        rest.next_batch().await.map(Some).map_err(|problem| io::Error::other(problem.detail))
     });
-    let answer = HttpResponse::Ok()
+    let response = HttpResponse::Ok()
         .content_type("text/csv; charset=utf-8")
         .insert_header((CONTENT_DISPOSITION, "attachment; filename=\"orders.csv\""))
         .streaming(stream::iter([Ok(Bytes::from(head)), Ok(first)]).chain(rest));
-    Ok(answer)
+    Ok(response)
 }
 
-/// A table that is being saved.
+/// A CSV export in progress.
 struct Download {
-    visit: Visit,
-    asked: Asked,
-    /// How many orders it may still have.
+    context: DeskContext,
+    criteria: Criteria,
+    /// How many more orders it may contain.
     left: i64,
 }
 
 impl Download {
-    /// The next orders as rows of the table, and what comes after them.
-    async fn part(mut self) -> Result<(Bytes, Option<Download>), Problem> {
-        let (asked, limit) = (self.asked.clone(), self.left.min(PART));
+    /// The next batch of CSV rows, and the export's state if more may follow.
+    async fn next_batch(mut self) -> Result<(Bytes, Option<Download>), Problem> {
+        let (criteria, limit) = (self.criteria.clone(), self.left.min(BATCH_SIZE));
         let read = move |db: &mut Db, tenant_id: &str| {
-            let page = asked.page(db, tenant_id, limit)?;
+            let page = criteria.page(db, tenant_id, limit)?;
             Ok((queries::listed(db, tenant_id, &page.ids)?, page.next))
         };
-        let (orders, next) = self.visit.read(read).await?;
+        let (orders, next) = self.context.read(read).await?;
         let mut table = String::new();
         for order in &orders {
             let (erp_reference, created_at) = (order.erp_reference.as_deref(), db::rfc3339(order.created_at));
@@ -167,15 +170,15 @@ impl Download {
             csv::row(&mut table, &[&names[..], &rest].concat());
         }
         self.left -= i64::try_from(orders.len()).unwrap_or(self.left);
-        self.asked.filter.after = next;
-        let goes_on = self.left > 0 && self.asked.filter.after.is_some();
-        Ok((table.into(), goes_on.then_some(self)))
+        self.criteria.filter.after = next;
+        let has_more = self.left > 0 && self.criteria.filter.after.is_some();
+        Ok((table.into(), has_more.then_some(self)))
     }
 }
 
-/// The filters of this visit as they stand in an address, without the place in the list.
-fn filters(visit: &Visit) -> String {
-    let filled = FILTERS.iter().map(|name| (name, visit.field(name))).filter(|(_, value)| !value.is_empty());
+/// The request's filters as a query string, without the cursor.
+fn filters(context: &DeskContext) -> String {
+    let filled = FILTERS.iter().map(|name| (name, context.field(name))).filter(|(_, value)| !value.is_empty());
     let pairs: Vec<String> =
         filled.map(|(name, value)| format!("{name}={}", utf8_percent_encode(value, NON_ALPHANUMERIC))).collect();
     pairs.join("&")

@@ -1,4 +1,4 @@
-//! What only the desk asks the database. Every question is answered by an index and bounded, so that a page costs the same with a
+//! Queries that only the desk uses. Each is indexed and bounded, so a page costs the same with a
 //! million orders.
 
 use std::collections::HashMap;
@@ -7,40 +7,40 @@ use chrono::TimeDelta;
 use diesel::dsl::sql;
 use diesel::prelude::*;
 use diesel::sql_types::{BigInt, Bool, Text, Timestamp};
+use model::order::Order;
 
-use super::words::Moment;
+use super::display::DisplayTime;
 use crate::db::schema::{interventions, operations, orders, outbox};
-use crate::db::{self, Cursor, Db, DbError, PlannedAnew};
+use crate::db::{self, Cursor, Db, DbError, Unprepared};
 use crate::money::Currency;
-use crate::order::excerpt::excerpt;
-use crate::order::rows::{self, OrderRow};
-use crate::order::{Order, Status};
 use crate::outbox::audit_log::Decision;
-use crate::{behind, on_db};
+use crate::store::order::excerpt::excerpt;
+use crate::store::order::{self, OrderRow, Status};
+use crate::{after_cursor, on_db};
 
-/// An order as a row of a table shows it.
+/// An order as shown in a list.
 #[derive(Clone, Debug)]
 pub struct Entry {
     pub order_id: String,
-    /// The number that people see, else the shop's id, else ours.
+    /// The shop's order number, else the shop's id, else our id.
     pub number: String,
-    /// Who ordered.
+    /// The customer's display name.
     pub customer: String,
-    /// The sales channel; empty where the shop named none.
+    /// The sales channel, or empty.
     pub channel: String,
     pub status: Status,
-    /// Whether the ERP refused it, and nobody has decided yet what becomes of it.
+    /// Whether the ERP rejected it and no operator has decided yet.
     pub is_undecided: bool,
     pub erp_reference: Option<String>,
-    /// What the customer pays, where the shop has told it.
+    /// The formatted gross total, or empty if the shop sent none.
     pub total: String,
     pub created_at: db::Timestamp,
 }
 
 impl Entry {
-    /// When it was written down.
-    pub fn came_in(&self) -> Moment {
-        Moment(self.created_at)
+    /// When the order was created.
+    pub fn created(&self) -> DisplayTime {
+        DisplayTime(self.created_at)
     }
 }
 
@@ -58,7 +58,7 @@ struct Row {
 
 impl Row {
     fn entry(self) -> Result<Entry, DbError> {
-        let order: Order = rows::read(&self.document)?;
+        let order: Order = order::read(&self.document)?;
         let names = [&order.external_order_number, &order.external_order_id];
         Ok(Entry {
             number: names.into_iter().flatten().next().unwrap_or(&self.order_id).clone(),
@@ -66,7 +66,7 @@ impl Row {
             total: order
                 .gross()
                 .zip(Currency::from_code(&order.currency))
-                .map_or_else(String::new, |(gross, currency)| currency.written(gross)),
+                .map_or_else(String::new, |(gross, currency)| currency.format_amount(gross)),
             order_id: self.order_id,
             channel: self.channel,
             status: self.status,
@@ -77,7 +77,7 @@ impl Row {
     }
 }
 
-/// How people call the customer: the firm, the name, the e-mail address, or the shop's id.
+/// The customer's display name: the company, else the name, the email address, or the shop's id.
 pub fn customer(order: &Order) -> String {
     let known = order.customer.as_ref().and_then(|customer| {
         let firm = customer.business.as_ref().and_then(|business| business.name.clone());
@@ -89,10 +89,10 @@ pub fn customer(order: &Order) -> String {
     known.or_else(|| order.customer_id.clone()).unwrap_or_default()
 }
 
-/// These orders, by their ids.
+/// Loads these orders, keyed by id.
 pub fn entries(db: &mut Db, tenant_id: &str, ids: &[&str]) -> Result<HashMap<String, Entry>, DbError> {
     let excerpt = excerpt(db);
-    let rows: Vec<Row> = on_db!(db, conn => PlannedAnew(orders::table
+    let rows: Vec<Row> = on_db!(db, conn => Unprepared(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(orders::order_id.eq_any(ids))
         .select((
@@ -108,27 +108,27 @@ pub fn entries(db: &mut Db, tenant_id: &str, ids: &[&str]) -> Result<HashMap<Str
     rows.into_iter().map(|row| Ok((row.order_id.clone(), row.entry()?))).collect()
 }
 
-/// The orders of a page of a list, in its order.
+/// Loads these orders in the order of `ids`.
 pub fn listed(db: &mut Db, tenant_id: &str, ids: &[String]) -> Result<Vec<Entry>, DbError> {
     let names: Vec<&str> = ids.iter().map(String::as_str).collect();
     let mut found = entries(db, tenant_id, &names)?;
     Ok(ids.iter().filter_map(|id| found.remove(id)).collect())
 }
 
-/// One order, whole.
+/// Loads an order with its lines.
 pub fn order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<(OrderRow, Order)>, DbError> {
     let row: Option<OrderRow> = on_db!(&mut *db, conn => orders::table
         .find((tenant_id, order_id))
         .select(OrderRow::as_select())
         .first(conn)
         .optional())?;
-    row.map(|row| rows::whole(db, tenant_id, &row).map(|order| (row, order))).transpose()
+    row.map(|row| order::whole(db, tenant_id, &row).map(|order| (row, order))).transpose()
 }
 
-/// A decision, and what it was about: the order, or an operation whose key is forgotten and its order with it.
+/// A decision and its order id. If the operation has been deleted, the id is the decision's target.
 pub type Decided = (Decision, String);
 
-/// At most `limit` decisions of the tenant, the newest first.
+/// Up to `limit` decisions of the tenant, newest first.
 pub fn decisions(db: &mut Db, tenant_id: &str, after: Option<&Cursor>, limit: i64) -> Result<Vec<Decided>, DbError> {
     let target = operations::tenant_id
         .eq(interventions::tenant_id)
@@ -139,7 +139,7 @@ pub fn decisions(db: &mut Db, tenant_id: &str, after: Option<&Cursor>, limit: i6
             .filter(interventions::tenant_id.eq(tenant_id))
             .select((Decision::as_select(), operations::order_id.nullable(), interventions::target_operation_id))
             .into_boxed();
-        behind!(rows, after, (interventions::created_at, interventions::operation_id));
+        after_cursor!(rows, after, (interventions::created_at, interventions::operation_id));
         rows.order((interventions::created_at.desc(), interventions::operation_id.desc())).limit(limit).load(conn)
     })?;
     Ok(found.into_iter().map(|(decision, order_id, target)| (decision, order_id.unwrap_or(target))).collect())
@@ -157,9 +157,10 @@ pub struct Hour {
     pub orders: i64,
 }
 
-/// How many orders came in since a moment, by channel and hour: the 10,000 busiest, because a client names channels freely.
+/// Order counts since a time, by channel and hour. Only the 10,000 largest are returned, because
+/// clients can create any number of channels.
 pub fn hours(db: &mut Db, tenant_id: &str, since: db::Timestamp) -> Result<Vec<Hour>, DbError> {
-    // SQLite would read the index of the channels, for all time.
+    // Without the hint, SQLite would scan the whole index by channel.
     let (hour, index) = match db {
         Db::Postgres(_) | Db::Citus(_) => ("to_char(created_at, 'YYYY-MM-DD HH24')", ""),
         Db::Sqlite(_) => ("strftime('%Y-%m-%d %H', created_at)", "INDEXED BY orders_by_time"),
@@ -180,7 +181,7 @@ pub fn hours(db: &mut Db, tenant_id: &str, since: db::Timestamp) -> Result<Vec<H
     Ok(found?)
 }
 
-/// Whether a channel sold at least `least` orders in a span of time.
+/// Whether a channel had at least `least` orders in a period.
 pub fn sold(
     db: &mut Db,
     (tenant_id, channel): (&str, &str),
@@ -200,11 +201,11 @@ pub fn sold(
     Ok(found.is_some())
 }
 
-/// The most rows that a picture is drawn from.
+/// The maximum number of rows behind a chart.
 const SAMPLE: i64 = 2_000;
 
-/// How long the newest orders took from the shop to the ERP.
-pub fn ways(db: &mut Db, tenant_id: &str, since: db::Timestamp) -> Result<Vec<TimeDelta>, DbError> {
+/// How long the newest orders took from creation to delivery.
+pub fn delivery_times(db: &mut Db, tenant_id: &str, since: db::Timestamp) -> Result<Vec<TimeDelta>, DbError> {
     let found: Vec<(db::Timestamp, Option<db::Timestamp>)> = on_db!(db, conn => operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(operations::created_at.ge(since))
@@ -217,11 +218,12 @@ pub fn ways(db: &mut Db, tenant_id: &str, since: db::Timestamp) -> Result<Vec<Ti
     Ok(found.into_iter().filter_map(|(begun, ended)| Some(ended? - begun)).collect())
 }
 
-/// When the messages were written that wait or are under way: a sample, where they are many.
+/// The creation times of pending messages; a sample if there are many.
 pub fn waiting(db: &mut Db, tenant_id: &str) -> Result<Vec<db::Timestamp>, DbError> {
     let found = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
-        // In the words and the order of the index `outbox_by_due`. Else the backlog of another tenant makes PostgreSQL read the whole table.
+        // The predicate and sort order must match the index `outbox_by_due`. Otherwise another
+        // tenant's backlog makes PostgreSQL scan the whole table.
         .filter(sql::<Bool>("outbox.state IN ('waiting', 'leased')"))
         .order((outbox::destination, outbox::state, outbox::next_attempt_at))
         .select(outbox::created_at)

@@ -1,30 +1,30 @@
-//! The sign-in: a person gives their API key once, and the browser gets a token in its place.
+//! Sign-in and sign-out. An operator enters an API key once, and the browser gets a session token.
 
 use actix_web::http::header::{ORIGIN, SET_COOKIE};
 use actix_web::{HttpRequest, HttpResponse, web};
 use askama::Template;
 
-use super::door::{finish, go_to, html, is_local, may_look, own_path, read_form, set_cookie, token};
+use super::request::{desk_path, finish, html, is_local, read_form, redirect, require_view_scopes, set_cookie, token};
 use crate::api::AppState;
 use crate::api::trace_id::TraceId;
 use crate::api_key::{self, session};
 use crate::db::DbError;
 use crate::problem::Problem;
 
-/// The most bytes of a form that anybody may send: a key, and the address to go back to.
+/// The maximum bytes of an unauthenticated form: enough for a key and a redirect target.
 const MAX_FORM: usize = 4 * 1024;
 
 #[derive(Template)]
 #[template(path = "sign_in.html")]
 struct Page<'a> {
-    stamp: &'static str,
+    assets_version: &'static str,
     back: &'a str,
-    /// Why the last try did not succeed.
-    fault: &'a str,
+    /// Why the last attempt failed, or empty.
+    error: &'a str,
 }
 
-fn form(back: &str, fault: &str) -> HttpResponse {
-    html(&Page { stamp: super::assets::STAMP.as_str(), back: own_path(back), fault })
+fn form(back: &str, error: &str) -> HttpResponse {
+    html(&Page { assets_version: super::assets::VERSION.as_str(), back: desk_path(back), error })
 }
 
 fn field<'a>(fields: &'a [(String, String)], name: &str) -> &'a str {
@@ -49,12 +49,12 @@ pub async fn sign_in(request: HttpRequest, payload: web::Payload, state: web::Da
     if origin.starts_with("http://") && !is_local(&request) {
         return form(
             back,
-            "The desk needs HTTPS here: your browser would not keep the sign-in. Only this machine itself goes without.",
+            "The desk requires HTTPS, except on localhost: your browser would not store the session cookie.",
         );
     }
     match open(&request, &state, field(&fields, "key")).await {
         Ok(token) => {
-            let mut response = go_to(own_path(back));
+            let mut response = redirect(desk_path(back));
             let cookie = set_cookie(&request, Some(&token)).parse().expect("a token is hexadecimal digits");
             response.headers_mut().insert(SET_COOKIE, cookie);
             response
@@ -64,18 +64,18 @@ pub async fn sign_in(request: HttpRequest, payload: web::Payload, state: web::Da
     }
 }
 
-/// Begins a session for the owner of a key that may look at the desk.
+/// Creates a session if the API key may view the desk. Returns its token.
 async fn open(request: &HttpRequest, state: &AppState, key: &str) -> Result<String, Problem> {
     let trace_id = TraceId::of(request);
     let who = state.service.authenticate(&api_key::hash(key), trace_id.as_str()).await?;
-    may_look(&who)?;
+    require_view_scopes(&who)?;
     state.sign_ins.check(&who)?;
     let key_hash = who.key_hash.clone();
     let token = state.service.write(&who.tenant_id, move |db| session::begin(db, &key_hash)).await;
     token.map_err(|error| error.problem(trace_id.as_str()))
 }
 
-/// Ends a session. A token that is nobody's costs no write.
+/// Ends a session. An unknown token causes no write.
 async fn close(state: &AppState, token: String) -> Result<(), DbError> {
     let cookie = token.clone();
     match state.pools.reads.run(move |db| session::owner(db, &cookie)).await? {
@@ -90,11 +90,11 @@ pub async fn sign_out(request: HttpRequest, payload: web::Payload, state: web::D
         return finish(&request, Err(problem));
     }
     if let Some(token) = token(&request)
-        && let Err(fault) = close(&state, token).await
+        && let Err(error) = close(&state, token).await
     {
-        return finish(&request, Err(fault.problem(TraceId::of(&request).as_str())));
+        return finish(&request, Err(error.problem(TraceId::of(&request).as_str())));
     }
-    let mut response = go_to("/desk/sign-in");
+    let mut response = redirect("/desk/sign-in");
     let cookie = set_cookie(&request, None).parse().expect("an empty cookie is text");
     response.headers_mut().insert(SET_COOKIE, cookie);
     response

@@ -1,65 +1,64 @@
-//! `/desk/stuck`: what waits for a person, grouped by its cause; and everything that is safe tried again at once, after a look at
-//! what that would be.
+//! `/desk/stuck`: the issues, grouped by cause, and the bulk retry with its preview.
 
 use actix_web::HttpResponse;
 use askama::Template;
 
-use super::act;
-use super::cases::{Case, Found};
-use super::door::{Visit, go_to, ok, own_path, written};
-use super::frame::{Frame, with_done};
-use super::words::{Moment, span};
+use super::actions;
+use super::cases::{Case, CaseData};
+use super::display::{DisplayTime, span};
+use super::layout::{Layout, with_done};
+use super::request::{DeskContext, desk_path, ok, redirect, render};
+use crate::connectors::Gateways;
 use crate::db::{self, Db, DbError};
-use crate::erp::Gateways;
 use crate::issues;
-use crate::order::excerpt;
 use crate::outbox::stuck::Stuck;
 use crate::problem::Problem;
 use crate::shop::issues::ShopEntry;
+use crate::store::order::excerpt;
 
-/// The most cases of a page, and of one decision about many.
+/// The maximum number of issues on a page or in a bulk retry.
 const LIMIT: i64 = 500;
 
-/// The cases that are shown of each cause, unless only one cause is looked at.
+/// Cases shown per cause, unless the page is filtered by cause.
 const SHOWN: usize = 10;
 
 #[derive(Template)]
 #[template(path = "stuck.html")]
 struct Page {
-    frame: Frame,
+    layout: Layout,
     groups: Vec<Group>,
-    sent: Vec<Sent>,
+    shop_issues: Vec<ShopIssue>,
     cause: String,
     shown: i64,
 }
 
-/// Something that a shop sent, and that waits for a person.
-struct Sent {
+/// An inbox issue.
+struct ShopIssue {
     delivery_id: String,
     /// The shop's id of the order.
     order: String,
-    /// Ours, where there is one.
+    /// Our order id, if the order exists.
     order_id: Option<String>,
     channel: String,
-    words: String,
+    text: String,
     allows_import: bool,
-    since: Moment,
+    since: DisplayTime,
     customer: String,
     amount: String,
-    /// Where the order is in the shop's admin.
+    /// The order's URL in the shop's admin.
     link: Option<String>,
 }
 
-impl Sent {
-    fn of(entry: ShopEntry) -> Sent {
-        Sent {
-            words: entry.text(),
+impl ShopIssue {
+    fn of(entry: ShopEntry) -> ShopIssue {
+        ShopIssue {
+            text: entry.text(),
             allows_import: entry.allows_import(),
             delivery_id: entry.issue_id,
             order: entry.summary.number.or(entry.external_order_id).unwrap_or_else(|| "no order".to_owned()),
             order_id: entry.order_id,
             channel: entry.channel,
-            since: Moment(entry.since),
+            since: DisplayTime(entry.since),
             customer: entry.summary.customer.unwrap_or_default(),
             amount: entry.summary.amount.unwrap_or_default(),
             // The link comes from the shop, and a browser would also follow `javascript:`.
@@ -71,21 +70,21 @@ impl Sent {
 /// Cases with one cause.
 struct Group {
     cause: String,
-    /// What the other side said; without its numbers, where these differ.
-    words: String,
+    /// The remote system's error message; without its numbers if these differ between cases.
+    text: String,
     cases: Vec<Case>,
-    /// How many more there are than are shown.
+    /// How many cases are not shown.
     more: usize,
-    /// How many of them can be tried again without a look.
+    /// How many cases are safe to retry.
     safe: usize,
-    /// For how long the oldest has waited.
+    /// The age of the oldest case.
     oldest: String,
 }
 
 #[derive(Template)]
 #[template(path = "stuck_retry.html")]
 struct Preview {
-    frame: Frame,
+    layout: Layout,
     cause: String,
     safe: Vec<Case>,
     unsafe_ones: Vec<Case>,
@@ -100,27 +99,27 @@ impl Group {
 }
 
 impl Preview {
-    /// What happens to which cases.
+    /// The sections of the preview, with their headings.
     fn parts(&self) -> [(&'static str, &[Case]); 2] {
-        [("These are tried again", &self.safe), ("These stay as they are", &self.unsafe_ones)]
+        [("Will be retried", &self.safe), ("Will not be retried", &self.unsafe_ones)]
     }
 }
 
 /// `GET /desk/stuck`.
-pub async fn show(visit: Visit) -> Result<HttpResponse, Problem> {
-    let (cause, gateways) = (visit.field("cause").to_owned(), visit.gateways());
-    let page = visit.make(move |db, tenant_id, frame| {
-        let (messages, mut sent) = issues::split(issues::list(db, tenant_id, None, LIMIT)?);
+pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
+    let (cause, gateways) = (context.field("cause").to_owned(), context.gateways());
+    let page = context.build_page(move |db, tenant_id, layout| {
+        let (messages, mut from_shop) = issues::split(issues::list(db, tenant_id, None, LIMIT)?);
         let cases = cases_of(db, tenant_id, messages, &cause, &gateways)?;
-        sent.retain(|_| cause.is_empty());
-        Ok(written(&page(frame, &cause, cases, sent)))
+        from_shop.retain(|_| cause.is_empty());
+        Ok(render(&page(layout, &cause, cases, from_shop)))
     });
     page.await.map(ok)
 }
 
-/// The page of what waits; `only` names one cause, or is empty.
-fn page(frame: Frame, only: &str, cases: Vec<Case>, sent: Vec<ShopEntry>) -> Page {
-    let shown = i64::try_from(cases.len() + sent.len()).unwrap_or(LIMIT);
+/// Builds the page. `only` is a cause to filter by, or empty.
+fn page(layout: Layout, only: &str, cases: Vec<Case>, from_shop: Vec<ShopEntry>) -> Page {
+    let shown = i64::try_from(cases.len() + from_shop.len()).unwrap_or(LIMIT);
     let mut groups: Vec<(String, Vec<Case>)> = Vec::new();
     for case in cases {
         match groups.iter_mut().find(|(cause, _)| *cause == case.cause) {
@@ -128,64 +127,64 @@ fn page(frame: Frame, only: &str, cases: Vec<Case>, sent: Vec<ShopEntry>) -> Pag
             None => groups.push((case.cause.clone(), vec![case])),
         }
     }
-    let words = |cause: &str, cases: &[Case]| {
-        // What stands below an order has words of its own.
-        let mut said = cases.iter().filter(|case| !case.is_below).map(|case| &case.stuck.detail);
-        let first = said.next().map_or(cause, String::as_str);
-        if said.all(|said| said == first) { first.to_owned() } else { cause.to_owned() }
+    let text = |cause: &str, cases: &[Case]| {
+        // A case listed below its order has a different message.
+        let mut details = cases.iter().filter(|case| !case.is_below).map(|case| &case.stuck.detail);
+        let first = details.next().map_or(cause, String::as_str);
+        if details.all(|detail| detail == first) { first.to_owned() } else { cause.to_owned() }
     };
     let group = |(cause, cases): (String, Vec<Case>)| Group {
-        words: words(&cause, &cases),
-        safe: cases.iter().filter(|case| case.verdict.is_safe()).count(),
+        text: text(&cause, &cases),
+        safe: cases.iter().filter(|case| case.safety.is_safe()).count(),
         more: if only.is_empty() { cases.len().saturating_sub(SHOWN) } else { 0 },
         oldest: cases
             .iter()
             .map(|case| case.stuck.since)
             .min()
-            .map(|oldest| span(frame.now - oldest))
+            .map(|oldest| span(layout.now - oldest))
             .unwrap_or_default(),
         cause,
         cases,
     };
     let groups = groups.into_iter().map(group).collect();
-    let sent = sent.into_iter().map(Sent::of).collect();
-    Page { groups, sent, cause: only.to_owned(), shown, frame }
+    let shop_issues = from_shop.into_iter().map(ShopIssue::of).collect();
+    Page { groups, shop_issues, cause: only.to_owned(), shown, layout }
 }
 
-/// `GET /desk/stuck/retry`: what would be tried again, before it is.
-pub async fn preview(visit: Visit) -> Result<HttpResponse, Problem> {
-    let (cause, gateways) = (visit.field("cause").to_owned(), visit.gateways());
-    let back = own_path(visit.field("back")).to_owned();
-    let page = visit.make(move |db, tenant_id, frame| {
+/// `GET /desk/stuck/retry`: the preview of a bulk retry.
+pub async fn preview(context: DeskContext) -> Result<HttpResponse, Problem> {
+    let (cause, gateways) = (context.field("cause").to_owned(), context.gateways());
+    let back = desk_path(context.field("back")).to_owned();
+    let page = context.build_page(move |db, tenant_id, layout| {
         let cases = find(db, tenant_id, &cause, &gateways)?;
-        let (safe, unsafe_ones) = cases.into_iter().partition(|case| case.verdict.is_safe());
-        Ok(written(&Preview { frame, cause, safe, unsafe_ones, back }))
+        let (safe, unsafe_ones) = cases.into_iter().partition(|case| case.safety.is_safe());
+        Ok(render(&Preview { layout, cause, safe, unsafe_ones, back }))
     });
     page.await.map(ok)
 }
 
-/// `POST /desk/stuck/retry`: tries everything again that matches and is safe, each as a command of its own. Two clicks have the same
-/// keys, and so one effect.
-pub async fn retry(visit: Visit) -> Result<HttpResponse, Problem> {
-    let (cause, gateways) = (visit.field("cause").to_owned(), visit.gateways());
-    let safe = visit.make(move |db, tenant_id, _| {
-        let safe = find(db, tenant_id, &cause, &gateways)?.into_iter().filter(|case| case.verdict.is_safe());
+/// `POST /desk/stuck/retry`: retries every matching case that is safe, each as its own command. The
+/// keys are derived from the form's, so a double click has one effect.
+pub async fn retry(context: DeskContext) -> Result<HttpResponse, Problem> {
+    let (cause, gateways) = (context.field("cause").to_owned(), context.gateways());
+    let safe = context.build_page(move |db, tenant_id, _| {
+        let safe = find(db, tenant_id, &cause, &gateways)?.into_iter().filter(|case| case.safety.is_safe());
         Ok(safe.map(|case| (case.stuck.operation_id, db::rfc3339(case.stuck.since))).collect::<Vec<_>>())
     });
     for (operation_id, since) in &safe.await? {
-        let key = format!("{}.{operation_id}", visit.field("key"));
-        let tried = act::submit_retry(&visit, (operation_id, since), &key).await;
-        // Somebody else may have decided meanwhile.
+        let key = format!("{}.{operation_id}", context.field("key"));
+        let tried = actions::submit_retry(&context, (operation_id, since), &key).await;
+        // Other rejections are ignored: another operator may have resolved the case meanwhile.
         if let Err(problem) = tried
             && (problem.status() >= 500 || problem.status() == 403)
         {
             return Err(problem);
         }
     }
-    Ok(go_to(&with_done("/desk/stuck", "bulk")))
+    Ok(redirect(&with_done("/desk/stuck", "bulk")))
 }
 
-/// What waits; of one cause, where that is not empty.
+/// The outbox issues, filtered by `cause` unless it is empty.
 fn find(db: &mut Db, tenant_id: &str, cause: &str, gateways: &Gateways) -> Result<Vec<Case>, DbError> {
     let (messages, _) = issues::split(issues::list(db, tenant_id, None, LIMIT)?);
     cases_of(db, tenant_id, messages, cause, gateways)
@@ -200,7 +199,7 @@ fn cases_of(
 ) -> Result<Vec<Case>, DbError> {
     let ids: Vec<&str> = stuck.iter().map(|stuck| stuck.order_id.as_str()).collect();
     let fitting = excerpt::fitting(db, tenant_id, &ids)?;
-    let mut cases = Found::read(db, tenant_id, stuck.into_iter().take(fitting).collect())?.judge(gateways);
+    let mut cases = CaseData::read(db, tenant_id, stuck.into_iter().take(fitting).collect())?.into_cases(gateways);
     cases.retain(|case| cause.is_empty() || case.cause.trim() == cause);
     Ok(cases)
 }

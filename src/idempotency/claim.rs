@@ -122,19 +122,19 @@ impl ExistingClaim {
         if !is_same {
             return Ok(Outcome::Conflict(Box::new(self.conflict(request))));
         }
-        let expires = self.replay_until.unwrap_or(self.now + request.retention.replay_window);
+        let expires = self.replay_until.unwrap_or(self.now + request.retention.response_ttl);
         let is_expired = self.is_expired();
         match self.reply_body {
             Some(body) if !is_expired => {
-                let recorded = StoredResponse {
+                let response = StoredResponse {
                     status: u16::try_from(self.reply_status)
                         .map_err(|_| DbError::Bug(format!("invalid stored status {}", self.reply_status)))?,
                     content_type: self.reply_content_type,
                     location: self.reply_location,
                     body,
                 };
-                let left = (expires - self.now).to_std().unwrap_or_default();
-                Ok(Outcome::Replay { recorded, expires, left })
+                let ttl_remaining = (expires - self.now).to_std().unwrap_or_default();
+                Ok(Outcome::Replay { response, expires, ttl_remaining })
             }
             _ => Ok(Outcome::Expired(Box::new(self.expired()))),
         }
@@ -209,7 +209,7 @@ impl Claim {
         request: &RequestContext,
         result: Result<CommandOutput, CommandError>,
     ) -> Result<Outcome, DbError> {
-        let (recorded, result) = match result {
+        let (response, result) = match result {
             Ok(output) => succeeded(request, output),
             Err(CommandError::Rejected(problem)) => rejected(request, *problem)?,
             Err(CommandError::Db(error)) => return Err(error),
@@ -227,20 +227,20 @@ impl Claim {
             error: result.error,
             order_id: result.order_id,
             resource: result.resource,
-            reply_status: i32::from(recorded.status),
-            reply_content_type: recorded.content_type.clone(),
-            reply_location: recorded.location.clone(),
-            reply_body: recorded.body.clone(),
+            reply_status: i32::from(response.status),
+            reply_content_type: response.content_type.clone(),
+            reply_location: response.location.clone(),
+            reply_body: response.body.clone(),
             member_digests: request.field_digests.clone(),
             trace_id: request.trace_id.clone(),
             created_at: now,
             updated_at: now,
             completed_at,
-            replay_until: completed_at.map(|at| at + retention.replay_window),
-            remember_until: completed_at.map(|at| at + retention.key_memory),
+            replay_until: completed_at.map(|at| at + retention.response_ttl),
+            remember_until: completed_at.map(|at| at + retention.key_retention),
         };
         db.insert(operations::table, operation)?;
-        Ok(Outcome::First { refused: result.error.is_some(), expires: now + retention.replay_window, recorded })
+        Ok(Outcome::First { rejected: result.error.is_some(), expires: now + retention.response_ttl, response })
     }
 }
 
@@ -253,7 +253,7 @@ struct OperationResult {
 }
 
 fn succeeded(request: &RequestContext, output: CommandOutput) -> (StoredResponse, OperationResult) {
-    let response = output.recorded(&request.operation_id);
+    let response = output.to_response(&request.operation_id);
     let status = if output.has_message { Status::Processing } else { Status::Succeeded };
     (response, OperationResult { status, error: None, order_id: output.order_id, resource: Some(output.path) })
 }
@@ -296,14 +296,16 @@ pub(crate) fn lock_timeout_as_held(request: &RequestContext, error: DbError) -> 
     }
 }
 
-/// Claims a random key and rolls back. After a lock timeout, success shows that a concurrent request
-/// held the caller's key; failure points to a table lock, a full disk or a read-only database.
+/// Claims a random key and rolls back. After a lock timeout, success shows that a concurrent
+/// request held the caller's key; failure points to a table lock, a full disk or a read-only
+/// database.
 pub fn trial_write(db: &mut Db, tenant_id: &str) -> Result<(), DbError> {
     const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
     db.trial(LOCK_TIMEOUT, |db| claim_and_release(db, tenant_id))
 }
 
-/// Claims a random key and deletes the claim, so that the caller's COMMIT writes but changes nothing.
+/// Claims a random key and deletes the claim, so that the caller's COMMIT writes but changes
+/// nothing.
 pub fn claim_and_release(db: &mut Db, tenant_id: &str) -> Result<(), DbError> {
     // The space keeps this apart from every valid key.
     let key = format!("trial {}", uuid::Uuid::new_v4());

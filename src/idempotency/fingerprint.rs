@@ -1,9 +1,10 @@
-//! The fingerprint of a command: whether two requests with one key are the same intent.
+//! The request fingerprint, which decides whether a reused key is a retry or a conflict.
 //!
-//! It is a SHA-256 over the parts that make the intent, each with its length in front, so that no two lists of parts
-//! have the same bytes. The version stands in front of the digest, `v1:<hex>`, and a stored fingerprint is compared by
-//! the rules of its own version: a release that changes the rules must not turn an honest retry into a conflict.
-//! Credentials, tracing and transport headers are no part of it.
+//! It is a SHA-256 over the parts of an [`Intent`], each prefixed with its length so that parts
+//! cannot run together. Credentials, tracing and transport headers are excluded.
+//!
+//! The stored form is `v1:<hex>`. A stored fingerprint is always compared using its own version's
+//! algorithm, so a release that changes the algorithm cannot turn a retry into a conflict.
 
 use crate::body::{Body, Object};
 use crate::json::Json;
@@ -11,22 +12,22 @@ use crate::problem::Problem;
 use sha2::{Digest, Sha256};
 use std::fmt;
 
-/// What a client asks for: everything that the fingerprint covers.
+/// The payload of a request: everything that the fingerprint covers.
 #[derive(Debug, Clone)]
 pub struct Intent {
     /// The HTTP method, in upper case.
     pub method: &'static str,
     /// The route template, such as `/v1/orders/{orderId}/cancel`.
     pub route: &'static str,
-    /// The path parameters, decoded: name and value, in the order of the template.
+    /// The decoded path parameters as name and value, in the order of the route template.
     pub parameters: Vec<(String, String)>,
-    /// The value of `If-Match`; absent is not the same as empty.
+    /// The value of `If-Match`. An absent header differs from an empty one.
     pub if_match: Option<String>,
     /// The value of `If-None-Match`.
     pub if_none_match: Option<String>,
     /// The schema that normalises the body.
     pub table: &'static Object,
-    /// The body as it was parsed; an empty body is `{}` where the command allows it.
+    /// The parsed body. An empty body is `{}` if the command allows that.
     pub body: Json,
     /// The normalised body, computed once.
     pub normal: Json,
@@ -35,15 +36,14 @@ pub struct Intent {
 /// The version that new claims are stored with.
 pub const CURRENT_VERSION: &str = "v1";
 
-/// The fingerprint of an intent, by the rules of the present version: `v1:` and 64 hexadecimal digits.
+/// The fingerprint of an [`Intent`] in the current version: `v1:` and 64 hexadecimal digits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fingerprint(String);
 
-/// A stored fingerprint is of a version that this release does not know: a newer release wrote it.
+/// A stored fingerprint has a version that this release does not know, because a newer release
+/// wrote it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the stored fingerprint has the unknown version {0:?}; a newer release wrote it, finish its rollout or its rollback"
-)]
+#[error("unknown fingerprint version {0:?}, written by a newer release; complete the rollout or the rollback")]
 pub struct UnknownVersion(String);
 
 impl Fingerprint {
@@ -67,67 +67,69 @@ impl fmt::Display for Fingerprint {
 }
 
 impl Intent {
-    /// The decoded path parameter `name`; empty when the route has no such parameter.
+    /// The decoded path parameter `name`, or an empty string if the route has none by that name.
     #[must_use]
     pub fn parameter(&self, name: &str) -> &str {
         self.parameters.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value)
     }
 
-    /// Reads the body as the command declares it.
+    /// Validates the body and converts it to `T`.
     ///
     /// # Errors
-    /// `InvalidRequest` with every violation at once.
+    /// `InvalidRequest`, listing all violations.
     pub fn parse<T: Body>(&self) -> Result<T, Problem> {
         T::parse_normalised(&self.body, &self.normal).map_err(Problem::invalid)
     }
 
-    /// Whether `stored` is the fingerprint of this intent, by the rules of the version in front of it.
+    /// Whether `stored` is the fingerprint of this intent, using the version that `stored` names.
     ///
     /// # Errors
-    /// [`UnknownVersion`] when no rules for that version are known.
+    /// [`UnknownVersion`] if this release does not implement that version.
     pub fn matches(&self, stored: &str) -> Result<bool, UnknownVersion> {
         VERSIONS.matches(self, stored)
     }
 }
 
-/// One version of the rules: its name, and what it hashes.
+/// One version of the fingerprint algorithm.
 pub(crate) struct Version {
     name: &'static str,
     digest: fn(&Intent) -> [u8; 32],
 }
 
-/// The rules to make fingerprints by, and the older ones to compare by. A version is never removed while a claim of it is remembered.
+/// The version for new claims, and the older ones that stored claims may still use. Never remove a
+/// version while such a claim is retained.
 struct Versions {
-    present: Version,
-    past: &'static [Version],
+    current: Version,
+    previous: &'static [Version],
 }
 
-static VERSIONS: Versions = Versions { present: Version { name: CURRENT_VERSION, digest: digest_v1 }, past: PAST };
+static VERSIONS: Versions =
+    Versions { current: Version { name: CURRENT_VERSION, digest: digest_v1 }, previous: PREVIOUS };
 
 /// No older version has ever been released.
 #[cfg(not(test))]
-const PAST: &[Version] = &[];
+const PREVIOUS: &[Version] = &[];
 
-/// The tests have one, so that rows of an older version can be met.
+/// Tests get an older version, so that they can exercise its claims.
 #[cfg(test)]
-const PAST: &[Version] = &[tests::V0];
+const PREVIOUS: &[Version] = &[tests::V0];
 
 impl Versions {
     fn fingerprint(&self, intent: &Intent) -> Fingerprint {
-        Fingerprint(format!("{}:{}", self.present.name, hex::encode((self.present.digest)(intent))))
+        Fingerprint(format!("{}:{}", self.current.name, hex::encode((self.current.digest)(intent))))
     }
 
     fn matches(&self, intent: &Intent, stored: &str) -> Result<bool, UnknownVersion> {
         let (name, digest) = stored.split_once(':').unwrap_or(("", stored));
-        let version = std::iter::once(&self.present)
-            .chain(self.past)
+        let version = std::iter::once(&self.current)
+            .chain(self.previous)
             .find(|version| version.name == name)
             .ok_or_else(|| UnknownVersion(name.to_owned()))?;
         Ok(hex::encode((version.digest)(intent)) == digest)
     }
 }
 
-/// Version 1. Frozen, and so is [`Object::normal`], on which it stands.
+/// Version 1. Never change it, or [`Object::normal`], on which it depends.
 fn digest_v1(intent: &Intent) -> [u8; 32] {
     let mut parts = Parts(Sha256::new());
     parts.text("v1");
@@ -144,7 +146,7 @@ fn digest_v1(intent: &Intent) -> [u8; 32] {
     parts.0.finalize().into()
 }
 
-/// Feeds parts to the hash so that their boundaries are part of it. Lengths and counts are 8 bytes, big-endian.
+/// Hashes parts with length prefixes. Lengths and counts are 8 bytes, big-endian.
 struct Parts(Sha256);
 
 impl Parts {
@@ -157,7 +159,7 @@ impl Parts {
         self.0.update((count as u64).to_be_bytes());
     }
 
-    /// A list of no or one text, so that absent and empty differ.
+    /// Encoded as a list of zero or one strings, so that absent and empty differ.
     fn optional(&mut self, text: Option<&str>) {
         self.count(usize::from(text.is_some()));
         if let Some(text) = text {
@@ -168,14 +170,14 @@ impl Parts {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    //! A release to come, with rules of version 2 beside those of version 1.
+    //! Simulates an older release (version 0) and a future one (version 2).
 
     use super::*;
     use crate::body::Body;
     use crate::json::parse;
-    use crate::order::Order;
+    use model::order::Order;
 
-    /// An older version, which had its own idea of what a body is.
+    /// An older version, which hashed the body without normalising it.
     pub(crate) const V0: Version = Version { name: "v0", digest: digest_v0 };
 
     fn digest_v0(intent: &Intent) -> [u8; 32] {
@@ -187,7 +189,7 @@ pub(crate) mod tests {
         format!("v0:{}", hex::encode(digest_v0(intent)))
     }
 
-    /// Rules that differ from version 1 for every body: the body is hashed as it was sent.
+    /// Differs from version 1 for every body, because it hashes the body as sent.
     fn digest_v2(intent: &Intent) -> [u8; 32] {
         let mut parts = Parts(Sha256::new());
         parts.text("v2");
@@ -197,8 +199,8 @@ pub(crate) mod tests {
     }
 
     static NEXT_RELEASE: Versions = Versions {
-        present: Version { name: "v2", digest: digest_v2 },
-        past: &[Version { name: "v1", digest: digest_v1 }],
+        current: Version { name: "v2", digest: digest_v2 },
+        previous: &[Version { name: "v1", digest: digest_v1 }],
     };
 
     fn intent(body: &Json) -> Intent {
@@ -208,9 +210,9 @@ pub(crate) mod tests {
             parameters: Vec::new(),
             if_match: None,
             if_none_match: None,
-            table: Order::TABLE,
+            table: Order::SCHEMA,
             body: body.clone(),
-            normal: Order::TABLE.normal(body),
+            normal: Order::SCHEMA.normal(body),
         }
     }
 
@@ -219,7 +221,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_row_of_version_1_still_matches_after_an_upgrade_to_version_2() {
+    fn a_v1_fingerprint_still_matches_after_an_upgrade_to_v2() {
         let (sent, retried, other) =
             (json(r#"{"note":"a","items":[{"qty":2}]}"#), json(r#"{"items":[{"qty":"2.0"}],"note":"a"}"#), json("{}"));
         let stored = VERSIONS.fingerprint(&intent(&sent));
@@ -230,7 +232,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn an_upgraded_release_writes_version_2_and_compares_it_by_its_own_rules() {
+    fn an_upgraded_release_writes_and_compares_v2() {
         let (sent, reordered) = (json(r#"{"note":"a","qty":2}"#), json(r#"{"qty":2,"note":"a"}"#));
         let stored = NEXT_RELEASE.fingerprint(&intent(&sent));
 

@@ -38,8 +38,8 @@ impl Gate {
     /// Waits for the key of `operation_id`. Returns `None` if another request still holds it at
     /// `deadline`. A free key is granted even if the deadline has passed.
     ///
-    /// Locks are separate for each pool `generation`: a request that hangs on a frozen primary never
-    /// drops its permit, and must not block its retry after the failover.
+    /// Locks are separate for each pool `generation`: a request that hangs on a frozen primary
+    /// never drops its permit, and must not block its retry after the failover.
     pub async fn enter(&self, generation: u64, operation_id: &str, deadline: Instant) -> Option<Permit> {
         let lock = self.lock_for((generation, operation_id.to_owned()));
         let guard = match Arc::clone(&lock.mutex).try_lock_owned() {

@@ -1,4 +1,4 @@
-//! The idempotency key: the client's name for one intent. What is a key and what is not is decided here and nowhere else.
+//! Parses and validates the `Idempotency-Key` header.
 
 use std::fmt;
 
@@ -6,27 +6,27 @@ use sfv::{BareItem, Item, Parser};
 
 use crate::problem::{Code, Problem};
 
-/// The longest key, in characters, measured after a quoted form was unquoted. Enough for a UUID or a composed name, and
-/// short enough for an index.
+/// The maximum key length in characters, after unquoting. It fits a UUID or a composite id, and is
+/// short enough to index.
 pub const MAX_LENGTH: usize = 255;
 
-/// The values that are keys, without blanks around them, as a regular expression (ECMA-262): a bare token that does not
-/// begin with a quote, or a quoted string (RFC 8941, section 3.3.3) of visible characters.
+/// A regular expression (ECMA-262) for a valid, trimmed header value: a bare token that does not
+/// start with a quote, or a quoted string (RFC 8941, section 3.3.3) of visible characters.
 pub const PATTERN: &str = r#"^(?:[!#-~][!-~]{0,254}|"(?:[!#-\[\]-~]|\\["\\]){1,255}")$"#;
 
-/// A valid key: 1 to 255 visible ASCII characters (0x21 to 0x7E), case-sensitive. It is never cut off or changed, and it
-/// can be logged and stored as it is.
+/// A valid key: 1 to 255 visible ASCII characters (0x21 to 0x7E), case-sensitive. It is never
+/// truncated or normalised, and is safe to log and store.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct IdempotencyKey(String);
 
 impl IdempotencyKey {
-    /// Reads the key from all values of the request's `Idempotency-Key` headers. A quoted string (RFC 8941, section
-    /// 3.3.3) and the bare token name the same key. What begins with a quote must be such a string and nothing more;
-    /// blanks around the value are no part of it.
+    /// Parses the key from all values of the request's `Idempotency-Key` header. A quoted string
+    /// (RFC 8941, section 3.3.3) and the bare token are the same key. Surrounding white space is
+    /// ignored.
     ///
     /// # Errors
-    /// `IdempotencyKeyMissing` where the header is absent; `IdempotencyKeyInvalid` where it is repeated, even with equal
-    /// values, or is not a key.
+    /// `IdempotencyKeyMissing` if the header is absent. `IdempotencyKeyInvalid` if it is malformed
+    /// or repeated, even with equal values.
     pub fn from_headers(values: &[&[u8]]) -> Result<IdempotencyKey, Problem> {
         match values {
             [] => Err(Problem::new(Code::IdempotencyKeyMissing, "The request has no Idempotency-Key header.")),
@@ -36,7 +36,7 @@ impl IdempotencyKey {
     }
 
     fn from_value(value: &[u8]) -> Result<IdempotencyKey, Problem> {
-        let value = trim_blanks(value);
+        let value = trim_whitespace(value);
         let key = if value.starts_with(b"\"") { unquote(value)?.into_bytes() } else { value.to_vec() };
         if key.is_empty() {
             return Err(invalid("The key is empty."));
@@ -63,19 +63,19 @@ impl fmt::Display for IdempotencyKey {
     }
 }
 
-fn trim_blanks(mut value: &[u8]) -> &[u8] {
+fn trim_whitespace(mut value: &[u8]) -> &[u8] {
     while let [b' ' | b'\t', rest @ ..] | [rest @ .., b' ' | b'\t'] = value {
         value = rest;
     }
     value
 }
 
-/// The content of an RFC 8941 string. Parameters are refused: no draft of the header gives them a meaning, and what is
-/// ignored today could not get one tomorrow.
+/// The content of an RFC 8941 string. Parameters are rejected: no draft of the header defines any,
+/// and ignoring them now would prevent giving them a meaning later.
 fn unquote(value: &[u8]) -> Result<String, Problem> {
     match Parser::new(value).parse::<Item>() {
         Ok(Item { bare_item: BareItem::String(content), params }) if params.is_empty() => Ok(content.into()),
-        _ => Err(invalid("The key begins with a quote, but it is not a quoted string and nothing more.")),
+        _ => Err(invalid("The key starts with a quote, but is not a single quoted string (RFC 8941).")),
     }
 }
 
@@ -93,33 +93,33 @@ mod tests {
         key.unwrap_or_else(|problem| panic!("{value:?}: {}", problem.detail)).as_str().to_owned()
     }
 
-    fn refusal(values: &[&[u8]]) -> Code {
-        IdempotencyKey::from_headers(values).expect_err("this is no key").code
+    fn rejection(values: &[&[u8]]) -> Code {
+        IdempotencyKey::from_headers(values).expect_err("the key is invalid").code
     }
 
     #[test]
-    fn an_absent_header_is_a_missing_key_and_never_an_empty_one() {
-        assert_eq!(refusal(&[]), Code::IdempotencyKeyMissing);
+    fn an_absent_header_is_a_missing_key() {
+        assert_eq!(rejection(&[]), Code::IdempotencyKeyMissing);
     }
 
     #[test]
     fn an_empty_or_blank_value_is_invalid() {
         for value in ["", " ", "\t", " \t ", "\"\"", " \"\" ", "\" \"", "\"   \""] {
-            assert_eq!(refusal(&[value.as_bytes()]), Code::IdempotencyKeyInvalid, "{value:?}");
+            assert_eq!(rejection(&[value.as_bytes()]), Code::IdempotencyKeyInvalid, "{value:?}");
         }
     }
 
     #[test]
     fn a_repeated_header_is_invalid_even_when_equal() {
-        assert_eq!(refusal(&[b"k1", b"k2"]), Code::IdempotencyKeyInvalid);
-        assert_eq!(refusal(&[b"k1", b"k1"]), Code::IdempotencyKeyInvalid);
-        assert_eq!(refusal(&[b"k1", b""]), Code::IdempotencyKeyInvalid);
-        assert_eq!(refusal(&[b"", b""]), Code::IdempotencyKeyInvalid);
+        assert_eq!(rejection(&[b"k1", b"k2"]), Code::IdempotencyKeyInvalid);
+        assert_eq!(rejection(&[b"k1", b"k1"]), Code::IdempotencyKeyInvalid);
+        assert_eq!(rejection(&[b"k1", b""]), Code::IdempotencyKeyInvalid);
+        assert_eq!(rejection(&[b"", b""]), Code::IdempotencyKeyInvalid);
     }
 
     #[test]
-    fn a_list_folded_by_a_proxy_is_invalid_while_a_comma_alone_is_a_character() {
-        assert_eq!(refusal(&[b"k1, k2"]), Code::IdempotencyKeyInvalid);
+    fn a_folded_list_is_invalid_but_a_comma_is_allowed() {
+        assert_eq!(rejection(&[b"k1, k2"]), Code::IdempotencyKeyInvalid);
         assert_eq!(key(b"k1,k2"), "k1,k2");
     }
 
@@ -137,19 +137,19 @@ mod tests {
             b"a\x1b[31m",
         ];
         for value in values {
-            assert_eq!(refusal(&[value]), Code::IdempotencyKeyInvalid, "{value:?}");
+            assert_eq!(rejection(&[value]), Code::IdempotencyKeyInvalid, "{value:?}");
         }
     }
 
     #[test]
-    fn path_like_and_percent_encoded_text_is_just_text() {
+    fn paths_and_percent_escapes_are_not_interpreted() {
         assert_eq!(key(b"../../x"), "../../x");
         assert_eq!(key(b"%00"), "%00");
         assert_eq!(key(b"!~"), "!~");
     }
 
     #[test]
-    fn a_quoted_string_and_the_bare_token_name_the_same_key() {
+    fn quoted_and_bare_forms_are_the_same_key() {
         let bare = key(b"8e03978e-40d5-43dd-bc93-6894a57f9324");
         assert_eq!(key(b"\"8e03978e-40d5-43dd-bc93-6894a57f9324\""), bare);
         assert_eq!(key(b" \t\"8e03978e-40d5-43dd-bc93-6894a57f9324\" "), bare);
@@ -158,21 +158,21 @@ mod tests {
     }
 
     #[test]
-    fn what_begins_with_a_quote_must_parse_wholly() {
+    fn a_malformed_quoted_string_is_invalid() {
         for value in [r#"""#, r#""k"#, r#""k"x"#, r#""k";p=1"#, r#""k";p"#, r#""k", "l""#, r#""a\b""#, r#""k" x"#] {
-            assert_eq!(refusal(&[value.as_bytes()]), Code::IdempotencyKeyInvalid, "{value}");
+            assert_eq!(rejection(&[value.as_bytes()]), Code::IdempotencyKeyInvalid, "{value}");
         }
         let not_ascii = "\"klju\u{10d}\"".as_bytes();
-        assert_eq!(refusal(&[not_ascii]), Code::IdempotencyKeyInvalid);
+        assert_eq!(rejection(&[not_ascii]), Code::IdempotencyKeyInvalid);
     }
 
     #[test]
-    fn the_length_is_measured_after_unquoting_and_nothing_is_cut_off() {
+    fn the_length_limit_applies_after_unquoting() {
         let longest = "x".repeat(MAX_LENGTH);
         assert_eq!(key(longest.as_bytes()), longest);
         assert_eq!(key(format!("\"{longest}\"").as_bytes()), longest);
         assert_eq!(key(format!("\"{}\"", r"\\".repeat(MAX_LENGTH)).as_bytes()), r"\".repeat(MAX_LENGTH));
-        assert_eq!(refusal(&[format!("{longest}x").as_bytes()]), Code::IdempotencyKeyInvalid);
-        assert_eq!(refusal(&[format!("\"{longest}x\"").as_bytes()]), Code::IdempotencyKeyInvalid);
+        assert_eq!(rejection(&[format!("{longest}x").as_bytes()]), Code::IdempotencyKeyInvalid);
+        assert_eq!(rejection(&[format!("\"{longest}x\"").as_bytes()]), Code::IdempotencyKeyInvalid);
     }
 }

@@ -1,5 +1,5 @@
-//! The status of an operation after its command has committed. The relay, a person or another command changes the status until it is
-//! final.
+//! The status of an operation after its command has committed. The relay, an operator or a later
+//! command updates it until it is final.
 
 use diesel::prelude::*;
 
@@ -10,21 +10,21 @@ use crate::problem::Code;
 use crate::{on_db, text_enum};
 
 text_enum! {
-    /// How far a command has come.
+    /// The progress of a command.
     pub enum Status {
-        /// It goes on by itself.
+        /// Its outbox message is being delivered.
         Processing = "processing",
-        /// What the command wanted has happened. Final.
+        /// The command took effect, and its message, if any, was delivered. Final.
         Succeeded = "succeeded",
-        /// It has not. Final.
+        /// The command or its message was rejected, withdrawn or abandoned. Final.
         Failed = "failed",
-        /// It needs a person.
+        /// It needs an operator.
         Unresolved = "unresolved",
     }
 }
 
 impl Status {
-    /// Whether it never changes any more.
+    /// Whether the status can no longer change.
     #[must_use]
     pub fn is_final(self) -> bool {
         match self {
@@ -34,14 +34,15 @@ impl Status {
     }
 }
 
-/// Hides forgotten operations, even before the cleaner deletes them.
+/// The SQL condition for an operation within its key retention. It hides expired operations even
+/// before the retention job deletes them.
 #[diesel::dsl::auto_type]
-pub(crate) fn remembered() -> _ {
+pub(crate) fn retained() -> _ {
     operations::remember_until.is_null().or(operations::remember_until.gt(db::Clock.nullable()))
 }
 
-/// Updates those of `operation_ids` that are not final, with the reason why they failed. The windows of their keys begin when they become
-/// final.
+/// Sets the status and error code of those `operation_ids` that are not yet final. A final status
+/// starts the response TTL and the key retention.
 pub fn update(
     db: &mut Db,
     (tenant_id, operation_ids): (&str, &[String]),
@@ -52,7 +53,7 @@ pub fn update(
     if operation_ids.is_empty() {
         return Ok(());
     }
-    let until = |window| status.is_final().then(|| now + window);
+    let until = |period| status.is_final().then(|| now + period);
     on_db!(db, conn => diesel::update(operations::table
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(operations::operation_id.eq_any(operation_ids))
@@ -62,8 +63,8 @@ pub fn update(
             operations::error.eq(error.map(|code| code.entry().name)),
             operations::updated_at.eq(now),
             operations::completed_at.eq(status.is_final().then_some(now)),
-            operations::replay_until.eq(until(retention.replay_window)),
-            operations::remember_until.eq(until(retention.key_memory)),
+            operations::replay_until.eq(until(retention.response_ttl)),
+            operations::remember_until.eq(until(retention.key_retention)),
         ))
         .execute(conn))?;
     Ok(())

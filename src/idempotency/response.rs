@@ -1,5 +1,5 @@
-//! The result of a command ([`CommandOutput`] or [`CommandError`]) and the
-//! [`Outcome`] of a request. The service sends exactly the bytes that it stores.
+//! The result of a command ([`CommandOutput`] or [`CommandError`]) and the [`Outcome`] of a
+//! request. The service sends exactly the bytes that it stores.
 
 use std::time::Duration;
 
@@ -19,22 +19,23 @@ pub struct CommandOutput {
     pub status: u16,
     /// The state of the resource, sent as the field `status`.
     pub state: &'static str,
-    /// The field that holds the resource's id: `orderId`.
-    pub id_member: &'static str,
+    /// The name of the field that holds the resource's id, such as `orderId`.
+    pub id_field: &'static str,
     /// The resource's id.
     pub id: String,
     /// The resource's path; also its `Location` when it was created.
     pub path: String,
-    /// The order that the command is about, where there is one.
+    /// The order concerned, if any.
     pub order_id: Option<String>,
-    /// Whether the command enqueued a message: its operation is then `processing`, else `succeeded`.
+    /// Whether the command enqueued a message: its operation is then `processing`, else
+    /// `succeeded`.
     pub has_message: bool,
 }
 
 impl CommandOutput {
     /// The response to store and send.
     #[must_use]
-    pub fn recorded(&self, operation_id: &str) -> StoredResponse {
+    pub fn to_response(&self, operation_id: &str) -> StoredResponse {
         StoredResponse {
             status: self.status,
             content_type: "application/json".to_owned(),
@@ -48,7 +49,7 @@ impl CommandOutput {
         let links = [("self", self.path.as_str().into()), ("operation", Json::Text(operation_path(operation_id)))];
         Json::object([
             ("status", self.state.into()),
-            (self.id_member, self.id.as_str().into()),
+            (self.id_field, self.id.as_str().into()),
             ("operationId", operation_id.into()),
             ("links", Json::object(links)),
         ])
@@ -105,15 +106,15 @@ pub struct StoredResponse {
 impl StoredResponse {
     /// The stored rejection, if this is one, with all its messages joined in `detail`.
     #[must_use]
-    pub fn refusal(&self) -> Option<Problem> {
+    pub fn rejection(&self) -> Option<Problem> {
         if self.status < 400 {
             return None;
         }
         let body: Value = serde_json::from_str(&self.body).unwrap_or_default();
         let code = body["error"].as_str().and_then(Code::named).unwrap_or(Code::InternalError);
         let violations = body["details"].as_array().into_iter().flatten().filter_map(|item| item["message"].as_str());
-        let words: Vec<&str> = body["detail"].as_str().into_iter().chain(violations).collect();
-        Some(Problem::new(code, words.join(" ")))
+        let messages: Vec<&str> = body["detail"].as_str().into_iter().chain(violations).collect();
+        Some(Problem::new(code, messages.join(" ")))
     }
 }
 
@@ -123,20 +124,20 @@ pub enum Outcome {
     /// This request executed the command, which succeeded or was rejected.
     First {
         /// The stored response.
-        recorded: StoredResponse,
-        /// The end of the response TTL. It moves on while the operation is not final.
+        response: StoredResponse,
+        /// When the response TTL ends. While the operation is not final, this is now plus the TTL.
         expires: db::Timestamp,
         /// Whether the command was rejected.
-        refused: bool,
+        rejected: bool,
     },
     /// An earlier request with the same payload executed the command.
     Replay {
         /// The stored response.
-        recorded: StoredResponse,
-        /// The end of the response TTL. It moves on while the operation is not final.
+        response: StoredResponse,
+        /// When the response TTL ends. While the operation is not final, this is now plus the TTL.
         expires: db::Timestamp,
         /// The remaining TTL.
-        left: Duration,
+        ttl_remaining: Duration,
     },
     /// The key was used with a different payload.
     Conflict(Box<Problem>),
@@ -154,9 +155,9 @@ impl Outcome {
     ///
     /// # Errors
     /// The 409 for a conflict, an expired key or a request in progress.
-    pub fn recorded(self) -> Result<StoredResponse, Problem> {
+    pub fn into_stored_response(self) -> Result<StoredResponse, Problem> {
         match self {
-            Outcome::First { recorded, .. } | Outcome::Replay { recorded, .. } => Ok(recorded),
+            Outcome::First { response, .. } | Outcome::Replay { response, .. } => Ok(response),
             Outcome::Conflict(problem) | Outcome::Expired(problem) => Err(*problem),
             Outcome::InProgress { operation_id } => Err(in_progress(&operation_id)),
         }

@@ -10,12 +10,13 @@ use std::time::Duration;
 
 use chrono::NaiveDate;
 use connector::shop::{ShopRefund, Snapshot, Stage};
+use model::order::Order;
 use rust_decimal::Decimal;
 
 use crate::db::Timestamp;
-use crate::order::{Fulfilment, Order, Status};
 use crate::problem::Code;
 use crate::shop::issues::{Issue, IssueCode, State};
+use crate::store::order::{Fulfilment, Status};
 
 mod diff;
 mod import;

@@ -86,7 +86,7 @@ impl Inbox {
             Poll { inbox: self, shop: &shop, connector: connector_of(&shop)?, api: &*api }.run().await
         };
         let failing_for = shop.catch_up_fault_since.and_then(|since| (now - since).to_std().ok()).unwrap_or_default();
-        let (fault, delay) = match Box::pin(result).await {
+        let (poll_error, delay) = match Box::pin(result).await {
             Ok(has_more) => (None, has_more.then_some(Duration::ZERO)),
             Err(PollError::Db(error)) => return Err(error),
             Err(PollError::Shop(error)) => {
@@ -95,7 +95,7 @@ impl Inbox {
             }
         };
         self.write(&shop, move |db, shop| {
-            shop::set_poll_fault(db, shop, fault.as_deref())?;
+            shop::set_poll_error(db, shop, poll_error.as_deref())?;
             delay.map_or(Ok(()), |delay| shop::poll_after(db, shop, delay))
         })
         .await
@@ -305,7 +305,7 @@ impl Poll<'_> {
 
     /// A shop disables a webhook after a few failures in a row, and only an operator enables it.
     async fn check_webhooks(&self) -> Result<(), PollError> {
-        let webhooks = match self.api.webhooks(&format!("{}{}", shop::ADDRESS, self.shop.path)).await {
+        let webhooks = match self.api.webhooks(&format!("{}{}", shop::WEBHOOK_PREFIX, self.shop.path)).await {
             Ok(webhooks) => webhooks,
             Err(error) if self.shop.webhook_disabled || error.kind == ShopErrorKind::Overloaded => {
                 let delay = retry_delay(error.kind, Duration::ZERO).unwrap_or_default().max(WITHOUT_WEBHOOKS);
@@ -317,10 +317,10 @@ impl Poll<'_> {
         let disabled: Vec<String> = webhooks.into_iter().filter(|hook| !hook.active).map(|hook| hook.topic).collect();
         let recorded = self.inbox.write(self.shop, move |db, shop| {
             if disabled.is_empty() {
-                return if shop.webhook_disabled { shop::set_webhook_fault(db, shop, None, false) } else { Ok(()) };
+                return if shop.webhook_disabled { shop::set_webhook_error(db, shop, None, false) } else { Ok(()) };
             }
-            let fault = format!("The shop has disabled the webhook for {}. Enable it there.", disabled.join(", "));
-            shop::set_webhook_fault(db, shop, Some(&fault), true)?;
+            let message = format!("The shop has disabled the webhook for {}. Enable it there.", disabled.join(", "));
+            shop::set_webhook_error(db, shop, Some(&message), true)?;
             shop::poll_after(db, shop, WITHOUT_WEBHOOKS)
         });
         Ok(recorded.await?)
@@ -351,7 +351,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn delays_grow_with_the_outage_and_faster_where_retries_may_lock_us_out() {
+    fn retry_delay_depends_on_error_kind_and_outage_length() {
         for (kind, expected) in [
             (ShopErrorKind::Overloaded, [Some(0), Some(10)]),
             (ShopErrorKind::Denied, [Some(0), Some(80)]),

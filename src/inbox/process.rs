@@ -5,30 +5,31 @@ use std::time::Duration;
 
 use connector::shop::{ShopConnector, ShopError, Snapshot, Topic};
 use futures_util::FutureExt;
+use model::order::id::ORDER_ID;
 use rust_decimal::Decimal;
 
 use super::plan::{Action, EventFacts, EventKind, Facts, OurOrder, Rejection, ShopFacts, Step, plan};
 use super::staleness::{self, Applied};
 use super::{Inbox, connector_of};
-use crate::api_key::{Principal, inner};
+use crate::api_key::{Principal, internal};
 use crate::commands::cancel_order::CancelOrder;
 use crate::commands::create_order::CreateOrder;
 use crate::commands::create_payment::CreatePayment;
 use crate::commands::create_refund::CreateRefund;
 use crate::commands::put_order::PutOrder;
 use crate::commands::{Command, CommandRequest};
+use crate::connection;
 use crate::db::{self, Db, DbError, Timestamp};
 use crate::idempotency::key::IdempotencyKey;
 use crate::idempotency::response::Outcome;
 use crate::money::exact;
-use crate::order::id::ORDER_ID;
-use crate::order::rows::{self, OrderRow};
 use crate::problem::{Code, Problem};
 use crate::shop::events::{self, Event, Source};
 use crate::shop::issues::{self, Issue, IssueCode, State};
 use crate::shop::snapshots::{self, ShopOrder};
 use crate::shop::{self, OrderKey, Shop};
-use crate::{connection, refund, shipment};
+use crate::store::order::{self, OrderRow};
+use crate::store::{refund, shipment};
 
 /// The most events of one shop that are processed in one call.
 const BATCH: usize = 1_000;
@@ -58,7 +59,7 @@ impl Inbox {
                 let shop = shop::find(db, &shop.tenant_id, &shop.channel)?.filter(|shop| shop.paused_at.is_none());
                 let Some(shop) = shop else { return Ok(None) };
                 let Some(event) = events::next(db, &shop)? else { return Ok(None) };
-                Ok(Some((inner::owner(db, &shop.key_hash)?, shop, event)))
+                Ok(Some((internal::owner(db, &shop.key_hash)?, shop, event)))
             });
             let Some((principal, shop, event)) = next.await.map_err(|error| unavailable(&error))? else { break };
             let connector = connector_of(&shop).map_err(|error| Problem::unavailable(error.message, 1))?;
@@ -180,7 +181,7 @@ impl Job<'_> {
         let (key, identity) = (key.clone(), row.identity.clone());
         let loaded = self.inbox.read(self.shop, move |db, _| {
             let now = db.now()?;
-            let order = rows::by_shop_id(db, &key.tenant_id, (&key.channel, &key.external_order_id))?;
+            let order = order::by_shop_id(db, &key.tenant_id, (&key.channel, &key.external_order_id))?;
             let updated_at = order.as_ref().map(|order| order.updated_at);
             let ours = order.map(|order| load_our_order(db, &key, order, identity, now)).transpose()?;
             let issues = issues::of_order(db, &key)?;
@@ -257,8 +258,9 @@ impl Job<'_> {
 
     /// Submits a command under the key `channel:order:step:attempt`, a frozen format.
     ///
-    /// A key that was rejected or used for another body is spent, and the next attempt is tried. That
-    /// cannot duplicate an effect: orders, payments and refunds are unique by their ids in the shop.
+    /// A key that was rejected or used for another body is spent, and the next attempt is tried.
+    /// That cannot duplicate an effect: orders, payments and refunds are unique by their ids in the
+    /// shop.
     async fn submit_as<C: Command + Clone>(
         &self,
         step: &Step,
@@ -274,9 +276,9 @@ impl Job<'_> {
             };
             match self.inbox.service.submit::<C>(self.principal, &key, request.clone()).await {
                 Ok(Outcome::Conflict(_) | Outcome::Expired(_)) => {}
-                Ok(Outcome::Replay { recorded, .. }) if recorded.refusal().is_some() => {}
-                Ok(Outcome::First { recorded, .. } | Outcome::Replay { recorded, .. }) => {
-                    return Ok(recorded.refusal().map(rejected));
+                Ok(Outcome::Replay { response, .. }) if response.rejection().is_some() => {}
+                Ok(Outcome::First { response, .. } | Outcome::Replay { response, .. }) => {
+                    return Ok(response.rejection().map(rejected));
                 }
                 // It may still commit or roll back. The event stays pending and retries this key.
                 Ok(Outcome::InProgress { .. }) => {
@@ -382,7 +384,8 @@ fn is_about_the_command(problem: &Problem) -> bool {
 }
 
 /// Whether to poll the shop now: to fetch an order that has begun to wait for it, or, after a fetch
-/// has helped, the other waiting orders. Not after a fetch that did not help, which would never end.
+/// has helped, the other waiting orders. Not after a fetch that did not help, which would never
+/// end.
 fn wants_poll(facts: &Facts, stored: &[(Issue, State)]) -> bool {
     let awaits_shop = |issues: &[(Issue, State)]| {
         issues.iter().any(|(issue, state)| *state == State::Open && IssueCode::AWAITING_SHOP.contains(&issue.code))
@@ -410,9 +413,9 @@ fn load_our_order(
     });
     Ok(OurOrder {
         identity,
-        content: rows::whole(db, &key.tenant_id, &row)?,
+        content: order::whole(db, &key.tenant_id, &row)?,
         status: row.status,
-        awaits_decision: row.is_refused(),
+        awaits_decision: row.has_open_rejection(),
         erased: row.erased_at.is_some(),
         version: row.version,
         paid: amount(&row.paid_amount)?,

@@ -1,31 +1,32 @@
-//! What a message says: templates compiled into the program, filled from the order as it stands. The first line of a template
-//! is the subject; after an empty line follows the text. Nothing here is markup, so nothing is escaped.
+//! Mail templates, embedded in the binary and rendered from the current order. A template's first
+//! line is the subject, and the body follows an empty line. They are plain text, so nothing is
+//! escaped.
 
 use minijinja::{AutoEscape, Environment, UndefinedBehavior};
+use model::order::{Order, OrderLine};
 use rust_decimal::Decimal;
 use serde::Serialize;
 
 use super::recipient::{self, one_line};
 use crate::db::DbError;
 use crate::money::{Currency, exact};
-use crate::order::{Order, OrderLine};
 
 crate::token_enum! {
-    /// What a message says.
+    /// The available mail templates.
     pub enum Template {
         /// The shop has the order.
         OrderConfirmation = "order-confirmation",
         /// The order is cancelled.
         OrderCancelled = "order-cancelled",
-        /// What is paid. It says something only where there is a payment.
+        /// A payment was received. It is meaningful only for an order with a payment.
         PaymentReceived = "payment-received",
     }
 }
 
 crate::token_enum! {
-    /// The languages that every template is written in.
+    /// The languages in which every template is available.
     pub enum Locale {
-        /// English, where neither the client nor the order names a known one.
+        /// English, the default.
         En = "en",
         /// German.
         De = "de",
@@ -33,7 +34,7 @@ crate::token_enum! {
 }
 
 impl Template {
-    /// What it says in a language.
+    /// The template's source in a language.
     fn source(self, locale: Locale) -> &'static str {
         match (self, locale) {
             (Template::OrderConfirmation, Locale::En) => include_str!("templates/en/order-confirmation.txt"),
@@ -47,19 +48,19 @@ impl Template {
 }
 
 impl Locale {
-    /// The language of messages about an order: the one of its customer where templates are written in it, whatever its region.
+    /// The customer's language, ignoring its region. Falls back to English.
     #[must_use]
     pub fn of_order(order: &Order) -> Locale {
-        let wished = order.customer.as_ref().and_then(|customer| customer.locale.as_deref()).unwrap_or_default();
-        let language = wished.split(['-', '_']).next().unwrap_or_default().to_ascii_lowercase();
+        let preferred = order.customer.as_ref().and_then(|customer| customer.locale.as_deref()).unwrap_or_default();
+        let language = preferred.split(['-', '_']).next().unwrap_or_default().to_ascii_lowercase();
         Locale::from_text(&language).unwrap_or(Locale::En)
     }
 }
 
-/// An order as a template sees it.
+/// The input of a template.
 #[derive(Clone, Copy, Debug)]
 pub struct Facts<'a> {
-    /// Our id of the order; people are shown the shop's number where there is one.
+    /// Our order id, shown only if the shop sent no number or id.
     pub order_id: &'a str,
     /// The order with its lines.
     pub order: &'a Order,
@@ -67,12 +68,12 @@ pub struct Facts<'a> {
     pub paid_amount: &'a str,
 }
 
-/// A filled template.
+/// A rendered mail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Text {
     /// One line.
     pub subject: String,
-    /// Plain text, lines ended by `\n`.
+    /// Plain text, with `\n` line endings.
     pub body: String,
 }
 
@@ -92,10 +93,10 @@ struct LineContext {
     total: Option<String>,
 }
 
-/// Fills a template.
+/// Renders a template.
 ///
 /// # Errors
-/// [`DbError::Bug`] for a template that cannot be filled, or an order that cannot be read.
+/// [`DbError::Bug`] if the template fails to render or the order is unreadable.
 pub fn fill(template: Template, locale: Locale, facts: Facts<'_>) -> Result<Text, DbError> {
     let bug = |what: &str| DbError::Bug(format!("the message {template} in {locale} {what}"));
     let context = context(facts, locale).ok_or_else(|| bug("is about an order that cannot be read"))?;
@@ -105,7 +106,7 @@ pub fn fill(template: Template, locale: Locale, facts: Facts<'_>) -> Result<Text
     environment.set_trim_blocks(true);
     environment.set_lstrip_blocks(true);
     let filled = environment.render_named_str(template.as_str(), template.source(locale), context);
-    let filled = filled.map_err(|error| bug(&format!("cannot be filled: {error}")))?;
+    let filled = filled.map_err(|error| bug(&format!("cannot be rendered: {error}")))?;
     let (subject, body) = filled.split_once("\n\n").ok_or_else(|| bug("has no subject"))?;
     Ok(Text { subject: one_line(subject), body: format!("{}\n", body.trim_end()) })
 }
@@ -113,7 +114,7 @@ pub fn fill(template: Template, locale: Locale, facts: Facts<'_>) -> Result<Text
 fn context(facts: Facts<'_>, locale: Locale) -> Option<Context> {
     let order = facts.order;
     let currency = Currency::from_code(&order.currency)?;
-    let money = |amount: Decimal| localised(&currency.written(amount), locale);
+    let money = |amount: Decimal| localised(&currency.format_amount(amount), locale);
     let number = order.external_order_number.as_deref().or(order.external_order_id.as_deref());
     let line = |line: &OrderLine| LineContext {
         title: one_line(line.name.as_deref().or(line.sku.as_deref()).unwrap_or(line.kind.as_str())),
@@ -129,7 +130,7 @@ fn context(facts: Facts<'_>, locale: Locale) -> Option<Context> {
     })
 }
 
-/// A decimal as it is written in the language.
+/// Applies the locale's decimal separator.
 fn localised(decimal: &str, locale: Locale) -> String {
     match locale {
         Locale::De => decimal.replace('.', ","),
@@ -142,7 +143,7 @@ mod tests {
     use super::{Facts, Locale, Template, Text, fill};
     use crate::body::Body;
     use crate::json;
-    use crate::order::Order;
+    use model::order::Order;
 
     const LINES: &str = r#"[{"kind":"product","sku":"ABC","qty":"2","name":"Käse\nBcc: x","total":"39.9"},
         {"kind":"shipping","qty":"1","total":"4.125"},{"kind":"product","sku":"T-1","qty":"0.5"}]"#;
@@ -151,14 +152,14 @@ mod tests {
         Order::read(&json::parse(text.as_bytes()).expect("the test writes JSON")).expect("it can be read")
     }
 
-    fn filled(template: Template, locale: Locale, members: &str, lines: &str) -> Text {
-        let order = read(&format!(r#"{{{members}"currency":"EUR","items":{lines}}}"#));
+    fn filled(template: Template, locale: Locale, fields: &str, lines: &str) -> Text {
+        let order = read(&format!(r#"{{{fields}"currency":"EUR","items":{lines}}}"#));
         let facts = Facts { order_id: "ord_1", order: &order, paid_amount: "12.5" };
-        fill(template, locale, facts).unwrap_or_else(|fault| panic!("{template} {locale}: {fault}"))
+        fill(template, locale, facts).unwrap_or_else(|error| panic!("{template} {locale}: {error}"))
     }
 
     #[test]
-    fn every_template_is_there_in_every_language_and_can_be_filled_from_any_order() {
+    fn every_template_renders_in_every_locale() {
         for template in Template::ALL {
             for locale in Locale::ALL {
                 let rich = r##""customer":{"firstName":"Jürgen"},"externalOrderNumber":"#48 😀\r\n","totals":{"gross":"44.03"},"##;
@@ -175,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn figures_are_those_of_the_shop_in_the_language_of_the_customer() {
+    fn amounts_are_formatted_for_the_locale() {
         let document = r#""customer":{"name":"Jürgen Groß"},"totals":{"gross":"44"},"#;
         let english = filled(Template::OrderConfirmation, Locale::En, document, LINES).body;
         for part in [
@@ -192,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn the_language_is_the_customers_where_it_is_known() {
+    fn the_customers_locale_is_used_if_supported() {
         for (customer, locale) in [
             (r#"{"locale":"de-AT"}"#, Locale::De),
             (r#"{"locale":"DE_de"}"#, Locale::De),

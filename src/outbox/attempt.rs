@@ -6,7 +6,7 @@ use diesel::sql_types;
 use super::message::Leased;
 use crate::connection::outcome::{self, Failure, MAX_DETAIL, Outcome, Receipt};
 use crate::db::schema::{attempts, outbox};
-use crate::db::{Db, DbError, PlannedAnew, Timestamp};
+use crate::db::{Db, DbError, Timestamp, Unprepared};
 use crate::{on_db, text_enum};
 
 /// How many attempts are kept per message.
@@ -62,7 +62,7 @@ impl Ending {
 /// Inserts an attempt for each message. The caller has already incremented `outbox.attempts`.
 pub(super) fn begin(db: &mut Db, tenant_id: &str, message_ids: &[String], now: Timestamp) -> Result<(), DbError> {
     let now = now.into_sql::<sql_types::Timestamp>();
-    on_db!(db, conn => PlannedAnew(outbox::table
+    on_db!(db, conn => Unprepared(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::message_id.eq_any(message_ids))
         .select((outbox::tenant_id, outbox::message_id, outbox::attempts, now, outbox::trace_id))

@@ -30,7 +30,7 @@ pub struct Entry<'a> {
 }
 
 /// Records a decision in the transaction that applies it.
-pub fn write_down(db: &mut Db, entry: &Entry<'_>) -> Result<(), DbError> {
+pub fn record(db: &mut Db, entry: &Entry<'_>) -> Result<(), DbError> {
     let row = (
         interventions::tenant_id.eq(entry.tenant_id),
         interventions::operation_id.eq(entry.decision_id),

@@ -1,4 +1,5 @@
-//! One delivery attempt: check whether an earlier attempt arrived, send if that is safe, and report.
+//! One delivery attempt: check whether an earlier attempt arrived, send if that is safe, and
+//! report.
 //!
 //! Nothing here touches the database. The local monotonic clock only bounds requests, so that none
 //! outlives its lease. The settle window is compared with the database time of the lease.
@@ -12,9 +13,9 @@ use super::message::Leased;
 use super::policy::DeliveryPolicy;
 use super::report::{Next, Report, Uncertainty};
 use crate::connection::outcome::{Failure, FailureKind, Receipt};
+use crate::connectors::Verification;
+use crate::connectors::http::nothing_changed;
 use crate::db::Timestamp;
-use crate::erp::Verification;
-use crate::erp::http::nothing_changed;
 
 /// The longest ERP reference that is stored, in characters. Every list of orders shows it.
 const MAX_REFERENCE: usize = 255;
@@ -83,7 +84,7 @@ pub(super) async fn deliver<T: Transport>(
     };
     let verification = transport.verification(&message);
     let attempt = Attempt { transport, message, verification, leased, policy, lease_start };
-    Report { is_only_evidence: verification == Verification::AskAPerson, ..attempt.run(abort).await }
+    Report { is_only_evidence: verification == Verification::Manual, ..attempt.run(abort).await }
 }
 
 struct Attempt<'a, T: Transport> {
@@ -123,11 +124,11 @@ impl<T: Transport> Attempt<'_, T> {
         let Leased { is_probe, unknown_since, resend_asked, .. } = *self.leased;
         let is_needed = match self.verification {
             // The destination is probably still down, and a lost response would need an operator.
-            Verification::AskAPerson => is_probe && (unknown_since.is_none() || resend_asked),
+            Verification::Manual => is_probe && (unknown_since.is_none() || resend_asked),
             // Another lost response could not tell an outage from a poisoned message, and would
             // use up the retry budget.
-            Verification::SendAgain => unknown_since.is_some(),
-            Verification::LookThenSend | Verification::LookAndWait => false,
+            Verification::Resend => unknown_since.is_some(),
+            Verification::LookupThenSend | Verification::LookupAndWait => false,
         };
         if !is_needed || !self.transport.can_check_health() {
             return Ok(());
@@ -149,21 +150,22 @@ impl<T: Transport> Attempt<'_, T> {
             let detail = "the lease was nearly over before anything was sent; if this repeats, raise ORDERS_LEASE";
             return Report::failed(Failure::NotDelivered(detail.to_owned()));
         }
-        // A lookup that found nothing does not clear an unknown outcome: the first request may still
-        // commit, or a proxy may have said "not found". Only the response to this request does.
+        // A lookup that found nothing does not clear an unknown outcome: the first request may
+        // still commit, or a proxy may have said "not found". Only the response to this request
+        // does.
         let deadline = self.deadline();
         let report = match self.transport.send(&self.message, deadline).await {
             Ok(receipt) => self.advance(receipt, deadline).await,
             Err(failure) => {
-                // A destination that has just answered a lookup is not frozen.
+                // A destination that has just responded to a lookup is not frozen.
                 let has_stalled = window_end.is_none() && self.has_stalled(&failure);
                 Report { has_stalled, ..Report::failed(failure) }
             }
         };
-        if let (Err(Failure::Refused(detail)), Some(window_end)) = (&report.result, window_end) {
+        if let (Err(Failure::Rejected(detail)), Some(window_end)) = (&report.result, window_end) {
             return self.distrust_rejection(detail, window_end).unwrap_or(report);
         }
-        if self.verification == Verification::AskAPerson && matches!(report.result, Err(Failure::Unknown(_))) {
+        if self.verification == Verification::Manual && matches!(report.result, Err(Failure::Unknown(_))) {
             return Report { next: Next::Operator, ..report };
         }
         report
@@ -173,8 +175,8 @@ impl<T: Transport> Attempt<'_, T> {
     fn settle_window_end(&self) -> Option<Timestamp> {
         let leased = self.leased;
         let start = match leased.unknown_since {
-            // Until it has answered a lookup, the destination may be frozen with our request.
-            Some(_) if self.verification == Verification::LookAndWait => {
+            // Until it has responded to a lookup, the destination may be frozen with our request.
+            Some(_) if self.verification == Verification::LookupAndWait => {
                 leased.not_found_since.unwrap_or(leased.leased_at)
             }
             Some(since) => since,
@@ -187,24 +189,24 @@ impl<T: Transport> Attempt<'_, T> {
     /// resend lost orders that the ERP already has.
     fn is_after_restore(&self) -> bool {
         let Leased { restored_at, leased_at, .. } = *self.leased;
-        matches!(self.verification, Verification::LookThenSend | Verification::LookAndWait)
-            && restored_at.is_some_and(|at| leased_at < at + self.policy.retention.replay_window)
+        matches!(self.verification, Verification::LookupThenSend | Verification::LookupAndWait)
+            && restored_at.is_some_and(|at| leased_at < at + self.policy.retention.response_ttl)
     }
 
     /// Checks whether an earlier attempt arrived. Continues if it is safe to send.
     async fn verify(&self, window_end: Timestamp) -> ControlFlow<Report> {
         match self.verification {
-            Verification::SendAgain => return ControlFlow::Continue(()),
-            Verification::AskAPerson if self.leased.resend_asked => return ControlFlow::Continue(()),
-            Verification::AskAPerson => {
+            Verification::Resend => return ControlFlow::Continue(()),
+            Verification::Manual if self.leased.resend_asked => return ControlFlow::Continue(()),
+            Verification::Manual => {
                 let detail = "only an operator can find out whether it arrived";
                 return ControlFlow::Break(Report::still_unknown(detail, Next::Operator));
             }
-            Verification::LookThenSend | Verification::LookAndWait => {}
+            Verification::LookupThenSend | Verification::LookupAndWait => {}
         }
         ControlFlow::Break(match self.transport.lookup(&self.message, self.deadline()).await {
             Ok(Some(found)) => self.advance(Receipt { before: true, ..found }, self.deadline()).await,
-            Ok(None) if self.verification == Verification::LookThenSend || window_end <= self.leased.leased_at => {
+            Ok(None) if self.verification == Verification::LookupThenSend || window_end <= self.leased.leased_at => {
                 return ControlFlow::Continue(());
             }
             Ok(None) => {
@@ -216,13 +218,13 @@ impl<T: Transport> Attempt<'_, T> {
         })
     }
 
-    /// A failed lookup restarts the settle window, because a load balancer may answer anything on
+    /// A failed lookup restarts the settle window, because a load balancer may send any response on
     /// behalf of a frozen ERP.
     fn lookup_failed(&self, failure: Failure) -> Report {
         let has_stalled = self.has_stalled(&failure);
         let uncertainty = self.leased.unknown_since.map_or(Uncertainty::Unchanged, |_| Uncertainty::Raised);
         // The lookup was rejected, not the message.
-        let failure = if let Failure::Refused(detail) = failure { Failure::Unknown(detail) } else { failure };
+        let failure = if let Failure::Rejected(detail) = failure { Failure::Unknown(detail) } else { failure };
         Report { has_stalled, ..Report::new(Err(failure), uncertainty) }
     }
 
@@ -237,7 +239,7 @@ impl<T: Transport> Attempt<'_, T> {
             }
             Err(failure) => {
                 let may_repeat_effect =
-                    failure.kind() == FailureKind::Unknown && self.verification == Verification::LookAndWait;
+                    failure.kind() == FailureKind::Unknown && self.verification == Verification::LookupAndWait;
                 let next = if may_repeat_effect { Next::SlowBackoff } else { Next::Backoff };
                 Report { next, ..Report::new(Err(failure), Uncertainty::Raised) }
             }
@@ -248,9 +250,9 @@ impl<T: Transport> Attempt<'_, T> {
     /// succeeded, or still be running. Returns `None` if a lookup has ruled that out.
     fn distrust_rejection(&self, detail: &str, window_end: Timestamp) -> Option<Report> {
         let next = match self.verification {
-            Verification::LookThenSend if window_end > self.leased.leased_at => Next::ConfirmRejection,
-            Verification::LookThenSend | Verification::LookAndWait => return None,
-            Verification::SendAgain | Verification::AskAPerson => Next::Operator,
+            Verification::LookupThenSend if window_end > self.leased.leased_at => Next::ConfirmRejection,
+            Verification::LookupThenSend | Verification::LookupAndWait => return None,
+            Verification::Resend | Verification::Manual => Next::Operator,
         };
         Some(Report::still_unknown(format!("rejected, but an earlier request may have been accepted: {detail}"), next))
     }

@@ -10,8 +10,7 @@ use super::report::Report;
 use crate::config::Config;
 use crate::connection::outcome::Failure;
 use crate::connection::{Connection, Destination};
-use crate::erp::Gateways;
-use crate::mail::Mailers;
+use crate::connectors::{Gateways, Mailers};
 
 mod erp;
 mod mail;

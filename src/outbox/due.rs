@@ -62,7 +62,8 @@ pub(super) fn has_due(db: &mut Db, queue: &Queue) -> Result<bool, DbError> {
 }
 
 /// The arguments are SQL expressions. `min` costs two index lookups whatever the backlog. With
-/// `EXISTS`, PostgreSQL expects an early match and scans one tenant's backlog for every other tenant.
+/// `EXISTS`, PostgreSQL expects an early match and scans one tenant's backlog for every other
+/// tenant.
 fn has_due_sql(tenant_id: &str, destination: &str, now: &str) -> String {
     let is_due = |state: State| {
         format!(

@@ -6,20 +6,20 @@ use std::fmt::Write as _;
 use diesel::dsl::{count_star, min, sql};
 use diesel::prelude::*;
 use diesel::sql_types::Bool;
+use model::order::Order;
 
 use super::message::{Kind, PENDING, State};
 use crate::body::Body;
 use crate::connection::{self, Destination, NO_ERP};
+use crate::connectors::MessageType;
 use crate::db::schema::outbox;
 use crate::db::{self, Db, DbError};
-use crate::erp::Notice;
 use crate::idempotency::operation;
 use crate::idempotency::{RequestContext, Retention};
 use crate::json::Json;
 use crate::on_db;
-use crate::order::rows::{self, FIRST_VERSION, OrderRow, reference};
-use crate::order::{Order, Status};
 use crate::shop::issues::{self, IssueCode};
+use crate::store::order::{self, FIRST_VERSION, OrderRow, Status, reference};
 use crate::tx::Tx;
 
 /// The command that causes a message.
@@ -40,7 +40,7 @@ pub struct Cause<'a> {
 /// The cause of the messages that this command writes.
 #[must_use]
 pub fn cause<'a>(tx: &Tx<'a>) -> Cause<'a> {
-    let RequestContext { tenant_id, operation_id, trace_id, .. } = tx.call;
+    let RequestContext { tenant_id, operation_id, trace_id, .. } = tx.request;
     Cause { tenant_id, operation_id, trace_id, now: tx.now, has_erp: tx.has_erp }
 }
 
@@ -49,14 +49,20 @@ pub fn cause<'a>(tx: &Tx<'a>) -> Cause<'a> {
 pub fn enqueue_notice(
     db: &mut Db,
     cause: Cause<'_>,
-    notice: Notice,
+    message_type: MessageType,
     order: &OrderRow,
     content: &[(&str, &Json)],
 ) -> Result<bool, DbError> {
     let is_wanted = goes_to_erp(db, cause, order)?;
     if is_wanted {
-        let to = if notice == Notice::RefundCreated { Destination::Refunds } else { Destination::Erp };
-        append(db, cause, (Kind::Erp(notice), to), (&order.order_id, &order.reference, order.version + 1), content)?;
+        let to = if message_type == MessageType::RefundCreated { Destination::Refunds } else { Destination::Erp };
+        append(
+            db,
+            cause,
+            (Kind::Erp(message_type), to),
+            (&order.order_id, &order.reference, order.version + 1),
+            content,
+        )?;
     }
     Ok(is_wanted)
 }
@@ -64,7 +70,7 @@ pub fn enqueue_notice(
 /// Whether the ERP gets messages about this order. It does not if its kind is `none`, or was when
 /// the order arrived: such an order stays `accepted` without a pending export.
 fn goes_to_erp(db: &mut Db, cause: Cause<'_>, order: &OrderRow) -> Result<bool, DbError> {
-    Ok(cause.has_erp && (order.status != Status::Accepted || has_open_hand_over(db, cause.tenant_id, &order.order_id)?))
+    Ok(cause.has_erp && (order.status != Status::Accepted || has_open_export(db, cause.tenant_id, &order.order_id)?))
 }
 
 /// Enqueues a refund, which waits until the ERP has the order. Returns `false` and writes nothing
@@ -76,15 +82,15 @@ pub fn enqueue_refund(
     refund: &Json,
     earlier: &Json,
 ) -> Result<bool, DbError> {
-    let is_over = order.status == Status::Cancelled || order.status == Status::Rejected && !order.is_refused();
+    let is_over = order.status == Status::Cancelled || order.status == Status::Rejected && !order.has_open_rejection();
     if is_over && !was_exported(db, cause.tenant_id, order)? {
         return Ok(false);
     }
-    let whole = rows::whole(db, cause.tenant_id, order)?.to_json();
+    let whole = order::whole(db, cause.tenant_id, order)?.to_json();
     enqueue_notice(
         db,
         cause,
-        Notice::RefundCreated,
+        MessageType::RefundCreated,
         order,
         &[("refund", refund), ("earlierRefunds", earlier), ("order", &whole)],
     )
@@ -98,7 +104,7 @@ fn was_exported(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<bool, 
     let found = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(&order.order_id))
-        .filter(outbox::kind.eq_any(Kind::hand_overs()))
+        .filter(outbox::kind.eq_any(Kind::exports()))
         .filter(outbox::state.eq(State::Delivered))
         .select(outbox::message_id)
         .first::<String>(conn)
@@ -107,11 +113,11 @@ fn was_exported(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<bool, 
 }
 
 /// Whether an export of the order is waiting, in flight, or a dead letter.
-pub fn has_open_hand_over(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<bool, DbError> {
+pub fn has_open_export(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<bool, DbError> {
     let found = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(order_id))
-        .filter(outbox::kind.eq_any(Kind::hand_overs()))
+        .filter(outbox::kind.eq_any(Kind::exports()))
         .filter(outbox::state.eq_any(State::open()))
         .select(outbox::message_id)
         .first::<String>(conn)
@@ -132,7 +138,7 @@ pub fn enqueue_mail(db: &mut Db, cause: Cause<'_>, order: &OrderRow, mail: &Json
 
 /// Enqueues a notification to the shop that sold the order. Returns `false` and writes nothing if
 /// the shop has no connection, or has reused the order's id for another order.
-pub fn tell_shop(
+pub fn enqueue_shop_notification(
     db: &mut Db,
     cause: Cause<'_>,
     kind: Kind,
@@ -156,7 +162,7 @@ pub fn tell_shop(
 pub fn enqueue_order(
     db: &mut Db,
     cause: Cause<'_>,
-    notice: Notice,
+    message_type: MessageType,
     order_id: &str,
     order: &Order,
 ) -> Result<bool, DbError> {
@@ -167,7 +173,7 @@ pub fn enqueue_order(
     append(
         db,
         cause,
-        (Kind::Erp(notice), Destination::Erp),
+        (Kind::Erp(message_type), Destination::Erp),
         (order_id, &reference, FIRST_VERSION),
         &[("order", &order.to_json())],
     )?;
@@ -248,15 +254,15 @@ pub fn payload(
 /// Withdraws the export of an order that the ERP certainly does not have, and returns its operation
 /// id. Returns `None` if there is no open export, or the ERP may have it. The order's row must be
 /// locked.
-pub fn withdraw_hand_over(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<String>, DbError> {
+pub fn withdraw_export(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<String>, DbError> {
     let open = [State::Waiting, State::DeadLetter];
-    let hand_overs = Kind::hand_overs();
+    let exports = Kind::exports();
     // A relay may be leasing this row at the same moment. Whichever updates it first wins.
     let operation_ids: Vec<String> = on_db!(db, conn => diesel::update(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(order_id))
         .filter(outbox::state.eq_any(open))
-        .filter(outbox::kind.eq_any(hand_overs))
+        .filter(outbox::kind.eq_any(exports))
         .filter(outbox::unknown_since.is_null()))
         .set(outbox::state.eq(State::Withdrawn))
         .returning(outbox::operation_id)
@@ -379,7 +385,7 @@ pub fn repeat(db: &mut Db, cause: Cause<'_>, message_id: &str) -> Result<(), DbE
 
 /// Deletes the messages of expired operations, because a reused key gets the same operation id. A
 /// message that is still open is detached instead, so that it cannot be lost.
-pub fn forget(db: &mut Db, tenant_id: &str, operation_ids: &[String]) -> Result<(), DbError> {
+pub fn delete_expired(db: &mut Db, tenant_id: &str, operation_ids: &[String]) -> Result<(), DbError> {
     let open = State::open();
     on_db!(&mut *db, conn => diesel::update(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))

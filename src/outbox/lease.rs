@@ -25,8 +25,8 @@ use crate::{load_skip_locked, on_db};
 /// How long a relay waits for another one that is leasing from the same connection.
 const LOCK_WAIT: Duration = Duration::from_secs(1);
 
-/// How many candidates are read per free slot. The scan widens only while the candidates are blocked
-/// by earlier messages of their orders.
+/// How many candidates are read per free slot. The scan widens only while the candidates are
+/// blocked by earlier messages of their orders.
 const SCAN_FACTORS: [usize; 3] = [1, 8, 64];
 
 /// The limits of one lease transaction.
@@ -203,7 +203,7 @@ fn candidates(
 /// The ids of the candidates that must wait for an earlier message of their order. An order export
 /// never has to.
 fn blocked(db: &mut Db, connection: &Connection, candidates: &[Candidate]) -> Result<Vec<String>, DbError> {
-    let followers: Vec<&Candidate> = candidates.iter().filter(|candidate| !candidate.kind.is_hand_over()).collect();
+    let followers: Vec<&Candidate> = candidates.iter().filter(|candidate| !candidate.kind.is_export()).collect();
     if followers.is_empty() {
         return Ok(Vec::new());
     }
@@ -222,8 +222,8 @@ fn take_over(db: &mut Db, connection: &Connection, lost: Candidate, now: Timesta
         detail: "the relay stopped before it knew the outcome".to_owned(),
     };
     attempt::end(db, tenant_id, slice::from_ref(&lost.message_id), &ending, lease_end)?;
-    // The outcome is unknown from now, not from the end of the lease: if the clock jumped ahead, the
-    // other relay is alive and its request is still in flight.
+    // The outcome is unknown from now, not from the end of the lease: if the clock jumped ahead,
+    // the other relay is alive and its request is still in flight.
     let (spent, spent_since, unknown_since) = (lost.spent + 1, lost.spent_since.or(Some(lease_end)), Some(now));
     on_db!(db, conn => diesel::update(outbox::table.find((tenant_id, &lost.message_id)))
         .set((outbox::spent.eq(spent), outbox::spent_since.eq(spent_since), outbox::unknown_since.eq(unknown_since)))

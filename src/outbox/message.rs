@@ -8,8 +8,8 @@ use diesel::expression::AsExpression;
 use diesel::sql_types::Text;
 
 use crate::connection::Destination;
+use crate::connectors::MessageType;
 use crate::db::Timestamp;
-use crate::erp::Notice;
 use crate::{text_column, text_enum};
 
 /// The predicate of the partial index `outbox_by_due`. A query must repeat it to use the index.
@@ -27,7 +27,7 @@ text_enum! {
         /// The destination has it. Final.
         Delivered = "delivered",
         /// The destination rejected it. Final.
-        Refused = "refused",
+        Rejected = "refused",
         /// An operator gave it up. Final.
         Abandoned = "abandoned",
         /// A command withdrew it before it was sent, or the tenant has no ERP. Final.
@@ -41,7 +41,7 @@ impl State {
     pub fn open() -> Vec<State> {
         let is_open = |state: &State| match state {
             State::Waiting | State::Leased | State::DeadLetter => true,
-            State::Delivered | State::Refused | State::Abandoned | State::Withdrawn => false,
+            State::Delivered | State::Rejected | State::Abandoned | State::Withdrawn => false,
         };
         State::ALL.iter().copied().filter(is_open).collect()
     }
@@ -55,7 +55,7 @@ impl State {
 #[diesel(sql_type = Text)]
 pub enum Kind {
     /// To the ERP: an order, or something that happened to it.
-    Erp(Notice),
+    Erp(MessageType),
     /// To the customer: a mail.
     Mail,
     /// To the shop: a shipment left, or its tracking data changed.
@@ -70,29 +70,34 @@ impl Kind {
     /// Every kind that this version can deliver.
     #[must_use]
     pub fn known() -> Vec<Kind> {
-        Notice::ALL.iter().copied().map(Kind::Erp).chain([Kind::Mail, Kind::Shipped, Kind::CancelledAtErp]).collect()
+        MessageType::ALL
+            .iter()
+            .copied()
+            .map(Kind::Erp)
+            .chain([Kind::Mail, Kind::Shipped, Kind::CancelledAtErp])
+            .collect()
     }
 
     /// Whether it exports a whole order to the ERP.
     #[must_use]
-    pub fn is_hand_over(self) -> bool {
+    pub fn is_export(self) -> bool {
         match self {
-            Kind::Erp(notice) => notice.is_hand_over(),
+            Kind::Erp(message_type) => message_type.is_export(),
             Kind::Mail | Kind::Shipped | Kind::CancelledAtErp => false,
         }
     }
 
     /// The kinds that export a whole order.
     #[must_use]
-    pub fn hand_overs() -> Vec<Kind> {
-        Kind::known().into_iter().filter(|kind| kind.is_hand_over()).collect()
+    pub fn exports() -> Vec<Kind> {
+        Kind::known().into_iter().filter(|kind| kind.is_export()).collect()
     }
 
     /// Its name in the database, in metrics, and in the payload's `type` field.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
-            Kind::Erp(notice) => notice.as_str(),
+            Kind::Erp(message_type) => message_type.as_str(),
             Kind::Mail => "message.requested",
             Kind::Shipped => "order.shipped",
             Kind::CancelledAtErp => "order.cancelled_at_erp",
@@ -198,7 +203,7 @@ impl Leased {
             tenant_id: "acme".to_owned(),
             message_id: "msg_1".to_owned(),
             operation_id: "op_1".to_owned(),
-            kind: Kind::Erp(Notice::OrderCreated),
+            kind: Kind::Erp(MessageType::OrderCreated),
             destination: Destination::Erp,
             order_id: "ord_1".to_owned(),
             payload: "{}".to_owned(),

@@ -13,11 +13,11 @@ use diesel::sql_types::Integer;
 use super::message::State;
 use crate::connection::outcome::Outcome;
 use crate::connection::{self, Destination};
+use crate::connectors::{self, MessageType};
 use crate::db::schema::{orders, outbox};
-use crate::db::{self, Db, DbError, PlannedAnew};
-use crate::erp::{self, Notice};
+use crate::db::{self, Db, DbError, Unprepared};
 use crate::on_db;
-use crate::order::Status;
+use crate::store::order::Status;
 
 /// How long a blocked message is postponed.
 pub(super) const POSTPONED_FOR: Duration = Duration::from_mins(5);
@@ -38,8 +38,8 @@ impl OpenMessage {
     /// A rejected payment or refund needs an operator, but blocks nothing: the ERP certainly does
     /// not have it.
     fn is_rejected_money(&self) -> bool {
-        matches!(Notice::from_text(&self.kind), Some(Notice::PaymentReceived | Notice::RefundCreated))
-            && (self.state, self.last_outcome) == (State::DeadLetter, Some(Outcome::Refused))
+        matches!(MessageType::from_text(&self.kind), Some(MessageType::PaymentReceived | MessageType::RefundCreated))
+            && (self.state, self.last_outcome) == (State::DeadLetter, Some(Outcome::Rejected))
     }
 }
 
@@ -54,15 +54,17 @@ pub(super) fn next(
         let (active, busy) = (active_orders(db, tenant_id, order_ids)?, busy_orders(db, tenant_id, order_ids)?);
         open.retain(|message| active.contains(&message.order_id) && !busy.contains(&message.order_id));
     }
-    let cancels_pass =
-        by_order(&open).any(|order| cancel_behind_payments(order).is_some()) && cancels_beside_payments(db, tenant_id)?;
+    let cancels_pass = by_order(&open).any(|order| cancel_behind_payments(order).is_some())
+        && cancel_may_overtake_payment(db, tenant_id)?;
     let next = by_order(&open).flat_map(|order| deliverable(order, cancels_pass));
     Ok(next.map(|message| message.message_id.clone()).collect())
 }
 
-fn cancels_beside_payments(db: &mut Db, tenant_id: &str) -> Result<bool, DbError> {
+fn cancel_may_overtake_payment(db: &mut Db, tenant_id: &str) -> Result<bool, DbError> {
     let Some(connection) = connection::find(db, tenant_id, Destination::Erp)? else { return Ok(false) };
-    Ok(erp::drivers().iter().any(|driver| driver.name() == connection.kind && driver.cancels_beside_payments()))
+    Ok(connectors::drivers()
+        .iter()
+        .any(|driver| driver.name() == connection.kind && driver.cancel_may_overtake_payment()))
 }
 
 /// The open messages of these orders, sorted by order and position.
@@ -72,7 +74,7 @@ fn open_messages(
     order_ids: &[&str],
 ) -> Result<Vec<OpenMessage>, DbError> {
     let open = State::open();
-    let found: Vec<OpenMessage> = on_db!(db, conn => PlannedAnew(outbox::table
+    let found: Vec<OpenMessage> = on_db!(db, conn => Unprepared(outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq_any(order_ids))
         .filter(outbox::state.eq_any(open))
@@ -96,12 +98,12 @@ fn busy_orders(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec<S
 }
 
 fn is_parked_payment(message: &OpenMessage) -> bool {
-    message.kind == Notice::PaymentReceived.as_str() && message.state == State::DeadLetter
+    message.kind == MessageType::PaymentReceived.as_str() && message.state == State::DeadLetter
 }
 
 /// The orders that are neither rejected nor being cancelled. Refunds of the others wait.
 fn active_orders(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec<String>, DbError> {
-    let found = on_db!(db, conn => PlannedAnew(orders::table
+    let found = on_db!(db, conn => Unprepared(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(orders::order_id.eq_any(order_ids))
         .filter(orders::status.ne_all([Status::Rejected, Status::Cancelling]))
@@ -162,8 +164,8 @@ fn deliverable(order: &[OpenMessage], cancels_pass: bool) -> impl Iterator<Item 
 
 /// The order's cancellation, if only payments precede it.
 fn cancel_behind_payments(order: &[OpenMessage]) -> Option<&OpenMessage> {
-    let payments = order.iter().take_while(|message| message.kind == Notice::PaymentReceived.as_str()).count();
-    order.get(payments).filter(|message| payments > 0 && message.kind == Notice::OrderCancelled.as_str())
+    let payments = order.iter().take_while(|message| message.kind == MessageType::PaymentReceived.as_str()).count();
+    order.get(payments).filter(|message| payments > 0 && message.kind == MessageType::OrderCancelled.as_str())
 }
 
 /// The total payload size of an order's refund messages, in bytes.
@@ -173,11 +175,11 @@ pub fn bytes_of_refunds(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<
         .filter(outbox::order_id.eq(order_id))
         .filter(outbox::destination.eq(Destination::Refunds))
         .select(sum(sql::<Integer>("octet_length(outbox.payload)")));
-    Ok(on_db!(db, conn => PlannedAnew(sizes).get_result::<Option<i64>>(conn))?.unwrap_or_default())
+    Ok(on_db!(db, conn => Unprepared(sizes).get_result::<Option<i64>>(conn))?.unwrap_or_default())
 }
 
 /// How many messages an order has, in any state.
 pub fn count_of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<i64, DbError> {
     let messages = outbox::table.filter(outbox::tenant_id.eq(tenant_id)).filter(outbox::order_id.eq(order_id));
-    Ok(on_db!(db, conn => PlannedAnew(messages.count()).get_result(conn))?)
+    Ok(on_db!(db, conn => Unprepared(messages.count()).get_result(conn))?)
 }

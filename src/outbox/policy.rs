@@ -26,7 +26,7 @@ impl DeliveryPolicy {
             settle_window: config.erp_settle,
             timeout: config.erp_timeout,
             lease: config.lease,
-            retention: Retention { replay_window: config.replay_window, key_memory: config.key_memory },
+            retention: Retention { response_ttl: config.response_ttl, key_retention: config.key_retention },
         }
     }
 
@@ -57,12 +57,13 @@ impl DeliveryPolicy {
             settle_window: Duration::from_mins(2),
             timeout: Duration::from_secs(40),
             lease: Duration::from_mins(1),
-            retention: Retention { replay_window: budget, key_memory: budget },
+            retention: Retention { response_ttl: budget, key_retention: budget },
         }
     }
 }
 
-/// A fraction from 0 to 1, in units of `1 / u16::MAX`. It is a parameter so that policies stay pure.
+/// A fraction from 0 to 1, in units of `1 / u16::MAX`. It is a parameter so that policies stay
+/// pure.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Jitter(pub(super) u16);
 

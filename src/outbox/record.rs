@@ -23,8 +23,8 @@ use crate::connection::{self, Connection};
 use crate::db::schema::outbox;
 use crate::db::{Db, DbError, Timestamp};
 use crate::on_db;
-use crate::order::rows;
 use crate::shop::issues::{self, IssueCode};
+use crate::store::order;
 
 /// How long to wait for a command that is changing the same order.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
@@ -106,12 +106,12 @@ fn batches(finished: &[FinishedAttempt]) -> Vec<Vec<&FinishedAttempt>> {
     batches
 }
 
-/// Whether the ERP already had an order that a recent restore lost here. The polls since the restore
-/// have skipped its shipments.
+/// Whether the ERP already had an order that a recent restore lost here. The polls since the
+/// restore have skipped its shipments.
 fn found_lost_order(erp: &Connection, recorded: &[&FinishedAttempt], policy: &DeliveryPolicy, now: Timestamp) -> bool {
-    erp.restored_at.is_some_and(|at| now < at + policy.retention.replay_window)
+    erp.restored_at.is_some_and(|at| now < at + policy.retention.response_ttl)
         && recorded.iter().any(|attempt| {
-            attempt.leased.kind.is_hand_over() && Outcome::of(&attempt.report.result) == Outcome::AlreadyThere
+            attempt.leased.kind.is_export() && Outcome::of(&attempt.report.result) == Outcome::AlreadyThere
         })
 }
 
@@ -125,7 +125,7 @@ fn record(
 ) -> Result<Vec<String>, DbError> {
     // Lock orders before messages, as every command does.
     let order_ids: Vec<&str> = batch.iter().map(|attempt| attempt.leased.order_id.as_str()).collect();
-    let orders = rows::lock_all(db, tenant_id, &order_ids)?;
+    let orders = order::lock_all(db, tenant_id, &order_ids)?;
     let mut plans = Vec::new();
     for attempt in batch {
         attempt::prune(db, &attempt.leased)?;
@@ -146,8 +146,9 @@ fn record(
         let order = order.ok_or_else(|| DbError::Bug(format!("a message has no order: {}", leased.order_id)))?;
         // A retry leaves the operation as it is, unless a late result revives a dead letter.
         if plan.state == State::Waiting && !is_late {
-            // The ERP certainly lacks the order, so a change that the shop sent meanwhile can apply.
-            if leased.kind.is_hand_over() && plan.unknown_since.is_none() {
+            // The ERP certainly lacks the order, so a change that the shop sent meanwhile can
+            // apply.
+            if leased.kind.is_export() && plan.unknown_since.is_none() {
                 issues::recheck_if(db, tenant_id, order, IssueCode::OrderChanged)?;
             }
             continue;
@@ -235,8 +236,8 @@ pub fn write(
     Ok(written)
 }
 
-/// The one exception to the fence: writes a certain result whose lease was taken over, if an operator
-/// would otherwise have to find it out. Returns whether it did.
+/// The one exception to the fence: writes a certain result whose lease was taken over, if an
+/// operator would otherwise have to find it out. Returns whether it did.
 ///
 /// This is safe only directly after the takeover. That attempt sends nothing, but a later one may.
 fn write_late(

@@ -89,12 +89,14 @@ impl Relay {
             () = worker::keyed_until(stop, "relay", self.poll_interval, due, Queue::to_string, serve) => {}
             () = worker::every("relay clock check", CLAMP_INTERVAL, async || self.clamp_due_times().await) => {}
         }
-        // During a rolling deploy of a new secret, this process may have failed last, with the old one.
+        // During a rolling deploy of a new secret, this process may have failed last, with the old
+        // one.
         self.resume_misconfigured().await;
     }
 
     /// Ends the attempts in flight as if their connections had broken, so that they are recorded
-    /// before the process exits. Otherwise their leases would block other messages until they expire.
+    /// before the process exits. Otherwise their leases would block other messages until they
+    /// expire.
     pub fn abort_attempts(&self) {
         self.is_stopping.store(true, Ordering::Relaxed);
         self.is_aborted.send_replace(true);
@@ -211,8 +213,8 @@ impl Relay {
         Ok(leased.into_iter().map(|leased| Job { transport: transport.clone(), leased, lease_start }).collect())
     }
 
-    /// Releases messages that were leased while shutdown began. Shutdown might abort their attempts,
-    /// and leave unknown outcomes.
+    /// Releases messages that were leased while shutdown began. Shutdown might abort their
+    /// attempts, and leave unknown outcomes.
     async fn release(&self, queue: &Queue, unsent: Vec<Leased>) {
         let tenant_id = queue.tenant_id.clone();
         if let Err(error) = self.pool.run(move |db| record::release(db, &tenant_id, &unsent)).await {
@@ -222,8 +224,8 @@ impl Relay {
 
     /// Records one attempt on its own after its batch failed, because another one may be the cause.
     ///
-    /// Giving up turns a known outcome into an unknown one, so this keeps trying and renews the lease.
-    /// Repeating a commit that did succeed is harmless: the token no longer matches.
+    /// Giving up turns a known outcome into an unknown one, so this keeps trying and renews the
+    /// lease. Repeating a commit that did succeed is harmless: the token no longer matches.
     async fn retry_record(self: Arc<Relay>, queue: Queue, attempt: FinishedAttempt) {
         let (message_id, length) = (&attempt.leased.message_id, self.policy.lease);
         let mut tries_left = self.max_delay().as_millis() / RECORD_RETRY_DELAY.as_millis();

@@ -24,7 +24,7 @@ pub(super) enum Uncertainty {
 pub(super) enum Next {
     /// After the usual backoff.
     Backoff,
-    /// A lookup found nothing inside the settle window. Look again at its end.
+    /// A lookup found nothing inside the settle window. Repeat it when the window ends.
     LookupAgain,
     /// A rejection inside the settle window proves nothing. Try again at its end.
     ConfirmRejection,

@@ -13,15 +13,15 @@ use crate::db::{self, Db, DbError};
 use crate::idempotency::operation::Status;
 use crate::idempotency::response::{CommandError, CommandOutput, operation_path};
 use crate::on_db;
-use crate::order::rows::{self, OrderRow};
 use crate::problem::{Code, Links, Problem};
+use crate::store::order::{self, OrderRow};
 use crate::tx::Tx;
 
 /// The path parameter that names the target.
 pub const OPERATION_ID: &str = "operationId";
 
 /// The response field that names the target. `operationId` is the decision's own operation.
-pub const TARGET_MEMBER: &str = "targetOperationId";
+pub const TARGET_FIELD: &str = "targetOperationId";
 
 /// An operation that needs attention, with its order locked.
 #[derive(Clone, Debug)]
@@ -34,41 +34,42 @@ pub struct Target {
     pub since: db::Timestamp,
     /// Whether the ERP rejected the order. The operation is then final, and the decision is about
     /// the order.
-    is_refused: bool,
+    is_rejected: bool,
 }
 
 /// Finds an operation that is unresolved or whose order was rejected, and locks the order.
 ///
 /// # Errors
 /// `OperationNotFound` or `OperationNotUnresolved`, or a [`DbError`].
-pub fn lock_undecided(tx: &mut Tx<'_>, operation_id: &str) -> Result<Target, CommandError> {
+pub fn lock_target(tx: &mut Tx<'_>, operation_id: &str) -> Result<Target, CommandError> {
     let not_found = || Problem::new(Code::OperationNotFound, "There is no operation with this id.");
     let (.., order_id) = read(tx, operation_id)?.ok_or_else(not_found)?;
     let order = match &order_id {
         Some(order_id) => {
             tx.extend_lock_timeout()?;
-            rows::lock(tx.db, &tx.call.tenant_id, order_id)?
+            order::lock(tx.db, &tx.request.tenant_id, order_id)?
         }
         None => None,
     };
     // Read again, now under the lock.
     let (status, since, _) = read(tx, operation_id)?.ok_or_else(not_found)?;
-    let is_refused = order.as_ref().is_some_and(|order| order.is_refused() && order.operation_id == operation_id);
-    let Some(order) = order.filter(|_| is_refused || status == Status::Unresolved) else {
+    let is_rejected =
+        order.as_ref().is_some_and(|order| order.has_open_rejection() && order.operation_id == operation_id);
+    let Some(order) = order.filter(|_| is_rejected || status == Status::Unresolved) else {
         let links = Links::default().with("target", operation_path(operation_id));
         let detail = format!("The operation is {status}.");
         return Err(Problem { links, ..Problem::new(Code::OperationNotUnresolved, detail) }.into());
     };
-    let message = undelivered(tx.db, &tx.call.tenant_id, operation_id)?;
+    let message = undelivered(tx.db, &tx.request.tenant_id, operation_id)?;
     let no_message = || DbError::Bug(format!("operation {operation_id} has no undelivered message"));
     let message = message.ok_or_else(no_message)?;
-    Ok(Target { operation_id: operation_id.to_owned(), order, message, since, is_refused })
+    Ok(Target { operation_id: operation_id.to_owned(), order, message, since, is_rejected })
 }
 
 /// An operation's status, the time of its last change, and its order id.
 fn read(tx: &mut Tx<'_>, operation_id: &str) -> Result<Option<(Status, db::Timestamp, Option<String>)>, DbError> {
     let found = on_db!(&mut *tx.db, conn => operations::table
-        .find((&tx.call.tenant_id, operation_id))
+        .find((&tx.request.tenant_id, operation_id))
         .select((operations::status, operations::updated_at, operations::order_id))
         .first(conn)
         .optional());
@@ -89,8 +90,8 @@ pub enum Decision<'a> {
 impl Target {
     /// The order, if the ERP rejected it. A retry then exports it with a new message.
     #[must_use]
-    pub fn refused_order(&self) -> Option<&OrderRow> {
-        self.is_refused.then_some(&self.order)
+    pub fn rejected_order(&self) -> Option<&OrderRow> {
+        self.is_rejected.then_some(&self.order)
     }
 
     /// Applies the decision and records it. The output names the target and its new status.
@@ -100,33 +101,33 @@ impl Target {
         decision: Decision<'_>,
         reason: Option<&str>,
     ) -> Result<CommandOutput, DbError> {
-        let call = tx.call;
+        let request = tx.request;
         let (name, erp_reference) = match decision {
             Decision::Retry => ("retry", None),
             Decision::Delivered(name) => ("delivered", name),
             Decision::Abandoned => ("abandoned", None),
         };
-        let (state, has_message) = if self.is_refused {
+        let (state, has_message) = if self.is_rejected {
             self.decide_order(tx, decision)?
         } else {
             (self.decide_message(tx, decision)?, false)
         };
         let entry = Entry {
-            tenant_id: &call.tenant_id,
-            decision_id: &call.operation_id,
+            tenant_id: &request.tenant_id,
+            decision_id: &request.operation_id,
             target: &self.operation_id,
-            who: &call.client_id,
+            who: &request.client_id,
             decision: name,
             erp_reference,
             reason,
-            trace_id: &call.trace_id,
+            trace_id: &request.trace_id,
             now: tx.now,
         };
-        audit_log::write_down(tx.db, &entry)?;
+        audit_log::record(tx.db, &entry)?;
         Ok(CommandOutput {
             status: 200,
             state: state.as_str(),
-            id_member: TARGET_MEMBER,
+            id_field: TARGET_FIELD,
             path: operation_path(&self.operation_id),
             id: self.operation_id,
             order_id: Some(self.order.order_id),
@@ -136,16 +137,16 @@ impl Target {
 
     /// Finishes or resumes the operation, and returns its new status.
     fn decide_message(&self, tx: &mut Tx<'_>, decision: Decision<'_>) -> Result<Status, DbError> {
-        let call = tx.call;
+        let request = tx.request;
         let (status, state, erp_reference) = match decision {
             Decision::Retry => (Status::Processing, State::Waiting, None),
             Decision::Delivered(name) => (Status::Succeeded, State::Delivered, name),
             Decision::Abandoned => (Status::Failed, State::Abandoned, None),
         };
         let message_id = self.message.message_id.as_str();
-        move_message(tx.db, (&call.tenant_id, message_id), state, tx.now)?;
+        move_message(tx.db, (&request.tenant_id, message_id), state, tx.now)?;
         let transition = Transition {
-            tenant_id: &call.tenant_id,
+            tenant_id: &request.tenant_id,
             order: &self.order,
             operation_id: &self.operation_id,
             message_id,
@@ -154,7 +155,7 @@ impl Target {
             state,
             erp_reference,
         };
-        transition::apply(tx.db, &[transition], call.retention, tx.now)?;
+        transition::apply(tx.db, &[transition], request.retention, tx.now)?;
         Ok(status)
     }
 
@@ -163,8 +164,8 @@ impl Target {
     fn decide_order(&self, tx: &mut Tx<'_>, decision: Decision<'_>) -> Result<(Status, bool), DbError> {
         match decision {
             Decision::Retry => {
-                let order = rows::whole(tx.db, &tx.call.tenant_id, &self.order)?;
-                let has_message = rejected::hand_over(tx, &self.order, &order)?;
+                let order = order::whole(tx.db, &tx.request.tenant_id, &self.order)?;
+                let has_message = rejected::reexport(tx, &self.order, &order)?;
                 return Ok((if has_message { Status::Processing } else { Status::Succeeded }, has_message));
             }
             Decision::Delivered(name) => rejected::confirm(tx, &self.order, name)?,
@@ -190,7 +191,7 @@ fn undelivered(db: &mut Db, tenant_id: &str, operation_id: &str) -> Result<Optio
     let found = on_db!(db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::operation_id.eq(operation_id))
-        .filter(outbox::state.eq_any([State::DeadLetter, State::Refused]))
+        .filter(outbox::state.eq_any([State::DeadLetter, State::Rejected]))
         .select(Undelivered::as_select())
         .first(conn)
         .optional());

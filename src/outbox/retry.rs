@@ -7,8 +7,8 @@ use super::message::{Kind, State};
 use super::policy::{DeliveryPolicy, Jitter};
 use super::report::{FinishedAttempt, Next};
 use crate::connection::outcome::{Failure, FailureKind};
+use crate::connectors::MessageType;
 use crate::db::Timestamp;
-use crate::erp::Notice;
 
 /// An attempt that does not count backs off as after at most this many failures, which is no longer
 /// than the circuit breaker waits.
@@ -45,7 +45,7 @@ pub(super) fn plan(attempt: &FinishedAttempt, policy: &DeliveryPolicy, jitter: J
     let Err(failure) = &report.result else { return to(State::Delivered) };
     match failure.kind() {
         FailureKind::Rejected if has_happened(leased.kind) => to(State::DeadLetter),
-        FailureKind::Rejected => to(State::Refused),
+        FailureKind::Rejected => to(State::Rejected),
         FailureKind::Conflict => to(State::DeadLetter),
         FailureKind::Misconfigured if attempt.is_denied_refund() => {
             let delay = policy.probe_backoff(leased.number.unsigned_abs(), jitter);
@@ -70,7 +70,7 @@ pub(super) fn plan(attempt: &FinishedAttempt, policy: &DeliveryPolicy, jitter: J
 /// Whether the message reports a fact that stays true when it is rejected: money has moved, or the
 /// ERP has acted. No client can send it again, so a rejection needs an operator.
 fn has_happened(kind: Kind) -> bool {
-    kind.is_for_shop() || matches!(kind, Kind::Erp(Notice::PaymentReceived | Notice::RefundCreated))
+    kind.is_for_shop() || matches!(kind, Kind::Erp(MessageType::PaymentReceived | MessageType::RefundCreated))
 }
 
 /// Whether the retry budget is used up. The time limit applies only once the backoff has reached
@@ -106,7 +106,7 @@ mod tests {
     use crate::connection::Destination;
     use crate::connection::outcome::Receipt;
     use crate::outbox::message::Leased;
-    use crate::outbox::message::State::{DeadLetter, Delivered, Refused, Waiting, Withdrawn};
+    use crate::outbox::message::State::{DeadLetter, Delivered, Rejected, Waiting, Withdrawn};
     use crate::outbox::report::{Report, Uncertainty};
 
     const HOUR: u64 = 3_600;
@@ -153,16 +153,16 @@ mod tests {
     #[test]
     fn each_kind_of_failure_has_its_consequence() {
         let of = |kind, destination| Leased { kind, destination, ..first() };
-        let payment = of(Kind::Erp(Notice::PaymentReceived), Destination::Erp);
-        let refund = Leased { number: 3, ..of(Kind::Erp(Notice::RefundCreated), Destination::Refunds) };
+        let payment = of(Kind::Erp(MessageType::PaymentReceived), Destination::Erp);
+        let refund = Leased { number: 3, ..of(Kind::Erp(MessageType::RefundCreated), Destination::Refunds) };
         let shipment = of(Kind::Shipped, Destination::shop("web").unwrap());
         let delivered = Report::new(Ok(Receipt::created(None)), Uncertainty::Resolved);
         check([
             ("delivered", first(), delivered, (Delivered, 0, false)),
-            ("rejected order", first(), failed(Failure::Refused), (Refused, 0, false)),
-            ("rejected payment", payment, failed(Failure::Refused), (DeadLetter, 0, false)),
-            ("rejected refund", refund.clone(), failed(Failure::Refused), (DeadLetter, 0, false)),
-            ("rejected shipment", shipment, failed(Failure::Refused), (DeadLetter, 0, false)),
+            ("rejected order", first(), failed(Failure::Rejected), (Rejected, 0, false)),
+            ("rejected payment", payment, failed(Failure::Rejected), (DeadLetter, 0, false)),
+            ("rejected refund", refund.clone(), failed(Failure::Rejected), (DeadLetter, 0, false)),
+            ("rejected shipment", shipment, failed(Failure::Rejected), (DeadLetter, 0, false)),
             ("conflict", first(), failed(Failure::Conflict), (DeadLetter, 0, false)),
             ("misconfigured", after(19, 99 * HOUR), failed(Failure::Misconfigured), (Waiting, 0, false)),
             ("refund denied", refund.clone(), failed(Failure::Unauthorized), (Waiting, 4, false)),
@@ -213,7 +213,7 @@ mod tests {
     fn only_a_definite_response_clears_an_unknown_outcome() {
         let (earlier, now) = (Some(ago(60)), Some(now()));
         for (report, if_certain, if_unknown) in [
-            (failed(Failure::Refused), None, None),
+            (failed(Failure::Rejected), None, None),
             (failed(Failure::Conflict), now, now),
             (failed(Failure::Misconfigured), None, earlier),
             (failed(Failure::NotDelivered), None, earlier),

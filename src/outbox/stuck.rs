@@ -10,18 +10,18 @@ use diesel::sql_types::Bool;
 
 use super::Kind;
 use crate::connection::outcome::Outcome;
+use crate::connectors::MessageType;
 use crate::db::schema::{attempts, operations, orders, outbox};
 use crate::db::{self, Db, DbError};
-use crate::erp::Notice;
 use crate::on_db;
 
 crate::token_enum! {
-    /// Why a person is needed.
+    /// Whether an entry is an unresolved operation or a rejected order.
     pub enum Reason {
-        /// Nobody knows whether it arrived, its attempts are used up, or it waits for an order that the ERP does not have.
+        /// The outcome is unknown, the retries are exhausted, or the ERP lacks the message's order.
         Unresolved = "unresolved",
-        /// The ERP refused the order, and nobody has decided what becomes of it.
-        Refused = "refused",
+        /// The ERP rejected the order, and no operator has resolved it yet.
+        Rejected = "refused",
     }
 }
 
@@ -45,26 +45,27 @@ crate::token_enum! {
     }
 }
 
-/// Something that waits for a person.
+/// A dead letter or a rejected order that needs attention.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stuck {
-    /// Since when.
+    /// Since when it has needed attention.
     pub since: db::Timestamp,
-    /// Why.
+    /// Which kind of entry it is.
     pub reason: Reason,
     /// The order that it is about.
     pub order_id: String,
-    /// The operation that a person retries or resolves.
+    /// The operation that an operator retries or resolves.
     pub operation_id: String,
-    /// What was to be told, and whom.
+    /// The kind of the message.
     pub kind: Kind,
-    /// How the last attempt ended; `None`: there was none.
+    /// The outcome of the last attempt, or `None` if there was no attempt.
     pub last_outcome: Option<Outcome>,
-    /// What the other side said, or why it was not asked: a short sentence.
+    /// The destination's error message, or why nothing was sent.
     pub detail: String,
-    /// Since when the other side may have it without our knowing. `None`: it surely has not, and a retry cannot make a second one.
+    /// Since when the destination may have the message. `None` if it certainly does not, so that a
+    /// retry cannot create a duplicate.
     pub unknown_since: Option<db::Timestamp>,
-    /// Whether it may have arrived at an ERP that was connected before: then nobody but a person can look.
+    /// Whether it may have arrived at a previously connected ERP, which only an operator can check.
     pub elsewhere: bool,
 }
 
@@ -73,31 +74,32 @@ impl Stuck {
     #[must_use]
     pub fn code(&self) -> IssueCode {
         match self.last_outcome {
-            _ if self.reason == Reason::Refused => IssueCode::OrderRejected,
+            _ if self.reason == Reason::Rejected => IssueCode::OrderRejected,
             _ if self.unknown_since.is_some() && self.elsewhere => IssueCode::DestinationChanged,
             Some(Outcome::Conflict) => IssueCode::Conflict,
             _ if self.unknown_since.is_some() => IssueCode::OutcomeUnknown,
-            Some(Outcome::Refused) => IssueCode::MessageRejected,
+            Some(Outcome::Rejected) => IssueCode::MessageRejected,
             Some(_) => IssueCode::RetriesExhausted,
             None => IssueCode::OrderNotExported,
         }
     }
 }
 
-/// A place in the list.
+/// A keyset pagination cursor: the position of the last entry of a page.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StuckCursor {
-    /// Since when it waits.
+    /// [`Stuck::since`] of that entry.
     pub since: db::Timestamp,
-    /// The operation that a person retries or resolves.
+    /// [`Stuck::operation_id`] of that entry.
     pub operation_id: String,
 }
 
-/// The predicate of the partial index `operations_unresolved`. A query must repeat it to use the index.
+/// The predicate of the partial index `operations_unresolved`. A query must repeat it to use the
+/// index.
 pub(crate) const UNRESOLVED: &str = "operations.status = 'unresolved'";
 
-/// What the index `orders_refused` holds.
-const REFUSED: &str = "orders.status = 'rejected' AND orders.given_up_at IS NULL";
+/// The predicate of the partial index `orders_refused`.
+const REJECTED: &str = "orders.status = 'rejected' AND orders.given_up_at IS NULL";
 
 /// The `since` of a tenant's oldest entries, up to `most` of each kind. Without a limit, another
 /// tenant's backlog can make PostgreSQL read the whole table.
@@ -109,14 +111,14 @@ pub fn oldest(db: &mut Db, tenant_id: &str, most: i64) -> Result<Vec<db::Timesta
         .order(operations::updated_at)
         .limit(most)
         .load(conn))?;
-    let refused: Vec<db::Timestamp> = on_db!(&mut *db, conn => orders::table
+    let rejected: Vec<db::Timestamp> = on_db!(&mut *db, conn => orders::table
         .filter(orders::tenant_id.eq(tenant_id))
-        .filter(sql::<Bool>(REFUSED))
+        .filter(sql::<Bool>(REJECTED))
         .select(orders::updated_at)
         .order(orders::updated_at)
         .limit(most)
         .load(conn))?;
-    Ok([unresolved, refused].concat())
+    Ok([unresolved, rejected].concat())
 }
 
 /// How many of a tenant's entries are refunds.
@@ -132,33 +134,33 @@ pub fn count_refunds(db: &mut Db, tenant_id: &str) -> Result<i64, DbError> {
 
 /// Up to `limit` stuck entries of a tenant after the cursor `after`, newest first.
 pub fn list(db: &mut Db, tenant_id: &str, after: Option<&StuckCursor>, limit: i64) -> Result<Vec<Stuck>, DbError> {
-    read(db, tenant_id, Part { after, order_id: None, limit })
+    read(db, tenant_id, Filter { after, order_id: None, limit })
 }
 
-/// What waits for a person about one order, the newest first.
+/// The entries of one order, newest first.
 pub fn of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<Stuck>, DbError> {
-    read(db, tenant_id, Part { after: None, order_id: Some(order_id), limit: i64::MAX })
+    read(db, tenant_id, Filter { after: None, order_id: Some(order_id), limit: i64::MAX })
 }
 
-/// Which part of the list is read.
+/// Selects the entries to read.
 #[derive(Clone, Copy, Debug)]
-struct Part<'a> {
+struct Filter<'a> {
     after: Option<&'a StuckCursor>,
     order_id: Option<&'a str>,
     limit: i64,
 }
 
-fn read(db: &mut Db, tenant_id: &str, part: Part<'_>) -> Result<Vec<Stuck>, DbError> {
-    let mut found = unresolved(db, tenant_id, part)?;
-    found.extend(refused(db, tenant_id, part)?);
+fn read(db: &mut Db, tenant_id: &str, selection: Filter<'_>) -> Result<Vec<Stuck>, DbError> {
+    let mut found = unresolved(db, tenant_id, selection)?;
+    found.extend(rejected(db, tenant_id, selection)?);
     found.sort_unstable_by(|one, other| (other.since, &other.operation_id).cmp(&(one.since, &one.operation_id)));
-    found.truncate(usize::try_from(part.limit).unwrap_or_default());
+    found.truncate(usize::try_from(selection.limit).unwrap_or_default());
     let operation_ids: Vec<&str> = found.iter().map(|found| found.operation_id.as_str()).collect();
     let mut messages = messages(db, tenant_id, &operation_ids)?;
     let stuck = found.into_iter().filter_map(|found| {
         let message = messages.remove(&found.operation_id);
-        // What only a newer version of the program knows is in the list of that version.
-        (message.is_some() || found.reason == Reason::Refused).then(|| found.stuck(message))
+        // A message of a kind that only a newer version knows is listed by that version.
+        (message.is_some() || found.reason == Reason::Rejected).then(|| found.stuck(message))
     });
     Ok(stuck.collect())
 }
@@ -172,55 +174,55 @@ struct Found {
     order_id: String,
 }
 
-fn unresolved(db: &mut Db, tenant_id: &str, part: Part<'_>) -> Result<Vec<Found>, DbError> {
+fn unresolved(db: &mut Db, tenant_id: &str, selection: Filter<'_>) -> Result<Vec<Found>, DbError> {
     let rows: Vec<(db::Timestamp, String, Option<String>)> = on_db!(db, conn => {
         let mut rows = operations::table
             .filter(operations::tenant_id.eq(tenant_id))
             .filter(sql::<Bool>(UNRESOLVED))
             .select((operations::updated_at, operations::operation_id, operations::order_id))
             .into_boxed();
-        if let Some(order_id) = part.order_id {
+        if let Some(order_id) = selection.order_id {
             rows = rows.filter(operations::order_id.eq(order_id));
         }
-        if let Some(StuckCursor { since, operation_id }) = part.after {
+        if let Some(StuckCursor { since, operation_id }) = selection.after {
             rows = rows.filter(operations::updated_at.lt(since).or(
                 operations::updated_at.eq(since).and(operations::operation_id.lt(operation_id))));
         }
-        rows.order((operations::updated_at.desc(), operations::operation_id.desc())).limit(part.limit).load(conn)
+        rows.order((operations::updated_at.desc(), operations::operation_id.desc())).limit(selection.limit).load(conn)
     })?;
     let found = rows.into_iter().map(|(since, operation_id, order_id)| {
-        // Whatever goes on after its command is about an order.
+        // An operation that outlives its command always has an order.
         Found { since, reason: Reason::Unresolved, operation_id, order_id: order_id.unwrap_or_default() }
     });
     Ok(found.collect())
 }
 
-fn refused(db: &mut Db, tenant_id: &str, part: Part<'_>) -> Result<Vec<Found>, DbError> {
+fn rejected(db: &mut Db, tenant_id: &str, selection: Filter<'_>) -> Result<Vec<Found>, DbError> {
     let rows: Vec<(db::Timestamp, String, String)> = on_db!(db, conn => {
         let mut rows = orders::table
             .filter(orders::tenant_id.eq(tenant_id))
-            .filter(sql::<Bool>(REFUSED))
+            .filter(sql::<Bool>(REJECTED))
             .select((orders::updated_at, orders::operation_id, orders::order_id))
             .into_boxed();
-        if let Some(order_id) = part.order_id {
+        if let Some(order_id) = selection.order_id {
             rows = rows.filter(orders::order_id.eq(order_id));
         }
-        if let Some(StuckCursor { since, operation_id }) = part.after {
+        if let Some(StuckCursor { since, operation_id }) = selection.after {
             rows = rows.filter(orders::updated_at.lt(since).or(
                 orders::updated_at.eq(since).and(orders::operation_id.lt(operation_id))));
         }
-        rows.order((orders::updated_at.desc(), orders::operation_id.desc())).limit(part.limit).load(conn)
+        rows.order((orders::updated_at.desc(), orders::operation_id.desc())).limit(selection.limit).load(conn)
     })?;
     let found = rows.into_iter().map(|(since, operation_id, order_id)| Found {
         since,
-        reason: Reason::Refused,
+        reason: Reason::Rejected,
         operation_id,
         order_id,
     });
     Ok(found.collect())
 }
 
-/// What a message tells, since when it may have arrived, whether elsewhere, and what its last attempt came to.
+/// A message's kind, `unknown_since` and `elsewhere`, and its last attempt's outcome and detail.
 type Message = (Kind, Option<db::Timestamp>, i32, Option<Outcome>, Option<String>);
 
 /// The messages of these operations.
@@ -245,12 +247,12 @@ fn messages(db: &mut Db, tenant_id: &str, operation_ids: &[&str]) -> Result<Hash
 impl Found {
     fn stuck(self, message: Option<Message>) -> Stuck {
         let Found { since, reason, operation_id, order_id } = self;
-        // A refused order outlives its key, and with the key its message is forgotten.
+        // A rejected order outlives its idempotency key, but its message is deleted with the key.
         let (kind, unknown_since, elsewhere, last_outcome, detail) = message.unwrap_or_else(|| {
-            let detail = "the ERP refused it; what it said was forgotten with the idempotency key";
-            (Kind::Erp(Notice::OrderCreated), None, 0, Some(Outcome::Refused), Some(detail.to_owned()))
+            let detail = "the ERP rejected it; its error message expired with the idempotency key";
+            (Kind::Erp(MessageType::OrderCreated), None, 0, Some(Outcome::Rejected), Some(detail.to_owned()))
         });
-        // Only what waits behind a hand-over gets to a person without any attempt.
+        // Only a message that is held back by a failed export is listed without an attempt.
         let held_back = || "it was not sent, because the ERP does not have its order".to_owned();
         let detail = detail.unwrap_or_else(held_back);
         let elsewhere = elsewhere != 0;

@@ -9,14 +9,13 @@ use diesel::sql_types::{Nullable, Text};
 use super::message::{Kind, State};
 use super::{enqueue, ordering};
 use crate::connection::Destination;
+use crate::connectors::MessageType;
 use crate::db::schema::orders;
 use crate::db::{self, Db, DbError};
-use crate::erp::Notice;
 use crate::idempotency::Retention;
 use crate::idempotency::operation::{self, Status};
-use crate::order::rows::{self, Change, FIRST_VERSION, OrderRow};
-use crate::order::{self, names};
 use crate::problem::Code;
+use crate::store::order::{self, Change, FIRST_VERSION, OrderRow, names};
 use crate::{message, on_db};
 
 /// A message with a new state.
@@ -59,7 +58,7 @@ pub(super) fn apply(
         }
         match transition.kind {
             Kind::Mail => message::set_status(context.db, (tenant_id, transition.message_id), of_mail(status), now)?,
-            Kind::Erp(notice) => context.update_order(notice, transition.state, transition.operation_id)?,
+            Kind::Erp(message_type) => context.update_order(message_type, transition.state, transition.operation_id)?,
             Kind::Shipped | Kind::CancelledAtErp => {}
         }
     }
@@ -67,7 +66,7 @@ pub(super) fn apply(
     confirm_orders(db, tenant_id, transitions, now)?;
     // Each later message increments the order's version, so a first version has no followers.
     let may_be_followed =
-        |transition: &&Transition<'_>| transition.order.version > FIRST_VERSION || !transition.kind.is_hand_over();
+        |transition: &&Transition<'_>| transition.order.version > FIRST_VERSION || !transition.kind.is_export();
     let followed = transitions.iter().filter(may_be_followed);
     let order_ids: Vec<&str> = followed.map(|transition| transition.order.order_id.as_str()).collect();
     for destination in destination.sharing() {
@@ -88,7 +87,7 @@ fn confirm_orders(
     type Name<'a, DB> = Box<dyn BoxableExpression<orders::table, DB, SqlType = Nullable<Text>> + 'a>;
     let delivered: Vec<(&str, Option<&str>)> = transitions
         .iter()
-        .filter(|transition| transition.state == State::Delivered && transition.kind.is_hand_over())
+        .filter(|transition| transition.state == State::Delivered && transition.kind.is_export())
         .filter(|delivered| delivered.order.status == order::Status::Accepted || delivered.erp_reference.is_some())
         .map(|delivered| (delivered.order.order_id.as_str(), delivered.erp_reference))
         .collect();
@@ -127,17 +126,17 @@ fn of_operation(kind: Kind, state: State) -> (Status, Option<Code>) {
         // Without an ERP, the command is complete.
         State::Delivered | State::Withdrawn => (Status::Succeeded, None),
         State::Abandoned => (Status::Failed, Some(Code::Abandoned)),
-        State::Refused => (
+        State::Rejected => (
             Status::Failed,
             Some(match kind {
                 Kind::Mail => Code::RefusedByMailServer,
                 // A rejection of these makes a dead letter, so only an operator fails them.
-                Kind::Shipped | Kind::CancelledAtErp | Kind::Erp(Notice::PaymentReceived | Notice::RefundCreated) => {
-                    Code::Abandoned
-                }
+                Kind::Shipped
+                | Kind::CancelledAtErp
+                | Kind::Erp(MessageType::PaymentReceived | MessageType::RefundCreated) => Code::Abandoned,
                 // An ERP rejects a cancellation when it is too late.
-                Kind::Erp(Notice::OrderCancelled) => Code::OrderNotCancellable,
-                Kind::Erp(Notice::OrderCreated | Notice::OrderReplaced) => Code::RefusedByErp,
+                Kind::Erp(MessageType::OrderCancelled) => Code::OrderNotCancellable,
+                Kind::Erp(MessageType::OrderCreated | MessageType::OrderReplaced) => Code::RefusedByErp,
             }),
         ),
     }
@@ -164,18 +163,24 @@ struct Context<'a> {
 
 impl Context<'_> {
     /// Updates the order's status. A delivered export is left to [`confirm_orders`].
-    fn update_order(&mut self, notice: Notice, state: State, operation_id: &str) -> Result<(), DbError> {
-        if (notice, state) == (Notice::OrderCancelled, State::Refused) {
+    fn update_order(&mut self, message_type: MessageType, state: State, operation_id: &str) -> Result<(), DbError> {
+        if (message_type, state) == (MessageType::OrderCancelled, State::Rejected) {
             crate::shop::issues::on_cancel_rejected(self.db, self.tenant_id, self.order, operation_id)?;
         }
-        match (notice, state) {
+        match (message_type, state) {
             (_, State::Waiting | State::Leased | State::DeadLetter)
-            | (Notice::PaymentReceived | Notice::RefundCreated, _)
-            | (Notice::OrderCreated | Notice::OrderReplaced, State::Delivered | State::Withdrawn) => Ok(()),
-            (Notice::OrderCreated | Notice::OrderReplaced, State::Refused) => self.reject_order(None),
-            (Notice::OrderCreated | Notice::OrderReplaced, State::Abandoned) => self.reject_order(Some(self.now)),
-            (Notice::OrderCancelled, State::Delivered | State::Withdrawn) => self.set_order(order::Status::Cancelled),
-            (Notice::OrderCancelled, State::Refused | State::Abandoned) => self.set_order(order::Status::Confirmed),
+            | (MessageType::PaymentReceived | MessageType::RefundCreated, _)
+            | (MessageType::OrderCreated | MessageType::OrderReplaced, State::Delivered | State::Withdrawn) => Ok(()),
+            (MessageType::OrderCreated | MessageType::OrderReplaced, State::Rejected) => self.reject_order(None),
+            (MessageType::OrderCreated | MessageType::OrderReplaced, State::Abandoned) => {
+                self.reject_order(Some(self.now))
+            }
+            (MessageType::OrderCancelled, State::Delivered | State::Withdrawn) => {
+                self.set_order(order::Status::Cancelled)
+            }
+            (MessageType::OrderCancelled, State::Rejected | State::Abandoned) => {
+                self.set_order(order::Status::Confirmed)
+            }
         }
     }
 
@@ -188,7 +193,7 @@ impl Context<'_> {
             return Ok(());
         }
         let change = Change { status: Some(status), ..Change::default() };
-        rows::change(self.db, self.tenant_id, self.order, &change, self.now)
+        order::change(self.db, self.tenant_id, self.order, &change, self.now)
     }
 
     /// Handles an order that the ERP will not get. A pending cancellation succeeds, and the other
@@ -198,7 +203,7 @@ impl Context<'_> {
     fn reject_order(&mut self, given_up_at: Option<db::Timestamp>) -> Result<(), DbError> {
         if self.order.status == order::Status::Cancelling {
             let rest = enqueue::withdraw_rest(self.db, self.tenant_id, &self.order.order_id)?;
-            let is_cancel = |(_, kind): &(String, String)| kind == Notice::OrderCancelled.as_str();
+            let is_cancel = |(_, kind): &(String, String)| kind == MessageType::OrderCancelled.as_str();
             let (cancels, others): (Vec<_>, Vec<_>) = rest.into_iter().partition(is_cancel);
             self.update(&operation_ids(cancels), Status::Succeeded, None)?;
             self.update(&operation_ids(others), Status::Failed, Some(Code::OrderWithdrawn))?;
@@ -212,7 +217,7 @@ impl Context<'_> {
         self.update(&held_back, Status::Unresolved, None)?;
         let change =
             Change { status: Some(order::Status::Rejected), given_up_at: Some(given_up_at), ..Change::default() };
-        rows::change(self.db, self.tenant_id, self.order, &change, self.now)
+        order::change(self.db, self.tenant_id, self.order, &change, self.now)
     }
 }
 

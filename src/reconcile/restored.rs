@@ -1,4 +1,5 @@
-//! After a restore the database is older than what it talks to: a message that waits in it may have arrived long ago.
+//! Prepares the outbox after a restore. The database is then older than its destinations, so a
+//! message that is open in it may have been delivered long ago.
 
 use diesel::prelude::*;
 
@@ -8,9 +9,11 @@ use crate::db::{self, Db, DbError};
 use crate::on_db;
 use crate::outbox::State;
 
-/// Marks every open message of a tenant as one that may have arrived. So a relay looks before it sends, and where nobody can
-/// look a person decides. Returns how many there are. The connections remember the restore, for the orders that shops send again.
-pub fn doubt_all(db: &mut Db, tenant_id: &str, now: db::Timestamp) -> Result<usize, DbError> {
+/// Marks the outcome of every open message of a tenant as unknown, and returns their number. The
+/// relay then looks each one up before sending, or leaves it to an operator if there is no lookup.
+///
+/// Also stores the time of the restore in the connections, because shops may resend lost orders.
+pub fn mark_outcomes_unknown(db: &mut Db, tenant_id: &str, now: db::Timestamp) -> Result<usize, DbError> {
     on_db!(&mut *db, conn => diesel::update(connections::table.filter(connections::tenant_id.eq(tenant_id)))
         .set(connections::restored_at.eq(now))
         .execute(conn))?;
@@ -20,7 +23,7 @@ pub fn doubt_all(db: &mut Db, tenant_id: &str, now: db::Timestamp) -> Result<usi
         .set((
             outbox::unknown_since.eq(now),
             outbox::last_outcome.eq(Outcome::Unknown),
-            // Who allowed to send again did not know of this.
+            // An operator's permission to resend predates the restore.
             outbox::resend_asked.eq(0),
         ))
         .execute(conn));

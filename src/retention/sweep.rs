@@ -1,6 +1,6 @@
-//! One sweep: what was due when it began, tenant by tenant, in small batches. Each batch is a short transaction of its own,
-//! and never waits for a row: what a request or another cleaner has locked is left for the next sweep. So it can be stopped
-//! at any moment, can run in several processes at once, and can be part of no deadlock.
+//! One sweep: deletes what was due at its start, tenant by tenant, in small batches. Each batch is
+//! its own transaction and skips locked rows, leaving them to the next sweep. So a sweep can stop
+//! at any time, can run in several processes at once, and cannot deadlock.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -11,18 +11,18 @@ use diesel::prelude::*;
 use crate::api_key;
 use crate::db::schema::{claims, operations};
 use crate::db::{Db, DbError, Timestamp};
-use crate::key_expiry::forget;
+use crate::key_expiry::delete_expired;
 use crate::shop::retention as inbox;
 use crate::{load_skip_locked, on_db};
 
 crate::token_enum! {
-    /// What can be due for a tenant. Keys go first: the body of a forgotten key need not be dropped any more.
+    /// The steps of a sweep. Keys come first, because deleting a key also deletes its response.
     pub enum Step {
-        /// Past the key memory: the claim, its operation and the operation's messages are removed.
+        /// After the key retention: deletes the claim, its operation and the operation's messages.
         Keys = "keys",
-        /// Past the replay window: the recorded body is dropped, and the key stays spent.
+        /// After the response TTL: deletes the stored response body. The key stays used.
         Bodies = "bodies",
-        /// What a shop sent, some time after it was dealt with.
+        /// Deletes webhook events some time after they were processed.
         Deliveries = "deliveries",
     }
 }
@@ -37,18 +37,18 @@ impl Step {
     }
 }
 
-/// What one transaction did.
+/// The result of one transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Batch {
-    /// Whose rows they were.
+    /// The tenant.
     pub tenant_id: String,
-    /// What was done to them.
+    /// The step.
     pub step: Step,
-    /// How many keys were forgotten, bodies dropped or deliveries removed; at most the size of a batch.
+    /// How many keys, response bodies or webhook events were deleted; at most the batch size.
     pub rows: usize,
 }
 
-/// A sweep that goes on with each call of [`Sweep::clean_batch`].
+/// A sweep in progress. Each call of [`Sweep::clean_batch`] advances it.
 #[derive(Debug)]
 pub struct Sweep {
     now: Timestamp,
@@ -57,8 +57,8 @@ pub struct Sweep {
 }
 
 impl Sweep {
-    /// Reads the database's clock, once for the whole sweep, and looks which tenants have something due. That costs a look
-    /// into three indexes for each tenant. A batch has at most `limit` rows.
+    /// Reads the database time, once for the whole sweep, and finds the tenants with work due. That
+    /// costs three index lookups per tenant. `limit` is the batch size.
     pub fn begin(db: &mut Db, limit: u32) -> Result<Sweep, DbError> {
         let now = db.now()?;
         let mut waiting = VecDeque::new();
@@ -80,7 +80,8 @@ impl Sweep {
         Ok(false)
     }
 
-    /// Whether a command came between one and two times `span` ago. Then the clock has not jumped by more than that since.
+    /// Whether a command was received between `span` and twice `span` ago. If so, the clock has not
+    /// jumped by more than that since.
     pub(super) fn clock_has_run_for(&self, db: &mut Db, span: Duration) -> Result<bool, DbError> {
         for tenant_id in api_key::tenants(db)? {
             let then = operations::table
@@ -93,11 +94,11 @@ impl Sweep {
         Ok(false)
     }
 
-    /// Cleans one batch of one tenant, in a transaction. The tenants take turns, so that one with years of rows does not
-    /// hold up the others. `None`: nothing is left that was due and not locked.
+    /// Deletes one batch of one tenant, in a transaction. Tenants are served round-robin, so a
+    /// large backlog does not delay the others. Returns `None` when no unlocked work is left.
     ///
     /// # Errors
-    /// A [`DbError`]: this batch did nothing, the ones before it are done.
+    /// A [`DbError`] rolls back this batch only.
     pub fn clean_batch(&mut self, db: &mut Db) -> Result<Option<Batch>, DbError> {
         let Some((tenant_id, step)) = self.waiting.pop_front() else { return Ok(None) };
         let rows = db.transaction(LOCK_WAIT, |db| match step {
@@ -105,25 +106,26 @@ impl Sweep {
             Step::Bodies => drop_bodies(db, &tenant_id, self.now, self.limit),
             Step::Deliveries => inbox::purge(db, &tenant_id, self.now, rows(self.limit)),
         })?;
-        // Not "fewer than the limit": a few locked rows must not put off all the others.
+        // A short batch does not end the step: a few locked rows must not postpone all the others.
         let next = if rows > 0 { Some(step) } else { step.next() };
         self.waiting.extend(next.map(|step| (tenant_id.clone(), step)));
         Ok(Some(Batch { tenant_id, step, rows }))
     }
 }
 
-/// How long a lock is waited for that was not taken in passing: of a migration, or of somebody at an old message. Shorter than
-/// PostgreSQL's `deadlock_timeout` (1 s), so that the cleaner gives way before the database ends a request.
+/// The timeout for locks that cannot be skipped, such as a migration's or one on an old message. It
+/// is below PostgreSQL's `deadlock_timeout` (1 s), so the cleaner gives up before a request is
+/// aborted.
 const LOCK_WAIT: Duration = Duration::from_millis(200);
 
-/// The operations of a tenant whose key memory is over. One that is not final has no end, and so is never among them.
+/// A tenant's operations past the key retention. Operations that are not final never expire.
 #[dsl::auto_type]
 #[expect(clippy::elidable_lifetime_names, reason = "the macro needs the name")]
 fn keys_due<'a>(tenant_id: &'a str, now: Timestamp) -> _ {
     operations::table.filter(operations::tenant_id.eq(tenant_id)).filter(operations::remember_until.le(now))
 }
 
-/// The operations of a tenant whose replay window is over, and whose body is still kept.
+/// A tenant's operations past the response TTL whose response body is still stored.
 #[dsl::auto_type]
 #[expect(clippy::elidable_lifetime_names, reason = "the macro needs the name")]
 fn bodies_due<'a>(tenant_id: &'a str, now: Timestamp) -> _ {
@@ -146,11 +148,11 @@ fn first_step(db: &mut Db, tenant_id: &str, now: Timestamp) -> Result<Option<Ste
     })
 }
 
-/// Forgets at most `limit` keys, those that ended first. What it removes it has locked before, without waiting for
-/// anybody: so a request may wait for it, but the two never wait for each other.
+/// Deletes up to `limit` keys, oldest first. It locks the rows first, skipping locked ones, so a
+/// request may wait for the cleaner but never the reverse.
 ///
-/// Operations and claims are not joined: a planner that takes the four columns of a key for independent expects next to no
-/// rows of the join, and reads whole tables for each batch.
+/// Operations and claims are not joined: the planner assumes that a key's four columns are
+/// independent, underestimates the join, and scans whole tables for each batch.
 fn forget_keys(db: &mut Db, tenant_id: &str, now: Timestamp, limit: usize) -> Result<usize, DbError> {
     let due = keys_due(tenant_id, now).order(operations::remember_until).limit(rows(limit)).select((
         operations::client_id,
@@ -172,12 +174,12 @@ fn forget_keys(db: &mut Db, tenant_id: &str, now: Timestamp, limit: usize) -> Re
             .select(claims::idempotency_key);
         let free: Vec<String> = load_skip_locked!(&mut *db, free)?;
         let free: Vec<&str> = free.iter().map(String::as_str).collect();
-        forgotten += forget(db, (tenant_id, client_id, command), &free, now)?;
+        forgotten += delete_expired(db, (tenant_id, client_id, command), &free, now)?;
     }
     Ok(forgotten)
 }
 
-/// Drops at most `limit` recorded bodies, those whose window ended first, and what was derived from them.
+/// Deletes up to `limit` stored response bodies and their field digests, oldest first.
 fn drop_bodies(db: &mut Db, tenant_id: &str, now: Timestamp, limit: usize) -> Result<usize, DbError> {
     let found =
         bodies_due(tenant_id, now).order(operations::replay_until).limit(rows(limit)).select(operations::operation_id);
@@ -194,20 +196,20 @@ fn rows(limit: usize) -> i64 {
     i64::try_from(limit).expect("a batch has at most 10,000 rows")
 }
 
-/// What a sweep would do for one tenant.
+/// What a sweep would delete for one tenant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Due {
-    /// Whose rows they are.
+    /// The tenant.
     pub tenant_id: String,
-    /// Keys that would be forgotten.
+    /// Idempotency keys.
     pub keys: i64,
-    /// Bodies that would be dropped, without those of these keys.
+    /// Response bodies, excluding those of these keys.
     pub bodies: i64,
-    /// Deliveries of shops that would be removed.
+    /// Webhook events.
     pub deliveries: i64,
 }
 
-/// Counts what is due now, for every tenant that has anything. Changes nothing; reads every index entry that is due.
+/// Counts what is due now, for each tenant that has any. Read-only; scans every due index entry.
 pub fn due(db: &mut Db) -> Result<Vec<Due>, DbError> {
     let now = db.now()?;
     db.snapshot(|db| {

@@ -16,8 +16,8 @@ use diesel::sql_types::{Bool, Integer};
 use super::events::{self, Event, Source, of_order};
 use super::{OrderKey, Shop, snapshots};
 use crate::db::schema::{issues, operations, orders};
-use crate::db::{Db, DbError, PlannedAnew, Timestamp};
-use crate::order::rows::OrderRow;
+use crate::db::{Db, DbError, Timestamp, Unprepared};
+use crate::store::order::OrderRow;
 use crate::{on_db, text_enum};
 
 mod code;
@@ -123,7 +123,8 @@ pub fn of_order(db: &mut Db, key: &OrderKey) -> Result<Vec<(Issue, State)>, DbEr
 /// Makes `raised` the issues of the event's order, inside the caller's transaction.
 ///
 /// A closed issue stays closed. One that is not raised any more is deleted, unless it is closed and
-/// permanent. `checked_at` is when the facts were read: a later change of the order triggers a recheck.
+/// permanent. `checked_at` is when the facts were read: a later change of the order triggers a
+/// recheck.
 pub fn replace(
     db: &mut Db,
     event: &Event,
@@ -397,14 +398,14 @@ pub fn list(
     })?;
     let channels: BTreeSet<&str> = newest.iter().map(|row| row.channel.as_str()).collect();
     let ids: Vec<&str> = newest.iter().filter_map(|row| row.external_order_id.as_deref()).collect();
-    let mut open: Vec<Row> = on_db!(&mut *db, conn => PlannedAnew(issues::table
+    let mut open: Vec<Row> = on_db!(&mut *db, conn => Unprepared(issues::table
         .filter(issues::tenant_id.eq(tenant_id))
         .filter(is_open())
         .filter(issues::external_order_id.eq_any(&ids))
         .select(Row::as_select()))
         .load(conn))?;
     open.sort_by_key(|row| (IssueCode::REFUNDS.contains(&row.code), row.created_at));
-    let order_ids: Vec<((String, Option<String>), String)> = on_db!(db, conn => PlannedAnew(orders::table
+    let order_ids: Vec<((String, Option<String>), String)> = on_db!(db, conn => Unprepared(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(orders::channel.eq_any(&channels))
         .filter(orders::external_order_id.eq_any(&ids))

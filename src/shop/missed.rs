@@ -12,7 +12,7 @@ use crate::db::schema::shops;
 use crate::db::{Db, DbError, Pool};
 use crate::on_db;
 
-/// A bound on memory: during a database outage, made-up addresses cannot be told from real ones.
+/// Bounds memory: during a database outage, made-up paths cannot be told from real ones.
 const MAX_PATHS: usize = 10_000;
 
 /// The paths of the shops to poll, held in memory until the database is reachable.
@@ -20,7 +20,7 @@ const MAX_PATHS: usize = 10_000;
 pub struct Missed {
     all: AtomicBool,
     paths: Mutex<HashSet<String>>,
-    once_well: Mutex<HashSet<String>>,
+    when_healthy: Mutex<HashSet<String>>,
 }
 
 impl Missed {
@@ -30,7 +30,7 @@ impl Missed {
         let _ = tokio::time::timeout(Duration::from_secs(1), self.write(pool)).await;
     }
 
-    /// Adds the shop at this address, if there is one.
+    /// Adds the shop with this webhook path, if there is one.
     pub fn add(&self, path: &str) {
         let mut paths = self.paths();
         if paths.len() < MAX_PATHS && uuid::Uuid::try_parse(path).is_ok() {
@@ -40,16 +40,16 @@ impl Missed {
 
     /// Adds a known shop once its polls succeed, so that a failing shop keeps its backoff. The poll
     /// that succeeds may have begun before the webhook, so another one follows.
-    pub fn add_once_well(&self, path: &str) {
-        lock(&self.once_well).insert(path.to_owned());
+    pub fn add_when_healthy(&self, path: &str) {
+        lock(&self.when_healthy).insert(path.to_owned());
     }
 
-    /// Schedules the polls, and forgets the paths.
+    /// Schedules the polls, and clears the paths.
     pub async fn write(&self, pool: &Pool) -> Result<(), DbError> {
-        let waiting = lock(&self.once_well).clone();
+        let waiting = lock(&self.when_healthy).clone();
         if !waiting.is_empty() {
             for path in pool.run(move |db| without_failing(db, waiting)).await? {
-                lock(&self.once_well).remove(&path);
+                lock(&self.when_healthy).remove(&path);
                 self.add(&path);
             }
         }
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn made_up_addresses_take_bounded_memory() {
+    fn unknown_paths_take_bounded_memory() {
         let missed = Missed::default();
         missed.add("no address");
         assert!(missed.paths().is_empty());

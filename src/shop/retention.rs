@@ -12,7 +12,7 @@ use super::events::{self, of_order};
 use super::issues::{self as shop_issues, State};
 use crate::db::schema::{inbox_events, issues, shop_orders};
 use crate::db::{Db, DbError, Timestamp};
-use crate::order::rows;
+use crate::store::order;
 use crate::{email, load_skip_locked, on_db};
 
 /// The rows of a tenant in one of the three tables whose `forget_at` has passed.
@@ -71,7 +71,7 @@ pub fn purge(db: &mut Db, tenant_id: &str, now: Timestamp, limit: i64) -> Result
 /// An imported order keeps its row, whose date and identity still reveal stale snapshots and a
 /// reused id.
 fn drop_snapshot(db: &mut Db, key: &OrderKey) -> Result<(), DbError> {
-    let is_imported = rows::by_shop_id(db, &key.tenant_id, (&key.channel, &key.external_order_id))?.is_some();
+    let is_imported = order::by_shop_id(db, &key.tenant_id, (&key.channel, &key.external_order_id))?.is_some();
     let row = of_order!(shop_orders, key);
     let dropped = (shop_orders::snapshot.eq(None::<String>), shop_orders::forget_at.eq(None::<Timestamp>));
     on_db!(db, conn => if is_imported {
@@ -117,7 +117,8 @@ pub fn find_in_progress(db: &mut Db, tenant_id: &str, email: &str) -> Result<Opt
     Ok(None)
 }
 
-/// The ways in which a lower-case text can appear in JSON. PHP escapes `/` and non-ASCII by default.
+/// The ways in which a lower-case text can appear in JSON. PHP escapes `/` and non-ASCII by
+/// default.
 fn json_spellings(text: &str) -> BTreeSet<String> {
     let escape = |character: char| {
         if character.is_ascii() {

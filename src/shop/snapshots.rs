@@ -60,7 +60,7 @@ pub(super) fn keep_until(db: &mut Db, key: &OrderKey, forget_at: Timestamp) -> R
 
 /// Forgets the orders of a shop that were skipped, so that the next poll evaluates them again.
 /// Orders with an open issue stay, and so do all issues.
-pub fn forget_skipped(db: &mut Db, shop: &Shop) -> Result<(), DbError> {
+pub fn delete_skipped(db: &mut Db, shop: &Shop) -> Result<(), DbError> {
     let imported =
         orders::table.filter(orders::tenant_id.eq(&shop.tenant_id)).filter(orders::channel.eq(&shop.channel));
     on_db!(&mut *db, conn => diesel::delete(shop_orders::table

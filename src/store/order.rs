@@ -5,7 +5,7 @@ use model::order::Order;
 
 use crate::body::Body;
 use crate::db::schema::{order_lines, orders};
-use crate::db::{self, Db, DbError, PlannedAnew};
+use crate::db::{self, Db, DbError, Unprepared};
 use crate::json::{self, Json};
 use crate::problem::{Code, Problem};
 use crate::{locked_on_db, on_db};
@@ -65,7 +65,7 @@ struct NewRow {
 /// The stored JSON of an order without its lines. `content` is the whole order.
 #[must_use]
 pub fn head(content: Json) -> String {
-    Json::Object(content.members_but("items")).to_string()
+    Json::Object(content.fields_except("items")).to_string()
 }
 
 /// Parses a stored document.
@@ -236,7 +236,7 @@ pub struct OrderRow {
 impl OrderRow {
     /// Whether the ERP rejected it and no operator has decided yet.
     #[must_use]
-    pub fn is_refused(&self) -> bool {
+    pub fn has_open_rejection(&self) -> bool {
         self.status == Status::Rejected && self.given_up_at.is_none()
     }
 }
@@ -261,7 +261,7 @@ pub fn by_shop_id(
     tenant_id: &str,
     (channel, external): (&str, &str),
 ) -> Result<Option<OrderRow>, DbError> {
-    let found = on_db!(db, conn => PlannedAnew(orders::table
+    let found = on_db!(db, conn => Unprepared(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(orders::channel.eq(channel))
         .filter(orders::external_order_id.eq(external))
@@ -289,7 +289,7 @@ pub fn lock_all(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec<
             .filter(orders::order_id.eq_any(order_ids))
             .order(orders::order_id)
             .select(OrderRow::as_select()),
-        (conn, rows) => PlannedAnew(rows).load(conn)
+        (conn, rows) => Unprepared(rows).load(conn)
     );
     Ok(rows?)
 }
@@ -384,10 +384,10 @@ mod tests {
     use super::{Identity, identity, reference};
     use crate::body::Body;
     use crate::json::parse;
-    use crate::order::Order;
+    use model::order::Order;
 
     #[test]
-    fn an_order_is_found_by_its_name_inside_the_erp_whatever_the_shop_calls_it() {
+    fn references_round_trip() {
         for (channel, external) in
             [("web", "1"), ("", "1"), ("a/b", "x/y"), ("%2F", "%2F%25/%"), ("/", "/"), ("č", "š%")]
         {

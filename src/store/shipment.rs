@@ -3,14 +3,15 @@
 use std::collections::HashMap;
 
 use diesel::prelude::*;
+use model::order::{LineKind, Order, OrderLine};
 pub use model::shipment::*;
 use rust_decimal::Decimal;
 
 use crate::body::{Body, Violation, Violations, code};
 use crate::db::schema::shipments;
-use crate::db::{self, Db, DbError, PlannedAnew};
+use crate::db::{self, Db, DbError, Unprepared};
 use crate::on_db;
-use crate::order::{Fulfilment, LineKind, Order, OrderLine, rows};
+use crate::store::order::{self, Fulfilment};
 
 /// The quantity of a line that is already shipped.
 fn shipped_of(line: &OrderLine, before: &[Shipment]) -> Decimal {
@@ -63,10 +64,10 @@ pub fn taken(
             violations.add(format!("/items/{index}/lineId"), code::UNKNOWN_LINE, message);
             continue;
         };
-        let (open, asked) = (line.qty - shipped_of(line, before), sums[item.line_id.as_str()]);
-        if asked > open {
-            let (open, asked) = (open.normalize(), asked.normalize());
-            let message = format!("{open} of this line is open, {asked} would be shipped.");
+        let (open, requested) = (line.qty - shipped_of(line, before), sums[item.line_id.as_str()]);
+        if requested > open {
+            let (open, requested) = (open.normalize(), requested.normalize());
+            let message = format!("{open} of this line is open, {requested} would be shipped.");
             violations.add(format!("/items/{index}/qty"), code::NOT_AVAILABLE, message);
         }
     }
@@ -133,7 +134,7 @@ pub fn of_orders(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec
     if order_ids.is_empty() {
         return Ok(Vec::new());
     }
-    let found = on_db!(db, conn => PlannedAnew(shipments::table
+    let found = on_db!(db, conn => Unprepared(shipments::table
         .filter(shipments::tenant_id.eq(tenant_id))
         .filter(shipments::order_id.eq_any(order_ids))
         .order(shipments::shipment_id)
@@ -144,5 +145,5 @@ pub fn of_orders(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<Vec
 
 /// Parses the documents of shipment rows.
 pub fn read(rows: &[ShipmentRow]) -> Result<Vec<Shipment>, DbError> {
-    rows.iter().map(|row| rows::read(&row.document)).collect()
+    rows.iter().map(|row| order::read(&row.document)).collect()
 }

@@ -1,8 +1,9 @@
-//! Stock: what is on hand of each SKU, and what of it is reserved.
+//! Stock: the quantity on hand and the quantity reserved of each SKU.
 //!
-//! Nothing here is a counter that could drift. What is reserved is the sum of the lines that hold a quantity now, and now
-//! is the database's clock. A command that changes what is on hand, or reserves more of it, locks the rows of the SKUs first, in the
-//! order of their bytes, and reads the sum afterwards; so two rivals for the last piece come one after the other.
+//! There is no counter that could drift: the reserved quantity is the sum of the reservation lines
+//! that are active at the database time. A command that changes the stock or reserves it first
+//! locks the SKUs' rows in byte order, then reads that sum. This serialises concurrent requests for
+//! the last item.
 
 use std::collections::BTreeMap;
 
@@ -19,27 +20,27 @@ pub mod reservation;
 
 pub use quantity::Quantity;
 
-/// The longest SKU, in characters.
+/// The maximum length of a SKU, in characters.
 pub const MAX_SKU: usize = 255;
 
-/// What there is of one SKU.
+/// The stock level of one SKU.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Level {
-    /// What is in the warehouse.
+    /// The quantity in the warehouse.
     pub on_hand: Quantity,
-    /// What of it is reserved and neither released nor expired.
+    /// The quantity in active reservations.
     pub reserved: Quantity,
 }
 
 impl Level {
-    /// What can still be reserved.
+    /// The quantity that can still be reserved.
     #[must_use]
     pub fn available(self) -> Quantity {
         self.on_hand.minus(self.reserved)
     }
 }
 
-/// The level of a SKU; `None` when nobody ever said what is on hand of it.
+/// The level of a SKU; `None` if its stock was never set.
 pub fn read(db: &mut Db, tenant_id: &str, sku: &str) -> Result<Option<Level>, DbError> {
     db.snapshot(|db| {
         let on_hand = on_db!(&mut *db, conn => stock::table
@@ -54,24 +55,24 @@ pub fn read(db: &mut Db, tenant_id: &str, sku: &str) -> Result<Option<Level>, Db
     })
 }
 
-/// What became of [`put`].
+/// The result of [`put`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Put {
     /// The SKU is new.
     Created,
-    /// What was on hand is replaced.
+    /// The quantity on hand was replaced.
     Changed,
-    /// Refused: so much is reserved, which is more. Nothing was written.
+    /// Rejected, because this larger quantity is reserved. Nothing was written.
     BelowReserved(Quantity),
 }
 
-/// Says what is on hand of a SKU, from now on.
+/// Sets the quantity on hand of a SKU.
 pub fn put(db: &mut Db, tenant_id: &str, sku: &str, on_hand: Quantity, now: db::Timestamp) -> Result<Put, DbError> {
     if lock(db, tenant_id, &[sku])?.is_empty() {
         if insert(db, tenant_id, sku, on_hand, now)? {
             return Ok(Put::Created);
         }
-        // A rival made the row between the two statements. It has committed, so that now there is a row to lock.
+        // A concurrent request inserted the row and committed, so it can be locked now.
         lock(db, tenant_id, &[sku])?;
     }
     let reserved = reserved(db, tenant_id, &[sku], now)?.remove(sku).unwrap_or(Quantity::ZERO);
@@ -103,7 +104,7 @@ fn insert(db: &mut Db, tenant_id: &str, sku: &str, on_hand: Quantity, now: db::T
     Ok(inserted == 1)
 }
 
-/// Locks the rows of these SKUs, and tells what is on hand of those that exist.
+/// Locks the rows of these SKUs, and returns the quantity on hand of those that exist.
 fn lock(db: &mut Db, tenant_id: &str, skus: &[&str]) -> Result<BTreeMap<String, Quantity>, DbError> {
     let query = stock::table
         .filter(stock::tenant_id.eq(tenant_id))
@@ -114,14 +115,14 @@ fn lock(db: &mut Db, tenant_id: &str, skus: &[&str]) -> Result<BTreeMap<String, 
     Ok(by_sku(rows))
 }
 
-/// What is reserved of these SKUs at the moment `now`; nothing is left out.
+/// The reserved quantities at `now`. SKUs without a reservation are omitted.
 fn reserved(
     db: &mut Db,
     tenant_id: &str,
     skus: &[&str],
     now: db::Timestamp,
 ) -> Result<BTreeMap<String, Quantity>, DbError> {
-    // PostgreSQL adds BIGINTs to a NUMERIC.
+    // On PostgreSQL, the sum of BIGINTs is a NUMERIC.
     let rows = on_db!(db, conn => reservation_lines::table
         .filter(reservation_lines::tenant_id.eq(tenant_id))
         .filter(reservation_lines::sku.eq_any(skus))

@@ -1,4 +1,4 @@
--- What is on hand, what of it is reserved and until when, and the payments of orders. The rules are those of the first schema.
+-- Stock, reservations and payments. The rules of the first migration apply.
 
 -- One row for each SKU. Quantities here and below are whole millionths, so that a database compares and adds them exactly.
 CREATE TABLE stock (
@@ -25,8 +25,8 @@ CREATE TABLE reservations (
 
 CREATE INDEX reservations_by_order ON reservations (tenant_id, order_id) WHERE order_id IS NOT NULL;
 
--- held_until decides alone whether a line holds its quantity: until that moment, the end of the year 9999 when the reservation
--- does not expire, and not at all (NULL) once it was released. An expired line needs nobody to free it.
+-- A line reserves its quantity until held_until: the end of the year 9999 if it never expires, and
+-- NULL once released. Expiry therefore needs no background job.
 CREATE TABLE reservation_lines (
     tenant_id      TEXT COLLATE "C" NOT NULL,
     reservation_id TEXT COLLATE "C" NOT NULL,
@@ -39,7 +39,7 @@ CREATE TABLE reservation_lines (
     FOREIGN KEY (tenant_id, sku) REFERENCES stock (tenant_id, sku)
 );
 
--- Finds what is reserved of a SKU, and passes by what has expired or was released, however much of it there is.
+-- Finds a SKU's active reservations without scanning expired or released ones.
 CREATE INDEX reservation_lines_held ON reservation_lines (tenant_id, sku, held_until) WHERE held_until IS NOT NULL;
 
 CREATE TABLE payments (
@@ -52,7 +52,7 @@ CREATE TABLE payments (
     document     TEXT NOT NULL,
     created_at   TIMESTAMP NOT NULL,
     PRIMARY KEY (tenant_id, payment_id),
-    -- The permanent guard of a payment that has a reference: it outlives every key.
+    -- Prevents duplicate payments with one reference, even after the idempotency key has expired.
     UNIQUE (tenant_id, order_id, reference),
     FOREIGN KEY (tenant_id, order_id) REFERENCES orders (tenant_id, order_id)
 );

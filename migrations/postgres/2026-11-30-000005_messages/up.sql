@@ -1,7 +1,7 @@
--- The mails to customers, as clients ask for them. What a mail says and to whom is in its row of outbox alone, and goes with it.
+-- Mails to customers. Content and recipient are stored only in the outbox row, and are deleted with it.
 -- The rules are those of the first schema.
 
--- message_id is the one of outbox. status: processing, unresolved (a person has to look), sent, failed. The last two are final.
+-- message_id is that of the outbox. status: processing, unresolved (needs attention), sent, failed. The last two are final.
 CREATE TABLE messages (
     tenant_id    TEXT COLLATE "C" NOT NULL,
     message_id   TEXT COLLATE "C" NOT NULL,

@@ -1,7 +1,7 @@
--- What a relay searches by: messages that wait or are leased, by their time. Partial, so that it is as long as what is still to be
--- done, and an order that was delivered costs nothing here. The version before finds its messages by it, too.
+-- For the relay: waiting and leased messages by due time. Partial, so delivered messages cost
+-- nothing. The previous version can use it too.
 
 DROP INDEX outbox_by_due;
--- As the column of connections that it is compared with: an index is of no use to a comparison by other rules.
+-- The same collation as the column of connections that it is compared with, or the index is not used.
 ALTER TABLE outbox ALTER COLUMN channel TYPE TEXT COLLATE "C";
 CREATE INDEX outbox_by_due ON outbox (tenant_id, channel, state, next_attempt_at) WHERE state IN ('waiting', 'leased');

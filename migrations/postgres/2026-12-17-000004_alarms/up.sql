@@ -1,6 +1,6 @@
--- What people on duty are told without asking: since when a connection rests and by what, and when each channel sold last.
+-- For alerts: since when and why a circuit breaker is open, and each channel's last order.
 
--- Since when nothing gets through. It outlives a change of the connection: only a message that arrives shows that it is well.
+-- When the outage began. Only a successful delivery clears it, not a change of the connection.
 ALTER TABLE connections ADD COLUMN resting_since TIMESTAMP;
 -- The outcome that began or prolonged the pause, as a short name beside pause_reason.
 ALTER TABLE connections ADD COLUMN pause_outcome TEXT;

@@ -1,7 +1,7 @@
--- Who is signed in at the desk, and what was decided there, by time. The version before knows neither.
+-- Desk sessions, and decisions by time. The previous version uses neither.
 
--- Looked up by the hash of the cookie before anybody knows the tenant, as api_keys is. The row opens nothing by itself: the API key
--- that it names is asked for with every request.
+-- Looked up by the cookie's hash before the tenant is known, like api_keys. The row grants nothing
+-- by itself: its API key is checked on every request.
 CREATE TABLE desk_sessions (
     token_hash TEXT COLLATE "C" NOT NULL,
     key_hash   TEXT COLLATE "C" NOT NULL,
@@ -12,7 +12,7 @@ CREATE TABLE desk_sessions (
 
 CREATE INDEX desk_sessions_by_end ON desk_sessions (expires_at);
 
--- Orders that are not simply confirmed are few, and people look for them by their state.
+-- Few orders are not confirmed, and operators filter them by status.
 CREATE INDEX orders_not_confirmed ON orders (tenant_id, created_at, order_id) WHERE status <> 'confirmed';
 
 CREATE INDEX interventions_by_time ON interventions (tenant_id, created_at, operation_id);

@@ -1,9 +1,9 @@
--- The shops that send their orders by themselves, and what they sent, as it came. The version before knows neither.
+-- Shops that send webhooks, and their raw events. The previous version uses neither.
 
 CREATE TABLE shops (
     tenant_id    TEXT COLLATE "C" NOT NULL,
     channel      TEXT COLLATE "C" NOT NULL,
-    -- The last part of its address: random, and looked up before anybody knows the tenant.
+    -- The last segment of its webhook URL: random, and looked up before the tenant is known.
     path         TEXT COLLATE "C" NOT NULL,
     kind         TEXT NOT NULL,
     -- The variables that hold the secret of the signatures, and the key of the shop's own API. The secrets are in no table.
@@ -11,10 +11,10 @@ CREATE TABLE shops (
     api_key_name TEXT,
     url          TEXT,
     settings     TEXT NOT NULL,
-    -- The API key whose rights its commands have. Nobody holds the key itself.
+    -- The API key whose scopes its commands have. The key's secret is never issued.
     key_hash     TEXT COLLATE "C" NOT NULL,
     paused_at    TIMESTAMP,
-    -- Where the shop has a URL: when it is asked next for what changed, and since when, by its own clock.
+    -- For a shop with a URL: the time of the next poll, and the poll's cursor by the shop's clock.
     next_look_at TIMESTAMP NOT NULL,
     seen_until   TIMESTAMP NOT NULL,
     created_at   TIMESTAMP NOT NULL,
@@ -31,16 +31,16 @@ CREATE TABLE deliveries (
     channel           TEXT COLLATE "C" NOT NULL,
     -- The shop's id of the order; NULL where the shop named none.
     external_order_id TEXT COLLATE "C",
-    -- How new it is, by the shop's clock.
+    -- The modification time, by the shop's clock.
     modified_at       TIMESTAMP NOT NULL,
     topic             TEXT NOT NULL,
     body              TEXT NOT NULL,
-    -- waiting, done, or stuck: a person has to look, and reason says why.
+    -- waiting, done, or stuck (needs attention; see reason).
     state             TEXT NOT NULL,
     reason            TEXT,
     received_at       TIMESTAMP NOT NULL,
     updated_at        TIMESTAMP NOT NULL,
-    -- When it goes. NULL while it is not done.
+    -- When it may be deleted. NULL until it is done.
     forget_at         TIMESTAMP,
     PRIMARY KEY (tenant_id, delivery_id),
     FOREIGN KEY (tenant_id) REFERENCES tenants (tenant_id)

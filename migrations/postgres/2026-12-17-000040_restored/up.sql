@@ -1,2 +1,2 @@
--- When the database was last brought back from a copy. The ERP may have orders since then that the copy lacks.
+-- When the database was last restored from a backup. The ERP may have newer orders that the backup lacks.
 ALTER TABLE connections ADD COLUMN restored_at TIMESTAMP;

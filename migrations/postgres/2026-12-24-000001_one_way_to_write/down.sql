@@ -6,7 +6,7 @@ CREATE OR REPLACE FUNCTION create_order(
     line_kinds TEXT[], line_skus TEXT[], line_qtys TEXT[], line_documents TEXT[],
     message_id TEXT, payload_before_now TEXT, payload_after_now TEXT,
     path TEXT, reply_body TEXT, trace_id TEXT, replay_window TEXT, key_memory TEXT,
-    -- The moment at which the key was won; or the record of one that was won before; or neither, and then nothing was written.
+    -- The time of the new claim, or the result of an existing one. With neither, nothing was written.
     OUT now TIMESTAMP, OUT past RECORD
 ) LANGUAGE plpgsql AS $$
 -- A name that stands alone is a parameter.

@@ -1,5 +1,5 @@
--- What is wrong with the two ways on which a shop's orders come, and since when: its webhooks, and our questions. NULL where all is well.
--- The version before leaves these columns alone. `page_size`: how many orders the shop is asked for at once, fewer after it was too slow.
+-- Why and since when a shop's webhooks or polls are failing. NULL while they are healthy.
+-- The previous version ignores these columns. `page_size`: orders per request to the shop, reduced after a timeout.
 -- `compared_until`: up to which order here the open ones were compared with those in the shop; NULL: begin with the oldest.
 ALTER TABLE shops
     ADD COLUMN webhook_fault TEXT,

@@ -1,4 +1,4 @@
--- What left the warehouse for an order, as the ERP tells it. The version before knows none.
+-- Shipments, as reported by the ERP. The previous version has none.
 
 CREATE TABLE shipments (
     tenant_id            TEXT COLLATE "C" NOT NULL,
@@ -11,7 +11,7 @@ CREATE TABLE shipments (
     created_at           TIMESTAMP NOT NULL,
     updated_at           TIMESTAMP NOT NULL,
     PRIMARY KEY (tenant_id, shipment_id),
-    -- The permanent guard: the ERP's name of a shipment is used once in an order.
+    -- Prevents duplicates: a shipment's external id is unique within its order.
     UNIQUE (tenant_id, order_id, external_shipment_id),
     FOREIGN KEY (tenant_id, order_id) REFERENCES orders (tenant_id, order_id)
 );

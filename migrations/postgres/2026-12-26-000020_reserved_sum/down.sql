@@ -1,3 +1,3 @@
--- Only SQLite needs this change: everybody waits for its one writer.
+-- Only SQLite needs this change, because a slow query blocks its single writer.
 
 SELECT 1;

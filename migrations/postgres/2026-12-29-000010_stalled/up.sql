@@ -1,4 +1,4 @@
--- When a probe of the circuit breaker last waited in vain: the settle window begins anew there. The version before leaves it alone.
+-- When a circuit breaker probe last timed out, which restarts the settle window. The previous version ignores it.
 DO $$ BEGIN
     ALTER TABLE connections ADD COLUMN stalled_at TIMESTAMP;
     ALTER TABLE shop_connections ADD COLUMN stalled_at TIMESTAMP;

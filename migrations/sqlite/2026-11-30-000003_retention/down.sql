@@ -1,4 +1,4 @@
--- Takes the cleaner's indexes away. It still does its work then, by reading whole tables.
+-- Drops the retention job's indexes. It still works, with full table scans.
 
 DROP INDEX operations_by_remember_until;
 DROP INDEX operations_by_replay_until;

@@ -1,5 +1,5 @@
--- What the cleaner searches by: the end of the replay window where a body is still kept, and the end of the key memory.
--- Partial, so that neither index holds an operation that is not final, nor a body that is dropped.
+-- For the retention job: the end of the response TTL, and the end of the key retention.
+-- Partial, to exclude operations that are not final and bodies that are already deleted.
 
 CREATE INDEX operations_by_replay_until ON operations (tenant_id, replay_until)
     WHERE reply_body IS NOT NULL AND replay_until IS NOT NULL;

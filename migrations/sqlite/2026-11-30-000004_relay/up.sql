@@ -1,20 +1,20 @@
--- How far each message on its way out is, every attempt to deliver one, the connections, and what the duty desk decided. The rules
--- are those of the first schema.
+-- Outbox state, delivery attempts, connections and operator decisions. The rules of the first
+-- migration apply.
 
--- state: waiting, leased, parked (a person has to look), delivered, refused, abandoned, withdrawn. The last four are final.
--- channel: erp, or mail. Neither waits for the other.
+-- state: waiting, leased, parked (a dead letter), delivered, refused, abandoned, withdrawn. The last four are final.
+-- channel: erp or mail. They are independent queues.
 ALTER TABLE outbox ADD COLUMN channel TEXT NOT NULL DEFAULT 'erp';
 -- While a message waits, next_attempt_at is its next attempt; while it is leased, the end of the lease.
 ALTER TABLE outbox ADD COLUMN next_attempt_at TIMESTAMP NOT NULL DEFAULT '1970-01-01 00:00:00';
 ALTER TABLE outbox ADD COLUMN attempts INTEGER NOT NULL DEFAULT 0;
--- The attempts that count against the budget, and the end of the first of them. The connection's own faults do not count.
+-- The attempts that count against the retry budget, and when the first ended. Connection failures do not count.
 ALTER TABLE outbox ADD COLUMN spent INTEGER NOT NULL DEFAULT 0;
 ALTER TABLE outbox ADD COLUMN spent_since TIMESTAMP;
--- The fencing token: who does not hold it any more cannot settle.
+-- The fencing token: only its current holder may record a result.
 ALTER TABLE outbox ADD COLUMN lease_token TEXT;
--- Since when the ERP may have the message without our knowing; NULL: it surely has not.
+-- Since when the outcome is unknown. NULL: the ERP certainly does not have the message.
 ALTER TABLE outbox ADD COLUMN unknown_since TIMESTAMP;
--- 1: the duty desk wants it sent again although nobody can look whether it arrived.
+-- 1: an operator has allowed a resend although no lookup is possible.
 ALTER TABLE outbox ADD COLUMN resend_asked INTEGER NOT NULL DEFAULT 0;
 ALTER TABLE outbox ADD COLUMN last_outcome TEXT;
 ALTER TABLE outbox ADD COLUMN trace_id TEXT NOT NULL DEFAULT '';
@@ -32,11 +32,11 @@ CREATE TABLE attempts (
     detail       TEXT,
     trace_id     TEXT NOT NULL,
     PRIMARY KEY (tenant_id, message_id, number),
-    -- A forgotten message takes its attempts along.
+    -- Deleting a message deletes its attempts.
     FOREIGN KEY (tenant_id, message_id) REFERENCES outbox (tenant_id, message_id) ON DELETE CASCADE
 );
 
--- The way out of each channel of a tenant. The secret itself is in no table: secret_name is the variable that holds it.
+-- A tenant's connection for each channel. Secrets are not stored: secret_name is the environment variable.
 CREATE TABLE connections (
     tenant_id    TEXT NOT NULL,
     channel      TEXT NOT NULL,
@@ -44,7 +44,7 @@ CREATE TABLE connections (
     url          TEXT,
     secret_name  TEXT,
     options      TEXT NOT NULL,
-    -- Failures of the connection in a row, whatever the message; the next success makes it 0.
+    -- Consecutive connection failures, for the circuit breaker. A success resets it.
     failures     INTEGER NOT NULL DEFAULT 0,
     paused_until TIMESTAMP,
     pause_reason TEXT,

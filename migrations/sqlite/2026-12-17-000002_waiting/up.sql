@@ -1,7 +1,7 @@
--- What waits for a person is found by an index, and an operation is final only when nothing about it can still turn out otherwise.
--- The version before goes on with all of it: what it does not know stays empty.
+-- Indexes for what needs attention. An operation becomes final only when its outcome can no longer change.
+-- Compatible with the previous version, which leaves the new columns empty.
 
--- When a person decided that a rejected order stays so. NULL: an order that the ERP refused waits for a decision.
+-- When an operator accepted an order's rejection. NULL: a rejected order still needs attention.
 ALTER TABLE orders ADD COLUMN given_up_at TIMESTAMP;
 UPDATE orders SET given_up_at = updated_at WHERE status = 'rejected' AND EXISTS (
     SELECT 1 FROM outbox
@@ -14,14 +14,14 @@ UPDATE orders SET given_up_at = updated_at WHERE status = 'rejected' AND EXISTS 
         )
 );
 
--- 1: the tenant was connected to another ERP after this was sent, so that its doubt is about the one before.
+-- 1: the tenant has changed its ERP since this was sent, so the unknown outcome concerns the old one.
 ALTER TABLE outbox ADD COLUMN elsewhere INTEGER NOT NULL DEFAULT 0;
 
--- Both are as long as the work that people have.
+-- Both hold only rows that need attention.
 CREATE INDEX operations_unresolved ON operations (tenant_id, updated_at, operation_id) WHERE status = 'unresolved';
 CREATE INDEX orders_refused ON orders (tenant_id, updated_at, operation_id) WHERE status = 'rejected' AND given_up_at IS NULL;
 
--- Operations of tenants without an ERP were final before their messages were, and so were those of repeated hand-overs.
+-- Operations of tenants without an ERP were final before their messages were, and so were those of repeated deliveries.
 UPDATE operations SET
     status = CASE WHEN EXISTS (
         SELECT 1 FROM outbox

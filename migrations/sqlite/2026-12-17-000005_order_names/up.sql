@@ -1,5 +1,5 @@
--- What people call an order and no other index finds: the shop's number of it, the ERP's number, the customer's e-mail address.
--- Nothing refers to orders here: no order is ever removed, and the database would have to look for its order with each name.
+-- Search terms that no other index covers: the shop's order number, the ERP's number, the customer's e-mail address.
+-- No foreign key to orders: orders are never deleted, and the check would cost a lookup per row.
 
 CREATE TABLE order_names (
     tenant_id TEXT NOT NULL,
@@ -8,8 +8,8 @@ CREATE TABLE order_names (
     PRIMARY KEY (tenant_id, name, order_id)
 ) WITHOUT ROWID;
 
--- Whose stored orders still have to get their names: those before this id, from the last to the first. The cleaner does it, and
--- removes the row at the end. It does it twice: at once, and a day later for the orders that the version before took meanwhile.
+-- Backfill cursor: orders before this id still need their search terms. The retention job does this
+-- twice: at once, and a day later for orders that the previous version accepted meanwhile.
 CREATE TABLE orders_to_name (
     tenant_id TEXT NOT NULL,
     due_at    TIMESTAMP NOT NULL,

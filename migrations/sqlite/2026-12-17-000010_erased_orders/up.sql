@@ -1,3 +1,3 @@
--- When what named a person was taken out of an order. NULL: it is as the shop sent it. Nobody may put such data back: the version
--- before does not know that, so begin to erase when the deploy is over.
+-- When an order's personal data was erased; NULL if never. The previous version could write such
+-- data back, so start erasing only after the deployment is complete.
 ALTER TABLE orders ADD COLUMN erased_at TIMESTAMP;

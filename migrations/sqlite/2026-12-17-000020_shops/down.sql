@@ -1,4 +1,4 @@
--- No shop is connected any more, and what waits of them is lost.
+-- Disconnects all shops. Their unprocessed events are lost.
 
 DROP TABLE deliveries;
 DROP TABLE shops;

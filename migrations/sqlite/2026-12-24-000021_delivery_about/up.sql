@@ -1,3 +1,3 @@
--- What people know the order by, a JSON object: its number, the customer, the amount, and where it is in the shop's admin.
+-- A summary for operators, as JSON: the order's number, customer, amount and URL in the shop's admin.
 
 ALTER TABLE deliveries ADD COLUMN about TEXT;

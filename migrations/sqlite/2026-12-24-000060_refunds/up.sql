@@ -1,4 +1,4 @@
--- The money that went back to customers, as shops tell it. The rules are those of the first schema. The version before knows none.
+-- Refunds, as reported by shops. The rules of the first migration apply. The previous version has none.
 
 CREATE TABLE refunds (
     tenant_id          TEXT NOT NULL,
@@ -10,7 +10,7 @@ CREATE TABLE refunds (
     document           TEXT NOT NULL,
     created_at         TIMESTAMP NOT NULL,
     PRIMARY KEY (tenant_id, refund_id),
-    -- The permanent guard of a refund that the shop has a name for: it outlives every key.
+    -- Prevents duplicate refunds with one external id, even after the idempotency key has expired.
     UNIQUE (tenant_id, order_id, external_refund_id),
     FOREIGN KEY (tenant_id, order_id) REFERENCES orders (tenant_id, order_id)
 );

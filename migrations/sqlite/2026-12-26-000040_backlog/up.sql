@@ -1,4 +1,4 @@
--- The metrics and the desk ask how old the waiting messages are. SQLite would walk through each payload for that, so the index holds it.
+-- For the age of waiting messages (metrics, desk). A covering index saves SQLite from reading each payload.
 
 DROP INDEX outbox_by_due;
 CREATE INDEX outbox_by_due ON outbox (tenant_id, channel, state, next_attempt_at, created_at) WHERE state IN ('waiting', 'leased');

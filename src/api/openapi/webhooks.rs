@@ -1,18 +1,19 @@
 //! The `webhooks` section of the spec: the events that the service sends to an ERP or a shop.
 
+use model::order::Order;
 use utoipa::openapi::path::{HttpMethod, Operation, OperationBuilder, Parameter, PathsBuilder};
 use utoipa::openapi::request_body::RequestBodyBuilder;
 use utoipa::openapi::schema::{ArrayBuilder, ObjectBuilder};
 use utoipa::openapi::security::SecurityRequirement;
 use utoipa::openapi::{Content, PathItem, Paths, Ref, Required, Response};
 
-use super::headers::request_header;
-use super::schemas::{Schemas, nullable_text, object, one_of, text, timestamp};
+use crate::api::annotations::headers::request_header;
+use crate::api::annotations::schemas::{Schemas, nullable_text, object, one_of, text, timestamp};
 use crate::body::{Body, Object};
-use crate::order::{Fulfilment, Order};
-use crate::payment::Payment;
-use crate::refund::Refund;
-use crate::shipment::Shipment;
+use crate::store::order::Fulfilment;
+use crate::store::payment::Payment;
+use crate::store::refund::Refund;
+use crate::store::shipment::Shipment;
 
 const DELIVERY: &str = "Signed according to [Standard Webhooks](https://www.standardwebhooks.com). Every attempt sends \
     the same body and `webhook-id`. After a lost response, the connection's `--unknown-outcome` option decides whether \
@@ -38,14 +39,14 @@ pub(super) fn all(schemas: &mut Schemas) -> Paths {
 }
 
 fn erp_events(schemas: &mut Schemas) -> [Event; 5] {
-    let order = snapshot(schemas, "OrderSnapshot", Order::TABLE);
+    let order = snapshot(schemas, "OrderSnapshot", Order::SCHEMA);
     let earlier_refunds = ArrayBuilder::new()
-        .items(snapshot(schemas, "RefundSnapshot", Refund::TABLE))
+        .items(snapshot(schemas, "RefundSnapshot", Refund::SCHEMA))
         .description(Some("The order's earlier refunds, without their reasons."));
     let payment = object("The payment.", [("paymentId", text("The payment id.").into())]);
-    let payment = schemas.add_fields(payment, Payment::TABLE, &["orderId"]);
+    let payment = schemas.add_fields(payment, Payment::SCHEMA, &["orderId"]);
     let refund = object("The refund.", [("refundId", text("The refund id.").into())]);
-    let refund = schemas.add_fields(refund, Refund::TABLE, &[]);
+    let refund = schemas.add_fields(refund, Refund::SCHEMA, &[]);
     [
         Event::new("order.created", "To the ERP: a new order", |body| {
             body.property("order", order.clone()).required("order")
@@ -68,7 +69,7 @@ fn erp_events(schemas: &mut Schemas) -> [Event; 5] {
 }
 
 fn shop_events(schemas: &mut Schemas) -> [Event; 2] {
-    let shipment = snapshot(schemas, "ShipmentSnapshot", Shipment::TABLE);
+    let shipment = snapshot(schemas, "ShipmentSnapshot", Shipment::SCHEMA);
     let with_shop_fields = |body: ObjectBuilder| {
         let fulfilment = "How much of the order has shipped. Absent if only a shipment's tracking changed.";
         body.property("externalOrderId", nullable_text("The shop's order id."))

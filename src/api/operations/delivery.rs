@@ -7,7 +7,7 @@ use diesel::prelude::*;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::api::openapi::schemas::{SchemaFn, one_of, one_of_or_null};
+use crate::api::annotations::schemas::{SchemaFn, one_of, one_of_or_null};
 use crate::connection::outcome::Outcome;
 use crate::connection::{self, Destination};
 use crate::db::schema::{orders, outbox};
@@ -30,7 +30,7 @@ text_enum! {
         /// Delivered.
         Delivered = "delivered",
         /// Permanently rejected by the receiver.
-        Refused = "refused",
+        Rejected = "refused",
         /// Given up by an operator.
         Abandoned = "abandoned",
         /// Withdrawn by a later command.
@@ -138,7 +138,7 @@ impl MessageRow {
             State::Leased => Progress::Delivering,
             State::DeadLetter => Progress::Unresolved,
             State::Delivered => Progress::Delivered,
-            State::Refused => Progress::Refused,
+            State::Rejected => Progress::Rejected,
             State::Abandoned => Progress::Abandoned,
             State::Withdrawn => Progress::Withdrawn,
         }

@@ -1,4 +1,4 @@
-//! The trace middleware round a small app: what is answered, what is logged and what is counted.
+//! The trace middleware around a small app: responses, log lines and metrics.
 
 use std::sync::{Mutex, Once};
 
@@ -50,24 +50,24 @@ fn logged(target: &str, trace_id: &str) -> Vec<String> {
     LOGGED.lock().unwrap().iter().filter(of_this_trace).map(|line| line.1.clone()).collect()
 }
 
-/// The line of a request, with its time replaced, after a check that there is exactly one.
+/// The request's only access log line, with its duration masked.
 fn access_line(trace_id: &str) -> String {
     let lines = logged(ACCESS_LOG, trace_id);
     assert_eq!(lines.len(), 1, "{lines:?}");
-    let (before, after) = lines[0].split_once(" ms=").expect("the line tells the milliseconds");
+    let (before, after) = lines[0].split_once(" ms=").expect("the line has a duration");
     let (ms, after) = after.split_once(' ').expect("more follows the milliseconds");
     assert!(ms.parse::<f64>().is_ok_and(|ms| ms >= 0.0), "{ms}");
     format!("{before} ms=… {after}")
 }
 
-struct Answer {
+struct Response {
     status: u16,
     headers: Vec<(String, String)>,
     body: Vec<u8>,
     metrics: String,
 }
 
-impl Answer {
+impl Response {
     fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
@@ -85,9 +85,9 @@ async fn order(request: HttpRequest) -> HttpResponse {
     HttpResponse::Created().body(TraceId::of(&request).as_str().to_owned())
 }
 
-async fn fault(request: HttpRequest) -> Result<HttpResponse, ApiError> {
+async fn unavailable(request: HttpRequest) -> Result<HttpResponse, ApiError> {
     RequestNotes::of(&request).command("orders.cancel");
-    let error = ApiError::from(Problem::unavailable("The database is away.", 3));
+    let error = ApiError::from(Problem::unavailable("The database is unavailable.", 3));
     Err(ApiError { idempotency_key: Some("k1".to_owned()), ..error })
 }
 
@@ -97,18 +97,18 @@ async fn foreign(_: web::Path<u32>) -> Result<HttpResponse, Error> {
 
 async fn panics(request: HttpRequest) -> HttpResponse {
     RequestNotes::of(&request).command("stock.put");
-    panic!("a secret\nof the inside")
+    panic!("a secret\nin a panic")
 }
 
-/// Sends one request through an app with the middleware, the way actix does it in production, errors included.
-async fn send(request: TestRequest) -> Answer {
+/// Sends one request through an app with the middleware, and renders errors as actix does.
+async fn send(request: TestRequest) -> Response {
     record_the_log();
     let metrics = web::Data::new(Metrics::new(PoolConnections::default));
     let app = App::new()
         .app_data(metrics.clone())
         .wrap(from_fn(middleware))
         .route("/orders/{id}", web::post().to(order))
-        .route("/fault", web::post().to(fault))
+        .route("/unavailable", web::post().to(unavailable))
         .route("/foreign/{number}", web::post().to(foreign))
         .route("/panic", web::post().to(panics))
         .route("/never", web::post().to(std::future::pending::<HttpResponse>));
@@ -121,34 +121,34 @@ async fn send(request: TestRequest) -> Answer {
     let text = |value: &actix_web::http::header::HeaderValue| value.to_str().unwrap().to_owned();
     let headers = response.headers().iter().map(|(name, value)| (name.to_string(), text(value))).collect();
     let body = to_bytes(response.into_body().boxed()).await.unwrap().to_vec();
-    Answer { status, headers, body, metrics: metrics.render() }
+    Response { status, headers, body, metrics: metrics.render() }
 }
 
 fn post(path: &str) -> TestRequest {
     TestRequest::post().uri(path)
 }
 
-/// A traceparent of its own for each test, so that it finds its own lines in the log.
+/// Gives each test its own `traceparent`, so that it can find its log lines.
 fn traced(request: TestRequest, trace_id: &str) -> TestRequest {
     request.insert_header(("traceparent", format!("00-{trace_id}-00f067aa0ba902b7-01")))
 }
 
 #[actix_web::test]
-async fn a_valid_traceparent_is_taken_over_and_told_to_the_handler_the_client_and_the_log() {
+async fn a_valid_traceparent_reaches_the_handler_the_response_and_the_log() {
     let trace_id = "00000000000000000000000000000a01";
-    let answer = send(traced(post("/orders/secret-id?token=x"), trace_id).insert_header(("x-key", "s3cret"))).await;
-    assert_eq!(answer.status, 201);
-    assert_eq!(answer.header("x-trace-id"), Some(trace_id));
-    assert_eq!(answer.body, trace_id.as_bytes());
+    let response = send(traced(post("/orders/secret-id?token=x"), trace_id).insert_header(("x-key", "s3cret"))).await;
+    assert_eq!(response.status, 201);
+    assert_eq!(response.header("x-trace-id"), Some(trace_id));
+    assert_eq!(response.body, trace_id.as_bytes());
     insta::assert_snapshot!(access_line(trace_id), @r#"request trace_id=00000000000000000000000000000a01 tenant=acme client="web shop\n" command=orders.create outcome=executed status=201 ms=… method=POST route=/orders/{id}"#);
-    assert!(answer.metrics.contains(r#"orders_commands_total{command="orders.create",outcome="executed"} 1"#));
+    assert!(response.metrics.contains(r#"orders_commands_total{command="orders.create",outcome="executed"} 1"#));
     assert!(
-        answer.metrics.contains(r#"orders_http_requests_total{method="POST",route="/orders/{id}",status="201"} 1"#)
+        response.metrics.contains(r#"orders_http_requests_total{method="POST",route="/orders/{id}",status="201"} 1"#)
     );
 }
 
 #[actix_web::test]
-async fn without_a_traceparent_each_request_has_a_trace_of_its_own() {
+async fn each_request_without_a_traceparent_gets_a_new_trace() {
     let (one, two) = (send(post("/orders/1")).await, send(post("/orders/1")).await);
     let one_id = one.header("x-trace-id").unwrap();
     assert!(one_id.len() == 32 && crate::api::trace_id::is_lower_hex(one_id) && one.body == one_id.as_bytes());
@@ -158,67 +158,67 @@ async fn without_a_traceparent_each_request_has_a_trace_of_its_own() {
 #[actix_web::test]
 async fn a_repeated_traceparent_starts_a_new_trace() {
     let repeated = post("/orders/1").append_header(("traceparent", TRACEPARENT));
-    let answer = send(repeated.append_header(("traceparent", TRACEPARENT))).await;
-    assert_ne!(answer.header("x-trace-id"), Some(TRACE));
+    let response = send(repeated.append_header(("traceparent", TRACEPARENT))).await;
+    assert_ne!(response.header("x-trace-id"), Some(TRACE));
 }
 
 #[actix_web::test]
 async fn an_unknown_path_is_not_logged() {
     let trace_id = "00000000000000000000000000000a02";
-    let answer =
+    let response =
         send(traced(TestRequest::with_uri("/x%0Astatus=200?a=b").method("BREW".parse().unwrap()), trace_id)).await;
-    assert_eq!(answer.status, 404);
+    assert_eq!(response.status, 404);
     insta::assert_snapshot!(access_line(trace_id), @"request trace_id=00000000000000000000000000000a02 tenant=- client=- command=- outcome=- status=404 ms=… method=other route=none");
 }
 
 #[actix_web::test]
-async fn a_problem_of_a_handler_bears_the_trace_and_counts_as_a_fault() {
+async fn a_handler_error_carries_the_trace_id_and_is_counted() {
     let trace_id = "00000000000000000000000000000a03";
-    let answer = send(traced(post("/fault"), trace_id)).await;
-    assert_eq!(answer.status, 503);
-    assert_eq!(answer.header("content-type"), Some("application/problem+json"));
-    assert_eq!(answer.header("retry-after"), Some("3"));
-    let body = answer.json();
+    let response = send(traced(post("/unavailable"), trace_id)).await;
+    assert_eq!(response.status, 503);
+    assert_eq!(response.header("content-type"), Some("application/problem+json"));
+    assert_eq!(response.header("retry-after"), Some("3"));
+    let body = response.json();
     assert_eq!((&body["traceId"], &body["idempotencyKey"]), (&json!(trace_id), &json!("k1")));
     assert!(access_line(trace_id).contains("command=orders.cancel outcome=fault status=503"));
-    assert!(answer.metrics.contains(r#"orders_commands_total{command="orders.cancel",outcome="fault"} 1"#));
+    assert!(response.metrics.contains(r#"orders_commands_total{command="orders.cancel",outcome="fault"} 1"#));
 }
 
 #[actix_web::test]
-async fn an_error_of_the_inside_is_logged_and_not_shown() {
+async fn an_internal_error_is_logged_and_not_shown() {
     let trace_id = "00000000000000000000000000000a04";
-    let answer = send(traced(post("/foreign/1"), trace_id)).await;
-    assert_eq!((answer.status, &answer.json()["error"]), (500, &json!("InternalError")));
-    assert!(!String::from_utf8(answer.body).unwrap().contains("secret"));
+    let response = send(traced(post("/foreign/1"), trace_id)).await;
+    assert_eq!((response.status, &response.json()["error"]), (500, &json!("InternalError")));
+    assert!(!String::from_utf8(response.body).unwrap().contains("secret"));
     assert_eq!(logged("order_service::fault", trace_id).len(), 1);
 }
 
 #[actix_web::test]
-async fn an_error_of_an_extractor_is_problem_json() {
-    let answer = send(post("/foreign/one")).await;
-    assert_eq!((answer.status, &answer.json()["error"]), (404, &json!("RouteNotFound")));
-    assert_eq!(answer.json()["traceId"], json!(answer.header("x-trace-id").unwrap()));
+async fn an_extractor_error_is_problem_json() {
+    let response = send(post("/foreign/one")).await;
+    assert_eq!((response.status, &response.json()["error"]), (404, &json!("RouteNotFound")));
+    assert_eq!(response.json()["traceId"], json!(response.header("x-trace-id").unwrap()));
 }
 
 #[actix_web::test]
-async fn a_panic_becomes_a_500_with_the_trace_and_its_text_goes_to_the_log_on_one_line() {
+async fn a_panic_becomes_a_500_and_is_logged_on_one_line() {
     let trace_id = "00000000000000000000000000000a05";
-    let answer = send(traced(post("/panic"), trace_id)).await;
-    assert_eq!((answer.status, answer.header("x-trace-id")), (500, Some(trace_id)));
-    assert_eq!(answer.header("content-type"), Some("application/problem+json"));
-    let body = answer.json();
+    let response = send(traced(post("/panic"), trace_id)).await;
+    assert_eq!((response.status, response.header("x-trace-id")), (500, Some(trace_id)));
+    assert_eq!(response.header("content-type"), Some("application/problem+json"));
+    let body = response.json();
     assert_eq!((&body["error"], &body["traceId"]), (&json!("InternalError"), &json!(trace_id)));
-    assert!(!String::from_utf8(answer.body).unwrap().contains("secret"));
-    let faults = logged("order_service::fault", trace_id);
-    assert_eq!(faults, [format!(r#"handler panicked trace_id={trace_id} panic="a secret\nof the inside""#)]);
+    assert!(!String::from_utf8(response.body).unwrap().contains("secret"));
+    let errors = logged("order_service::fault", trace_id);
+    assert_eq!(errors, [format!(r#"handler panicked trace_id={trace_id} panic="a secret\nin a panic""#)]);
     assert!(access_line(trace_id).contains("command=stock.put outcome=fault status=500"));
 }
 
 #[actix_web::test]
-async fn a_request_that_is_dropped_before_its_answer_is_logged_as_abandoned() {
+async fn a_dropped_request_is_logged_as_abandoned() {
     let trace_id = "00000000000000000000000000000a06";
-    // Polled once and dropped, as actix does with the request of a client that has left.
-    let answer = send(traced(post("/never"), trace_id)).now_or_never();
-    assert!(answer.is_none(), "the handler never answers");
+    // Polled once and dropped, as actix does when the client disconnects.
+    let response = send(traced(post("/never"), trace_id)).now_or_never();
+    assert!(response.is_none(), "the handler never responds");
     assert!(access_line(trace_id).contains("status=499"));
 }

@@ -4,7 +4,7 @@ use clap::builder::PossibleValuesParser;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, Error, FromArgMatches};
 use order_service::connection::{Connection, Destination};
-use order_service::erp::{Driver, drivers};
+use order_service::connectors::{Driver, drivers};
 
 use crate::cli::CliError;
 use crate::cli::connection::reject_unsupported;

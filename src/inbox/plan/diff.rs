@@ -1,10 +1,11 @@
 //! Describes how two versions of an order differ. Only what makes the ERP do something else counts:
-//! goods, money and addresses, but not the payment method, the customer's account or a plugin's note.
+//! goods, money and addresses, but not the payment method, the customer's account or a plugin's
+//! note.
 
+use model::order::{Address, LineKind, Order, OrderLine};
 use rust_decimal::Decimal;
 
 use crate::money::Currency;
-use crate::order::{Address, LineKind, Order, OrderLine};
 
 /// One phrase for each change; empty if the ERP would do the same for both.
 pub(super) fn between(old: &Order, new: &Order) -> Vec<String> {
@@ -72,7 +73,7 @@ fn name(line: &OrderLine) -> String {
 }
 
 fn with_currency(amount: Decimal, code: &str) -> String {
-    Currency::from_code(code).map_or_else(|| amount.to_string(), |currency| currency.written(amount))
+    Currency::from_code(code).map_or_else(|| amount.to_string(), |currency| currency.format_amount(amount))
 }
 
 fn postal(address: Option<&Address>) -> Option<Address> {

@@ -69,7 +69,8 @@ impl Plan<'_> {
     }
 
     /// Shops date in whole seconds, so a purchase and a cancellation with one date can be in either
-    /// order. Guessing would lose a paid order or ship a cancelled one. Returns whether to hold off.
+    /// order. Guessing would lose a paid order or ship a cancelled one. Returns whether to hold
+    /// off.
     fn check_same_second(&mut self) -> bool {
         const SUBJECT: &str = "same-second";
         let Facts { current, previous, event, shop, results, .. } = self.facts;

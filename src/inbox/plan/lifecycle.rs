@@ -1,14 +1,15 @@
 //! What follows for an order that we have: changes, cancellation, deletion and reopening.
 
 use connector::shop::Stage;
+use model::order::{LineKind, Order};
 use serde_json::json;
 
 use super::refunds::Refunds;
 use super::{Facts, OurOrder, Plan, Step, diff};
 use crate::body::Body;
 use crate::db::Timestamp;
-use crate::order::{Fulfilment, LineKind, Order, Status};
 use crate::shop::issues::{Issue, IssueCode, State};
+use crate::store::order::{Fulfilment, Status};
 
 const CHANGE_ISSUES: &[IssueCode] = &[IssueCode::OrderChanged, IssueCode::ChangeConflict];
 
@@ -42,7 +43,8 @@ impl Plan<'_> {
     fn update_active(&mut self, ours: &OurOrder, refunds: &Refunds) {
         let Facts { current, previous, queued, .. } = self.facts;
         let is_taken_back = queued.as_ref().is_some_and(|queued| queued.stage == Stage::Purchased && !queued.deleted);
-        // Shops tidy up old orders. If goods have left, an operator has long dealt with such an order.
+        // Shops tidy up old orders. If goods have left, an operator has long dealt with such an
+        // order.
         let is_old_news = current.deleted && previous.is_none() && ours.fulfilment != Fulfilment::Open;
         let is_cancelled = current.stage == Stage::Cancelled && !is_taken_back && !is_old_news;
         let is_refunded = !is_old_news && self.is_refunded_before_delivery(ours, refunds);
@@ -105,7 +107,8 @@ impl Plan<'_> {
         if current.deleted || ours.erased {
             return;
         }
-        // An order that is cancelled only here, while the shop has not changed its mind, is no news.
+        // An order that is cancelled only here, while the shop has not changed its mind, is no
+        // news.
         let is_news = match previous {
             Some(previous) => previous.stage != Stage::Purchased,
             None => *received_at > ours.created_at,
@@ -167,7 +170,8 @@ impl<'a> Plan<'a> {
     /// The shop's order as it was when it was last compared with ours.
     fn baseline(&self, ours: &OurOrder) -> Option<&'a Order> {
         let previous = self.facts.previous.as_ref()?;
-        // Changes are not compared while a cancellation is under way, which the ERP may then reject.
+        // Changes are not compared while a cancellation is under way, which the ERP may then
+        // reject.
         let was_skipped = previous.stage == Stage::Cancelled || self.has(IssueCode::OrderReopened);
         previous.order.as_ref().ok().filter(|_| !(was_skipped && ours.status == Status::Confirmed))
     }

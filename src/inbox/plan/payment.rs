@@ -8,12 +8,12 @@ use super::refunds::Refunds;
 use super::{Facts, OurOrder, Plan, Step};
 use crate::db;
 use crate::money::{Currency, exact};
-use crate::order::Status;
 use crate::problem::Code;
 use crate::shop::issues::{Issue, IssueCode, State};
+use crate::store::order::Status;
 
-/// The issues of a payment that an operator was asked to book.
-const HANDED_OVER: &[IssueCode] = &[IssueCode::PaymentNotSent, IssueCode::PaymentMismatch];
+/// The issues that ask an operator to book the payment.
+const LEFT_TO_OPERATOR: &[IssueCode] = &[IssueCode::PaymentNotSent, IssueCode::PaymentMismatch];
 
 /// The issues of a payment that is still to be sent.
 const WAITING: &[IssueCode] = &[IssueCode::PaymentAwaitingOrder, IssueCode::PaymentAwaitingRefund];
@@ -23,12 +23,12 @@ impl Plan<'_> {
         if !ours.paid.is_zero() {
             return;
         }
-        if self.is_handed_over(ours) {
-            return self.keep(HANDED_OVER);
+        if self.is_payment_left_to_operator(ours) {
+            return self.keep(LEFT_TO_OPERATOR);
         }
         let current = &self.facts.current;
         let (Some(payment), Some((gross, currency))) = (&current.payment, current.total) else {
-            self.keep(HANDED_OVER);
+            self.keep(LEFT_TO_OPERATOR);
             return self.keep(WAITING);
         };
         let first_seen = self.first_seen_amount();
@@ -67,7 +67,7 @@ impl Plan<'_> {
 
     /// A payment that an operator may have booked is never sent. The one exception is a mismatch
     /// that is still open when the shop's change makes the order fit.
-    fn is_handed_over(&self, ours: &OurOrder) -> bool {
+    fn is_payment_left_to_operator(&self, ours: &OurOrder) -> bool {
         let fits = |(amount, currency): (Decimal, Currency)| {
             ours.status == Status::Accepted
                 && ours.content.currency == currency.code()

@@ -1,5 +1,5 @@
-//! The decision table of [`plan`]. Each row changes the facts of an order that is purchased, unpaid,
-//! imported and in sync, and lists the actions: a command by its key, an issue as `!code`.
+//! The decision table of [`plan`]. Each row changes the facts of an order that is purchased,
+//! unpaid, imported and in sync, and lists the actions: a command by its key, an issue as `!code`.
 
 use chrono::TimeDelta;
 use connector::shop::{ShopPayment, ShopRefundLine};
@@ -345,7 +345,7 @@ fn changes() {
 fn cancellation_and_deletion() {
     let cancelled = || in_sync().stage(Stage::Cancelled);
     let incomplete = |facts: Facts| facts.with(|facts| facts.current.incomplete = true);
-    let gift_card = in_sync().fully_refunded().here(|ours| ours.content.items[0].kind = crate::order::LineKind::GiftCard);
+    let gift_card = in_sync().fully_refunded().here(|ours| ours.content.items[0].kind = model::order::LineKind::GiftCard);
     check(vec![
         ("cancelled", cancelled(), "cancel"),
         ("paid, refunded and cancelled at once", cancelled().paid(false).refund("9", 5), "paid(20) cancel refund-9"),

@@ -3,10 +3,10 @@
 use std::time::Instant;
 
 use crate::connection::Connection;
-use crate::connection::deadline::{answer_by, work_until};
+use crate::connection::deadline::{await_response, work_until};
 use crate::connection::outcome::{Failure, Receipt};
-use crate::erp::http::no_answer;
-use crate::erp::{Gateway, Gateways, Notice, Outgoing, Pending, Verification};
+use crate::connectors::http::response_timeout;
+use crate::connectors::{Gateway, Gateways, MessageType, Outgoing, Pending, Verification};
 use crate::outbox::deliver::Transport;
 use crate::outbox::message::Leased;
 use crate::outbox::policy::DeliveryPolicy;
@@ -37,23 +37,23 @@ impl Transport for ToErp {
         with_deadline(deadline, self.0.find(message)).await
     }
 
-    /// A webhook cannot look up a payment, refund or cancellation, but its lookup of their order shows
-    /// that it is up. Odoo and Tryton are read before each write anyway.
+    /// A webhook cannot look up a payment, refund or cancellation, but its lookup of their order
+    /// shows that it is up. Odoo and Tryton are read before each write anyway.
     fn can_check_health(&self) -> bool {
-        self.0.verification(Notice::OrderCreated) == Verification::LookAndWait
+        self.0.verification(MessageType::OrderCreated) == Verification::LookupAndWait
     }
 
     async fn send(&self, message: &Outgoing, deadline: Instant) -> Result<Receipt, Failure> {
-        // Only a webhook needs an operator. It sends a single request, so a late response can still be
-        // read. Other gateways might start their next request after the deadline.
-        if self.verification(message) == Verification::AskAPerson {
-            return answer_by(deadline, self.0.tell(message)).await.unwrap_or_else(|_| Err(no_answer()));
+        // Only a webhook needs an operator. It sends a single request, so a late response can still
+        // be read. Other gateways might start their next request after the deadline.
+        if self.verification(message) == Verification::Manual {
+            return await_response(deadline, self.0.send(message)).await.unwrap_or_else(|_| Err(response_timeout()));
         }
-        with_deadline(deadline, self.0.tell(message)).await
+        with_deadline(deadline, self.0.send(message)).await
     }
 
     async fn advance(&self, message: &Outgoing, deadline: Instant) -> Result<Option<String>, Failure> {
-        if !message.notice.is_hand_over() {
+        if !message.message_type.is_export() {
             return Ok(None);
         }
         with_deadline(deadline, self.0.advance(message)).await
@@ -62,5 +62,5 @@ impl Transport for ToErp {
 
 /// A gateway that hangs despite its own timeout must not outlive the lease.
 async fn with_deadline<T>(deadline: Instant, request: Pending<'_, T>) -> Result<T, Failure> {
-    work_until(deadline, request).await.unwrap_or_else(|| Err(no_answer()))
+    work_until(deadline, request).await.unwrap_or_else(|| Err(response_timeout()))
 }

@@ -1,13 +1,12 @@
-//! The transport to customers, through a tenant's mail server. SMTP has no lookup, so a mail with an
-//! unknown outcome is resent only by an operator.
+//! The transport to customers, through a tenant's mail server. SMTP has no lookup, so a mail with
+//! an unknown outcome is resent only by an operator.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use crate::connection::Connection;
 use crate::connection::outcome::{Failure, Receipt};
-use crate::erp::Verification;
-use crate::mail::{Letter, Mailer, Mailers};
+use crate::connectors::{Email, Mailer, Mailers, Verification};
 use crate::outbox::deliver::Transport;
 use crate::outbox::message::Leased;
 use crate::outbox::policy::DeliveryPolicy;
@@ -22,7 +21,7 @@ impl ToMail {
 
 /// A mail in one attempt.
 pub(in crate::outbox) struct Mail {
-    letter: Letter,
+    email: Email,
     /// Whether the server has asked for the content. Before that it has nothing to deliver.
     has_started_data: AtomicBool,
 }
@@ -31,18 +30,15 @@ impl Transport for ToMail {
     type Message = Mail;
 
     fn read(leased: &Leased, _: &DeliveryPolicy) -> Result<Mail, Failure> {
-        Ok(Mail {
-            letter: Letter::read(&leased.message_id, &leased.payload)?,
-            has_started_data: AtomicBool::new(false),
-        })
+        Ok(Mail { email: Email::read(&leased.message_id, &leased.payload)?, has_started_data: AtomicBool::new(false) })
     }
 
     fn verification(&self, _: &Mail) -> Verification {
-        Verification::AskAPerson
+        Verification::Manual
     }
 
     async fn send(&self, mail: &Mail, deadline: Instant) -> Result<Receipt, Failure> {
-        self.0.send(&mail.letter, deadline, || mail.has_started_data.store(true, Ordering::Relaxed)).await
+        self.0.send(&mail.email, deadline, || mail.has_started_data.store(true, Ordering::Relaxed)).await
     }
 
     fn may_have_sent(&self, mail: &Mail) -> bool {

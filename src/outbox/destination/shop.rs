@@ -1,22 +1,22 @@
-//! The transport to a shop: shipments, and cancellations made in the ERP. A shop with a connector is
-//! notified through its API; any other gets the signed webhook of a custom ERP.
+//! The transport to a shop: shipments, and cancellations made in the ERP. A shop with a connector
+//! is notified through its API; any other gets the signed webhook of a custom ERP.
 
 use std::time::Instant;
 
-use connector::http::{no_answer, nothing_changed};
+use connector::http::{nothing_changed, response_timeout};
 
-use crate::connection::deadline::{answer_by, work_until};
+use crate::connection::deadline::{await_response, work_until};
 use crate::connection::outcome::{Failure, Receipt};
 use crate::connection::{Connection, NO_ERP};
-use crate::erp::{Gateway, Gateways, Notice, Outgoing, Verification};
+use crate::connectors::{Gateway, Gateways, MessageType, Outgoing, Verification};
 use crate::outbox::Kind;
 use crate::outbox::deliver::Transport;
 use crate::outbox::message::Leased;
 use crate::outbox::policy::DeliveryPolicy;
 use crate::{connectors, db, json};
 
-const TAKEN: Receipt = Receipt { erp_reference: None, before: false, detail: "the shop has taken it" };
-const TAKEN_BEFORE: Receipt = Receipt { erp_reference: None, before: true, detail: "the shop had it already" };
+const ACCEPTED: Receipt = Receipt { erp_reference: None, before: false, detail: "the shop accepted it" };
+const ALREADY_ACCEPTED: Receipt = Receipt { erp_reference: None, before: true, detail: "the shop already had it" };
 
 /// The transport to one shop.
 pub struct ToShop {
@@ -42,7 +42,7 @@ impl ToShop {
     /// How an unknown outcome is resolved for this kind of message.
     #[must_use]
     pub fn verification_of(&self, kind: Kind) -> Verification {
-        self.gateway.verification(notice(kind))
+        self.gateway.verification(message_type(kind))
     }
 
     /// Checks the connection and credentials without side effects.
@@ -50,14 +50,14 @@ impl ToShop {
         self.gateway
             .ping(now)
             .await
-            .map(|_| "the shop answers where it is told of shipments".to_owned())
-            .map_err(of_the_shop)
+            .map(|_| "the shop's endpoint for shipment notifications responds".to_owned())
+            .map_err(reword_for_shop)
     }
 }
 
 /// A shipment follows the rules of an order at an ERP: it is made once, and can be looked up.
-fn notice(kind: Kind) -> Notice {
-    if kind == Kind::CancelledAtErp { Notice::OrderCancelled } else { Notice::OrderCreated }
+fn message_type(kind: Kind) -> MessageType {
+    if kind == Kind::CancelledAtErp { MessageType::OrderCancelled } else { MessageType::OrderCreated }
 }
 
 impl Transport for ToShop {
@@ -66,7 +66,7 @@ impl Transport for ToShop {
     fn read(leased: &Leased, policy: &DeliveryPolicy) -> Result<Outgoing, Failure> {
         Ok(Outgoing {
             message_id: leased.message_id.clone(),
-            notice: notice(leased.kind),
+            message_type: message_type(leased.kind),
             reference: leased.message_id.clone(),
             payload: leased.payload.clone(),
             document: json::parse(leased.payload.as_bytes()).map_err(|_| unreadable())?,
@@ -80,43 +80,43 @@ impl Transport for ToShop {
     }
 
     fn verification(&self, message: &Outgoing) -> Verification {
-        self.gateway.verification(message.notice)
+        self.gateway.verification(message.message_type)
     }
 
     async fn lookup(&self, message: &Outgoing, until: Instant) -> Result<Option<Receipt>, Failure> {
-        let found = in_time(until, self.gateway.find(message)).await;
+        let found = with_deadline(until, self.gateway.find(message)).await;
         let found = if self.is_api { found.map_err(nothing_changed) } else { found };
-        Ok(found?.map(|_| TAKEN_BEFORE))
+        Ok(found?.map(|_| ALREADY_ACCEPTED))
     }
 
     fn can_check_health(&self) -> bool {
-        self.gateway.verification(Notice::OrderCreated) == Verification::LookAndWait
+        self.gateway.verification(MessageType::OrderCreated) == Verification::LookupAndWait
     }
 
     async fn send(&self, message: &Outgoing, until: Instant) -> Result<Receipt, Failure> {
-        let sent = self.gateway.tell(message);
-        let taken = if self.is_api {
-            in_time(until, sent).await?
+        let sent = self.gateway.send(message);
+        let receipt = if self.is_api {
+            with_deadline(until, sent).await?
         } else {
-            answer_by(until, sent).await.unwrap_or_else(|_| Err(no_answer())).map_err(of_the_shop)?
+            await_response(until, sent).await.unwrap_or_else(|_| Err(response_timeout())).map_err(reword_for_shop)?
         };
-        Ok(if taken.before { TAKEN_BEFORE } else { TAKEN })
+        Ok(if receipt.before { ALREADY_ACCEPTED } else { ACCEPTED })
     }
 
     async fn advance(&self, message: &Outgoing, until: Instant) -> Result<Option<String>, Failure> {
-        if self.is_api { in_time(until, self.gateway.advance(message)).await } else { Ok(None) }
+        if self.is_api { with_deadline(until, self.gateway.advance(message)).await } else { Ok(None) }
     }
 }
 
 /// Several requests together must not outlive the lease.
-async fn in_time<T>(until: Instant, answer: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    work_until(until, answer).await.unwrap_or_else(|| Err(no_answer())).map_err(of_the_shop)
+async fn with_deadline<T>(until: Instant, request: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    work_until(until, request).await.unwrap_or_else(|| Err(response_timeout())).map_err(reword_for_shop)
 }
 
 /// The messages of the HTTP client and of the webhook say "the ERP".
-fn of_the_shop(mut failure: Failure) -> Failure {
+fn reword_for_shop(mut failure: Failure) -> Failure {
     match &mut failure {
-        Failure::Refused(detail)
+        Failure::Rejected(detail)
         | Failure::Conflict(detail)
         | Failure::Misconfigured(detail)
         | Failure::Unauthorized(detail)

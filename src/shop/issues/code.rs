@@ -33,7 +33,8 @@ text_enum! {
         PurchaseBackdated = "purchase_backdated",
         /// A purchase was deleted before it was imported.
         DeletedBeforeImport = "deleted_before_import",
-        /// An order that ended in the shop is not in the restored database, but the ERP may have it.
+        /// An order that ended in the shop is not in the restored database, but the ERP may have
+        /// it.
         MissingAfterRestore = "missing_after_restore",
         /// The shop changed an order that cannot be replaced.
         OrderChanged = "order_changed",

@@ -9,7 +9,7 @@ use diesel::prelude::*;
 use diesel::sql_types::{Integer, Text};
 
 use crate::db::schema::orders;
-use crate::db::{Db, DbError, PlannedAnew};
+use crate::db::{Db, DbError, Unprepared};
 use crate::on_db;
 
 /// Use instead of `orders::document` in a list query. [`read`](super::read) parses it into an order
@@ -32,7 +32,7 @@ const MAX_PAGE_BYTES: i32 = 32 * 1024 * 1024;
 
 /// How many of these orders, from the first, fit into 32 MiB. This reads only their sizes.
 pub fn fitting(db: &mut Db, tenant_id: &str, ids: &[&str]) -> Result<usize, DbError> {
-    let sizes: Vec<(String, i32)> = on_db!(db, conn => PlannedAnew(orders::table
+    let sizes: Vec<(String, i32)> = on_db!(db, conn => Unprepared(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(orders::order_id.eq_any(ids))
         .select((orders::order_id, sql::<Integer>("octet_length(orders.document)"))))

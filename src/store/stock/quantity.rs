@@ -1,35 +1,36 @@
-//! Quantities of stock: exact, in whole millionths, so that both databases add and compare them as integers.
+//! Stock quantities, stored in millionths so that both databases add and compare them exactly.
 
 use std::fmt;
 
 use rust_decimal::Decimal;
 use rust_decimal::prelude::ToPrimitive;
 
-/// Digits after the point.
+/// Decimal places.
 const FRACTION_DIGITS: u32 = 6;
 
-/// An exact quantity in millionths. With at most 9 digits before the point even the sum of a thousand lines fits in 64 bits.
+/// An exact quantity in millionths. With at most 9 integer digits, the sum of a thousand lines fits
+/// in 64 bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Quantity(pub(super) i64);
 
 impl Quantity {
-    /// Nothing.
+    /// Zero.
     pub const ZERO: Quantity = Quantity(0);
 
-    /// The sum, at most as much as can be held.
+    /// Saturating addition.
     #[must_use]
     pub fn plus(self, other: Quantity) -> Quantity {
         Quantity(self.0.saturating_add(other.0))
     }
 
-    /// What is left without `other`; nothing, when that is more.
+    /// Subtraction that saturates at zero.
     #[must_use]
     pub fn minus(self, other: Quantity) -> Quantity {
         Quantity(self.0.saturating_sub(other.0).max(0))
     }
 }
 
-/// At most as much as can be held. The bodies that name a quantity allow 9 digits before the point and 6 after it.
+/// Saturates on overflow. Request bodies allow 9 integer digits and 6 decimal places.
 impl From<Decimal> for Quantity {
     fn from(mut decimal: Decimal) -> Quantity {
         decimal.rescale(FRACTION_DIGITS);
@@ -50,7 +51,7 @@ mod tests {
     use crate::money::exact;
 
     #[test]
-    fn every_decimal_of_a_body_keeps_its_value() {
+    fn decimals_convert_exactly() {
         for (text, shown) in [
             ("0", "0"),
             ("2.00", "2"),
@@ -66,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_is_never_negative() {
+    fn subtraction_saturates_at_zero() {
         assert_eq!(Quantity(2).minus(Quantity(3)), Quantity::ZERO);
         assert_eq!(Quantity(3).minus(Quantity(2)), Quantity(1));
     }

@@ -1,7 +1,7 @@
-//! Reservations: all lines or none, for good or until a moment, and given back once.
+//! Stock reservations: all lines or none, with an optional expiry, released at most once.
 //!
-//! A line holds its quantity by `held_until` alone. When that moment is over the quantity is free, whether or not anybody
-//! has looked; so there is nothing to clean up, and no clean-up that could be late.
+//! A line holds its quantity until `held_until`. After that time the quantity is free without any
+//! write, so there is no cleanup job that could be late.
 
 use std::collections::BTreeMap;
 
@@ -10,47 +10,47 @@ use diesel::prelude::*;
 
 use super::{Quantity, lock, reserved};
 use crate::db::schema::{reservation_lines, reservations};
-use crate::db::{self, Db, DbError, PlannedAnew};
+use crate::db::{self, Db, DbError, Unprepared};
 use crate::{locked_on_db, on_db};
 
-/// How long a line holds that does not expire: the end of the last year that the API can name.
-const FOR_GOOD: NaiveDateTime = NaiveDateTime::new(
+/// The `held_until` of a line that never expires: the last time that the API can represent.
+const NEVER: NaiveDateTime = NaiveDateTime::new(
     NaiveDate::from_ymd_opt(9999, 12, 31).expect("a day of the calendar"),
     NaiveTime::from_hms_opt(23, 59, 59).expect("a time of the day"),
 );
 
-/// One line: so much of a SKU. A SKU may stand on several lines; what counts is their sum.
+/// A quantity of a SKU. Lines with the same SKU add up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
     /// The stock keeping unit.
     pub sku: String,
-    /// How much of it.
+    /// The quantity.
     pub qty: Quantity,
 }
 
-/// A reservation that is wanted.
+/// A reservation to be created.
 #[derive(Clone, Copy, Debug)]
 pub struct Wanted<'a> {
-    /// The tenant whose stock it is.
+    /// The tenant that owns the stock.
     pub tenant_id: &'a str,
-    /// Its name, made by the program.
+    /// Its generated id.
     pub reservation_id: &'a str,
-    /// The application that asks.
+    /// The client that requested it.
     pub client_id: &'a str,
-    /// The operation that makes it.
+    /// The operation that creates it.
     pub operation_id: &'a str,
-    /// The order it is for, which exists.
+    /// The order it is for, which must exist.
     pub order_id: Option<&'a str>,
-    /// When its stock is free again by itself, after `now`.
+    /// When it expires; must be after `now`.
     pub expires_at: Option<db::Timestamp>,
     /// Its lines, at least one.
     pub lines: &'a [Line],
 }
 
-/// What is available of the SKUs that lack; `None` for a SKU that nobody knows.
+/// The available quantity of each SKU that is short; `None` for an unknown SKU.
 pub type Shortage = BTreeMap<String, Option<Quantity>>;
 
-/// Reserves all lines, or none and says which SKUs lack; in the second case nothing was written.
+/// Reserves all lines, or writes nothing and returns the shortage.
 pub fn reserve(db: &mut Db, wanted: &Wanted<'_>, now: db::Timestamp) -> Result<Result<(), Shortage>, DbError> {
     let shortage = shortage(db, wanted, now)?;
     if !shortage.is_empty() {
@@ -61,15 +61,15 @@ pub fn reserve(db: &mut Db, wanted: &Wanted<'_>, now: db::Timestamp) -> Result<R
 }
 
 fn shortage(db: &mut Db, wanted: &Wanted<'_>, now: db::Timestamp) -> Result<Shortage, DbError> {
-    let asked = sums(wanted.lines);
-    let skus: Vec<&str> = asked.keys().copied().collect();
+    let requested = sums(wanted.lines);
+    let skus: Vec<&str> = requested.keys().copied().collect();
     let on_hand = lock(db, wanted.tenant_id, &skus)?;
     let reserved = reserved(db, wanted.tenant_id, &skus, now)?;
     let available = |sku: &str| {
         let on_hand = *on_hand.get(sku)?;
         Some(on_hand.minus(reserved.get(sku).copied().unwrap_or(Quantity::ZERO)))
     };
-    Ok(asked
+    Ok(requested
         .into_iter()
         .map(|(sku, qty)| (sku, qty, available(sku)))
         .filter(|(_, qty, available)| available.is_none_or(|available| available < *qty))
@@ -77,7 +77,7 @@ fn shortage(db: &mut Db, wanted: &Wanted<'_>, now: db::Timestamp) -> Result<Shor
         .collect())
 }
 
-/// How much of each SKU the lines ask for together.
+/// The total quantity of each SKU in these lines.
 #[must_use]
 pub fn sums(lines: &[Line]) -> BTreeMap<&str, Quantity> {
     let mut sums = BTreeMap::new();
@@ -124,26 +124,26 @@ fn insert(db: &mut Db, wanted: &Wanted<'_>, now: db::Timestamp) -> Result<(), Db
             line_no,
             sku: &line.sku,
             qty: line.qty.0,
-            held_until: expires_at.unwrap_or(FOR_GOOD),
+            held_until: expires_at.unwrap_or(NEVER),
         })
         .collect();
     on_db!(db, conn => diesel::insert_into(reservation_lines::table).values(&rows).execute(conn))?;
     Ok(())
 }
 
-/// How a reservation stands at a moment.
+/// The state of a reservation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReservationState {
     /// It holds its stock.
     Reserved,
-    /// It was given back.
+    /// It was released at this time.
     Released(db::Timestamp),
-    /// Its time is over.
+    /// It expired at this time.
     Expired(db::Timestamp),
 }
 
 impl ReservationState {
-    /// The names of all states, as the API writes them.
+    /// The names of all states in the API.
     pub const NAMES: [&str; 3] = ["reserved", "released", "expired"];
 
     fn at(
@@ -159,7 +159,7 @@ impl ReservationState {
         }
     }
 
-    /// The state as the API writes it.
+    /// The state's name in the API.
     #[must_use]
     pub fn name(self) -> &'static str {
         let [reserved, released, expired] = ReservationState::NAMES;
@@ -171,16 +171,16 @@ impl ReservationState {
     }
 }
 
-/// What [`release`] found.
+/// The reservation as [`release`] found it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
     /// The order that the reservation is for.
     pub order_id: Option<String>,
-    /// How it stood before. Only a [`ReservationState::Reserved`] one is released now.
+    /// Its previous state. Only [`ReservationState::Reserved`] changes to released.
     pub state: ReservationState,
 }
 
-/// Gives the stock of a reservation back, if it holds any; `None` when there is no such reservation.
+/// Releases a reservation's stock, if it holds any. Returns `None` if it does not exist.
 pub fn release(
     db: &mut Db,
     tenant_id: &str,
@@ -196,7 +196,7 @@ pub fn release(
         rows.first::<(Option<String>, Option<db::Timestamp>, Option<db::Timestamp>)>(conn).optional())?;
     let Some((order_id, expires_at, released_at)) = row else { return Ok(None) };
     let state = ReservationState::at(now, expires_at, released_at);
-    // What has expired stays expired, and is freed all the same: the clock may be ahead.
+    // An expired reservation keeps its state, but its lines are freed too: the clock may be ahead.
     if released_at.is_none() {
         on_db!(&mut *db, conn => diesel::update(reservations::table.find((tenant_id, reservation_id)))
             .set(reservations::released_at.eq(now))
@@ -206,10 +206,10 @@ pub fn release(
     Ok(Some(Found { order_id, state }))
 }
 
-/// Gives the stock of all reservations of an order back, and tells how many there were. The order's row must be locked, so
-/// that no reservation comes in between. As in [`release`], what has expired is freed, too.
+/// Releases all reservations of an order, including expired ones, and returns their number. The
+/// order must be locked, so that none is added concurrently.
 pub fn release_of_order(db: &mut Db, tenant_id: &str, order_id: &str, now: db::Timestamp) -> Result<usize, DbError> {
-    // A rival that releases one of them holds only its row and waits for no other, so the order of these rows is free.
+    // A concurrent release locks only one row, so the lock order does not matter here.
     let released: Vec<String> = on_db!(&mut *db, conn => diesel::update(reservations::table
             .filter(reservations::tenant_id.eq(tenant_id))
             .filter(reservations::order_id.eq(order_id))
@@ -223,7 +223,8 @@ pub fn release_of_order(db: &mut Db, tenant_id: &str, order_id: &str, now: db::T
     Ok(released.len())
 }
 
-/// Whether the SKUs of these lines stand on at least `count` lines that hold their quantity. It reads no more than those.
+/// Whether the SKUs of these lines have at least `count` active reservation lines. Reads at most
+/// that many.
 pub fn holds_lines(
     db: &mut Db,
     tenant_id: &str,
@@ -242,10 +243,11 @@ pub fn holds_lines(
     Ok(last.is_some())
 }
 
-/// How many lines the reservations of an order have, in any state.
+/// The number of lines in an order's reservations, in any state.
 pub fn lines_of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<i64, DbError> {
-    // No join: for a tenant that its statistics have not seen, PostgreSQL compares each reservation with each line.
-    let of_order: Vec<String> = on_db!(&mut *db, conn => PlannedAnew(reservations::table
+    // No join: without statistics for the tenant, PostgreSQL compares every reservation with every
+    // line.
+    let of_order: Vec<String> = on_db!(&mut *db, conn => Unprepared(reservations::table
         .filter(reservations::tenant_id.eq(tenant_id))
         .filter(reservations::order_id.eq(order_id))
         .select(reservations::reservation_id))
@@ -253,7 +255,7 @@ pub fn lines_of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<i6
     if of_order.is_empty() {
         return Ok(0);
     }
-    Ok(on_db!(db, conn => PlannedAnew(reservation_lines::table
+    Ok(on_db!(db, conn => Unprepared(reservation_lines::table
         .filter(reservation_lines::tenant_id.eq(tenant_id))
         .filter(reservation_lines::reservation_id.eq_any(of_order))
         .count())
@@ -269,20 +271,20 @@ fn free_lines(db: &mut Db, tenant_id: &str, reservation_ids: &[String]) -> Resul
     Ok(())
 }
 
-/// A reservation as it stands.
+/// A stored reservation.
 #[derive(Clone, Debug)]
 pub struct Reservation {
-    /// Its name.
+    /// Its id.
     pub reservation_id: String,
-    /// The operation that made it.
+    /// The operation that created it.
     pub operation_id: String,
     /// The order it is for.
     pub order_id: Option<String>,
-    /// When its stock is free again by itself.
+    /// When it expires.
     pub expires_at: Option<db::Timestamp>,
-    /// When it was made.
+    /// When it was created.
     pub created_at: db::Timestamp,
-    /// How it stands now.
+    /// Its current state.
     pub state: ReservationState,
     /// Its lines, in the order sent.
     pub lines: Vec<Line>,
@@ -298,7 +300,7 @@ struct Row {
     created_at: db::Timestamp,
 }
 
-/// The reservation of this name, as it stands by the database's clock.
+/// Finds a reservation by id, with its state at the database time.
 pub fn find(db: &mut Db, tenant_id: &str, reservation_id: &str) -> Result<Option<Reservation>, DbError> {
     db.snapshot(|db| {
         let row = on_db!(&mut *db, conn => reservations::table

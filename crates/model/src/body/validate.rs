@@ -184,7 +184,7 @@ impl Walk<'_> {
                 ),
             ),
             (Err(DecimalError::TooSmall), Sign::Positive) => {
-                self.violation(code::TOO_SMALL, "This must be greater than 0.")
+                self.violation(code::TOO_SMALL, "This must be greater than 0.");
             }
             (Err(DecimalError::TooSmall), _) => self.violation(code::TOO_SMALL, "This must not be negative."),
         }

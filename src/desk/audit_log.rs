@@ -1,29 +1,29 @@
-//! `/desk/journal`: who decided what, when and why.
+//! `/desk/journal`: the audit log of operator decisions.
 
 use actix_web::HttpResponse;
 use askama::Template;
 
-use super::door::{Visit, html};
-use super::frame::Frame;
+use super::display::{DisplayTime, decision};
+use super::layout::Layout;
 use super::queries::{self, Decided, Entry};
-use super::words::{Moment, decision};
+use super::request::{DeskContext, html};
 use crate::db::Cursor;
-use crate::order::excerpt;
 use crate::problem::Problem;
+use crate::store::order::excerpt;
 
-/// The entries of a page.
+/// Entries per page.
 const LIMIT: i64 = 100;
 
 #[derive(Template)]
-#[template(path = "journal.html")]
+#[template(path = "audit_log.html")]
 struct Page {
-    frame: Frame,
+    layout: Layout,
     decisions: Vec<Row>,
     next: Option<String>,
 }
 
 struct Row {
-    at: Moment,
+    at: DisplayTime,
     who: String,
     what: String,
     why: String,
@@ -31,10 +31,10 @@ struct Row {
 }
 
 /// `GET /desk/journal`.
-pub async fn show(visit: Visit) -> Result<HttpResponse, Problem> {
-    let after = Cursor::decode(visit.field("after"));
-    let (frame, (decided, orders, next)) = visit
-        .look(move |db, tenant_id| {
+pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
+    let after = Cursor::decode(context.field("after"));
+    let (layout, (decided, orders, next)) = context
+        .read_with_layout(move |db, tenant_id| {
             let mut decided = queries::decisions(db, tenant_id, after.as_ref(), LIMIT + 1)?;
             let fitting = i64::try_from(excerpt::fitting(db, tenant_id, &ids(&decided))?).unwrap_or(LIMIT);
             let cursor = |(made, _): &Decided| Cursor { created_at: made.at, id: made.decision_id.clone() };
@@ -44,7 +44,7 @@ pub async fn show(visit: Visit) -> Result<HttpResponse, Problem> {
         })
         .await?;
     let row = |(made, about): Decided| Row {
-        at: Moment(made.at),
+        at: DisplayTime(made.at),
         who: made.client_id,
         what: match &made.erp_reference {
             Some(name) => format!("{} as {name}", decision(&made.decision)),
@@ -54,7 +54,7 @@ pub async fn show(visit: Visit) -> Result<HttpResponse, Problem> {
         order: orders.get(&about).cloned(),
     };
     let decisions = decided.into_iter().map(row).collect();
-    Ok(html(&Page { frame, decisions, next: next.as_ref().map(Cursor::encode) }))
+    Ok(html(&Page { layout, decisions, next: next.as_ref().map(Cursor::encode) }))
 }
 
 fn ids(decided: &[Decided]) -> Vec<&str> {

@@ -1,4 +1,5 @@
-//! A process that brings orders to the ERP and serves nothing but its metrics, as [`App`](super::App) is one that serves.
+//! `order-service relay`: a process that runs the relay, the inbox and ERP sync, and serves only
+//! its metrics.
 
 use std::io;
 use std::net::SocketAddr;
@@ -10,7 +11,7 @@ use futures_util::FutureExt;
 use futures_util::future::join;
 use tokio::sync::oneshot;
 
-use super::{Chore, StartError, background, metrics_of, serve_metrics};
+use super::{StartError, Task, background, metrics_of, serve_metrics};
 use crate::config::Config;
 use crate::db::Pools;
 use crate::erp_sync::ErpPoller;
@@ -18,9 +19,10 @@ use crate::inbox::Inbox;
 use crate::outbox::Relay;
 use crate::shop::Missed;
 
-/// The relay alone, ready to run. On SQLite it works beside the serving process, and waits for its writes.
+/// The standalone relay, ready to run. On SQLite it competes with the serving process for the write
+/// lock.
 #[allow(missing_debug_implementations, reason = "servers of actix have no Debug")]
-pub struct RelayAlone {
+pub struct StandaloneRelay {
     relay: Arc<Relay>,
     inbox: Inbox,
     metrics_server: Option<Server>,
@@ -29,44 +31,45 @@ pub struct RelayAlone {
     pools: Pools,
 }
 
-impl RelayAlone {
-    /// Prepares the relay and binds the address of the metrics. The database must be up to date.
+impl StandaloneRelay {
+    /// Builds the relay and binds the metrics address. The database must be migrated.
     ///
     /// # Errors
-    /// [`StartError::Bind`], displayed as one line. Two processes of one host need two addresses.
-    pub fn build(config: Config) -> Result<RelayAlone, StartError> {
+    /// [`StartError::Bind`] if the address is in use: each process on a host needs its own.
+    pub fn build(config: Config) -> Result<StandaloneRelay, StartError> {
         let pools = Pools::single(&config.database, config.pool_timeout)?;
         let metrics = web::Data::new(metrics_of(&pools));
         let inbox = Inbox::new(&config, &pools);
         let relay = Arc::new(Relay::new(&config, pools.background.clone(), metrics.clone().into_inner()));
         let (metrics_server, metrics_address) =
             config.metrics_bind.map(|bind| serve_metrics(bind, metrics)).transpose()?.unzip();
-        Ok(RelayAlone { relay, inbox, metrics_server, metrics_address, config, pools })
+        Ok(StandaloneRelay { relay, inbox, metrics_server, metrics_address, config, pools })
     }
 
-    /// The address of the metrics, where they are on.
+    /// The bound address of the metrics endpoint, if enabled.
     #[must_use]
     pub fn metrics_address(&self) -> Option<SocketAddr> {
         self.metrics_address
     }
 
-    /// Brings orders to the ERP until SIGTERM or SIGINT; attempts under way end first.
+    /// Runs until SIGTERM or SIGINT, then drains the attempts in flight.
     pub async fn run(self) -> io::Result<()> {
         let relay = (Some(self.relay), self.config.drain, self.config.drain);
-        let chores: Vec<Chore> = vec![
+        let tasks: Vec<Task> = vec![
             ("the inbox", Box::pin(self.inbox.run())),
             ("ERP sync", Box::pin(ErpPoller::new(&self.config, &self.pools).run())),
         ];
-        // Another relay is to repeat the looks that a stop cuts off. Not only after the drain: Docker kills a process before its end.
-        let hand_over = async || Missed::default().write_all(&self.pools.writes).await;
+        // Another relay must repeat the shop polls that shutdown interrupts. They are rescheduled
+        // before the drain as well as after it, because Docker may kill the process in between.
+        let reschedule_polls = async || Missed::default().write_all(&self.pools.writes).await;
         let (stops, stopped) = oneshot::channel::<()>();
         let stop = background::stop_signal().inspect(|_| drop(stops));
-        let work = background::run(stop, self.metrics_server, relay, chores);
+        let work = background::run(stop, self.metrics_server, relay, tasks);
         let result = tokio::select! {
-            (result, ()) = join(work, stopped.then(|_| hand_over())) => result,
+            (result, ()) = join(work, stopped.then(|_| reschedule_polls())) => result,
             error = self.pools.watch() => Err(error),
         };
-        hand_over().await;
+        reschedule_polls().await;
         result
     }
 }

@@ -47,7 +47,7 @@ impl IntoParams for PreconditionHeaders {
 }
 
 /// An optional request header.
-pub(super) fn request_header(name: &str, description: &str, pattern: Option<&str>) -> ParameterBuilder {
+pub fn request_header(name: &str, description: &str, pattern: Option<&str>) -> ParameterBuilder {
     ParameterBuilder::new()
         .name(name)
         .parameter_in(ParameterIn::Header)
@@ -58,7 +58,7 @@ pub(super) fn request_header(name: &str, description: &str, pattern: Option<&str
 
 /// A response header that is defined once, in `components.headers`.
 #[derive(Clone, Copy)]
-pub(super) enum ResponseHeader {
+pub enum ResponseHeader {
     IdempotencyKey,
     IdempotentReplayed,
     IdempotencyExpires,
@@ -71,12 +71,12 @@ pub(super) enum ResponseHeader {
 
 impl ResponseHeader {
     /// The headers of every stored response, whether a success or a rejection.
-    pub(super) const OF_STORED_RESPONSE: [ResponseHeader; 4] =
+    pub const OF_STORED_RESPONSE: [ResponseHeader; 4] =
         [Self::IdempotencyKey, Self::IdempotentReplayed, Self::IdempotencyExpires, Self::PreferenceApplied];
 
     const OTHERS: [ResponseHeader; 4] = [Self::Location, Self::RetryAfter, Self::TraceId, Self::WwwAuthenticate];
 
-    pub(super) fn as_str(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::IdempotencyKey => "Idempotency-Key",
             Self::IdempotentReplayed => "Idempotent-Replayed",
@@ -89,7 +89,7 @@ impl ResponseHeader {
         }
     }
 
-    pub(super) fn reference(self) -> Ref {
+    pub fn reference(self) -> Ref {
         Ref::new(format!("#/components/headers/{}", self.as_str()))
     }
 
@@ -129,7 +129,7 @@ impl ResponseHeader {
     }
 }
 
-pub(super) fn add_components(components: &mut Components) {
+pub fn add_components(components: &mut Components) {
     for parameter in IdempotencyHeaders::into_params(|| None) {
         components.parameters.insert(parameter.name.clone(), RefOr::T(parameter));
     }

@@ -1,5 +1,5 @@
-//! Error responses in the spec, generated from the error catalogue. Those that many operations share
-//! are defined once, in `components.responses`.
+//! Error responses in the spec, generated from the error catalogue. Those that many operations
+//! share are defined once, in `components.responses`.
 
 use std::collections::BTreeMap;
 
@@ -22,8 +22,8 @@ macro_rules! error_responses {
         struct $name;
 
         impl ::utoipa::IntoResponses for $name {
-            fn responses() -> $crate::api::openapi::errors::Responses {
-                use $crate::api::openapi::errors::{Access, responses};
+            fn responses() -> $crate::api::annotations::errors::Responses {
+                use $crate::api::annotations::errors::{Access, responses};
                 responses(Access::$access, &[$($crate::problem::Code::$code),*])
             }
         }
@@ -94,7 +94,7 @@ fn shared() -> impl Iterator<Item = (&'static str, &'static [Code])> {
 
 /// Adds the `Problem` schema, the shared responses, and an example of each code that a response
 /// can have.
-pub(super) fn add_components(components: &mut Components, schemas: &mut Schemas) {
+pub fn add_components(components: &mut Components, schemas: &mut Schemas) {
     schemas.named("Problem", |schemas| problem_schema(schemas.named("ProblemDetail", |_| detail_schema())));
     for (name, codes) in shared() {
         components.responses.insert(name.to_owned(), response(codes, Access::Command).into());

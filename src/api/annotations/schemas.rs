@@ -1,6 +1,6 @@
-//! The bridge from [`body!`](crate::body!) declarations to JSON schemas, and helpers for hand-written
-//! ones. A declaration has two schemas: what clients may send, and the normalized form that the
-//! service returns.
+//! The bridge from [`body!`](crate::body!) declarations to JSON schemas, and helpers for
+//! hand-written ones. A declaration has two schemas: what clients may send, and the normalized form
+//! that the service returns.
 
 use std::collections::BTreeMap;
 
@@ -11,14 +11,15 @@ use utoipa::openapi::schema::{
 };
 use utoipa::openapi::{KnownFormat, Ref, RefOr, Schema};
 
-use crate::body::{DecimalRule, Kind, Member, Object, Presence, Sign};
+use crate::body::{DecimalRule, FieldSchema, Kind, Object, Presence, Sign};
 
-/// Implements `ToSchema` for a type from a component name and a `fn(&mut Schemas) -> ObjectBuilder`.
+/// Implements `ToSchema` for a type from a component name and a `fn(&mut Schemas) ->
+/// ObjectBuilder`.
 macro_rules! impl_schema {
     ($type:ty, $name:expr, $build:expr) => {
         const _: () = {
             use ::utoipa::openapi::{ObjectBuilder, RefOr, Schema};
-            use $crate::api::openapi::schemas::Schemas;
+            use $crate::api::annotations::schemas::Schemas;
 
             const BUILD: fn(&mut Schemas) -> ObjectBuilder = $build;
 
@@ -48,15 +49,15 @@ pub(in crate::api) use impl_schema;
 /// declares a type for the `body` of its success responses.
 macro_rules! command_schemas {
     ($($command:ty => $response:ident($id_field:expr);)+) => {$(
-        $crate::api::openapi::schemas::impl_schema!(
+        $crate::api::annotations::schemas::impl_schema!(
             $command,
-            $crate::api::openapi::schemas::input_name(<$command as $crate::commands::Command>::SPEC.body),
+            $crate::api::annotations::schemas::input_name(<$command as $crate::commands::Command>::SPEC.body),
             |schemas| schemas.input_object(<$command as $crate::commands::Command>::SPEC.body)
         );
 
         struct $response;
-        $crate::api::openapi::schemas::impl_schema!($response, stringify!($response), |_| {
-            $crate::api::openapi::schemas::command_response($id_field)
+        $crate::api::annotations::schemas::impl_schema!($response, stringify!($response), |_| {
+            $crate::api::annotations::schemas::command_response($id_field)
         });
     )+};
 }
@@ -87,17 +88,18 @@ impl Schemas {
         Ref::from_schema_name(name)
     }
 
-    /// The schema of `table` in a request. Unknown fields are rejected, so that none is silently lost.
+    /// The schema of `table` in a request. Unknown fields are rejected, so that none is silently
+    /// lost.
     pub fn input_object(&mut self, table: &Object) -> ObjectBuilder {
         let closed = Some(AdditionalProperties::FreeForm(false));
         let object = ObjectBuilder::new().schema_type(Type::Object).additional_properties(closed);
-        table.members.iter().fold(object, |object, field| self.field(object, field, Form::Input))
+        table.fields.iter().fold(object, |object, field| self.field(object, field, Form::Input))
     }
 
-    /// Adds the normalized fields of `table` to `object`, except those in `omitted`. The object stays
-    /// open, because later releases may add response fields.
+    /// Adds the normalized fields of `table` to `object`, except those in `omitted`. The object
+    /// stays open, because later releases may add response fields.
     pub fn add_fields(&mut self, object: ObjectBuilder, table: &Object, omitted: &[&str]) -> ObjectBuilder {
-        let fields = table.members.iter().filter(|field| !omitted.contains(&field.name));
+        let fields = table.fields.iter().filter(|field| !omitted.contains(&field.name));
         fields.fold(object, |object, field| self.field(object, field, Form::Output))
     }
 
@@ -115,7 +117,7 @@ impl Schemas {
         self.named(table.name, |schemas| schemas.add_fields(ObjectBuilder::new(), table, &[]))
     }
 
-    fn field(&mut self, object: ObjectBuilder, field: &Member, form: Form) -> ObjectBuilder {
+    fn field(&mut self, object: ObjectBuilder, field: &FieldSchema, form: Form) -> ObjectBuilder {
         // In a request, `null` is the same as absent.
         let nullable = form == Form::Input && field.presence != Presence::Required;
         let shape = Shape { form, nullable, doc: Some(field.doc) };
@@ -147,7 +149,7 @@ impl Schemas {
                 let reference = if shape.form == Form::Input { self.input(table) } else { self.output(table) };
                 shape.reference(reference)
             }
-            Kind::Bag { max_bytes } => {
+            Kind::FreeForm { max_bytes } => {
                 let doc = format!("{} At most {max_bytes} bytes of compact JSON.", shape.doc.unwrap_or_default());
                 ObjectBuilder::new()
                     .schema_type(shape.typed(Type::Object))
@@ -208,7 +210,7 @@ fn scalar(kind: &Kind, shape: Shape) -> ObjectBuilder {
         Kind::Instant => text.format(Some(SchemaFormat::KnownFormat(KnownFormat::DateTime))),
         Kind::Unit => text.pattern(Some("^[A-Z0-9]{1,3}$")),
         Kind::Bool => text.schema_type(shape.typed(Type::Boolean)),
-        Kind::List { .. } | Kind::Object(_) | Kind::Bag { .. } => unreachable!("containers are not scalars"),
+        Kind::List { .. } | Kind::Object(_) | Kind::FreeForm { .. } => unreachable!("containers are not scalars"),
     }
 }
 
@@ -260,7 +262,8 @@ pub fn command_response(id_field: &str) -> ObjectBuilder {
     object("The stored result of a command. Follow `links.self` for the current state.", fields)
 }
 
-/// A function for `#[schema(schema_with = ...)]`, where the Rust type says too little about a field.
+/// A function for `#[schema(schema_with = ...)]`, where the Rust type says too little about a
+/// field.
 pub type SchemaFn = fn() -> ObjectBuilder;
 
 /// An object whose fields are all required.

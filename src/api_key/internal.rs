@@ -1,5 +1,6 @@
-//! The rights of a part of this program that sends commands for a tenant, such as the one that does what a shop has sent. They
-//! are those of an API key that nobody holds: `key list` shows it, and who revokes it stops that part.
+//! API keys of internal clients, such as the inbox and the ERP poller, which submit commands on
+//! behalf of a tenant. Nobody holds the secret, but `key list` shows the key, and revoking it stops
+//! that client.
 
 use diesel::prelude::*;
 
@@ -8,14 +9,15 @@ use crate::db::schema::api_keys;
 use crate::db::{Db, DbError};
 use crate::on_db;
 
-/// Makes the client and its key. Returns the name under which the key is stored; the key itself is thrown away.
+/// Creates the client and a key for it. Returns the key's hash; the key itself is discarded.
 pub fn issue(db: &mut Db, tenant_id: &str, client_id: &str, scopes: &[&str]) -> Result<String, DbError> {
     let key_hash = hash(&secret()?);
     store(db, &key_hash, (tenant_id, client_id), scopes, None)?;
     Ok(key_hash)
 }
 
-/// Whose key is stored under this name, also where it was revoked: every command asks for that itself.
+/// The owner of the key with this hash, even if it is revoked: `submit` checks that for every
+/// command.
 pub fn owner(db: &mut Db, key_hash: &str) -> Result<Principal, DbError> {
     let row = on_db!(db, conn => api_keys::table
         .find(key_hash)
@@ -24,14 +26,15 @@ pub fn owner(db: &mut Db, key_hash: &str) -> Result<Principal, DbError> {
     Ok(Principal::from_row(row))
 }
 
-/// The owner of the key that a client has with these scopes, also where it was revoked. A client without one gets one.
+/// The principal of a client's key with these scopes, even if it is revoked. Issues a key if the
+/// client has none.
 pub fn of_client(db: &mut Db, (tenant_id, client_id): (&str, &str), scopes: &[&str]) -> Result<Principal, DbError> {
     let found = best_key(db, (tenant_id, client_id), scopes)?;
     let key_hash = found.map_or_else(|| issue(db, tenant_id, client_id, scopes), |(key_hash, _)| Ok(key_hash))?;
     owner(db, &key_hash)
 }
 
-/// Gives a client a new key with these scopes, if all that it had were revoked.
+/// Issues a new key with these scopes if all of the client's existing ones are revoked.
 pub fn renew(db: &mut Db, (tenant_id, client_id): (&str, &str), scopes: &[&str]) -> Result<(), DbError> {
     if best_key(db, (tenant_id, client_id), scopes)?.is_some_and(|(_, is_valid)| !is_valid) {
         issue(db, tenant_id, client_id, scopes)?;
@@ -39,7 +42,8 @@ pub fn renew(db: &mut Db, (tenant_id, client_id): (&str, &str), scopes: &[&str])
     Ok(())
 }
 
-/// A valid key if there is one, and whether it is. No times are compared: a clock may have been wrong.
+/// The hash of one of the client's keys, preferably a valid one, and whether it is valid.
+/// Timestamps are not compared, because the clock may have been wrong.
 fn best_key(
     db: &mut Db,
     (tenant_id, client_id): (&str, &str),

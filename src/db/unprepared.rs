@@ -10,23 +10,23 @@ use diesel::query_builder::{AstPass, Query, QueryFragment, QueryId};
 /// A statement that is planned on every execution. Use it to look up rows by a list of keys, and
 /// where one tenant's skewed data could spoil the plan for all.
 #[derive(Clone, Copy, Debug)]
-pub struct PlannedAnew<Q>(pub Q);
+pub struct Unprepared<Q>(pub Q);
 
-impl<DB: Backend, Q: QueryFragment<DB>> QueryFragment<DB> for PlannedAnew<Q> {
+impl<DB: Backend, Q: QueryFragment<DB>> QueryFragment<DB> for Unprepared<Q> {
     fn walk_ast<'b>(&'b self, mut out: AstPass<'_, 'b, DB>) -> QueryResult<()> {
         out.unsafe_to_cache_prepared();
         self.0.walk_ast(out)
     }
 }
 
-impl<Q> QueryId for PlannedAnew<Q> {
+impl<Q> QueryId for Unprepared<Q> {
     type QueryId = ();
 
     const HAS_STATIC_QUERY_ID: bool = false;
 }
 
-impl<Q: Query> Query for PlannedAnew<Q> {
+impl<Q: Query> Query for Unprepared<Q> {
     type SqlType = Q::SqlType;
 }
 
-impl<Q, Conn> RunQueryDsl<Conn> for PlannedAnew<Q> {}
+impl<Q, Conn> RunQueryDsl<Conn> for Unprepared<Q> {}

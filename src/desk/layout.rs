@@ -1,45 +1,45 @@
-//! What stands around every page: where one is, who is signed in, how much waits for people, and what was just done.
+//! The layout shared by all pages: navigation, user, issue count and flash message.
 
 use crate::api_key::Principal;
 use crate::db;
 
-/// What stands around a page.
-pub struct Frame {
-    /// Changes with the style and the script.
-    pub stamp: &'static str,
-    /// The key's client, which for a person is the person.
+/// The data of the page layout.
+pub struct Layout {
+    /// The hash of the assets, for cache busting.
+    pub assets_version: &'static str,
+    /// The API key's client id, which identifies the operator.
     pub who: String,
-    /// The tenant whose orders these are.
+    /// The tenant id.
     pub tenant: String,
     /// Whether the key may retry and resolve.
     pub may_decide: bool,
     /// Whether the key may cancel orders.
     pub may_cancel: bool,
-    /// How much waits for people.
+    /// The number of issues.
     pub stuck: i64,
-    /// The database's clock.
+    /// The database time.
     pub now: db::Timestamp,
-    /// What was searched for.
+    /// The search term.
     pub q: String,
-    /// The address of the page with its filters: actions lead back to it.
+    /// The page's URL with its filters. Actions redirect back to it.
     pub here: String,
-    /// What was just done.
+    /// The flash message of the last action.
     pub notice: Option<&'static str>,
 }
 
-/// What is said after an action, by the field `done` of the address.
+/// Flash messages, by the value of the query parameter `done`.
 const NOTICES: &[(&str, &str)] = &[
-    ("retry", "It is tried again. This page shows how it goes."),
-    ("resolve", "Resolved, and written into the journal."),
-    ("cancel", "The order is cancelled, or the ERP is being asked."),
-    ("bulk", "They are tried again. What is left here needs a look."),
+    ("retry", "Retry scheduled. This page updates automatically."),
+    ("resolve", "Resolved, and recorded in the audit log."),
+    ("cancel", "The order is cancelled, or its cancellation is being sent to the ERP."),
+    ("bulk", "Retries scheduled. The remaining issues need individual review."),
 ];
 
-impl Frame {
-    /// The frame of the page at the address `here`, whose query has the fields `q` and `done`.
-    pub fn new(who: &Principal, here: &str, [q, done]: [&str; 2], now: db::Timestamp, stuck: i64) -> Frame {
-        Frame {
-            stamp: super::assets::STAMP.as_str(),
+impl Layout {
+    /// The layout of the page at the URL `here`, with the query parameters `q` and `done`.
+    pub fn new(who: &Principal, here: &str, [q, done]: [&str; 2], now: db::Timestamp, stuck: i64) -> Layout {
+        Layout {
+            assets_version: super::assets::VERSION.as_str(),
             who: who.client_id.clone(),
             tenant: who.tenant_id.clone(),
             may_decide: who.has_scope("operations:manage"),
@@ -48,40 +48,40 @@ impl Frame {
             now,
             q: q.to_owned(),
             here: without_done(here),
-            notice: NOTICES.iter().find(|(name, _)| *name == done).map(|(_, words)| *words),
+            notice: NOTICES.iter().find(|(name, _)| *name == done).map(|(_, text)| *text),
         }
     }
 
-    /// How much waits for people, as a page says it.
-    pub fn stuck_text(&self) -> String {
-        super::words::counted(self.stuck)
+    /// The number of issues, for display.
+    pub fn issue_count_text(&self) -> String {
+        super::display::capped_count(self.stuck)
     }
 
-    /// Whether the page belongs to this part of the desk.
+    /// Whether the page belongs to this section of the navigation.
     pub fn is_in(&self, part: &str) -> bool {
         let path = self.here.split('?').next().unwrap_or_default();
         path == part || (part != "/desk" && path.strip_prefix(part).is_some_and(|rest| rest.starts_with('/')))
     }
 
-    /// Whether a list begins here behind its newest entries.
+    /// Whether this is a list page other than the first.
     pub fn is_later_page(&self) -> bool {
         self.here.contains("after=")
     }
 }
 
-/// A new idempotency key for a form: two clicks on one page are one decision.
+/// A new idempotency key for a form, so that a double click has one effect.
 pub fn new_key() -> String {
     format!("desk-{}", uuid::Uuid::new_v4())
 }
 
-/// An address without what was said about the last action.
+/// Removes the parameter `done` from a URL.
 fn without_done(path: &str) -> String {
     let Some((path, query)) = path.split_once('?') else { return path.to_owned() };
     let rest: Vec<&str> = query.split('&').filter(|field| !field.starts_with("done=")).collect();
     if rest.is_empty() { path.to_owned() } else { format!("{path}?{}", rest.join("&")) }
 }
 
-/// An address that says what was done.
+/// Sets the parameter `done` of a URL, which selects the flash message.
 pub fn with_done(path: &str, done: &str) -> String {
     let path = without_done(path);
     let sign = if path.contains('?') { '&' } else { '?' };

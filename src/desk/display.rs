@@ -1,0 +1,141 @@
+//! Display text for times, durations, message kinds, outcomes, commands and decisions.
+
+use std::fmt;
+
+use askama::filters::HtmlSafe;
+use chrono::TimeDelta;
+
+use crate::connection::outcome::Outcome;
+use crate::connectors::MessageType;
+use crate::db;
+use crate::outbox::Kind;
+
+/// A timestamp that displays as a `<time>` element in UTC, which `desk.js` converts to local time.
+/// It contains no user input.
+#[derive(Clone, Copy, Debug)]
+pub struct DisplayTime(pub db::Timestamp);
+
+impl fmt::Display for DisplayTime {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let text = self.0.format("%-d %b %H:%M UTC");
+        write!(f, r#"<time datetime="{}">{text}</time>"#, db::rfc3339(self.0))
+    }
+}
+
+impl HtmlSafe for DisplayTime {}
+
+/// Issues are counted only up to this number, because every page counts them.
+pub const MAX_COUNT: i64 = 1_000;
+
+/// Formats a capped count: `17`, `1000+`.
+#[must_use]
+pub fn capped_count(count: i64) -> String {
+    format!("{count}{}", if count < MAX_COUNT { "" } else { "+" })
+}
+
+/// Formats a duration in its largest one or two units: `40 s`, `5 min`, `3 h 20 min`, `12 days`.
+#[must_use]
+pub fn span(span: TimeDelta) -> String {
+    let (minutes, hours) = (span.num_minutes(), span.num_hours());
+    match span.num_seconds() {
+        ..1 => "less than 1 s".to_owned(),
+        seconds @ 1..90 => format!("{seconds} s"),
+        _ if minutes < 60 => format!("{minutes} min"),
+        _ if hours < 10 && minutes % 60 > 0 => format!("{hours} h {} min", minutes % 60),
+        _ if hours < 48 => format!("{hours} h"),
+        _ => format!("{} days", span.num_days()),
+    }
+}
+
+/// What a message is about, as a noun phrase.
+#[must_use]
+pub fn subject(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Erp(MessageType::OrderCreated) => "the order",
+        Kind::Erp(MessageType::OrderReplaced) => "the corrected order",
+        Kind::Erp(MessageType::OrderCancelled) => "the cancellation",
+        Kind::Erp(MessageType::PaymentReceived) => "the payment",
+        Kind::Erp(MessageType::RefundCreated) => "the refund",
+        Kind::Mail => "the mail",
+        Kind::Shipped => "the shipment",
+        Kind::CancelledAtErp => "the ERP's cancellation",
+    }
+}
+
+/// An attempt's outcome, as a verb phrase to follow [`subject`].
+#[must_use]
+pub fn outcome(outcome: Option<Outcome>) -> &'static str {
+    match outcome {
+        None => "is being sent",
+        Some(Outcome::Delivered) => "arrived",
+        Some(Outcome::AlreadyThere) => "was already there",
+        Some(Outcome::Rejected) => "was rejected",
+        Some(Outcome::Conflict) => "caused a conflict",
+        Some(Outcome::NotDelivered) => "did not arrive",
+        Some(Outcome::Unavailable) => "was deferred",
+        Some(Outcome::Misconfigured) => "could not be sent",
+        Some(Outcome::Unknown) => "may have arrived",
+    }
+}
+
+/// A command's label, or its name if it has none.
+#[must_use]
+pub fn command(name: &str) -> &str {
+    match name {
+        "orders.create" => "Order submitted",
+        "orders.put" => "Order submitted or corrected",
+        "orders.cancel" => "Cancellation requested",
+        "orders.cancelled" => "Cancelled in the ERP",
+        "payments.create" => "Payment reported",
+        "refunds.create" => "Refund reported",
+        "shipments.create" => "Shipment reported",
+        "shipments.put" => "Shipment tracking updated",
+        "messages.send" => "Mail requested",
+        "reservations.create" => "Stock reserved",
+        "reservations.release" => "Stock released",
+        "operations.retry" => "Retry",
+        "operations.resolve" | "deliveries.resolve" => "Resolved manually",
+        other => other,
+    }
+}
+
+/// A decision's label in the audit log. The names on the left are stored values.
+#[must_use]
+pub fn decision(name: &str) -> &str {
+    match name {
+        "retry" => "retried",
+        "delivered" => "marked as delivered",
+        "done" => "handled manually",
+        "hand over" => "resent by reconciliation",
+        "erase" => "personal data erased",
+        other => other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chrono::TimeDelta;
+
+    use super::span;
+
+    #[test]
+    fn a_duration_is_shown_in_its_largest_units() {
+        for (seconds, text) in [
+            (0, "less than 1 s"),
+            (-5, "less than 1 s"),
+            (40, "40 s"),
+            (300, "5 min"),
+            (12_000, "3 h 20 min"),
+            (7_200, "2 h"),
+            (100_000, "27 h"),
+            (1_036_800, "12 days"),
+        ] {
+            assert_eq!(span(TimeDelta::seconds(seconds)), text);
+        }
+    }
+
+    #[test]
+    fn a_capped_count_has_a_plus_sign() {
+        assert_eq!([999, 1_000].map(super::capped_count), ["999", "1000+"]);
+    }
+}

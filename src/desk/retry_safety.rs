@@ -1,0 +1,160 @@
+//! Whether a retry is safe: the advice shown beside every retry button.
+
+use crate::connection::outcome::Outcome;
+use crate::connectors::{MessageType, Verification};
+use crate::outbox::Kind;
+use crate::outbox::stuck::Stuck;
+use crate::store::order::Status;
+
+/// What a retry would do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RetrySafety {
+    /// A payment or refund is blocked until its order is resolved.
+    OrderFirst,
+    /// The remote system has a different record under this reference, or blocks the next step.
+    Conflict,
+    /// It was rejected, so it is certainly not there.
+    Rejected,
+    /// It certainly did not arrive.
+    Absent,
+    /// It may have arrived, and is looked up before it is resent.
+    LookupFirst,
+    /// It may have arrived, and the receiver deduplicates.
+    Deduplicated,
+    /// It may have arrived, and only an operator can check.
+    CheckManually,
+}
+
+impl RetrySafety {
+    /// Assesses an issue. `how` is the way its gateway resolves an unknown outcome; `None` if there
+    /// is no gateway, as for mail.
+    #[must_use]
+    pub fn of(stuck: &Stuck, order: Status, how: Option<Verification>) -> RetrySafety {
+        let is_payment = matches!(stuck.kind, Kind::Erp(MessageType::PaymentReceived | MessageType::RefundCreated));
+        if is_payment && matches!(order, Status::Accepted | Status::Rejected) {
+            return RetrySafety::OrderFirst;
+        }
+        if stuck.last_outcome == Some(Outcome::Conflict) {
+            return RetrySafety::Conflict;
+        }
+        match (stuck.unknown_since, how) {
+            (None, _) if stuck.last_outcome == Some(Outcome::Rejected) => RetrySafety::Rejected,
+            (None, _) => RetrySafety::Absent,
+            _ if stuck.elsewhere => RetrySafety::CheckManually,
+            (Some(_), Some(Verification::LookupThenSend | Verification::LookupAndWait)) => RetrySafety::LookupFirst,
+            (Some(_), Some(Verification::Resend)) => RetrySafety::Deduplicated,
+            (Some(_), Some(Verification::Manual) | None) => RetrySafety::CheckManually,
+        }
+    }
+
+    /// A short label.
+    #[must_use]
+    pub fn short(self) -> &'static str {
+        match self {
+            RetrySafety::OrderFirst => "Resolve order first",
+            RetrySafety::Conflict => "Fix first",
+            RetrySafety::Rejected | RetrySafety::Absent | RetrySafety::LookupFirst | RetrySafety::Deduplicated => {
+                "Safe"
+            }
+            RetrySafety::CheckManually => "Check first",
+        }
+    }
+
+    /// The full advice.
+    #[must_use]
+    pub fn text(self) -> &'static str {
+        match self {
+            RetrySafety::OrderFirst => "Resolve the order first. A retry would lose this payment.",
+            RetrySafety::Conflict => "Fix the conflict in the ERP that the last attempt reports, then retry.",
+            RetrySafety::Rejected => "It was rejected. A retry is safe, and will succeed once the cause is fixed.",
+            RetrySafety::Absent => "It did not arrive. A retry is safe.",
+            RetrySafety::LookupFirst => "It may have arrived. A retry is safe: it is looked up before it is resent.",
+            RetrySafety::Deduplicated => "It may have arrived. A retry is safe: the receiver ignores duplicates.",
+            RetrySafety::CheckManually => {
+                "It may have arrived, and a retry sends it again. Check the remote system first."
+            }
+        }
+    }
+
+    /// Whether it may be part of a bulk retry.
+    #[must_use]
+    pub fn is_safe(self) -> bool {
+        match self {
+            RetrySafety::Rejected | RetrySafety::Absent | RetrySafety::LookupFirst | RetrySafety::Deduplicated => true,
+            RetrySafety::OrderFirst | RetrySafety::Conflict | RetrySafety::CheckManually => false,
+        }
+    }
+
+    /// Whether a retry is offered at all.
+    #[must_use]
+    pub fn allows(self) -> bool {
+        self != RetrySafety::OrderFirst
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::RetrySafety;
+    use crate::connection::outcome::Outcome;
+    use crate::connectors::{MessageType, Verification};
+    use crate::db::Timestamp;
+    use crate::outbox::Kind;
+    use crate::outbox::stuck::{Reason, Stuck};
+    use crate::store::order::Status;
+
+    fn stuck(kind: Kind, last_outcome: Outcome, in_doubt: bool) -> Stuck {
+        Stuck {
+            since: Timestamp::default(),
+            reason: Reason::Unresolved,
+            order_id: "ord_1".to_owned(),
+            operation_id: "op_1".to_owned(),
+            kind,
+            last_outcome: Some(last_outcome),
+            detail: String::new(),
+            unknown_since: in_doubt.then(Timestamp::default),
+            elsewhere: false,
+        }
+    }
+
+    #[test]
+    fn a_message_possibly_at_a_previous_erp_needs_a_manual_check() {
+        let order = Kind::Erp(MessageType::OrderCreated);
+        let stuck = Stuck { elsewhere: true, ..stuck(order, Outcome::Unknown, true) };
+        assert_eq!(
+            RetrySafety::of(&stuck, Status::Accepted, Some(Verification::LookupThenSend)),
+            RetrySafety::CheckManually
+        );
+    }
+
+    #[test]
+    fn safety_follows_from_outcome_and_verification() {
+        let (order, payment) = (Kind::Erp(MessageType::OrderCreated), Kind::Erp(MessageType::PaymentReceived));
+        let looks = Some(Verification::LookupThenSend);
+        for (kind, outcome, in_doubt, status, how, safety) in [
+            (payment, Outcome::Unknown, true, Status::Rejected, looks, RetrySafety::OrderFirst),
+            (payment, Outcome::NotDelivered, false, Status::Accepted, looks, RetrySafety::OrderFirst),
+            (payment, Outcome::NotDelivered, false, Status::Confirmed, looks, RetrySafety::Absent),
+            (order, Outcome::Conflict, true, Status::Accepted, looks, RetrySafety::Conflict),
+            (order, Outcome::Rejected, false, Status::Rejected, looks, RetrySafety::Rejected),
+            (order, Outcome::Unknown, true, Status::Accepted, looks, RetrySafety::LookupFirst),
+            (
+                order,
+                Outcome::Unknown,
+                true,
+                Status::Accepted,
+                Some(Verification::LookupAndWait),
+                RetrySafety::LookupFirst,
+            ),
+            (order, Outcome::Unknown, true, Status::Accepted, Some(Verification::Resend), RetrySafety::Deduplicated),
+            (order, Outcome::Unknown, true, Status::Accepted, Some(Verification::Manual), RetrySafety::CheckManually),
+            (Kind::Mail, Outcome::Unknown, true, Status::Confirmed, None, RetrySafety::CheckManually),
+        ] {
+            assert_eq!(
+                RetrySafety::of(&stuck(kind, outcome, in_doubt), status, how),
+                safety,
+                "{kind:?} {outcome:?} {how:?}"
+            );
+            assert!(!safety.is_safe() || safety.allows());
+        }
+    }
+}
