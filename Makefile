@@ -1,19 +1,20 @@
-# The ways into this repository. `make` lists them. They need Rust, a C compiler and make. The tests also need curl, the server
-# programs of PostgreSQL 13 or later, PgBouncer and nginx; what a target needs beyond that stands in its line.
+# `make` lists the targets. Building needs Rust and a C compiler. The tests also need curl,
+# PostgreSQL 13 or later, PgBouncer and nginx. Targets that install packages use apt-get, and only
+# as root or with passwordless sudo.
 
 CARGO ?= cargo
 
 .DEFAULT_GOAL := help
-.PHONY: help run demo build test test-erp test-odoo test-shop test-server package test-breaks test-clients test-desk bench bench-growth release bench-faults lint lint-format lint-code lint-scripts lint-alerts lint-docs lint-dependencies openapi schema settings check-licences check-contract fuzz fuzz-api fmt
+.PHONY: help run demo build test test-erp test-odoo test-shop test-server package test-breaks test-clients test-desk bench bench-growth release chaos bench-faults lint lint-format lint-code lint-scripts lint-alerts lint-docs lint-dependencies openapi schema settings check-licences check-contract fuzz fuzz-api fmt
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-run: ## build the service and serve orders from a SQLite file, on http://127.0.0.1:8080
+run: ## build and serve on http://127.0.0.1:8080, with a SQLite database
 	@sh tests/tools/need-port.sh
 	$(CARGO) run --locked -- serve
 
-demo: ## open a shop before the service and an ERP behind it, to buy something and see it arrive and be shipped (needs Node.js 20 and Python 3.11)
+demo: ## start a shop, the service and an ERP, to follow an order by hand (needs Node.js 20, Python 3.11)
 	@sh tests/tools/need-tryton.sh
 	@sh tests/tools/need-shop.sh
 	@$(CARGO) test --locked --quiet --test demo
@@ -21,53 +22,56 @@ demo: ## open a shop before the service and an ERP behind it, to buy something a
 build: ## build the service without running it
 	$(CARGO) build --locked
 
-test: ## run all tests and a short mix of faults, on both databases (needs curl; installs PostgreSQL, PgBouncer and nginx where it may)
+test: ## run all tests and a short chaos run on both databases (installs PostgreSQL, PgBouncer, nginx)
 	@sh tests/tools/need-postgres.sh
 	@sh tests/tools/need-bench.sh
 	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh
 
-bench: release ## measure the speed and write docs/benchmarks.md; QUICK=1 takes two minutes, ONLY=backlog one part, SECONDS (10) for each measurement
+bench: release ## run the benchmarks and update docs/benchmarks.md (options: QUICK=1, ONLY=backlog, SECONDS=10)
 	python3 -B tests/perf/bench.py $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY)) $(if $(SECONDS),--seconds $(SECONDS))
 
-bench-growth: release ## measure it with 1 and 10 million orders, the cleaner and long polls; ROWS="100000" sets other sizes
+bench-growth: release ## benchmark large tables, retention and long polls (option: ROWS=100000)
 	python3 -B tests/perf/growth.py $(if $(ROWS),--rows $(ROWS))
 
-# What is measured, and what measures it.
+# The release build and the tools of the benchmarks.
 release:
 	@sh tests/tools/need-postgres.sh
 	@sh tests/tools/need-bench.sh
 	@sh tests/tools/need-wrk.sh
 	$(CARGO) build --release --locked
 
-bench-faults: ## break the service for MINUTES (30) and write docs/fault-report.md; SEED repeats a run
+chaos: ## run the chaos tests and write docs/chaos-report.md (options: MINUTES=30, SEED)
 	@sh tests/tools/need-postgres.sh
 	@sh tests/tools/need-bench.sh all
 	$(CARGO) build --locked --release
 	TEST_PROGRAM=$(abspath $(or $(CARGO_TARGET_DIR),target))/release/order-service \
-		$(CARGO) test --locked --test chaos -- --minutes $(or $(MINUTES),30) $(if $(SEED),--seed $(SEED)) --report docs/fault-report.md
+		$(CARGO) test --locked --test chaos -- --minutes $(or $(MINUTES),30) $(if $(SEED),--seed $(SEED)) --report docs/chaos-report.md
 
-test-desk: ## use the desk in a real browser, as people do (installs Chromium and its driver where it may)
+# The former name of `chaos`.
+bench-faults: chaos
+
+test-desk: ## run the browser tests of the operator UI (installs Chromium)
 	@sh tests/tools/need-postgres.sh
 	@sh tests/tools/need-chromium.sh
 	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test e2e -- desk::
 
-test-erp: ## run the tests against a real ERP, Tryton (sets it up below target; needs Python 3.11 or later)
+test-erp: ## run the end-to-end tests against Tryton (set up in target/; needs Python 3.11)
 	@sh tests/tools/need-postgres.sh
 	@sh tests/tools/need-tryton.sh
 	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test e2e -- tryton::
 
-test-odoo: ## run the tests against a real Odoo 19 (unpacks Debian's package below target; needs Python 3.11); PACKAGE names a package
+test-odoo: ## run the end-to-end tests against Odoo 19 (set up in target/; needs Python 3.11; option: PACKAGE)
 	@sh tests/tools/need-postgres.sh
 	@sh tests/tools/need-odoo.sh $(PACKAGE)
 	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test e2e -- odoo::
 
-test-shop: ## sell in a real shop, Vendure, ship in a real ERP, and find each sale and each parcel once (needs Node.js 20 and Python 3.11)
+test-shop: ## run the end-to-end tests from Vendure to Tryton (needs Node.js 20, Python 3.11)
 	@sh tests/tools/need-postgres.sh
 	@sh tests/tools/need-tryton.sh
 	@sh tests/tools/need-shop.sh
 	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test e2e -- vendure::
 
-test-clients: ## run the clients of docs/clients against the service (needs Python 3, Node.js, PHP; installs them where it may)
+test-clients: ## test the example clients in docs/clients (installs Python 3, Node.js, PHP)
 	@sh tests/tools/need-postgres.sh
 	@sh tests/tools/need-clients.sh
 	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test e2e -- clients::
@@ -76,11 +80,11 @@ package: ## build the Debian package, into target/debian (builds cargo-deb once)
 	@CARGO="$(CARGO)" sh tests/tools/need-cargo-deb.sh
 	PATH="$${CARGO_TARGET_DIR:-target}/tools/bin:$$PATH" $(CARGO) deb --locked
 
-test-server: $(if $(PACKAGE),,package) ## follow docs/server.md on a clean Debian that is made for it (needs root); PACKAGE names a package
+test-server: $(if $(PACKAGE),,package) ## run the deployment guide in a clean Debian container (needs root; option: PACKAGE)
 	@sh tests/tools/need-debian.sh
 	@sh tests/tools/test-server.sh $(PACKAGE)
 
-test-breaks: ## break the database on purpose, and see that the history check notices each break
+test-breaks: ## check that the linearizability checker detects a deliberately broken database
 	@sh tests/tools/need-postgres.sh
 	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test proofs -- --ignored history::
 
@@ -90,27 +94,27 @@ lint-format: ## check that the code is formatted
 	@sh tests/tools/need-component.sh rustfmt
 	$(CARGO) fmt --check
 
-lint-code: ## check the code with clippy; a warning is an error
+lint-code: ## run clippy, with warnings as errors
 	@sh tests/tools/need-component.sh clippy
 	$(CARGO) clippy --locked --all-targets -- --deny warnings
 	$(CARGO) clippy --locked --test e2e --test demo --test chaos -- --deny warnings
 
-lint-scripts: ## check the Python of the tests (needs Python 3)
+lint-scripts: ## lint the Python scripts (needs Python 3)
 	@sh tests/tools/check-scripts.sh
 
-lint-alerts: ## check the alerts, and that each fires when it should (fetches promtool where it may)
+lint-alerts: ## check and unit-test the Prometheus alerts (downloads promtool)
 	@sh tests/tools/check-alerts.sh
 
-lint-docs: ## check that the documentation of the code builds without a warning
+lint-docs: ## check that rustdoc builds without warnings
 	RUSTDOCFLAGS="--deny warnings" $(CARGO) doc --locked --no-deps --document-private-items
 
-lint-dependencies: ## look for unused and for vulnerable dependencies
+lint-dependencies: ## check for unused and vulnerable dependencies
 	@CARGO="$(CARGO)" sh tests/tools/check-dependencies.sh
 
-check-licences: ## as lint-dependencies, and build what it takes to check licences and sources (once, in ten minutes)
+check-licences: ## lint-dependencies, plus licences and sources (builds cargo-deny once, in ten minutes)
 	@CARGO="$(CARGO)" sh tests/tools/check-dependencies.sh licences
 
-openapi: ## write openapi/openapi.json anew from the code
+openapi: ## regenerate openapi/openapi.json from the code
 	$(CARGO) run --locked --quiet -- openapi > openapi/openapi.json.new
 	mv openapi/openapi.json.new openapi/openapi.json
 
@@ -121,16 +125,16 @@ settings: ## regenerate .env.example from src/config.rs
 schema: ## regenerate docs/schema.sql from the migrations (needs PostgreSQL's server programs; compiles nothing)
 	@sh tests/tools/write-schema.sh
 
-check-contract: ## lint the contract document and compile a TypeScript client made of it (needs Node.js and npm)
+check-contract: ## lint the OpenAPI spec and compile a TypeScript client from it (needs Node.js, npm)
 	@sh tests/tools/check-contract.sh
 
-fuzz: ## read for SECONDS (180) what strangers may send, made up by libFuzzer (needs a C++ compiler)
+fuzz: ## fuzz the input parsers with libFuzzer (needs a C++ compiler; option: SECONDS=180)
 	RUSTC_WORKSPACE_WRAPPER=tests/tools/with-coverage.sh $(CARGO) build --locked --features fuzz --example fuzz
 	mkdir -p target/fuzz
 	target/debug/examples/fuzz -max_total_time=$(or $(SECONDS),180) -artifact_prefix=target/fuzz/failed- -print_final_stats=1 \
 		target/fuzz tests/payloads
 
-fuzz-api: ## fuzz the running service by its own contract document (needs Python 3; FUZZ_DATABASE_URL adds PostgreSQL)
+fuzz-api: ## fuzz the running service from its OpenAPI spec (needs Python 3; option: FUZZ_DATABASE_URL)
 	@CARGO="$(CARGO)" sh tests/tools/fuzz-api.sh
 
 fmt: ## format the code

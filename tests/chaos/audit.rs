@@ -1,4 +1,4 @@
-//! What must be true after a run, whatever happened in it: the journal, the rows and the ERP say the same.
+//! The audit after every run: the shop's journal, the database and the ERP must agree.
 
 use std::collections::{BTreeMap, HashMap};
 use std::thread;
@@ -6,37 +6,38 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
+use crate::environment::Environment;
 use crate::http;
-use crate::progress::comes_true;
+use crate::progress::poll_until;
 use crate::shop::journal::{self, Entry};
-use crate::shop::{PATIENCE, Shop, recorded};
-use crate::stage::Stage;
+use crate::shop::{Shop, TIMEOUT, stored_response};
 
 mod rows;
 
-/// How long the service may take to get well, and to bring everything to the ERP.
+/// How long the service may take to recover, and to deliver everything to the ERP.
 const LIMIT: Duration = Duration::from_secs(90);
-/// How long one replay may take, on a busy machine, from a service that is well.
+/// How long one replay from a healthy service may take, on a busy machine.
 const REPLAY_LIMIT: Duration = Duration::from_secs(15);
-/// How many ask for their replays at a time.
-const ASKERS: usize = 8;
+/// The number of threads that request replays.
+const REPLAY_THREADS: usize = 8;
 
-/// What was found.
+/// The result of an audit.
 #[derive(Debug, Default)]
 pub struct Findings {
     /// Intents in the journal.
     pub intents: u64,
-    /// Answers that were asked for again at the end, and were replays.
+    /// Stored responses that the audit requested again and got replayed.
     pub replays: u64,
     /// Shipments that the shop has to show.
     pub shipments: u64,
-    /// Orders, in the rows or in the ERP, and shipments at the shop, beyond one for each intent.
+    /// Extra orders (in the database or the ERP) and extra shipments (at the shop).
     pub duplicates: u64,
-    /// Intents without an answer, and answers without their effect, in the rows or in the ERP.
+    /// Intents without a response, and responses whose effect is missing in the database or the
+    /// ERP.
     pub lost: u64,
-    /// How long the relay still needed, after the last answer to the shop, until the ERP had everything.
+    /// The time from the last response to the shop until the outbox was empty.
     pub caught_up: Duration,
-    /// Everything that is wrong, in words.
+    /// A description of every violation.
     pub wrong: Vec<String>,
 }
 
@@ -45,7 +46,7 @@ impl Findings {
         self.wrong.push(what.into());
     }
 
-    /// Says that a number is zero.
+    /// Reports a violation unless the count is zero.
     fn none(&mut self, what: &str, found: i64) {
         if found != 0 {
             self.wrong(format!("{found} {what}"));
@@ -54,102 +55,105 @@ impl Findings {
 }
 
 /// Audits a run that has ended.
-pub fn audit(stage: &mut Stage, shop: &Shop) -> Findings {
+pub fn audit(env: &mut Environment, shop: &Shop) -> Findings {
     let mut findings = Findings::default();
-    the_service_is_well(stage, shop, &mut findings);
-    the_erp_has_caught_up(stage, &mut findings);
+    service_is_healthy(env, shop, &mut findings);
+    the_erp_has_caught_up(env, &mut findings);
     let entries = journal::read(shop.journal.path());
     findings.intents = entries.len() as u64;
-    let answered = every_intent_has_one_answer(&entries, &mut findings);
-    let look = stage.look();
-    rows::claims_are_the_intents(&look, &answered, &mut findings);
-    rows::orders_are_the_intents(&look, &answered, &mut findings);
-    rows::nothing_is_half(&look, &answered, &mut findings);
-    the_erp_has_each_order_once(stage, &mut findings);
-    the_shop_has_each_shipment_once(stage, &answered, &mut findings);
-    answers_are_replayed(stage, shop, &answered, &mut findings);
-    rows::no_transaction_is_open(&look, &mut findings);
+    let completed = every_intent_has_one_response(&entries, &mut findings);
+    let database = env.database();
+    rows::claims_are_the_intents(&database, &completed, &mut findings);
+    rows::orders_are_the_intents(&database, &completed, &mut findings);
+    rows::no_partial_effects(&database, &completed, &mut findings);
+    the_erp_has_each_order_once(env, &mut findings);
+    the_shop_has_each_shipment_once(env, &completed, &mut findings);
+    responses_are_replayed(env, shop, &completed, &mut findings);
+    rows::no_transaction_is_open(&database, &mut findings);
     findings
 }
 
-/// Every process that was not ended by a strike still runs, and is ready.
-fn the_service_is_well(stage: &mut Stage, shop: &Shop, findings: &mut Findings) {
-    for service in stage.services.iter_mut().chain(&mut stage.relay) {
+/// Every process still runs, and is ready.
+fn service_is_healthy(env: &mut Environment, shop: &Shop, findings: &mut Findings) {
+    for service in env.services.iter_mut().chain(&mut env.relay) {
         if !service.runs() {
             findings.wrong(format!("a process has ended by itself: {}", service.log()));
         }
     }
-    for address in stage.addresses() {
-        let is_ready = || shop.get(address, "/readyz").is_some_and(|answer| answer.status() == 200);
-        if !comes_true(LIMIT, is_ready) {
+    for address in env.addresses() {
+        let is_ready = || shop.get(address, "/readyz").is_some_and(|response| response.status() == 200);
+        if !poll_until(LIMIT, is_ready) {
             findings.wrong(format!("{address} is not ready after {LIMIT:?}"));
         }
     }
 }
 
-fn the_erp_has_caught_up(stage: &Stage, findings: &mut Findings) {
-    let look = stage.look();
+fn the_erp_has_caught_up(env: &Environment, findings: &mut Findings) {
+    let database = env.database();
     let begun = Instant::now();
-    let under_way = || rows::count(&look, "outbox WHERE state IN ('waiting', 'leased')");
-    if !comes_true(LIMIT, || under_way() == 0) {
+    let under_way = || rows::count(&database, "outbox WHERE state IN ('waiting', 'leased')");
+    if !poll_until(LIMIT, || under_way() == 0) {
         findings.wrong(format!("{} messages are still under way after {LIMIT:?}", under_way()));
     }
     findings.caught_up = begun.elapsed();
 }
 
-/// Every intent has an answer, and every answer of it is the same; where two bodies had one key, one of them has it.
-fn every_intent_has_one_answer<'a>(entries: &'a [Entry], findings: &mut Findings) -> Vec<&'a Entry> {
+/// Every intent has a response, the same for all attempts. Of two payloads under one key, exactly
+/// one has it.
+fn every_intent_has_one_response<'a>(entries: &'a [Entry], findings: &mut Findings) -> Vec<&'a Entry> {
     let mut by_key: BTreeMap<(&str, &str), Vec<&Entry>> = BTreeMap::new();
     for entry in entries {
         by_key.entry((&entry.command, &entry.key)).or_default().push(entry);
         for unexpected in &entry.unexpected {
             findings.wrong(format!("{}: {unexpected}", entry.key));
         }
-        if entry.answers.iter().any(|answer| *answer != entry.answers[0]) {
-            findings.wrong(format!("{}: its answers differ: {:?}", entry.key, entry.answers));
+        if entry.responses.iter().any(|response| *response != entry.responses[0]) {
+            findings.wrong(format!("{}: its responses differ: {:?}", entry.key, entry.responses));
         }
     }
-    let mut answered = Vec::new();
+    let mut completed = Vec::new();
     for ((_, key), entries) in by_key {
-        let with_answer: Vec<&Entry> = entries.into_iter().filter(|entry| !entry.answers.is_empty()).collect();
-        match with_answer.as_slice() {
-            [one] if one.conflicts == 0 => answered.push(*one),
+        let with_response: Vec<&Entry> = entries.into_iter().filter(|entry| !entry.responses.is_empty()).collect();
+        match with_response.as_slice() {
+            [one] if one.conflicts == 0 => completed.push(*one),
             [] => {
                 findings.lost += 1;
-                findings.wrong(format!("{key}: no answer"));
+                findings.wrong(format!("{key}: no response"));
             }
-            _ => findings.wrong(format!("{key}: more than one body has an answer, or an answer and a conflict")),
+            _ => findings
+                .wrong(format!("{key}: more than one payload has a response, or both a response and a conflict")),
         }
     }
-    answered
+    completed
 }
 
-/// Asks once more for every answer: it is the same, byte for byte, from whichever process.
-fn answers_are_replayed(stage: &Stage, shop: &Shop, answered: &[&Entry], findings: &mut Findings) {
-    let addresses = stage.addresses();
+/// Resends every request. Any process must replay the response byte for byte.
+fn responses_are_replayed(env: &Environment, shop: &Shop, completed: &[&Entry], findings: &mut Findings) {
+    let addresses = env.addresses();
     let ask = |(number, entry): (usize, &&Entry)| {
         let request = shop.request_again(entry);
         let mut last = None;
-        // A process that has just come back may have a broken connection in its pool, and says 503 once.
-        let found = comes_true(REPLAY_LIMIT, || {
-            last = http::ask(addresses[number % addresses.len()], &request, PATIENCE);
-            last.as_ref().is_some_and(|answer| answer.header("idempotent-replayed").is_some())
+        // A process that has just recovered may have a broken pooled connection, and return 503
+        // once.
+        let found = poll_until(REPLAY_LIMIT, || {
+            last = http::exchange(addresses[number % addresses.len()], &request, TIMEOUT);
+            last.as_ref().is_some_and(|response| response.header("idempotent-replayed").is_some())
         });
-        let answer = last.filter(|_| found).ok_or_else(|| format!("{}: no replay", entry.key))?;
-        let replayed = answer.header("idempotent-replayed");
-        if replayed.as_deref() == Some("true") && recorded(&answer) == entry.answers[0] {
+        let response = last.filter(|_| found).ok_or_else(|| format!("{}: no replay", entry.key))?;
+        let replayed = response.header("idempotent-replayed");
+        if replayed.as_deref() == Some("true") && stored_response(&response) == entry.responses[0] {
             return Ok(());
         }
-        Err(format!("{}: not replayed as it was: {}{}", entry.key, answer.head(), answer.body()))
+        Err(format!("{}: not replayed as it was: {}{}", entry.key, response.head(), response.body()))
     };
-    let answered: Vec<(usize, &&Entry)> = answered.iter().enumerate().collect();
-    let share = answered.len().div_ceil(ASKERS).max(1);
+    let completed: Vec<(usize, &&Entry)> = completed.iter().enumerate().collect();
+    let share = completed.len().div_ceil(REPLAY_THREADS).max(1);
     let results: Vec<Result<(), String>> = thread::scope(|scope| {
-        let askers: Vec<_> = answered
+        let threads: Vec<_> = completed
             .chunks(share)
             .map(|chunk| scope.spawn(move || chunk.iter().map(|one| ask(*one)).collect::<Vec<_>>()))
             .collect();
-        askers.into_iter().flat_map(|asker| asker.join().expect("an asker does not panic")).collect()
+        threads.into_iter().flat_map(|worker| worker.join().expect("a replay thread does not panic")).collect()
     });
     for result in results {
         match result {
@@ -159,10 +163,10 @@ fn answers_are_replayed(stage: &Stage, shop: &Shop, answered: &[&Entry], finding
     }
 }
 
-/// The ERP has made each order at most once, and in the end exactly once, unless it was withdrawn before.
-fn the_erp_has_each_order_once(stage: &Stage, findings: &mut Findings) {
-    let mut made = stage.erp.orders();
-    let orders = stage.look().rows(
+/// The ERP has each order exactly once, unless it was withdrawn before delivery.
+fn the_erp_has_each_order_once(env: &Environment, findings: &mut Findings) {
+    let mut made = env.erp.orders();
+    let orders = env.database().rows(
         "SELECT o.reference AS reference, o.status AS status, m.state AS state FROM orders o \
          JOIN outbox m ON m.tenant_id = o.tenant_id AND m.order_id = o.order_id AND m.kind = 'order.created'",
     );
@@ -172,8 +176,8 @@ fn the_erp_has_each_order_once(stage: &Stage, findings: &mut Findings) {
         let wanted = match (text(&order, "state"), text(&order, "status")) {
             ("delivered", "confirmed" | "cancelled") => 1,
             ("withdrawn", "cancelled") => 0,
-            (hand_over, status) => {
-                findings.wrong(format!("{reference}: the order is {status}, its hand-over {hand_over}"));
+            (state, status) => {
+                findings.wrong(format!("{reference}: the order is {status}, its message {state}"));
                 continue;
             }
         };
@@ -190,9 +194,9 @@ fn the_erp_has_each_order_once(stage: &Stage, findings: &mut Findings) {
 }
 
 /// The shop shows each shipment of the journal exactly once, and no other.
-fn the_shop_has_each_shipment_once(stage: &Stage, answered: &[&Entry], findings: &mut Findings) {
-    let mut shown = stage.erp.parcels();
-    for entry in answered.iter().filter(|entry| entry.command == "shipments.create") {
+fn the_shop_has_each_shipment_once(env: &Environment, completed: &[&Entry], findings: &mut Findings) {
+    let mut shown = env.erp.parcels();
+    for entry in completed.iter().filter(|entry| entry.command == "shipments.create") {
         findings.shipments += 1;
         if let Some(place) = shown.iter().position(|name| *name == entry.key) {
             shown.swap_remove(place);

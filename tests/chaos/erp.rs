@@ -15,7 +15,7 @@ use support::wait::until;
 /// What the ERP guarantees, which decides what the relay does after a lost response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Promise {
-    /// It answers lookups, but ignores keys: a repeated message creates a second document.
+    /// It supports lookups, but ignores keys: a repeated message creates a second document.
     Lookup,
     /// It deduplicates by idempotency key.
     Resend,

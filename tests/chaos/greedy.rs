@@ -2,7 +2,7 @@
 //! searches, large orders and sign-ins. Unauthenticated clients flood Swagger UI through the sample
 //! nginx, as the threat model requires. Meanwhile another tenant sends orders, one at a time.
 //!
-//! Latency is judged only if `TEST_PROGRAM` names a release build, as in `make bench-faults`.
+//! Latency is judged only if `TEST_PROGRAM` names a release build, as in `make chaos`.
 
 use std::collections::VecDeque;
 use std::io::Write;
@@ -12,24 +12,24 @@ use std::thread;
 use std::time::{Duration, Instant};
 use std::{fs, iter};
 
+use crate::environment::Environment;
 use crate::http::{self, request};
 use crate::nginx::Nginx;
 use crate::progress::pause;
 use crate::shop::intent::Intent;
 use crate::shop::{End, Shop};
-use crate::stage::Stage;
 use support::process::release_build;
 
-/// The most memory of the process, in MB.
+/// The limit of the process's peak memory, in MB.
 const MAX_MEMORY: u64 = 400;
 
-/// The longest that 99 of 100 orders of the other tenant may take.
+/// The limit of the other tenant's p99 latency.
 const MAX_P99: Duration = Duration::from_millis(1_500);
 
-/// The most new orders of each thread that sends large ones; then it repeats them. Together they take a gigabyte of the disk.
+/// New large orders per thread; after that it replays them. Together they take a gigabyte of disk.
 const LARGE_ORDERS: usize = 80;
 
-/// How long they go on, of a whole run.
+/// The duration at full scale.
 const SECONDS: usize = 60;
 
 /// The connections of unauthenticated clients.
@@ -38,14 +38,15 @@ const ANONYMOUS_CLIENTS: usize = 2_000;
 /// The threads of the greedy tenant, for each thing that it does.
 const WORKERS: usize = 8;
 
-/// Lets them take what they get while the shop sends orders; returns the figures, and what no shop should see.
-pub fn meet(stage: &Stage, shop: &Shop, percent: usize) -> (String, Vec<String>) {
-    let service = &stage.services[0];
+/// Overloads the service while the shop sends orders. Returns the figures and the violations.
+pub fn overload(env: &Environment, shop: &Shop, percent: usize) -> (String, Vec<String>) {
+    let service = &env.services[0];
     let key = service.key("greedy", "greedy", "orders:write,orders:read,operations:read");
     let bearer = format!("Bearer {key}");
     let get = |path| request("GET", path, &[("Authorization", &bearer)], "");
     fill(service.address, &key);
-    let signed_in = http::ask(service.address, &sign_in(&key), Duration::from_secs(20)).expect("the desk answers");
+    let signed_in =
+        http::exchange(service.address, &sign_in(&key), Duration::from_secs(20)).expect("the desk responds");
     let cookie = signed_in.header("set-cookie").expect("the key opens the desk");
     let (over, end) =
         (AtomicBool::new(false), Instant::now() + Duration::from_secs((SECONDS * percent / 100).max(5) as u64));
@@ -76,15 +77,15 @@ pub fn meet(stage: &Stage, shop: &Shop, percent: usize) -> (String, Vec<String>)
                 break;
             }
             let begun = Instant::now();
-            let ended = shop.carry_out(&Intent::smallest(&format!("beside-{number}")), service.address, "honest");
+            let ended = shop.execute(&Intent::smallest(&format!("beside-{number}")), service.address, "honest");
             took.push(begun.elapsed());
-            if !matches!(ended, End::Answered(_)) {
+            if !matches!(ended, End::Completed(_)) {
                 wrong.push(format!("an order beside a greedy tenant: {ended:?}"));
             }
         }
         over.store(true, Ordering::SeqCst);
     });
-    clear(stage);
+    clear(env);
     took.sort_unstable();
     let late = took[took.len() * 99 / 100];
     if late > MAX_P99 && release_build().is_some() {
@@ -94,25 +95,25 @@ pub fn meet(stage: &Stage, shop: &Shop, percent: usize) -> (String, Vec<String>)
     if memory > MAX_MEMORY {
         wrong.push(format!("the service took {memory} MB for a greedy tenant"));
     }
-    (format!("{} orders beside it, p99 {late:.2?}, the process had at most {memory} MB", took.len()), wrong)
+    (format!("{} orders, p99 {late:.2?}, peak memory {memory} MB", took.len()), wrong)
 }
 
-/// Takes the tenant's orders away: the audit counts those of the shop.
-fn clear(stage: &Stage) {
-    let look = stage.look();
-    look.execute("UPDATE api_keys SET revoked_at = created_at WHERE tenant_id = 'greedy'");
+/// Deletes the greedy tenant's rows, because the audit expects only the shop's.
+fn clear(env: &Environment) {
+    let database = env.database();
+    database.execute("UPDATE api_keys SET revoked_at = created_at WHERE tenant_id = 'greedy'");
     // The key cache expires after a second, and the requests in flight end well within the rest.
     pause(Duration::from_secs(8));
     for table in ["order_names", "order_lines", "outbox", "operations", "claims", "orders"] {
-        look.execute(&format!("DELETE FROM {table} WHERE tenant_id = 'greedy'"));
+        database.execute(&format!("DELETE FROM {table} WHERE tenant_id = 'greedy'"));
     }
 }
 
 /// Some large orders, so that a list of them is large.
 fn fill(address: SocketAddr, key: &str) {
     for number in 0..20 {
-        let made = http::ask(address, &large_order(key, &format!("large-{number}")), Duration::from_secs(20));
-        assert!(made.is_some_and(|answer| answer.status() == 201), "a large order is taken");
+        let made = http::exchange(address, &large_order(key, &format!("large-{number}")), Duration::from_secs(20));
+        assert!(made.is_some_and(|response| response.status() == 201), "a large order is taken");
     }
 }
 
@@ -134,7 +135,7 @@ fn sign_in(key: &str) -> Vec<u8> {
     .into_bytes()
 }
 
-/// Asks each thing twice. Every other answer is not read, and its connection stays open for a while.
+/// Sends each request twice: once without reading the response, leaving the connection open.
 fn take(address: SocketAddr, asks: impl Iterator<Item = Vec<u8>>, over: &AtomicBool) {
     let mut silent: Vec<TcpStream> = Vec::new();
     for ask in asks.take_while(|_| !over.load(Ordering::SeqCst)) {
@@ -143,7 +144,7 @@ fn take(address: SocketAddr, asks: impl Iterator<Item = Vec<u8>>, over: &AtomicB
         {
             silent.push(stream);
         }
-        http::ask(address, &ask, Duration::from_secs(2));
+        http::exchange(address, &ask, Duration::from_secs(2));
         if silent.len() > 16 {
             silent.clear();
         }
@@ -169,7 +170,7 @@ fn flood_anonymously(address: SocketAddr, over: &AtomicBool) {
     }
 }
 
-/// The most memory that a process has had, in MB.
+/// The peak memory of a process, in MB.
 fn memory(process: u32) -> u64 {
     let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));

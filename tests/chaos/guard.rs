@@ -1,6 +1,7 @@
-//! However the bench ends, nothing that it started stays: it runs as a child in a process group of its own, and hears by the end
-//! of its standard input that the one who waits for it is gone, by Ctrl-C or by a kill. Then it ends its group. What root mounts there
-//! nobody else sees.
+//! Cleans up all child processes, even after Ctrl-C or a kill.
+//!
+//! The suite runs as a child in its own process group, and kills that group when the parent closes
+//! its standard input. As root it also gets a private mount namespace.
 
 use std::env;
 use std::io::{Read, stdin};
@@ -8,7 +9,7 @@ use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Command, ExitCode, Stdio, id};
 use std::thread;
 
-/// The argument that tells the child from the one who waits.
+/// The argument that marks the child.
 pub const GUARDED: &str = "--guarded";
 
 /// Runs this program again with the same arguments, in a group of its own, and waits for it.
@@ -23,8 +24,8 @@ pub fn run_guarded() -> ExitCode {
         Command::new(own)
     };
     bench.args(env::args_os().skip(1)).arg(GUARDED).stdin(Stdio::piped()).process_group(0);
-    let mut child = bench.spawn().expect("the bench can start itself");
-    // It is held until the child has ended: its end is what the child listens for.
+    let mut child = bench.spawn().expect("the suite can start itself");
+    // Held until the child exits, because closing it makes the child kill its group.
     let line = child.stdin.take();
     let status = child.wait().expect("the process is ours");
     drop(line);
@@ -34,13 +35,13 @@ pub fn run_guarded() -> ExitCode {
     }
 }
 
-/// Ends the group of this process as soon as nobody waits for it any more.
+/// Kills this process group as soon as the parent is gone.
 pub fn listen_for_the_end() {
     thread::spawn(|| {
         // Nothing is ever written: the read returns when the other end is closed.
         drop(stdin().read(&mut [0; 1]));
         let group = format!("-{}", id());
-        // Who kills is no member of the group, so that it lives to the end of its work.
+        // The shell runs outside the group, so that it does not kill itself.
         let mut shell = Command::new("sh");
         shell.args(["-c", "kill -KILL \"$1\"", "sh", &group]).process_group(0);
         drop(shell.status());

@@ -1,8 +1,8 @@
-//! The bench that breaks the service: the real program over real sockets, a shop that keeps its intents, and every fault that
-//! an order can meet on its way. It counts rows and documents of the ERP at the end; a good status proves nothing.
+//! The chaos tests: the real binary over real sockets, a shop that retries, and injected faults.
+//! After each run an audit compares the shop's journal with the database and the ERP.
 //!
-//! `cargo test --test chaos -- --short` runs the short mix, `make bench-faults MINUTES=30` all of it. It prints its seed, and
-//! the seed repeats what was done to each intent.
+//! `cargo test --test chaos -- --short` runs a subset, `make chaos MINUTES=30` everything. The
+//! printed seed reproduces the orders and faults of a run.
 
 use std::fs;
 use std::path::PathBuf;
@@ -12,51 +12,51 @@ use std::time::{Duration, Instant};
 use clap::{Parser, Subcommand};
 
 mod audit;
-mod chance;
-mod crowds;
+mod audit_self_test;
+mod contention;
+mod disruptions;
+mod dns;
+mod environment;
 mod erp;
-mod faults;
 mod greedy;
 mod guard;
-mod names;
 mod network;
 mod nginx;
 mod progress;
-mod proof;
 mod report;
 mod run;
+mod scenarios;
+mod seeded;
 mod shop;
-mod stage;
-mod strikes;
 mod volume;
 
 use erp::Promise;
-use faults::{FAULTS, Fault};
-use report::{Circumstances, Report};
+use report::{Report, RunInfo};
 use run::Scale;
+use scenarios::{SCENARIOS, Scenario};
 use support::http1 as http;
 
 #[derive(Parser)]
-#[command(about = "Breaks the order service, and counts what is left.")]
+#[command(about = "Injects faults into the order service, and audits the result.")]
 struct Arguments {
     #[command(subcommand)]
     task: Option<Task>,
-    /// Begin no new round after so many minutes; without it there is one round.
+    /// Start no new round after this many minutes. By default there is one round.
     #[arg(long, default_value_t = 0)]
     minutes: u64,
     /// The seed of the first round; each further round has the next one.
     #[arg(long)]
     seed: Option<u64>,
-    /// The short mix, small.
+    /// Run a subset of the scenarios, at a smaller scale.
     #[arg(long)]
     short: bool,
-    /// This fault alone.
-    #[arg(long, value_parser = clap::builder::PossibleValuesParser::new(FAULTS.iter().map(|fault| fault.name)))]
+    /// Run only this scenario.
+    #[arg(long, value_parser = clap::builder::PossibleValuesParser::new(SCENARIOS.iter().map(|scenario| scenario.name)))]
     only: Option<String>,
-    /// This is the process that is waited for.
+    /// Marks the child process.
     #[arg(long, hide = true)]
     guarded: bool,
-    /// A directory in which to keep the journal of every run: its history, one JSON object a line.
+    /// A directory for the journal of every run, as JSON Lines.
     #[arg(long)]
     journals: Option<PathBuf>,
     /// Where to write the report.
@@ -66,14 +66,14 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Task {
-    /// The ERP's process; the bench starts it by itself.
+    /// Runs the fake ERP. Used internally.
     #[command(hide = true)]
     Erp {
         /// The port.
         port: u16,
-        /// Its documents.
+        /// Its journal.
         file: PathBuf,
-        /// What it promises.
+        /// What it guarantees: `lookup` or `resend`.
         promise: String,
     },
 }
@@ -92,8 +92,8 @@ fn main() -> ExitCode {
     let begun = Instant::now();
     println!("seed {seed}");
     if arguments.only.is_none() {
-        proof::the_audit_sees_what_is_wrong(seed);
-        println!("the audit sees what is wrong");
+        audit_self_test::audit_detects_corruption(seed);
+        println!("the audit detects corruption");
     }
     let mut report = Report::default();
     let mut rounds = 0;
@@ -107,12 +107,12 @@ fn main() -> ExitCode {
             break;
         }
     }
-    let circumstances = Circumstances { seed, rounds: rounds.max(1), took: begun.elapsed(), day: today() };
-    let page = report.page(&circumstances);
+    let info = RunInfo { seed, rounds: rounds.max(1), took: begun.elapsed(), day: today() };
+    let page = report.page(&info);
     if let Some(file) = &arguments.report {
         fs::write(file, &page).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
     }
-    let verdict = if report.is_good() { "every intent has one effect" } else { "NOT good" };
+    let verdict = if report.is_good() { "every intent has one effect" } else { "FAILED" };
     println!("{} intents in {:.0?}, seed {seed}: {verdict}", report.intents(), begun.elapsed());
     if report.is_good() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -121,30 +121,31 @@ fn minutes(count: u64) -> Duration {
     Duration::from_secs(count * 60)
 }
 
-/// Runs every wanted fault once on each of its grounds; returns whether there was time for all.
+/// Runs every selected scenario once on each topology. Returns whether there was time for all.
 fn round(arguments: &Arguments, seed: u64, report: &mut Report, in_time: impl Fn() -> bool) -> bool {
-    let scale = if arguments.short { Scale { families: 60, crowd: 10 } } else { Scale { families: 160, crowd: 100 } };
-    for fault in FAULTS.iter().filter(|fault| is_wanted(arguments, fault)) {
-        for ground in fault.grounds {
+    let scale =
+        if arguments.short { Scale { families: 60, contention: 10 } } else { Scale { families: 160, contention: 100 } };
+    for scenario in SCENARIOS.iter().filter(|scenario| is_wanted(arguments, scenario)) {
+        for topology in scenario.topologies {
             if !in_time() {
                 return false;
             }
-            let name = ground.name();
-            if let Some(why) = ground.lacking() {
-                println!("{} on {name}: left out, {why}", fault.name);
-                report.leave_out(fault, name, why);
+            let name = topology.name();
+            if let Some(why) = topology.lacking() {
+                println!("{} on {name}: skipped, {why}", scenario.name);
+                report.leave_out(scenario, name, why);
                 continue;
             }
-            let outcome = run::run(fault, ground, seed, scale);
+            let outcome = run::run(scenario, topology, seed, scale);
             if let Some(directory) = &arguments.journals {
-                let file = directory.join(format!("{}-{name}-{}-{seed}.jsonl", fault.name, ground.processes));
+                let file = directory.join(format!("{}-{name}-{}-{seed}.jsonl", scenario.name, topology.processes));
                 fs::write(&file, &outcome.journal).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
             }
             let (counts, findings) = (&outcome.counts, &outcome.findings);
             println!(
-                "{} on {name}, seed {seed}: {} strikes, {:?} broken, {} intents, {} shipments, {} sent, {} failed ({} by a 5xx), recovery {:.1?}, took {:.1?}: {}",
-                fault.name,
-                outcome.strikes,
+                "{} on {name}, seed {seed}: {} disruptions, {:?} network faults, {} intents, {} shipments, {} sent, {} failed ({} by a 5xx), recovery {:.1?}, took {:.1?}: {}",
+                scenario.name,
+                outcome.disruptions,
                 outcome.broken,
                 findings.intents,
                 findings.shipments,
@@ -154,24 +155,24 @@ fn round(arguments: &Arguments, seed: u64, report: &mut Report, in_time: impl Fn
                 outcome.recovery,
                 outcome.took,
                 if findings.wrong.is_empty() {
-                    "good".to_owned()
+                    "ok".to_owned()
                 } else {
-                    format!("WRONG\n  {}", findings.wrong.join("\n  "))
+                    format!("FAILED\n  {}", findings.wrong.join("\n  "))
                 },
             );
             if !outcome.figures.is_empty() {
                 println!("  {}", outcome.figures);
             }
-            report.add(fault, name, seed, &outcome);
+            report.add(scenario, name, seed, &outcome);
         }
     }
     true
 }
 
-fn is_wanted(arguments: &Arguments, fault: &Fault) -> bool {
+fn is_wanted(arguments: &Arguments, scenario: &Scenario) -> bool {
     match &arguments.only {
-        Some(name) => fault.name == name,
-        None => fault.short || !arguments.short,
+        Some(name) => scenario.name == name,
+        None => scenario.short || !arguments.short,
     }
 }
 

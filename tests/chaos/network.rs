@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use support::lossy_proxy::{LossyProxy, NetworkFault};
 
-use crate::chance;
+use crate::seeded;
 
 /// Every fault that a client with retries must survive.
 pub const ALL: &[NetworkFault] = &[
@@ -31,7 +31,7 @@ pub fn proxy(seed: u64, name: &'static str, servers: Vec<SocketAddr>, faults: &'
         let key = request.header("idempotency-key").unwrap_or_else(|| request.word(1));
         let attempt = attempts.entry(key.clone()).or_default();
         *attempt += 1;
-        let mut rng = chance::of(seed, &[name, &key, &attempt.to_string()]);
+        let mut rng = seeded::of(seed, &[name, &key, &attempt.to_string()]);
         let is_faulty = !faults.is_empty() && *attempt <= FAULTY_ATTEMPTS && rng.u32(0..100) < PERCENT;
         is_faulty.then(|| (faults[rng.usize(0..faults.len())], rng))
     });

@@ -1,4 +1,4 @@
-//! A real nginx before several processes, set to send a command to the next one when the first does not answer.
+//! A real nginx in front of several processes. It retries a failed command on the next one.
 
 use std::fmt::Write;
 use std::fs::{self, File};
@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use crate::progress::comes_true;
+use crate::progress::poll_until;
 use support::ports::free_port;
 
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// The proxy. It is killed and reaped with this value.
+/// The proxy. It is killed when dropped.
 pub struct Nginx {
     address: SocketAddr,
     process: Child,
@@ -21,7 +21,7 @@ pub struct Nginx {
 }
 
 impl Nginx {
-    /// Starts it before these processes.
+    /// Starts it in front of these processes.
     pub fn start(services: &[SocketAddr]) -> Self {
         let home = tempfile::Builder::new().prefix("orders-nginx-").tempdir().expect("a directory for nginx");
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
@@ -38,7 +38,7 @@ impl Nginx {
             .spawn()
             .expect("nginx is installed: `sh tests/tools/need-bench.sh`");
         let nginx = Self { address, process, home };
-        assert!(comes_true(LIMIT, || TcpStream::connect(address).is_ok()), "nginx listens: {}", nginx.log());
+        assert!(poll_until(LIMIT, || TcpStream::connect(address).is_ok()), "nginx listens: {}", nginx.log());
         nginx
     }
 
@@ -47,7 +47,7 @@ impl Nginx {
         self.address
     }
 
-    /// What it says of its troubles.
+    /// Its error log.
     pub fn log(&self) -> String {
         ["output", "error.log"].map(|name| fs::read_to_string(self.home.path().join(name)).unwrap_or_default()).join("")
     }
@@ -64,8 +64,8 @@ impl Drop for Nginx {
 /// The file that operators copy.
 const SAMPLE: &str = include_str!("../../docs/server/nginx.conf");
 
-/// The sample with other addresses and without TLS, in one process without a master, so that one process id is all of it. Its nginx has
-/// a shorter timeout than the shop, and sends a command again by itself.
+/// The sample with other addresses, without TLS, and as a single process. Its timeout is shorter
+/// than the shop's, so nginx retries first.
 fn configuration(home: &str, address: SocketAddr, services: &[SocketAddr]) -> String {
     let mut servers = String::new();
     for service in services {

@@ -1,4 +1,4 @@
-//! How far the shop is: counted by its threads, waited for by who strikes.
+//! The workload's progress, which decides when faults are injected.
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -8,25 +8,25 @@ use std::time::{Duration, Instant};
 pub struct Counts {
     /// Requests that were sent, whatever became of them.
     pub sent: u64,
-    /// Requests without an answer that ends the intent.
+    /// Requests without a final response.
     pub failed: u64,
-    /// Those of them that were answered with a fault (5xx).
+    /// Those of them that got a 5xx.
     pub unavailable: u64,
-    /// Answers that were replays.
+    /// Responses that were replays.
     pub replays: u64,
-    /// Families of intents that have all their answers.
+    /// Completed families of intents.
     pub families: u64,
-    /// Intents that have their answer.
-    pub answered: u64,
-    /// Intents that got no answer in all the time that the shop has.
+    /// Intents with a final response.
+    pub completed: u64,
+    /// Intents that ran out of retries.
     pub given_up: u64,
-    /// The longest time from an intent's first failure to its answer.
+    /// The longest time from an intent's first failure to its final response.
     pub longest: Duration,
     /// The shop has stopped.
     pub over: bool,
 }
 
-/// The counts, and who waits for them.
+/// The counts, shared between threads.
 #[derive(Default)]
 pub struct Progress {
     counts: Mutex<Counts>,
@@ -57,8 +57,8 @@ impl Progress {
     }
 }
 
-/// Looks until the condition holds, at most for `limit`; returns whether it holds.
-pub fn comes_true(limit: Duration, mut condition: impl FnMut() -> bool) -> bool {
+/// Polls until the condition holds, for at most `limit`. Returns whether it holds.
+pub fn poll_until(limit: Duration, mut condition: impl FnMut() -> bool) -> bool {
     let deadline = Instant::now() + limit;
     loop {
         if condition() {
@@ -67,15 +67,12 @@ pub fn comes_true(limit: Duration, mut condition: impl FnMut() -> bool) -> bool 
         if Instant::now() >= deadline {
             return false;
         }
-        #[expect(
-            clippy::disallowed_methods,
-            reason = "a poll of a condition under a deadline needs a pause between looks"
-        )]
+        #[expect(clippy::disallowed_methods, reason = "the interval between polls")]
         std::thread::sleep(Duration::from_millis(20));
     }
 }
 
-/// Lets a time pass: the pause between two tries of a shop, or the random moment before a strike.
+/// Sleeps, for a retry's backoff or the random delay before a disruption.
 pub fn pause(time: Duration) {
     #[expect(clippy::disallowed_methods, reason = "the pause itself is what is wanted; no condition ends it")]
     std::thread::sleep(time);

@@ -1,20 +1,21 @@
-//! What the runs have shown, as the table of the report.
+//! Writes `docs/chaos-report.md`.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::time::Duration;
 
-use crate::faults::Fault;
+use crate::disruptions::cores;
 use crate::run::Outcome;
-use crate::strikes::cores;
+use crate::scenarios::Scenario;
 
-/// The sum of the runs of one fault on one database.
+/// The totals of one scenario, over all its runs.
 #[derive(Default)]
 struct Line {
-    fault: &'static str,
+    scenario: &'static str,
     about: &'static str,
-    database: &'static str,
+    databases: BTreeSet<&'static str>,
     runs: u64,
-    strikes: u64,
+    disruptions: u64,
     intents: u64,
     shipments: u64,
     sent: u64,
@@ -24,7 +25,7 @@ struct Line {
     recovery: Duration,
 }
 
-/// All that was run.
+/// The results of all runs.
 #[derive(Default)]
 pub struct Report {
     lines: Vec<Line>,
@@ -33,30 +34,31 @@ pub struct Report {
     figures: Vec<String>,
 }
 
-/// When and how the bench was run.
-pub struct Circumstances {
+/// When and how the suite was run.
+pub struct RunInfo {
     /// The seed of the first round.
     pub seed: u64,
     /// How many rounds were begun.
     pub rounds: u64,
     /// How long it took.
     pub took: Duration,
-    /// The day, as a text.
+    /// The date.
     pub day: String,
 }
 
 impl Report {
     /// Adds a run.
-    pub fn add(&mut self, fault: &'static Fault, database: &'static str, seed: u64, outcome: &Outcome) {
-        let found = self.lines.iter_mut().position(|line| line.fault == fault.name && line.database == database);
+    pub fn add(&mut self, scenario: &'static Scenario, database: &'static str, seed: u64, outcome: &Outcome) {
+        let found = self.lines.iter_mut().position(|line| line.scenario == scenario.name);
         let index = found.unwrap_or_else(|| {
-            self.lines.push(Line { fault: fault.name, about: fault.about, database, ..Line::default() });
+            self.lines.push(Line { scenario: scenario.name, about: scenario.about, ..Line::default() });
             self.lines.len() - 1
         });
         let line = &mut self.lines[index];
         let (counts, findings) = (&outcome.counts, &outcome.findings);
+        line.databases.insert(database);
         line.runs += 1;
-        line.strikes += outcome.strikes;
+        line.disruptions += outcome.disruptions;
         line.intents += findings.intents;
         line.shipments += findings.shipments;
         line.sent += counts.sent;
@@ -65,21 +67,21 @@ impl Report {
         line.lost += findings.lost;
         line.recovery = line.recovery.max(outcome.recovery);
         if !outcome.figures.is_empty() {
-            self.figures.push(format!("{} on {database}: {}", fault.name, outcome.figures));
+            self.figures.push(format!("{} on {database}: {}", scenario.name, outcome.figures));
         }
         self.wrong
-            .extend(findings.wrong.iter().map(|what| format!("{} on {database}, seed {seed}: {what}", fault.name)));
+            .extend(findings.wrong.iter().map(|what| format!("{} on {database}, seed {seed}: {what}", scenario.name)));
     }
 
-    /// Notes what could not be run here, and why.
-    pub fn leave_out(&mut self, fault: &Fault, database: &str, why: &str) {
-        let note = format!("{} on {database}: {why}", fault.name);
+    /// Records a scenario that could not run here, and why.
+    pub fn leave_out(&mut self, scenario: &Scenario, database: &str, why: &str) {
+        let note = format!("{} on {database}: {why}", scenario.name);
         if !self.left_out.contains(&note) {
             self.left_out.push(note);
         }
     }
 
-    /// Whether everything was as it must be.
+    /// Whether no audit found a violation.
     pub fn is_good(&self) -> bool {
         self.wrong.is_empty()
     }
@@ -90,24 +92,11 @@ impl Report {
     }
 
     /// The page.
-    pub fn page(&self, circumstances: &Circumstances) -> String {
-        let Circumstances { seed, rounds, took, day } = circumstances;
-        let mut page = String::from("# Fault report\n\n");
-        let minutes = took.as_secs() / 60;
-        write!(
-            page,
-            "One run of `make bench-faults` on {day}: {minutes} minutes, rounds: {rounds}, seeds {seed} and up, a {} build on \
-             {} cores that ran the service, both databases, the ERP and the shop. What each fault does is in \
-             `tests/chaos/faults.rs`; `cargo test --test chaos -- --only FAULT --seed SEED` repeats a run.\n\n",
-            if support::process::release_build().is_some() { "release" } else { "debug" },
-            cores()
-        )
-        .expect("a text takes all that is written");
-        page += "| fault | database | runs | strikes | intents | shipments | requests sent | replays | duplicates | lost | longest time to recover |\n";
-        page += "|---|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|\n";
+    pub fn page(&self, info: &RunInfo) -> String {
+        let RunInfo { seed, rounds, took, day } = info;
         let sum = self.lines.iter().fold(Line::default(), |sum, line| Line {
             runs: sum.runs + line.runs,
-            strikes: sum.strikes + line.strikes,
+            disruptions: sum.disruptions + line.disruptions,
             intents: sum.intents + line.intents,
             shipments: sum.shipments + line.shipments,
             sent: sum.sent + line.sent,
@@ -117,55 +106,53 @@ impl Report {
             recovery: sum.recovery.max(line.recovery),
             ..sum
         });
+        let Line { runs, intents, shipments, disruptions, duplicates, lost, .. } = &sum;
+        let mut page = format!(
+            "# Chaos report\n\n\
+             {runs} runs with {intents} commands ({shipments} of them shipments) and {disruptions} disruptions: \
+             **{duplicates} duplicated, {lost} lost.**\n\n\
+             Generated by `make chaos` on {day}: {} minutes, rounds: {rounds}, first seed {seed}, a {} build on {} cores. \
+             The scenarios are defined in `tests/chaos/scenarios.rs`. Repeat one with \
+             `cargo test --test chaos -- --only SCENARIO --seed SEED`.\n\n",
+            took.as_secs() / 60,
+            if support::process::release_build().is_some() { "release" } else { "debug" },
+            cores()
+        );
+        page += "| Scenario | Database | Intents | Requests | Replays | Duplicates | Lost | Recovery |\n";
+        page += "|---|---|--:|--:|--:|--:|--:|--:|\n";
         for line in &self.lines {
-            row(&mut page, &format!("{} (`{}`)", line.about, line.fault), line);
+            row(&mut page, &format!("{} (`{}`)", line.about, line.scenario), line);
         }
-        row(&mut page, "**sum**", &sum);
+        row(&mut page, "**Total**", &sum);
         page += NOTES;
-        list(&mut page, "Measured beside the orders of another tenant", &self.figures);
-        list(&mut page, "Left out", &self.left_out);
-        list(&mut page, "What was wrong", &self.wrong);
+        list(&mut page, "The other tenant during the flood", &self.figures);
+        list(&mut page, "Skipped", &self.left_out);
+        list(&mut page, "Violations", &self.wrong);
         page
     }
 }
 
 const NOTES: &str = "
-Read it so:
-
-- *intents*: what the shop wrote into its journal before the first request. After each run every intent has exactly one order, or
-  one recorded refusal; every order has an intent; claims, results, orders, lines and messages fit together; the ERP has each order
-  once; no transaction is open; every process is ready. Of two bodies under one key (`rivals`) both are counted: one is carried out,
-  the other hears of a conflict.
-- *shipments*: those of the intents that the shop has to hear of, over the wire of the ERP. One that it shows twice, or never, counts
-  among *duplicates* or *lost*.
-- *requests sent*: by the shop, each a connection of its own. A doubled request counts once.
-- *replays*: answers with `Idempotent-Replayed: true`, among them every recorded answer, asked for again at the end of its run and
-  compared byte for byte.
-- *duplicates*, *lost*: orders beyond one for each intent, and answers or orders that are missing, in the rows or in the ERP.
-- *strikes*: how often a process, the database or the clock was struck while the shop traded. A wire breaks two requests of five
-  instead, and a crowd is a fault by itself.
-- *longest time to recover*: with strikes, from the moment the cause was gone (the database takes connections again, the lock is
-  released, a killed process begins to start) until every process had carried out a new command; without, from the first failure
-  of an intent to its answer, the shop's own time-out of 1.5 s and its pauses included. Where the ERP's answers are lost it is also
-  the time from the last answer to the shop until the ERP had everything; what may have arrived is looked for after 6 s.
+- **Intents** are the commands in the shop's journal. After each run an audit checks that each has
+  one effect or one stored rejection, and that the ERP has each order, and the shop each shipment,
+  exactly once. Anything else counts as a **duplicate** or as **lost**.
+- **Replays** include the audit's own: it resends every request, and compares the response byte for
+  byte.
+- **Recovery** is the longest time from the end of a disruption until every process executed a new
+  command. For network faults, which hit two requests in five, it runs from an intent's first failure
+  to its response. For faults on the ERP's side it covers draining the outbox, including a settle
+  window of 6 s.
 ";
 
 fn row(page: &mut String, name: &str, line: &Line) {
+    let Line { intents, sent, replays, duplicates, lost, .. } = line;
+    let database = if line.databases.len() > 1 { "both" } else { line.databases.first().copied().unwrap_or_default() };
+    let recovery = line.recovery.as_secs_f64();
     writeln!(
         page,
-        "| {name} | {} | {} | {} | {} | {} | {} | {} | {} | {} | {:.1} s |",
-        line.database,
-        line.runs,
-        line.strikes,
-        line.intents,
-        line.shipments,
-        line.sent,
-        line.replays,
-        line.duplicates,
-        line.lost,
-        line.recovery.as_secs_f64()
+        "| {name} | {database} | {intents} | {sent} | {replays} | {duplicates} | {lost} | {recovery:.1} s |"
     )
-    .expect("a text takes all that is written");
+    .expect("writing to a String cannot fail");
 }
 
 fn list(page: &mut String, title: &str, items: &[String]) {

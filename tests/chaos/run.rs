@@ -1,4 +1,4 @@
-//! One run: a stage, a shop that trades on it, a fault, and the audit at the end.
+//! One run: sets up an environment, runs the workload with a scenario's faults, and audits.
 
 use std::any::Any;
 use std::fs;
@@ -11,17 +11,17 @@ use std::time::{Duration, Instant};
 use fastrand::Rng;
 
 use crate::audit::{self, Findings};
-use crate::chance;
+use crate::disruptions::disrupt;
+use crate::environment::Environment;
 use crate::erp::Promise;
-use crate::faults::{Fault, Ground, Plot, With};
-use crate::progress::{Counts, Progress, comes_true, pause};
+use crate::progress::{Counts, Progress, pause, poll_until};
+use crate::scenarios::{Scenario, Topology, With, Workload};
+use crate::seeded;
 use crate::shop::intent::Intent;
 use crate::shop::journal::Journal;
 use crate::shop::{End, Shop};
-use crate::stage::Stage;
-use crate::strikes::strike;
 
-/// Within this time the shop gets on, or the run is stuck.
+/// A run that makes no progress for this long has hung.
 const LIMIT: Duration = Duration::from_mins(3);
 
 /// How large a run is.
@@ -29,22 +29,22 @@ const LIMIT: Duration = Duration::from_mins(3);
 pub struct Scale {
     /// The families of intents that the shop makes.
     pub families: usize,
-    /// The part of its full number that a crowd has, in percent.
-    pub crowd: usize,
+    /// The size of a contention scenario, in percent.
+    pub contention: usize,
 }
 
-/// What a run has shown.
+/// The result of a run.
 #[derive(Debug, Default)]
 pub struct Outcome {
-    /// What was counted while the shop traded.
+    /// The workload's counts.
     pub counts: Counts,
-    /// How many requests the wires of the shop and of the ERP have broken.
+    /// The number of network faults on the shop's side and on the ERP's side.
     pub broken: [u64; 2],
-    /// How many strikes there were.
-    pub strikes: u64,
-    /// The longest time from the end of a cause until every process answered.
+    /// The number of disruptions.
+    pub disruptions: u64,
+    /// The longest time from the end of a disruption until every process executed a command.
     pub recovery: Duration,
-    /// What else was measured, in words.
+    /// Other measurements, as text.
     pub figures: String,
     /// The shop's journal.
     pub journal: Vec<u8>,
@@ -54,10 +54,10 @@ pub struct Outcome {
     pub took: Duration,
 }
 
-/// Runs a fault once on one ground. What goes wrong is in the outcome.
-pub fn run(fault: &Fault, ground: &Ground, seed: u64, scale: Scale) -> Outcome {
+/// Runs a scenario once on one topology. A panic becomes a finding.
+pub fn run(scenario: &Scenario, topology: &Topology, seed: u64, scale: Scale) -> Outcome {
     let begun = Instant::now();
-    let result = catch_unwind(AssertUnwindSafe(|| on_stage(fault, ground, seed, scale)));
+    let result = catch_unwind(AssertUnwindSafe(|| run_and_audit(scenario, topology, seed, scale)));
     let mut outcome = result.unwrap_or_else(|panic| {
         let findings = Findings { wrong: vec![words(&*panic)], ..Findings::default() };
         Outcome { findings, ..Outcome::default() }
@@ -68,97 +68,102 @@ pub fn run(fault: &Fault, ground: &Ground, seed: u64, scale: Scale) -> Outcome {
 
 fn words(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
-    text.unwrap_or("a panic without words").to_owned()
+    text.unwrap_or("a panic without a message").to_owned()
 }
 
-fn on_stage(fault: &Fault, ground: &Ground, seed: u64, scale: Scale) -> Outcome {
-    let mut rng = chance::of(seed, &["run", fault.name]);
-    // Each fault meets other intents, of the same seed.
+fn run_and_audit(scenario: &Scenario, topology: &Topology, seed: u64, scale: Scale) -> Outcome {
+    let mut rng = seeded::of(seed, &["run", scenario.name]);
+    // Each scenario derives different intents from the seed.
     let seed = rng.u64(..);
     let promise = if rng.bool() { Promise::Lookup } else { Promise::Resend };
-    let mut stage = Stage::set(fault, ground, seed, promise);
+    let mut env = Environment::set(scenario, topology, seed, promise);
     let progress = Arc::new(Progress::default());
-    let shop = Shop::new(Journal::begin(stage.home()), Arc::clone(&progress), seed, &stage.api_key);
+    let shop = Shop::new(Journal::begin(env.home()), Arc::clone(&progress), seed, &env.api_key);
     let mut outcome = Outcome::default();
-    let mut heard = Vec::new();
-    match fault.plot {
-        Plot::Trade(workers) => trade(fault, &mut stage, &shop, (scale.families, workers, &mut rng), &mut outcome),
-        Plot::Crowd(crowd) => heard = crowd(&stage, &shop, scale.crowd),
-        Plot::Greedy(meet) => (outcome.figures, heard) = meet(&stage, &shop, scale.crowd),
+    let mut violations = Vec::new();
+    match scenario.workload {
+        Workload::Orders(workers) => {
+            trade(scenario, &mut env, &shop, (scale.families, workers, &mut rng), &mut outcome)
+        }
+        Workload::Contention(contention) => violations = contention(&env, &shop, scale.contention),
+        Workload::Greedy(overload) => (outcome.figures, violations) = overload(&env, &shop, scale.contention),
     }
     outcome.counts = progress.counts();
-    outcome.findings = audit::audit(&mut stage, &shop);
-    outcome.broken = [&stage.front, &stage.erp_wire].map(|proxy| proxy.faults() as u64);
-    outcome.findings.wrong.append(&mut heard);
-    if !fault.erp_breaks.is_empty() || ground.with == With::Names {
+    outcome.findings = audit::audit(&mut env, &shop);
+    outcome.broken = [&env.front, &env.erp_proxy].map(|proxy| proxy.faults() as u64);
+    outcome.findings.wrong.append(&mut violations);
+    if !scenario.erp_faults.is_empty() || topology.with == With::Dns {
         outcome.recovery = outcome.recovery.max(outcome.findings.caught_up);
     }
     outcome.journal = fs::read(shop.journal.path()).expect("the journal can be read");
-    the_fault_was_real(fault, &stage, &mut outcome.findings);
+    the_fault_was_real(scenario, &env, &mut outcome.findings);
     if !outcome.findings.wrong.is_empty() {
-        let kept = keep(fault, seed, &stage, &shop);
+        let kept = keep(scenario, seed, &env, &shop);
         outcome.findings.wrong.push(format!("the journal and the logs are in {}", kept.display()));
     }
     outcome
 }
 
-/// The shop trades, and the strikes fall evenly over its time, each at a random moment.
+/// Runs the shop, with the disruptions spread evenly over the run, each after a random delay.
 fn trade(
-    fault: &Fault,
-    stage: &mut Stage,
+    scenario: &Scenario,
+    env: &mut Environment,
     shop: &Shop,
     (families, workers, rng): (usize, usize, &mut Rng),
     outcome: &mut Outcome,
 ) {
-    let front = stage.front.address();
-    // With a look-up alone nobody can tell whether a payment arrived; it would rightly wait for a person.
-    let pays = stage.promise == Promise::Resend;
-    let strikes = if fault.strikes.is_empty() { 0 } else { fault.most_strikes };
+    let front = env.front.address();
+    // A lookup cannot show whether a payment arrived, so it would rightly become a dead letter.
+    let pays = env.promise == Promise::Resend;
+    let disruptions = if scenario.disruptions.is_empty() { 0 } else { scenario.max_disruptions };
     thread::scope(|scope| {
         scope.spawn(|| shop.trade(front, families, workers, pays));
-        for number in 1..=strikes {
-            let due = (families * number / (strikes + 1)) as u64;
+        for number in 1..=disruptions {
+            let due = (families * number / (disruptions + 1)) as u64;
             let gets_on = shop.progress.wait(LIMIT, |counts| counts.families >= due || counts.over);
             assert!(gets_on, "the shop has come to {:?} within {LIMIT:?}", shop.progress.counts());
             pause(Duration::from_millis(rng.u64(0..60)));
-            let gone = strike(fault.strikes[(number - 1) % fault.strikes.len()], stage, &shop.progress, rng);
-            everybody_answers(stage, shop, number);
+            let gone =
+                disrupt(scenario.disruptions[(number - 1) % scenario.disruptions.len()], env, &shop.progress, rng);
+            assert_recovered(env, shop, number);
             outcome.recovery = outcome.recovery.max(gone.elapsed());
-            outcome.strikes += 1;
+            outcome.disruptions += 1;
         }
     });
-    if strikes == 0 {
+    if disruptions == 0 {
         outcome.recovery = shop.progress.counts().longest;
     }
 }
 
-/// Every process is ready again without a restart, and carries out a new command.
-fn everybody_answers(stage: &Stage, shop: &Shop, number: usize) {
-    for (index, address) in stage.addresses().into_iter().enumerate() {
-        let is_ready = || shop.get(address, "/readyz").is_some_and(|answer| answer.status() == 200);
-        assert!(comes_true(LIMIT, is_ready), "{address} is ready again");
+/// Every process becomes ready without a restart, and executes a new command.
+fn assert_recovered(env: &Environment, shop: &Shop, number: usize) {
+    for (index, address) in env.addresses().into_iter().enumerate() {
+        let is_ready = || shop.get(address, "/readyz").is_some_and(|response| response.status() == 200);
+        assert!(poll_until(LIMIT, is_ready), "{address} is ready again");
         let probe = Intent::smallest(&format!("probe-{number}-{index}"));
-        let end = shop.carry_out(&probe, address, "probe");
-        assert!(matches!(end, End::Answered(_)), "{address} takes an order again: {end:?}");
+        let end = shop.execute(&probe, address, "probe");
+        assert!(matches!(end, End::Completed(_)), "{address} takes an order again: {end:?}");
     }
 }
 
 /// A fault that never happened proves nothing.
-fn the_fault_was_real(fault: &Fault, stage: &Stage, findings: &mut Findings) {
-    for (breaks, wire, whose) in [(fault.breaks, &stage.front, "shop"), (fault.erp_breaks, &stage.erp_wire, "ERP")] {
-        if !breaks.is_empty() && wire.faults() == 0 {
-            findings.wrong.push(format!("the wire of the {whose} was never broken"));
+fn the_fault_was_real(scenario: &Scenario, env: &Environment, findings: &mut Findings) {
+    for (client_faults, wire, whose) in
+        [(scenario.client_faults, &env.front, "shop"), (scenario.erp_faults, &env.erp_proxy, "ERP")]
+    {
+        if !client_faults.is_empty() && wire.faults() == 0 {
+            findings.wrong.push(format!("no network fault was injected on the side of the {whose}"));
         }
     }
 }
 
 /// Keeps what is needed to understand a failure.
-fn keep(fault: &Fault, seed: u64, stage: &Stage, shop: &Shop) -> PathBuf {
-    let place = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("bench-{}-{seed}", fault.name));
+fn keep(scenario: &Scenario, seed: u64, env: &Environment, shop: &Shop) -> PathBuf {
+    let place = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("bench-{}-{seed}", scenario.name));
     let kept = fs::create_dir_all(&place)
         .and_then(|()| fs::copy(shop.journal.path(), place.join("journal")).map(drop))
-        .and_then(|()| fs::write(place.join("log"), stage.logs()));
-    // The failure itself is told in any case.
+        .and_then(|()| fs::write(place.join("log"), env.logs()));
+    // The failure is reported even if saving the files fails.
     drop(kept);
     place
 }

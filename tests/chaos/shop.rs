@@ -1,5 +1,5 @@
-//! An e-shop that keeps its intents as it should: key and body are in its journal before the first send, and a command is sent
-//! again, with the same key, until it has the answer that ends it.
+//! A well-behaved API client: it journals key and payload before the first request, and retries
+//! with the same key until it gets a final response.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::chance;
 use crate::http::{self, Message};
 use crate::progress::{Progress, pause};
+use crate::seeded;
 
 pub mod intent;
 pub mod journal;
@@ -17,20 +17,20 @@ pub mod journal;
 use intent::{Family, Intent};
 use journal::{Entry, Journal};
 
-/// How long the shop waits for one answer.
-pub const PATIENCE: Duration = Duration::from_millis(1500);
-/// The first pause may reach this; each further one doubles it.
+/// The request timeout.
+pub const TIMEOUT: Duration = Duration::from_millis(1500);
+/// The base of the exponential backoff.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
-/// The longest pause.
+/// The cap of the backoff.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
-/// After this time an intent without an answer counts as lost.
+/// After this time an intent without a response counts as lost.
 const TOTAL: Duration = Duration::from_secs(90);
 /// After so many requests, too.
 const MOST_TRIES: u32 = 400;
 
-/// An answer that ends an intent.
+/// A final response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct Response {
     /// The status.
     pub status: u16,
     /// `Location`.
@@ -44,13 +44,13 @@ pub struct Answer {
 /// How an intent ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum End {
-    /// With the answer that the service has recorded.
-    Answered(Answer),
-    /// The key stands for another body.
+    /// With a stored response.
+    Completed(Response),
+    /// The key was used with another payload.
     Conflict,
-    /// With an answer that no honest client should get.
+    /// With a response that a correct client should never get.
     Unexpected(String),
-    /// Without an answer.
+    /// Without a response.
     GaveUp,
 }
 
@@ -70,7 +70,7 @@ impl Shop {
         Self { journal, progress, seed, authorization: format!("Bearer {api_key}") }
     }
 
-    /// Makes and carries out so many families of intents, by so many workers at a time.
+    /// Generates and executes this many families of intents, with this many concurrent workers.
     pub fn trade(&self, front: SocketAddr, families: usize, workers: usize, pays: bool) {
         let next = AtomicUsize::new(0);
         thread::scope(|scope| {
@@ -79,11 +79,12 @@ impl Shop {
                 scope.spawn(move || {
                     loop {
                         let number = next.fetch_add(1, Ordering::Relaxed);
-                        // One lost intent is a failure of the run; more of them would only take longer.
+                        // One lost intent is a failure of the run; more of them would only take
+                        // longer.
                         if number >= families || self.progress.counts().given_up > 0 {
                             return;
                         }
-                        self.carry_out_family(&Family::new(self.seed, number, pays), front, &client);
+                        self.execute_family(&Family::new(self.seed, number, pays), front, &client);
                         self.progress.add(|counts| counts.families += 1);
                     }
                 });
@@ -92,38 +93,38 @@ impl Shop {
         self.progress.add(|counts| counts.over = true);
     }
 
-    fn carry_out_family(&self, family: &Family, front: SocketAddr, client: &str) {
-        let End::Answered(answer) = self.carry_out(&family.order, front, client) else { return };
-        if let Some(follower) = family.follower(&answer) {
-            self.carry_out(&follower, front, client);
+    fn execute_family(&self, family: &Family, front: SocketAddr, client: &str) {
+        let End::Completed(response) = self.execute(&family.order, front, client) else { return };
+        if let Some(follower) = family.follower(&response) {
+            self.execute(&follower, front, client);
         }
     }
 
-    /// Writes the intent down, and sends it until it has ended.
-    pub fn carry_out(&self, intent: &Intent, address: SocketAddr, client: &str) -> End {
+    /// Journals the intent, and sends it until it has a result.
+    pub fn execute(&self, intent: &Intent, address: SocketAddr, client: &str) -> End {
         self.journal.intend(intent);
-        self.pursue(intent, address, client)
+        self.send_with_retries(intent, address, client)
     }
 
-    /// Sends an intent that is written down, until it has ended.
-    pub fn pursue(&self, intent: &Intent, address: SocketAddr, client: &str) -> End {
+    /// Sends a journalled intent until it has a result.
+    pub fn send_with_retries(&self, intent: &Intent, address: SocketAddr, client: &str) -> End {
         let request = self.request(intent);
         let begun = Instant::now();
         let mut first_failure = None;
         for attempt in 1..=MOST_TRIES {
             let number = self.journal.invoke(intent, client, attempt);
-            let answer = http::ask(address, &request, PATIENCE);
+            let response = http::exchange(address, &request, TIMEOUT);
             self.progress.add(|counts| counts.sent += 1);
-            match judge(answer.as_ref()) {
-                Verdict::Recorded { answer, replayed } => {
-                    self.journal.ok(intent, client, number, (&answer, replayed));
+            match judge(response.as_ref()) {
+                Verdict::Stored { response, replayed } => {
+                    self.journal.ok(intent, client, number, (&response, replayed));
                     self.progress.add(|counts| {
-                        counts.answered += 1;
+                        counts.completed += 1;
                         counts.replays += u64::from(replayed);
                         let late = first_failure.map_or(Duration::ZERO, |failed: Instant| failed.elapsed());
                         counts.longest = counts.longest.max(late);
                     });
-                    return End::Answered(answer);
+                    return End::Completed(response);
                 }
                 Verdict::Conflict => {
                     self.journal.fail(intent, client, number, "IdempotencyKeyConflict");
@@ -134,7 +135,7 @@ impl Shop {
                     return End::Unexpected(what);
                 }
                 Verdict::Again { after, unavailable } => {
-                    self.journal.info(intent, client, number, answer.as_ref().map(Message::status));
+                    self.journal.info(intent, client, number, response.as_ref().map(Message::status));
                     first_failure.get_or_insert_with(Instant::now);
                     self.progress.add(|counts| {
                         counts.failed += 1;
@@ -152,10 +153,10 @@ impl Shop {
         End::GaveUp
     }
 
-    /// Full jitter: between nothing and a limit that doubles; never before the `Retry-After` of the answer.
+    /// Exponential backoff with full jitter, added to the response's `Retry-After`.
     fn pause(&self, intent: &Intent, attempt: u32, after: Duration) -> Duration {
         let limit = FIRST_PAUSE.saturating_mul(1 << attempt.min(10)).min(LONGEST_PAUSE);
-        let mut rng = chance::of(self.seed, &["pause", &intent.key, &attempt.to_string()]);
+        let mut rng = seeded::of(self.seed, &["pause", &intent.key, &attempt.to_string()]);
         after + limit.mul_f64(rng.f64())
     }
 
@@ -164,7 +165,7 @@ impl Shop {
         self.bytes(intent.method, &intent.path, &intent.key, &intent.body)
     }
 
-    /// The bytes of one attempt more, made of what the journal says.
+    /// Rebuilds a request from the journal.
     pub fn request_again(&self, entry: &Entry) -> Vec<u8> {
         self.bytes(&entry.method, &entry.path, &entry.key, &entry.body)
     }
@@ -174,26 +175,26 @@ impl Shop {
         http::request(method, path, &headers, body)
     }
 
-    /// Asks something that changes nothing.
+    /// Sends a `GET`.
     pub fn get(&self, address: SocketAddr, path: &str) -> Option<Message> {
         let headers = [("Authorization", self.authorization.as_str())];
-        http::ask(address, &http::request("GET", path, &headers, ""), PATIENCE)
+        http::exchange(address, &http::request("GET", path, &headers, ""), TIMEOUT)
     }
 }
 
-/// What an answer, or none, means for the intent.
+/// What a response, or its absence, means for the intent.
 enum Verdict {
-    Recorded { answer: Answer, replayed: bool },
+    Stored { response: Response, replayed: bool },
     Conflict,
     Unexpected(String),
     Again { after: Duration, unavailable: bool },
 }
 
-fn judge(answer: Option<&Message>) -> Verdict {
-    let Some(message) = answer else { return Verdict::Again { after: Duration::ZERO, unavailable: false } };
+fn judge(response: Option<&Message>) -> Verdict {
+    let Some(message) = response else { return Verdict::Again { after: Duration::ZERO, unavailable: false } };
     let status = message.status();
     if let Some(replayed) = message.header("idempotent-replayed") {
-        return Verdict::Recorded { answer: recorded(message), replayed: replayed == "true" };
+        return Verdict::Stored { response: stored_response(message), replayed: replayed == "true" };
     }
     let is_in_progress = status == 409 && message.body().contains(r#""error":"IdempotencyKeyInProgress""#);
     if is_in_progress || matches!(status, 408 | 425 | 429 | 500..=599) {
@@ -206,9 +207,9 @@ fn judge(answer: Option<&Message>) -> Verdict {
     Verdict::Unexpected(format!("{status}: {}", message.body()))
 }
 
-/// The part of an answer that is recorded, and so has to be the same for ever.
-pub fn recorded(message: &Message) -> Answer {
-    Answer {
+/// The part of a response that is stored, and must be the same in every replay.
+pub fn stored_response(message: &Message) -> Response {
+    Response {
         status: message.status(),
         location: message.header("location"),
         content_type: message.header("content-type"),

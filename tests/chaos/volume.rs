@@ -1,4 +1,4 @@
-//! A small file system in memory, which can be filled to the last byte and made read-only. Only root may make one.
+//! A small tmpfs that can be filled or made read-only. Mounting it requires root.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use support::cluster::unprivileged_user;
 
-/// The volume. It is taken away with this value, when nobody uses it any more.
+/// The volume. It is unmounted when dropped.
 pub struct Volume(TempDir);
 
 impl Volume {
@@ -50,7 +50,7 @@ impl Volume {
         fs::remove_file(self.filler()).expect("the filler is there");
     }
 
-    /// Lets nobody write any more, or everybody again. Nobody may have a file open for writing.
+    /// Remounts it read-only or writable. No file may be open for writing.
     pub fn make_read_only(&self, read_only: bool) {
         let option = if read_only { "remount,ro" } else { "remount,rw" };
         let done = Command::new("mount").args(["-o", option]).arg(self.path()).status();

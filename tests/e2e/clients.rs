@@ -1,6 +1,6 @@
-//! The clients of `docs/clients`, each run as it stands there, against the real program while answers are lost: one purchase is one
-//! order, and nothing that was written down is forgotten. The receiver beside them stands for an ERP. `make test-clients` installs
-//! what they need and runs them.
+//! Runs the sample clients of `docs/clients` unchanged against the service while responses are
+//! lost: each purchase creates one order, and no stored order is lost. The sample receiver acts as
+//! the ERP. `make test-clients` installs the dependencies and runs them.
 
 use std::fs;
 use std::io::Write;
@@ -28,8 +28,8 @@ struct Client {
 }
 
 impl Client {
-    /// Runs it with this order, or with none; `budget` is its timeout in seconds. Returns what it says became of each: its key,
-    /// and the rest of the line.
+    /// Runs it with this order, or with none; `budget` is its timeout in seconds. Returns what it
+    /// says became of each: its key, and the rest of the line.
     fn run(&self, order: &str, budget: &str) -> Vec<(String, String)> {
         let mut client = Command::new(self.start[0])
             .args(&self.start[1..])
@@ -63,8 +63,8 @@ impl Client {
     }
 }
 
-/// An order without an identity of its own. Only its idempotency key protects it from a second one, so it shows whether a client keeps
-/// the key.
+/// An order without an identity of its own. Only its idempotency key protects it from a second one,
+/// so it shows whether a client keeps the key.
 const ORDER: &str = r#"{"customerId":"cus_1","items":[{"sku":"ABC","qty":2}],"currency":"EUR"}"#;
 
 /// An order as shops should send it: `channel` and `externalOrderId` are its identity.
@@ -97,25 +97,33 @@ fn keeps_the_guarantee(start: &'static [&'static str], dialect: Dialect) {
     assert_eq!(client.send(ORDER, PATIENT).1, link(0));
     assert_eq!((orders().len(), proxy.requests(), client.waiting().len()), (1, 5, 0));
 
-    // Its timeout ends before there is an answer. The next run, with nothing new, learns that the order was made.
+    // Its timeout ends before there is an answer. The next run, with nothing new, learns that the
+    // order was made.
     proxy.script(&[NetworkFault::ResponseLost]);
     let (key, became) = client.send(ORDER, "0");
-    assert_eq!((became.as_str(), client.waiting()), ("waits for the next run: no clear answer yet", vec![key.clone()]));
+    assert_eq!(
+        (became.as_str(), client.waiting()),
+        ("pending: outcome unknown, the next run retries", vec![key.clone()])
+    );
     // A second is more than it has, and it does not ask before that is over.
     proxy.script(&[NetworkFault::ErrorPage]);
     assert_eq!(client.send("", "0.9"), (key.clone(), became));
     assert_eq!((client.send("", PATIENT), orders().len()), ((key, link(1)), 2));
 
-    // A purchase under a second key is the order that there is; what the rules refuse is done, and sent no more.
+    // A purchase under a second key is the order that there is; what the rules refuse is done, and
+    // sent no more.
     assert_eq!([client.send(NAMED, PATIENT).1, client.send(NAMED, PATIENT).1], [link(2), link(2)]);
     let refused = client.send(r#"{"customerId":"cus_1"}"#, PATIENT).1;
-    assert!(refused.starts_with("refused: InvalidRequest: "), "{refused}");
+    assert!(refused.starts_with("rejected: InvalidRequest: "), "{refused}");
     assert_eq!((client.run("", PATIENT), orders().len()), (Vec::new(), 3));
 
     // A key that is not valid costs no order: it waits for a valid one.
-    let stranger = Client { key: "osk_0".to_owned(), ..client };
-    let (key, became) = stranger.send(ORDER, PATIENT);
-    assert_eq!((became.as_str(), stranger.waiting()), ("waits for a valid API key: Unauthenticated", vec![key]));
+    let unauthenticated = Client { key: "osk_0".to_owned(), ..client };
+    let (key, became) = unauthenticated.send(ORDER, PATIENT);
+    assert_eq!(
+        (became.as_str(), unauthenticated.waiting()),
+        ("pending: needs a valid API key: Unauthenticated", vec![key])
+    );
     assert_eq!(orders().len(), 3);
 }
 
@@ -152,9 +160,10 @@ impl Drop for Receiver {
     }
 }
 
-/// The second database does not know that the ERP has the order, like one that was restored from an old copy.
+/// The second database does not know that the ERP has the order, like one that was restored from an
+/// old copy.
 #[test]
-fn the_receiver_makes_one_order_of_what_two_databases_tell() {
+fn receiver_deduplicates_an_order_from_two_databases() {
     let (home, port) = (tempfile::tempdir().expect("a directory"), free_port().to_string());
     let erp = home.path().join("erp.db").display().to_string();
     let secret = ("ORDERS_SECRET_ACME", "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw");

@@ -1,4 +1,4 @@
-//! A shop, the service and an ERP for people to try: `make demo` runs it, until Ctrl-C. Nothing of it stays.
+//! A temporary demo of a shop, the service and an ERP. `make demo` runs it until Ctrl-C.
 
 #[allow(dead_code, reason = "shared with the end-to-end tests")]
 mod tryton {
@@ -64,7 +64,8 @@ async fn ship_sales(tryton: &Tryton, database: &Database, shop: &Shop) {
     }
 }
 
-/// Plays the warehouse: a first parcel with one piece of each line, then the rest. Prints what the shop shows after each.
+/// Plays the warehouse: a first parcel with one piece of each line, then the rest. Prints what the
+/// shop shows after each.
 async fn ship(tryton: &Tryton, database: &Database, shop: &Shop, reference: &str) {
     let lines = tryton.rows(&format!(
         "SELECT CAST(l.quantity AS INTEGER) AS qty FROM sale_line l JOIN sale_sale s ON s.id = l.sale \

@@ -1,6 +1,6 @@
-//! The desk in a real browser: what people on duty do there, from the sign-in to the decision. `make test-desk` looks for Chromium
-//! first and runs them.
+//! The desk in a real browser, from sign-in to resolving an issue. Run with `make test-desk`, which
+//! needs Chromium.
 
+mod accessibility;
 mod browser;
 mod decisions;
-mod looks;

@@ -1,7 +1,7 @@
-//! The tests against a real Odoo 19, on a database of its own for each test. They assert what Odoo's tables hold afterwards.
-//! `make test-odoo` sets it up and runs them.
+//! Tests against a real Odoo 19, with one database per test. They assert on Odoo's tables. `make
+//! test-odoo` installs Odoo and runs them.
 
-mod bad_days;
-mod good_days;
+mod failures;
+mod sales;
 mod server;
 mod tenant;

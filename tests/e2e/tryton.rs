@@ -1,14 +1,14 @@
-//! The tests against a real ERP: Tryton, on a database of its own for each test. What they assert is what Tryton's tables
-//! hold afterwards; a good answer of ours proves nothing. `make test-erp` sets the ERP up and runs them.
+//! Tests against a real Tryton, with one database per test. They assert on Tryton's tables, not
+//! just on our responses. `make test-erp` installs Tryton and runs them.
 
-mod arrival;
 mod cancel;
+mod concurrency;
+mod conformance;
 mod connection;
-mod crowd;
-mod doubt;
+mod export;
 mod money;
 mod poll;
-mod promises;
 mod reconcile;
 pub mod server;
 mod tenant;
+mod unknown_outcomes;

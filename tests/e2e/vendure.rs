@@ -1,5 +1,6 @@
-//! A real shop sells to visitors, the service takes its orders to a real ERP, and every link loses answers: one purchase is one
-//! order is one sale, and one shipment is one parcel in the shop. `make test-shop` sets both up and runs it.
+//! From a real shop to a real ERP, with responses lost on every link. Each purchase creates one
+//! order and one sale, and each shipment one parcel in the shop. `make test-shop` installs both and
+//! runs it.
 
 mod trade;
 
@@ -16,8 +17,8 @@ use trade::{Shop, poll_now, serve, tell};
 /// How long the way of one order to the ERP may take on a busy machine.
 const LIMIT: Duration = Duration::from_mins(1);
 
-/// What visitors buy, and which answer of the ERP is lost on the way of their order: to the customer, the sale, the quotation and
-/// the confirmation.
+/// What visitors buy, and which answer of the ERP is lost on the way of their order: to the
+/// customer, the sale, the quotation and the confirmation.
 const PURCHASES: [(&[(&str, u32)], &str); 4] = [
     (&[("MUG-01", 2)], "/party.party?"),
     (&[("MUG-01", 3), ("TEE-BLK-M", 2)], "/sale.sale?"),
@@ -55,7 +56,8 @@ fn sell(dialect: Dialect) {
     ship_and_cancel((&tryton, &to_erp), &database, &shop, numbers);
 }
 
-/// The two mugs of one order leave one after the other, the second without its number at first. The staff cancel another order.
+/// The two mugs of one order leave one after the other, the second without its number at first. The
+/// staff cancel another order.
 fn ship_and_cancel(
     (tryton, to_erp): (&Tryton, &LossyProxy),
     database: &Database,
@@ -100,7 +102,7 @@ fn order(row: &Value) -> Value {
     json!({"number": row["external_order_id"], "total": format!("{total:.2}")})
 }
 
-mod each_sale_and_each_parcel_is_there_once {
+mod each_sale_and_parcel_is_created_once {
     use super::{Dialect, sell};
 
     #[test]

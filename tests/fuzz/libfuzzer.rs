@@ -1,5 +1,4 @@
-//! Has the readers read what libFuzzer makes up: it keeps each input that reaches new code, and changes it further. `make fuzz`
-//! runs it.
+//! The libFuzzer entry point. Run it with `make fuzz`.
 
 #![no_main]
 

@@ -1,17 +1,16 @@
-//! Reads what strangers send. A panic in here is a request that would end in a 500, an inbox that stands still for all shops, or an
-//! order that is not what was sent. `make fuzz` makes the inputs up, and `tests/it` reads those of `tests/payloads`.
+//! Fuzz targets for the parsers of untrusted input. A panic here means a 500, a blocked inbox or a
+//! corrupted order. `make fuzz` generates inputs, and `tests/it` runs those of `tests/payloads`.
 
 use connector::shop::Webhook;
+use model::order::Order;
 use order_service::body::Body;
 use order_service::connectors;
-use order_service::erp;
 use order_service::idempotency::key::IdempotencyKey;
 use order_service::json;
-use order_service::order::Order;
 use reqwest::header::{HeaderMap, HeaderValue, RETRY_AFTER};
 use serde::de::IgnoredAny;
 
-/// Has every reader read this.
+/// Passes the input to every parser.
 pub fn read(sent: &[u8]) {
     idempotency_key(sent);
     order(sent);
@@ -19,14 +18,15 @@ pub fn read(sent: &[u8]) {
     retry_after(sent);
 }
 
-/// A key that is taken is the same key when it comes quoted.
+/// An accepted key parses to the same key when quoted.
 fn idempotency_key(sent: &[u8]) {
     let Ok(key) = IdempotencyKey::from_headers(&[sent]) else { return };
     let quoted = format!("\"{}\"", key.as_str().replace('\\', "\\\\").replace('"', "\\\""));
     assert_eq!(IdempotencyKey::from_headers(&[quoted.as_bytes()]).ok(), Some(key));
 }
 
-/// What is taken as JSON is JSON for others, too, and an order that is taken comes back from the database as it was.
+/// Accepted JSON is valid for `serde_json` too, and an accepted order survives a round trip through
+/// storage.
 fn order(sent: &[u8]) {
     let Ok(body) = json::parse(sent) else { return };
     assert!(serde_json::from_slice::<IgnoredAny>(sent).is_ok());
@@ -34,11 +34,10 @@ fn order(sent: &[u8]) {
     let Ok(order) = Order::parse(&body) else { return };
     let stored = order.to_json();
     assert_eq!(Order::read(&stored).as_ref(), Some(&order));
-    assert_eq!(Order::TABLE.normal(&stored).canonical(), Order::TABLE.normal(&body).canonical());
+    assert_eq!(Order::SCHEMA.normal(&stored).canonical(), Order::SCHEMA.normal(&body).canonical());
 }
 
-/// A shop's whole request, as in `tests/payloads/woocommerce`, or its body alone. Whatever a shop signs is read later, by the one
-/// inbox that all shops have.
+/// The input is a whole webhook request, as in `tests/payloads/woocommerce`, or only its body.
 fn delivery(sent: &[u8]) {
     let end = sent.windows(4).position(|four| four == b"\r\n\r\n");
     let (head, body) = end.map_or((&[][..], sent), |end| (&sent[..end], &sent[end + 4..]));
@@ -62,5 +61,5 @@ fn delivery(sent: &[u8]) {
 fn retry_after(sent: &[u8]) {
     let Ok(value) = HeaderValue::from_bytes(sent) else { return };
     let now = chrono::DateTime::UNIX_EPOCH.naive_utc();
-    let _ = erp::retry_after(&HeaderMap::from_iter([(RETRY_AFTER, value)]), now);
+    let _ = connectors::retry_after(&HeaderMap::from_iter([(RETRY_AFTER, value)]), now);
 }

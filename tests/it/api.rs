@@ -1,11 +1,11 @@
-//! The edge: what clients may send, what they hear, and the contract document that tells both.
+//! The HTTP API: input handling, error responses and the OpenAPI spec.
 
+pub mod authorization;
 mod bad_input;
 pub mod contract;
 mod every_problem;
-mod faults;
+mod headers;
 pub mod json_input;
 mod operations;
 mod order_of_checks;
-pub mod rights;
-mod wire;
+mod server_errors;

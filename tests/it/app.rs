@@ -1,6 +1,6 @@
-//! The program: how it starts and stops, its settings, its logs and its alarms.
+//! The binary: start-up and shutdown, settings, logs and alerts.
 
-mod alarms;
 mod logs;
+mod monitoring;
 mod settings;
 mod start;

@@ -1,6 +1,7 @@
-//! The commands: what each one does, alone and against rivals for the same stock or the same order.
+//! The behaviour of each command, alone and under concurrent requests for the same stock or order.
 
 pub mod cancelled_at_erp;
+mod concurrency;
 pub mod every_command;
 pub mod model;
 mod orders;
@@ -9,7 +10,6 @@ mod orders_put;
 pub mod payments;
 mod refunds;
 pub mod reservations;
-mod rivals;
 mod round_trips;
 mod shipments;
 pub mod stock;

@@ -1,5 +1,5 @@
-//! The door of the desk: who gets in, for how long, and what no other page can make a browser do there. How people use the pages is
-//! tested in a browser (`tests/e2e/desk`).
+//! The desk over HTTP: sessions, CSRF protection, escaping and page content. Browser tests are in
+//! `tests/e2e/desk`.
 
 use std::time::Duration;
 
@@ -8,18 +8,18 @@ use reqwest::{Method, RequestBuilder};
 use serde_json::json;
 
 use support::erp::{FakeErp, Step};
-use support::http::{Answer, Caller, send};
+use support::http::{Caller, Response, send};
 use support::orders::{smallest, with};
 use support::proxy::{Mode, Proxy};
-use support::relay::{HandRelay, connect, create, shop_with};
-use support::rival::{Rival, until_waiting};
+use support::relay::{ManualRelay, connect, create, shop_with};
+use support::transaction::{OpenTransaction, until_waiting};
 use support::wait::eventually;
 use support::world::{CLIENT, TENANT, World, on_both_databases, on_postgres};
 
-const LOOK: &[&str] = &["orders:read", "operations:read"];
+const VIEW_SCOPES: &[&str] = &["orders:read", "operations:read"];
 
 /// A request of a browser to the desk, with a cookie, as a page of the desk itself sends it.
-async fn ask(browser: &Caller, method: Method, path: &str, cookie: &str, form: &[(&str, &str)]) -> Answer {
+async fn desk_request(browser: &Caller, method: Method, path: &str, cookie: &str, form: &[(&str, &str)]) -> Response {
     let request = browser.request(method, path).header("Cookie", cookie).header("Sec-Fetch-Site", "same-origin");
     let request = request.header("Origin", browser.base());
     send(if form.is_empty() { request } else { filled(request, form) }).await
@@ -34,9 +34,9 @@ fn filled(request: RequestBuilder, form: &[(&str, &str)]) -> RequestBuilder {
 /// Signs in with the key of somebody with these scopes; returns the browser and its cookie.
 async fn signed_in(world: &World, scopes: &[&str]) -> (Caller, String) {
     let person = world.caller(TENANT, "anna", scopes);
-    let browser = world.stranger();
+    let browser = world.anonymous();
     let form = [("key", person.api_key().expect("it was just made")), ("back", "/desk/stuck")];
-    let answer = ask(&browser, Method::POST, "/desk/sign-in", "", &form).await.expect(303);
+    let answer = desk_request(&browser, Method::POST, "/desk/sign-in", "", &form).await.expect(303);
     assert_eq!(answer.header("location"), Some("/desk/stuck"));
     let cookie = answer.header("set-cookie").expect("a browser gets a token").to_owned();
     assert!(
@@ -49,30 +49,30 @@ async fn signed_in(world: &World, scopes: &[&str]) -> (Caller, String) {
 
 /// A page of the desk, as somebody sees it who may look.
 pub async fn page_at(world: &World, path: &str) -> String {
-    let (browser, cookie) = signed_in(world, LOOK).await;
-    ask(&browser, Method::GET, path, &cookie, &[]).await.expect(200).text()
+    let (browser, cookie) = signed_in(world, VIEW_SCOPES).await;
+    desk_request(&browser, Method::GET, path, &cookie, &[]).await.expect(200).text()
 }
 
 async fn status(browser: &Caller, cookie: &str) -> u16 {
-    ask(browser, Method::GET, "/desk/stuck", cookie, &[]).await.status.as_u16()
+    desk_request(browser, Method::GET, "/desk/stuck", cookie, &[]).await.status.as_u16()
 }
 
 on_both_databases! {
-    async fn a_session_lasts_until_its_end_and_no_longer_than_its_key(world: World) {
-        let (browser, cookie) = signed_in(&world, LOOK).await;
+    async fn a_session_ends_on_expiry_sign_out_or_key_revocation(world: World) {
+        let (browser, cookie) = signed_in(&world, VIEW_SCOPES).await;
         assert_eq!(status(&browser, &cookie).await, 200);
         assert_eq!(status(&browser, "desk=0000").await, 303, "a token that nobody got");
         let stored = world.rows("SELECT * FROM desk_sessions");
         assert!(!stored[0].to_string().contains(cookie.trim_start_matches("desk=")), "the token itself is not stored");
 
-        let (other, other_cookie) = signed_in(&world, LOOK).await;
+        let (other, other_cookie) = signed_in(&world, VIEW_SCOPES).await;
         world.database().execute(&format!("UPDATE api_keys SET revoked_at = created_at WHERE key_hash = '{}'",
             stored[0]["key_hash"].as_str().expect("a hash is text")));
         assert_eq!((status(&browser, &cookie).await, status(&other, &other_cookie).await), (303, 200));
 
-        ask(&other, Method::POST, "/desk/sign-out", &other_cookie, &[("a", "b")]).await.expect(303);
+        desk_request(&other, Method::POST, "/desk/sign-out", &other_cookie, &[("a", "b")]).await.expect(303);
         assert_eq!(status(&other, &other_cookie).await, 303);
-        let (last, last_cookie) = signed_in(&world, LOOK).await;
+        let (last, last_cookie) = signed_in(&world, VIEW_SCOPES).await;
         // The second end is that of a clock that was ahead.
         for year in [2000, 2999] {
             world.database().execute(&format!("UPDATE desk_sessions SET expires_at = '{year}-01-01 00:00:00'"));
@@ -84,59 +84,60 @@ on_both_databases! {
         let erp = FakeErp::start();
         erp.script(&[Step::Status(422)]);
         let (order_id, _) = create(&shop_with(&world, &erp, "lookup"), "1").await;
-        HandRelay::new(&world, &[]).step().await;
-        let (browser, cookie) = signed_in(&world, &[LOOK, &["operations:manage"]].concat()).await;
+        ManualRelay::new(&world, &[]).step().await;
+        let (browser, cookie) = signed_in(&world, &[VIEW_SCOPES, &["operations:manage"]].concat()).await;
         for (length, is_repeated) in [(100, true), (2_000, false)] {
             let query = "z".repeat(length);
-            let page = ask(&browser, Method::GET, &format!("/desk/orders/{order_id}?x={query}"), &cookie, &[]).await;
+            let page = desk_request(&browser, Method::GET, &format!("/desk/orders/{order_id}?x={query}"), &cookie, &[]).await;
             assert_eq!(page.expect(200).text().contains(&query), is_repeated);
         }
     }
 
-    async fn a_stranger_gets_no_large_form_read(world: World) {
-        let (browser, long) = (world.stranger(), "x".repeat(20_000));
-        ask(&browser, Method::POST, "/desk/sign-in", "", &[("key", &long[..5_000])]).await.expect(400);
-        ask(&browser, Method::POST, "/desk/stuck/retry", "", &[("key", &long)]).await.expect(303);
+    async fn large_unauthenticated_forms_are_not_read(world: World) {
+        let (browser, long) = (world.anonymous(), "x".repeat(20_000));
+        desk_request(&browser, Method::POST, "/desk/sign-in", "", &[("key", &long[..5_000])]).await.expect(400);
+        desk_request(&browser, Method::POST, "/desk/stuck/retry", "", &[("key", &long)]).await.expect(303);
         let mut raw = world.raw();
         raw.send(b"POST /desk/sign-in HTTP/1.1\r\nHost: localhost\r\nSec-Fetch-Site: same-origin\r\nTransfer-Encoding: chunked\r\n\r\n");
-        assert_eq!(raw.answer().status, Some(400));
+        assert_eq!(raw.response().status, Some(400));
     }
 
-    async fn the_limit_of_a_client_counts_at_the_desk_and_sign_ins_have_one_of_their_own(world: World) {
+    async fn pages_and_sign_ins_are_rate_limited(world: World) {
         world.restart(&[("ORDERS_RATE_LIMIT", "3")]).await;
-        let (browser, cookie) = signed_in(&world, LOOK).await;
-        let asked = join_all((0..30).map(|_| ask(&browser, Method::GET, "/desk/orders", &cookie, &[]))).await;
-        let refused: Vec<&Answer> = asked.iter().filter(|answer| answer.status == 429).collect();
+        let (browser, cookie) = signed_in(&world, VIEW_SCOPES).await;
+        let asked = join_all((0..30).map(|_| desk_request(&browser, Method::GET, "/desk/orders", &cookie, &[]))).await;
+        let refused: Vec<&Response> = asked.iter().filter(|answer| answer.status == 429).collect();
         assert!(refused.len() >= 20 && refused[0].header("retry-after") == Some("1"), "{} of 30", refused.len());
 
-        let person = world.caller(TENANT, "eva", LOOK);
+        let person = world.caller(TENANT, "eva", VIEW_SCOPES);
         let form = [("key", person.api_key().expect("it was just made"))];
         let mut begun = 0;
         for _ in 0..15 {
-            let answer = ask(&browser, Method::POST, "/desk/sign-in", "", &form).await;
+            let answer = desk_request(&browser, Method::POST, "/desk/sign-in", "", &form).await;
             begun += usize::from(answer.status == 303);
         }
         assert!((10..15).contains(&begun), "{begun} of 15");
         assert_eq!(world.count("desk_sessions"), 1 + i64::try_from(begun).expect("a few"));
     }
 
-    async fn behind_a_proxy_that_hides_the_host_nobody_signs_in(world: World) {
-        let person = world.caller(TENANT, "anna", LOOK);
-        let request = world.stranger().request(Method::POST, "/desk/sign-in").header("Origin", "https://orders.example");
+    async fn sign_in_fails_if_a_proxy_rewrites_host(world: World) {
+        let person = world.caller(TENANT, "anna", VIEW_SCOPES);
+        let request = world.anonymous().request(Method::POST, "/desk/sign-in").header("Origin", "https://orders.example");
         let form = [("key", person.api_key().expect("it was just made"))];
         let answer = send(filled(request.header("Sec-Fetch-Site", "same-origin"), &form)).await.expect(403);
         assert!(answer.header("set-cookie").is_none() && answer.text().contains("Host"), "{}", answer.text());
         assert_eq!(world.count("desk_sessions"), 0);
     }
 
-    /// The desk shows the times of the reader's clock, and in Auckland an order of the evening is one of the next day.
-    async fn orders_are_found_by_the_day_that_the_reader_sees(world: World) {
+    /// The desk shows the times of the reader's clock, and in Auckland an order of the evening is
+    /// one of the next day.
+    async fn date_filters_use_the_users_time_zone(world: World) {
         world.shop().post("/v1/orders", "k", &with(&json!({"customer": {"name": "Ľubomíra"}}))).await.expect(201);
         world.database().execute("UPDATE orders SET created_at = '2026-12-17 12:30:00'");
-        let (browser, cookie) = signed_in(&world, LOOK).await;
+        let (browser, cookie) = signed_in(&world, VIEW_SCOPES).await;
         let is_found = async |day: &str| {
             let page = format!("/desk/orders?from={day}&to={day}");
-            ask(&browser, Method::GET, &page, &cookie, &[]).await.expect(200).text().contains("Ľubomíra")
+            desk_request(&browser, Method::GET, &page, &cookie, &[]).await.expect(200).text().contains("Ľubomíra")
         };
         for (day, found) in [
             ("2026-12-18%2B13:00", true),
@@ -150,32 +151,32 @@ on_both_databases! {
         ] {
             assert_eq!(is_found(day).await, found, "{day}");
         }
-        let table = ask(&browser, Method::GET, "/desk/orders.csv", &cookie, &[]).await.expect(200).text();
+        let table = desk_request(&browser, Method::GET, "/desk/orders.csv", &cookie, &[]).await.expect(200).text();
         assert!(table.starts_with("\u{feff}\"order\","), "Excel takes it for UTF-8: {table:?}");
     }
 
-    async fn who_is_not_signed_in_comes_back_to_the_page_that_was_asked_for(world: World) {
-        let answer = world.stranger().get("/desk/orders?q=a%20b").await.expect(303);
+    async fn sign_in_returns_to_the_requested_page(world: World) {
+        let answer = world.anonymous().get("/desk/orders?q=a%20b").await.expect(303);
         assert_eq!(answer.header("location"), Some("/desk/sign-in?back=%2Fdesk%2Forders%3Fq%3Da%2520b"));
         let form = answer.header("location").expect("it leads to the sign-in").to_owned();
-        let page = world.stranger().get(&form).await.expect(200).text();
+        let page = world.anonymous().get(&form).await.expect(200).text();
         assert!(page.contains(r#"name="back" value="/desk/orders?q=a%20b""#), "{page}");
     }
 
-    async fn a_key_that_may_not_look_opens_nothing(world: World) {
+    async fn sign_in_requires_a_valid_key_with_view_scopes(world: World) {
         for (key, words) in [
             (world.caller(TENANT, CLIENT, &["orders:read"]).api_key().map(str::to_owned), "operations:read"),
-            (Some("osk_0".to_owned()), "not known"),
+            (Some("osk_0".to_owned()), "unknown, revoked or expired"),
         ] {
             let form = [("key", key.as_deref().expect("it was just made"))];
-            let answer = ask(&world.stranger(), Method::POST, "/desk/sign-in", "", &form).await.expect(200);
+            let answer = desk_request(&world.anonymous(), Method::POST, "/desk/sign-in", "", &form).await.expect(200);
             assert!(answer.text().contains(words) && answer.header("set-cookie").is_none(), "{}", answer.text());
         }
         assert_eq!(world.count("desk_sessions"), 0);
     }
 
-    async fn no_other_page_can_use_the_desk(world: World) {
-        let (browser, cookie) = signed_in(&world, LOOK).await;
+    async fn cross_origin_requests_are_rejected(world: World) {
+        let (browser, cookie) = signed_in(&world, VIEW_SCOPES).await;
         for header in [("Sec-Fetch-Site", "cross-site"), ("Sec-Fetch-Site", "same-site"), ("Origin", "https://evil.example")] {
             let forged = browser.request(Method::POST, "/desk/sign-out").header("Cookie", &cookie).header(header.0, header.1);
             send(filled(forged, &[("a", "b")])).await.expect(403);
@@ -196,62 +197,62 @@ on_both_databases! {
         assert_eq!(api.header("access-control-allow-origin"), Some("*"));
     }
 
-    async fn what_shops_and_erps_write_is_only_text_at_the_desk(world: World) {
+    async fn text_from_shops_and_erps_is_escaped(world: World) {
         let (erp, shop) = (FakeErp::start(), world.shop());
         connect(&world, TENANT, &erp, "hold");
-        erp.script(&[Step::Refuse("<script>alert('erp')</script>")]);
+        erp.script(&[Step::Reject("<script>alert('erp')</script>")]);
         let name = "<script>alert('shop')</script>";
         let order = with(&json!({"customer": {"name": name}, "note": name, "items": [{"name": name, "qty": 1}]}));
         let made = shop.post("/v1/orders", "k", &order).await.expect(201).json();
-        HandRelay::new(&world, &[]).drain(&world).await;
-        let (browser, cookie) = signed_in(&world, LOOK).await;
+        ManualRelay::new(&world, &[]).drain(&world).await;
+        let (browser, cookie) = signed_in(&world, VIEW_SCOPES).await;
         let its_page = format!("/desk/orders/{}", made["orderId"].as_str().expect("it has an id"));
         for page in ["/desk/stuck", "/desk/orders", &its_page] {
-            let text = ask(&browser, Method::GET, page, &cookie, &[]).await.expect(200).text();
+            let text = desk_request(&browser, Method::GET, page, &cookie, &[]).await.expect(200).text();
             assert!(text.contains("alert(") && !text.contains("<script>"), "{page}: {text}");
         }
     }
 
-    async fn a_retry_on_a_page_from_before_another_retry_sends_nothing(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_ATTEMPTS", "1")]));
+    async fn a_retry_from_a_stale_page_sends_nothing(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_RETRY_ATTEMPTS", "1")]));
         let shop = shop_with(&world, &erp, "hold");
         erp.script(&[Step::Status(503), Step::AcceptThenCut]);
         let (order_id, operation_id) = create(&shop, "1").await;
         relay.drain(&world).await;
         let (browser, cookie) = signed_in(&world, &["orders:read", "operations:read", "operations:manage"]).await;
-        let page = ask(&browser, Method::GET, &format!("/desk/orders/{order_id}"), &cookie, &[]).await.expect(200).text();
+        let page = desk_request(&browser, Method::GET, &format!("/desk/orders/{order_id}"), &cookie, &[]).await.expect(200).text();
         let since = page.split(r#"name="since" value=""#).nth(1).and_then(|rest| rest.split('"').next()).expect("the form has it");
         let retry = format!("/desk/operations/{operation_id}/retry");
         for (key, status) in [("anna", 303), ("ben", 409)] {
-            ask(&browser, Method::POST, &retry, &cookie, &[("key", key), ("since", since)]).await.expect(status);
+            desk_request(&browser, Method::POST, &retry, &cookie, &[("key", key), ("since", since)]).await.expect(status);
             relay.drain(&world).await;
         }
         assert_eq!(erp.requests("POST").len(), 2);
     }
 
-    async fn a_payment_stands_below_the_order_that_it_waits_for(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn a_blocked_payment_is_listed_below_its_order(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
-        erp.script(&[Step::Refuse("no product 17"), Step::Refuse("no product 18")]);
+        erp.script(&[Step::Reject("no product 17"), Step::Reject("no product 18")]);
         let (paid, _) = create(&shop, "paid").await;
         let payment = json!({"orderId": paid, "amount": "5", "currency": "EUR", "method": "card"});
         shop.post("/v1/payments", "p", &payment).await.expect(201);
         create(&shop, "unpaid").await;
         relay.drain(&world).await;
-        let (browser, cookie) = signed_in(&world, LOOK).await;
-        let page = ask(&browser, Method::GET, "/desk/stuck", &cookie, &[]).await.expect(200).text();
+        let (browser, cookie) = signed_in(&world, VIEW_SCOPES).await;
+        let page = desk_request(&browser, Method::GET, "/desk/stuck", &cookie, &[]).await.expect(200).text();
         assert_eq!(page.matches(r#"<section class="group">"#).count(), 1, "{page}");
         let (_, below) = page.split_once(r#"<tr class="below">"#).expect("the payment is below its order");
-        assert!(below.contains("Order first") && below.contains(&paid), "{page}");
+        assert!(below.contains("Resolve order first") && below.contains(&paid), "{page}");
         let rows: Vec<&str> = page.split("<tr").filter(|row| row.contains("/desk/orders/ord_")).collect();
         let order = rows.iter().position(|row| row.starts_with(r#" class="below""#)).expect("it was just found") - 1;
-        assert!(rows[order].contains(&paid) && rows[order].contains("refused the order"), "{page}");
+        assert!(rows[order].contains(&paid) && rows[order].contains("rejected the order"), "{page}");
     }
 
-    async fn the_list_for_people_ends_where_its_orders_are_large(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn issue_pages_are_shorter_when_orders_are_large(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
-        erp.script(&[Step::Refuse("no product"), Step::Refuse("no product"), Step::Refuse("no product")]);
+        erp.script(&[Step::Reject("no product"), Step::Reject("no product"), Step::Reject("no product")]);
         let mut operations = Vec::new();
         for name in ["1", "2", "3"] {
             operations.push(create(&shop, name).await.1);
@@ -275,18 +276,18 @@ on_both_databases! {
     async fn a_later_page_leads_back_to_the_newest(world: World) {
         let shop = world.shop();
         shop.post("/v1/orders", "k", &smallest()).await.expect(201);
-        let (browser, cookie) = signed_in(&world, LOOK).await;
+        let (browser, cookie) = signed_in(&world, VIEW_SCOPES).await;
         let pages = ["/desk/orders?status=accepted", "/desk/orders?status=accepted&after=343130323434343830303030303030302078"];
         let mut read = Vec::new();
         for page in pages {
-            read.push(ask(&browser, Method::GET, page, &cookie, &[]).await.expect(200).text());
+            read.push(desk_request(&browser, Method::GET, page, &cookie, &[]).await.expect(200).text());
         }
         let newest = r#"<a href="/desk/orders?status=accepted">Newest</a>"#;
         assert_eq!([read[0].contains(newest), read[1].contains(newest)], [false, true], "{}", read[1]);
         assert!(read[0].contains(r#"<td class="number">–</td>"#), "a total that nobody told is a dash: {}", read[0]);
     }
 
-    async fn a_table_is_read_page_by_page_and_has_each_order_once(world: World) {
+    async fn csv_export_has_each_order_once(world: World) {
         let shop = world.shop();
         let named = with(&json!({"customer": {"name": "Eva;=HYPERLINK(1)"}, "totals": {"gross": "12.50"}, "currency": "EUR"}));
         shop.post("/v1/orders", "k", &named).await.expect(201);
@@ -296,40 +297,40 @@ on_both_databases! {
              document, version, created_at, updated_at) SELECT 'acme', 'ord_' || n, 'shop', 'op_' || n, '', 'EUR', 'accepted', '', \
              '0', '{\"currency\":\"EUR\",\"externalOrderNumber\":\"N' || n || '\"}', 1, '2020-01-01 00:00:00', '2020-01-01 00:00:00' FROM n",
         );
-        let (browser, cookie) = signed_in(&world, LOOK).await;
-        let table = ask(&browser, Method::GET, "/desk/orders.csv", &cookie, &[]).await.expect(200).text();
+        let (browser, cookie) = signed_in(&world, VIEW_SCOPES).await;
+        let table = desk_request(&browser, Method::GET, "/desk/orders.csv", &cookie, &[]).await.expect(200).text();
         let mut numbers: Vec<&str> = table.lines().skip(2).filter_map(|line| line.split('"').nth(3)).collect();
         assert!(table.lines().nth(1).is_some_and(|line| line.contains("Eva;'=HYPERLINK(1)") && line.contains("12.50")), "{table}");
         numbers.sort_unstable();
         numbers.dedup();
         assert_eq!((table.lines().count(), numbers.len()), (1_202, 1_200));
-        let filtered = ask(&browser, Method::GET, "/desk/orders.csv?to=2020-01-01", &cookie, &[]).await.expect(200).text();
+        let filtered = desk_request(&browser, Method::GET, "/desk/orders.csv?to=2020-01-01", &cookie, &[]).await.expect(200).text();
         assert_eq!(filtered.lines().count(), 1_201);
     }
 
-    async fn what_a_shop_sent_is_shown_and_decided(world: World) {
+    async fn a_shop_issue_is_shown_and_resolved(world: World) {
         let (browser, cookie) = signed_in(&world, &["orders:read", "operations:read", "operations:manage"]).await;
         world.database().execute(
             "INSERT INTO issues (tenant_id, issue_id, channel, external_order_id, code, subject, params, state, created_at, checked_at) \
              SELECT tenant_id, 'dlv_1', 'web', '1042', 'refund_not_sent', '', '{\"detail\":\"Refunded <5>\"}', 'open', \
              created_at, created_at FROM tenants",
         );
-        let page = ask(&browser, Method::GET, "/desk/stuck", &cookie, &[]).await.expect(200).text();
-        for words in ["1 waits for a person", "1042", "Refunded &#60;5&#62;", "/desk/deliveries/dlv_1/resolve"] {
+        let page = desk_request(&browser, Method::GET, "/desk/stuck", &cookie, &[]).await.expect(200).text();
+        for words in ["1 issue needs attention", "1042", "Refunded &#60;5&#62;", "/desk/deliveries/dlv_1/resolve"] {
             assert!(page.contains(words), "{words} is not in {page}");
         }
         let form = [("key", "k"), ("outcome", "done"), ("reason", "credit note 118"), ("back", "/desk/stuck")];
-        let answer = ask(&browser, Method::POST, "/desk/deliveries/dlv_1/resolve", &cookie, &form).await.expect(303);
+        let answer = desk_request(&browser, Method::POST, "/desk/deliveries/dlv_1/resolve", &cookie, &form).await.expect(303);
         assert_eq!(answer.header("location"), Some("/desk/stuck?done=resolve"));
-        let page = ask(&browser, Method::GET, "/desk/stuck", &cookie, &[]).await.expect(200).text();
-        assert!(page.contains("Nothing waits for a person."), "{page}");
-        let journal = ask(&browser, Method::GET, "/desk/journal", &cookie, &[]).await.expect(200).text();
-        assert!(journal.contains("dealt with by hand") && journal.contains("credit note 118"), "{journal}");
+        let page = desk_request(&browser, Method::GET, "/desk/stuck", &cookie, &[]).await.expect(200).text();
+        assert!(page.contains("Nothing needs attention."), "{page}");
+        let journal = desk_request(&browser, Method::GET, "/desk/journal", &cookie, &[]).await.expect(200).text();
+        assert!(journal.contains("handled manually") && journal.contains("credit note 118"), "{journal}");
     }
 
-    async fn what_no_database_can_look_for_is_a_fault_of_the_address(world: World) {
+    async fn invalid_search_parameters_return_400(world: World) {
         world.shop().post("/v1/orders", "k", &smallest()).await.expect(201);
-        let (browser, cookie) = signed_in(&world, LOOK).await;
+        let (browser, cookie) = signed_in(&world, VIEW_SCOPES).await;
         for (query, status) in [
             ("orders?q=%00", 400),
             ("orders?channel=a%00b", 400),
@@ -342,34 +343,34 @@ on_both_databases! {
             ("orders?q=&status=&channel=&from=&to=", 200),
             ("orders?from=2026-12-01&to=9999-12-31", 200),
         ] {
-            let answer = ask(&browser, Method::GET, &format!("/desk/{query}"), &cookie, &[]).await;
+            let answer = desk_request(&browser, Method::GET, &format!("/desk/{query}"), &cookie, &[]).await;
             assert_eq!(answer.status.as_u16(), status, "{query}: {}", answer.text());
             assert_eq!(answer.text().contains("/desk/orders/ord_"), status == 200, "{query}: {}", answer.text());
         }
     }
 
-    async fn another_tenants_order_is_not_there(world: World) {
+    async fn another_tenants_order_is_not_visible(world: World) {
         let order = world.caller("other", "shop", &["orders:write"]).post("/v1/orders", "k", &smallest()).await.expect(201);
-        let (browser, cookie) = signed_in(&world, LOOK).await;
+        let (browser, cookie) = signed_in(&world, VIEW_SCOPES).await;
         let path = format!("/desk/orders/{}", order.json()["orderId"].as_str().expect("it has an id"));
-        ask(&browser, Method::GET, &path, &cookie, &[]).await.expect(404);
+        desk_request(&browser, Method::GET, &path, &cookie, &[]).await.expect(404);
         for page in ["/desk", "/desk/orders", "/desk/orders.csv", "/desk/stuck", "/desk/journal"] {
-            let text = ask(&browser, Method::GET, page, &cookie, &[]).await.expect(200).text();
+            let text = desk_request(&browser, Method::GET, page, &cookie, &[]).await.expect(200).text();
             assert!(!text.contains("cus_123") && !text.contains("ord_"), "{page}: {text}");
         }
     }
 }
 
 on_postgres! {
-    async fn pages_that_hang_in_connections_which_were_given_up_keep_nobody_from_the_desk(world: World) {
+    async fn the_desk_recovers_from_hung_connections(world: World) {
         let (proxy, url) = Proxy::to(world.database().url());
         world.restart(&[("DATABASE_URL", &url)]).await;
-        let (browser, cookie) = signed_in(&world, LOOK).await;
-        let rival = Rival::begin(world.database(), "LOCK TABLE outbox");
+        let (browser, cookie) = signed_in(&world, VIEW_SCOPES).await;
+        let blocker = OpenTransaction::begin(world.database(), "LOCK TABLE outbox");
         let hang = async {
             until_waiting(world.database(), 2).await;
             proxy.set(Mode::Hang);
-            rival.roll_back();
+            blocker.roll_back();
         };
         let (one, other, ()) = tokio::join!(status(&browser, &cookie), status(&browser, &cookie), hang);
         assert_eq!((one, other), (503, 503));

@@ -1,10 +1,10 @@
-//! The gateways to ERPs: what every gateway keeps, what Odoo and Tryton make of an order, and how both sides are compared.
+//! ERP gateways: conformance, the Odoo and Tryton mappings, and reconciliation.
 
 mod connection;
 mod gateways;
-mod not_shown;
+mod hidden_records;
 mod odoo;
-mod pages;
+mod proxy_responses;
 mod reconcile;
 mod sales;
 mod sandbox;

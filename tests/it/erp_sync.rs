@@ -1,4 +1,5 @@
-//! The poll of an ERP, before a fake that answers as a real Odoo 19 did. `tests/e2e/tryton/poll.rs` polls a real Tryton.
+//! Polling an ERP, against a fake that replays the responses of a real Odoo 19.
+//! `tests/e2e/tryton/poll.rs` polls a real Tryton.
 
 use order_service::connection::{Connection, Destination};
 use order_service::db::{Db, Pools, Timestamp};
@@ -8,7 +9,7 @@ use serde_json::{Value, json};
 use support::http::Caller;
 use support::odoo::{FakeOdoo, OPTIONS};
 use support::process;
-use support::relay::{HandRelay, poll_erps, relay_config, remote, set};
+use support::relay::{ManualRelay, poll_erps, relay_config, remote, set};
 use support::world::{TENANT, World, on_both_databases};
 
 fn connect(world: &World, odoo: &FakeOdoo) -> Caller {
@@ -23,10 +24,11 @@ async fn sell(world: &World, shop: &Caller, number: u32) {
         {"lineId": "a", "sku": "TEE", "qty": 2}, {"lineId": "b", "sku": "TEE", "qty": 1},
         {"lineId": "c", "sku": "COFFEE", "qty": 500, "unit": "GRM"}, {"lineId": "d", "sku": "ABC", "qty": 1}]});
     shop.post("/v1/orders", &number.to_string(), &order).await.expect(201);
-    HandRelay::new(world, &[]).step().await;
+    ManualRelay::new(world, &[]).step().await;
 }
 
-/// Its sale. A transfer is where it goes, its tracking number, and how much of each line of goods it holds.
+/// Its sale. A transfer is where it goes, its tracking number, and how much of each line of goods
+/// it holds.
 fn sale(id: u32, state: &str, transfers: &[(&str, &str, [f64; 3])]) -> Value {
     let line = |place: usize, sku: &str, qty: f64| {
         let moves = (1..)
@@ -55,7 +57,8 @@ fn shipped_days_ago(world: &World) -> Value {
     shipped
 }
 
-/// Polls twice an ERP that shows these sales; the second poll must change nothing. Returns tracking number and items of each shipment.
+/// Polls twice an ERP that shows these sales; the second poll must change nothing. Returns tracking
+/// number and items of each shipment.
 async fn poll(world: &World, odoo: &FakeOdoo, sales: &[Value]) -> Vec<Value> {
     odoo.with(|odoo| odoo.changed = sales.to_vec());
     let config = relay_config(world.database(), &[]);
@@ -71,7 +74,7 @@ async fn poll(world: &World, odoo: &FakeOdoo, sales: &[Value]) -> Vec<Value> {
 }
 
 on_both_databases! {
-    async fn each_parcel_is_one_shipment_with_the_lines_and_units_of_the_order(world: World) {
+    async fn each_parcel_becomes_one_shipment_with_order_lines(world: World) {
         let odoo = FakeOdoo::start();
         sell(&world, &connect(&world, &odoo), 1).await;
         let items = json!([{"lineId": "b", "qty": "1"}, {"lineId": "c", "qty": "200"}]);
@@ -89,7 +92,7 @@ on_both_databases! {
         assert_eq!(world.count("operations WHERE status = 'failed'"), 1);
     }
 
-    async fn polls_stop_with_their_key_and_go_on_after_erp_set_whatever_a_clock_said(world: World) {
+    async fn revoked_key_stops_polls_until_erp_set(world: World) {
         let odoo = FakeOdoo::start();
         let shop = connect(&world, &odoo);
         for number in 1..=2 {
@@ -110,7 +113,7 @@ on_both_databases! {
         assert_eq!(world.count("orders WHERE status = 'cancelled'"), 2);
     }
 
-    async fn substitutes_are_shipped_a_late_cancel_leaves_the_order_and_an_erased_one_gets_no_number(world: World) {
+    async fn substitutes_late_cancellations_and_erased_orders_sync_correctly(world: World) {
         let odoo = FakeOdoo::start();
         sell(&world, &connect(&world, &odoo), 1).await;
         world.database().execute("UPDATE orders SET erased_at = created_at");
@@ -120,7 +123,7 @@ on_both_databases! {
         assert_eq!(world.count("orders WHERE status = 'confirmed' AND fulfilment = 'shipped'"), 1);
     }
 
-    async fn cancelled_sales_of_several_pages_cancel_their_orders_and_a_copy_cancels_none(world: World) {
+    async fn cancelled_sales_cancel_their_orders_but_copies_do_not(world: World) {
         let odoo = FakeOdoo::start();
         let shop = connect(&world, &odoo);
         for number in 1..=12 {
@@ -132,14 +135,14 @@ on_both_databases! {
         assert_eq!(world.rows("SELECT reference FROM orders WHERE status <> 'cancelled'"), [json!({"reference": "web/1"})]);
     }
 
-    async fn a_parcel_that_left_while_our_clock_was_ahead_is_found(world: World) {
+    async fn shipment_is_found_after_our_clock_was_ahead(world: World) {
         let odoo = FakeOdoo::start();
         sell(&world, &connect(&world, &odoo), 1).await;
         world.database().execute("UPDATE connections SET polled_until = '2999-01-01 12:00:00'");
         assert_eq!(poll(&world, &odoo, &[shipped_days_ago(&world)]).await.len(), 1);
     }
 
-    async fn a_parcel_whose_commit_hung_is_found_within_the_hour(world: World) {
+    async fn hourly_poll_finds_slowly_committed_shipment(world: World) {
         let odoo = FakeOdoo::start();
         sell(&world, &connect(&world, &odoo), 1).await;
         let hours_ago = |hours| (days_ago(&world, 0) - chrono::TimeDelta::hours(hours)).format("%F %T").to_string();
@@ -152,7 +155,7 @@ on_both_databases! {
         }
     }
 
-    async fn a_parcel_is_found_while_the_clock_of_the_erp_is_behind_ours(world: World) {
+    async fn shipment_is_found_while_erp_clock_is_behind(world: World) {
         let odoo = FakeOdoo::start();
         sell(&world, &connect(&world, &odoo), 1).await;
         let parcel = shipped_days_ago(&world);
@@ -168,18 +171,18 @@ on_both_databases! {
         assert_eq!(poll(&world, &odoo, &[parcel]).await.len(), 1);
     }
 
-    async fn an_order_that_comes_again_after_a_restore_gets_its_parcel(world: World) {
+    async fn order_resent_after_restore_gets_its_shipment(world: World) {
         let odoo = FakeOdoo::start();
         sell(&world, &connect(&world, &odoo), 1).await;
         assert_eq!(poll(&world, &odoo, &[shipped_days_ago(&world)]).await.len(), 0, "the polls are past it");
         world.database().execute(
             "UPDATE connections SET restored_at = created_at; UPDATE orders SET status = 'accepted'; UPDATE outbox SET state = 'waiting'",
         );
-        assert_eq!(HandRelay::new(&world, &[]).step().await, 1);
+        assert_eq!(ManualRelay::new(&world, &[]).step().await, 1);
         assert_eq!(poll(&world, &odoo, &[shipped_days_ago(&world)]).await.len(), 1);
     }
 
-    async fn a_poll_goes_on_where_a_rate_limit_ended_the_last(world: World) {
+    async fn poll_resumes_after_rate_limit(world: World) {
         let odoo = FakeOdoo::start();
         let shop = connect(&world, &odoo);
         for id in 1..=11 {
@@ -196,12 +199,12 @@ on_both_databases! {
         }
     }
 
-    async fn a_missing_right_is_shown_stops_no_order_and_loses_no_parcel(world: World) {
+    async fn missing_permission_is_reported_and_loses_nothing(world: World) {
         let odoo = FakeOdoo::start();
         let shop = connect(&world, &odoo);
         let health = async || shop.get("/v1/connections").await.expect(200).json()["connections"][0].clone();
         world.database().execute("UPDATE connections SET polled_until = '2020-01-01 12:00:00'");
-        for (forbidden, said) in [("sales of others", "only its own sales"), ("stock.picking", "may not do this")] {
+        for (forbidden, said) in [("sales of others", "only its own sales"), ("stock.picking", "lacks a permission")] {
             odoo.with(|odoo| odoo.forbidden = Some(forbidden));
             poll(&world, &odoo, &[]).await;
             let erp = health().await;

@@ -1,8 +1,8 @@
-//! One intent, one effect: the fingerprint, the replay, and rivals for one key, on one server and on two.
+//! One key, one effect: fingerprints, replays, and concurrent requests on one server and on two.
 
-mod crowds;
 mod fingerprint;
 mod key_in_use;
 mod one_server;
 mod replay;
 mod two_servers;
+mod under_load;

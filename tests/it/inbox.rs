@@ -93,5 +93,5 @@ fn expire(world: &World) {
 /// The value of a metric.
 fn figure(world: &World, name: &str) -> Option<i64> {
     let readings = order_service::collector::read(&mut connect(world.database())).expect("the database works");
-    readings.iter().find(|reading| reading.figure.name == name).map(|reading| reading.value)
+    readings.iter().find(|reading| reading.gauge.name == name).map(|reading| reading.value)
 }

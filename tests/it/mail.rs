@@ -1,11 +1,11 @@
-//! The way of a message to a customer, on both databases, by a mail server that does what the test asks of it.
+//! Sending mail to customers, on both databases, through a scripted mail server.
 
-mod answers;
-mod channels;
 mod commands;
-mod killed;
-mod set;
-mod unknown;
+mod configuration;
+mod crashes;
+mod independence;
+mod smtp_replies;
+mod unknown_outcomes;
 
 use serde_json::{Value, json};
 
@@ -42,7 +42,7 @@ async fn order_of(shop: &Caller, key: &str, customer: &Value) -> String {
         "items": [{"sku": "ABC", "name": "Käse", "qty": 2, "total": "39.90"}], "totals": {"gross": "39.90"}
     });
     let answer = shop.post("/v1/orders", key, &body).await.expect(201).json();
-    answer["orderId"].as_str().expect("every answer has it").to_owned()
+    answer["orderId"].as_str().expect("every response has it").to_owned()
 }
 
 /// Creates an order of a customer who has an address; returns its id.
@@ -61,7 +61,7 @@ async fn ask(shop: &Caller, key: &str, order_id: &str, template: &str) -> (Strin
     let answer = shop.post("/v1/messages", key, &json!({"orderId": order_id, "template": template})).await.expect(201);
     let answer = answer.json();
     assert_eq!(answer["status"], "processing");
-    let text = |name: &str| answer[name].as_str().expect("every answer has it").to_owned();
+    let text = |name: &str| answer[name].as_str().expect("every response has it").to_owned();
     (text("messageId"), text("operationId"))
 }
 

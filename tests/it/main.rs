@@ -1,4 +1,4 @@
-//! The integration tests, one program: the same claims, proved on SQLite and on PostgreSQL. They are grouped by the rooms of `src`.
+//! The integration tests, run on both SQLite and PostgreSQL. Their modules mirror `src`.
 
 mod api;
 mod app;

@@ -1,4 +1,4 @@
-//! Orders: their body and its rules, the search for them, and their history.
+//! Orders: body validation, search and history.
 
 mod body;
 mod history;

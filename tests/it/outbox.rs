@@ -1,20 +1,20 @@
-//! The way of a message: lease, look first, send, retry, and the people who decide about what cannot be delivered.
+//! The outbox: leases, lookups, delivery, retries, and manual resolution of dead letters.
 
 mod cancel;
 mod clocks;
-mod crashes;
+mod erp_crashes;
 mod frozen;
 mod killed;
 mod leases;
-mod left_behind;
 mod manual_resolution;
-mod newer;
+mod no_lost_orders;
 mod ordering;
 mod outcomes;
 pub mod plans;
 mod refunds;
 mod rejected;
 mod retry;
+mod rolling_upgrade;
 mod shops;
 pub mod stuck;
 mod unknown_outcomes;

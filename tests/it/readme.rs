@@ -1,6 +1,9 @@
-//! The README and the tour do what they say: their commands run against a fresh service, and each answer that they show is the answer.
+//! The documentation: the README's commands return the responses that it shows, its code equals
+//! the source, and all links resolve.
 
 use std::collections::HashMap;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use regex::Regex;
@@ -8,13 +11,13 @@ use regex::Regex;
 use support::database::{Database, Dialect};
 use support::process::Process;
 
-/// One after the other, as a reader follows them.
-const PAGES: &str = concat!(include_str!("../../README.md"), include_str!("../../docs/tour.md"));
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+const README: &str = include_str!("../../README.md");
 
-/// A command of the pages and the answer that follows it.
+/// A command and the response that is shown after it.
 struct Example {
     command: String,
-    answer: String,
+    response: String,
 }
 
 fn examples(text: &str) -> Vec<Example> {
@@ -24,19 +27,19 @@ fn examples(text: &str) -> Vec<Example> {
     blocks
         .chunks(2)
         .map(|pair| match pair {
-            [("sh", command), ("http", answer)] => {
-                Example { command: (*command).to_owned(), answer: (*answer).to_owned() }
+            [("sh", command), ("http", response)] => {
+                Example { command: (*command).to_owned(), response: (*response).to_owned() }
             }
-            _ => panic!("every command in a block is followed by its answer"),
+            _ => panic!("every command in a block is followed by its response"),
         })
         .collect()
 }
 
-/// Gives ids the number of their first appearance, and times no value, so that two runs can be compared.
+/// Numbers ids by their first appearance and masks timestamps, so that two runs can be compared.
 #[derive(Default)]
-struct Numbered(HashMap<String, usize>);
+struct Normaliser(HashMap<String, usize>);
 
-impl Numbered {
+impl Normaliser {
     fn normalise(&mut self, text: &str) -> String {
         let ids = Regex::new("(ord|op)_[0-9a-f]{32}").expect("the pattern is valid");
         let text = ids.replace_all(text, |found: &regex::Captures<'_>| {
@@ -44,8 +47,8 @@ impl Numbered {
             let number = *self.0.entry(found[0].to_owned()).or_insert(next);
             format!("{}#{number}", &found[1])
         });
-        let passing = "[A-Z][a-z]{2}, [0-9]{2} [A-Z][a-z]{2} [0-9]{4} [0-9:]{8} GMT|[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9:.]+Z|[0-9a-f]{32}|SANDBOX-[0-9A-F]{8}";
-        Regex::new(passing).expect("the pattern is valid").replace_all(&text, "(passing)").replace('\r', "")
+        let volatile = "[A-Z][a-z]{2}, [0-9]{2} [A-Z][a-z]{2} [0-9]{4} [0-9:]{8} GMT|[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9:.]+Z|[0-9a-f]{32}|SANDBOX-[0-9A-F]{8}";
+        Regex::new(volatile).expect("the pattern is valid").replace_all(&text, "(volatile)").replace('\r', "")
     }
 }
 
@@ -55,62 +58,165 @@ fn run(command: &str, service: &Process, key: &str) -> String {
         .envs([("KEY", key), ("URL", &format!("http://{}", service.address()))])
         .output()
         .expect("every system has a shell");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "is curl installed? (apt-get install curl)\n{command}\n{said}");
-    String::from_utf8(output.stdout).expect("the answer is text")
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "is curl installed? (apt-get install curl)\n{command}\n{stderr}");
+    String::from_utf8(output.stdout).expect("the response is text")
 }
 
-/// The commands that stand without their answer: indented, and continued on lines that are indented more.
+/// The indented commands, which are shown without a response. Continuation lines are indented more.
 fn short_commands(text: &str) -> Vec<&str> {
     let command = Regex::new(r"(?m)^    curl .*(\n     .*)*").expect("the pattern is valid");
     command.find_iter(text).map(|found| found.as_str()).collect()
 }
 
 #[test]
-fn the_examples_of_the_readme_and_the_tour_get_the_answers_that_they_show() {
+fn readme_commands_return_the_documented_responses() {
     let database = Database::empty(Dialect::Sqlite);
     let service = Process::serve(database.url(), &[("ORDERS_DEMO", "on"), ("ORDERS_RELAY", "on")]);
     let key = Regex::new("osk_[0-9a-f]{64}").expect("the pattern is valid");
     let log = service.log();
     let key = key.find(&log).expect("the first start prints the key of the demo tenant").as_str();
-    let (mut expected, mut actual) = (Numbered::default(), Numbered::default());
-    let examples = examples(PAGES);
+    let (mut expected, mut actual) = (Normaliser::default(), Normaliser::default());
+    let examples = examples(README);
     assert_eq!(examples.len(), 4, "an order, its replay, a conflict and an operation");
     for example in examples {
-        let answer = actual.normalise(&run(&example.command, &service, key));
-        for line in expected.normalise(&example.answer).lines() {
-            assert!(answer.lines().any(|real| real == line), "{}\nlacks\n{line}\nand is\n{answer}", example.command);
+        let response = actual.normalise(&run(&example.command, &service, key));
+        for line in expected.normalise(&example.response).lines() {
+            assert!(
+                response.lines().any(|real| real == line),
+                "{}\nlacks\n{line}\nand is\n{response}",
+                example.command
+            );
         }
     }
     let order_id = database.rows("SELECT order_id FROM orders")[0]["order_id"].as_str().expect("a text").to_owned();
-    let beginnings = [
+    let prefixes = [
         r#"{"status":"accepted","orderId":"ord_"#.to_owned(),
         format!(r#"{{"orders":[{{"orderId":"{order_id}""#),
         format!(r#"{{"orderId":"{order_id}""#),
         r#"{"stuck":[]"#.to_owned(),
     ];
-    let commands = short_commands(PAGES);
-    assert_eq!(
-        commands.len(),
-        beginnings.len(),
-        "an order whose answer is lost, a search, a history and what is stuck"
-    );
-    for (command, beginning) in commands.into_iter().zip(beginnings) {
-        let answer = run(&command.replace("ord_…", &order_id), &service, key);
-        assert!(answer.starts_with(&beginning), "{command}\n{answer}");
+    let commands = short_commands(README);
+    assert_eq!(commands.len(), prefixes.len(), "an order whose response is lost, a search, a history and the issues");
+    for (command, prefix) in commands.into_iter().zip(prefixes) {
+        let response = run(&command.replace("ord_…", &order_id), &service, key);
+        assert!(response.starts_with(&prefix), "{command}\n{response}");
     }
 }
 
 #[test]
-fn the_changelog_tells_of_this_version() {
-    let heading = concat!("\n## ", env!("CARGO_PKG_VERSION"), " (");
-    assert!(include_str!("../../docs/changelog.md").contains(heading), "docs/changelog.md lacks '{}'", heading.trim());
+fn normalisation_keeps_real_differences() {
+    let mut normaliser = Normaliser::default();
+    let (one, two) = (format!("ord_{}", "0".repeat(32)), format!("ord_{}", "1".repeat(32)));
+    assert_eq!(normaliser.normalise(&format!("{one} {two} {one}")), "ord#0 ord#1 ord#0");
+    assert_ne!(normaliser.normalise("status 201"), normaliser.normalise("status 200"));
+}
+
+/// The text between the first `start` and the next `end`.
+fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
+    let (_, rest) = text.split_once(start).unwrap_or_else(|| panic!("{start:?} is missing"));
+    rest.split_once(end).unwrap_or_else(|| panic!("{end:?} is missing after {start:?}")).0
 }
 
 #[test]
-fn an_answer_that_is_not_the_real_one_is_noticed() {
-    let mut numbered = Numbered::default();
-    let (one, two) = (format!("ord_{}", "0".repeat(32)), format!("ord_{}", "1".repeat(32)));
-    assert_eq!(numbered.normalise(&format!("{one} {two} {one}")), "ord#0 ord#1 ord#0");
-    assert_ne!(numbered.normalise("status 201"), numbered.normalise("status 200"));
+fn readme_shows_the_real_transaction() {
+    let function = between(include_str!("../../src/idempotency.rs"), "pub fn run", "\n}\n");
+    let (_, body) = function.split_once("{\n").expect("the function has a body");
+    let source: Vec<&str> = body.lines().map(|line| line.strip_prefix("    ").unwrap_or(line)).collect();
+    let shown: Vec<&str> = between(README, "```rust\n", "```").lines().collect();
+    assert_eq!(shown, source, "copy the body of idempotency::run into README.md");
+}
+
+#[test]
+fn changelog_has_the_current_version() {
+    let heading = concat!("\n## ", env!("CARGO_PKG_VERSION"), " (");
+    assert!(include_str!("../../CHANGELOG.md").contains(heading), "CHANGELOG.md lacks '{}'", heading.trim());
+}
+
+/// The path and content of every text file in the repository's root and source directories.
+fn text_files() -> Vec<(PathBuf, String)> {
+    let entries = |directory: &Path| -> Vec<PathBuf> {
+        let entries = fs::read_dir(directory).expect("the directory is readable");
+        entries.map(|entry| entry.expect("the entry is readable").path()).collect()
+    };
+    let root = Path::new(ROOT);
+    let mut pending: Vec<PathBuf> = entries(root).into_iter().filter(|path| path.is_file()).collect();
+    pending.extend(["crates", "docs", "migrations", "openapi", "src", "tests"].map(|name| root.join(name)));
+    let mut files = Vec::new();
+    while let Some(path) = pending.pop() {
+        if path.is_dir() {
+            pending.extend(entries(&path));
+        } else if let Ok(text) = fs::read_to_string(&path) {
+            files.push((path, text));
+        }
+    }
+    files
+}
+
+/// The lines of a Markdown page that are outside fenced code blocks.
+fn prose(page: &str) -> Vec<&str> {
+    let mut in_code = false;
+    let mut lines = Vec::new();
+    for line in page.lines() {
+        if line.trim_start().starts_with("```") {
+            in_code = !in_code;
+        } else if !in_code {
+            lines.push(line);
+        }
+    }
+    lines
+}
+
+/// The anchor that GitHub gives a line, if it is a heading.
+fn anchor(line: &str) -> Option<String> {
+    let title = line.strip_prefix('#')?.trim_start_matches('#').strip_prefix(' ')?;
+    let kept = title.replace(|c: char| !c.is_alphanumeric() && !" -_".contains(c), "");
+    Some(kept.to_lowercase().replace(' ', "-"))
+}
+
+/// Whether `link`, written in the file `from`, leads to an existing file and heading.
+fn resolves(from: &Path, link: &str) -> bool {
+    let (path, fragment) = link.split_once('#').unwrap_or((link, ""));
+    let target = if path.is_empty() { from.to_path_buf() } else { from.with_file_name(path) };
+    if fragment.is_empty() {
+        return target.exists();
+    }
+    let page = fs::read_to_string(target).unwrap_or_default();
+    prose(&page).into_iter().filter_map(anchor).any(|found| found == fragment)
+}
+
+#[test]
+fn relative_links_and_documentation_paths_resolve() {
+    // Excluding ':' skips absolute URLs.
+    let links = Regex::new(r"\]\(([^():\s]+)\)").expect("the pattern is valid");
+    let mentions = Regex::new(r"docs/[A-Za-z0-9_/-]+\.md(?:#[a-z0-9_-]+)?").expect("the pattern is valid");
+    let readme = Path::new(ROOT).join("README.md");
+    let mut checked = 0_usize;
+    let mut broken = Vec::new();
+    for (path, text) in &text_files() {
+        let (from, targets): (&Path, Vec<&str>) = if path.extension().is_some_and(|extension| extension == "md") {
+            let found = prose(text).into_iter().flat_map(|line| links.captures_iter(line));
+            (path.as_path(), found.map(|link| link.extract::<1>().1[0]).collect())
+        } else {
+            // Source files name pages relative to the repository's root, as the README does.
+            (readme.as_path(), mentions.find_iter(text).map(|found| found.as_str()).collect())
+        };
+        checked += targets.len();
+        for target in targets.into_iter().filter(|target| !resolves(from, target)) {
+            broken.push(format!("{}: {target}", path.display()));
+        }
+    }
+    assert!(checked > 100, "only {checked} links were found");
+    assert!(broken.is_empty(), "broken links:\n{}", broken.join("\n"));
+}
+
+#[test]
+fn broken_links_are_detected() {
+    let readme = Path::new(ROOT).join("README.md");
+    for link in ["docs", "#quick-start", "CONTRIBUTING.md#new-mechanisms"] {
+        assert!(resolves(&readme, link), "{link}");
+    }
+    for link in ["missing.md", "#missing", "CONTRIBUTING.md#quick-start"] {
+        assert!(!resolves(&readme, link), "{link}");
+    }
 }

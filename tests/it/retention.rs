@@ -1,6 +1,5 @@
-//! What becomes of a key in time: replayed, spent, forgotten; and the cleaner, which must not change any of it.
-//!
-//! No test waits for a window to end. The rows are made older, by SQL, on the database's own clock.
+//! Response TTL and key retention, and the cleaner, which must not change what clients see. No test
+//! waits for an expiry: rows are aged with SQL.
 
 use chrono::DateTime;
 use order_service::db::Db;
@@ -8,23 +7,23 @@ use order_service::retention::{Batch, Sweep};
 use serde_json::{Value, json};
 
 use support::database::{Database, Dialect};
-use support::http::Answer;
+use support::http::Response;
 use support::settings::config;
 
-mod answers;
 mod cleaner;
 mod erase;
-mod forgotten;
 mod headers;
+mod key_retention;
+mod orphaned_claims;
 pub mod plans;
 mod race;
-mod stuck;
+mod response_ttl;
 
 /// A day, in seconds.
 pub const DAY: i64 = 86_400;
-/// Past the default replay window of 7 days, within the key memory of 400.
+/// Past the default response TTL of 7 days, within the key retention of 400.
 pub const SPENT: i64 = 8 * DAY;
-/// Past the default key memory.
+/// Past the default key retention.
 pub const FORGOTTEN: i64 = 401 * DAY;
 
 /// An order with a shop's own id, or with the key alone to guard it.
@@ -59,8 +58,8 @@ pub fn clock_plus(database: &Database, seconds: i64) -> String {
     }
 }
 
-/// Adds `count` finished commands of the tenant `acme` whose windows end `replay` and `remember` seconds from now; their
-/// keys are `<prefix>-1`, `<prefix>-2` and so on.
+/// Adds `count` finished commands of the tenant `acme` whose windows end `replay` and `remember`
+/// seconds from now; their keys are `<prefix>-1`, `<prefix>-2` and so on.
 pub fn seed(database: &Database, prefix: &str, count: u32, replay: i64, remember: i64) {
     let (replay, remember) = (clock_plus(database, replay), clock_plus(database, remember));
     let now = clock_plus(database, 0);
@@ -108,7 +107,7 @@ pub fn assert_whole(database: &Database) {
 
 /// The answer is that of the first request again: its status, its bytes and its headers.
 #[track_caller]
-pub fn assert_replayed(replay: &Answer, first: &Answer) {
+pub fn assert_replayed(replay: &Response, first: &Response) {
     assert_eq!((replay.status, replay.text()), (first.status, first.text()));
     for name in ["content-type", "location", "idempotency-key"] {
         assert_eq!(replay.header(name), first.header(name), "{name}");
@@ -119,8 +118,9 @@ pub fn assert_replayed(replay: &Answer, first: &Answer) {
     );
 }
 
-/// All that a client can tell an answer by, but for what is never the same: `Date` and the trace id.
-pub fn shown(answer: &Answer) -> (u16, Vec<(String, String)>, Value) {
+/// All that a client can tell an answer by, but for what is never the same: `Date` and the trace
+/// id.
+pub fn shown(answer: &Response) -> (u16, Vec<(String, String)>, Value) {
     let mut headers: Vec<(String, String)> = answer
         .headers
         .iter()
@@ -156,7 +156,7 @@ pub fn now(database: &Database) -> i64 {
 
 /// Seconds since 1970 of `Idempotency-Expires`.
 #[track_caller]
-pub fn expires(answer: &Answer) -> i64 {
+pub fn expires(answer: &Response) -> i64 {
     let text = answer.header("idempotency-expires").expect("the answer says how long the key is good");
     DateTime::parse_from_rfc2822(text).expect("it is an HTTP date").timestamp()
 }

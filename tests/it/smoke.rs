@@ -1,4 +1,4 @@
-//! The harness proves itself: what the other tests rely on is tested here.
+//! Tests of the test harness itself.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpStream};
@@ -43,7 +43,7 @@ on_both_databases! {
         );
     }
 
-    async fn a_world_does_not_see_another(world: World) {
+    async fn worlds_are_isolated(world: World) {
         let other = Database::migrated(world.dialect());
         world.shop().post("/v1/orders", "key-1", &smallest_order()).await.expect(201);
         assert_eq!(world.count("orders"), 1);
@@ -51,9 +51,9 @@ on_both_databases! {
         assert_eq!(other.count("tenants"), 0);
     }
 
-    async fn a_caller_says_who_it_is(world: World) {
+    async fn a_caller_authenticates(world: World) {
         let shop = world.shop();
-        assert_eq!(world.stranger().get("/v1/orders").await.expect(401).error(), "Unauthenticated");
+        assert_eq!(world.anonymous().get("/v1/orders").await.expect(401).error(), "Unauthenticated");
         assert_eq!(shop.with_api_key(None).get("/v1/orders").await.expect(401).error(), "Unauthenticated");
         shop.get("/v1/orders").await.expect(200);
 
@@ -82,12 +82,12 @@ on_both_databases! {
     async fn a_bare_connection_sends_any_bytes(world: World) {
         let mut broken = world.raw();
         assert!(broken.send(b"this is no HTTP\r\n\r\n"));
-        assert_eq!(broken.answer().status, Some(400));
+        assert_eq!(broken.response().status, Some(400));
 
         let mut half = world.raw();
         half.send(b"POST /v1/orders HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n\r\n{");
         half.finish_sending();
-        let answer = half.answer();
+        let answer = half.response();
         assert_eq!(answer.status, Some(401));
         assert!(answer.head.contains("www-authenticate: Bearer"), "{}", answer.head);
         let problem: Value = serde_json::from_slice(&answer.body).expect("a problem is JSON");
@@ -95,7 +95,7 @@ on_both_databases! {
         assert_eq!(world.count("orders"), 0);
     }
 
-    async fn a_process_serves_until_it_is_asked_to_stop(world: World) {
+    async fn a_process_serves_until_stopped(world: World) {
         let database = Database::migrated(world.dialect());
         let made = process::run(
             database.url(),
@@ -195,7 +195,8 @@ fn a_killed_test_run_takes_its_server_along() {
     if std::env::var_os(VICTIM).is_some() {
         println!("\n{}", Cluster::shared().home().display());
         std::io::stdout().flush().expect("the other process listens");
-        // Nothing is ever sent: the process ends here by being killed, or with the one that started it.
+        // Nothing is ever sent: the process ends here by being killed, or with the one that started
+        // it.
         let _ = std::io::stdin().lines().next();
         return;
     }

@@ -1,7 +1,6 @@
-//! The promises of the layout, read from the sources, so that they cannot rot.
+//! Architecture and style rules, checked against the sources.
 //!
-//! Every rule carries a piece of source that breaks it and one that keeps it, and both are tried: a check that
-//! cannot fail is none.
+//! Each rule has violating and conforming examples, which prove that its check can fail.
 
 mod layers;
 mod migrations;
@@ -10,17 +9,17 @@ mod style;
 
 use source::Source;
 
-/// A promise that every source file keeps.
+/// A rule for every source file.
 struct Rule {
-    /// The promise, as a sentence.
+    /// The rule, as a sentence.
     name: &'static str,
-    /// Whether it is about the tests too, or about the service alone.
+    /// Whether it also applies to tests.
     scope: Scope,
-    /// The faults it finds in one file.
-    check: fn(&Source) -> Vec<Fault>,
-    /// Sources that break it, each with the path it would have.
+    /// Finds the violations in one file.
+    check: fn(&Source) -> Vec<Violation>,
+    /// Violating examples, as (path, source).
     bad: &'static [(&'static str, &'static str)],
-    /// Sources that look alike and keep it.
+    /// Similar examples that conform.
     good: &'static [(&'static str, &'static str)],
 }
 
@@ -30,8 +29,8 @@ enum Scope {
     ServiceAndTests,
 }
 
-/// Where a rule is broken and what to do.
-struct Fault {
+/// Where a rule is violated, and how to fix it.
+struct Violation {
     line: usize,
     advice: String,
 }
@@ -49,9 +48,11 @@ fn the_sources_keep_every_rule() {
     let mut report = Vec::new();
     for rule in rules() {
         for file in sources.iter().filter(|file| rule.scope == Scope::ServiceAndTests || !file.is_test()) {
-            let faults = (rule.check)(file);
+            let violations = (rule.check)(file);
             report.extend(
-                faults.iter().map(|fault| format!("{}:{}: {}: {}", file.path, fault.line, rule.name, fault.advice)),
+                violations
+                    .iter()
+                    .map(|violation| format!("{}:{}: {}: {}", file.path, violation.line, rule.name, violation.advice)),
             );
         }
     }
@@ -63,12 +64,12 @@ fn every_rule_can_fail() {
     for rule in rules() {
         assert!(!rule.bad.is_empty(), "{}: no source that breaks it", rule.name);
         for (path, text) in rule.bad {
-            let faults = (rule.check)(&Source::parse(path, text));
-            assert!(!faults.is_empty(), "{}: finds nothing wrong in {path}:\n{text}", rule.name);
+            let violations = (rule.check)(&Source::parse(path, text));
+            assert!(!violations.is_empty(), "{}: finds nothing wrong in {path}:\n{text}", rule.name);
         }
         for (path, text) in rule.good {
-            let faults = (rule.check)(&Source::parse(path, text));
-            let advice: Vec<_> = faults.iter().map(|fault| &fault.advice).collect();
+            let violations = (rule.check)(&Source::parse(path, text));
+            let advice: Vec<_> = violations.iter().map(|violation| &violation.advice).collect();
             assert!(advice.is_empty(), "{}: {advice:?} in {path}:\n{text}", rule.name);
         }
     }

@@ -1,7 +1,7 @@
-"""`make bench`: how fast the service is, beside what the same database does with the same rows on the same machine.
+"""`make bench`: the service's throughput, compared with the database alone writing the same rows.
 
-Everything is measured in turn, and that three times, so that a machine that becomes slower does so for all. `QUICK=1` measures
-once, for a short time, and only prints; `ONLY=backlog` measures that part alone.
+The measurements are interleaved and repeated three times, so that a noisy machine affects all alike.
+`QUICK=1` runs one short round and only prints; `ONLY=backlog` runs one part.
 """
 
 import argparse
@@ -10,38 +10,38 @@ from collections import defaultdict
 from contextlib import contextmanager
 from functools import partial
 
-import page
-import picture
-from ground import Erp, Postgres, Service
-from load import FIRST_ORDERS, NEXT, YARDSTICK, Figures, first_orders, pgbench, sqlite_alone, wrk
+import chart
+import report
+from fixtures import Erp, Postgres, Service
+from load import BASELINE, FIRST_ORDERS, NEXT, Figures, first_orders, pgbench, sqlite_alone, wrk
 
 # The lines of the table.
 STATEMENTS = "pgbench, an order in five statements"
 AT_ONCE = "pgbench, an order in one statement"
 CREATE = "`POST /v1/orders`"
-SELECT = "pgbench, reading what a replay reads"
+SELECT = "pgbench, the query of a replay"
 REPLAY_MANY = "replays of many keys"
 REPLAY_ONE = "replays of one key"
 READ = "`GET /v1/orders/{id}`"
-SQLITE_ALONE = "SQLite, one commit an order"
+SQLITE_ALONE = "SQLite, one commit per order"
 SQLITE = "`POST /v1/orders` on SQLite"
 BACKLOG = "backlog to the ERP"
 SQLITE_BACKLOG = "backlog to the ERP on SQLite"
 # × is the ratio to the first line of the same number at a time.
-HEAD = ["", "at a time", "×", *page.CELLS]
+HEAD = ["", "connections", "×", *report.CELLS]
 
 BACKLOG_LENGTH = 2_000
 
 
 @contextmanager
-def yardstick(postgres):
-    """A database with the tables of the yardstick, and its first orders."""
+def baseline(postgres):
+    """A database with the tables of the baseline, and its first orders."""
     with postgres.database() as database:
-        postgres.ask(database, (YARDSTICK / "schema.sql").read_text())
+        postgres.query(database, (BASELINE / "schema.sql").read_text())
         # Their numbers are above those of all that follow.
         first = f"--define=turn={10**8}", f"--transactions={FIRST_ORDERS // 16}"
         pgbench(postgres, database, "order_at_once.sql", 16, *first)
-        postgres.ask(database, "ANALYZE")
+        postgres.query(database, "ANALYZE")
         yield database
 
 
@@ -56,7 +56,7 @@ def service_on(postgres):
 def orders(postgres, seconds, connections):
     """New orders: what the database does with their rows, and the service."""
     for title, script in ((STATEMENTS, "order.sql"), (AT_ONCE, "order_at_once.sql")):
-        with yardstick(postgres) as database:
+        with baseline(postgres) as database:
             yield title, connections, pgbench(postgres, database, script, connections, f"--time={seconds}")
     with service_on(postgres) as service:
         yield CREATE, connections, wrk(service, connections, seconds, "create", NEXT)
@@ -64,7 +64,7 @@ def orders(postgres, seconds, connections):
 
 def replays(postgres, seconds):
     """The same orders again, and reads."""
-    with yardstick(postgres) as database:
+    with baseline(postgres) as database:
         pgbench(postgres, database, "order_at_once.sql", 16, "--transactions=100")
         yield SELECT, 16, pgbench(postgres, database, "replay.sql", 16, f"--time={seconds}")
     with service_on(postgres) as service:
@@ -84,7 +84,7 @@ def sqlite(_, seconds):
 
 
 def backlog(postgres, seconds):
-    """Orders that came while no relay ran, on tables without statistics, to an ERP that answers at once."""
+    """Orders that came while no relay ran, on tables without statistics, to an ERP that responds at once."""
     with postgres.database() as database, Service(postgres.url(database)) as service:
         yield BACKLOG, 4, deliver(service, 2 * seconds)
     with Service() as service:
@@ -102,7 +102,7 @@ def deliver(service, seconds):
         cpu = service.cpu() - before
     came = len(arrivals)
     if came > len({name for _, name in arrivals}):
-        raise SystemExit("the ERP was told of an order twice")
+        raise SystemExit("the ERP received an order twice")
     took = seconds if came < waiting else arrivals[-1][0] - arrivals[0][0]
     return Figures(came, came / took, cpu=cpu / max(came, 1) * 1e6, memory=service.memory())
 
@@ -113,47 +113,49 @@ def goals(figures):
     base, reading = statements.rate, figures[SELECT, 16].rate / statements.rate
     alone, flood = figures[SQLITE_ALONE, 1].rate, figures[STATEMENTS, 64].rate
     return [
-        ("new orders, 16 at a time", create.rate / base, 0.9, 1.0, "× the yardstick"),
-        ("new orders, 64 at a time", figures[CREATE, 64].rate / flood, 1.1, 1.28, "× the yardstick"),
-        ("their p99, 16 at a time", create.p99 / statements.p99, 1, None, "× the yardstick's, at most"),
-        ("replays of many keys", figures[REPLAY_MANY, 16].rate / base, 1.5, 0.8 * reading, "× the yardstick"),
-        ("replays of one key", figures[REPLAY_ONE, 16].rate / base, 1.5, 0.8 * reading, "× the yardstick"),
-        ("new orders on SQLite", figures[SQLITE, 16].rate / alone, 0.8, 0.9, "× one commit an order"),
-        ("backlog, PostgreSQL", figures[BACKLOG, 4].rate, 500, create.rate, "orders a second"),
-        ("backlog, SQLite", figures[SQLITE_BACKLOG, 4].rate, 500, figures[SQLITE, 16].rate, "orders a second"),
+        ("new orders, 16 connections", create.rate / base, 0.9, 1.0, "× baseline"),
+        ("new orders, 64 connections", figures[CREATE, 64].rate / flood, 1.1, 1.28, "× baseline"),
+        ("p99 latency, 16 connections", create.p99 / statements.p99, 1, None, "× baseline, at most"),
+        ("replays of many keys", figures[REPLAY_MANY, 16].rate / base, 1.5, 0.8 * reading, "× baseline"),
+        ("replays of one key", figures[REPLAY_ONE, 16].rate / base, 1.5, 0.8 * reading, "× baseline"),
+        ("new orders on SQLite", figures[SQLITE, 16].rate / alone, 0.8, 0.9, "× one commit per order"),
+        ("backlog, PostgreSQL", figures[BACKLOG, 4].rate, 500, create.rate, "orders per second"),
+        ("backlog, SQLite", figures[SQLITE_BACKLOG, 4].rate, 500, figures[SQLITE, 16].rate, "orders per second"),
     ]
 
 
 def line(measured, key, runs):
     """A line of the table, of these runs."""
     title, at_a_time = key
-    yardstick = measured.get((STATEMENTS, at_a_time))
-    ratio = page.medians(runs).rate / page.medians(yardstick).rate if yardstick else None
-    return [title, str(at_a_time), page.number(ratio), *page.cells(runs)]
+    baseline = measured.get((STATEMENTS, at_a_time))
+    ratio = report.medians(runs).rate / report.medians(baseline).rate if baseline else None
+    return [title, str(at_a_time), report.number(ratio), *report.cells(runs)]
 
 
 def write(machine, measured):
     """Writes the page and its picture."""
-    figures = {key: page.medians(runs) for key, runs in measured.items()}
-    results = page.table(HEAD, [line(measured, key, runs) for key, runs in measured.items()])
-    reached = [[name, *map(page.number, values), unit] for name, *values, unit in goals(figures)]
-    page.put("make bench", f"{machine}.\n\n{results}\n\n{page.table(['', 'measured', 'least', 'aim', ''], reached)}")
+    figures = {key: report.medians(runs) for key, runs in measured.items()}
+    results = report.table(HEAD, [line(measured, key, runs) for key, runs in measured.items()])
+    reached = [[name, *map(report.number, values), unit] for name, *values, unit in goals(figures)]
+    report.put(
+        "make bench", f"{machine}.\n\n{results}\n\n{report.table(['', 'measured', 'minimum', 'goal', ''], reached)}"
+    )
 
     def bar(name, *key):
         rates = [run.rate for run in measured[key]]
         return name, figures[key].rate, min(rates), max(rates)
 
     groups = {
-        f"{connections} at a time": [
+        f"concurrency {connections}": [
             bar("PostgreSQL alone, five statements", STATEMENTS, connections),
             bar("PostgreSQL alone, one statement", AT_ONCE, connections),
             bar("the service", CREATE, connections),
         ]
         for connections in (1, 16, 64)
     }
-    alone = bar("SQLite alone, one commit an order", SQLITE_ALONE, 1)
-    groups["SQLite"] = [alone, bar("the service, 16 at a time", SQLITE, 16)]
-    page.PAGE.with_suffix(".svg").write_text(picture.bars("New orders a second", groups))
+    alone = bar("SQLite alone, one commit per order", SQLITE_ALONE, 1)
+    groups["SQLite"] = [alone, bar("the service, 16 connections", SQLITE, 16)]
+    report.PAGE.with_suffix(".svg").write_text(chart.bars("New orders per second", groups))
 
 
 def main():
@@ -169,14 +171,14 @@ def main():
     chosen = [part for name, part in parts.items() if name.startswith(asked.only)]
     measured = defaultdict(list)
     with Postgres() as postgres:
-        machine = page.machine(postgres)
-        print(page.aligned(HEAD))
+        machine = report.machine(postgres)
+        print(report.aligned(HEAD))
         for part in chosen * rounds:
             for *key, figures in part(postgres, seconds):
                 measured[*key].append(figures)
-                print(page.aligned(line(measured, key, [figures])), flush=True)
+                print(report.aligned(line(measured, key, [figures])), flush=True)
     if not asked.quick and not asked.only:
-        write(f"{machine}, {seconds} s for each measurement", measured)
+        write(f"{machine}, {seconds} s per measurement", measured)
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
-"""`make bench-growth`: what years of orders change, what the cleaner costs, and what a thousand clients that wait take.
+"""`make bench-growth`: large tables, the cost of the retention job, and 1,000 long polls.
 
-It needs PostgreSQL 15 or later, and some 3.5 GB of disk for each million orders. `ROWS="100000 200000"` sets other sizes.
+Needs PostgreSQL 15 or later, and 3.5 GB of disk per million orders. `ROWS="100000 200000"` sets the sizes.
 """
 
 import argparse
@@ -11,9 +11,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from itertools import count
 
-import page
-from filling import Model
-from ground import DISK, PROGRAM, Erp, Postgres, Service, start
+import report
+from bulk_load import Model
+from fixtures import DISK, PROGRAM, Erp, Postgres, Service, start
 from load import first_orders, wrk
 
 SPENT_KEYS = 2_000_000
@@ -22,7 +22,7 @@ WATCHED = 240
 POLLS = 1_000
 # The orders behind the desk.
 DESK = 1_000_000
-# Of 16 connections that rest for so many milliseconds before each order, some 200 orders a second come.
+# Of 16 connections that rest for so many milliseconds before each order, some 200 orders per second come.
 PAUSE = 75
 # Where the numbers of new orders begin, a range for each load; the orders that are there have the numbers below.
 FIRSTS = count(100_000_000, 1_000_000)
@@ -52,7 +52,7 @@ def filled(postgres, model, rows, oldest, newest=0):
     with postgres.database() as database:
         begin = time.monotonic()
         model.copy(database, rows, oldest, newest)
-        size = int(postgres.ask(database, "SELECT pg_database_size(current_database())"))
+        size = int(postgres.query(database, "SELECT pg_database_size(current_database())"))
         print(f"{rows:,} orders, {size / rows:,.0f} bytes each, filled in {time.monotonic() - begin:.0f} s", flush=True)
         yield database
 
@@ -71,45 +71,49 @@ def full_tables(postgres, model, sizes):
             first_orders(postgres, empty, new)
             runs = [[wrk(service, 16, 30, "create", next(FIRSTS)) for service in (new, old)] for _ in range(3)]
         in_empty, in_full = zip(*runs, strict=True)
-        ratio = page.medians(in_full).rate / page.medians(in_empty).rate
-        yield [f"{rows:,}", page.number(ratio), page.cells(in_empty)[0], *page.cells(in_full)]
+        ratio = report.medians(in_full).rate / report.medians(in_empty).rate
+        yield [f"{rows:,}", report.number(ratio), report.cells(in_empty)[0], *report.cells(in_full)]
 
 
 def desk(postgres, model, rows):
-    """How long a person waits for each page of the desk, with a year of orders behind it."""
+    """The latency of each desk page, with a year of orders."""
     with filled(postgres, model, rows, oldest=365) as database, Service(postgres.url(database)) as service:
         cookie = f"Cookie: {service.serve().sign_in()}"
-        order = postgres.ask(database, "SELECT order_id FROM orders LIMIT 1")
+        order = postgres.query(database, "SELECT order_id FROM orders LIMIT 1")
         pages = {
             "overview": "",
-            "stuck": "/stuck",
+            "needs attention": "/stuck",
             "the newest orders": "/orders",
-            "the refused orders of a channel": "/orders?status=rejected&channel=web",
+            "rejected orders of a channel": "/orders?status=rejected&channel=web",
             "an order": f"/orders/{order}",
-            "journal": "/journal",
+            "audit log": "/journal",
         }
         for name, path in pages.items():
-            yield [name, *page.cells([wrk(service, 1, 10, "read", f"/desk{path}", header=cookie)])]
+            yield [name, *report.cells([wrk(service, 1, 10, "read", f"/desk{path}", header=cookie)])]
 
 
 def cleaner(postgres, model, keys):
-    """200 orders a second, first alone, and then while the cleaner forgets so many keys."""
+    """200 orders per second, first alone, and then while the cleaner forgets so many keys."""
     with filled(postgres, model, keys, oldest=500, newest=401) as database, Service(postgres.url(database)) as service:
         alone = wrk(service.serve(ORDERS_CLEANER_INTERVAL="off"), 16, 20, "trickle", next(FIRSTS), PAUSE)
-        yield ["alone", "", *page.cells([alone])]
+        yield ["alone", "", *report.cells([alone])]
         # By hand: the service would take keys that are months overdue for a jump of the clock, and wait for a day.
         cleaning = start(service.home, PROGRAM, "retention", "run", "--force", env=service.settings)
         begin, left, beside = time.monotonic(), keys, []
         while left and time.monotonic() < begin + WATCHED:
             beside.append(wrk(service, 16, 20, "trickle", next(FIRSTS), PAUSE))
             left = int(
-                postgres.ask(
+                postgres.query(
                     database, "SELECT count(*) FROM operations WHERE remember_until < now() AT TIME ZONE 'UTC'"
                 )
             )
-            print(f"{left:,} spent keys are left", flush=True)
+            print(f"{left:,} expired keys are left", flush=True)
         cleaning.kill()
-        yield ["beside the cleaner", page.number((keys - left) / (time.monotonic() - begin)), *page.cells(beside)]
+        yield [
+            "with the retention job",
+            report.number((keys - left) / (time.monotonic() - begin)),
+            *report.cells(beside),
+        ]
 
 
 def long_polls(postgres):
@@ -118,15 +122,15 @@ def long_polls(postgres):
     def state(name):
         memory, connections = (
             service.status("VmRSS") / 1024,
-            postgres.ask("postgres", f"SELECT count(*) FROM pg_stat_activity WHERE datname = '{database}'"),
+            postgres.query("postgres", f"SELECT count(*) FROM pg_stat_activity WHERE datname = '{database}'"),
         )
         sockets = len(os.listdir(f"/proc/{service.process.pid}/fd"))
-        return [name, page.number(memory, " MiB"), str(service.status("Threads")), connections, str(sockets)]
+        return [name, report.number(memory, " MiB"), str(service.status("Threads")), connections, str(sockets)]
 
     with postgres.database() as database, Service(postgres.url(database)) as service, Erp() as erp:
         service.connect(erp)
         wrk(service.serve(ORDERS_RELAY="off"), 16, 5, "create", next(FIRSTS), POLLS)
-        paths = postgres.ask(
+        paths = postgres.query(
             database, f"SELECT '/v1/operations/' || operation_id FROM operations LIMIT {POLLS}"
         ).split()
         yield state("before")
@@ -145,20 +149,20 @@ def main():
     )
     sizes = arguments.parse_args().rows
     with Postgres(*MORE_SETTINGS) as postgres, postgres.database() as database:
-        machine, model = page.machine(postgres), Model(postgres, database)
+        machine, model = report.machine(postgres), Model(postgres, database)
         tables = [
-            page.table(
-                ["orders there", "× empty tables", "empty tables", *page.CELLS], full_tables(postgres, model, sizes)
+            report.table(
+                ["stored orders", "× empty tables", "empty tables", *report.CELLS], full_tables(postgres, model, sizes)
             ),
-            page.table([f"desk, {DESK:,} orders", *page.CELLS], desk(postgres, model, DESK)),
-            page.table(
-                ["200 orders a second", "keys forgotten a second", *page.CELLS],
+            report.table([f"desk, {DESK:,} orders", *report.CELLS], desk(postgres, model, DESK)),
+            report.table(
+                ["200 orders per second", "keys deleted per second", *report.CELLS],
                 cleaner(postgres, model, min(SPENT_KEYS, max(sizes))),
             ),
-            page.table(["", "memory", "threads", "database connections", "open files"], long_polls(postgres)),
+            report.table(["", "memory", "threads", "database connections", "open files"], long_polls(postgres)),
         ]
     print("\n\n".join(tables))
-    page.put("make bench-growth", "\n\n".join([f"{machine}.", *tables]))
+    report.put("make bench-growth", "\n\n".join([f"{machine}.", *tables]))
 
 
 if __name__ == "__main__":

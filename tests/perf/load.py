@@ -1,4 +1,4 @@
-"""The load and what it tells: pgbench, wrk, and a loop of our own for SQLite. A wrong answer ends the run."""
+"""Load generators: pgbench, wrk, and a loop for SQLite. An unexpected response aborts the run."""
 
 import json
 import os
@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 HERE = Path(__file__).parent
-YARDSTICK = HERE / "yardstick"
-TEXTS = json.loads((YARDSTICK / "texts.json").read_text())
+BASELINE = HERE / "baseline"
+TEXTS = json.loads((BASELINE / "texts.json").read_text())
 # A database plans for empty tables until it has analysed the new ones, which it does by itself within a minute; until then it may
 # read many rows to find one. So a measurement of orders begins when these have come and were analysed.
 FIRST_ORDERS = 320
@@ -24,7 +24,7 @@ class Figures:
     """What one measurement tells. The service's own share is missing where it had none."""
 
     count: int
-    """How many orders, or answers, there were."""
+    """How many orders, or responses, there were."""
     rate: float
     """How many a second."""
     p50: float | None = None
@@ -37,7 +37,7 @@ class Figures:
 
 
 def pgbench(postgres, database, script, connections, *options):
-    """Lets pgbench run a script of the yardstick."""
+    """Lets pgbench run a script of the baseline."""
     texts = [f"--define={name}={text}" for name, text in TEXTS.items()]
     threads = min(connections, os.cpu_count())
     log = postgres.home / "latencies"
@@ -49,7 +49,7 @@ def pgbench(postgres, database, script, connections, *options):
         f"--jobs={threads}",
         *texts,
         "--define=turn=0",
-        f"--file={YARDSTICK / script}",
+        f"--file={BASELINE / script}",
         "--log",
         f"--log-prefix={log}",
         *options,
@@ -74,15 +74,15 @@ def find(pattern, said):
 def first_orders(postgres, database, service):
     """Sends the first orders, numbered from 1 on, within a second."""
     wrk(service.serve(), 16, 1, "create", 1, FIRST_ORDERS)
-    postgres.ask(database, "ANALYZE")
+    postgres.query(database, "ANALYZE")
 
 
 def sqlite_alone(file, seconds):
     """One connection that writes one order after the other: each waits once for the disk."""
     database = sqlite3.connect(file, isolation_level=None)
     database.executescript("PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA foreign_keys = ON;")
-    database.executescript((YARDSTICK / "schema.sql").read_text())
-    lines = (YARDSTICK / "order.sql").read_text().splitlines()
+    database.executescript((BASELINE / "schema.sql").read_text())
+    lines = (BASELINE / "order.sql").read_text().splitlines()
     statements = "\n".join(line for line in lines if not line.startswith(("\\", "--"))).split(";")
     latencies = []
     begin = now = time.perf_counter()
@@ -131,10 +131,10 @@ def wrk(service, connections, seconds, *what, header="Accept: */*"):
     before = service.cpu()
     done = subprocess.run(command, capture_output=True, text=True)
     result = find(r"^result\s(.*)$", done.stdout + done.stderr)
-    answers, wrong, microseconds, p50, p99 = map(float, result.split())
-    if wrong or not answers:
+    responses, wrong, microseconds, p50, p99 = map(float, result.split())
+    if wrong or not responses:
         raise SystemExit(
-            f"{wrong:.0f} of {answers:.0f} answers to '{what[0]}' were wrong; the service said:\n{service.log()}"
+            f"{wrong:.0f} of {responses:.0f} responses to '{what[0]}' were wrong; the service's log:\n{service.log()}"
         )
-    cpu = (service.cpu() - before) / answers * 1e6
-    return Figures(int(answers), answers / microseconds * 1e6, p50 / 1000, p99 / 1000, cpu, service.memory())
+    cpu = (service.cpu() - before) / responses * 1e6
+    return Figures(int(responses), responses / microseconds * 1e6, p50 / 1000, p99 / 1000, cpu, service.memory())

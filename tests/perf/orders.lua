@@ -1,9 +1,9 @@
--- What wrk sends, and what it must hear. Arguments:
+-- What wrk sends, and which responses it expects. Arguments:
 --   create FIRST LIMIT    new orders, numbered from FIRST on, each under a key of its own; LIMIT of them, or no end
---   trickle FIRST PAUSE   the same, but each connection rests for PAUSE milliseconds before each order
+--   trickle FIRST PAUSE   the same, but each connection pauses for PAUSE milliseconds before each order
 --   replay FIRST LAST     these orders again
 --   read PATH...          these paths in turn
--- At the end it prints: requests, wrong answers, microseconds of the run, and of the latencies the median and the 99th percentile.
+-- At the end it prints: requests, unexpected responses, microseconds of the run, and of the latencies the median and the 99th percentile.
 
 local ORDER = [[{"channel":"web","externalOrderId":"NUMBER","customerId":"cus_NUMBER","currency":"EUR",
 "items":[{"sku":"COFFEE-1KG","name":"Coffee beans","qty":1,"unitPrice":"20.00"},{"sku":"MUG-01","name":"Mug","qty":2,"unitPrice":"9.00"}]}]]

@@ -1,22 +1,22 @@
-//! The history check: what clients asked and heard in a mixed run, over real sockets, of the real program that is killed
-//! in the middle, must be explainable by one order of steps of the contract.
+//! A linearizability check: the history of concurrent clients of the real binary, which is killed
+//! during the run, must match a sequential model of the API.
 //!
-//! `event` is the history, `contract` the sequential model, `linear` the checker, `workload` the shops, `run` the whole.
-//! The checker is tested itself: on histories made by hand here, and by `make test-breaks` on a database that is broken on
-//! purpose.
+//! `event` is the history, `contract` the model, `checker` the search, `workload` the clients and
+//! `run` the driver. The checker is itself tested on hand-written histories, and on deliberately
+//! broken databases (`make test-breaks`).
 
-mod breaks;
-mod by_hand;
+mod broken_database;
+mod checker;
 mod contract;
 mod event;
-mod linear;
+mod examples;
 mod run;
 mod workload;
 
 use run::Plan;
 use support::database::Dialect;
 
-mod a_mixed_run_is_one_order_of_steps {
+mod history_is_linearizable {
     use super::{Dialect, Plan, explained};
 
     #[test]

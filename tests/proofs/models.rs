@@ -1,8 +1,7 @@
-//! Small models of the two protocols that the service stands on, checked exhaustively: every order of steps, every crash.
+//! Models of the two core protocols, checked exhaustively over every interleaving and crash.
 //!
-//! Each model is checked twice. As the service does it, no step may break a promise of the contract, and every interesting
-//! case must really be reached. With one deliberate flaw, the checker must find the steps that break a promise: a model
-//! that no flaw can break proves nothing.
+//! As implemented, each model must keep all its properties and reach every interesting case. With
+//! one deliberate flaw, the checker must find a counterexample; otherwise the model proves nothing.
 
 mod claim;
 mod delivery;

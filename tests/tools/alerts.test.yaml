@@ -1,5 +1,5 @@
-# What docs/alerts.yaml makes of three days: all is well, only refunds wait, and everything fails from its first moment. Times begin
-# at 0. Run by tests/tools/check-alerts.sh.
+# Unit tests of docs/alerts.yaml: a healthy service, only pending refunds, and everything failing
+# from time 0. Run by tests/tools/check-alerts.sh.
 rule_files: [../../docs/alerts.yaml]
 evaluation_interval: 1m
 

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Checks the alerts: their grammar, and that each fires when it should (tests/tools/alerts.test.yaml).
+# Checks the syntax of the alerts, and runs their unit tests (tests/tools/alerts.test.yaml).
 
 set -eu
 

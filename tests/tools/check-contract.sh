@@ -24,7 +24,7 @@ bin=$tools/node_modules/.bin
 
 REDOCLY_TELEMETRY=off "$bin/redocly" lint --config openapi/redocly.yaml "$document"
 
-# Without the option every member that has a default would have to be sent.
+# Without the option every field that has a default would have to be sent.
 "$bin/openapi-typescript" "$document" --default-non-nullable=false --output "$tools/contract.d.ts"
 cat >"$tools/client.ts" <<'CLIENT'
 import type { components, operations } from "./contract";
@@ -47,10 +47,10 @@ export async function send(base: string, apiKey: string, intent: string): Promis
   throw new Error(`${problem.error}: ${problem.message}`);
 }
 
-// @ts-expect-error: an order without lines is none.
+// @ts-expect-error: an order needs lines.
 export const empty: Order = { customerId: "cus_123", currency: "EUR" };
-// @ts-expect-error: unknown members are refused.
+// @ts-expect-error: unknown fields are rejected.
 export const unknown: Order = { ...smallest, colour: "red" };
 CLIENT
 "$bin/tsc" --noEmit --strict --target es2022 --lib es2022,dom --skipLibCheck false "$tools/client.ts"
-echo "a TypeScript client of the contract compiles"
+echo "the TypeScript client generated from the OpenAPI spec compiles"

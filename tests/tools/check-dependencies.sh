@@ -52,7 +52,7 @@ else
     echo "licences and sources: NOT checked, 'make check-licences' builds cargo-deny, once"
 fi
 
-# The list is asked for first: without it there is no use in minutes of building.
+# Check first that the advisory database is reachable, to avoid a useless build.
 if ! GIT_TERMINAL_PROMPT=0 limited 20 git ls-remote --exit-code "$advisories" HEAD >/dev/null 2>&1; then
     echo "vulnerable dependencies: NOT checked, $advisories cannot be reached from here"
 elif ! need cargo-audit 0.22.2 420; then

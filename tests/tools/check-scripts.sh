@@ -1,5 +1,5 @@
 #!/bin/sh
-# Checks the Python of the tests and of docs/clients with ruff: the format, and what is likely a mistake. tests/ruff.toml says what is looked at.
+# Lints the Python in tests and docs/clients with ruff, as configured in tests/ruff.toml.
 #
 # ruff is installed once into the target directory. Where it cannot be, one line says so and the rest goes on.
 
@@ -14,6 +14,6 @@ if [ ! -x "$place/bin/ruff" ]; then
 fi
 "$place/bin/ruff" check --no-cache --quiet --config tests/ruff.toml tests docs/clients
 if ! "$place/bin/ruff" format --no-cache --config tests/ruff.toml --check tests docs/clients; then
-    echo "This formats them: $place/bin/ruff format --config tests/ruff.toml tests docs/clients" >&2
+    echo "To format them, run: $place/bin/ruff format --config tests/ruff.toml tests docs/clients" >&2
     exit 1
 fi

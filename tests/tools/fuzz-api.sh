@@ -1,9 +1,9 @@
 #!/bin/sh
-# Fuzzes the running service by its own contract document: no 5xx, and no answer that the document does not declare.
+# Fuzzes the running service from its OpenAPI spec. Fails on a 5xx or an undeclared response.
 #
-# The service is built and started on a temporary SQLite file; then, where FUZZ_DATABASE_URL names one, on that PostgreSQL
-# database, which should be one that may be thrown away. Everything that was started is stopped at the end, by process id.
-# FUZZ_SEED repeats a run, FUZZ_EXAMPLES is the number of cases an operation, FUZZ_PHASES what is tried.
+# Runs on a temporary SQLite file, and then on the disposable PostgreSQL database in
+# FUZZ_DATABASE_URL, if set. FUZZ_SEED repeats a run, FUZZ_EXAMPLES is the number of cases per
+# operation, and FUZZ_PHASES selects Schemathesis's phases.
 
 set -eu
 
@@ -84,7 +84,7 @@ fuzz() {
         head -n 20 "$place/faults.log" >&2
         status=1
     fi
-    echo "answers by status, as the service logged them:"
+    echo "responses by route and status, from the service's log:"
     sed -n 's/.* status=\([0-9]*\) .* method=\([A-Z]*\) route=\(.*\)$/\2 \3 \1/p' "$place/service.log" \
         | grep -v ' 405$' | sort | uniq -c | awk '{
             route = $2 " " $3
@@ -104,5 +104,5 @@ fuzz SQLite "sqlite://$place/orders.db"
 if [ -n "${FUZZ_DATABASE_URL:-}" ]; then
     fuzz PostgreSQL "$FUZZ_DATABASE_URL"
 else
-    echo "PostgreSQL was not tried: name a database that may be thrown away in FUZZ_DATABASE_URL"
+    echo "PostgreSQL was skipped: set FUZZ_DATABASE_URL to a disposable database"
 fi

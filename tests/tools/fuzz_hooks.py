@@ -1,8 +1,8 @@
-"""What the schemas of the contract cannot say, for the fuzzer: which texts are currencies, that an order names its customer
-and a line its product, that a key is used once, that one precondition is sent and not two.
+"""Schemathesis hooks for the rules that JSON Schema cannot express: valid currencies, required ids,
+unique idempotency keys, and at most one precondition.
 
-Without this almost every generated order is refused as invalid, and the fuzzer never gets past the first refusal. Three of
-four requests are mended, chosen by their content so that a seed repeats a run; the rest go out as they were generated.
+Without them almost every generated order is rejected as invalid. Three requests in four are repaired,
+chosen by their content so that a seed repeats a run.
 """
 
 import hashlib
@@ -14,7 +14,7 @@ import schemathesis
 @schemathesis.hook
 def before_call(context, case, kwargs):
     if case.meta is not None and case.meta.phase.name.value == "coverage":
-        # Each of these was made to break one rule, a missing header for one; mending would break another.
+        # Each of these was made to break one rule, a missing header for one; repairing would break another.
         return
     seen = json.dumps([case.method, case.path, repr(case.body)], default=repr).encode()
     chosen = hashlib.sha256(seen).digest()[0]
@@ -28,11 +28,11 @@ def before_call(context, case, kwargs):
         elif case.method == "PUT" and case.path.startswith("/v1/orders/"):
             case.headers.setdefault("If-None-Match", "*")
     if isinstance(case.body, dict):
-        mend(case.body)
+        repair(case.body)
 
 
-def mend(body):
-    """Makes what only looks like a currency one, and names customer and products."""
+def repair(body):
+    """Sets a valid currency, a customer and SKUs."""
     if isinstance(body.get("currency"), str):
         body["currency"] = "EUR"
         for name in ("totals", "discounts", "payment"):

@@ -6,7 +6,7 @@ set -eu
 
 tools=${CARGO_TARGET_DIR:-target}/tools
 
-# How to run a command as root, or nothing of use.
+# Runs a command as root; fails without passwordless sudo.
 as_root() {
     if [ "$(id -u)" = 0 ]; then
         "$@"
@@ -17,7 +17,7 @@ as_root() {
 
 if ! command -v dpkg-shlibdeps >/dev/null 2>&1; then
     if ! { as_root apt-get update -q && as_root apt-get install -q -y --no-install-recommends dpkg-dev; } >&2; then
-        echo "The package is made on Debian or Ubuntu, with: sudo apt-get install dpkg-dev" >&2
+        echo "Building the package needs Debian or Ubuntu, and: sudo apt-get install dpkg-dev" >&2
         exit 1
     fi
 fi

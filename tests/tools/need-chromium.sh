@@ -1,12 +1,12 @@
 #!/bin/sh
-# Makes sure that Chromium and its driver are there, in which the tests use the desk as people do.
+# Ensures that Chromium and chromedriver are installed, for the desk's browser tests.
 #
 # Debian and Ubuntu: installs them by apt-get when it may (as root, or by sudo without a password). Elsewhere it says what to install,
 # and fails. It never skips.
 
 set -eu
 
-# How to run a command as root, or nothing of use.
+# Runs a command as root; fails without passwordless sudo.
 as_root() {
     if [ "$(id -u)" = 0 ]; then
         "$@"

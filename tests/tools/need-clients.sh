@@ -30,7 +30,7 @@ if [ -n "$packages" ] && command -v apt-get >/dev/null 2>&1 && as_root true 2>/d
 fi
 packages=$(missing)
 if [ -n "$packages" ]; then
-    echo "The tests of the clients need" $packages "(names of Debian). Install them, and run it again." >&2
+    echo "The tests of the clients need" $packages "(Debian package names). Install them, and run it again." >&2
     exit 1
 fi
 

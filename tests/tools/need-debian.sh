@@ -7,7 +7,7 @@
 set -eu
 
 if [ "$(id -u)" != 0 ]; then
-    echo "A system of its own can only be made and booted by root: sudo make test-server" >&2
+    echo "Booting the test container requires root: sudo make test-server" >&2
     exit 1
 fi
 
@@ -16,12 +16,12 @@ found() {
 }
 
 if ! found && command -v apt-get >/dev/null 2>&1; then
-    echo "Installing debootstrap and systemd-container by apt-get, for the test of docs/server.md." >&2
+    echo "Installing debootstrap and systemd-container by apt-get, for the test of docs/deployment.md." >&2
     apt-get update -q
     env DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends debootstrap systemd-container
 fi
 
 if ! found; then
-    echo "The test of docs/server.md needs debootstrap and systemd-nspawn (Debian: apt-get install debootstrap systemd-container)." >&2
+    echo "The test of docs/deployment.md needs debootstrap and systemd-nspawn (Debian: apt-get install debootstrap systemd-container)." >&2
     exit 1
 fi

@@ -18,7 +18,7 @@ found() {
     command -v initdb >/dev/null 2>&1 && command -v pg_ctl >/dev/null 2>&1 && command -v postgres >/dev/null 2>&1
 }
 
-# How to run a command as root, or nothing of use.
+# Runs a command as root; fails without passwordless sudo.
 as_root() {
     if [ "$(id -u)" = 0 ]; then
         "$@"

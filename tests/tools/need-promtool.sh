@@ -15,7 +15,7 @@ for promtool in "$(command -v promtool || true)" "$directory/usr/bin/promtool"; 
     fi
 done
 
-# How to run a command as root, or nothing of use.
+# Runs a command as root; fails without passwordless sudo.
 as_root() {
     if [ "$(id -u)" = 0 ]; then
         "$@"
@@ -35,7 +35,7 @@ if command -v apt-get >/dev/null 2>&1; then
 fi
 
 cat >&2 <<'ADVICE'
-The check of the alerts needs promtool, a part of Prometheus. No running server is needed.
+Checking the alerts needs promtool, a part of Prometheus. No running server is needed.
   Debian, Ubuntu:  sudo apt-get install prometheus
   macOS:           brew install prometheus
   elsewhere:       https://prometheus.io/download/

@@ -1,4 +1,4 @@
-# What docs/server.md promises, looked at on the server that was made by it. Runs there, see test-server.sh.
+# What docs/deployment.md promises, checked on the server that it set up. Run there by test-server.sh.
 
 set -eux
 cd /var/lib/order-service
@@ -40,7 +40,7 @@ eventually up
 curl -s http://127.0.0.1:9090/api/v1/rules | grep -q OrdersConnectionRests
 
 # Two servers on one PostgreSQL. One is upgraded and taken back, the other keeps the version before. Meanwhile a shop sends its
-# orders through nginx, and each again to the other server: whichever server answers, it is one order.
+# orders through nginx, and each again to the other server: whichever server responds, it is one order.
 dpkg-deb --extract /root/order-service_0.1.0-1_amd64.deb /srv/other
 systemd-run --unit=other --uid=order-service --working-directory=/var/lib/order-service \
     --setenv=ORDERS_BIND=127.0.0.1:8081 --setenv=ORDERS_METRICS_BIND= /srv/other/usr/bin/order-service serve
@@ -57,26 +57,26 @@ order() {
 sell() {
     while [ -e /run/open ]; do
         sold=$((${sold:-0} + 1))
-        order https://orders.example "$sold" >>/root/answers
-        order http://127.0.0.1:8081 "$sold" >>/root/answers
+        order https://orders.example "$sold" >>/root/responses
+        order http://127.0.0.1:8081 "$sold" >>/root/responses
     done
 }
-sold_more() { [ "$(wc -l </root/answers)" -gt "$(($1 + 20))" ]; }
-touch /run/open /root/answers
+sold_more() { [ "$(wc -l </root/responses)" -gt "$(($1 + 20))" ]; }
+touch /run/open /root/responses
 (set +x; sell) &
 for version in 0.2.0 0.1.0; do
     apt-get install -y --allow-downgrades "/root/order-service_$version-1_amd64.deb"
     eventually sh /root/healthy.sh
-    eventually sold_more "$(wc -l </root/answers)"
+    eventually sold_more "$(wc -l </root/responses)"
 done
 rm /run/open
 wait $!
 systemctl stop other
-sold=$(sort -u /root/answers | wc -l)
-[ "$(wc -l </root/answers)" = $((2 * sold)) ]
+sold=$(sort -u /root/responses | wc -l)
+[ "$(wc -l </root/responses)" = $((2 * sold)) ]
 [ "$(su - postgres -c "psql -At --dbname=orders --command='SELECT count(*) FROM orders'")" = $((1 + sold)) ]
 
-# The firewall slows a stranger down, and no client that is listed. Each of its three rules counts what it has dropped.
+# The firewall throttles only unlisted clients. Each of its three rules counts dropped packets.
 dropped() { nft list chain inet orders clients | sed -n 's/.* counter packets \([0-9]*\) .*/\1/p' | sed 's/^[1-9].*/some/' | xargs; }
 crowd() {
     curl --silent --interface "$1" --parallel --parallel-immediate --parallel-max 300 --output /dev/null 'http://127.0.0.1/?[1-600]'

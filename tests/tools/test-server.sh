@@ -1,5 +1,5 @@
 #!/bin/sh
-# Follows docs/server.md on a clean Debian that is made for it and booted in a container: runs the blocks of the page as they
+# Follows docs/deployment.md on a clean Debian that is made for it and booted in a container: runs the blocks of the page as they
 # stand there, and then looks whether what the page promises is true (tests/tools/server-promises.sh).
 #
 # The container has no network but its own, so that nothing of this machine is in its way: its packages are fetched before.
@@ -35,9 +35,9 @@ dpkg-deb -Znone --root-owner-group --build "$place/next" "$tree/root/order-servi
 
 {
     echo 'set -eux'
-    # The package is where the person who follows the page has put it.
+    # The package is where the guide expects it.
     echo 'export HOME=/root DEBIAN_FRONTEND=noninteractive; cd'
-    awk '/^```sh$/ { block = 1; next } /^```$/ { block = 0 } block' docs/server.md
+    awk '/^```sh$/ { block = 1; next } /^```$/ { block = 0 } block' docs/deployment.md
 } >"$tree/root/page.sh"
 sed -n "s/^    CMD \(bash .*\)/\1/p" docs/server/Containerfile >"$tree/root/healthy.sh"
 cp tests/tools/server-promises.sh "$tree/root/promises.sh"
@@ -54,9 +54,9 @@ systemctl --root="$tree" enable page.service 2>/dev/null
 # The status of the page is that of the container.
 if systemd-nspawn --quiet --register=no --keep-unit --private-network --boot --directory="$tree" --machine="orders-$$" \
     --console=pipe </dev/null >"$place/boot.log" 2>&1; then
-    echo "docs/server.md was followed, and what it promises is true"
+    echo "docs/deployment.md works as written"
 else
     tail -n 40 "$tree/root/log" || cat "$place/boot.log"
-    echo "docs/server.md cannot be followed: the lines above say where it ends" >&2
+    echo "docs/deployment.md failed; see the output above" >&2
     exit 1
 fi

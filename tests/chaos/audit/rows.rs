@@ -1,4 +1,4 @@
-//! The rows of the database against the journal: everything that an answer promised is there, and nothing else is.
+//! Compares the database with the journal: every acknowledged effect exists, and no other does.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -6,21 +6,21 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::{Findings, by, text};
-use crate::progress::comes_true;
+use crate::progress::poll_until;
 use crate::shop::journal::Entry;
 use support::database::{Database, Dialect};
 
 /// A transaction that is open for longer is stuck.
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// What must not be there, each as a sentence's end and the rows that would be it.
-const HALVES: [(&str, &str); 11] = [
+/// Partial effects that must not exist: a description, and the `FROM` clause that finds them.
+const PARTIAL_EFFECTS: [(&str, &str); 11] = [
     (
         "orders without the operation that made them",
         "orders o WHERE NOT EXISTS (SELECT 1 FROM operations p WHERE p.tenant_id = o.tenant_id AND p.operation_id = o.operation_id)",
     ),
     (
-        "orders without exactly one hand-over",
+        "orders without exactly one order.created message",
         "orders o WHERE (SELECT count(*) FROM outbox m WHERE m.tenant_id = o.tenant_id AND m.order_id = o.order_id \
          AND m.kind = 'order.created') <> 1",
     ),
@@ -54,96 +54,97 @@ const HALVES: [(&str, &str); 11] = [
         "payments y WHERE NOT EXISTS (SELECT 1 FROM operations p WHERE p.tenant_id = y.tenant_id AND p.operation_id = y.operation_id)",
     ),
     ("attempts of a relay without an end", "attempts WHERE outcome IS NULL"),
-    ("messages that wait for a person or were refused", "outbox WHERE state NOT IN ('delivered', 'withdrawn')"),
+    ("messages that are dead letters or were rejected", "outbox WHERE state NOT IN ('delivered', 'withdrawn')"),
 ];
 
-/// How many rows there are, by what stands behind FROM.
-pub fn count(look: &Database, from: &str) -> i64 {
-    look.rows(&format!("SELECT count(*) AS found FROM {from}"))[0]["found"].as_i64().unwrap_or(-1)
+/// Counts the rows of a `FROM` clause.
+pub fn count(database: &Database, from: &str) -> i64 {
+    database.rows(&format!("SELECT count(*) AS found FROM {from}"))[0]["found"].as_i64().unwrap_or(-1)
 }
 
-/// Each intent has its claim with the answer that was given, and there is no other claim.
-pub fn claims_are_the_intents(look: &Database, answered: &[&Entry], findings: &mut Findings) {
-    let rows = look.rows(
+/// Each intent has a claim whose stored response is the one received, and there is no other claim.
+pub fn claims_are_the_intents(database: &Database, completed: &[&Entry], findings: &mut Findings) {
+    let rows = database.rows(
         "SELECT c.command AS command, c.idempotency_key AS name, p.reply_status AS status, p.reply_body AS body, \
          p.reply_location AS location FROM claims c LEFT JOIN operations p \
          ON p.tenant_id = c.tenant_id AND p.operation_id = c.operation_id",
     );
     let mut claims: HashMap<(&str, &str), &Value> =
         rows.iter().map(|row| ((text(row, "command"), text(row, "name")), row)).collect();
-    for entry in answered {
-        let answer = &entry.answers[0];
+    for entry in completed {
+        let response = &entry.responses[0];
         let Some(row) = claims.remove(&(entry.command.as_str(), entry.key.as_str())) else {
             findings.lost += 1;
-            findings.wrong(format!("{}: answered, and there is no claim", entry.key));
+            findings.wrong(format!("{}: a response without a claim", entry.key));
             continue;
         };
-        let is_recorded = row["status"] == u64::from(answer.status)
-            && row["body"].as_str() == Some(&answer.body)
-            && row["location"].as_str() == answer.location.as_deref();
-        if !is_recorded {
-            findings.wrong(format!("{}: recorded is {row}, the answer was {answer:?}", entry.key));
+        let is_stored = row["status"] == u64::from(response.status)
+            && row["body"].as_str() == Some(&response.body)
+            && row["location"].as_str() == response.location.as_deref();
+        if !is_stored {
+            findings.wrong(format!("{}: stored is {row}, the response was {response:?}", entry.key));
         }
     }
     for (_, key) in claims.keys() {
-        findings.wrong(format!("{key}: a claim, and no intent has its answer"));
+        findings.wrong(format!("{key}: a claim without an acknowledged intent"));
     }
 }
 
-/// Each intent that was answered with 201 has one order, which says of itself that it is that intent's; no other has any.
-pub fn orders_are_the_intents(look: &Database, answered: &[&Entry], findings: &mut Findings) {
-    let mut rows = look.rows("SELECT order_id, document, status FROM orders");
+/// Each intent that got 201 has exactly one order, marked with its key. No other order exists.
+pub fn orders_are_the_intents(database: &Database, completed: &[&Entry], findings: &mut Findings) {
+    let mut rows = database.rows("SELECT order_id, document, status FROM orders");
     for row in &mut rows {
         let document: Value = serde_json::from_str(text(row, "document")).unwrap_or_default();
         row["mark"] = document["externalOrderNumber"].clone();
     }
     let mut orders = by(&rows, "mark");
-    for entry in answered.iter().filter(|entry| entry.command == "orders.create") {
+    for entry in completed.iter().filter(|entry| entry.command == "orders.create") {
         let sent: Value = serde_json::from_str(&entry.body).expect("a body is JSON");
-        let told: Value = serde_json::from_str(&entry.answers[0].body).expect("an answer is JSON");
+        let told: Value = serde_json::from_str(&entry.responses[0].body).expect("a response is JSON");
         let made = orders.remove(text(&sent, "externalOrderNumber")).unwrap_or_default();
-        let wanted = usize::from(entry.answers[0].status == 201);
+        let wanted = usize::from(entry.responses[0].status == 201);
         if made.len() != wanted {
             findings.duplicates += made.len().saturating_sub(wanted) as u64;
             findings.lost += wanted.saturating_sub(made.len()) as u64;
             findings.wrong(format!("{}: {} orders, not {wanted}", entry.key, made.len()));
         }
         if made.iter().any(|row| row["order_id"] != told["orderId"]) {
-            findings.wrong(format!("{}: the answer names another order: {told}", entry.key));
+            findings.wrong(format!("{}: the response names another order: {told}", entry.key));
         }
     }
     for (mark, rows) in orders {
         findings.duplicates += rows.len() as u64;
-        findings.wrong(format!("{mark}: an order, and no intent has its answer"));
+        findings.wrong(format!("{mark}: an order without an acknowledged intent"));
     }
 }
 
 /// Every effect has its result and its message, and every result its effect.
-pub fn nothing_is_half(look: &Database, answered: &[&Entry], findings: &mut Findings) {
-    for (what, from) in HALVES {
-        findings.none(what, count(look, from));
+pub fn no_partial_effects(database: &Database, completed: &[&Entry], findings: &mut Findings) {
+    for (what, from) in PARTIAL_EFFECTS {
+        findings.none(what, count(database, from));
     }
     for (command, table) in [("payments.create", "payments"), ("reservations.create", "reservations")] {
-        let made = answered.iter().filter(|entry| entry.command == command && entry.answers[0].status == 201).count();
-        let there = count(look, table);
+        let made =
+            completed.iter().filter(|entry| entry.command == command && entry.responses[0].status == 201).count();
+        let there = count(database, table);
         if i64::try_from(made).is_ok_and(|made| made != there) {
-            findings.wrong(format!("{there} rows of {table}, and {made} answers that say so"));
+            findings.wrong(format!("{there} rows of {table}, and {made} responses with 201"));
         }
     }
 }
 
-/// No connection is left inside a transaction, and nobody holds the writer of a SQLite file.
-pub fn no_transaction_is_open(look: &Database, findings: &mut Findings) {
-    match look.dialect() {
-        Dialect::Sqlite => look.execute("BEGIN IMMEDIATE; ROLLBACK"),
+/// No connection is left in a transaction, and SQLite's write lock is free.
+pub fn no_transaction_is_open(database: &Database, findings: &mut Findings) {
+    match database.dialect() {
+        Dialect::Sqlite => database.execute("BEGIN IMMEDIATE; ROLLBACK"),
         Dialect::Postgres => {
             let open = || {
-                look.rows(
+                database.rows(
                     "SELECT pid, state, query FROM pg_stat_activity WHERE datname = current_database() \
                      AND (state LIKE 'idle in transaction%' OR xact_start < now() - interval '10 s')",
                 )
             };
-            if !comes_true(LIMIT, || open().is_empty()) {
+            if !poll_until(LIMIT, || open().is_empty()) {
                 findings.wrong(format!("connections stand inside a transaction: {:?}", open()));
             }
         }

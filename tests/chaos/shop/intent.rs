@@ -1,10 +1,10 @@
-//! What the shop wants: orders in the shapes that real shops send, and what follows some of them.
+//! The shop's commands: realistic orders, some followed by a payment, shipment or cancellation.
 
 use serde_json::{Value, json};
 
-use super::Answer;
-use crate::chance;
-use crate::stage::CHANNEL;
+use super::Response;
+use crate::environment::CHANNEL;
+use crate::seeded;
 
 const SHAPES: [&str; 5] = [
     include_str!("../../payloads/order_in_yen.json"),
@@ -14,7 +14,7 @@ const SHAPES: [&str; 5] = [
     include_str!("../../payloads/rich_order.json"),
 ];
 
-/// A command that the shop wants to be carried out once.
+/// A command that must take effect exactly once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Intent {
     /// Its idempotency key.
@@ -46,7 +46,8 @@ enum Follows {
 }
 
 impl Intent {
-    /// The creation of an order. Its key is its number in the shop, too, so that a row tells which intent made it.
+    /// The creation of an order. Its key is its number in the shop, too, so that a row tells which
+    /// intent made it.
     pub fn create(key: &str, shape: &Value) -> Self {
         let mut body = shape.clone();
         body["externalOrderNumber"] = key.into();
@@ -87,7 +88,7 @@ impl Intent {
         }
     }
 
-    /// The shipment of all of an order. Its key is its name, too.
+    /// Ships a whole order. The key is also the shipment's external id.
     pub fn shipment(key: &str, order_id: &str) -> Self {
         Self {
             key: key.to_owned(),
@@ -123,9 +124,10 @@ impl Intent {
 }
 
 impl Family {
-    /// The family of this number. Half of the orders have a permanent identity beside their key; some are not valid.
+    /// The family of this number. Half of the orders have a permanent identity beside their key;
+    /// some are not valid.
     pub fn new(seed: u64, number: usize, pays: bool) -> Self {
-        let mut rng = chance::of(seed, &["family", &number.to_string()]);
+        let mut rng = seeded::of(seed, &["family", &number.to_string()]);
         let key = format!("intent-{seed:x}-{number}");
         let shape = SHAPES[rng.usize(0..SHAPES.len())];
         let mut body: Value = serde_json::from_str(shape).expect("a payload is JSON");
@@ -148,8 +150,8 @@ impl Family {
     }
 
     /// What follows the order, once it is made.
-    pub fn follower(&self, answer: &Answer) -> Option<Intent> {
-        let made: Value = serde_json::from_str(&answer.body).ok().filter(|_| answer.status == 201)?;
+    pub fn follower(&self, response: &Response) -> Option<Intent> {
+        let made: Value = serde_json::from_str(&response.body).ok().filter(|_| response.status == 201)?;
         let order_id = made["orderId"].as_str()?;
         let key = |what: &str| format!("{}-{what}", self.order.key);
         match self.follows {

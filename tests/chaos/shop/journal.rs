@@ -1,8 +1,9 @@
-//! The shop's own memory: a file to which every intent is appended, and synced, before it is first sent.
+//! The shop's write-ahead journal: every intent is appended and synced before it is first sent.
 //!
-//! It is a history of the run, too. Each line is a JSON object with `event`, `at` (milliseconds), `key` and `body` (the
-//! SHA-256 of the bytes): `intent`; `invoke` and how it ended, joined by `number`: `ok` with the recorded answer, `fail`
-//! (it surely did nothing), `info` (nobody knows); `gave-up`.
+//! It is also the run's history. Each line is a JSON object with `event`, `at` (milliseconds),
+//! `key` and `body` (the payload's SHA-256). The events are `intent`, `invoke`, `gave-up`, and the
+//! result of an `invoke` with the same `number`: `ok` (a stored response), `fail` (no effect) or
+//! `info` (unknown).
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -15,7 +16,7 @@ use std::time::Instant;
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
-use super::Answer;
+use super::Response;
 use super::intent::Intent;
 
 /// The journal, open for writing.
@@ -39,7 +40,7 @@ impl Journal {
         &self.path
     }
 
-    /// Writes an intent down, so that it survives whatever comes.
+    /// Persists an intent.
     pub fn intend(&self, intent: &Intent) {
         let line =
             json!({"command": intent.command, "method": intent.method, "path": intent.path, "text": intent.body});
@@ -53,26 +54,26 @@ impl Journal {
         number
     }
 
-    /// It has the recorded answer.
-    pub fn ok(&self, intent: &Intent, client: &str, number: u64, (answer, replayed): (&Answer, bool)) {
+    /// The request got a stored response.
+    pub fn ok(&self, intent: &Intent, client: &str, number: u64, (response, replayed): (&Response, bool)) {
         let line = json!({
-            "client": client, "number": number, "status": answer.status, "location": answer.location,
-            "contentType": answer.content_type, "answer": hash(&answer.body), "text": answer.body, "replayed": replayed,
+            "client": client, "number": number, "status": response.status, "location": response.location,
+            "contentType": response.content_type, "response": hash(&response.body), "text": response.body, "replayed": replayed,
         });
         self.write("ok", intent, &line, false);
     }
 
-    /// It surely did nothing.
+    /// The request had no effect.
     pub fn fail(&self, intent: &Intent, client: &str, number: u64, why: &str) {
         self.write("fail", intent, &json!({"client": client, "number": number, "why": why}), false);
     }
 
-    /// Nobody knows what became of it.
+    /// The request's outcome is unknown.
     pub fn info(&self, intent: &Intent, client: &str, number: u64, status: Option<u16>) {
         self.write("info", intent, &json!({"client": client, "number": number, "status": status}), false);
     }
 
-    /// The shop has stopped asking.
+    /// The shop stopped retrying.
     pub fn gave_up(&self, intent: &Intent) {
         self.write("gave-up", intent, &json!({}), false);
     }
@@ -80,8 +81,8 @@ impl Journal {
     fn write(&self, event: &str, intent: &Intent, line: &Value, sync: bool) {
         let at = u64::try_from(self.begun.elapsed().as_millis()).expect("a run is shorter than an age");
         let mut whole = json!({"event": event, "at": at, "key": intent.key, "body": hash(&intent.body)});
-        let members: Map<String, Value> = line.as_object().expect("a line is an object").clone();
-        whole.as_object_mut().expect("a line is an object").extend(members);
+        let fields: Map<String, Value> = line.as_object().expect("a line is an object").clone();
+        whole.as_object_mut().expect("a line is an object").extend(fields);
         let mut file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
         file.write_all(format!("{whole}\n").as_bytes()).expect("the journal can be written");
         if sync {
@@ -107,11 +108,11 @@ pub struct Entry {
     pub path: String,
     /// The body.
     pub body: String,
-    /// Every answer that ended an attempt.
-    pub answers: Vec<Answer>,
-    /// How often the key stood for another body.
+    /// Every final response.
+    pub responses: Vec<Response>,
+    /// The number of key conflicts.
     pub conflicts: u32,
-    /// What no honest client should hear.
+    /// Responses that a correct client should never get.
     pub unexpected: Vec<String>,
 }
 
@@ -130,15 +131,15 @@ pub fn read(path: &Path) -> Vec<Entry> {
                 method: word("method"),
                 path: word("path"),
                 body: word("text"),
-                answers: Vec::new(),
+                responses: Vec::new(),
                 conflicts: 0,
                 unexpected: Vec::new(),
             });
             continue;
         }
-        let entry = entries.get_mut(&name).expect("an intent is written down before it is sent");
+        let entry = entries.get_mut(&name).expect("an intent is journalled before it is sent");
         match word("event").as_str() {
-            "ok" => entry.answers.push(Answer {
+            "ok" => entry.responses.push(Response {
                 status: line["status"].as_u64().and_then(|status| u16::try_from(status).ok()).unwrap_or(0),
                 location: line["location"].as_str().map(str::to_owned),
                 content_type: line["contentType"].as_str().map(str::to_owned),
@@ -146,7 +147,7 @@ pub fn read(path: &Path) -> Vec<Entry> {
             }),
             "fail" if word("why") == "IdempotencyKeyConflict" => entry.conflicts += 1,
             "fail" => entry.unexpected.push(word("why")),
-            "gave-up" => entry.unexpected.push("no answer until the shop gave up".to_owned()),
+            "gave-up" => entry.unexpected.push("no response before the shop gave up".to_owned()),
             _ => {}
         }
     }

@@ -1,4 +1,4 @@
-//! A person at a browser: Debian's chromium, moved by its driver. What they click and fill in is named by the words that they see.
+//! Drives Chromium through WebDriver. Elements are selected by their visible text.
 
 use std::fmt::Display;
 use std::net::SocketAddr;
@@ -15,7 +15,8 @@ use thirtyfour::prelude::*;
 use support::ports::free_port;
 use support::wait::eventually;
 
-/// How long a page may take to show something, on a busy machine. The desk renews itself every ten seconds.
+/// How long a page may take to show something, on a busy machine. The desk renews itself every ten
+/// seconds.
 const SOON: Duration = Duration::from_secs(40);
 
 const AXE: &str = include_str!("axe-core/axe.min.js");
@@ -56,7 +57,8 @@ pub async fn browse(address: SocketAddr, body: impl AsyncFnOnce(&Browser)) {
 }
 
 fn start_driver() -> Driver {
-    // The client of the driver shares the features of this crate's HTTP client, and wants a provider of cryptography.
+    // The client of the driver shares the features of this crate's HTTP client, and wants a
+    // provider of cryptography.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let port = free_port();
     let child = Command::new("chromedriver")
@@ -112,7 +114,8 @@ impl Browser {
         self.fill("Your API key", key).await;
         self.run("window.isOld = true").await;
         self.click("Sign in").await;
-        // A click does not wait for its page, which would overtake the next one that a test asks for.
+        // A click does not wait for its page, which would overtake the next one that a test asks
+        // for.
         let is_new = async || {
             let read = self.driver.execute("return !window.isOld", Vec::new()).await;
             read.is_ok_and(|answer| answer.json() == true).then_some(())
@@ -145,7 +148,8 @@ impl Browser {
         self.seen(&path, words).await
     }
 
-    /// The first element at an `XPath` that can be seen; `what` says what it is, where there is none.
+    /// The first element at an `XPath` that can be seen; `what` says what it is, where there is
+    /// none.
     async fn seen(&self, path: &str, what: &str) -> WebElement {
         let look = async || {
             for found in self.driver.find_all(By::XPath(path)).await.ok()? {
@@ -183,8 +187,9 @@ impl Browser {
         self.driver.execute(script, Vec::new()).await.expect("the script runs").json().clone()
     }
 
-    /// What keeps people out of this page, as far as axe-core can tell: the serious and the critical.
-    pub async fn barriers(&self) -> Vec<String> {
+    /// What keeps people out of this page, as far as axe-core can tell: the serious and the
+    /// critical.
+    pub async fn accessibility_violations(&self) -> Vec<String> {
         self.driver.execute(AXE, Vec::new()).await.expect("axe-core loads");
         let look = "const done = arguments[arguments.length - 1];
             axe.run(document, { resultTypes: ['violations'] }).then((found) => done(found.violations

@@ -1,4 +1,4 @@
-//! What people on duty come for: find an order, read why it is stuck, decide, and see what came of it.
+//! Operator workflows: find an order, read its issue, retry or resolve it, and see the result.
 
 use serde_json::{Value, json};
 
@@ -6,7 +6,7 @@ use super::browser::{Browser, browse};
 use support::database::Dialect;
 use support::erp::{FakeErp, Step};
 use support::http::Caller;
-use support::relay::{HandRelay, create, shop_with};
+use support::relay::{ManualRelay, create, shop_with};
 use support::world::{TENANT, World, prove};
 
 /// The scopes of a person who decides.
@@ -30,22 +30,22 @@ fn decisions(world: &World) -> Vec<Value> {
 }
 
 #[test]
-fn an_order_is_found_by_email_and_tried_again_until_it_arrives() {
+fn an_order_is_found_by_email_and_retried() {
     prove(Dialect::Sqlite, |world| async move {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_ATTEMPTS", "1")]));
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_RETRY_ATTEMPTS", "1")]));
         let shop = shop_with(&world, &erp, "hold");
         erp.script(&[Step::Status(503)]);
         order_of(&shop, "1042", "Jana Novak", "jana@example.org").await;
         relay.drain(&world).await;
         browse(world.address(), async |browser: &Browser| {
             browser.sign_in(&key_of(&world, "anna", SCOPES)).await;
-            browser.reads("1 waits for you").await;
+            browser.reads("1 issue needs attention").await;
             browser.search("Jana@Example.org").await;
             browser.reads("Order 1042").await;
-            browser.reads("It surely did not arrive. A retry is safe.").await;
-            browser.fill("Why now?", "The ERP is back.").await;
-            browser.click("Try again").await;
-            browser.reads("It is tried again").await;
+            browser.reads("It did not arrive. A retry is safe.").await;
+            browser.fill("Reason for retrying", "The ERP is back.").await;
+            browser.click("Retry").await;
+            browser.reads("Retry scheduled").await;
             relay.drain(&world).await;
             // The page renews itself.
             browser.reads("The ERP has it as").await;
@@ -61,25 +61,25 @@ fn an_order_is_found_by_email_and_tried_again_until_it_arrives() {
 }
 
 #[test]
-fn an_order_is_resolved_by_hand_and_the_journal_says_why() {
+fn manual_resolution_is_recorded_in_the_audit_log() {
     prove(Dialect::Sqlite, |world| async move {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
         erp.script(&[Step::AcceptThenCut]);
         order_of(&shop, "1042", "Jana Novak", "jana@example.org").await;
         relay.drain(&world).await;
         browse(world.address(), async |browser: &Browser| {
             browser.sign_in(&key_of(&world, "anna", SCOPES)).await;
-            browser.click("See what and why").await;
-            browser.reads("Look first").await;
+            browser.click("View issues").await;
+            browser.reads("Check first").await;
             browser.click("1042").await;
             browser.reads("It may have arrived, and a retry sends it again.").await;
-            browser.click("Or resolve it by hand").await;
-            browser.fill("The ERP has it as", "SO-77").await;
-            browser.fill("How do you know?", "I saw it there.").await;
-            browser.click("It has arrived").await;
+            browser.click("Or resolve it manually").await;
+            browser.fill("ERP reference", "SO-77").await;
+            browser.fill("How was it verified?", "I saw it there.").await;
+            browser.click("Mark as delivered").await;
             browser.reads("The ERP has it as SO-77").await;
-            browser.click("Journal").await;
+            browser.click("Audit log").await;
             browser.reads("I saw it there.").await;
             browser.reads("anna").await;
             // The ERP's number finds it, too.
@@ -92,11 +92,11 @@ fn an_order_is_resolved_by_hand_and_the_journal_says_why() {
 }
 
 #[test]
-fn a_refused_order_is_sent_again_and_another_one_closed() {
+fn rejected_orders_can_be_resent_or_closed() {
     prove(Dialect::Sqlite, |world| async move {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
-        erp.script(&[Step::Refuse("there is no product ABC"), Step::Refuse("there is no product ABC")]);
+        erp.script(&[Step::Reject("there is no product ABC"), Step::Reject("there is no product ABC")]);
         for number in ["1", "2"] {
             order_of(&shop, number, "Jana Novak", &format!("{number}@example.org")).await;
             relay.drain(&world).await;
@@ -105,18 +105,18 @@ fn a_refused_order_is_sent_again_and_another_one_closed() {
             browser.sign_in(&key_of(&world, "anna", SCOPES)).await;
             browser.search("1@example.org").await;
             browser.reads("there is no product ABC").await;
-            browser.click("Send again").await;
-            browser.reads("It is tried again").await;
+            browser.click("Resend").await;
+            browser.reads("Retry scheduled").await;
             relay.drain(&world).await;
             browser.reads("The ERP has it as").await;
             browser.search("2@example.org").await;
-            browser.click("Or resolve it by hand").await;
-            browser.fill("Why is it closed?", "The customer bought it elsewhere.").await;
-            browser.click("Close it").await;
-            browser.reads("it was given up").await;
+            browser.click("Or resolve it manually").await;
+            browser.fill("Reason for closing", "The customer bought it elsewhere.").await;
+            browser.click("Close order").await;
+            browser.reads("delivery was abandoned").await;
             browser.go("/desk/stuck").await;
-            browser.reads("Nothing waits for a person").await;
-            browser.click("Journal").await;
+            browser.reads("Nothing needs attention").await;
+            browser.click("Audit log").await;
             browser.reads("The customer bought it elsewhere.").await;
         })
         .await;
@@ -124,9 +124,9 @@ fn a_refused_order_is_sent_again_and_another_one_closed() {
 }
 
 #[test]
-fn all_that_are_safe_are_tried_again_at_once_and_two_clicks_decide_once() {
+fn bulk_retry_covers_safe_cases_and_is_idempotent() {
     prove(Dialect::Sqlite, |world| async move {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_ATTEMPTS", "1")]));
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_RETRY_ATTEMPTS", "1")]));
         let shop = shop_with(&world, &erp, "hold");
         for (number, step) in [("1", Step::Status(503)), ("2", Step::Status(503)), ("3", Step::AcceptThenCut)] {
             erp.script(&[step]);
@@ -136,15 +136,15 @@ fn all_that_are_safe_are_tried_again_at_once_and_two_clicks_decide_once() {
         browse(world.address(), async |browser: &Browser| {
             browser.sign_in(&key_of(&world, "anna", SCOPES)).await;
             browser.go("/desk/stuck/retry").await;
-            browser.reads("2 safe to try again, 1 needs a look").await;
-            browser.fill("Why now?", "It is up.").await;
+            browser.reads("2 safe to retry, 1 needs review").await;
+            browser.fill("Reason for retrying", "It is up.").await;
             // Two requests for one decision, as a double click makes them.
             let twice = "const form = document.querySelector('.decision');
                 const send = () => fetch(form.action, { method: 'post', body: new URLSearchParams(new FormData(form)) });
                 return Promise.all([send(), send()]).then((all) => all.map((answer) => answer.status));";
             assert_eq!(browser.run(twice).await, json!([200, 200]));
             browser.go("/desk/stuck").await;
-            browser.reads("1 waits for a person").await;
+            browser.reads("1 issue needs attention").await;
         })
         .await;
         let one = json!({"client_id": "anna", "decision": "retry", "reason": "It is up."});
@@ -153,9 +153,9 @@ fn all_that_are_safe_are_tried_again_at_once_and_two_clicks_decide_once() {
 }
 
 #[test]
-fn who_may_only_look_finds_no_button() {
+fn a_read_only_key_cannot_retry() {
     prove(Dialect::Sqlite, |world| async move {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
         erp.script(&[Step::Cut]);
         let (order_id, operation_id) = create(&shop, "1").await;
@@ -163,8 +163,8 @@ fn who_may_only_look_finds_no_button() {
         browse(world.address(), async |browser: &Browser| {
             browser.sign_in(&key_of(&world, "guest", &["orders:read", "operations:read"])).await;
             browser.go(&format!("/desk/orders/{order_id}")).await;
-            browser.reads("Your key may look, but not decide").await;
-            assert!(!browser.text().await.contains("Try again"));
+            browser.reads("Your API key cannot retry or resolve issues").await;
+            assert!(!browser.text().await.contains("Retry"));
             // A form that was made by hand is refused, too.
             let forged = format!(
                 "return fetch('/desk/operations/{operation_id}/retry', {{ method: 'post',
@@ -179,7 +179,7 @@ fn who_may_only_look_finds_no_button() {
 
 /// In Auckland an order of noon in UTC is one of the next day.
 #[test]
-fn a_day_begins_and_ends_by_the_readers_clock() {
+fn date_filters_use_the_browsers_time_zone() {
     prove(Dialect::Sqlite, |world| async move {
         order_of(&world.shop(), "1", "Jana", "jana@customer.example").await;
         world.database().execute("UPDATE orders SET created_at = '2026-12-17 12:30:00'");
@@ -201,11 +201,11 @@ fn a_day_begins_and_ends_by_the_readers_clock() {
 }
 
 #[test]
-fn what_others_wrote_is_text() {
+fn external_text_is_escaped() {
     prove(Dialect::Sqlite, |world| async move {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
-        erp.script(&[Step::Refuse("<script>document.title = 'taken'</script>")]);
+        erp.script(&[Step::Reject("<script>document.title = 'taken'</script>")]);
         order_of(&shop, "<img src=x onerror=alert(1)>", "=<script>document.title = 'taken'</script>", "x@example.org")
             .await;
         relay.drain(&world).await;

@@ -1,4 +1,4 @@
-//! A real Odoo in a process of its own, on the PostgreSQL of the tests. Its apps are installed once for each run, and each test
+//! Runs a real Odoo on the tests' PostgreSQL. Its apps are installed once per run, and each test
 //! gets a copy of that database.
 
 use std::cell::RefCell;
@@ -19,7 +19,8 @@ use support::wait::until;
 
 const MASTER_DATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/tools/odoo/master_data.py");
 const APPS: &str = "--init=sale_management,stock_delivery";
-/// Runs a program until standard input ends. The kernel closes that when the tests end, however they end.
+/// Runs a program until standard input ends. The kernel closes that when the tests end, however
+/// they end.
 const KEEPER: &str = r#""$@" & read -r _; kill -9 $!; wait"#;
 /// A start takes five seconds on an idle machine; this is a limit for one that hangs.
 const START_LIMIT: Duration = Duration::from_mins(3);
@@ -61,7 +62,7 @@ impl Odoo {
         SocketAddr::from((Ipv4Addr::LOCALHOST, self.port))
     }
 
-    /// The key of a user with the rights that docs/odoo.md names.
+    /// The key of a user with the rights that docs/guides/odoo.md names.
     pub fn key() -> &'static str {
         template().made["service"].as_str().expect("the key is text")
     }
@@ -82,12 +83,13 @@ impl Odoo {
         );
         let mut connection = RawConnection::open(self.address());
         connection.send(question.as_bytes());
-        let answer = connection.answer();
+        let answer = connection.response();
         assert_eq!(answer.status, Some(200), "{method}: {}", String::from_utf8_lossy(&answer.body));
         serde_json::from_slice(&answer.body).expect("Odoo answers in JSON")
     }
 
-    /// The rows of a table, or of a table and a condition, oldest first: each is these columns with blanks between them.
+    /// The rows of a table, or of a table and a condition, oldest first: each is these columns with
+    /// blanks between them.
     pub fn lines(&self, columns: &str, table: &str) -> Vec<String> {
         let rows = self.database.rows(&format!("SELECT concat_ws(' ', {columns}) AS line FROM {table} ORDER BY id"));
         rows.iter().map(|row| row["line"].as_str().expect("it is text").to_owned()).collect()

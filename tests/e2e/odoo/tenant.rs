@@ -1,4 +1,4 @@
-//! A tenant whose ERP is a real Odoo: its shop, its relay, and the proxy between them.
+//! A tenant connected to a real Odoo: its API client, its relay, and a proxy in front of Odoo.
 
 use std::net::SocketAddr;
 
@@ -9,10 +9,11 @@ use serde_json::{Value, json};
 use super::server::Odoo;
 use support::http::Caller;
 use support::lossy_proxy::LossyProxy;
-use support::relay::{HandRelay, SECRET, poll_erps, relay_config, remote, set};
+use support::relay::{ManualRelay, SECRET, poll_erps, relay_config, remote, set};
 use support::world::{TENANT, World};
 
-/// Odoo takes its time on a busy machine. No test lets a request run on, so a doubt need not settle.
+/// Odoo takes its time on a busy machine. No test lets a request run on, so a doubt need not
+/// settle.
 const SETTINGS: &[(&str, &str)] = &[("ORDERS_ERP_TIMEOUT", "4m"), ("ORDERS_LEASE", "10m"), ("ORDERS_ERP_SETTLE", "0s")];
 
 /// Everything that a test moves.
@@ -20,7 +21,7 @@ pub struct Tenant<'a> {
     world: &'a World,
     config: Config,
     shop: Caller,
-    pub relay: HandRelay,
+    pub relay: ManualRelay,
     pub proxy: LossyProxy,
     pub odoo: Odoo,
 }
@@ -32,7 +33,7 @@ impl<'a> Tenant<'a> {
         let shop = world.caller(TENANT, "shop", &["orders:write", "payments:write"]);
         set(world, &connection(&odoo, proxy.address()));
         let config = Config { secrets: secrets(), ..relay_config(world.database(), SETTINGS) };
-        Self { world, relay: HandRelay::of(&config), config, shop, proxy, odoo }
+        Self { world, relay: ManualRelay::of(&config), config, shop, proxy, odoo }
     }
 
     /// The customer `c` buys two mugs for 47.36. Returns the order's id.
@@ -46,7 +47,7 @@ impl<'a> Tenant<'a> {
         (order["channel"], order["externalOrderId"]) = (json!("web"), json!(number));
         (order["customerId"], order["currency"]) = (json!("c"), json!("EUR"));
         let answer = self.shop.post("/v1/orders", number, &order).await.expect(201).json();
-        answer["orderId"].as_str().expect("every answer has it").to_owned()
+        answer["orderId"].as_str().expect("every response has it").to_owned()
     }
 
     /// Tells of the one payment of an order.

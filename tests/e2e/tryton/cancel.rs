@@ -1,6 +1,6 @@
-//! A cancel before the ERP has the order, while it still can be taken back, and too late.
+//! Cancelling before the export, while the sale is unconfirmed, and after its confirmation.
 
-use order_service::erp::Target;
+use order_service::connectors::Target;
 use serde_json::{Value, json};
 
 use super::server::Tryton;
@@ -12,7 +12,7 @@ use support::world::{World, on_both_databases};
 
 async fn cancel(shop: &Caller, order_id: &str) -> (String, String) {
     let answer = shop.post(&format!("/v1/orders/{order_id}/cancel"), "cancel", &json!({})).await.expect(200).json();
-    let text = |name: &str| answer[name].as_str().expect("every answer has it").to_owned();
+    let text = |name: &str| answer[name].as_str().expect("every response has it").to_owned();
     (text("status"), text("operationId"))
 }
 
@@ -25,7 +25,7 @@ fn states(tryton: &Tryton) -> Vec<Value> {
 }
 
 on_both_databases! {
-    async fn before_the_erp_was_asked_it_never_hears_of_it(world: World) {
+    async fn order_cancelled_before_export_is_never_sent(world: World) {
         let tryton = Tryton::start();
         let (shop, relay) = (shop(&world, &tryton, Target::Confirmed), relay(&world, &tryton, &[]));
         let (order_id, operation_id) = create(&shop, &order("1")).await;
@@ -35,7 +35,7 @@ on_both_databases! {
         assert_eq!(states(&tryton), Vec::<Value>::new());
     }
 
-    async fn a_sale_that_is_not_confirmed_is_cancelled_once_though_the_answer_is_lost(world: World) {
+    async fn unconfirmed_sale_is_cancelled_once_despite_a_lost_response(world: World) {
         let tryton = Tryton::start();
         let (proxy, relay) = (LossyProxy::to(tryton.address()), relay(&world, &tryton, &[]));
         let shop = shop_at(&world, &tryton, proxy.address(), Target::Quotation);
@@ -54,7 +54,7 @@ on_both_databases! {
         assert_eq!(proxy.posts("/cancel"), 1);
     }
 
-    async fn a_confirmed_sale_cannot_be_taken_back(world: World) {
+    async fn confirmed_sale_cannot_be_cancelled(world: World) {
         let tryton = Tryton::start();
         let (shop, relay) = (shop(&world, &tryton, Target::Confirmed), relay(&world, &tryton, &[]));
         let (order_id, operation_id) = create(&shop, &order("1")).await;

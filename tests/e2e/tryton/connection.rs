@@ -1,6 +1,6 @@
-//! The connection itself: how it is set and checked, and a key that is wrong for a while.
+//! Configuring and checking the connection, and recovering from an invalid API key.
 
-use order_service::erp::Target;
+use order_service::connectors::Target;
 use serde_json::json;
 
 use super::server::Tryton;
@@ -13,7 +13,7 @@ const PAUSED: &str =
     "SELECT pause_reason IS NOT NULL AS paused, (SELECT sum(spent) FROM outbox) AS spent FROM connections";
 
 on_both_databases! {
-    async fn a_wrong_key_costs_no_order_anything_and_the_right_one_brings_them_all(world: World) {
+    async fn orders_wait_until_a_wrong_key_is_corrected(world: World) {
         let tryton = Tryton::start();
         let shop = shop(&world, &tryton, Target::Confirmed);
         let wrong = relay_with_key(&world, "no-key-of-anybody", &[("ORDERS_RETRY_ATTEMPTS", "1")]);
@@ -40,7 +40,7 @@ on_both_databases! {
     }
 
     /// Somebody at the ERP takes the key back by mistake, and gives it again.
-    async fn a_key_that_is_taken_back_and_given_again_needs_nobody_on_our_side(world: World) {
+    async fn delivery_resumes_when_a_revoked_key_is_restored(world: World) {
         let tryton = Tryton::start();
         let (shop, relay) = (shop(&world, &tryton, Target::Confirmed), relay(&world, &tryton, &[("ORDERS_RETRY_ATTEMPTS", "1")]));
         let (_, before) = create(&shop, &order("1")).await;
@@ -59,7 +59,7 @@ on_both_databases! {
         assert_eq!(tryton.references(), ["web/1", "web/2"]);
     }
 
-    async fn a_connection_is_set_and_checked_by_the_command_line(world: World) {
+    async fn cli_sets_and_checks_a_connection(world: World) {
         let tryton = Tryton::start();
         world.shop();
         let settings = process_settings(&tryton, &[]);

@@ -1,8 +1,8 @@
-//! A table of orders as shops sell. The total of the shop is that of the sale and of its posted invoice, and its refunds are the posted
-//! credit notes, to the cent.
+//! Amounts of typical orders. The sale and its posted invoice match the shop's total, and the
+//! posted credit notes its refunds, to the cent.
 
 use order_service::connection::Connection;
-use order_service::erp::Target;
+use order_service::connectors::Target;
 use rust_decimal::Decimal;
 use serde_json::{Value, json};
 
@@ -41,7 +41,8 @@ fn table() -> Vec<(&'static str, &'static str, Value)> {
     ]
 }
 
-/// The bookkeeper posts the oldest draft of an invoice or credit note. Returns its total and its tax.
+/// The bookkeeper posts the oldest draft of an invoice or credit note. Returns its total and its
+/// tax.
 fn post(tryton: &Tryton) -> [Decimal; 2] {
     let drafts = "account_invoice WHERE state = 'draft'";
     tryton.until(drafts, 1);
@@ -57,7 +58,7 @@ fn decimal(text: &str) -> Decimal {
 }
 
 on_both_databases! {
-    async fn a_payment_is_booked_once_in_the_journal_of_its_method_and_pays_the_invoice(world: World) {
+    async fn payment_is_booked_once_and_settles_the_invoice(world: World) {
         let tryton = Tryton::start();
         let (proxy, relay, shop) = (LossyProxy::to(tryton.address()), relay(&world, &tryton, SETTINGS), shop(&world, &tryton, Target::Confirmed));
         let options = json!({"webShop": tryton.web_shop(), "journals": {"card": 1, "wrong": 99}}).to_string();
@@ -89,7 +90,7 @@ on_both_databases! {
         for reference in ["held", "captured"] {
             pay(&order_id, "card", reference).await;
         }
-        let doubted = world.count("attempts WHERE detail LIKE '%older than the restore%'");
+        let doubted = world.count("attempts WHERE detail LIKE '%predates the database restore%'");
         assert_eq!((tryton.count("account_payment"), doubted), (3, 1), "it may be the first under another name");
 
         let (order_id, _) = create(&shop, &order("4")).await;
@@ -118,7 +119,7 @@ on_both_databases! {
         assert_eq!(states, [json!({"state": "failed"}), json!({"state": "succeeded"})]);
     }
 
-    async fn a_payment_that_was_booked_after_the_look_is_not_booked_again(world: World) {
+    async fn payment_booked_after_the_lookup_is_not_duplicated(world: World) {
         let tryton = Tryton::start();
         let (proxy, relay, shop) = (LossyProxy::to(tryton.address()), relay(&world, &tryton, SETTINGS), shop(&world, &tryton, Target::Confirmed));
         let options = json!({"webShop": tryton.web_shop(), "journals": {"card": 1}}).to_string();
@@ -151,7 +152,7 @@ on_both_databases! {
 
 // Tryton needs minutes for this table, and its sums do not depend on our database.
 on_postgres! {
-    async fn sale_invoice_and_credit_notes_have_the_amounts_of_the_shop(world: World) {
+    async fn sale_invoice_and_credit_notes_match_the_shop_amounts(world: World) {
         let tryton = Tryton::start();
         tryton.execute("UPDATE product_uom SET digits = 2, rounding = 0.01 WHERE symbol = 'u'");
         let (proxy, relay, shop) = (LossyProxy::to(tryton.address()), relay(&world, &tryton, SETTINGS), shop(&world, &tryton, Target::Confirmed));

@@ -1,6 +1,6 @@
-//! What the staff do in Tryton comes back: parcels, late tracking numbers, cancelled sales.
+//! Polling Tryton for shipments, late tracking numbers and cancelled sales.
 
-use order_service::erp::Target;
+use order_service::connectors::Target;
 use serde_json::{Value, json};
 
 use super::server::Tryton;
@@ -8,7 +8,8 @@ use super::tenant::{config, create, order, relay, shop};
 use support::relay::poll_erps;
 use support::world::{World, on_both_databases};
 
-/// Polls twice; the second poll must find nothing new. Returns number, carrier, tracking number and items of each shipment.
+/// Polls twice; the second poll must find nothing new. Returns number, carrier, tracking number and
+/// items of each shipment.
 async fn poll(world: &World, tryton: &Tryton) -> Vec<Value> {
     let config = config(world, tryton.bearer(), &[]);
     poll_erps(world, &config).await;
@@ -28,7 +29,7 @@ fn column(world: &World, name: &str, table: &str) -> Vec<Value> {
 }
 
 on_both_databases! {
-    async fn two_parcels_come_back_once_each_and_a_number_later(world: World) {
+    async fn shipments_and_late_tracking_numbers_are_imported_once(world: World) {
         let tryton = Tryton::start();
         let mut sent = order("1");
         sent["items"][0]["lineId"] = json!("a");
@@ -51,7 +52,7 @@ on_both_databases! {
         assert_eq!(poll(&world, &tryton).await, [parcel("1", Some("JD1")), parcel("2", Some("JD2"))]);
     }
 
-    async fn a_sale_that_the_staff_cancel_is_cancelled_here(world: World) {
+    async fn cancellation_in_the_erp_is_imported(world: World) {
         let tryton = Tryton::start();
         for (number, target) in [("1", Target::Confirmed), ("2", Target::Confirmed), ("3", Target::Quotation), ("4", Target::Quotation)] {
             create(&shop(&world, &tryton, target), &order(number)).await;
@@ -65,7 +66,7 @@ on_both_databases! {
         assert_eq!(column(&world, "status", "orders"), ["confirmed", "cancelled", "cancelled", "confirmed"]);
     }
 
-    async fn a_missing_right_is_named_and_stops_no_order(world: World) {
+    async fn missing_permission_is_reported_and_blocks_no_order(world: World) {
         let tryton = Tryton::start();
         tryton.kill();
         tryton.execute(r#"DELETE FROM "res_user-res_group" WHERE "group" IN (SELECT id FROM res_group WHERE name <> 'Sales')"#);

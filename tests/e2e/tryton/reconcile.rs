@@ -1,14 +1,15 @@
-//! Both sides are compared beside a real ERP: what it has lost, has besides, and has changed is named; what it has lost it gets
-//! again.
+//! Reconciliation with a real Tryton: missing, unknown and changed sales are reported, and missing
+//! ones are resent.
 
-use order_service::erp::Target;
+use order_service::connectors::Target;
 
 use super::server::Tryton;
 use super::tenant::{create, order, process_settings, relay, shop};
 use support::process;
 use support::world::{TENANT, World, on_both_databases};
 
-/// Runs the program; returns its exit code, and the difference and the reference of each line, or the whole summary.
+/// Runs the program; returns its exit code, and the difference and the reference of each line, or
+/// the whole summary.
 fn reconcile(world: &World, tryton: &Tryton, more: &[&str]) -> (i32, Vec<String>) {
     let arguments = ["erp", "reconcile", "--tenant", TENANT, "--since", "2020-01-01"];
     let output = process::run(world.database().url(), &[&arguments, more].concat(), &process_settings(tryton, &[]));
@@ -23,7 +24,7 @@ fn reconcile(world: &World, tryton: &Tryton, more: &[&str]) -> (i32, Vec<String>
 }
 
 on_both_databases! {
-    async fn what_the_erp_lost_is_found_and_is_a_sale_again(world: World) {
+    async fn lost_sale_is_detected_and_resent(world: World) {
         let tryton = Tryton::start();
         let (shop, relay) = (shop(&world, &tryton, Target::Draft), relay(&world, &tryton, &[]));
         for name in ["1", "2", "3"] {

@@ -1,5 +1,5 @@
-//! A real Tryton in a process of its own, on a copy of the database that `tests/tools/need-tryton.sh` made, and the tests' own
-//! look into that database.
+//! Runs a real Tryton on a copy of the database from `tests/tools/need-tryton.sh`, and queries that
+//! database.
 
 use std::cell::RefCell;
 use std::fs::{self, File};
@@ -27,7 +27,8 @@ const START_LIMIT: Duration = Duration::from_mins(1);
 /// How long anything else may take that the ERP does.
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// The ERP of one test. Its process is killed and reaped with this value, so a test that panics leaves none behind.
+/// The ERP of one test. Its process is killed and reaped with this value, so a test that panics
+/// leaves none behind.
 pub struct Tryton {
     home: TempDir,
     port: u16,
@@ -58,7 +59,8 @@ impl Tryton {
         server.wait().expect("the process is ours");
     }
 
-    /// Starts it again, at the same address and on what its database holds. Returns when it answers.
+    /// Starts it again, at the same address and on what its database holds. Returns when it
+    /// answers.
     pub fn resume(&self) {
         let log = File::options().create(true).append(true).open(self.log()).expect("the directory is ours");
         let server = Command::new(pristine().join("venv/bin/python"))
@@ -98,7 +100,8 @@ impl Tryton {
         sqlite_rows(&mut self.open(), query).unwrap_or_else(|error| panic!("{query}: {error}"))
     }
 
-    /// A request of a member of the staff, such as `POST sale.sale/1/cancel`. It must succeed; warnings are accepted.
+    /// A request of a member of the staff, such as `POST sale.sale/1/cancel`. It must succeed;
+    /// warnings are accepted.
     pub fn staff(&self, request: &str, body: &Value) -> Value {
         let (method, path) = request.split_once(' ').expect("a method and a path");
         let context = URL_SAFE.encode(json!({"company": self.key["company"], "_skip_warnings": true}).to_string());
@@ -111,13 +114,13 @@ impl Tryton {
             body.len()
         );
         connection.send(question.as_bytes());
-        let answer = connection.answer();
+        let answer = connection.response();
         assert_eq!(answer.status, Some(200), "{request}: {}", String::from_utf8_lossy(&answer.body));
         serde_json::from_slice(&answer.body).expect("the ERP answers in JSON")
     }
 
-    /// The warehouse ships so many pieces of each open line of a confirmed sale, by DHL. Tryton plans a new shipment for the rest.
-    /// Returns the id of the shipment.
+    /// The warehouse ships so many pieces of each open line of a confirmed sale, by DHL. Tryton
+    /// plans a new shipment for the rest. Returns the id of the shipment.
     pub fn ship(&self, reference: &str, qty: u32, tracking_number: Option<&str>) -> u64 {
         let (id, moves) = self.open_shipment(reference);
         let shipment = format!("stock.shipment.out/{id}");
@@ -132,7 +135,8 @@ impl Tryton {
         id
     }
 
-    /// The staff cancel a sale. Of a confirmed one they cancel the shipment, and ignore its moves as "Handle Shipment Exception" does.
+    /// The staff cancel a sale. Of a confirmed one they cancel the shipment, and ignore its moves
+    /// as "Handle Shipment Exception" does.
     pub fn cancel(&self, reference: &str) {
         let sale = self.rows(&format!("SELECT id, state FROM sale_sale WHERE web_id = '{reference}'")).remove(0);
         let is_confirmed = sale["state"] != "draft" && sale["state"] != "quotation";
@@ -211,7 +215,8 @@ impl Tryton {
     }
 
     fn is_ready(&self) -> bool {
-        // Until it listens, a connection is refused; that is an answer too, and not a failure of the test.
+        // Until it listens, a connection is refused; that is an answer too, and not a failure of
+        // the test.
         if TcpStream::connect(self.address()).is_err() {
             return false;
         }
@@ -222,7 +227,7 @@ impl Tryton {
              Connection: close\r\n\r\n"
         );
         connection.send(question.as_bytes());
-        connection.answer().status == Some(200)
+        connection.response().status == Some(200)
     }
 
     fn log(&self) -> PathBuf {

@@ -1,15 +1,15 @@
-//! A tenant whose ERP is a real one: its shop, its orders, and the relays that bring them.
+//! A tenant connected to a real Tryton: its API client, orders and relays.
 
 use std::net::SocketAddr;
 
 use order_service::config::{Config, Secrets};
 use order_service::connection::{Connection, Destination};
-use order_service::erp::Target;
+use order_service::connectors::Target;
 use serde_json::{Value, json};
 
 use super::server::Tryton;
 use support::http::Caller;
-use support::relay::{FAST, HandRelay, relay_config, set};
+use support::relay::{FAST, ManualRelay, relay_config, set};
 use support::world::{TENANT, World};
 
 /// The variable that holds the key.
@@ -50,13 +50,13 @@ pub fn url(address: SocketAddr) -> String {
 }
 
 /// A relay that is moved by hand and holds the ERP's key.
-pub fn relay(world: &World, tryton: &Tryton, settings: &[(&str, &str)]) -> HandRelay {
+pub fn relay(world: &World, tryton: &Tryton, settings: &[(&str, &str)]) -> ManualRelay {
     relay_with_key(world, tryton.bearer(), settings)
 }
 
 /// A relay that is moved by hand and holds this key.
-pub fn relay_with_key(world: &World, key: &str, settings: &[(&str, &str)]) -> HandRelay {
-    HandRelay::of(&config(world, key, settings))
+pub fn relay_with_key(world: &World, key: &str, settings: &[(&str, &str)]) -> ManualRelay {
+    ManualRelay::of(&config(world, key, settings))
 }
 
 /// The configuration of a process that holds this key.
@@ -84,6 +84,6 @@ pub fn order(external: &str) -> Value {
 pub async fn create(shop: &Caller, order: &Value) -> (String, String) {
     let key = order["externalOrderId"].as_str().expect("the orders of these tests have a name").to_owned();
     let answer = shop.post("/v1/orders", &key, order).await.expect(201).json();
-    let text = |name: &str| answer[name].as_str().expect("every answer has it").to_owned();
+    let text = |name: &str| answer[name].as_str().expect("every response has it").to_owned();
     (text("orderId"), text("operationId"))
 }

@@ -96,14 +96,14 @@ async function main() {
   const orders = await jobs.createQueue({
     name: 'orders',
     process: async ({ data: { key, order } }) => {
-      const { became, answer } = await send(service, key, order);
+      const { summary, reply } = await send(service, key, order);
       // A job that fails is done again, with the same key and the same bytes.
-      if (!answer) throw new Error(became);
-      if (became.startsWith('refused')) console.error(became, answer.details);
+      if (!reply) throw new Error(summary);
+      if (summary.startsWith('rejected')) console.error(summary, reply.details);
     },
   });
   await jobs.start();
-  // Written down in the transaction of the purchase: both are there, or neither.
+  // Stored in the purchase's transaction, so both commit or neither does.
   shop.get(EventBus).registerBlockingEventHandler({
     event: OrderPlacedEvent,
     id: 'write-down-the-order',

@@ -1,4 +1,4 @@
-//! A real shop in a process of its own, its visitors, and the service between it and a real ERP.
+//! Runs a real Vendure shop, its customers, and the service between it and a real ERP.
 
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
@@ -24,7 +24,8 @@ const SHOP_SECRET: (&str, &str) = ("ORDERS_SECRET_SHOP", support::relay::SECRET.
 
 const ON_THIS_MACHINE: (&str, &str) = ("ORDERS_ERP_ALLOW_PRIVATE", "on");
 
-/// Connects the tenant to the ERP, which is reached at `erp`, and starts the service. Returns it with the API key of the shop.
+/// Connects the tenant to the ERP, which is reached at `erp`, and starts the service. Returns it
+/// with the API key of the shop.
 pub fn serve(database: &Database, tryton: &Tryton, erp: SocketAddr) -> (Process, String) {
     let settings = [(ERP_KEY, tryton.bearer()), SHOP_SECRET, ON_THIS_MACHINE, ("ORDERS_RELAY", "on")];
     let key = new_key(database, "shop", "orders:write");
@@ -69,7 +70,8 @@ pub struct Shop {
 }
 
 impl Shop {
-    /// Opens a shop that sends its orders to the service at this address. Returns when visitors can buy.
+    /// Opens a shop that sends its orders to the service at this address. Returns when visitors can
+    /// buy.
     pub fn open(service: SocketAddr, key: &str) -> Self {
         // Beside the directory that Cargo gives the tests.
         let installed = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("shop");
@@ -105,11 +107,12 @@ impl Shop {
         let head = "POST /shop-api HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nConnection: close";
         let mut connection = RawConnection::open(self.address());
         connection.send(format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).as_bytes());
-        let mut answer: Value = serde_json::from_slice(&connection.answer().body).expect("the shop answers in JSON");
+        let mut answer: Value = serde_json::from_slice(&connection.response().body).expect("the shop answers in JSON");
         answer["data"]["orderByCode"].take()
     }
 
-    /// Buys these quantities as a visitor does. Returns the number and the total that the visitor is shown.
+    /// Buys these quantities as a visitor does. Returns the number and the total that the visitor
+    /// is shown.
     pub fn buy(&self, basket: &[(&str, u32)]) -> Value {
         let mut visitor = node("buy.mjs");
         visitor.arg(&self.url);

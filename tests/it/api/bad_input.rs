@@ -1,12 +1,12 @@
-//! Bodies that no honest client sends: each gets its 4xx problem at once, leaves its key free, and leaves the service as
-//! well as it was.
+//! Malformed and oversized bodies get a prompt 4xx, leave the key free, and do not harm the
+//! service.
 
 use serde_json::Value;
 
 use support::head::Head;
 use support::http::Caller;
 use support::orders::{Tally, smallest, with};
-use support::raw::{RawAnswer, RawConnection};
+use support::raw::{RawConnection, RawResponse};
 use support::world::{World, on_both_databases};
 
 #[path = "../../fuzz/readers.rs"]
@@ -16,14 +16,14 @@ mod readers;
 const TOO_MANY: usize = 1024 * 1024 + 1;
 
 /// Sends bytes and reads the answer.
-fn exchange(world: &World, bytes: &[u8]) -> RawAnswer {
+fn exchange(world: &World, bytes: &[u8]) -> RawResponse {
     let mut connection = RawConnection::open(world.address());
     // The service may answer and close before it has read everything.
     connection.send(bytes);
-    connection.answer()
+    connection.response()
 }
 
-fn is_problem(answer: &RawAnswer, status: u16, code: &str, what: &str) {
+fn is_problem(answer: &RawResponse, status: u16, code: &str, what: &str) {
     assert_eq!(answer.status, Some(status), "{what}: {}", answer.head);
     let problem: Value = serde_json::from_slice(&answer.body).expect("a problem is JSON");
     assert_eq!(problem["error"], code, "{what}");
@@ -79,7 +79,7 @@ fn malformed_bodies() -> Vec<(&'static str, Vec<u8>)> {
 
 /// Where `make fuzz` begins. This keeps the readers of the fuzzer in step with the code, too.
 #[test]
-fn the_readers_read_every_payload() {
+fn the_parsers_handle_every_payload() {
     for folder in ["tests/payloads", "tests/payloads/woocommerce"] {
         let files = std::fs::read_dir(folder).expect("the tests run in the repository");
         let paths = files.map(|file| file.expect("a folder can be read to its end").path());
@@ -92,7 +92,7 @@ fn the_readers_read_every_payload() {
 }
 
 on_both_databases! {
-    async fn a_body_that_is_not_json_is_malformed_and_leaves_the_key_free(world: World) {
+    async fn invalid_json_is_rejected_and_leaves_the_key_free(world: World) {
         let shop = world.shop();
         for (name, body) in malformed_bodies() {
             let head = Head::command(&shop, "/v1/orders").line(format!("Idempotency-Key: {name}"));
@@ -101,7 +101,7 @@ on_both_databases! {
         }
     }
 
-    async fn a_body_that_is_not_plain_json_is_refused_unread(world: World) {
+    async fn other_media_types_are_rejected_before_the_body_is_read(world: World) {
         let shop = world.shop();
         let api_key = shop.api_key().expect("a client has one").to_owned();
         let good = smallest().to_string();
@@ -144,7 +144,7 @@ on_both_databases! {
         assert_eq!(exchange(&world, &command("largest").with_body(&body)).status, Some(201));
     }
 
-    async fn a_body_that_does_not_come_is_given_up(world: World) {
+    async fn a_stalled_body_times_out(world: World) {
         world.restart(&[("ORDERS_BODY_TIMEOUT", "200ms")]).await;
         let shop = world.shop();
         let command = |key: &str| Head::command(&shop, "/v1/orders").line(format!("Idempotency-Key: {key}"));
@@ -157,7 +157,7 @@ on_both_databases! {
         leaves_the_key_free(&world, &shop, "stalled").await;
     }
 
-    async fn a_large_order_is_an_order(world: World) {
+    async fn a_large_order_is_accepted(world: World) {
         let shop = world.shop();
         let line = serde_json::json!({"sku": "A", "qty": 1, "name": "n".repeat(400)});
         let order = with(&serde_json::json!({"items": vec![line; 1000], "note": "ž".repeat(5000)}));

@@ -21,8 +21,8 @@ use ledger::Ledger;
 use means::{Contradiction, KEY, MAX_BODY, OF_THE_REQUEST, Working};
 use recipes::{READS, REFUSALS, get};
 use support::database::Dialect;
-use support::http::{Answer, Caller, send};
-use support::rival::{Rival, until_waiting};
+use support::http::{Caller, Response, send};
+use support::transaction::{OpenTransaction, until_waiting};
 use support::wait::caches_expire;
 use support::world::{CLIENT, World, on_both_databases};
 
@@ -40,7 +40,7 @@ const CROWD: usize = 30;
 on_both_databases! {
     async fn every_documented_error_can_be_provoked(world: World) {
         world.restart(NARROW).await;
-        let document = world.stranger().get("/openapi.json").await.expect(200).json();
+        let document = world.anonymous().get("/openapi.json").await.expect(200).json();
         let mut walk = Walk { client: client(&world), ledger: Ledger::of(&document), world };
         let mut all = Vec::new();
         // The shop webhook is authenticated by a signature, and the inbox tests cover its errors.
@@ -155,7 +155,7 @@ impl Walk {
             return;
         }
         let command = working.operation.command.as_deref().expect("only commands take keys");
-        let concurrent = Rival::claims(self.world.database(), command, "walk-held");
+        let concurrent = OpenTransaction::claims(self.world.database(), command, "walk-held");
         let retry = request(&self.client, &working.call, &working.names, Some("walk-held"));
         let in_progress = send(retry.header("Prefer", "wait=0")).await;
         concurrent.roll_back();
@@ -203,7 +203,7 @@ impl Walk {
             let asked = request(&self.client, call, names, is_recorded.then_some(key.as_str()));
             send(asked.header("Prefer", "wait=5")).await
         };
-        let first: Answer = ask().await;
+        let first: Response = ask().await;
         let after = self.world.database().everything();
         for (table, rows) in &after {
             let more = usize::from(is_recorded && ["claims", "operations"].contains(&table.as_str()));
@@ -238,7 +238,7 @@ impl Walk {
             Dialect::Postgres => "LOCK TABLE claims IN SHARE MODE",
             Dialect::Sqlite => "SELECT 1",
         };
-        let outside = Rival::begin(database, hold);
+        let outside = OpenTransaction::begin(database, hold);
         let first = all.iter().find(|working| working.is_command()).expect("there are commands");
         // This request blocks on its claim until it times out.
         let waiting = request(&self.client, &first.call, &first.names, Some("walk-waits"));

@@ -1,10 +1,11 @@
-//! What the service takes as JSON: one unambiguous value, exactly, or nothing.
+//! The JSON parser accepts exactly one unambiguous value, and loses no precision.
 
 use order_service::json::{Json, MAX_LEVELS, Malformed, Number, parse};
 use proptest::prelude::*;
 use std::time::{Duration, Instant};
 
-/// Far above what a linear parser needs in a debug build on a busy machine, far below what a quadratic one takes.
+/// Far above what a linear parser needs in a debug build on a busy machine, far below what a
+/// quadratic one takes.
 const LINEAR: Duration = Duration::from_mins(10);
 
 fn malformed(bytes: &[u8]) -> Malformed {
@@ -36,7 +37,8 @@ pub fn any_json() -> impl Strategy<Value = Json> {
     })
 }
 
-/// Bytes that are not one JSON value, the line and column of the fault, and what the message must say.
+/// Bytes that are not one JSON value, the line and column of the fault, and what the message must
+/// say.
 const MALFORMED: &[(&[u8], (usize, usize), &str)] = &[
     (b"", (1, 1), "the body is empty"),
     (b" \r\n\t", (2, 2), "the body is empty"),
@@ -46,9 +48,9 @@ const MALFORMED: &[(&[u8], (usize, usize), &str)] = &[
     (b"{\"a\":\"\xed\xa0\x80\"}", (1, 7), "not valid UTF-8"),
     (b"{\"a\":\"\xf4\x90\x80\x80\"}", (1, 7), "not valid UTF-8"),
     (b"\xff\xfe{\x00}\x00", (1, 1), "not valid UTF-8"),
-    (b"{} {}", (1, 4), "something follows"),
-    (b"{}\0", (1, 3), "something follows"),
-    (b"nullx", (1, 5), "something follows"),
+    (b"{} {}", (1, 4), "unexpected content"),
+    (b"{}\0", (1, 3), "unexpected content"),
+    (b"nullx", (1, 5), "unexpected content"),
     (b"{", (1, 2), "ends too early"),
     (b"{\"a\"", (1, 5), "ends too early"),
     (b"{\"a\":", (1, 6), "ends too early"),
@@ -58,10 +60,10 @@ const MALFORMED: &[(&[u8], (usize, usize), &str)] = &[
     (b"\"abc", (1, 1), "no closing quote"),
     (b"\"abc\\", (1, 1), "no closing quote"),
     (b"\"abc\\\"", (1, 1), "no closing quote"),
-    (b"{\"a\":1,}", (1, 8), "a member name in double quotes"),
-    (b"{a:1}", (1, 2), "a member name in double quotes"),
-    (b"{'a':1}", (1, 2), "a member name in double quotes"),
-    (b"{1:1}", (1, 2), "a member name in double quotes"),
+    (b"{\"a\":1,}", (1, 8), "a field name in double quotes"),
+    (b"{a:1}", (1, 2), "a field name in double quotes"),
+    (b"{'a':1}", (1, 2), "a field name in double quotes"),
+    (b"{1:1}", (1, 2), "a field name in double quotes"),
     (b"{\"a\" 1}", (1, 6), "a colon"),
     (b"{\"a\":1 \"b\":2}", (1, 8), "a comma or the closing brace"),
     (b"[1 2]", (1, 4), "a comma or the closing bracket"),
@@ -88,14 +90,14 @@ const MALFORMED: &[(&[u8], (usize, usize), &str)] = &[
     (b"1e5.3", (1, 1), "not a JSON number"),
     (b"1.2.3", (1, 1), "not a JSON number"),
     (b"1-2", (1, 1), "not a JSON number"),
-    (b"0x10", (1, 2), "something follows"),
-    (b"\"a\nb\"", (1, 3), "a control character"),
-    (b"\"a\tb\"", (1, 3), "a control character"),
-    (b"\"a\0b\"", (1, 3), "a control character"),
-    (b"\"\\x41\"", (1, 1), "bad escape"),
-    (b"\"\\u12\"", (1, 1), "bad escape"),
-    (b"\"\\u12G4\"", (1, 1), "bad escape"),
-    (b"\"\\\n\"", (1, 1), "bad escape"),
+    (b"0x10", (1, 2), "unexpected content"),
+    (b"\"a\nb\"", (1, 3), "unescaped control character"),
+    (b"\"a\tb\"", (1, 3), "unescaped control character"),
+    (b"\"a\0b\"", (1, 3), "unescaped control character"),
+    (b"\"\\x41\"", (1, 1), "invalid escape"),
+    (b"\"\\u12\"", (1, 1), "invalid escape"),
+    (b"\"\\u12G4\"", (1, 1), "invalid escape"),
+    (b"\"\\\n\"", (1, 1), "invalid escape"),
     (b"\"\\ud800\"", (1, 1), "half of a surrogate pair"),
     (b"\"\\udc00\"", (1, 1), "half of a surrogate pair"),
     (b"\"\\ud800\\u0041\"", (1, 1), "half of a surrogate pair"),
@@ -107,7 +109,7 @@ const MALFORMED: &[(&[u8], (usize, usize), &str)] = &[
 ];
 
 #[test]
-fn what_is_not_one_json_value_is_refused_with_its_place_and_a_cure() {
+fn invalid_json_is_rejected_with_a_position_and_a_hint() {
     for (bytes, place, problem) in MALFORMED {
         let shown = String::from_utf8_lossy(bytes);
         let malformed = malformed(bytes);
@@ -117,7 +119,7 @@ fn what_is_not_one_json_value_is_refused_with_its_place_and_a_cure() {
 }
 
 #[test]
-fn a_member_name_twice_in_one_object_is_malformed_at_any_depth() {
+fn a_duplicate_field_is_malformed_at_any_depth() {
     for text in [
         r#"{"currency":"EUR","currency":"CZK","items":[]}"#,
         r#"{"items":[{"qty":1,"sku":"A","qty":2}]}"#,
@@ -125,15 +127,15 @@ fn a_member_name_twice_in_one_object_is_malformed_at_any_depth() {
         r#"{"a":1,"\u0061":1}"#,
         r#"{"":1,"":1}"#,
     ] {
-        assert!(malformed(text.as_bytes()).problem.contains("twice"), "{text}");
+        assert!(malformed(text.as_bytes()).problem.contains("duplicate field"), "{text}");
     }
     let message = malformed(br#"{"items":[{"qty":1,"sku":"A","qty":2}]}"#).to_string();
-    assert_eq!(message, "line 1, column 30: the member name \"qty\" stands twice in one object; send each member once");
+    assert_eq!(message, "line 1, column 30: duplicate field \"qty\"; send each field once");
     assert_eq!(value(r#"[{"a":1},{"a":{"a":2}}]"#).canonical(), r#"[{"a":1},{"a":{"a":2}}]"#);
 }
 
 #[test]
-fn a_message_repeats_at_most_the_start_of_a_name() {
+fn error_messages_truncate_field_names() {
     let name = "x".repeat(100_000);
     let message = malformed(format!(r#"{{"{name}":1,"{name}":2}}"#).as_bytes()).to_string();
     assert!(message.len() < 250, "{} bytes", message.len());
@@ -147,8 +149,8 @@ fn a_backslash_before_u0000_as_text_is_kept() {
 }
 
 #[test]
-fn levels_beyond_the_limit_are_refused_without_a_deep_stack() {
-    let nested = |open: &str, close: &str, levels: usize| open.repeat(levels) + "1" + &close.repeat(levels);
+fn deep_nesting_is_rejected_without_a_deep_stack() {
+    let nested = |open: &str, close: &str, levels: usize| open.repeat(levels) + "1" + close.repeat(levels).as_str();
     let limit = MAX_LEVELS;
     assert!(parse(nested("[", "]", limit).as_bytes()).is_ok());
     assert!(parse(nested("{\"a\":", "}", limit).as_bytes()).is_ok());
@@ -166,7 +168,7 @@ fn a_mebibyte_of_anything_takes_linear_time() {
     const SIZE: usize = 1 << 20;
     let fill = |unit: &str| unit.repeat(SIZE / unit.len());
     let members: Vec<String> = (0..SIZE / 10).map(|index| format!("\"{index:05}\":1")).collect();
-    let deep = "[".repeat(63) + &fill("[1],") + "[]" + &"]".repeat(63);
+    let deep = "[".repeat(63) + fill("[1],").as_str() + "[]" + "]".repeat(63).as_str();
     let bodies = [
         fill("["),
         fill("{\"a\":"),
@@ -191,7 +193,7 @@ fn a_mebibyte_of_anything_takes_linear_time() {
 }
 
 #[test]
-fn every_spelling_of_a_number_is_one_exact_decimal() {
+fn every_notation_of_a_number_is_the_same_decimal() {
     let cases = [
         ("2", "2"),
         ("2.0", "2"),
@@ -220,7 +222,7 @@ fn every_spelling_of_a_number_is_one_exact_decimal() {
 }
 
 #[test]
-fn a_number_that_would_fill_pages_is_malformed_and_costs_nothing() {
+fn a_huge_number_is_rejected_cheaply() {
     for literal in
         ["1e1000", "1e999999999", "-1e-1000", "1e-999999999", "1e99999999999999999999", "1e-99999999999999999999"]
     {
@@ -233,7 +235,7 @@ fn a_number_that_would_fill_pages_is_malformed_and_costs_nothing() {
 }
 
 #[test]
-fn exponents_make_no_small_body_large() {
+fn exponents_cannot_inflate_a_small_body() {
     let numbers = |count, blanks| format!("[{}0]{}", "1e990,".repeat(count), " ".repeat(blanks));
     for (count, blanks) in [(2, 0), (10, 10_000), (66, 500_000)] {
         assert!(parse(numbers(count, blanks).as_bytes()).is_ok(), "{count}");
@@ -241,10 +243,11 @@ fn exponents_make_no_small_body_large() {
     }
 }
 
-/// With `serde_json`'s feature `arbitrary_precision` on, a number travels through serde as an object with a member of a
-/// private name, and `RawValue` does likewise; code that goes through serde then takes such an object for a number.
-/// Our numbers never pass through serde: whatever the feature is, such an object stays an object and `300` a number.
-/// `cargo test --features serde_json/arbitrary_precision` runs all vectors with the feature on.
+/// With `serde_json`'s feature `arbitrary_precision` on, a number travels through serde as an
+/// object with a member of a private name, and `RawValue` does likewise; code that goes through
+/// serde then takes such an object for a number. Our numbers never pass through serde: whatever the
+/// feature is, such an object stays an object and `300` a number. `cargo test --features
+/// serde_json/arbitrary_precision` runs all vectors with the feature on.
 #[test]
 fn numbers_do_not_depend_on_a_feature_of_serde_json() {
     assert_eq!(value(r#"{"n":300}"#).canonical(), r#"{"n":300}"#);
@@ -259,18 +262,19 @@ fn serialised_numbers_keep_every_digit() {
     let body = value(r#"{"b":9007199254740993,"a":[0.1000000000000000055511151231257827,-2.50],"n":null}"#);
     let text = r#"{"b":9007199254740993,"a":[0.1000000000000000055511151231257827,-2.5],"n":null}"#;
     assert_eq!(serde_json::to_string(&body).expect("a tree of JSON has a JSON form"), text);
-    assert_eq!(body.to_string(), text, "members stay in the order of arrival");
+    assert_eq!(body.to_string(), text, "fields keep their input order");
 }
 
 #[test]
-fn members_are_ordered_by_utf16_code_units() {
-    // By code points U+E000 would stand before U+10000; by UTF-16 units, as RFC 8785 asks, after it.
+fn fields_are_sorted_by_utf16_code_units() {
+    // By code points U+E000 would stand before U+10000; by UTF-16 units, as RFC 8785 asks, after
+    // it.
     let body = value("{\"\u{e000}\":1,\"\u{10000}\":2,\"a\":3,\"\":4,\"A\":5,\"aa\":6}");
     assert_eq!(body.canonical(), "{\"\":4,\"A\":5,\"a\":3,\"aa\":6,\"\u{10000}\":2,\"\u{e000}\":1}");
 }
 
 #[test]
-fn an_escape_and_its_character_are_one_text() {
+fn an_escape_equals_its_character() {
     let escaped = value(r#""\u013e \ud83d\ude4f \/ \u0022 \b\f\n\r\t\u001F""#);
     assert_eq!(escaped, value("\"ľ 🙏 / \\\" \\u0008\\u000c\\u000A\\u000d\\u0009\\u001f\""));
     assert_eq!(escaped.canonical(), "\"ľ 🙏 / \\\" \\b\\f\\n\\r\\t\\u001f\"");
@@ -284,7 +288,7 @@ proptest! {
 
     /// Texts of JSON's own characters reach further into the parser than random bytes do.
     #[test]
-    fn no_jumble_of_tokens_makes_the_parser_panic_or_take_what_serde_json_refuses(
+    fn random_tokens_neither_panic_nor_parse_more_leniently_than_serde_json(
         tokens in prop::collection::vec(
             prop::sample::select(vec![
                 "{", "}", "[", "]", ",", ":", "\"", "\\", "\"a\"", "\"\\u00e9\"", "\\ud83d", "1", "-", "0", ".5", "e3",
@@ -303,7 +307,7 @@ proptest! {
             // Numbers beyond a binary float are no numbers to serde_json.
             (Ok(_), Err(error)) => prop_assert!(error.to_string().contains("out of range"), "{text} was taken: {error}"),
             (Err(malformed), Ok(_)) => prop_assert!(
-                ["twice", "U+0000", "1000 digits"].iter().any(|reason| malformed.problem.contains(reason)),
+                ["duplicate field", "U+0000", "1000 digits"].iter().any(|reason| malformed.problem.contains(reason)),
                 "{text} was refused: {malformed}"
             ),
             (Err(_), Err(_)) => {}
@@ -311,7 +315,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_written_reads_back_the_same(body in any_json()) {
+    fn serialised_json_round_trips(body in any_json()) {
         prop_assert_eq!(&value(&body.to_string()), &body);
         prop_assert_eq!(&value(&serde_json::to_string(&body).expect("a tree of JSON has a JSON form")), &body);
         let canonical = body.canonical();
@@ -319,14 +323,14 @@ proptest! {
     }
 
     #[test]
-    fn structure_strings_and_member_order_are_those_of_rfc_8785(body in any_json()) {
+    fn canonical_structure_strings_and_field_order_follow_rfc_8785(body in any_json()) {
         let general: serde_json::Value = serde_json::from_str(&body.to_string()).expect("our text is JSON");
         let oracle = serde_json_canonicalizer::to_string(&general).expect("the oracle takes any JSON");
         prop_assert_eq!(body.canonical(), oracle);
     }
 
     #[test]
-    fn a_cut_off_body_is_never_taken(body in any_json(), cut in any::<prop::sample::Index>()) {
+    fn a_truncated_body_is_never_accepted(body in any_json(), cut in any::<prop::sample::Index>()) {
         let text = Json::Array(vec![body]).to_string();
         prop_assert!(parse(&text.as_bytes()[..cut.index(text.len())]).is_err());
     }

@@ -1,4 +1,4 @@
-//! Operations as clients and people on duty see them: by id and by key, one client's and the tenant's, in lists, and waited for.
+//! Reading operations: by id and by key, visibility, lists and long polling.
 
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ async fn list(caller: &Caller, query: &str) -> Vec<String> {
 }
 
 on_both_databases! {
-    async fn a_client_sees_its_own_and_people_on_duty_those_of_the_tenant(world: World) {
+    async fn clients_see_their_own_operations_and_operators_see_all(world: World) {
         let shop = world.shop();
         let connector = world.caller(TENANT, "connector", &["orders:write"]);
         let desk = world.caller(TENANT, "desk", &["operations:read"]);
@@ -57,7 +57,7 @@ on_both_databases! {
         assert_eq!(list(&other, "").await, Vec::<String>::new());
     }
 
-    async fn a_key_that_is_revoked_while_it_waits_learns_nothing(world: World) {
+    async fn an_api_key_revoked_during_a_long_poll_is_rejected(world: World) {
         let (shop, other) = (world.shop(), world.caller(TENANT, "connector", &["orders:read"]));
         let path = operation(&shop, "one").await;
         world.database().execute(UNDONE);
@@ -74,7 +74,7 @@ on_both_databases! {
         waits.await.expect("the request ends").expect(401);
     }
 
-    async fn an_operation_is_found_by_the_key_without_sending_again(world: World) {
+    async fn an_operation_is_found_by_its_idempotency_key(world: World) {
         let shop = world.shop();
         let desk = world.caller(TENANT, "desk", &["operations:read"]);
         let made = operation(&shop, "one").await;
@@ -125,7 +125,7 @@ on_both_databases! {
         }
     }
 
-    async fn what_is_final_is_told_at_once(world: World) {
+    async fn a_long_poll_for_a_final_operation_returns_immediately(world: World) {
         let shop = shop_without_erp(&world);
         let path = operation(&shop, "one").await;
         let waited = send(shop.request(Method::GET, &path).header("Prefer", "wait=60")).await.expect(200);
@@ -137,7 +137,7 @@ on_both_databases! {
         assert!(operation["completedAt"].is_string() && operation["expiresAt"].is_string());
     }
 
-    async fn a_wait_ends_with_the_change_or_with_its_time(world: World) {
+    async fn a_long_poll_ends_on_a_change_or_a_timeout(world: World) {
         let shop = world.shop();
         let path = operation(&shop, "one").await;
         world.database().execute(UNDONE);
@@ -163,13 +163,13 @@ on_both_databases! {
         assert_eq!((&waited.json()["status"], &waited.json()["error"]), (&json!("failed"), &json!("OrderWithdrawn")));
     }
 
-    async fn an_operation_that_nobody_made_does_not_exist(world: World) {
+    async fn an_unknown_operation_is_not_found(world: World) {
         let shop = world.shop();
         for path in ["/v1/operations/op_0", "/v1/operations/%00", "/v1/operations/op_0%2F1"] {
             let answer = shop.get(path).await;
             assert!(answer.status == 404 || answer.status == 400, "{path}: {}", answer.text());
             assert!(["OperationNotFound", "MalformedRequest"].contains(&answer.error().as_str()));
         }
-        assert_eq!(world.stranger().get("/v1/operations").await.expect(401).error(), "Unauthenticated");
+        assert_eq!(world.anonymous().get("/v1/operations").await.expect(401).error(), "Unauthenticated");
     }
 }

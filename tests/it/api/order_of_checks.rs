@@ -1,5 +1,6 @@
-//! A request with several faults is told of the first, in the order of the contract: 401, 403, the key, 415 and 413, the
-//! malformed body, then the claim. Nobody learns more than they may, and nothing before the claim touches the key.
+//! A request with several errors gets the first in this order: 401, 403, the key, 415 and 413, a
+//! malformed body, then the claim. No response reveals more than the caller may know, and an error
+//! before the claim leaves the key free.
 
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -10,7 +11,8 @@ use support::orders::{Tally, smallest};
 use support::raw::RawConnection;
 use support::world::{CLIENT, TENANT, World, on_both_databases};
 
-/// The faults in the order of the contract, each with its status and code. A request has all from one of them on.
+/// The faults in the order of the contract, each with its status and code. A request has all from
+/// one of them on.
 const FAULTS: &[(u16, &str)] = &[
     (401, "Unauthenticated"),
     (403, "Forbidden"),
@@ -22,7 +24,7 @@ const FAULTS: &[(u16, &str)] = &[
 ];
 
 on_both_databases! {
-    async fn of_several_faults_the_first_is_told(world: World) {
+    async fn the_first_of_several_errors_is_returned(world: World) {
         let (shop, reader) = (world.shop(), world.caller(TENANT, CLIENT, &["orders:read"]));
         shop.post("/v1/orders", "done", &smallest()).await.expect(201);
         let before = world.database().everything();
@@ -43,7 +45,7 @@ on_both_databases! {
 
             let mut connection = RawConnection::open(world.address());
             connection.send(&[head.bytes(), body.as_bytes().to_vec()].concat());
-            let answer = connection.answer();
+            let answer = connection.response();
             assert_eq!(answer.status, Some(*status), "{code}: {}", answer.head);
             let problem: Value = serde_json::from_slice(&answer.body).expect("a problem is JSON");
             assert_eq!(problem["error"], *code);
@@ -52,7 +54,7 @@ on_both_databases! {
         }
     }
 
-    async fn a_missing_precondition_is_told_before_the_claim_and_before_the_faults_of_the_body(world: World) {
+    async fn a_missing_precondition_is_reported_before_the_claim_and_validation(world: World) {
         let shop = world.shop();
         let put = |body: &'static str| {
             let request = shop.request(Method::PUT, "/v1/orders/web-1").header("Idempotency-Key", "one");
@@ -68,7 +70,7 @@ on_both_databases! {
         assert_eq!(Tally::of(world.database()), Tally::orders(1));
     }
 
-    async fn who_may_not_read_learns_nothing_of_what_exists(world: World) {
+    async fn an_unauthorised_read_does_not_reveal_what_exists(world: World) {
         let (shop, writer) = (world.shop(), world.caller(TENANT, CLIENT, &["orders:write"]));
         let path = shop.post("/v1/orders", "one", &smallest()).await.expect(201).json()["links"]["self"].clone();
         for path in [path.as_str().expect("a path"), "/v1/orders/ord_0", "/v1/orders?limit=rubbish"] {

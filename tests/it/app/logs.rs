@@ -1,5 +1,5 @@
-//! What the service writes about its work: one line for each request, with its trace, and never a body or a secret; and the
-//! counts beside it.
+//! Request logging and command metrics: one line per request, with its trace id, and never a body
+//! or a secret.
 
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -58,8 +58,8 @@ on_both_databases! {
         database.execute("CREATE UNIQUE INDEX one_of_a_kind ON outbox (kind)");
         let request = shop.command(Method::POST, "/v1/orders", "three", &order).header("traceparent", trace(6).0);
         send(request).await.expect(500);
-        let stranger = shop.with_api_key(Some("osk_s3cret".to_owned()));
-        let request = stranger.command(Method::POST, "/v1/orders", "one", &order).header("traceparent", trace(7).0);
+        let unauthenticated = shop.with_api_key(Some("osk_s3cret".to_owned()));
+        let request = unauthenticated.command(Method::POST, "/v1/orders", "one", &order).header("traceparent", trace(7).0);
         send(request).await.expect(401);
         let request = shop.request(Method::GET, "/v1/s3cret/%0aINFO?s3cret=1").header("traceparent", trace(8).0);
         send(request).await.expect(404);
@@ -108,7 +108,7 @@ on_both_databases! {
         assert!(lines.iter().any(|line| line["message"] == "stopped"), "{log}");
     }
 
-    async fn commands_are_counted_by_what_became_of_them(world: World) {
+    async fn commands_are_counted_by_outcome(world: World) {
         world.restart(&[("ORDERS_METRICS_BIND", "127.0.0.1:0")]).await;
         let shop = world.shop();
         let (order, invalid) = (private_order(), json!({}));

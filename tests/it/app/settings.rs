@@ -27,8 +27,8 @@ fn the_defaults_are_stable() {
     assert!((10..=32).contains(&config.pool_size));
     assert_eq!(config.pool_timeout, Duration::from_secs(5));
     assert_eq!((config.wait_limit, config.drain), (Duration::from_secs(5), Duration::from_secs(30)));
-    assert_eq!(config.replay_window, Duration::from_hours(7 * 24));
-    assert_eq!(config.key_memory, Duration::from_hours(400 * 24));
+    assert_eq!(config.response_ttl, Duration::from_hours(7 * 24));
+    assert_eq!(config.key_retention, Duration::from_hours(400 * 24));
     assert_eq!(config.cleaner_interval, Some(Duration::from_mins(1)));
     assert_eq!((config.max_body, config.body_timeout), (1 << 20, Duration::from_secs(10)));
     assert_eq!(config.keep_alive, Duration::from_secs(75));

@@ -1,5 +1,4 @@
-//! The program from outside: a start that fails says why in one line, the first start shows the way, keys are administered,
-//! and a stop lets what is on its way finish.
+//! The binary as a process: start-up errors, the demo, API key management and graceful shutdown.
 
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
@@ -14,7 +13,7 @@ use support::http::Caller;
 use support::orders::{Tally, smallest};
 use support::process::{self, Process};
 use support::raw::RawConnection;
-use support::rival::{Rival, until_waiting};
+use support::transaction::{OpenTransaction, until_waiting};
 use support::wait::until;
 use support::world::{CLIENT, SCOPES, TENANT, World, issue_api_key, on_both_databases, on_postgres};
 
@@ -50,7 +49,7 @@ fn failed(output: &Output, words: &[&str]) {
 }
 
 #[test]
-fn a_bad_setting_stops_the_start_with_one_line_that_names_it() {
+fn an_invalid_setting_fails_startup_with_one_line() {
     let database = Database::empty(Dialect::Sqlite);
     for (name, value) in [
         ("DATABASE_URL", "mysql://root:s3cret@localhost/orders"),
@@ -76,7 +75,7 @@ fn a_bad_setting_stops_the_start_with_one_line_that_names_it() {
 
 /// Such a database takes 'Müller' and refuses 'Ľubomíra', and nobody would know why.
 #[test]
-fn a_database_that_lacks_letters_stops_the_start() {
+fn a_non_utf8_database_fails_startup() {
     for encoding in ["LATIN1", "SQL_ASCII"] {
         let database = Database::encoded(encoding);
         fails_with(database.url(), &[], &["DATABASE_URL", encoding, "ENCODING 'UTF8'"]);
@@ -84,7 +83,7 @@ fn a_database_that_lacks_letters_stops_the_start() {
 }
 
 #[test]
-fn a_port_in_use_stops_the_start() {
+fn a_port_in_use_fails_startup() {
     let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free");
     let address = taken.local_addr().expect("a bound listener has an address").to_string();
     for setting in ["ORDERS_BIND", "ORDERS_METRICS_BIND"] {
@@ -108,7 +107,7 @@ fn a_sqlite_file_has_one_serving_process() {
 }
 
 #[test]
-fn the_first_start_shows_a_first_order_that_works() {
+fn the_first_start_prints_a_working_example() {
     for dialect in [Dialect::Sqlite, Dialect::Postgres] {
         let database = Database::empty(dialect);
         let process = Process::serve(database.url(), &[("ORDERS_DEMO", "on")]);
@@ -135,7 +134,7 @@ fn the_first_start_shows_a_first_order_that_works() {
 }
 
 #[test]
-fn no_key_is_printed_into_a_log_unasked() {
+fn demo_keys_are_not_logged_by_default() {
     for dialect in [Dialect::Sqlite, Dialect::Postgres] {
         let database = Database::empty(dialect);
         let process = Process::serve(database.url(), &[("ORDERS_DEMO", "auto")]);
@@ -145,7 +144,7 @@ fn no_key_is_printed_into_a_log_unasked() {
 }
 
 #[test]
-fn a_new_sqlite_file_is_for_its_owner_alone() {
+fn a_new_sqlite_file_is_private() {
     let home = tempfile::tempdir().expect("a directory");
     let url = format!("sqlite://{}", home.path().join("orders.db").display());
     let process = Process::serve(&url, &[]);
@@ -159,9 +158,10 @@ fn a_new_sqlite_file_is_for_its_owner_alone() {
 }
 
 #[test]
-fn a_sqlite_file_that_can_only_be_read_stops_the_start() {
+fn a_read_only_sqlite_file_fails_startup() {
     let database = Database::migrated(Dialect::Sqlite);
-    // Rights mean nothing to root. But SQLite also only reads a file whose header names a later version for writing.
+    // Rights mean nothing to root. But SQLite also only reads a file whose header names a later
+    // version for writing.
     let path = database.url().trim_start_matches("sqlite://");
     let mut bytes = std::fs::read(path).expect("the file is there");
     bytes[18] = 3;
@@ -183,7 +183,7 @@ fn a_sqlite_file_that_is_replaced_ends_the_process() {
 }
 
 #[test]
-fn a_low_limit_of_open_files_is_raised_and_what_still_lacks_is_said() {
+fn a_low_file_limit_is_raised_or_reported() {
     let home = tempfile::tempdir().expect("a directory");
     let script = r#"ulimit -n 300 && ulimit -Sn 200 && exec "$0" serve"#;
     // The database stops the start after that.
@@ -198,14 +198,15 @@ fn a_low_limit_of_open_files_is_raised_and_what_still_lacks_is_said() {
 }
 
 #[test]
-fn without_root_certificates_the_start_says_what_to_install() {
+fn missing_root_certificates_are_reported() {
     let database = Database::empty(Dialect::Sqlite);
     failed(&process::run(database.url(), &["serve"], &[("SSL_CERT_FILE", "/dev/null")]), &["install ca-certificates"]);
 }
 
-/// The path was mistyped, or the directory is another one. A new database there would take the key, and no service would know it.
+/// The path was mistyped, or the directory is another one. A new database there would take the key,
+/// and no service would know it.
 #[test]
-fn a_key_is_not_written_where_no_service_ever_ran() {
+fn key_add_requires_an_existing_database() {
     let home = tempfile::tempdir().expect("a directory");
     let file = home.path().join("orders.db");
     let url = format!("sqlite://{}", file.display());
@@ -221,7 +222,7 @@ fn a_key_is_not_written_where_no_service_ever_ran() {
 }
 
 on_both_databases! {
-    async fn api_keys_are_made_listed_and_revoked_beside_the_service(world: World) {
+    async fn api_keys_are_managed_while_the_service_runs(world: World) {
         let database = world.database();
         let add = |scopes: &str| {
             process::run(database.url(), &["key", "add", "--tenant", "acme", "--client", "till", "--scopes", scopes], &[])
@@ -257,7 +258,7 @@ on_both_databases! {
         assert_eq!(database.count("api_keys"), 2);
     }
 
-    async fn an_expired_key_is_as_a_revoked_one(world: World) {
+    async fn an_expired_key_is_rejected_like_a_revoked_one(world: World) {
         let database = world.database();
         let add = |lifetime: &str| {
             let arguments = ["key", "add", "--tenant", "acme", "--client", "till", "--scopes", "orders:write,orders:read", "--expires", lifetime];
@@ -285,7 +286,7 @@ on_both_databases! {
         }
     }
 
-    async fn the_day_on_which_a_key_was_last_used_is_written_once(world: World) {
+    async fn last_use_of_a_key_is_stored_once_a_day(world: World) {
         let (used, _unused) = (world.shop(), world.shop());
         used.get("/v1/orders").await.expect(200);
         let days = || world.rows("SELECT count(last_used_on) AS known FROM api_keys")[0]["known"].clone();
@@ -308,7 +309,7 @@ on_both_databases! {
         assert_eq!(migrate(&["migrate"]), applied);
     }
 
-    async fn a_stop_waits_for_no_idle_connection(world: World) {
+    async fn shutdown_does_not_wait_for_idle_connections(world: World) {
         let database = Database::migrated(world.dialect());
         let process = Process::serve(database.url(), &[]);
         let idle = RawConnection::open(process.address());
@@ -318,7 +319,7 @@ on_both_databases! {
         assert!(!log.contains("panicked"), "{log}");
     }
 
-    async fn a_stop_answers_who_waits_for_an_operation(world: World) {
+    async fn shutdown_responds_to_long_polls(world: World) {
         let database = Database::migrated(world.dialect());
         let process = Process::serve(database.url(), &[]);
         let key = issue_api_key(&database, TENANT, CLIENT, SCOPES);
@@ -333,7 +334,7 @@ on_both_databases! {
         shop.get(&operation).await.expect(200);
         let begun = Instant::now();
         let stopping = rt::task::spawn_blocking(move || process.terminate());
-        let answer = rt::task::spawn_blocking(move || waiting.answer()).await.expect("it does not panic");
+        let answer = rt::task::spawn_blocking(move || waiting.response()).await.expect("it does not panic");
         assert_eq!(answer.status, Some(200), "{answer:?}");
         assert!(String::from_utf8_lossy(&answer.body).contains(r#""status":"processing""#), "{answer:?}");
         let (status, log) = stopping.await.expect("it ends");
@@ -345,7 +346,7 @@ on_both_databases! {
 async fn finishes_a_command_after(signal: &str, world: &World) {
     let process = world.process(&[]);
     let (id, address) = (process.id(), process.address());
-    let hold = Rival::begin(world.database(), "LOCK TABLE outbox IN ACCESS EXCLUSIVE MODE");
+    let hold = OpenTransaction::begin(world.database(), "LOCK TABLE outbox IN ACCESS EXCLUSIVE MODE");
     let caller = world.shop().at(address);
     let request = rt::spawn(async move { caller.post("/v1/orders", "one", &smallest()).await });
     until_waiting(world.database(), 1).await;
@@ -362,12 +363,13 @@ async fn finishes_a_command_after(signal: &str, world: &World) {
 }
 
 on_postgres! {
-    async fn a_stop_lets_a_command_on_its_way_finish(world: World) {
+    async fn sigterm_lets_a_running_command_finish(world: World) {
         finishes_a_command_after("-TERM", &world).await;
     }
 
-    // Actix would cut the command off. So this shows that the server does not listen for signals by itself.
-    async fn an_interrupt_is_the_same_stop(world: World) {
+    // Actix would cut the command off. So this shows that the server does not listen for signals by
+    // itself.
+    async fn sigint_lets_a_running_command_finish(world: World) {
         finishes_a_command_after("-INT", &world).await;
     }
 }

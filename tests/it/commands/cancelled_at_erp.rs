@@ -1,4 +1,5 @@
-//! What people at the ERP have cancelled is cancelled here, once, and frees what was reserved. No client can say so.
+//! An order cancelled in the ERP is cancelled here once, and its reservations are released. API
+//! clients cannot submit this command.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use serde_json::json;
 
 use support::erp::FakeErp;
 use support::http::send;
-use support::relay::{HandRelay, create, order, shop_with};
+use support::relay::{ManualRelay, create, order, shop_with};
 use support::settings::config;
 use support::world::{TENANT, World, on_both_databases};
 
@@ -28,12 +29,12 @@ pub async fn cancelled(world: &World, order_id: &str, key: &[u8]) -> Outcome {
     let parameters = vec![("orderId".to_owned(), order_id.to_owned())];
     let asked = CommandRequest { parameters, trace_id: "0".repeat(32), ..CommandRequest::default() };
     let key = IdempotencyKey::from_headers(&[key]).expect("it is a key");
-    service.submit::<CancelledAtErp>(&owner, &key, asked).await.expect("the command is carried out")
+    service.submit::<CancelledAtErp>(&owner, &key, asked).await.expect("the command is executed")
 }
 
 on_both_databases! {
-    async fn an_order_that_staff_has_cancelled_is_cancelled_here_and_the_erp_is_not_asked(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn a_cancellation_in_the_erp_is_applied_and_not_sent_back(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         let (order_id, _) = create(&shop, "one").await;
         relay.drain(&world).await;
@@ -42,11 +43,11 @@ on_both_databases! {
         let reserved = json!({"orderId": order_id, "items": [{"sku": "ABC", "qty": 2}]});
         warehouse.post("/v1/reservations", "r", &reserved).await.expect(201);
 
-        assert!(matches!(cancelled(&world, &order_id, b"SO-1/cancelled").await, Outcome::First { refused: false, .. }));
+        assert!(matches!(cancelled(&world, &order_id, b"SO-1/cancelled").await, Outcome::First { rejected: false, .. }));
         assert_eq!(order(&shop, &order_id).await["status"], "cancelled");
         assert_eq!(warehouse.get("/v1/stock/ABC").await.expect(200).json()["reserved"], "0");
         assert!(matches!(cancelled(&world, &order_id, b"SO-1/cancelled").await, Outcome::Replay { .. }));
-        assert!(matches!(cancelled(&world, &order_id, b"another-look").await, Outcome::First { refused: true, .. }));
+        assert!(matches!(cancelled(&world, &order_id, b"another-look").await, Outcome::First { rejected: true, .. }));
         relay.drain(&world).await;
         assert_eq!(erp.cancelled(), [] as [&str; 0]);
         let path = format!("/v1/orders/{order_id}/cancelled");

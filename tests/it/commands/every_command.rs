@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 use crate::api::contract::{made, operation_of};
 use recipes::{Call, RECIPES, Recipe, Step};
 use support::database::Database;
-use support::http::{Answer, Caller, send};
-use support::rival::Rival;
+use support::http::{Caller, Response, send};
+use support::transaction::OpenTransaction;
 use support::world::{CLIENT, TENANT, World, on_both_databases, on_postgres};
 
 /// The commands of the program, each with its recipe.
@@ -51,7 +51,8 @@ async fn prepare(recipe: &Recipe, client: &Caller, database: &Database) -> Names
     take_steps(recipe.command, recipe.before, client, database).await
 }
 
-/// Makes what has to be there before, once for each `purpose`, and returns the members of the answers.
+/// Makes what has to be there before, once for each `purpose`, and returns the members of the
+/// answers.
 pub async fn take_steps(purpose: &str, steps: &[Step], client: &Caller, database: &Database) -> Names {
     let mut names = Names::new();
     for (number, step) in steps.iter().enumerate() {
@@ -71,7 +72,7 @@ pub async fn take_steps(purpose: &str, steps: &[Step], client: &Caller, database
 }
 
 /// Sends a call under a key, or without one.
-pub async fn ask(client: &Caller, call: &Call, names: &Names, key: Option<&str>) -> Answer {
+pub async fn ask(client: &Caller, call: &Call, names: &Names, key: Option<&str>) -> Response {
     send(request(client, call, names, key)).await
 }
 
@@ -94,7 +95,7 @@ pub fn with_bad_body(call: &Call) -> Call {
 }
 
 /// Says that `replay` is `first` again, byte for byte.
-pub fn is_replay_of(replay: &Answer, first: &Answer, command: &str) {
+pub fn is_replay_of(replay: &Response, first: &Response, command: &str) {
     assert_eq!(replay.status, first.status, "{command}: {}", replay.text());
     assert_eq!(replay.body, first.body, "{command}");
     for name in ["content-type", "location", "idempotency-key"] {
@@ -104,8 +105,9 @@ pub fn is_replay_of(replay: &Answer, first: &Answer, command: &str) {
     assert_eq!(replay.header("idempotent-replayed"), Some("true"), "{command}");
 }
 
-/// Says that the replay window ends where the operation says; or, where it is not final, a window from now.
-fn expires_rightly(answer: &Answer, operation: &Value, command: &str) {
+/// Says that the replay window ends where the operation says; or, where it is not final, a window
+/// from now.
+fn expires_rightly(answer: &Response, operation: &Value, command: &str) {
     let header = answer.header("idempotency-expires").expect("it is on every keyed answer");
     let expires = DateTime::parse_from_rfc2822(header).expect("an HTTP date").to_utc();
     let instant = |member: &str| -> Option<DateTime<Utc>> {
@@ -146,8 +148,8 @@ on_both_databases! {
             assert!(done.status.is_success(), "{}: {}", spec.name, done.text());
             let before = world.database().everything();
             for key in [Some(spec.name), None, Some("not a key")] {
-                let stranger = ask(&world.stranger(), &recipe.call, &names, key).await.expect(401);
-                assert_eq!(stranger.error(), "Unauthenticated", "{}", spec.name);
+                let anonymous = ask(&world.anonymous(), &recipe.call, &names, key).await.expect(401);
+                assert_eq!(anonymous.error(), "Unauthenticated", "{}", spec.name);
                 let refused = ask(&powerless, &with_bad_body(&recipe.call), &names, key).await.expect(403);
                 assert_eq!(refused.error(), "Forbidden", "{}", spec.name);
                 assert!(refused.json()["detail"].as_str().is_some_and(|detail| detail.contains(spec.scope)));
@@ -254,14 +256,14 @@ on_postgres! {
         let client = client(&world);
         for (spec, recipe) in commands() {
             let names = prepare(recipe, &client, world.database()).await;
-            let rival = Rival::claims(world.database(), spec.name, spec.name);
+            let holder = OpenTransaction::claims(world.database(), spec.name, spec.name);
             let request = || request(&client, &recipe.call, &names, Some(spec.name)).header("Prefer", "wait=0");
             let pending = send(request().header("Prefer", "respond-async")).await.expect(202);
             let id = operation_id(TENANT, CLIENT, spec.name, spec.name);
             assert_eq!(pending.json()["status"], "processing", "{}", spec.name);
             assert_eq!(pending.json()["operationId"], id, "{}", spec.name);
             assert_eq!(pending.header("retry-after"), Some("1"), "{}", spec.name);
-            rival.roll_back();
+            holder.roll_back();
             let done = send(request()).await;
             assert!(done.status.is_success(), "{}: {}", spec.name, done.text());
             assert_eq!(done.json()["operationId"], id, "{}", spec.name);

@@ -1,7 +1,8 @@
-//! The whole contract against a small model: random sequences of commands, retries, conflicts and everything that can
-//! happen in between. Each answer, and all rows at the end of each sequence, are those of the model.
+//! Model-based test: random sequences of commands, retries, conflicts and background events. Every
+//! response, and all rows at the end of a sequence, must match a small model.
 //!
-//! `PROPTEST_CASES` makes it long. A failure shrinks to the few steps that make it and shows what was sent and answered.
+//! Set `PROPTEST_CASES` for a longer run. A failure shrinks to a minimal sequence, and prints its
+//! requests and responses.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -11,16 +12,16 @@ use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestError, Test
 use tokio::runtime::Runtime;
 
 use support::erp::FakeErp;
-use support::relay::HandRelay;
+use support::relay::ManualRelay;
 use support::settings::config;
 use support::world::{World, on_both_databases};
 
 mod ask;
 mod body;
 mod contract;
-mod found;
 mod play;
 mod read;
+mod regressions;
 mod rows;
 mod rules;
 mod scene;
@@ -37,17 +38,19 @@ const SEQUENCES: u32 = 60;
 const STEPS: usize = 25;
 /// Sequences that are played to make a failing one shorter.
 const SHRINKING: u32 = 400;
-/// How often a sequence is played while a failing one is made shorter: rivals do not always meet in the same way.
+/// How often a sequence is played while a failing one is made shorter: races do not always
+/// interleave in the same way.
 const REPEATS: u32 = 3;
 
 on_both_databases! {
-    async fn any_sequence_of_steps_is_answered_as_the_model_says(world: World) {
+    async fn any_sequence_of_steps_matches_the_model(world: World) {
         let ends = on_ground(&world, |runtime, ground| search(&runtime, ground));
         assert_variety(&ends);
     }
 }
 
-/// Searches for a sequence that parts the service from the model, and tells how often each command came to each end.
+/// Searches for a sequence that parts the service from the model, and tells how often each command
+/// came to each end.
 fn search(runtime: &Runtime, ground: Ground<'_>) -> BTreeMap<String, u32> {
     let ground = RefCell::new(ground);
     let (number, has_failed) = (Cell::new(0), Cell::new(false));
@@ -71,13 +74,14 @@ fn search(runtime: &Runtime, ground: Ground<'_>) -> BTreeMap<String, u32> {
     }
 }
 
-/// Without `PROPTEST_CASES` every run plays the same sequences, so that the suite says the same twice; with it each run
-/// searches anew.
+/// Without `PROPTEST_CASES` every run plays the same sequences, so that the suite says the same
+/// twice; with it each run searches anew.
 pub fn runner(sequences: u32) -> TestRunner {
     let config = Config {
         cases: wished_sequences().unwrap_or(sequences),
         max_shrink_iters: SHRINKING,
-        // A failure is kept as a test with its steps: a seed means something else after the next change of a step.
+        // A failure is kept as a test with its steps: a seed means something else after the next
+        // change of a step.
         failure_persistence: None,
         ..Config::default()
     };
@@ -94,14 +98,14 @@ fn prove(world: &World, steps: &[Step]) {
     played.unwrap_or_else(|difference| panic!("{difference}"));
 }
 
-/// Does something on a thread of its own, with a runtime of its own: the search of proptest is not asynchronous, and the
-/// test that waits for it is.
+/// Does something on a thread of its own, with a runtime of its own: the search of proptest is not
+/// asynchronous, and the test that waits for it is.
 pub fn on_ground<T: Send>(world: &World, work: impl FnOnce(Runtime, Ground<'_>) -> T + Send) -> T {
-    let (database, caller) = (world.database(), world.stranger());
+    let (database, caller) = (world.database(), world.anonymous());
     let work = || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime starts");
         let mut db = Db::open(&config(database.url(), &[]).database).expect("the database takes connections");
-        let (erp, relay) = (FakeErp::start(), HandRelay::on(database, &[]));
+        let (erp, relay) = (FakeErp::start(), ManualRelay::on(database, &[]));
         work(runtime, Ground { database, db: &mut db, erp, relay, caller, ends: BTreeMap::new() })
     };
     let done = std::thread::scope(|scope| scope.spawn(work).join());

@@ -1,9 +1,9 @@
-//! Orders as clients read them back: what was sent, normalised and never recomputed; pages; and what belongs to others.
+//! Reading orders: normalised content that is never recomputed, pagination, and tenant isolation.
 
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use support::http::{Answer, Caller, send};
+use support::http::{Caller, Response, send};
 use support::orders::{Tally, smallest, with};
 use support::world::{World, on_both_databases};
 
@@ -23,7 +23,7 @@ const ADDED: &[&str] = &[
 ];
 
 /// Makes an order of this JSON text and reads it back.
-async fn made(caller: &Caller, key: &str, body: impl Into<Vec<u8>>) -> Answer {
+async fn made(caller: &Caller, key: &str, body: impl Into<Vec<u8>>) -> Response {
     let created = caller.post_bytes("/v1/orders", key, body).await.expect(201);
     caller.get(created.header("location").expect("it was made")).await.expect(200)
 }
@@ -41,7 +41,7 @@ fn ids(page: &Value) -> Vec<String> {
 }
 
 on_both_databases! {
-    async fn an_order_is_given_back_as_it_was_sent_in_its_normal_form(world: World) {
+    async fn an_order_is_returned_in_normalised_form(world: World) {
         let shop = world.shop();
         let read = made(&shop, "rich", include_str!("../../payloads/rich_order.json")).await;
         let Value::Object(mut order) = read.json() else { panic!("an order is an object") };
@@ -55,7 +55,7 @@ on_both_databases! {
         assert_eq!(read.header("content-type"), Some("application/json"));
     }
 
-    async fn an_etag_saves_reading_what_is_known(world: World) {
+    async fn a_current_etag_gets_304(world: World) {
         let shop = world.shop();
         let created = shop.post("/v1/orders", "one", &smallest()).await.expect(201);
         let path = created.header("location").expect("it was made").to_owned();
@@ -90,11 +90,12 @@ on_both_databases! {
         assert_eq!(of_lines(&message["order"], "qty"), exact);
     }
 
-    async fn any_script_and_any_sign_comes_back_byte_by_byte(world: World) {
+    async fn unicode_text_round_trips(world: World) {
         let shop = world.shop();
         let texts = [
             "🙏🏽 👨‍👩‍👧 \r\n Ďurčáková",
-            // Decomposed letters, the sign of the unit, directions of writing, and what looks like escapes.
+            // Decomposed letters, the sign of the unit, directions of writing, and what looks like
+            // escapes.
             "D\u{30c}urc\u{30c}a\u{301}k \u{212b}",
             "שלום \u{202e}עולם",
             r"a\u0000b",
@@ -127,7 +128,7 @@ on_both_databases! {
         assert_eq!(Tally::of(world.database()), Tally { lines: 4, ..Tally::orders(1) });
     }
 
-    async fn the_figures_of_the_sender_are_kept(world: World) {
+    async fn submitted_amounts_are_not_recomputed(world: World) {
         let shop = world.shop();
         for (key, total) in [("up", "12.35"), ("down", "12.34")] {
             let order = with(&json!({
@@ -140,11 +141,11 @@ on_both_databases! {
         }
     }
 
-    async fn what_belongs_to_another_tenant_does_not_exist(world: World) {
+    async fn another_tenants_order_is_not_found(world: World) {
         let (shop, other) = (world.shop(), world.caller("other", "shop", &["orders:read", "orders:write"]));
         let created = shop.post("/v1/orders", "one", &smallest()).await.expect(201);
         let path = created.header("location").expect("it was made").to_owned();
-        let without_trace = |answer: Answer| {
+        let without_trace = |answer: Response| {
             let mut problem = answer.expect(404).json();
             problem["traceId"] = json!("");
             problem
@@ -158,7 +159,7 @@ on_both_databases! {
         assert_eq!(shop.get(&path).await.expect(200).json()["status"], "accepted");
     }
 
-    async fn pages_are_walked_without_loss_or_repeat_while_orders_come(world: World) {
+    async fn pagination_is_stable_while_orders_are_created(world: World) {
         let shop = world.shop();
         let mut expected = Vec::new();
         for number in 0..25 {
@@ -220,7 +221,7 @@ on_both_databases! {
         }
     }
 
-    async fn a_query_that_is_not_valid_is_told_with_every_fault(world: World) {
+    async fn an_invalid_query_reports_every_violation(world: World) {
         let shop = world.shop();
         for (query, pointers) in [
             ("limit=0", vec!["/limit"]),
@@ -233,7 +234,8 @@ on_both_databases! {
             ("createdTo=2026-01-01T00:00:00", vec!["/createdTo"]),
             ("limit=1&limit=2", vec!["/limit"]),
             ("colour=red", vec![""]),
-            // No text of the database holds U+0000; the second is hidden in what looks like a cursor.
+            // No text of the database holds U+0000; the second is hidden in what looks like a
+            // cursor.
             ("channel=%00", vec!["/channel"]),
             ("cursor=312000", vec!["/cursor"]),
             ("limit=0&status=lost&createdTo=x", vec!["/limit", "/status", "/createdTo"]),

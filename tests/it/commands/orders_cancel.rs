@@ -1,9 +1,10 @@
-//! `orders.cancel`: before the ERP was asked the hand-over is withdrawn; later the ERP has to be asked.
+//! `orders.cancel`: an unsent order is withdrawn from the outbox; otherwise the cancellation is
+//! sent to the ERP.
 
 use serde_json::{Value, json};
 
 use support::head::Head;
-use support::http::{Answer, Caller};
+use support::http::{Caller, Response};
 use support::orders::{Tally, smallest};
 use support::raw::RawConnection;
 use support::world::{World, on_both_databases};
@@ -15,12 +16,13 @@ async fn order(caller: &Caller, key: &str) -> (String, String) {
     (path("self"), path("operation"))
 }
 
-async fn cancel(caller: &Caller, path: &str, key: &str) -> Answer {
+async fn cancel(caller: &Caller, path: &str, key: &str) -> Response {
     caller.post(&format!("{path}/cancel"), key, &json!({"reason": "changed their mind"})).await
 }
 
-/// Says that the answer is this refusal, that it is recorded, and that it left nothing else.
-async fn is_refused(world: &World, caller: &Caller, path: &str, key: &str, code: &str) -> Answer {
+/// Asserts that the response is this rejection, that it is stored, and that nothing else was
+/// written.
+async fn is_refused(world: &World, caller: &Caller, path: &str, key: &str, code: &str) -> Response {
     let before = Tally::of(world.database());
     let orders = world.rows("SELECT order_id, status, version FROM orders ORDER BY order_id");
     let first = cancel(caller, path, key).await;
@@ -28,13 +30,13 @@ async fn is_refused(world: &World, caller: &Caller, path: &str, key: &str, code:
     let replay = cancel(caller, path, key).await;
     assert_eq!((replay.status, &replay.body), (first.status, &first.body));
     assert_eq!(replay.header("idempotent-replayed"), Some("true"));
-    assert_eq!(Tally::of(world.database()), before + Tally::answers(1), "{code}");
+    assert_eq!(Tally::of(world.database()), before + Tally::responses(1), "{code}");
     assert_eq!(world.rows("SELECT order_id, status, version FROM orders ORDER BY order_id"), orders, "{code}");
     first
 }
 
 on_both_databases! {
-    async fn before_the_erp_was_asked_the_hand_over_is_withdrawn(world: World) {
+    async fn an_unsent_order_is_withdrawn(world: World) {
         let shop = world.shop();
         let (path, create) = order(&shop, "one").await;
         let etag = shop.get(&path).await.header("etag").expect("it has one").to_owned();
@@ -44,7 +46,7 @@ on_both_databases! {
         assert_eq!(now.json()["status"], "cancelled");
         assert_ne!(now.header("etag"), Some(etag.as_str()));
         assert_eq!(world.rows("SELECT kind, state FROM outbox"), [json!({"kind": "order.created", "state": "withdrawn"})]);
-        assert_eq!(Tally::of(world.database()), Tally::orders(1) + Tally::answers(1));
+        assert_eq!(Tally::of(world.database()), Tally::orders(1) + Tally::responses(1));
         assert_eq!(shop.get(&create).await.expect(200).json()["error"], "OrderWithdrawn");
         let operation = cancelled.json()["links"]["operation"].as_str().expect("a path").to_owned();
         let operation = shop.get(&operation).await.expect(200).json();
@@ -52,7 +54,7 @@ on_both_databases! {
         assert_eq!(operation["links"]["order"], json!(path));
     }
 
-    async fn a_hand_over_on_its_way_ends_as_withdrawn(world: World) {
+    async fn a_pending_export_ends_as_withdrawn(world: World) {
         let shop = world.shop();
         let (path, create) = order(&shop, "one").await;
         world.database().execute(
@@ -70,7 +72,7 @@ on_both_databases! {
         assert_eq!(replay.json()["status"], "accepted");
     }
 
-    async fn what_the_erp_has_is_asked_back(world: World) {
+    async fn a_delivered_order_is_cancelled_in_the_erp(world: World) {
         let shop = world.shop();
         let (path, _) = order(&shop, "one").await;
         world.database().execute(
@@ -88,13 +90,14 @@ on_both_databases! {
         let order_id = path.rsplit('/').next().expect("a path has an end");
         assert_eq!((&payload["orderId"], &payload["reference"]), (&json!(order_id), &json!(order_id)));
         assert_eq!(payload["reason"], "changed their mind");
-        // While the operation is not final its key does not expire, and a repeat gets the first answer.
+        // While the operation is not final its key does not expire, and a repeat gets the first
+        // answer.
         let replay = cancel(&shop, &path, "no").await.expect(200);
         assert_eq!((replay.header("idempotent-replayed"), &replay.body), (Some("true"), &asked.body));
         is_refused(&world, &shop, &path, "again", "OrderAlreadyCancelled").await;
     }
 
-    async fn what_is_over_is_not_cancelled(world: World) {
+    async fn a_closed_order_cannot_be_cancelled(world: World) {
         let shop = world.shop();
         let (path, _) = order(&shop, "one").await;
         world.database().execute("UPDATE orders SET status = 'rejected', given_up_at = created_at");
@@ -114,7 +117,7 @@ on_both_databases! {
         let head = Head::new("POST", &format!("{path}/cancel")).line(format!("Authorization: Bearer {api_key}"));
         let mut connection = RawConnection::open(world.address());
         connection.send(&head.line("Idempotency-Key: no").with_body(b""));
-        let first = connection.answer();
+        let first = connection.response();
         assert_eq!(first.status, Some(200), "{}", first.head);
         // No body, an empty object and an absent reason are one intent.
         for body in [json!({}), json!({"reason": null})] {

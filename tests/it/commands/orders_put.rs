@@ -1,11 +1,11 @@
-//! `orders.put`: create or replace under an id of the client's. Nobody overwrites what they have not seen, and what the ERP
-//! was asked for stands.
+//! `orders.put`: create or replace an order with a client-chosen id. Preconditions prevent lost
+//! updates, and an order that was sent to the ERP cannot be replaced.
 
 use futures_util::future::join;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use support::http::{Answer, Caller, send};
+use support::http::{Caller, Response, send};
 use support::orders::{Tally, smallest, with};
 use support::world::{World, on_both_databases};
 
@@ -13,7 +13,7 @@ const PATH: &str = "/v1/orders/web-1";
 const NEW: Option<(&str, &str)> = Some(("If-None-Match", "*"));
 
 /// Puts an order under `web-1`, with a precondition or without.
-async fn put(caller: &Caller, key: &str, precondition: Option<(&str, &str)>, order: &Value) -> Answer {
+async fn put(caller: &Caller, key: &str, precondition: Option<(&str, &str)>, order: &Value) -> Response {
     let request = caller.command(Method::PUT, PATH, key, order);
     match precondition {
         Some((name, value)) => send(request.header(name, value)).await,
@@ -42,8 +42,9 @@ fn message(kind: &str, state: &str) -> (String, String) {
     (kind.to_owned(), state.to_owned())
 }
 
-/// Says that the answer is this refusal, that it is recorded, and that it left nothing else.
-async fn is_refused(world: &World, code: &str, ask: impl AsyncFn() -> Answer) {
+/// Asserts that the response is this rejection, that it is stored, and that nothing else was
+/// written.
+async fn is_refused(world: &World, code: &str, ask: impl AsyncFn() -> Response) {
     let before = Tally::of(world.database());
     let orders = world.rows("SELECT order_id, status, version, document FROM orders ORDER BY order_id");
     let first = ask().await;
@@ -52,7 +53,7 @@ async fn is_refused(world: &World, code: &str, ask: impl AsyncFn() -> Answer) {
     let replay = ask().await;
     assert_eq!((replay.status, &replay.body), (first.status, &first.body));
     assert_eq!(replay.header("idempotent-replayed"), Some("true"));
-    assert_eq!(Tally::of(world.database()), before + Tally::answers(1), "{code}");
+    assert_eq!(Tally::of(world.database()), before + Tally::responses(1), "{code}");
     assert_eq!(
         world.rows("SELECT order_id, status, version, document FROM orders ORDER BY order_id"),
         orders,
@@ -61,7 +62,7 @@ async fn is_refused(world: &World, code: &str, ask: impl AsyncFn() -> Answer) {
 }
 
 on_both_databases! {
-    async fn a_put_without_a_precondition_is_not_even_recorded(world: World) {
+    async fn a_put_without_a_precondition_is_not_stored(world: World) {
         let shop = world.shop();
         assert_eq!(put(&shop, "one", None, &smallest()).await.expect(428).error(), "PreconditionRequired");
         for precondition in [
@@ -76,7 +77,7 @@ on_both_databases! {
         put(&shop, "one", NEW, &smallest()).await.expect(201);
     }
 
-    async fn an_order_is_made_once_under_the_clients_own_id(world: World) {
+    async fn an_order_is_created_once_with_the_clients_id(world: World) {
         let shop = world.shop();
         let made = put(&shop, "one", NEW, &smallest()).await.expect(201);
         assert_eq!((made.header("location"), &made.json()["orderId"]), (Some(PATH), &json!("web-1")));
@@ -88,7 +89,7 @@ on_both_databases! {
         put(&other, "one", NEW, &smallest()).await.expect(201);
     }
 
-    async fn an_id_is_plain_and_not_one_of_ours(world: World) {
+    async fn invalid_and_reserved_ids_are_rejected(world: World) {
         let shop = world.shop();
         let long = "x".repeat(65);
         for id in ["ord_1", "-a", ".a", "a%20b", "a%2Fb", "%C4%8D", long.as_str()] {
@@ -97,13 +98,13 @@ on_both_databases! {
             assert_eq!((refused.error().as_str(), &refused.json()["details"][0]["code"]), ("InvalidRequest", &json!("BadOrderId")), "{id}");
             assert_eq!(request().await.header("idempotent-replayed"), Some("true"), "{id}");
         }
-        assert_eq!(Tally::of(world.database()), Tally::answers(7));
+        assert_eq!(Tally::of(world.database()), Tally::responses(7));
         let longest = format!("/v1/orders/A.b_c-{}", "9".repeat(58));
         let made = shop.command(Method::PUT, &longest, "longest", &smallest()).header("If-None-Match", "*");
         assert_eq!(send(made).await.expect(201).header("location"), Some(longest.as_str()));
     }
 
-    async fn a_replacement_withdraws_what_the_erp_was_not_asked_for(world: World) {
+    async fn a_replacement_withdraws_the_unsent_version(world: World) {
         let shop = world.shop();
         put(&shop, "one", NEW, &of(1)).await.expect(201);
         let old = etag(&shop).await;
@@ -118,14 +119,14 @@ on_both_databases! {
         assert_eq!(messages(&world), [message("order.created", "withdrawn"), message("order.created", "waiting")]);
         let lines = world.rows("SELECT sku FROM order_lines ORDER BY line_no");
         assert_eq!(lines, [json!({"sku": "B"}), json!({"sku": "C"})]);
-        let expected = Tally { lines: 2, messages: 2, ..Tally::orders(1) } + Tally::answers(1);
+        let expected = Tally { lines: 2, messages: 2, ..Tally::orders(1) } + Tally::responses(1);
         assert_eq!(Tally::of(world.database()), expected);
         // The first answer is given again as it was, though its order is another now.
         let replay = put(&shop, "one", NEW, &of(1)).await.expect(201);
         assert_eq!(replay.header("idempotent-replayed"), Some("true"));
     }
 
-    async fn a_stale_put_is_refused_unless_the_order_is_already_so(world: World) {
+    async fn a_stale_put_is_rejected_unless_it_changes_nothing(world: World) {
         let shop = world.shop();
         put(&shop, "one", NEW, &of(1)).await.expect(201);
         put(&shop, "two", Some(("If-Match", "\"1\"")), &of(2)).await.expect(200);
@@ -138,7 +139,7 @@ on_both_databases! {
         let equal = put(&shop, "equal", Some(("If-Match", "\"1\"")), &of(2)).await.expect(200);
         assert_eq!(equal.json()["status"], "accepted");
         assert_eq!((etag(&shop).await.as_str(), messages(&world)), ("\"2\"", outbox));
-        assert_eq!(Tally::of(world.database()), before + Tally::answers(1));
+        assert_eq!(Tally::of(world.database()), before + Tally::responses(1));
         for (key, tags) in [("any", "*"), ("list", "\"0\", \"3\"")] {
             let quantity = if key == "any" { 4 } else { 5 };
             put(&shop, key, Some(("If-Match", tags)), &of(quantity)).await.expect(200);
@@ -155,7 +156,7 @@ on_both_databases! {
         put(&shop, "strong", Some(("If-Match", "\"1\"")), &of(2)).await.expect(200);
     }
 
-    async fn what_is_not_there_cannot_be_replaced(world: World) {
+    async fn a_missing_order_cannot_be_replaced(world: World) {
         let shop = world.shop();
         for tags in ["*", "\"1\""] {
             let key = format!("key-{}", tags.len());
@@ -163,7 +164,7 @@ on_both_databases! {
         }
     }
 
-    async fn the_precondition_is_part_of_the_intent(world: World) {
+    async fn the_precondition_is_part_of_the_fingerprint(world: World) {
         let shop = world.shop();
         put(&shop, "one", NEW, &smallest()).await.expect(201);
         let conflict = put(&shop, "one", Some(("If-Match", "\"1\"")), &smallest()).await.expect(409);
@@ -197,7 +198,7 @@ on_both_databases! {
         assert_eq!(world.count("orders"), 1);
     }
 
-    async fn only_what_the_erp_was_not_asked_for_or_refused_is_replaced(world: World) {
+    async fn only_unsent_or_rejected_orders_can_be_replaced(world: World) {
         let shop = world.shop();
         put(&shop, "one", NEW, &of(1)).await.expect(201);
         for status in ["confirmed", "cancelling", "cancelled"] {
@@ -241,10 +242,10 @@ on_both_databases! {
         let mut statuses = [left.status.as_u16(), right.status.as_u16()];
         statuses.sort_unstable();
         assert_eq!(statuses, [201, 412]);
-        assert_eq!(Tally::of(world.database()), Tally::orders(1) + Tally::answers(1));
+        assert_eq!(Tally::of(world.database()), Tally::orders(1) + Tally::responses(1));
     }
 
-    async fn a_put_beside_a_cancel_leaves_nothing_for_the_erp(world: World) {
+    async fn a_concurrent_put_and_cancel_leave_nothing_for_the_erp(world: World) {
         let shop = world.shop();
         for round in 0..10 {
             let path = format!("/v1/orders/web-{round}");

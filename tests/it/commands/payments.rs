@@ -1,9 +1,9 @@
-//! Payments: each is told once, the order knows what was paid, and the ERP hears of it.
+//! Payments are recorded once, added to the order's paid amount, and queued for the ERP.
 
 use serde_json::{Value, json};
 
 use crate::commands::stock::{assert_replay, without_request};
-use support::http::{Answer, Caller};
+use support::http::{Caller, Response};
 use support::world::{World, on_both_databases};
 
 /// An application of the tenant of `World::shop` that tells of payments.
@@ -19,13 +19,13 @@ pub async fn order(world: &World, key: &str, gross: &str) -> String {
 }
 
 /// Tells of a payment by card in EUR.
-pub async fn pay(caller: &Caller, key: &str, order_id: &str, amount: &str, reference: Option<&str>) -> Answer {
+pub async fn pay(caller: &Caller, key: &str, order_id: &str, amount: &str, reference: Option<&str>) -> Response {
     let body =
         json!({"orderId": order_id, "amount": amount, "currency": "EUR", "method": "card", "reference": reference});
     caller.post("/v1/payments", key, &body).await
 }
 
-fn made(answer: &Answer, member: &str) -> String {
+fn made(answer: &Response, member: &str) -> String {
     answer.json()[member].as_str().expect("an id is text").to_owned()
 }
 
@@ -36,7 +36,7 @@ async fn state(world: &World, order_id: &str) -> (String, Value) {
 }
 
 on_both_databases! {
-    async fn a_payment_is_written_down_and_the_order_and_the_erp_know_of_it(world: World) {
+    async fn a_payment_updates_the_order_and_is_queued_for_the_erp(world: World) {
         let teller = teller(&world);
         let order_id = order(&world, "o1", "39.90").await;
         let before = state(&world, &order_id).await;
@@ -84,7 +84,7 @@ on_both_databases! {
         assert_eq!(world.count("payments"), 2);
     }
 
-    async fn a_refused_payment_leaves_nothing_but_its_claim_and_its_answer(world: World) {
+    async fn a_rejected_payment_stores_only_its_claim_and_response(world: World) {
         let teller = teller(&world);
         let order_id = order(&world, "o1", "39.90").await;
         pay(&teller, "p1", &order_id, "30", Some("pi_1")).await.expect(201);
@@ -139,7 +139,7 @@ on_both_databases! {
         pay(&teller, "k", &order_id, "1.500", None).await.expect(201);
     }
 
-    async fn without_a_gross_total_nothing_is_too_much(world: World) {
+    async fn an_order_without_a_total_cannot_be_overpaid(world: World) {
         let teller = teller(&world);
         let body = json!({"customerId": "cus_123", "items": [{"sku": "ABC", "qty": 1, "total": 1}], "currency": "EUR"});
         let order_id = made(&world.shop().post("/v1/orders", "o1", &body).await.expect(201), "orderId");
@@ -148,7 +148,7 @@ on_both_databases! {
         assert_eq!(state(&world, &order_id).await.1, "999999999999999.01");
     }
 
-    async fn a_reference_is_unique_in_its_order_and_its_absence_is_not(world: World) {
+    async fn a_reference_is_optional_and_unique_per_order(world: World) {
         let teller = teller(&world);
         let (first, second) = (order(&world, "o1", "9").await, order(&world, "o2", "9").await);
         pay(&teller, "p1", &first, "1", Some("pi_1")).await.expect(201);
@@ -161,7 +161,7 @@ on_both_databases! {
         assert_eq!(world.count("payments"), 5);
     }
 
-    async fn a_closed_order_takes_no_payment_and_one_that_is_being_cancelled_does(world: World) {
+    async fn a_cancelling_order_accepts_payments_and_a_closed_one_does_not(world: World) {
         let teller = teller(&world);
         let order_id = order(&world, "o1", "9").await;
         for (status, expected) in [("rejected", 409), ("cancelled", 409), ("cancelling", 201), ("confirmed", 201)] {
@@ -172,7 +172,7 @@ on_both_databases! {
         assert_eq!(world.count("payments"), 2);
     }
 
-    async fn a_payment_is_seen_by_its_tenant_and_with_its_scope_alone(world: World) {
+    async fn a_payment_is_visible_only_to_its_tenant_and_scope(world: World) {
         let teller = teller(&world);
         let order_id = order(&world, "o1", "9").await;
         let paid = pay(&teller, "p1", &order_id, "1", None).await.expect(201);
@@ -180,12 +180,12 @@ on_both_databases! {
         assert_eq!(world.shop().get(&path).await.expect(403).error(), "Forbidden");
         assert_eq!(pay(&world.shop(), "p1", &order_id, "1", None).await.expect(403).error(), "Forbidden");
 
-        let stranger = world.caller("other", "teller", &["payments:write", "payments:read"]);
-        let (theirs, unknown) = (stranger.get(&path).await.expect(404), stranger.get("/v1/payments/pay_0").await);
+        let other_tenant = world.caller("other", "teller", &["payments:write", "payments:read"]);
+        let (theirs, unknown) = (other_tenant.get(&path).await.expect(404), other_tenant.get("/v1/payments/pay_0").await);
         assert_eq!(theirs.error(), "PaymentNotFound");
         assert_eq!(without_request(&theirs), without_request(&unknown.expect(404)));
-        let theirs = pay(&stranger, "p1", &order_id, "1", None).await.expect(404);
-        let unknown = pay(&stranger, "p2", "ord_0", "1", None).await.expect(404);
+        let theirs = pay(&other_tenant, "p1", &order_id, "1", None).await.expect(404);
+        let unknown = pay(&other_tenant, "p2", "ord_0", "1", None).await.expect(404);
         assert_eq!(without_request(&theirs), without_request(&unknown));
         assert_eq!(world.count("payments"), 1);
     }

@@ -1,10 +1,11 @@
-//! Refunds: each is told once, the order knows what went back, and never more goes back than the customer has paid or owes.
+//! Refunds are recorded once, added to the order's refunded amount, and capped by its total or paid
+//! amount.
 
 use serde_json::{Value, json};
 
 use crate::commands::payments::{order, pay};
 use crate::commands::stock::{assert_replay, without_request};
-use support::http::{Answer, Caller};
+use support::http::{Caller, Response};
 use support::orders::with;
 use support::world::{World, on_both_databases};
 
@@ -14,7 +15,7 @@ fn teller(world: &World) -> Caller {
 }
 
 /// Tells of a refund in EUR.
-async fn refund(caller: &Caller, key: &str, order_id: &str, amount: &str, external_id: Option<&str>) -> Answer {
+async fn refund(caller: &Caller, key: &str, order_id: &str, amount: &str, external_id: Option<&str>) -> Response {
     let body = json!({"orderId": order_id, "amount": amount, "currency": "EUR", "externalRefundId": external_id});
     caller.post("/v1/refunds", key, &body).await
 }
@@ -26,7 +27,7 @@ async fn state(world: &World, order_id: &str) -> (String, Value) {
 }
 
 on_both_databases! {
-    async fn a_refund_is_written_down_with_its_lines_and_the_order_knows_of_it(world: World) {
+    async fn a_refund_is_stored_with_its_lines_and_updates_the_order(world: World) {
         let teller = teller(&world);
         let body = with(&json!({"items": [{"lineId": "1", "sku": "ABC", "qty": 2}], "currency": "EUR", "totals": {"gross": "39.90"}}));
         let made = world.shop().post("/v1/orders", "o1", &body).await.expect(201).json();
@@ -82,7 +83,7 @@ on_both_databases! {
         assert_eq!(world.count("refunds"), 2);
     }
 
-    async fn a_refused_refund_leaves_nothing_but_its_claim_and_its_answer(world: World) {
+    async fn a_rejected_refund_stores_only_its_claim_and_response(world: World) {
         let teller = teller(&world);
         let order_id = order(&world, "o1", "39.90").await;
         let first = refund(&teller, "r1", &order_id, "30", Some("87")).await.expect(201).json();
@@ -108,7 +109,7 @@ on_both_databases! {
         assert_eq!(state(&world, &order_id).await, order_before);
     }
 
-    async fn without_a_total_what_was_paid_can_go_back_and_no_more(world: World) {
+    async fn without_a_total_refunds_are_capped_by_the_paid_amount(world: World) {
         let teller = teller(&world);
         let body = with(&json!({"currency": "EUR"}));
         let made = world.shop().post("/v1/orders", "o1", &body).await.expect(201).json();
@@ -141,16 +142,16 @@ on_both_databases! {
         assert_eq!(teller.post("/v1/refunds", "r2", &body).await.expect(400).json()["details"][0]["code"], "TooSmall");
     }
 
-    async fn a_refund_is_seen_by_its_tenant_and_with_its_scope_alone(world: World) {
+    async fn a_refund_is_visible_only_to_its_tenant_and_scope(world: World) {
         let teller = teller(&world);
         let order_id = order(&world, "o1", "9").await;
         let path = refund(&teller, "r1", &order_id, "1", None).await.expect(201).json()["links"]["self"].clone();
         let path = path.as_str().expect("a path");
         assert_eq!(world.shop().get(path).await.expect(403).error(), "Forbidden");
-        let stranger = world.caller("other", "teller", &["payments:write", "payments:read"]);
-        let (theirs, unknown) = (stranger.get(path).await.expect(404), stranger.get("/v1/refunds/ref_0").await);
+        let other_tenant = world.caller("other", "teller", &["payments:write", "payments:read"]);
+        let (theirs, unknown) = (other_tenant.get(path).await.expect(404), other_tenant.get("/v1/refunds/ref_0").await);
         assert_eq!(theirs.error(), "RefundNotFound");
         assert_eq!(without_request(&theirs), without_request(&unknown.expect(404)));
-        assert_eq!(refund(&stranger, "r1", &order_id, "1", None).await.expect(404).error(), "OrderNotFound");
+        assert_eq!(refund(&other_tenant, "r1", &order_id, "1", None).await.expect(404).error(), "OrderNotFound");
     }
 }

@@ -1,11 +1,12 @@
-//! Reservations: all lines or none, the last piece once, free again when released, when expired or with the order.
+//! Reservations hold all lines or none, never oversell, and end on release, expiry or the order's
+//! cancellation.
 
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use crate::commands::stock::{assert_replay, level, put, warehouse, without_request};
-use support::http::{Answer, Caller};
+use support::http::{Caller, Response};
 use support::wait::eventually;
 use support::world::{World, on_both_databases};
 
@@ -13,7 +14,7 @@ use support::world::{World, on_both_databases};
 const SOON: Duration = Duration::from_mins(3);
 
 /// Asks for one reservation of the lines `[sku, qty]`.
-pub async fn reserve(caller: &Caller, key: &str, lines: &[(&str, &str)]) -> Answer {
+pub async fn reserve(caller: &Caller, key: &str, lines: &[(&str, &str)]) -> Response {
     caller.post("/v1/reservations", key, &json!({"items": items(lines)})).await
 }
 
@@ -21,11 +22,11 @@ fn items(lines: &[(&str, &str)]) -> Vec<Value> {
     lines.iter().map(|(sku, qty)| json!({"sku": sku, "qty": qty})).collect()
 }
 
-async fn release(caller: &Caller, key: &str, reservation_id: &str) -> Answer {
+async fn release(caller: &Caller, key: &str, reservation_id: &str) -> Response {
     caller.post_bytes(&format!("/v1/reservations/{reservation_id}/release"), key, "{}").await
 }
 
-fn id(answer: &Answer, member: &str) -> String {
+fn id(answer: &Response, member: &str) -> String {
     answer.json()[member].as_str().expect("an id is text").to_owned()
 }
 
@@ -43,7 +44,7 @@ fn let_expire(world: &World) {
 }
 
 on_both_databases! {
-    async fn the_reservations_of_an_order_end_at_ten_thousand_lines(world: World) {
+    async fn an_order_can_reserve_at_most_ten_thousand_lines(world: World) {
         let warehouse = warehouse(&world);
         put(&warehouse, "ABC", "s1", "99999").await.expect(201);
         let body = json!({"orderId": order(&world, "o1").await, "items": items(&[("ABC", "1")].repeat(1_000))});
@@ -103,7 +104,7 @@ on_both_databases! {
         assert_eq!((world.count("reservations"), world.count("reservation_lines")), (1, 3));
     }
 
-    async fn a_shortage_names_the_lines_that_lack_and_reserves_nothing(world: World) {
+    async fn a_shortage_lists_the_short_lines_and_reserves_nothing(world: World) {
         let warehouse = warehouse(&world);
         put(&warehouse, "A", "s1", "5").await.expect(201);
         put(&warehouse, "B", "s2", "2").await.expect(201);
@@ -126,8 +127,9 @@ on_both_databases! {
         assert_eq!(level(&warehouse, "B").await, ["2", "2", "0"]);
     }
 
-    /// The case that refusals are recorded for: a lost "out of stock" must not become an order when it is asked for again.
-    async fn a_refusal_for_lack_of_stock_stays_one_when_stock_arrives(world: World) {
+    /// The case that refusals are recorded for: a lost "out of stock" must not become an order when
+    /// it is asked for again.
+    async fn insufficient_stock_is_replayed_after_restocking(world: World) {
         let warehouse = warehouse(&world);
         put(&warehouse, "ABC", "s1", "0").await.expect(201);
         let refused = reserve(&warehouse, "r1", &[("ABC", "1")]).await.expect(409);
@@ -144,7 +146,7 @@ on_both_databases! {
         assert_eq!(reserve(&warehouse, "r1", &[("ABC", "1")]).await.expect(409).body, refused.body);
     }
 
-    async fn what_has_expired_is_free_though_nobody_cleaned_up(world: World) {
+    async fn an_expired_reservation_frees_its_stock_without_cleanup(world: World) {
         let warehouse = warehouse(&world);
         put(&warehouse, "ABC", "s1", "1").await.expect(201);
         let body = json!({"items": items(&[("ABC", "1")]), "expiresAt": "2099-01-01T00:00:00Z"});
@@ -195,7 +197,7 @@ on_both_databases! {
         reserve(&warehouse, "r3", &[("ABC", "1")]).await.expect(201);
     }
 
-    async fn an_expiry_that_is_over_is_refused_and_recorded(world: World) {
+    async fn a_past_expiry_is_a_stored_rejection(world: World) {
         let warehouse = warehouse(&world);
         put(&warehouse, "ABC", "s1", "1").await.expect(201);
         let body = json!({"items": items(&[("ABC", "1")]), "expiresAt": "2020-01-01T00:00:00Z"});
@@ -208,7 +210,7 @@ on_both_databases! {
         assert_eq!((world.count("reservations"), world.count("claims")), (0, 2));
     }
 
-    async fn a_body_that_breaks_the_rules_is_refused_with_every_fault(world: World) {
+    async fn an_invalid_body_reports_every_violation(world: World) {
         let warehouse = warehouse(&world);
         let body = json!({"items": [{"sku": "", "qty": 0}, {"qty": "1.0000001"}], "orderId": "", "until": 1});
         let refused = warehouse.post("/v1/reservations", "r1", &body).await.expect(400);
@@ -250,7 +252,7 @@ on_both_databases! {
         assert_eq!(release(&warehouse, "r5", "rsv_0").await.expect(404).error(), "ReservationNotFound");
     }
 
-    async fn a_cancelled_order_gives_back_what_it_had_reserved(world: World) {
+    async fn cancelling_an_order_releases_its_reservations(world: World) {
         let warehouse = warehouse(&world);
         put(&warehouse, "ABC", "s1", "9").await.expect(201);
         let (first, second) = (order(&world, "o1").await, order(&world, "o2").await);
@@ -280,7 +282,7 @@ on_both_databases! {
         assert_eq!(world.count("reservations"), 3);
     }
 
-    async fn a_reservation_is_seen_by_its_tenant_and_with_its_scope_alone(world: World) {
+    async fn a_reservation_is_visible_only_to_its_tenant_and_scope(world: World) {
         let warehouse = warehouse(&world);
         put(&warehouse, "ABC", "s1", "1").await.expect(201);
         let order = order(&world, "o1").await;
@@ -289,14 +291,14 @@ on_both_databases! {
         assert_eq!(world.shop().get(&path).await.expect(403).error(), "Forbidden");
         assert_eq!(reserve(&world.shop(), "r1", &[("ABC", "1")]).await.expect(403).error(), "Forbidden");
 
-        let stranger = world.caller("other", "warehouse", &["stock:write", "stock:read"]);
-        let (theirs, unknown) = (stranger.get(&path).await.expect(404), stranger.get("/v1/reservations/rsv_0").await);
+        let other_tenant = world.caller("other", "warehouse", &["stock:write", "stock:read"]);
+        let (theirs, unknown) = (other_tenant.get(&path).await.expect(404), other_tenant.get("/v1/reservations/rsv_0").await);
         assert_eq!(without_request(&theirs), without_request(&unknown.expect(404)));
-        let (theirs, unknown) = (release(&stranger, "r1", &reservation).await, release(&stranger, "r2", "rsv_0").await);
+        let (theirs, unknown) = (release(&other_tenant, "r1", &reservation).await, release(&other_tenant, "r2", "rsv_0").await);
         assert_eq!(without_request(&theirs.expect(404)), without_request(&unknown.expect(404)));
-        put(&stranger, "ABC", "s1", "1").await.expect(201);
+        put(&other_tenant, "ABC", "s1", "1").await.expect(201);
         let body = json!({"items": items(&[("ABC", "1")]), "orderId": order});
-        let refused = stranger.post("/v1/reservations", "r3", &body).await.expect(404);
+        let refused = other_tenant.post("/v1/reservations", "r3", &body).await.expect(404);
         assert_eq!(refused.error(), "OrderNotFound");
         assert_eq!(level(&warehouse, "ABC").await, ["1", "1", "0"]);
         assert_eq!(world.count("reservations"), 1);

@@ -1,10 +1,12 @@
-//! The statements that a command sends. Each round trip costs a new order about a tenth of its time.
+//! The statements that a command sends. Each round trip costs a new order about a tenth of its
+//! time.
 
 use std::time::{Duration, Instant};
 
 use diesel::RunQueryDsl;
 use diesel::dsl::sql;
 use diesel::sql_types::BigInt;
+use model::order::Order;
 use order_service::body::Body;
 use order_service::commands::Command;
 use order_service::commands::create_order::CreateOrder;
@@ -14,7 +16,6 @@ use order_service::idempotency::key::IdempotencyKey;
 use order_service::idempotency::response::Outcome;
 use order_service::idempotency::{self, RequestContext, Retention, claim};
 use order_service::json;
-use order_service::order::Order;
 use order_service::tx::Tx;
 
 use crate::retention::plans::{PLAN_OF, plan, statements_of};
@@ -29,7 +30,7 @@ fn request(number: u32) -> RequestContext {
             "items":[{{"sku":"A","qty":1}},{{"sku":"B","qty":2}}]}}"#
     );
     let body = json::parse(body.as_bytes()).expect("it is JSON");
-    let (method, route, table) = (CreateOrder::SPEC.method.as_str(), CreateOrder::SPEC.route, Order::TABLE);
+    let (method, route, table) = (CreateOrder::SPEC.method.as_str(), CreateOrder::SPEC.route, Order::SCHEMA);
     let normal = table.normal(&body);
     let intent =
         Intent { method, route, parameters: Vec::new(), if_match: None, if_none_match: None, table, body, normal };
@@ -44,15 +45,15 @@ fn request(number: u32) -> RequestContext {
         field_digests: String::new(),
         trace_id: "0".repeat(32),
         deadline: Instant::now() + Duration::from_mins(1),
-        retention: Retention { replay_window: Duration::from_hours(1), key_memory: Duration::from_hours(2) },
+        retention: Retention { response_ttl: Duration::from_hours(1), key_retention: Duration::from_hours(2) },
         intent,
     }
 }
 
-fn run(db: &mut Db, call: &RequestContext) -> Outcome {
-    let outcome = idempotency::run(db, call, |db, now| {
-        let mut tx = Tx { db, call, now, lock_wait: call.remaining_wait(), has_erp: true, already_exists: false };
-        CreateOrder::parse(&call.intent)?.execute(&mut tx)
+fn run(db: &mut Db, request: &RequestContext) -> Outcome {
+    let outcome = idempotency::run(db, request, |db, now| {
+        let mut tx = Tx { db, request, now, lock_wait: request.remaining_wait(), has_erp: true, already_exists: false };
+        CreateOrder::parse(&request.intent)?.execute(&mut tx)
     });
     outcome.expect("the transaction commits")
 }

@@ -1,10 +1,11 @@
-//! Shipments: each is told once, never more is shipped than was ordered, and the order tells what has left and what is open.
+//! Shipments are recorded once, never exceed the ordered quantity, and update the order's
+//! fulfilment.
 
 use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::commands::stock::{assert_replay, without_request};
-use support::http::{Answer, Caller, send};
+use support::http::{Caller, Response, send};
 use support::orders::with;
 use support::world::{World, on_both_databases};
 
@@ -21,7 +22,7 @@ async fn order(world: &World) -> String {
     made["orderId"].as_str().expect("an id").to_owned()
 }
 
-async fn ship(caller: &Caller, key: &str, order_id: &str, name: &str, items: &Value) -> Answer {
+async fn ship(caller: &Caller, key: &str, order_id: &str, name: &str, items: &Value) -> Response {
     let body = json!({"orderId": order_id, "externalShipmentId": name, "items": items});
     caller.post("/v1/shipments", key, &body).await
 }
@@ -40,7 +41,7 @@ fn shipped(order: &Value) -> Value {
 }
 
 on_both_databases! {
-    async fn the_shipments_of_an_order_name_at_most_two_thousand_items(world: World) {
+    async fn an_orders_shipments_have_at_most_two_thousand_items(world: World) {
         let (warehouse, order_id) = (warehouse(&world), order(&world).await);
         let crumbs = json!(vec![json!({"lineId": "b", "qty": "0.0001"}); 1_000]);
         for (name, status) in [("1", 201), ("2", 201), ("3", 409)] {
@@ -50,7 +51,7 @@ on_both_databases! {
         assert_eq!(world.count("shipments"), 3);
     }
 
-    async fn an_order_has_at_most_a_hundred_shipments_and_tells_what_is_open(world: World) {
+    async fn an_order_has_at_most_a_hundred_shipments_and_lists_open_items(world: World) {
         let (warehouse, order_id, gram) = (warehouse(&world), order(&world).await, json!([{"lineId": "b", "qty": "0.001"}]));
         for number in (1..100).map(|number| number.to_string()) {
             ship(&warehouse, &number, &order_id, &number, &gram).await.expect(201);
@@ -64,7 +65,7 @@ on_both_databases! {
         assert_eq!((world.count("shipments"), read(&world, &order_id).await.1.get("openItems")), (100, None));
     }
 
-    async fn an_order_leaves_in_parts_and_tells_each(world: World) {
+    async fn an_order_lists_each_partial_shipment(world: World) {
         let warehouse = warehouse(&world);
         let order_id = order(&world).await;
         let (etag, before) = read(&world, &order_id).await;
@@ -90,7 +91,7 @@ on_both_databases! {
         assert_eq!(world.count("shipments"), 2);
     }
 
-    async fn never_more_leaves_than_is_open(world: World) {
+    async fn a_shipment_cannot_exceed_the_open_quantity(world: World) {
         let warehouse = warehouse(&world);
         let order_id = order(&world).await;
         ship(&warehouse, "s1", &order_id, "OUT/1", &json!([{"lineId": "a", "qty": 1}])).await.expect(201);
@@ -105,7 +106,8 @@ on_both_databases! {
             json!(["/items/0/qty", "NotAvailable"]), json!(["/items/2/qty", "NotAvailable"]), json!(["/items/3/lineId", "UnknownLine"])]);
         assert_eq!(refused.json()["details"][0]["message"], "1 of this line is open, 1.1 would be shipped.");
 
-        // A shipment that is told twice is a duplicate, though it would be too much too, and for ever.
+        // A shipment that is told twice is a duplicate, though it would be too much too, and for
+        // ever.
         let first = world.rows("SELECT shipment_id FROM shipments")[0]["shipment_id"].clone();
         let twice = ship(&warehouse, "s3", &order_id, "OUT/1", &json!([{"lineId": "a", "qty": 9}])).await.expect(409);
         let known = format!("/v1/shipments/{}", first.as_str().expect("an id"));
@@ -119,7 +121,7 @@ on_both_databases! {
         assert_eq!(nothing_left.json()["detail"], "The order has already shipped in full.");
     }
 
-    async fn lines_without_an_id_leave_with_the_rest_of_their_order(world: World) {
+    async fn lines_without_an_id_ship_with_the_rest_of_the_order(world: World) {
         let warehouse = warehouse(&world);
         let items = json!([{"sku": "ABC", "qty": 2}, {"lineId": "b", "sku": "DEF", "qty": 1}]);
         let made = world.shop().post("/v1/orders", "o1", &with(&json!({"items": items}))).await.expect(201).json();
@@ -156,7 +158,7 @@ on_both_databases! {
         assert_eq!((&shipment["carrier"], &shipment["trackingNumber"]), (&json!("DPD"), &Value::Null));
     }
 
-    async fn an_order_of_which_something_has_left_is_not_replaced(world: World) {
+    async fn a_partly_shipped_order_cannot_be_replaced(world: World) {
         let warehouse = warehouse(&world);
         world.database().execute("INSERT INTO connections (tenant_id, destination, kind, options, failures, created_at, updated_at) \
             SELECT tenant_id, 'erp', 'none', '{}', 0, created_at, created_at FROM tenants WHERE tenant_id = 'acme'");
@@ -168,18 +170,18 @@ on_both_databases! {
         assert_eq!(put.error(), "OrderNotReplaceable");
     }
 
-    async fn a_shipment_is_seen_by_its_tenant_and_with_its_scope_alone(world: World) {
+    async fn a_shipment_is_visible_only_to_its_tenant_and_scope(world: World) {
         let warehouse = warehouse(&world);
         let order_id = order(&world).await;
         let made = ship(&warehouse, "s1", &order_id, "OUT/1", &json!(null)).await.expect(201).json();
         let path = made["links"]["self"].as_str().expect("a path");
         assert_eq!(world.shop().get(path).await.expect(403).error(), "Forbidden");
-        let stranger = world.caller("other", "warehouse", &["shipments:write", "shipments:read"]);
-        let (theirs, unknown) = (stranger.get(path).await.expect(404), stranger.get("/v1/shipments/shp_0").await);
+        let other_tenant = world.caller("other", "warehouse", &["shipments:write", "shipments:read"]);
+        let (theirs, unknown) = (other_tenant.get(path).await.expect(404), other_tenant.get("/v1/shipments/shp_0").await);
         assert_eq!(theirs.error(), "ShipmentNotFound");
         assert_eq!(without_request(&theirs), without_request(&unknown.expect(404)));
-        let put = send(stranger.command(Method::PUT, path, "t1", &json!({"carrier": "DHL"}))).await.expect(404);
+        let put = send(other_tenant.command(Method::PUT, path, "t1", &json!({"carrier": "DHL"}))).await.expect(404);
         assert_eq!(put.error(), "ShipmentNotFound");
-        assert_eq!(ship(&stranger, "s1", &order_id, "OUT/9", &json!(null)).await.expect(404).error(), "OrderNotFound");
+        assert_eq!(ship(&other_tenant, "s1", &order_id, "OUT/9", &json!(null)).await.expect(404).error(), "OrderNotFound");
     }
 }

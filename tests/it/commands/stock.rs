@@ -1,10 +1,10 @@
-//! Stock: what is on hand is what was put last, and never less than what is reserved.
+//! Stock: the last `PUT` sets the on-hand quantity, which is never below the reserved quantity.
 
 use futures_util::future::join_all;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use support::http::{Answer, Caller, send};
+use support::http::{Caller, Response, send};
 use support::world::{World, on_both_databases};
 
 /// The warehouse of the tenant of `World::shop`: may do everything with stock.
@@ -13,7 +13,7 @@ pub fn warehouse(world: &World) -> Caller {
 }
 
 /// Says what is on hand; `sku` as it stands in the path.
-pub async fn put(caller: &Caller, sku: &str, key: &str, on_hand: &str) -> Answer {
+pub async fn put(caller: &Caller, sku: &str, key: &str, on_hand: &str) -> Response {
     let request = caller.request(Method::PUT, &format!("/v1/stock/{sku}"));
     send(request.header("Idempotency-Key", key).json(&json!({"onHand": on_hand}))).await
 }
@@ -26,7 +26,7 @@ pub async fn level(caller: &Caller, sku: &str) -> [String; 3] {
 
 /// Whether `replay` is `first` again, byte for byte, and says so.
 #[track_caller]
-pub fn assert_replay(replay: &Answer, first: &Answer) {
+pub fn assert_replay(replay: &Response, first: &Response) {
     assert_eq!((replay.status, &replay.body), (first.status, &first.body));
     for name in ["content-type", "location"] {
         assert_eq!(replay.header(name), first.header(name));
@@ -36,7 +36,7 @@ pub fn assert_replay(replay: &Answer, first: &Answer) {
 }
 
 /// What a problem says of the case, without what belongs to the one request: its trace and its key.
-pub fn without_request(answer: &Answer) -> Value {
+pub fn without_request(answer: &Response) -> Value {
     let mut problem = answer.json();
     let members = problem.as_object_mut().expect("a problem is an object");
     for name in ["traceId", "idempotencyKey", "links"] {
@@ -46,7 +46,7 @@ pub fn without_request(answer: &Answer) -> Value {
 }
 
 on_both_databases! {
-    async fn the_first_put_makes_the_sku_and_the_next_one_replaces_what_is_on_hand(world: World) {
+    async fn the_first_put_creates_the_sku_and_the_next_replaces_its_quantity(world: World) {
         let warehouse = warehouse(&world);
         let first = put(&warehouse, "ABC", "k1", "12.50").await.expect(201);
         assert_eq!(first.header("location"), Some("/v1/stock/ABC"));
@@ -77,7 +77,7 @@ on_both_databases! {
         assert_eq!(world.count("claims"), 2);
     }
 
-    async fn a_sku_may_be_of_any_script_and_its_link_leads_back_to_it(world: World) {
+    async fn a_unicode_sku_has_a_working_link(world: World) {
         let warehouse = warehouse(&world);
         let made = put(&warehouse, "%C4%BE%2FA%20%25%2B%F0%9F%A7%80", "k1", "3").await.expect(201);
         let location = made.header("location").expect("something was made").to_owned();
@@ -95,7 +95,7 @@ on_both_databases! {
         assert_eq!(world.count("stock"), 2);
     }
 
-    async fn a_path_that_is_no_text_is_malformed_and_names_no_sku(world: World) {
+    async fn an_undecodable_sku_is_malformed(world: World) {
         let warehouse = warehouse(&world);
         for path in ["%FF", "a%00b"] {
             let refused = put(&warehouse, path, "k1", "1").await.expect(400);
@@ -106,7 +106,7 @@ on_both_databases! {
         put(&warehouse, "ABC", "k1", "1").await.expect(201);
     }
 
-    async fn a_quantity_that_breaks_the_rule_is_refused_and_changes_nothing(world: World) {
+    async fn an_invalid_quantity_is_rejected_and_changes_nothing(world: World) {
         let warehouse = warehouse(&world);
         for (index, quantity) in ["-1", "1000000000", "0.0000001", "1e2", ""].into_iter().enumerate() {
             let refused = put(&warehouse, "ABC", &format!("k{index}"), quantity).await.expect(400);
@@ -118,7 +118,7 @@ on_both_databases! {
         put(&warehouse, "ABC", "nothing", "0").await.expect(200);
     }
 
-    async fn less_than_is_reserved_cannot_be_on_hand(world: World) {
+    async fn on_hand_cannot_be_less_than_reserved(world: World) {
         let warehouse = warehouse(&world);
         put(&warehouse, "ABC", "k1", "5").await.expect(201);
         let reservation = json!({"items": [{"sku": "ABC", "qty": "1.5"}, {"sku": "ABC", "qty": 2}]});
@@ -142,7 +142,7 @@ on_both_databases! {
         assert_replay(&replay, &refused);
     }
 
-    async fn rivals_for_a_new_sku_make_it_once(world: World) {
+    async fn concurrent_requests_create_a_sku_once(world: World) {
         let warehouse = warehouse(&world);
         let keys: Vec<String> = (0..8).map(|number| format!("k{number}")).collect();
         let answers = join_all(keys.iter().map(|key| put(&warehouse, "ABC", key, "7"))).await;
@@ -152,20 +152,20 @@ on_both_databases! {
         assert_eq!(world.rows("SELECT on_hand FROM stock"), [json!({"on_hand": 7_000_000})]);
     }
 
-    async fn stock_is_seen_by_its_tenant_and_with_its_scope_alone(world: World) {
+    async fn stock_is_visible_only_to_its_tenant_and_scope(world: World) {
         let warehouse = warehouse(&world);
         put(&warehouse, "ABC", "k1", "1").await.expect(201);
         let shop = world.shop();
         assert_eq!(shop.get("/v1/stock/ABC").await.expect(403).error(), "Forbidden");
         assert_eq!(put(&shop, "ABC", "k1", "2").await.expect(403).error(), "Forbidden");
 
-        let stranger = world.caller("other", "warehouse", &["stock:write", "stock:read"]);
-        let theirs = stranger.get("/v1/stock/ABC").await.expect(404);
-        let unknown = stranger.get("/v1/stock/XYZ").await.expect(404);
+        let other_tenant = world.caller("other", "warehouse", &["stock:write", "stock:read"]);
+        let theirs = other_tenant.get("/v1/stock/ABC").await.expect(404);
+        let unknown = other_tenant.get("/v1/stock/XYZ").await.expect(404);
         assert_eq!(theirs.error(), "SkuNotFound");
         assert_eq!(without_request(&theirs), without_request(&unknown));
         // The same SKU of another tenant is another SKU.
-        put(&stranger, "ABC", "k1", "9").await.expect(201);
+        put(&other_tenant, "ABC", "k1", "9").await.expect(201);
         assert_eq!(level(&warehouse, "ABC").await, ["1", "0", "1"]);
     }
 }

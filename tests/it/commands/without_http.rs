@@ -1,4 +1,4 @@
-//! Commands enter by one door, which knows nothing of HTTP.
+//! `Service::submit` works without HTTP.
 
 use order_service::api_key::{self, Principal};
 use order_service::commands::create_order::CreateOrder;
@@ -14,7 +14,7 @@ use support::orders::{Tally, smallest};
 use support::settings::config;
 
 /// Hands an order in for the owner of a key with these scopes, without any request.
-async fn hand_in(database: &Database, service: &Service, scopes: &[&str]) -> Result<Outcome, Problem> {
+async fn submit_order(database: &Database, service: &Service, scopes: &[&str]) -> Result<Outcome, Problem> {
     let key = IdempotencyKey::from_headers(&[b"one"]).expect("it is a key");
     let asked =
         CommandRequest { body: smallest().to_string().into(), trace_id: "0".repeat(32), ..CommandRequest::default() };
@@ -33,27 +33,28 @@ async fn an_order_is_handed_in_without_a_request(dialect: Dialect) {
     let pools = Pools::open(&config.database, 2, Duration::from_secs(5)).expect("the database opens");
     let service = Service::new(&config, &pools);
 
-    let refused = hand_in(&database, &service, &["orders:read"]).await.expect_err("the scope is missing");
+    let refused = submit_order(&database, &service, &["orders:read"]).await.expect_err("the scope is missing");
     assert_eq!((refused.code, Tally::of(&database)), (Code::Forbidden, Tally::default()));
 
-    let Ok(Outcome::First { recorded, refused: false, .. }) = hand_in(&database, &service, &["orders:write"]).await
+    let Ok(Outcome::First { response, rejected: false, .. }) =
+        submit_order(&database, &service, &["orders:write"]).await
     else {
         panic!("the first call makes the order");
     };
     // Another API key of the same application: the intent is the same.
-    let Ok(Outcome::Replay { recorded: again, .. }) = hand_in(&database, &service, &["orders:write"]).await else {
-        panic!("the second call gets the recorded answer");
+    let Ok(Outcome::Replay { response: again, .. }) = submit_order(&database, &service, &["orders:write"]).await else {
+        panic!("the second call gets the stored response");
     };
-    assert_eq!((recorded.status, &again), (201, &recorded));
+    assert_eq!((response.status, &again), (201, &response));
     assert_eq!(Tally::of(&database), Tally::orders(1));
 }
 
 #[tokio::test]
-async fn an_order_is_handed_in_without_a_request_on_sqlite() {
+async fn an_order_is_submitted_without_http_on_sqlite() {
     an_order_is_handed_in_without_a_request(Dialect::Sqlite).await;
 }
 
 #[tokio::test]
-async fn an_order_is_handed_in_without_a_request_on_postgres() {
+async fn an_order_is_submitted_without_http_on_postgres() {
     an_order_is_handed_in_without_a_request(Dialect::Postgres).await;
 }

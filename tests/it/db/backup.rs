@@ -1,5 +1,5 @@
-//! Copies made while orders come in, and the way back: no acknowledged order is missing in a copy, and what was delivered after
-//! the copy is not sent a second time.
+//! Backup and restore: a backup taken under load has every acknowledged order, and nothing
+//! delivered after it is sent twice.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -18,7 +18,7 @@ use support::erp::FakeErp;
 use support::http::{Caller, send};
 use support::orders::with;
 use support::process;
-use support::relay::{HandRelay, create, shop_with};
+use support::relay::{ManualRelay, create, shop_with};
 use support::wait::eventually;
 use support::world::{TENANT, World, on_both_databases, on_postgres};
 
@@ -64,7 +64,7 @@ async fn sell(shop: &Caller, number: usize, sold: &AtomicUsize, is_over: &Atomic
 }
 
 on_both_databases! {
-    async fn a_copy_made_under_load_has_every_order_and_none_reaches_the_erp_twice(world: World) {
+    async fn a_backup_under_load_loses_and_duplicates_no_order(world: World) {
         let (erp, home) = (FakeErp::start(), TempDir::new().expect("a directory"));
         // It would take every order that is sent again as a new one.
         erp.ignore_keys();
@@ -94,33 +94,34 @@ on_both_databases! {
         let in_the_copy = restored.count("orders");
         assert!(in_the_copy >= i64::try_from(before).expect("few"), "{in_the_copy} of {before} orders are in the copy");
 
-        HandRelay::new(&world, &[]).drain(&world).await;
+        ManualRelay::new(&world, &[]).drain(&world).await;
         let delivered = erp.orders();
         assert_eq!(i64::try_from(delivered.len()).expect("few"), world.count("orders"));
-        let relay = HandRelay::on(&restored, &[]);
+        let relay = ManualRelay::on(&restored, &[]);
         while relay.step().await > 0 {}
         assert_eq!(erp.orders(), delivered, "the ERP has got nothing twice");
         let confirmed = restored.rows("SELECT status FROM orders WHERE status <> 'confirmed'");
         assert_eq!(confirmed, Vec::<serde_json::Value>::new(), "each was found at the ERP");
     }
 
-    /// To the database it is new, and so its message has a new name. The receiver knows the reference.
-    async fn an_order_that_the_copy_lacks_may_come_again_and_stays_one_at_the_erp(world: World) {
+    /// To the database it is new, and so its message has a new name. The receiver knows the
+    /// reference.
+    async fn an_order_resent_after_a_restore_is_not_duplicated(world: World) {
         let (erp, home) = (FakeErp::start(), TempDir::new().expect("a directory"));
         let shop = shop_with(&world, &erp, "resend");
         let restored = copy_and_restore(world.database().url(), home.path());
         create(&shop, "1").await;
-        HandRelay::new(&world, &[]).drain(&world).await;
+        ManualRelay::new(&world, &[]).drain(&world).await;
         let service = process::Process::serve(restored.url(), &[]);
         create(&shop.at(service.address()), "1").await;
-        assert_eq!(HandRelay::on(&restored, &[]).step().await, 1);
+        assert_eq!(ManualRelay::on(&restored, &[]).step().await, 1);
         assert_eq!((erp.requests("POST").len(), erp.orders()), (2, vec!["web/1".to_owned()]));
         let order = restored.rows("SELECT status, erp_reference FROM orders");
         assert_eq!(order, [json!({"status": "confirmed", "erp_reference": "SO-1"})]);
     }
 
     /// Odoo and Tryton know a credit note by this id.
-    async fn a_refund_that_the_copy_lacks_comes_again_under_the_same_id(world: World) {
+    async fn a_refund_resent_after_a_restore_keeps_its_id(world: World) {
         let home = TempDir::new().expect("a directory");
         let shop = world.caller(TENANT, "till", &["orders:write", "payments:write"]);
         let restored = copy_and_restore(world.database().url(), home.path());
@@ -140,32 +141,32 @@ on_both_databases! {
         assert_eq!((restored.rows(ids), restored.count("refunds")), (world.rows(ids), 4));
     }
 
-    async fn after_a_restore_the_erp_is_asked_before_it_gets_an_order_that_is_new_here(world: World) {
+    async fn new_orders_are_looked_up_after_a_restore(world: World) {
         let (erp, home) = (FakeErp::start(), TempDir::new().expect("a directory"));
         // It would take an order that is sent again as a new one.
         erp.ignore_keys();
         let shop = shop_with(&world, &erp, "lookup");
         let restored = copy_and_restore(world.database().url(), home.path());
         create(&shop, "1").await;
-        HandRelay::new(&world, &[]).drain(&world).await;
+        ManualRelay::new(&world, &[]).drain(&world).await;
         let service = process::Process::serve(restored.url(), &[]);
         for order in ["1", "2"] {
             create(&shop.at(service.address()), order).await;
         }
-        assert_eq!(HandRelay::on(&restored, &[]).step().await, 2);
+        assert_eq!(ManualRelay::on(&restored, &[]).step().await, 2);
         assert_eq!(erp.orders(), ["web/1", "web/2"]);
         let confirmed = restored.rows("SELECT DISTINCT status FROM orders");
         assert_eq!(confirmed, [json!({"status": "confirmed"})]);
     }
 
-    async fn after_a_restore_the_erp_hears_of_the_cancel_of_an_order_that_is_new_here(world: World) {
+    async fn a_new_orders_cancellation_is_sent_after_a_restore(world: World) {
         let (erp, home) = (FakeErp::start(), TempDir::new().expect("a directory"));
         let shop = shop_with(&world, &erp, "lookup");
         let restored = copy_and_restore(world.database().url(), home.path());
         create(&shop, "1").await;
-        HandRelay::new(&world, &[]).drain(&world).await;
+        ManualRelay::new(&world, &[]).drain(&world).await;
         let service = process::Process::serve(restored.url(), &[]);
-        let (shop, relay) = (shop.at(service.address()), HandRelay::on(&restored, &[]));
+        let (shop, relay) = (shop.at(service.address()), ManualRelay::on(&restored, &[]));
         let (order_id, _) = create(&shop, "1").await;
         let changed = with(&json!({"channel": "web", "externalOrderId": "1", "note": "Five, not one."}));
         let put = shop.command(Method::PUT, &format!("/v1/orders/{order_id}"), "p", &changed).header("If-Match", "*");
@@ -176,14 +177,14 @@ on_both_databases! {
         assert_eq!((restored.count("orders WHERE status = 'cancelled'"), erp.requests("POST").len()), (1, 2));
     }
 
-    async fn what_nobody_can_look_for_waits_for_a_person_after_a_restore(world: World) {
+    async fn messages_without_a_lookup_need_attention_after_a_restore(world: World) {
         let (erp, home) = (FakeErp::start(), TempDir::new().expect("a directory"));
         let shop = shop_with(&world, &erp, "hold");
         for number in 0..12 {
             create(&shop, &number.to_string()).await;
         }
         let restored = copy_and_restore(world.database().url(), home.path());
-        let relay = HandRelay::on(&restored, &[]);
+        let relay = ManualRelay::on(&restored, &[]);
         assert_eq!([relay.step().await, relay.step().await, relay.step().await], [4; 3], "no breaker opens");
         assert_eq!(erp.requests("POST").len(), 0);
         assert_eq!(restored.rows("SELECT DISTINCT status FROM operations"), [json!({"status": "unresolved"})]);
@@ -191,7 +192,7 @@ on_both_databases! {
 }
 
 #[test]
-fn a_restore_keeps_the_database_that_was_there_and_refuses_what_is_no_copy() {
+fn restore_keeps_the_old_database_and_rejects_invalid_backups() {
     let (database, home) = (Database::migrated(Dialect::Sqlite), TempDir::new().expect("a directory"));
     let file = home.path().join("copy");
     let file = file.to_str().expect("the name is ASCII");
@@ -218,7 +219,7 @@ fn a_restore_keeps_the_database_that_was_there_and_refuses_what_is_no_copy() {
 }
 
 #[test]
-fn the_journal_of_a_lost_database_does_not_spoil_the_restored_one() {
+fn an_orphaned_wal_does_not_corrupt_the_restored_database() {
     let (database, home) = (Database::migrated(Dialect::Sqlite), TempDir::new().expect("a directory"));
     let (file, place) = (home.path().join("copy"), home.path().join("orders.db"));
     let file = file.to_str().expect("the name is ASCII");
@@ -252,7 +253,7 @@ fn a_database_that_was_not_closed_is_restored_with_its_journal() {
 }
 
 #[test]
-fn a_restore_that_is_not_whole_never_becomes_the_database() {
+fn an_incomplete_restore_never_becomes_the_database() {
     let (database, home) = (Database::migrated(Dialect::Sqlite), TempDir::new().expect("a directory"));
     let (file, place) = (home.path().join("copy"), home.path().join("orders.db"));
     text(&process::run(database.url(), &["backup", file.to_str().expect("the name is ASCII")], &[]));

@@ -14,7 +14,7 @@ use crate::retention::plans::statements_of;
 use support::database::{Database, Dialect};
 use support::erp::FakeErp;
 use support::orders::{Tally, smallest};
-use support::relay::{HandRelay, SECRET, connect, create, shop_with};
+use support::relay::{ManualRelay, SECRET, connect, create, shop_with};
 use support::settings::config;
 use support::wait::eventually;
 use support::world::{TENANT, World, on_postgres};
@@ -85,7 +85,7 @@ on_postgres! {
             due::queues(db).expect("it works")
         };
         assert_eq!(statements_of(world.database(), |db| assert_eq!(due(db).len(), 2)).len(), 1);
-        HandRelay::new(&world, &[]).drain(&world).await;
+        ManualRelay::new(&world, &[]).drain(&world).await;
         assert_eq!(erp.orders().len(), 2);
     }
 

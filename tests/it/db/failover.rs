@@ -260,7 +260,7 @@ on_postgres! {
         let (proxy, url) = Proxy::to(world.database().url());
         world.restart(&[("DATABASE_URL", &url)]).await;
         let client = Caller::new(world.address(), None);
-        for (mode, status) in [(Mode::Whole, 200), (Mode::BreakAbove(1400), 503), (Mode::Whole, 200)] {
+        for (mode, status) in [(Mode::Forward, 200), (Mode::BreakAbove(1400), 503), (Mode::Forward, 200)] {
             proxy.set(mode);
             let has_status = async || (client.get("/readyz").await.status == status).then_some(());
             eventually(RECOVERY, "the status of /readyz", has_status).await;

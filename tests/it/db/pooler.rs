@@ -16,8 +16,8 @@ use support::database::Database;
 use support::orders::{Tally, smallest};
 use support::ports::free_port;
 use support::proxy::{Mode, Proxy};
-use support::rival::Rival;
 use support::settings::config;
+use support::transaction::OpenTransaction;
 use support::wait::{eventually, until};
 use support::world::{World, on_postgres};
 
@@ -77,9 +77,9 @@ async fn an_old_primary_behind_a_pooler_is_rejected() {
     let url = config(&pooler.url, &[]).database;
     let pool = Pool::single(&url, Duration::from_mins(1));
     let move_to = |address: &str| {
-        proxy.lead_to(address);
+        proxy.redirect_to(address);
         proxy.set(Mode::Cut);
-        proxy.set(Mode::Whole);
+        proxy.set(Mode::Forward);
     };
     wait_until_connected_to(&pool, &addresses[0]).await;
     move_to(&addresses[1]);
@@ -89,7 +89,7 @@ async fn an_old_primary_behind_a_pooler_is_rejected() {
     let is_rejected = || Db::open(&url).is_err_and(|error| error.to_string().contains("old primary"));
     until(Duration::from_mins(1), "the old primary is rejected", is_rejected);
     // Nothing cuts the pooler's connections this time.
-    proxy.lead_to(&addresses[1]);
+    proxy.redirect_to(&addresses[1]);
     until(Duration::from_mins(1), "a new connection is taken", || Db::open(&url).is_ok());
     wait_until_connected_to(&pool, &addresses[1]).await;
 }
@@ -103,7 +103,7 @@ on_postgres! {
         let settings = ["SET default_transaction_read_only = on", "SET search_path = ''", "SET search_path = pg_catalog"];
         for (key, setting) in ["one", "two", "three"].into_iter().zip(settings) {
             // The setting stays with each of the pooler's three connections.
-            [(); 3].map(|()| Rival::begin(&through, setting)).into_iter().for_each(Rival::commit);
+            [(); 3].map(|()| OpenTransaction::begin(&through, setting)).into_iter().for_each(OpenTransaction::commit);
             let is_taken = async || (shop.post("/v1/orders", key, &smallest()).await.status == 201).then_some(());
             eventually(Duration::from_mins(1), "an order is taken", is_taken).await;
         }

@@ -1,10 +1,10 @@
-//! SQLite plans by fixed statistics, which a migration writes; PostgreSQL is told to keep its own fresh. No `ANALYZE` runs here: none runs
-//! in the service.
+//! Planner statistics: a migration writes fixed ones for SQLite, and tunes autovacuum on
+//! PostgreSQL. Like the service, these tests never run `ANALYZE`.
 
 use order_service::db::{Db, migrate};
 use order_service::search::{self, Filter};
-use order_service::shipment;
 use order_service::shop::{OrderKey, events, issues};
+use order_service::store::shipment;
 
 use crate::retention::plans::{plan, statements_of};
 use support::database::Database;
@@ -18,7 +18,7 @@ fn database(home: &tempfile::TempDir) -> Database {
 }
 
 #[test]
-fn each_index_of_a_table_that_grows_has_statistics() {
+fn indexes_of_growing_tables_have_statistics() {
     let home = tempfile::tempdir().expect("a directory");
     let without = database(&home).rows(
         "SELECT DISTINCT tbl_name FROM sqlite_schema WHERE type = 'index' AND name NOT IN (SELECT idx FROM sqlite_stat1) \
@@ -29,7 +29,7 @@ fn each_index_of_a_table_that_grows_has_statistics() {
 }
 
 #[test]
-fn a_few_rows_are_found_without_reading_all_of_their_tenant() {
+fn small_lookups_do_not_scan_the_tenant() {
     let home = tempfile::tempdir().expect("a directory");
     let database = database(&home);
     let by = |index: &str, work: &dyn Fn(&mut Db)| {
@@ -53,7 +53,7 @@ fn a_few_rows_are_found_without_reading_all_of_their_tenant() {
 }
 
 on_postgres! {
-    async fn each_table_that_grows_asks_for_fresh_statistics(world: World) {
+    async fn growing_tables_are_analyzed_automatically(world: World) {
         let without = world.rows(
             "SELECT relname::text FROM pg_class WHERE relkind = 'r' AND relnamespace = current_schema()::regnamespace \
              AND coalesce(reloptions::text, '') NOT LIKE '%autovacuum_analyze_threshold%' AND relname NOT LIKE '%diesel%' ORDER BY 1",

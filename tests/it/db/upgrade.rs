@@ -11,10 +11,10 @@ use support::erp::FakeErp;
 use support::http::{Caller, send};
 use support::orders::Tally;
 use support::process::Process;
-use support::relay::{HandRelay, create, make_due_on, shop_with};
-use support::rival::Rival;
+use support::relay::{ManualRelay, create, make_due_on, shop_with};
 use support::settings::config;
 use support::smtp::FakeSmtp;
+use support::transaction::OpenTransaction;
 use support::wait::until;
 use support::world::{World, on_both_databases, on_postgres};
 
@@ -109,14 +109,15 @@ async fn each_waiting_message_is_delivered_once() {
         let webhooks =
             database.rows(&format!("SELECT message_id, payload FROM {pending} AND destination <> 'mail' ORDER BY 1"));
 
-        // Version 0.1 sent this order and never saw the response. A second POST would be a duplicate.
+        // Version 0.1 sent this order and never saw the response. A second POST would be a
+        // duplicate.
         let arrived = webhooks.iter().find(|row| text(&row["payload"]).contains("web/unknown-arrived"));
         let arrived = arrived.expect("the fixture has this order");
         let address = erp.url().split('/').nth(2).and_then(|host| host.parse().ok()).expect("an address");
         let payload = text(&arrived["payload"]).to_owned();
         Caller::new(address, None).post_bytes("/", text(&arrived["message_id"]), payload).await.expect(200);
 
-        let relay = HandRelay::on(&database, &[("ORDERS_ERP_SETTLE", "0s")]);
+        let relay = ManualRelay::on(&database, &[("ORDERS_ERP_SETTLE", "0s")]);
         while database.count(pending) > 0 {
             make_due_on(&database);
             assert_ne!(relay.step().await, 0, "{dialect:?}: the relay skips a waiting message");
@@ -177,10 +178,11 @@ fn stored_sentences_become_codes() {
 }
 
 on_both_databases! {
-    /// The first server that is upgraded changes the schema under all others, and the way back is a start on that schema. What a
-    /// migration may do meanwhile is to add: the statements that are prepared already, and new ones, have to ignore it.
-    async fn what_the_version_after_adds_is_ignored(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    /// The first server that is upgraded changes the schema under all others, and the way back is a
+    /// start on that schema. What a migration may do meanwhile is to add: the statements that are
+    /// prepared already, and new ones, have to ignore it.
+    async fn additions_of_a_newer_version_are_ignored(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         let before = create(&shop, "before").await;
         assert_eq!(relay.step().await, 1);
@@ -205,8 +207,8 @@ on_both_databases! {
 
 on_postgres! {
     /// The lock stands for a server that freezes. The next start may find another one.
-    async fn a_start_that_hangs_on_its_look_at_the_schema_ends(world: World) {
-        let _frozen = Rival::begin(world.database(), "LOCK TABLE __diesel_schema_migrations");
+    async fn a_hung_schema_check_fails_startup(world: World) {
+        let _frozen = OpenTransaction::begin(world.database(), "LOCK TABLE __diesel_schema_migrations");
         let url = world.database().url();
         let patient = format!("{url}{}options=-clock_timeout%3D0", if url.contains('?') { '&' } else { '?' });
         let error = migrate(&config(&patient, &[]).database).expect_err("no answer comes");
@@ -232,7 +234,7 @@ on_postgres! {
     async fn a_migration_does_not_queue_for_a_table_ahead_of_the_requests(world: World) {
         let url = config(world.database().url(), &[]).database;
         world.database().execute("DROP INDEX orders_changed; DELETE FROM __diesel_schema_migrations WHERE version = '20261225000031'");
-        let forgotten = Rival::begin(world.database(), "LOCK TABLE orders IN ROW EXCLUSIVE MODE");
+        let forgotten = OpenTransaction::begin(world.database(), "LOCK TABLE orders IN ROW EXCLUSIVE MODE");
         assert!(migrate(&url).expect_err("the table is held").to_string().ends_with("try again later"));
         forgotten.roll_back();
         assert_eq!(migrate(&url).expect("the table is free").len(), 1);

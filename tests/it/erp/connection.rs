@@ -1,4 +1,5 @@
-//! A misconfigured connection: its circuit breaker opens, its orders wait, and none loses an attempt or is lost.
+//! A misconfigured connection opens its circuit breaker. Its orders wait without using up their
+//! retries.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use support::erp::{FakeErp, Step};
 use support::http::Caller;
 use support::process::Process;
 use support::relay::{
-    FAST, HandRelay, SECRET, connect, connect_to, create, make_due, operation, outcomes, relay_config, remote, set,
+    FAST, ManualRelay, SECRET, connect, connect_to, create, make_due, operation, outcomes, relay_config, remote, set,
     shop_with,
 };
 use support::tls::Identity;
@@ -23,8 +24,8 @@ const SOON: Duration = Duration::from_mins(3);
 const ONE_ATTEMPT: &[(&str, &str)] =
     &[("ORDERS_RETRY_ATTEMPTS", "1"), ("ORDERS_RETRY_BASE", "1h"), ("ORDERS_RETRY_CAP", "1h")];
 
-/// Says that the connection rests for this reason, and that the order neither paid for it nor waits for a person.
-async fn rests(world: &World, shop: &Caller, operation_id: &str, reason: &str) {
+/// Asserts that the circuit is open for this reason, and that the order is still simply waiting.
+async fn assert_paused(world: &World, shop: &Caller, operation_id: &str, reason: &str) {
     let waiting = operation(shop, operation_id).await;
     let attempt = &waiting["erp"]["attempts"][0];
     assert_eq!((&waiting["status"], &attempt["outcome"]), (&json!("processing"), &json!("misconfigured")));
@@ -44,13 +45,13 @@ async fn is_well(world: &World, shop: &Caller, operation_id: &str) {
 }
 
 on_both_databases! {
-    async fn a_certificate_that_nobody_vouches_for_stops_the_connection_until_somebody_does(world: World) {
-        let identity = Identity::signed_by_itself();
-        let (erp, relay) = (FakeErp::start_with_tls(&identity), HandRelay::new(&world, ONE_ATTEMPT));
+    async fn untrusted_certificate_pauses_the_connection(world: World) {
+        let identity = Identity::self_signed();
+        let (erp, relay) = (FakeErp::start_with_tls(&identity), ManualRelay::new(&world, ONE_ATTEMPT));
         let shop = shop_with(&world, &erp, "lookup");
         let (_, operation_id) = create(&shop, "1").await;
         assert_eq!((relay.step().await, relay.step().await), (1, 0));
-        rests(&world, &shop, &operation_id, "the certificate or the TLS of the ERP is not accepted: invalid peer certificate").await;
+        assert_paused(&world, &shop, &operation_id, "the TLS handshake with the ERP failed, or its certificate is invalid: invalid peer certificate").await;
         assert_eq!(erp.requests("POST").len(), 0, "nothing is said to somebody unknown");
 
         // Nobody touches the connection: the next probe meets a certificate that is trusted.
@@ -68,25 +69,25 @@ on_both_databases! {
         assert_eq!(erp.orders(), ["web/1"]);
     }
 
-    async fn a_host_that_there_is_not_stops_the_connection_until_it_is_named_rightly(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, ONE_ATTEMPT));
+    async fn unresolvable_host_pauses_the_connection(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, ONE_ATTEMPT));
         let shop = shop_with(&world, &erp, "lookup");
         connect_to(&world, TENANT, "https://erp.nowhere.invalid/orders", "lookup");
         let (_, operation_id) = create(&shop, "1").await;
         assert_eq!((relay.step().await, relay.step().await), (1, 0));
-        rests(&world, &shop, &operation_id, "the host name 'erp.nowhere.invalid' cannot be resolved").await;
+        assert_paused(&world, &shop, &operation_id, "the hostname 'erp.nowhere.invalid' cannot be resolved").await;
         connect(&world, TENANT, &erp, "lookup");
-        assert_eq!(relay.step().await, 1, "a connection that was changed rests no longer");
+        assert_eq!(relay.step().await, 1, "changing a connection closes its circuit");
         is_well(&world, &shop, &operation_id).await;
     }
 
-    async fn a_secret_that_was_forgotten_is_tried_as_soon_as_a_process_starts_that_has_it(world: World) {
+    async fn missing_secret_is_retried_at_startup(world: World) {
         let erp = FakeErp::start();
         let shop = shop_with(&world, &erp, "lookup");
         let forgetful = Config { secrets: Secrets::default(), ..relay_config(world.database(), ONE_ATTEMPT) };
         let (_, operation_id) = create(&shop, "1").await;
-        assert_eq!(HandRelay::of(&forgetful).step().await, 1);
-        rests(&world, &shop, &operation_id, "the variable ORDERS_SECRET_").await;
+        assert_eq!(ManualRelay::of(&forgetful).step().await, 1);
+        assert_paused(&world, &shop, &operation_id, "the variable ORDERS_SECRET_").await;
 
         let settings: Vec<(&str, &str)> = FAST.iter().copied().chain([SECRET]).collect();
         let _relay = Process::relay(world.database().url(), &settings);
@@ -98,13 +99,13 @@ on_both_databases! {
     }
 
     /// As a downgrade, a restored backup or a forgotten variable leaves them.
-    async fn a_connection_that_cannot_be_read_is_paused_and_stops_nobody_else(world: World) {
+    async fn unreadable_connection_does_not_block_other_tenants(world: World) {
         let erp = FakeErp::start();
         let shop = shop_with(&world, &erp, "lookup");
         let of = |tenant, kind| remote((tenant, Destination::Erp), kind, &erp.url());
         let sick = [
-            (Connection { options: "{".to_owned(), ..of("a-options", "webhook") }, "the options of the connection: EOF"),
-            (of("b-kind", "fax"), "there is no gateway 'fax'; known are"),
+            (Connection { options: "{".to_owned(), ..of("a-options", "webhook") }, "invalid connection options: EOF"),
+            (of("b-kind", "fax"), "unknown ERP kind 'fax'; the supported kinds are"),
             (Connection { secret_name: Some("ORDERS_SECRET_GONE".to_owned()), ..of("c-secret", "webhook") }, "the variable ORDERS_SECRET_GONE is not set"),
             (of("d-channel", "webhook"), "never seen"),
         ];
@@ -143,8 +144,8 @@ let attempts = log.lines().filter(|line| line.contains(&format!("tenant={} opera
         assert_eq!(erp.orders().len(), 1);
     }
 
-    async fn an_order_that_comes_while_the_connection_rests_is_told_to_be_tried_after_it(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, ONE_ATTEMPT));
+    async fn next_attempt_is_reported_after_the_open_circuit(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, ONE_ATTEMPT));
         let shop = shop_with(&world, &erp, "lookup");
         erp.script(&[Step::Status(401)]);
         create(&shop, "1").await;
@@ -161,7 +162,7 @@ let attempts = log.lines().filter(|line| line.contains(&format!("tenant={} opera
         assert!(instant(&due["erp"]["nextAttemptAt"]) - created < chrono::TimeDelta::minutes(1), "{due}");
     }
 
-    async fn a_relay_alone_serves_its_metrics_and_nothing_else(world: World) {
+    async fn standalone_relay_serves_only_metrics(world: World) {
         let erp = FakeErp::start();
         let shop = shop_with(&world, &erp, "lookup");
         let address = std::net::SocketAddr::from((std::net::Ipv4Addr::LOCALHOST, support::ports::free_port()));

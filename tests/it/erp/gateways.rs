@@ -1,15 +1,13 @@
-//! What every gateway keeps, and how a connection is administered. A new gateway needs its line in [`each_gateway`].
+//! Gateway conformance and connection management. Add a new gateway to [`each_gateway`].
 
 use std::time::Duration;
 
 use order_service::config::Secrets;
 use order_service::connection::{Connection, Destination, NO_ERP};
-use order_service::erp::{Failure, Gateway, Gateways, Notice, drivers};
+use order_service::connectors::{Failure, Gateway, Gateways, MessageType, drivers};
 use serde_json::json;
 
-use support::conformance::{
-    Trial, doubts_a_payment_from_before_a_restore, keeps_the_promises, notes_each_payment_once,
-};
+use support::conformance::{Trial, check_conformance, check_payment_notes, check_payments_after_restore};
 use support::erp::{FakeErp, Step};
 use support::odoo::{self, FakeOdoo};
 use support::process;
@@ -46,36 +44,36 @@ fn trial(kind: &'static str) -> Trial<'static> {
 }
 
 #[actix_web::test]
-async fn a_payment_that_comes_again_after_a_restore_gets_no_second_note() {
+async fn payment_resent_after_a_restore_adds_no_second_note() {
     let (erp, tryton, odoo) = (FakeErp::start(), FakeTryton::start(), FakeOdoo::start());
     for (kind, gateway) in each_gateway(&erp, &tryton, &odoo) {
         if ["tryton", "odoo"].contains(&kind) {
-            notes_each_payment_once(&*gateway, &trial(kind)).await;
+            check_payment_notes(&*gateway, &trial(kind)).await;
         }
     }
     assert_eq!((tryton.notes().len(), odoo.with(|odoo| odoo.notes.len())), (4, 4));
 }
 
 #[actix_web::test]
-async fn a_payment_from_before_a_restore_does_not_join_another_one_at_odoo() {
+async fn odoo_does_not_book_a_possible_duplicate_after_a_restore() {
     for (method, documents) in [("card", (4, 0)), ("cod", (0, 4))] {
         let odoo = FakeOdoo::start();
         let options = r#"{"database":"shop","journals":{"card":6}}"#.to_owned();
         let gateway = gateways().open(&Connection { options, ..connection("odoo", &odoo.url()) }).unwrap();
-        doubts_a_payment_from_before_a_restore(&*gateway, &trial("odoo"), method).await;
+        check_payments_after_restore(&*gateway, &trial("odoo"), method).await;
         assert_eq!(odoo.with(|odoo| (odoo.payments.len(), odoo.notes.len())), documents);
     }
 }
 
 #[actix_web::test]
-async fn every_gateway_keeps_the_same_promises() {
+async fn every_gateway_passes_the_conformance_suite() {
     let (erp, tryton, odoo) = (FakeErp::start(), FakeTryton::start(), FakeOdoo::start());
     let gateways = each_gateway(&erp, &tryton, &odoo);
     // Where there is no ERP nobody promises anything.
     let has_line = |kind: &str| kind == NO_ERP || gateways.iter().any(|(known, _)| *known == kind);
     assert!(drivers().iter().all(|driver| has_line(driver.name())), "one has no line");
     for (kind, gateway) in gateways {
-        let made = keeps_the_promises(&*gateway, &trial(kind)).await;
+        let made = check_conformance(&*gateway, &trial(kind)).await;
         match kind {
             "webhook" => assert_eq!(erp.orders().len(), made),
             "tryton" => assert_eq!(tryton.sales().len(), made),
@@ -86,7 +84,7 @@ async fn every_gateway_keeps_the_same_promises() {
 }
 
 #[actix_web::test]
-async fn each_answer_of_a_webhook_means_one_thing() {
+async fn webhook_responses_are_classified() {
     let erp = FakeErp::start();
     let gateway = gateways().open(&connection("webhook", &erp.url())).expect("it is well configured");
     for (number, (step, meaning)) in (0_u32..).zip([
@@ -129,12 +127,12 @@ async fn each_answer_of_a_webhook_means_one_thing() {
         (Step::Status(502), "unknown"),
         (Step::Cut, "unknown"),
         (Step::AcceptThenCut, "unknown"),
-        (Step::AcceptThenRubbish, "unknown"),
+        (Step::AcceptThenGarbage, "unknown"),
     ]) {
         erp.script(&[step]);
-        let said = match gateway.tell(&trial("webhook").delivery(Notice::OrderCreated, number)).await {
+        let said = match gateway.send(&trial("webhook").delivery(MessageType::OrderCreated, number)).await {
             Ok(_) => "taken",
-            Err(Failure::Refused(_)) => "refused",
+            Err(Failure::Rejected(_)) => "refused",
             Err(Failure::Conflict(_)) => "conflict",
             Err(Failure::Misconfigured(_)) => "misconfigured",
             Err(Failure::Unauthorized(_)) => "unauthorized",
@@ -152,12 +150,12 @@ async fn each_answer_of_a_webhook_means_one_thing() {
     let gone = erp.url();
     drop(erp);
     let gateway = gateways().open(&connection("webhook", &gone)).expect("it is well configured");
-    let failure = gateway.tell(&trial("webhook").delivery(Notice::OrderCreated, 99)).await;
+    let failure = gateway.send(&trial("webhook").delivery(MessageType::OrderCreated, 99)).await;
     assert!(matches!(failure, Err(Failure::NotDelivered(_))), "{failure:?}");
 }
 
 #[actix_web::test]
-async fn a_check_of_a_webhook_is_signed_and_says_what_its_answer_means() {
+async fn webhook_check_is_signed_and_explains_the_response() {
     let erp = FakeErp::start();
     erp.verify(SECRET.1);
     let with = |options: &str| {
@@ -166,25 +164,25 @@ async fn a_check_of_a_webhook_is_signed_and_says_what_its_answer_means() {
     };
     let (lookup, resend) = (with("{}"), with(r#"{"unknownOutcome":"resend"}"#));
     let now = trial("webhook").now;
-    let well = "the ERP answers (status 404 for an order that is not there)".to_owned();
+    let well = "the ERP is reachable (status 404 for an unknown order)".to_owned();
     assert_eq!(lookup.ping(now).await, Ok(well), "the ERP verifies, and lets us in");
     let asked = &erp.requests("GET")[0];
     assert_eq!((asked.header("webhook-id"), asked.path.as_str()), ("msg_check", "/hooks/orders/check%2Fping"));
     for (step, for_lookup, for_resend) in [
         (Step::Status(200), Ok("status 200"), Ok("status 200")),
         (Step::Status(429), Ok("status 429"), Ok("status 429")),
-        (Step::Page(200), Err("200: it is an HTML page"), Err("200: it is an HTML page")),
-        (Step::Page(404), Err("404: it is an HTML page"), Ok("status 404")),
-        (Step::Status(405), Err("405: a look-up is answered by 200 or 404"), Ok("status 405")),
-        (Step::Status(308), Err("308: it is a redirect"), Err("308: it is a redirect")),
-        (Step::Status(401), Err("the secret is not accepted"), Err("the secret is not accepted")),
-        (Step::Status(403), Err("the secret is not accepted"), Err("the secret is not accepted")),
-        (Step::Status(500), Err("500: it fails itself"), Err("500: it fails itself")),
-        (Step::Busy("1"), Err("503: it fails itself"), Err("503: it fails itself")),
-        (Step::Cut, Err("the connection ended"), Err("the connection ended")),
+        (Step::Page(200), Err("200: got an HTML page"), Err("200: got an HTML page")),
+        (Step::Page(404), Err("404: got an HTML page"), Ok("status 404")),
+        (Step::Status(405), Err("405: a lookup must return 200 or 404"), Ok("status 405")),
+        (Step::Status(308), Err("308: redirects are not followed"), Err("308: redirects are not followed")),
+        (Step::Status(401), Err("the secret was rejected"), Err("the secret was rejected")),
+        (Step::Status(403), Err("the secret was rejected"), Err("the secret was rejected")),
+        (Step::Status(500), Err("500: server error"), Err("500: server error")),
+        (Step::Busy("1"), Err("503: server error"), Err("503: server error")),
+        (Step::Cut, Err("the connection closed"), Err("the connection closed")),
     ] {
         for (gateway, wanted) in [(&lookup, for_lookup), (&resend, for_resend)] {
-            erp.script_look_ups(&[step]);
+            erp.script_lookups(&[step]);
             let said = gateway.ping(now).await.map_err(|failure| failure.to_string());
             let fits = match (&said, wanted) {
                 (Ok(said), Ok(wanted)) | (Err(said), Err(wanted)) => said.contains(wanted),
@@ -195,11 +193,11 @@ async fn a_check_of_a_webhook_is_signed_and_says_what_its_answer_means() {
     }
     erp.verify("whsec_bm90IHRoZSBzZWNyZXQgdGhhdCB3ZSBob2xk");
     let refused = lookup.ping(now).await.map_err(|failure| failure.to_string());
-    assert!(refused.is_err_and(|said| said.contains("the secret is not accepted")));
+    assert!(refused.is_err_and(|said| said.contains("the secret was rejected")));
 }
 
 #[test]
-fn the_command_line_shows_what_each_gateway_needs_and_what_it_assumes() {
+fn cli_help_lists_gateway_options_and_defaults() {
     let run = |arguments: &[&str]| {
         let output = process::run("sqlite://nowhere", &[&["erp", "set"], arguments].concat(), &[]);
         String::from_utf8([output.stdout, output.stderr].concat()).expect("it is text")
@@ -224,7 +222,7 @@ fn the_command_line_shows_what_each_gateway_needs_and_what_it_assumes() {
 }
 
 on_both_databases! {
-    async fn a_connection_is_administered_and_its_secret_is_nowhere(world: World) {
+    async fn cli_manages_a_connection_without_exposing_its_secret(world: World) {
         let erp = FakeErp::start();
         world.shop();
         let settings = [SECRET, ("ORDERS_ERP_ALLOW_PRIVATE", "on")];
@@ -238,21 +236,21 @@ on_both_databases! {
         let (done, said) = run(&set, &settings);
         assert!(done && said.contains("0 messages are pending"), "{said}");
         let (done, said) = run(&["erp", "check", "--tenant", "acme"], &settings);
-        assert!(done && said.contains("the ERP answers"), "{said}");
+        assert!(done && said.contains("the ERP is reachable"), "{said}");
         // What an ERP says reaches a terminal as text.
         world.database().execute(
             "UPDATE connections SET paused_until = '2100-01-01 00:00:00', pause_reason = 'all is \u{1b}[2Jwell'",
         );
-        erp.script_look_ups(&[Step::Status(401)]);
+        erp.script_lookups(&[Step::Status(401)]);
         let (done, said) = run(&["erp", "check", "--tenant", "acme"], &settings);
-        assert!(!done && said.contains("the secret is not accepted"), "{said}");
+        assert!(!done && said.contains("the secret was rejected"), "{said}");
         assert!(said.contains("all is \\u{1b}[2Jwell") && !said.contains('\u{1b}'), "{said}");
         let rows = format!("{:?}", world.rows("SELECT tenant_id, kind, url, secret_name, options FROM connections"));
         assert!(rows.contains(SECRET.0) && !rows.contains(SECRET.1), "{rows}");
 
         for (arguments, settings, wrong) in [
             (&set[..], &settings[1..], "the variable ORDERS_SECRET_HOOK is not set"),
-            (&set, &settings[..1], "http:// is for ORDERS_ERP_ALLOW_PRIVATE=on"),
+            (&set, &settings[..1], "http:// requires ORDERS_ERP_ALLOW_PRIVATE=on"),
             (&["erp", "check", "--tenant", "other"], &settings[..], "tenant 'other' has no ERP"),
             (&["erp", "set", "--tenant", "other", "--kind", "sandbox"], &settings, "there is no tenant 'other'"),
             (&["erp", "set", "--tenant", "acme", "--kind", "webhook", "--url", &url, "--secret-env", "HOME"], &settings, "begins with ORDERS_SECRET_"),
@@ -269,21 +267,21 @@ on_both_databases! {
             ["erp", "set", "--tenant", "acme", "--kind", "sandbox"].into_iter().chain(more.iter().copied()).collect::<Vec<_>>()
         };
         for (arguments, key, wrong) in [
-            (webhook_at("https://user:topsecret@erp.example/o"), SECRET.1, "a name or a password"),
+            (webhook_at("https://user:topsecret@erp.example/o"), SECRET.1, "a username or password"),
             (webhook_at("https://erp.example:0/o"), SECRET.1, "port 0"),
-            (webhook_at("https://a..b/"), SECRET.1, "no host name"),
-            (webhook_at("https://erp.example/o#frag"), SECRET.1, "behind '#'"),
-            (webhook_at("https://erp.example/o"), "", "is not the Base64"),
-            (tryton(&[]), "", "ORDERS_SECRET_HOOK holds no key of Tryton's"),
-            (tryton(&[]), "abc\ndef", "ORDERS_SECRET_HOOK holds no key of Tryton's"),
-            (tryton(&[]), "kľúč", "ORDERS_SECRET_HOOK holds no key of Tryton's"),
-            (tryton(&["--unit", "zz=0"]), SECRET.1, "'zz' is an id in the ERP, 1 or more"),
+            (webhook_at("https://a..b/"), SECRET.1, "invalid hostname"),
+            (webhook_at("https://erp.example/o#frag"), SECRET.1, "a fragment"),
+            (webhook_at("https://erp.example/o"), "", "must be the Base64"),
+            (tryton(&[]), "", "ORDERS_SECRET_HOOK is not a valid Tryton API key"),
+            (tryton(&[]), "abc\ndef", "ORDERS_SECRET_HOOK is not a valid Tryton API key"),
+            (tryton(&[]), "kľúč", "ORDERS_SECRET_HOOK is not a valid Tryton API key"),
+            (tryton(&["--unit", "zz=0"]), SECRET.1, "'zz' must be an ERP id of at least 1"),
             (tryton(&["--unit", "KGM=1", "--unit", "KGM=2"]), SECRET.1, "--unit names 'KGM' twice"),
-            (tryton(&["--tax", "19=0"]), SECRET.1, "'19' is an id in the ERP, 1 or more"),
+            (tryton(&["--tax", "19=0"]), SECRET.1, "'19' must be an ERP id of at least 1"),
             (tryton(&["--tax", "19=1", "--tax", "19=2"]), SECRET.1, "--tax names '19' twice"),
-            (tryton(&["--tax", "19=1", "--tax", "19.0=2"]), SECRET.1, "the rate 19 is there twice, also as 19.0"),
+            (tryton(&["--tax", "19=1", "--tax", "19.0=2"]), SECRET.1, "the rate 19 is given twice, also as 19.0"),
             (tryton(&["--company", "0"]), SECRET.1, "--company"),
-            (tryton(&["--shipping-sku", " "]), SECRET.1, "the product for 'shipping'"),
+            (tryton(&["--shipping-sku", " "]), SECRET.1, "the product code for 'shipping'"),
             (tryton(&["--unknown-outcome", "hold"]), SECRET.1, "'tryton' has no --unknown-outcome"),
             (sandbox(&["--url", "https://erp.example"]), SECRET.1, "'sandbox' has no --url"),
             (sandbox(&["--web-shop", "1", "--unknown-outcome", "lookup"]), SECRET.1, "has no --unknown-outcome, --web-shop"),
@@ -296,7 +294,7 @@ on_both_databases! {
         assert_eq!(kept, [json!({"kind": "webhook"})], "what was refused has changed nothing");
     }
 
-    async fn the_options_of_a_gateway_are_kept_as_one_object(world: World) {
+    async fn gateway_options_are_stored_as_one_object(world: World) {
         world.shop();
         for (more, kept) in [
             (&["--kind", "webhook"][..], r#"{"unknownOutcome":"lookup"}"#),

@@ -1,20 +1,20 @@
-//! The gateway to Odoo before a scripted one, which answers as a real Odoo 19 did: what each answer means at each step, and that
-//! one order is one sales order.
+//! The Odoo gateway against a fake modelled on Odoo 19: how responses are classified at each step,
+//! and that an order creates one sales order.
 
 use order_service::connection::Connection;
-use order_service::erp::{Failure, Gateway, Notice, Outgoing, Receipt};
+use order_service::connectors::{Failure, Gateway, MessageType, Outgoing, Receipt};
 use serde_json::{Value, json};
 
 mod customers;
-mod look_up;
+mod lookup;
 mod money;
 mod refunds;
 
-use super::sales::{self, delivery, hand_over, name_of, small};
+use super::sales::{self, delivery, name_of, small, submit_order};
 use support::odoo::{FakeOdoo, OPTIONS};
 use support::process;
-use support::relay::{FAST, HandRelay, SECRET, operation, order, outcomes, set};
-use support::scripted::Say;
+use support::relay::{FAST, ManualRelay, SECRET, operation, order, outcomes, set};
+use support::scripted::Action;
 use support::world::{TENANT, World, on_both_databases};
 
 fn connection(odoo: &FakeOdoo, options: &str) -> Connection {
@@ -26,7 +26,7 @@ fn gateway(odoo: &FakeOdoo) -> Box<dyn Gateway> {
 }
 
 fn created(content: &Value) -> Outgoing {
-    delivery(Notice::OrderCreated, "web/1", content)
+    delivery(MessageType::OrderCreated, "web/1", content)
 }
 
 fn orders(odoo: &FakeOdoo) -> Vec<Value> {
@@ -34,26 +34,26 @@ fn orders(odoo: &FakeOdoo) -> Vec<Value> {
 }
 
 #[actix_web::test]
-async fn each_answer_means_one_thing_and_a_step_before_the_order_leaves_no_doubt() {
+async fn responses_are_classified_at_each_step() {
     let questions = ["ir.model.data/check_object_reference", "product.product/search_read", "account.tax/search_read"];
     let answers = [
-        (Say::Error(401, "werkzeug.exceptions.Unauthorized"), "unauthorized", "unauthorized"),
-        (Say::Error(403, "odoo.exceptions.AccessError"), "misconfigured", "misconfigured"),
-        (Say::Error(404, "werkzeug.exceptions.NotFound"), "misconfigured", "misconfigured"),
-        (Say::Error(422, "odoo.exceptions.ValidationError"), "misconfigured", "not delivered"),
-        (Say::Error(500, "builtins.ValueError"), "misconfigured", "not delivered"),
-        (Say::Error(500, "psycopg2.InterfaceError"), "not delivered", "unknown"),
-        (Say::Error(500, "builtins.OSError"), "not delivered", "unknown"),
-        (Say::Error(404, ""), "not delivered", "not delivered"), // A gateway speaks.
-        (Say::Error(400, ""), "not delivered", "not delivered"),
+        (Action::Error(401, "werkzeug.exceptions.Unauthorized"), "unauthorized", "unauthorized"),
+        (Action::Error(403, "odoo.exceptions.AccessError"), "misconfigured", "misconfigured"),
+        (Action::Error(404, "werkzeug.exceptions.NotFound"), "misconfigured", "misconfigured"),
+        (Action::Error(422, "odoo.exceptions.ValidationError"), "misconfigured", "not delivered"),
+        (Action::Error(500, "builtins.ValueError"), "misconfigured", "not delivered"),
+        (Action::Error(500, "psycopg2.InterfaceError"), "not delivered", "unknown"),
+        (Action::Error(500, "builtins.OSError"), "not delivered", "unknown"),
+        (Action::Error(404, ""), "not delivered", "not delivered"), // A gateway speaks.
+        (Action::Error(400, ""), "not delivered", "not delivered"),
         // The database is down, or has another name.
-        (Say::Page(404), "not delivered", "unknown"),
-        (Say::Page(301), "not delivered", "unknown"),
-        (Say::Page(502), "not delivered", "unknown"),
-        (Say::Page(429), "unavailable", "unavailable"),
-        (Say::Rubbish, "not delivered", "unknown"),
-        (Say::Cut, "not delivered", "unknown"),
-        (Say::TruthThenCut, "not delivered", "unknown"),
+        (Action::Page(404), "not delivered", "unknown"),
+        (Action::Page(301), "not delivered", "unknown"),
+        (Action::Page(502), "not delivered", "unknown"),
+        (Action::Page(429), "unavailable", "unavailable"),
+        (Action::Garbage, "not delivered", "unknown"),
+        (Action::Cut, "not delivered", "unknown"),
+        (Action::ExecuteThenCut, "not delivered", "unknown"),
     ];
     let asked = questions.into_iter().flat_map(|question| answers.map(|(say, meaning, _)| (question, say, meaning)));
     let of_customer = answers.map(|(say, _, meaning)| {
@@ -64,19 +64,20 @@ async fn each_answer_means_one_thing_and_a_step_before_the_order_leaves_no_doubt
         let odoo = FakeOdoo::start();
         odoo.script(request, &[step]);
         let gateway = gateway(&odoo);
-        let failure = gateway.tell(&created(&small(2))).await.expect_err("the step fails");
-        let upgrades = request == questions[0] && meaning == "misconfigured" && !matches!(step, Say::Error(..404, _));
+        let failure = gateway.send(&created(&small(2))).await.expect_err("the step fails");
+        let upgrades =
+            request == questions[0] && meaning == "misconfigured" && !matches!(step, Action::Error(..404, _));
         assert_eq!(name_of(&failure), if upgrades { "unreachable" } else { meaning }, "{request} {step:?}: {failure}");
         assert!(odoo.requests("sale.order/load") <= 1, "{request} {step:?}: nothing below the relay tries again");
         let taken =
-            gateway.tell(&created(&small(2))).await.unwrap_or_else(|failure| panic!("{request} {step:?}: {failure}"));
-        assert_eq!(taken.before, request == "sale.order/load" && step == Say::TruthThenCut, "{request} {step:?}");
+            gateway.send(&created(&small(2))).await.unwrap_or_else(|failure| panic!("{request} {step:?}: {failure}"));
+        assert_eq!(taken.before, request == "sale.order/load" && step == Action::ExecuteThenCut, "{request} {step:?}");
         assert_eq!((orders(&odoo).len(), odoo.with(|odoo| odoo.partners.len())), (1, 1), "{request} {step:?}");
     }
 }
 
 #[actix_web::test]
-async fn a_failure_behind_200_is_not_delivered_and_refused_at_the_third_attempt() {
+async fn failed_import_is_rejected_on_the_third_attempt() {
     for request in ["sale.order/load", "res.partner/load"] {
         let odoo = FakeOdoo::start();
         let gateway = gateway(&odoo);
@@ -84,9 +85,9 @@ async fn a_failure_behind_200_is_not_delivered_and_refused_at_the_third_attempt(
             [(1, 1, "not delivered"), (2, 1, "not delivered"), (3, 2, "refused"), (4, 2, "refused")]
         {
             let before = odoo.requests(request);
-            odoo.script(request, &vec![Say::Refusal; tries]);
+            odoo.script(request, &vec![Action::Reject; tries]);
             let sent = Outgoing { number, ..created(&small(2)) };
-            let failure = gateway.tell(&sent).await.expect_err("nothing was taken");
+            let failure = gateway.send(&sent).await.expect_err("nothing was taken");
             assert_eq!(
                 (name_of(&failure), failure.to_string().contains("Nein.")),
                 (meaning, true),
@@ -99,7 +100,7 @@ async fn a_failure_behind_200_is_not_delivered_and_refused_at_the_third_attempt(
 }
 
 #[actix_web::test]
-async fn a_passing_fault_behind_odoo_never_refuses_an_order() {
+async fn transient_error_never_rejects_an_order() {
     for words in [
         "could not serialize access due to concurrent update",
         "konnte Zugriff nicht serialisieren wegen gleichzeitiger Aktualisierung",
@@ -116,47 +117,48 @@ async fn a_passing_fault_behind_odoo_never_refuses_an_order() {
         let gateway = gateway(&odoo);
         let sent = Outgoing { number: 9, ..created(&small(2)) };
         for request in ["res.partner/load", "sale.order/load"] {
-            odoo.script(request, &[Say::Words(words)]);
-            assert!(matches!(gateway.tell(&sent).await, Err(Failure::Unavailable { .. })), "{request}: {words}");
+            odoo.script(request, &[Action::RejectWith(words)]);
+            assert!(matches!(gateway.send(&sent).await, Err(Failure::Unavailable { .. })), "{request}: {words}");
         }
-        assert!(gateway.tell(&sent).await.is_ok_and(|taken| !taken.before));
+        assert!(gateway.send(&sent).await.is_ok_and(|taken| !taken.before));
     }
 }
 
 #[actix_web::test]
-async fn what_the_user_of_the_key_lacks_is_no_fault_of_the_order() {
+async fn missing_permission_does_not_reject_the_order() {
     let odoo = FakeOdoo::start();
     let gateway = gateway(&odoo);
     odoo.with(|odoo| odoo.forbidden = Some("credit_limit"));
     let with_address = json!({"customerId": "cus_1", "currency": "EUR", "items": [{"sku": "ABC", "qty": 1}],
         "shippingAddress": {"city": "Bonn", "country": "DE"}});
-    let said = "add the group account.group_account_invoice to the user of the key: \
-        the user of the key may not do this in the ERP: No rights on the field credit_limit";
+    let said = "add the group account.group_account_invoice to the API user: \
+        the API user lacks a permission in the ERP: No rights on the field credit_limit";
     let sent = Outgoing { number: 3, ..created(&with_address) };
-    assert_eq!(gateway.tell(&sent).await, Err(Failure::Misconfigured(said.to_owned())));
+    assert_eq!(gateway.send(&sent).await, Err(Failure::Misconfigured(said.to_owned())));
     odoo.with(|odoo| odoo.forbidden = None);
-    assert!(gateway.tell(&sent).await.is_ok());
+    assert!(gateway.send(&sent).await.is_ok());
 }
 
 #[actix_web::test]
-async fn a_lost_race_is_the_order_being_there() {
+async fn lost_race_counts_as_already_delivered() {
     let odoo = FakeOdoo::start();
     let gateway = gateway(&odoo);
-    gateway.tell(&created(&small(2))).await.expect("it is taken");
-    // The first request has not committed when it is looked for, and has when Odoo refuses the second.
-    odoo.script("ir.model.data/check_object_reference", &[Say::Nothing]);
-    odoo.script("sale.order/load", &[Say::Refusal]);
-    assert!(gateway.tell(&created(&small(2))).await.is_ok_and(|taken| taken.before));
+    gateway.send(&created(&small(2))).await.expect("it is taken");
+    // The first request has not committed when it is looked for, and has when Odoo refuses the
+    // second.
+    odoo.script("ir.model.data/check_object_reference", &[Action::NotFound]);
+    odoo.script("sale.order/load", &[Action::Reject]);
+    assert!(gateway.send(&created(&small(2))).await.is_ok_and(|taken| taken.before));
     // Or the import itself returns what is there, and changes nothing.
-    odoo.script("ir.model.data/check_object_reference", &[Say::Nothing]);
-    let again = gateway.tell(&created(&small(2))).await;
+    odoo.script("ir.model.data/check_object_reference", &[Action::NotFound]);
+    let again = gateway.send(&created(&small(2))).await;
     assert_eq!(again.map(|taken| taken.erp_reference), Ok(Some("S00001".to_owned())));
     assert_eq!((orders(&odoo).len(), &orders(&odoo)[0]["order_line"]), (1, &json!([1])));
     // What was made is there, though the look after it fails.
-    let other = delivery(Notice::OrderCreated, "web/2", &small(2));
-    odoo.script("sale.order/read", &[Say::Page(404)]);
-    assert!(matches!(gateway.tell(&other).await, Err(Failure::Unknown(_))));
-    assert!(gateway.tell(&other).await.is_ok_and(|taken| taken.before));
+    let other = delivery(MessageType::OrderCreated, "web/2", &small(2));
+    odoo.script("sale.order/read", &[Action::Page(404)]);
+    assert!(matches!(gateway.send(&other).await, Err(Failure::Unknown(_))));
+    assert!(gateway.send(&other).await.is_ok_and(|taken| taken.before));
 }
 
 #[actix_web::test]
@@ -164,9 +166,9 @@ async fn an_order_is_compared_and_then_confirmed() {
     let odoo = FakeOdoo::start();
     let gateway = gateway(&odoo);
     let priced = |total: &str| json!({"customerId": "cus_1", "currency": "EUR", "items": [{"sku": "ABC", "qty": 1, "total": total}]});
-    gateway.tell(&created(&priced("10"))).await.expect("it is taken");
+    gateway.send(&created(&priced("10"))).await.expect("it is taken");
     let said = |what: &str| Failure::Conflict(format!("the ERP's sale (S00001) has {what}"));
-    assert_eq!(gateway.tell(&created(&priced("10.12"))).await, Err(said("a total of 10, ours is 10.12")));
+    assert_eq!(gateway.send(&created(&priced("10.12"))).await, Err(said("a total of 10, ours is 10.12")));
     odoo.with(|odoo| odoo.orders[0]["currency_id"] = json!([1, "USD"]));
     assert_eq!(gateway.find(&created(&priced("10"))).await, Err(said("currency USD, ours is EUR")));
     odoo.with(|odoo| odoo.orders[0]["currency_id"] = json!([126, "EUR"]));
@@ -174,11 +176,11 @@ async fn an_order_is_compared_and_then_confirmed() {
     let draft = sales::gateway(&connection(&odoo, r#"{"database":"shop","target":"draft"}"#));
     let name = Ok(Some("S00001".to_owned()));
     assert_eq!((draft.advance(&created(&small(1))).await, &orders(&odoo)[0]["state"]), (name.clone(), &json!("draft")));
-    odoo.script("sale.order/action_confirm", &[Say::Refusal]);
+    odoo.script("sale.order/action_confirm", &[Action::Reject]);
     let stopped = gateway.advance(&created(&small(1))).await;
     let said = "the ERP has the sale (S00001) and does not confirm it: Nein.".to_owned();
     assert_eq!(stopped, Err(Failure::Conflict(said)));
-    odoo.script("sale.order/action_confirm", &[Say::TruthThenCut]);
+    odoo.script("sale.order/action_confirm", &[Action::ExecuteThenCut]);
     assert!(matches!(gateway.advance(&created(&small(1))).await, Err(Failure::Unknown(_))));
     assert_eq!((gateway.advance(&created(&small(1))).await, &orders(&odoo)[0]["state"]), (name, &json!("sale")));
     assert_eq!(odoo.requests("sale.order/action_confirm"), 2, "what is confirmed is not confirmed again");
@@ -189,12 +191,12 @@ async fn an_order_is_compared_and_then_confirmed() {
 }
 
 #[actix_web::test]
-async fn only_what_is_neither_shipped_nor_invoiced_is_cancelled() {
+async fn shipped_or_invoiced_sale_is_not_cancelled() {
     let odoo = FakeOdoo::start();
     let gateway = gateway(&odoo);
-    gateway.tell(&created(&small(2))).await.expect("it is taken");
+    gateway.send(&created(&small(2))).await.expect("it is taken");
     gateway.advance(&created(&small(2))).await.expect("it is confirmed");
-    let cancel = delivery(Notice::OrderCancelled, "web/1", &Value::Null);
+    let cancel = delivery(MessageType::OrderCancelled, "web/1", &Value::Null);
     for (member, value, usual, why) in [
         ("delivery_status", json!("partial"), json!("pending"), "on its way to the customer"),
         ("delivery_status", json!("full"), json!("pending"), "on its way to the customer"),
@@ -204,29 +206,29 @@ async fn only_what_is_neither_shipped_nor_invoiced_is_cancelled() {
     ] {
         odoo.with(|odoo| odoo.orders[0][member] = value);
         let said = format!("the sale S00001 is {why} in the ERP");
-        assert_eq!(gateway.tell(&cancel).await, Err(Failure::Refused(said)), "{member}");
+        assert_eq!(gateway.send(&cancel).await, Err(Failure::Rejected(said)), "{member}");
         odoo.with(|odoo| odoo.orders[0][member] = usual);
     }
     assert_eq!((odoo.requests("sale.order/action_cancel"), &orders(&odoo)[0]["state"]), (0, &json!("sale")));
-    odoo.script("sale.order/action_cancel", &[Say::Refusal]);
-    let said = "the ERP does not cancel the sale S00001: Nein.".to_owned();
-    assert_eq!(gateway.tell(&cancel).await, Err(Failure::Refused(said)));
-    assert_eq!(gateway.tell(&cancel).await, Ok(Receipt::CANCELLED));
-    assert_eq!(gateway.tell(&cancel).await, Ok(Receipt::CANCELLED_BEFORE));
+    odoo.script("sale.order/action_cancel", &[Action::Reject]);
+    let said = "the ERP did not cancel the sale S00001: Nein.".to_owned();
+    assert_eq!(gateway.send(&cancel).await, Err(Failure::Rejected(said)));
+    assert_eq!(gateway.send(&cancel).await, Ok(Receipt::CANCELLED));
+    assert_eq!(gateway.send(&cancel).await, Ok(Receipt::CANCELLED_BEFORE));
 }
 
 #[actix_web::test]
 async fn a_payment_is_noted_once() {
     let odoo = FakeOdoo::start();
     let gateway = gateway(&odoo);
-    gateway.tell(&created(&small(2))).await.expect("it is taken");
+    gateway.send(&created(&small(2))).await.expect("it is taken");
     let paid = json!({"paymentId": "pay_1", "amount": "19", "currency": "EUR", "method": "<b>card"});
-    let payment = delivery(Notice::PaymentReceived, "web/1", &paid);
+    let payment = delivery(MessageType::PaymentReceived, "web/1", &paid);
     assert_eq!(gateway.find(&payment).await, Ok(None));
-    odoo.script("sale.order/message_post", &[Say::TruthThenCut]);
-    assert!(matches!(gateway.tell(&payment).await, Err(Failure::Unknown(_))));
+    odoo.script("sale.order/message_post", &[Action::ExecuteThenCut]);
+    assert!(matches!(gateway.send(&payment).await, Err(Failure::Unknown(_))));
     assert!(gateway.find(&payment).await.is_ok_and(|found| found.is_some_and(|taken| taken.before)));
-    assert!(gateway.tell(&payment).await.is_ok_and(|taken| taken.before));
+    assert!(gateway.send(&payment).await.is_ok_and(|taken| taken.before));
     let note =
         "Payment received: 19 EUR<br>Method: &lt;b&gt;card<br>Payment: pay_1<br>Message: msg_payment.received_web/1";
     assert_eq!(odoo.with(|odoo| odoo.notes.clone()), [json!({"id": 1, "res_id": 1, "body": note})]);
@@ -246,7 +248,7 @@ const RICH: &str = r#"{"customerId":"c","currency":"EUR","externalOrderNumber":"
 async fn an_order_becomes_this_import() {
     let odoo = FakeOdoo::start();
     let gateway = sales::gateway(&connection(&odoo, r#"{"database":"shop","skus":{"shipping":"SHIP"}}"#));
-    gateway.tell(&created(&serde_json::from_str(RICH).expect("JSON"))).await.expect("it can be said in Odoo");
+    gateway.send(&created(&serde_json::from_str(RICH).expect("JSON"))).await.expect("it can be said in Odoo");
     let sent = orders(&odoo)[0]["sent"].clone();
     let own: Vec<(&str, &str)> = sent[0]
         .as_object()
@@ -285,41 +287,41 @@ async fn an_order_becomes_this_import() {
 }
 
 #[actix_web::test]
-async fn what_cannot_be_said_in_odoo_is_refused_by_the_number_of_its_line_and_leaves_nothing_behind() {
+async fn unmappable_line_is_rejected_without_side_effects() {
     let odoo = FakeOdoo::start();
     let gateway = sales::gateway(&connection(&odoo, r#"{"database":"shop"}"#));
     for (line, said) in [
-        (json!({"sku": "NOPE", "qty": 1}), "unknown SKU NOPE: the ERP has no product of this code"),
-        (json!({"sku": "TWICE", "qty": 1}), "the ERP has 2 products of the code TWICE"),
-        (json!({"name": "Something", "qty": 1}), "the ERP takes no line without a product; give it a SKU"),
+        (json!({"sku": "NOPE", "qty": 1}), "unknown SKU NOPE: the ERP has no product with this code"),
+        (json!({"sku": "TWICE", "qty": 1}), "the ERP has 2 products with the code TWICE"),
+        (json!({"name": "Something", "qty": 1}), "the ERP requires a product on every line; give it a SKU"),
         (
             json!({"kind": "gift_card", "name": "G", "qty": 1}),
-            "the ERP takes no line without a product; name a product for such lines with --gift-card-sku",
+            "the ERP requires a product on every line; set a product for such lines with --gift-card-sku",
         ),
         (
             json!({"sku": "ABC", "qty": "0.3333", "unitPrice": 1}),
-            "0.3333 has more decimals than the ERP takes (3); it takes more with more digits for 'Product Unit' under \
+            "0.3333 has more decimals than the ERP allows (3); increase the digits for 'Product Unit' under \
              Settings, Technical, Decimal Accuracy",
         ),
         (
             json!({"sku": "ABC", "qty": 1, "unit": "KGM", "unitPrice": 1}),
-            "its unit is KGM, and the ERP sells it in 'Units'; if the two are the same, name it with --unit KGM=1",
+            "its unit is KGM, and the ERP sells it in 'Units'; if the two are the same, map it with --unit KGM=1",
         ),
         (json!({"sku": "ABC", "qty": 1}), "it has no price, and other lines have one"),
         (
             json!({"sku": "ABC", "qty": 1, "unitPrice": 1, "taxes": [{"rate": 23}]}),
-            "the ERP has no tax of 23 % on sales that fits",
+            "the ERP has no tax of 23 % on sales that matches",
         ),
     ] {
         let order =
             json!({"customerId": "c", "currency": "EUR", "items": [{"sku": "ABC", "qty": 1, "unitPrice": "1"}, line]});
-        assert_eq!(gateway.tell(&created(&order)).await, Err(Failure::Refused(format!("item 2: {said}"))));
+        assert_eq!(gateway.send(&created(&order)).await, Err(Failure::Rejected(format!("item 2: {said}"))));
     }
     // In their own units, and with all of Odoo's decimals.
     let units = json!({"customerId": "c", "currency": "EUR", "items": [{"sku": "COFFEE", "qty": 500, "unit": "GRM", "total": "10"},
         {"sku": "COFFEE", "qty": "0.333", "unit": "KGM", "total": "6.66"}, {"sku": "WORK", "qty": "1.5", "unit": "HUR", "total": "90"}]});
-    let sent = delivery(Notice::OrderCreated, "web/units", &units);
-    gateway.tell(&sent).await.expect("it can be said in Odoo");
+    let sent = delivery(MessageType::OrderCreated, "web/units", &units);
+    gateway.send(&sent).await.expect("it can be said in Odoo");
     let sold = orders(&odoo)[0]["sent"][1].as_array().cloned().unwrap_or_default();
     let cell =
         |line: &Value, column: &str| line[format!("order_line/{column}")].as_str().unwrap_or_default().to_owned();
@@ -330,37 +332,37 @@ async fn what_cannot_be_said_in_odoo_is_refused_by_the_number_of_its_line_and_le
     );
     let foreign = json!({"customerId": "c", "currency": "CZK", "items": [{"sku": "ABC", "qty": 1}]});
     let said = "the ERP has no price list in CZK".to_owned();
-    assert_eq!(gateway.tell(&created(&foreign)).await, Err(Failure::Refused(said)));
+    assert_eq!(gateway.send(&created(&foreign)).await, Err(Failure::Rejected(said)));
     assert_eq!(odoo.with(|odoo| (odoo.orders.len(), odoo.partners.len())), (1, 1));
 }
 
 on_both_databases! {
-    async fn an_order_becomes_one_sales_order_though_its_answer_is_lost_and_the_database_is_down(world: World) {
+    async fn lost_response_and_database_outage_create_one_sale(world: World) {
         let odoo = FakeOdoo::start();
         let shop = world.caller(TENANT, "shop", &["orders:write", "orders:read", "operations:read"]);
         set(&world, &connection(&odoo, OPTIONS));
-        let relay = HandRelay::new(&world, &[]);
+        let relay = ManualRelay::new(&world, &[]);
         let with_id = |id: &str, sku: &str| {
             json!({"customerId": "cus_1", "items": [{"sku": sku, "qty": 2}], "currency": "EUR", "channel": "web", "externalOrderId": id})
         };
-        odoo.script("ir.model.data/check_object_reference", &[Say::Page(404)]);
-        odoo.script("sale.order/load", &[Say::TruthThenCut]);
-        let (order_id, operation_id) = hand_over(&shop, "k1", &with_id("1", "ABC")).await;
+        odoo.script("ir.model.data/check_object_reference", &[Action::Page(404)]);
+        odoo.script("sale.order/load", &[Action::ExecuteThenCut]);
+        let (order_id, operation_id) = submit_order(&shop, "k1", &with_id("1", "ABC")).await;
         relay.drain(&world).await;
         let (done, known) = (operation(&shop, &operation_id).await, order(&shop, &order_id).await);
         assert_eq!((&done["status"], outcomes(&done).join(" ")), (&json!("succeeded"), "not_delivered unknown already_there".to_owned()));
         assert_eq!((&known["status"], &known["erpReference"]), (&json!("confirmed"), &json!("S00001")));
         assert_eq!((orders(&odoo).len(), &orders(&odoo)[0]["state"]), (1, &json!("sale")));
 
-        let (order_id, operation_id) = hand_over(&shop, "k2", &with_id("2", "NOPE")).await;
+        let (order_id, operation_id) = submit_order(&shop, "k2", &with_id("2", "NOPE")).await;
         relay.drain(&world).await;
         let (done, known) = (operation(&shop, &operation_id).await, order(&shop, &order_id).await);
         assert_eq!((&done["status"], &known["status"]), (&json!("failed"), &json!("rejected")));
-        assert_eq!(done["erp"]["attempts"][0]["detail"], "item 1: unknown SKU NOPE: the ERP has no product of this code");
+        assert_eq!(done["erp"]["attempts"][0]["detail"], "item 1: unknown SKU NOPE: the ERP has no product with this code");
         assert_eq!(orders(&odoo).len(), 1);
     }
 
-    async fn a_connection_to_odoo_is_set_by_what_a_person_knows_and_checked_in_words(world: World) {
+    async fn cli_sets_and_checks_an_odoo_connection(world: World) {
         let odoo = FakeOdoo::start();
         world.shop();
         let run = |arguments: &[&str]| {
@@ -373,24 +375,24 @@ on_both_databases! {
         let (done, said) = run(&set);
         let choice = "several taxes of 19 %; choose one, or one for each country: --tax 19=14 ('19%') --tax 19=15 ('19% EU D')";
         assert!(done && said.contains("connected to 'odoo'") && said.contains(choice), "{said}");
-        assert!(said.contains("name a product for the rounding with --rounding-sku"), "{said}");
+        assert!(said.contains("set a product for rounding lines with --rounding-sku"), "{said}");
         let (done, said) = run(&[&set[..], &["--rounding-sku", "ROUNDING", "--tax", "19=14", "--tax", "21=21", "--tax", "ES:21=22"]].concat());
-        let rest = "a country may have a tax of 21 % of its own: --tax NL:21=23 ('21.0% NL VAT')\n";
+        let rest = "a country may need its own tax of 21 %: --tax NL:21=23 ('21.0% NL VAT')\n";
         assert!(done && !said.contains("choose") && said.contains(rest), "{said}");
         let (done, said) = run(&[&set[..], &["--rounding-sku", "ROUNDING", "--tax", "19=14", "--tax", "21=21", "--tax", "ES:21=22", "--tax", "NL:21=23"]].concat());
         assert!(done && !said.contains("a country"), "everything is chosen: {said}");
         let check = ["erp", "check", "--tenant", TENANT];
         let (done, said) = run(&check);
-        assert!(done && said == "Odoo answers: Acme, and the key may write orders\n", "{said}");
-        odoo.script("res.users/context_get", &[Say::Error(401, "werkzeug.exceptions.Unauthorized"), Say::Page(404)]);
-        for wrong in ["does not accept the key in ORDERS_SECRET_HOOK; it may have expired", "is the database 'shop' there, and up?"] {
+        assert!(done && said == "Odoo is reachable: Acme, and the key may write orders\n", "{said}");
+        odoo.script("res.users/context_get", &[Action::Error(401, "werkzeug.exceptions.Unauthorized"), Action::Page(404)]);
+        for wrong in ["rejected the API key in ORDERS_SECRET_HOOK; Odoo's keys expire", "does the database 'shop' exist, and is it up?"] {
             let (done, said) = run(&check);
             assert!(!done && said.contains(wrong) && !said.contains(SECRET.1), "{said}");
         }
         for (missing, wrong) in [
             ("res.partner", "may not create res.partner; add the group base.group_partner_manager"),
             ("credit_limit", "add the group account.group_account_invoice"),
-            ("delivery_status", "install the app Inventory"),
+            ("delivery_status", "install the Inventory app"),
         ] {
             odoo.with(|odoo| odoo.forbidden = Some(missing));
             let (done, said) = run(&check);

@@ -1,10 +1,12 @@
-//! Both sides are compared: what the ERP lacks, has besides, or tells differently is named, and what it lost it gets again.
+//! Reconciliation: missing, unknown and differing orders are reported, and missing ones are resent.
 
 use std::process::Output;
 use std::sync::{Arc, Mutex};
 
+use order_service::connectors::{
+    Failure, Gateway, Listed, Listing, MessageType, Outgoing, Pending, Receipt, Verification,
+};
 use order_service::db::{self, Pool};
-use order_service::erp::{Failure, Gateway, Listed, Listing, Notice, Outgoing, Pending, Receipt, Verification};
 use order_service::reconcile::{Difference, Event, Finding, Reconciler, Summary};
 use serde_json::{Value, json};
 
@@ -14,7 +16,7 @@ use support::erp::{FakeErp, Step};
 use support::http::Caller;
 use support::process;
 use support::relay::{
-    FAST, HandRelay, SECRET, connect, connect_sandbox, create, make_due, operation, order, relay_config, shop_with,
+    FAST, ManualRelay, SECRET, connect, connect_sandbox, create, make_due, operation, order, relay_config, shop_with,
 };
 use support::world::{TENANT, World, on_both_databases};
 
@@ -31,7 +33,7 @@ fn reconcile(database: &Database, more: &[&str]) -> (i32, Vec<String>, String) {
 
 async fn confirmed(world: &World, shop: &Caller, external: &str) -> (String, String) {
     let made = create(shop, external).await;
-    HandRelay::new(world, &[]).drain(world).await;
+    ManualRelay::new(world, &[]).drain(world).await;
     assert_eq!(order(shop, &made.0).await["status"], "confirmed");
     made
 }
@@ -43,8 +45,8 @@ struct ListingErp {
 }
 
 impl Gateway for ListingErp {
-    fn verification(&self, _: Notice) -> Verification {
-        Verification::LookThenSend
+    fn verification(&self, _: MessageType) -> Verification {
+        Verification::LookupThenSend
     }
 
     fn ping(&self, _: db::Timestamp) -> Pending<'_, String> {
@@ -58,8 +60,8 @@ impl Gateway for ListingErp {
         Box::pin(async move { Ok(found) })
     }
 
-    fn tell<'a>(&'a self, _: &'a Outgoing) -> Pending<'a, Receipt> {
-        Box::pin(async { Err(Failure::Refused("a comparison tells nothing".to_owned())) })
+    fn send<'a>(&'a self, _: &'a Outgoing) -> Pending<'a, Receipt> {
+        Box::pin(async { Err(Failure::Rejected("a comparison tells nothing".to_owned())) })
     }
 
     fn list<'a>(&'a self, _: db::Timestamp, after: Option<&'a str>) -> Pending<'a, Listing> {
@@ -122,8 +124,8 @@ async fn a_thousand_orders(world: &World) {
 }
 
 on_both_databases! {
-    async fn what_the_erp_has_lost_is_named_and_handed_over_once_more(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, WINDOW_IS_OVER));
+    async fn lost_order_is_reported_and_resent_once(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, WINDOW_IS_OVER));
         let shop = shop_with(&world, &erp, "lookup");
         confirmed(&world, &shop, "1").await;
         let (lost, lost_operation) = confirmed(&world, &shop, "2").await;
@@ -141,13 +143,13 @@ on_both_databases! {
         assert_eq!(world.database().everything(), before, "who only looks changes nothing");
 
         let (code, report, _) = reconcile(world.database(), &["--fix"]);
-        assert_eq!((code, &report[0]), (1, &format!("{line}; it is handed over again")));
+        assert_eq!((code, &report[0]), (1, &format!("{line}; queued for re-export")));
         assert!(report[1].contains("missing=1") && report[1].ends_with("queued=1"), "{report:?}");
         let audit = world.rows("SELECT client_id, decision, target_operation_id FROM interventions");
         assert_eq!(audit, [json!({"client_id": "reconcile", "decision": "hand over", "target_operation_id": lost_operation})]);
         let queued = world.database().everything();
         let (code, report, _) = reconcile(world.database(), &["--fix"]);
-        assert_eq!((code, &report[0]), (1, &format!("{line}; its hand-over is on its way")));
+        assert_eq!((code, &report[0]), (1, &format!("{line}; its export is pending")));
         assert!(report[1].ends_with("queued=0"), "{report:?}");
         assert_eq!(world.database().everything(), queued, "a second time changes nothing");
 
@@ -162,19 +164,19 @@ on_both_databases! {
     }
 
     /// Lost again before the relay came: what is at the ERP by then is found, and not sent.
-    async fn what_has_come_back_meanwhile_is_not_sent_again(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, WINDOW_IS_OVER));
+    async fn reappeared_order_is_not_resent(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, WINDOW_IS_OVER));
         let shop = shop_with(&world, &erp, "lookup");
         confirmed(&world, &shop, "1").await;
-        erp.script_look_ups(&[Step::Status(404)]);
+        erp.script_lookups(&[Step::Status(404)]);
         assert!(reconcile(world.database(), &["--fix"]).1[1].ends_with("queued=1"));
         relay.drain(&world).await;
         assert_eq!((erp.requests("POST").len(), erp.orders().len()), (1, 1));
         assert_eq!(reconcile(world.database(), &[]).0, 0);
     }
 
-    async fn what_follows_waits_behind_a_hand_over_that_is_repeated(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, WINDOW_IS_OVER));
+    async fn later_messages_wait_for_the_resent_order(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, WINDOW_IS_OVER));
         let shop = shop_with(&world, &erp, "lookup");
         let (order_id, _) = confirmed(&world, &shop, "1").await;
         erp.lose("web/1");
@@ -189,9 +191,9 @@ on_both_databases! {
         assert_eq!(kinds, ["order.created", "order.created", "payment.received"]);
     }
 
-    async fn a_repeated_hand_over_that_stops_waits_for_a_person(world: World) {
+    async fn failed_resend_needs_attention(world: World) {
         let settings = [("ORDERS_RETRY_ATTEMPTS", "1"), ("ORDERS_ERP_SETTLE", "0s")];
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &settings));
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &settings));
         let shop = shop_with(&world, &erp, "lookup");
         let (order_id, operation_id) = confirmed(&world, &shop, "1").await;
         erp.lose("web/1");
@@ -205,7 +207,7 @@ on_both_databases! {
         assert_eq!((stuck.len(), &stuck[0]["orderId"]), (1, &json!(order_id)));
         let its_own = stuck[0]["operationId"].as_str().expect("an id");
         assert_ne!(its_own, operation_id, "a final state never changes");
-        let line = "the ERP has it; its operation is unresolved: do what its last attempt says, or resolve it as delivered; the ERP's name is SO-1 here, SO-2 there";
+        let line = "the ERP has it; its operation is unresolved: do what its last attempt says, or resolve it as delivered; ERP number SO-1 here, SO-2 there";
         let (code, report, _) = reconcile(world.database(), &["--fix"]);
         assert!(code == 1 && report[0].starts_with("different\tweb/1\t") && report[0].ends_with(line), "{report:?}");
         shop.post(&format!("/v1/operations/{its_own}/retry"), "r", &json!({})).await.expect(200);
@@ -215,8 +217,8 @@ on_both_databases! {
         assert_eq!(reconcile(world.database(), &[]).0, 0);
     }
 
-    async fn what_is_cancelled_or_with_a_person_is_left_alone(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_ATTEMPTS", "1")]));
+    async fn cancelled_and_unresolved_orders_are_not_resent(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_RETRY_ATTEMPTS", "1")]));
         let shop = shop_with(&world, &erp, "lookup");
         let (cancelled, _) = confirmed(&world, &shop, "1").await;
         shop.post(&format!("/v1/orders/{cancelled}/cancel"), "c", &json!({})).await.expect(200);
@@ -239,7 +241,7 @@ on_both_databases! {
         assert_eq!(world.count("interventions"), 0);
     }
 
-    async fn what_cannot_be_compared_says_why(world: World) {
+    async fn impossible_comparison_is_explained(world: World) {
         let erp = FakeErp::start();
         let shop = shop_with(&world, &erp, "lookup");
         confirmed(&world, &shop, "1").await;
@@ -249,7 +251,7 @@ on_both_databases! {
         };
         for outcome in ["resend", "hold"] {
             connect(&world, TENANT, &erp, outcome);
-            troubled("this ERP can neither list its orders nor be asked for one");
+            troubled("this ERP can neither list its orders nor look one up");
         }
         connect_sandbox(&world, TENANT);
         troubled("the sandbox keeps its orders in the memory of the server");
@@ -262,35 +264,35 @@ on_both_databases! {
         assert!(bad.status.code() == Some(2) && String::from_utf8_lossy(&bad.stderr).contains("such as 2026-11-01"));
     }
 
-    async fn a_look_that_fails_ends_no_comparison_and_is_no_equality(world: World) {
+    async fn failed_lookup_neither_aborts_nor_counts_as_equal(world: World) {
         let erp = FakeErp::start();
         let shop = shop_with(&world, &erp, "lookup");
         for external in ["1", "2", "3"] {
             confirmed(&world, &shop, external).await;
         }
-        erp.script_look_ups(&[Step::Status(500)]);
+        erp.script_lookups(&[Step::Status(500)]);
         let (code, report, _) = reconcile(world.database(), &[]);
         assert_eq!((code, report.len()), (2, 2));
-        assert!(report[0].starts_with("not_compared\tweb/") && report[0].ends_with("\tthe ERP answered 500: the ERP's own words"), "{report:?}");
+        assert!(report[0].starts_with("not_compared\tweb/") && report[0].ends_with("\tthe ERP returned 500: the ERP's own words"), "{report:?}");
         assert_eq!(report[1], "summary\tcompared=2\tnot_compared=1\ton_their_way=0\tmissing=0\textra=unknown\tdifferent=0\tqueued=0");
 
-        // A page says nothing: what it hides is not handed over again. The others are.
+        // An HTML page proves nothing, so that order is not resent. The others are.
         for reference in ["web/1", "web/2", "web/3"] {
             erp.lose(reference);
         }
-        erp.script_look_ups(&[Step::Page(404)]);
+        erp.script_lookups(&[Step::Page(404)]);
         let (code, report, _) = reconcile(world.database(), &["--fix"]);
         assert!(code == 2 && report[3].contains("compared=2\tnot_compared=1\t") && report[3].ends_with("\tqueued=2"), "{report:?}");
     }
 
-    async fn an_erp_that_does_not_answer_at_all_ends_the_comparison(world: World) {
+    async fn unreachable_erp_aborts_the_comparison(world: World) {
         a_thousand_orders(&world).await;
         let erp = FakeErp::start();
         connect(&world, TENANT, &erp, "lookup");
         drop(erp);
         let (code, report, said) = reconcile(world.database(), &["--fix"]);
         assert_eq!((code, report.len()), (2, 100));
-        assert!(said.contains("the comparison stopped: no connection to the ERP could be made"), "{said}");
+        assert!(said.contains("the comparison stopped: could not connect to the ERP"), "{said}");
     }
 
     async fn a_thousand_orders_are_compared_page_by_page(world: World) {
@@ -306,7 +308,8 @@ on_both_databases! {
         orders[998].lines = Some(2);
         orders[999].lines = Some(3);
         orders[1001].cancelled = true;
-        // One is lost, and one stands in the list twice, as happens when a list changes while it is read.
+        // One is lost, and one stands in the list twice, as happens when a list changes while it is
+        // read.
         orders[700] = orders[699].clone();
         let (summary, findings, _) = compare(&world, orders, 90).await;
         let told: Vec<(Difference, &str, &str)> = findings.iter().map(|found| (found.difference, found.reference.as_str(), found.detail.as_str())).collect();
@@ -316,7 +319,7 @@ on_both_databases! {
             (Difference::Different, "web/1000", "1 lines here, 3 there"),
             (Difference::Extra, "web/1001", "not known here"),
             (Difference::Extra, "web/1002", "not known here; cancelled at the ERP"),
-            (Difference::Missing, "web/701", "confirmed here, and the ERP has none; there is no hand-over that could be repeated"),
+            (Difference::Missing, "web/701", "confirmed here, and the ERP has none; there is no export that could be repeated"),
         ]);
         assert_eq!((summary.compared, summary.missing, summary.extra, summary.different), (1001, 1, Some(2), 3));
         assert_eq!(findings[5].order_id.as_deref(), Some("ord_701"));

@@ -1,10 +1,10 @@
-//! What the tests of a gateway to an ERP with sales need: the gateway alone, and messages as the relay hands them to it.
+//! Helpers for testing a gateway on its own, with messages as the relay would build them.
 
 use std::time::Duration;
 
 use order_service::config::Secrets;
 use order_service::connection::{Connection, Destination};
-use order_service::erp::{Failure, Gateway, Gateways, Notice, Outgoing};
+use order_service::connectors::{Failure, Gateway, Gateways, MessageType, Outgoing};
 use serde_json::{Value, json};
 
 use support::http::Caller;
@@ -25,20 +25,20 @@ pub fn gateway(connection: &Connection) -> Box<dyn Gateway> {
 
 /// A refund of this order, in its first attempt.
 pub fn refund(reference: &str, order: &Value, refund: &Value) -> Outgoing {
-    let sent = delivery(Notice::RefundCreated, reference, order);
+    let sent = delivery(MessageType::RefundCreated, reference, order);
     let mut payload: Value = serde_json::from_str(&sent.payload).expect("it is JSON");
     payload["refund"] = refund.clone();
     Outgoing::new(&sent.message_id, &payload.to_string(), "trace", (1, sent.now)).expect("the payload can be read")
 }
 
 /// A message in its first attempt; `content` is the order or the payment.
-pub fn delivery(notice: Notice, reference: &str, content: &Value) -> Outgoing {
+pub fn delivery(message_type: MessageType, reference: &str, content: &Value) -> Outgoing {
     let mut payload =
-        json!({"type": notice.as_str(), "reference": reference, "occurredAt": "2026-03-02T08:00:00.000Z"});
-    let member = if notice == Notice::PaymentReceived { "payment" } else { "order" };
+        json!({"type": message_type.as_str(), "reference": reference, "occurredAt": "2026-03-02T08:00:00.000Z"});
+    let member = if message_type == MessageType::PaymentReceived { "payment" } else { "order" };
     payload[member] = content.clone();
     let now = chrono::NaiveDate::from_ymd_opt(2026, 3, 2).and_then(|day| day.and_hms_opt(8, 0, 0)).expect("a date");
-    let id = format!("msg_{}_{reference}", notice.as_str());
+    let id = format!("msg_{}_{reference}", message_type.as_str());
     Outgoing::new(&id, &payload.to_string(), "trace", (1, now)).expect("the payload can be read")
 }
 
@@ -50,7 +50,7 @@ pub fn small(qty: u32) -> Value {
 /// What a failure is, for tables.
 pub fn name_of(failure: &Failure) -> &'static str {
     match failure {
-        Failure::Refused(_) => "refused",
+        Failure::Rejected(_) => "refused",
         Failure::Conflict(_) => "conflict",
         Failure::Misconfigured(_) => "misconfigured",
         Failure::Unauthorized(_) => "unauthorized",
@@ -64,8 +64,8 @@ pub fn name_of(failure: &Failure) -> &'static str {
 }
 
 /// Creates an order; returns its id and its operation's.
-pub async fn hand_over(shop: &Caller, key: &str, body: &Value) -> (String, String) {
+pub async fn submit_order(shop: &Caller, key: &str, body: &Value) -> (String, String) {
     let answer = shop.post("/v1/orders", key, body).await.expect(201).json();
-    let text = |name: &str| answer[name].as_str().expect("every answer has it").to_owned();
+    let text = |name: &str| answer[name].as_str().expect("every response has it").to_owned();
     (text("orderId"), text("operationId"))
 }

@@ -1,9 +1,9 @@
-//! The first run: the service with its own relay, and an ERP inside it whose faults can be asked for.
+//! The service with its built-in relay and the sandbox ERP, including fault injection.
 
 use serde_json::{Value, json};
 
 use support::http::Caller;
-use support::relay::{HandRelay, connect_sandbox, end_settle_window, operation, order, outcomes};
+use support::relay::{ManualRelay, connect_sandbox, end_settle_window, operation, order, outcomes};
 use support::wait::eventually;
 use support::world::{TENANT, World, on_both_databases};
 
@@ -25,7 +25,7 @@ async fn end_of(shop: &Caller, fault: Option<&str>) -> (Value, Value) {
 }
 
 on_both_databases! {
-    async fn each_fault_of_the_sandbox_can_be_watched(world: World) {
+    async fn each_injected_fault_is_observable(world: World) {
         world.restart(&[("ORDERS_RELAY", "on"), ("ORDERS_RELAY_INTERVAL", "10ms"), ("ORDERS_RETRY_BASE", "1ms")]).await;
         let shop = world.shop();
         connect_sandbox(&world, TENANT);
@@ -43,13 +43,13 @@ on_both_databases! {
             assert_eq!(order["status"], if confirmed { "confirmed" } else { "rejected" }, "{fault:?}");
             assert_eq!(order["erpReference"].as_str().is_some_and(|name| name.starts_with("SANDBOX-")), confirmed);
             if fault == Some("duplicate") {
-                assert_eq!(operation["erp"]["attempts"][0]["detail"], "the ERP had it already");
+                assert_eq!(operation["erp"]["attempts"][0]["detail"], "already exists in the ERP");
             }
         }
     }
 
-    async fn a_misspelled_fault_is_heard(world: World) {
-        let (shop, relay) = (world.shop(), HandRelay::new(&world, &[]));
+    async fn unknown_fault_name_is_rejected(world: World) {
+        let (shop, relay) = (world.shop(), ManualRelay::new(&world, &[]));
         connect_sandbox(&world, TENANT);
         for (wish, named) in [(json!("lost-anwser"), "\"lost-anwser\""), (json!(true), "true")] {
             let mut body = json!({"customerId": "cus_123", "items": [{"sku": "ABC", "qty": 2}], "currency": "EUR"});
@@ -57,14 +57,15 @@ on_both_databases! {
             let created = shop.post("/v1/orders", named, &body).await.expect(201).json();
             relay.step().await;
             let refused = operation(&shop, created["operationId"].as_str().expect("an id")).await;
-            let said = format!("the sandbox knows no sandbox.fault {named}; known are lost-answer, down, refuse, slow, duplicate");
+            let said = format!("unknown sandbox.fault {named}; expected one of: lost-answer, down, refuse, slow, duplicate");
             assert_eq!((&refused["error"], &refused["erp"]["attempts"][0]["detail"]), (&json!("RefusedByErp"), &json!(said)));
         }
     }
 
-    /// What refuses a second one of a reference may still be at work on the first, and take it after all.
-    async fn a_refusal_is_not_the_last_word_while_an_earlier_request_may_come_through(world: World) {
-        let (shop, relay) = (world.shop(), HandRelay::new(&world, &[]));
+    /// What refuses a second one of a reference may still be at work on the first, and take it
+    /// after all.
+    async fn rejection_is_not_final_while_an_earlier_request_may_arrive(world: World) {
+        let (shop, relay) = (world.shop(), ManualRelay::new(&world, &[]));
         connect_sandbox(&world, TENANT);
         let body = json!({
             "customerId": "cus_123", "items": [{"sku": "ABC", "qty": 2}], "currency": "EUR",

@@ -1,16 +1,17 @@
-//! The gateway to Tryton before a scripted one: what each answer means at each step, and that one order is one sale.
+//! The Tryton gateway against a fake: how responses are classified at each step, and that an order
+//! creates one sale.
 
+use model::order::Order;
 use order_service::body::Body;
 use order_service::connection::Connection;
-use order_service::erp::{Failure, Gateway, Listing, Notice, Receipt};
+use order_service::connectors::{Failure, Gateway, Listing, MessageType, Receipt};
 use order_service::json::parse;
-use order_service::order::Order;
 use serde_json::{Value, json};
 
-use super::sales::{self, delivery, hand_over, name_of, small};
+use super::sales::{self, delivery, name_of, small, submit_order};
 use support::process;
-use support::relay::{FAST, HandRelay, SECRET, make_due, operation, order, outcomes, set};
-use support::scripted::Say;
+use support::relay::{FAST, ManualRelay, SECRET, make_due, operation, order, outcomes, set};
+use support::scripted::Action;
 use support::tryton::{FakeTryton, OPTIONS};
 use support::world::{TENANT, World, on_both_databases};
 
@@ -23,124 +24,125 @@ fn gateway(tryton: &FakeTryton, options: &str) -> Box<dyn Gateway> {
 }
 
 #[actix_web::test]
-async fn each_answer_means_one_thing_and_a_step_before_the_sale_leaves_no_doubt() {
+async fn responses_are_classified_at_each_step() {
     let asked = ["GET sale.sale", "GET 1", "GET product.product", "GET party.party", "GET currency.currency"];
     let questions = asked.into_iter().flat_map(|question| {
         [
-            (question, Say::Page(401), "unauthorized"),
-            (question, Say::Page(403), "misconfigured"),
-            (question, Say::Page(404), "unreachable"),
-            (question, Say::Page(302), "unreachable"),
-            (question, Say::Refusal, "misconfigured"),
-            (question, Say::Page(400), "not delivered"),
-            (question, Say::Page(500), "not delivered"),
-            (question, Say::Page(503), "unavailable"),
-            (question, Say::Page(429), "unavailable"),
-            (question, Say::Rubbish, "not delivered"),
-            (question, Say::Error(200, "a gateway"), "not delivered"),
-            (question, Say::Cut, "not delivered"),
+            (question, Action::Page(401), "unauthorized"),
+            (question, Action::Page(403), "misconfigured"),
+            (question, Action::Page(404), "unreachable"),
+            (question, Action::Page(302), "unreachable"),
+            (question, Action::Reject, "misconfigured"),
+            (question, Action::Page(400), "not delivered"),
+            (question, Action::Page(500), "not delivered"),
+            (question, Action::Page(503), "unavailable"),
+            (question, Action::Page(429), "unavailable"),
+            (question, Action::Garbage, "not delivered"),
+            (question, Action::Error(200, "a gateway"), "not delivered"),
+            (question, Action::Cut, "not delivered"),
         ]
     });
     let steps = [
-        ("POST party.party", Say::Refusal, "refused"),
-        ("POST party.party", Say::Page(400), "not delivered"),
-        ("POST party.party", Say::Page(503), "not delivered"),
-        ("POST party.party", Say::Cut, "not delivered"),
-        ("POST party.party", Say::TruthThenCut, "not delivered"),
-        ("POST sale.sale", Say::Refusal, "refused"),
-        ("POST sale.sale", Say::Page(401), "unauthorized"),
-        ("POST sale.sale", Say::Page(403), "misconfigured"),
-        ("POST sale.sale", Say::Page(404), "unreachable"),
-        ("POST sale.sale", Say::Page(301), "unreachable"),
-        ("POST sale.sale", Say::Page(413), "unavailable"),
-        ("POST sale.sale", Say::Page(421), "unavailable"),
-        ("POST sale.sale", Say::Page(429), "unavailable"),
-        ("POST sale.sale", Say::Error(408, "a gateway"), "unavailable"),
-        ("POST sale.sale", Say::Error(400, "a gateway"), "unknown"),
-        ("POST sale.sale", Say::Page(400), "unknown"),
-        ("POST sale.sale", Say::Page(500), "unknown"),
-        ("POST sale.sale", Say::Page(503), "unknown"),
-        ("POST sale.sale", Say::Rubbish, "unknown"),
-        ("POST sale.sale", Say::Error(200, "a gateway"), "unknown"),
-        ("POST sale.sale", Say::Cut, "unknown"),
-        ("POST sale.sale", Say::TruthThenCut, "unknown"),
+        ("POST party.party", Action::Reject, "refused"),
+        ("POST party.party", Action::Page(400), "not delivered"),
+        ("POST party.party", Action::Page(503), "not delivered"),
+        ("POST party.party", Action::Cut, "not delivered"),
+        ("POST party.party", Action::ExecuteThenCut, "not delivered"),
+        ("POST sale.sale", Action::Reject, "refused"),
+        ("POST sale.sale", Action::Page(401), "unauthorized"),
+        ("POST sale.sale", Action::Page(403), "misconfigured"),
+        ("POST sale.sale", Action::Page(404), "unreachable"),
+        ("POST sale.sale", Action::Page(301), "unreachable"),
+        ("POST sale.sale", Action::Page(413), "unavailable"),
+        ("POST sale.sale", Action::Page(421), "unavailable"),
+        ("POST sale.sale", Action::Page(429), "unavailable"),
+        ("POST sale.sale", Action::Error(408, "a gateway"), "unavailable"),
+        ("POST sale.sale", Action::Error(400, "a gateway"), "unknown"),
+        ("POST sale.sale", Action::Page(400), "unknown"),
+        ("POST sale.sale", Action::Page(500), "unknown"),
+        ("POST sale.sale", Action::Page(503), "unknown"),
+        ("POST sale.sale", Action::Garbage, "unknown"),
+        ("POST sale.sale", Action::Error(200, "a gateway"), "unknown"),
+        ("POST sale.sale", Action::Cut, "unknown"),
+        ("POST sale.sale", Action::ExecuteThenCut, "unknown"),
     ];
     for (request, step, meaning) in questions.chain(steps) {
         let tryton = FakeTryton::start();
         tryton.script(request, &[step]);
         let gateway = gateway(&tryton, OPTIONS);
-        let sent = delivery(Notice::OrderCreated, "web/1", &small(2));
-        let failure = gateway.tell(&sent).await.expect_err("the step fails");
+        let sent = delivery(MessageType::OrderCreated, "web/1", &small(2));
+        let failure = gateway.send(&sent).await.expect_err("the step fails");
         assert_eq!(name_of(&failure), meaning, "{request} {step:?}: {failure}");
         assert!(tryton.requests("POST sale.sale") <= 1, "{request} {step:?}: nothing below the relay tries again");
-        let taken = gateway.tell(&sent).await.unwrap_or_else(|failure| panic!("{request} {step:?}: {failure}"));
-        assert_eq!(taken.before, request == "POST sale.sale" && step == Say::TruthThenCut, "{request} {step:?}");
+        let taken = gateway.send(&sent).await.unwrap_or_else(|failure| panic!("{request} {step:?}: {failure}"));
+        assert_eq!(taken.before, request == "POST sale.sale" && step == Action::ExecuteThenCut, "{request} {step:?}");
         assert_eq!((tryton.sales().len(), tryton.parties().len()), (1, 1), "{request} {step:?}");
     }
 }
 
 #[actix_web::test]
-async fn a_refusal_by_the_unique_reference_is_the_order_being_there() {
+async fn unique_violation_counts_as_already_delivered() {
     let tryton = FakeTryton::start();
     let gateway = gateway(&tryton, OPTIONS);
-    let sent = delivery(Notice::OrderCreated, "web/1", &small(2));
-    gateway.tell(&sent).await.expect("it is taken");
-    // The first request has not committed when it is looked for, and has when the second wants to be made.
-    tryton.script("GET sale.sale", &[Say::Nothing]);
-    let again = gateway.tell(&sent).await.expect("it is there");
+    let sent = delivery(MessageType::OrderCreated, "web/1", &small(2));
+    gateway.send(&sent).await.expect("it is taken");
+    // The first request has not committed when it is looked for, and has when the second wants to
+    // be made.
+    tryton.script("GET sale.sale", &[Action::NotFound]);
+    let again = gateway.send(&sent).await.expect("it is there");
     assert!(again.before);
     assert_eq!((tryton.sales().len(), tryton.requests("POST sale.sale")), (1, 2));
     // A look that fails after the refusal says nothing against the order, and nothing for it.
-    tryton.script("GET sale.sale", &[Say::Nothing, Say::Cut]);
-    let unsure = gateway.tell(&sent).await;
+    tryton.script("GET sale.sale", &[Action::NotFound, Action::Cut]);
+    let unsure = gateway.send(&sent).await;
     assert!(matches!(unsure, Err(Failure::NotDelivered(_))), "{unsure:?}");
 }
 
 #[actix_web::test]
-async fn the_catalogue_is_read_anew_after_a_refusal() {
+async fn catalogue_is_refetched_after_a_rejection() {
     let tryton = FakeTryton::start();
     let gateway = gateway(&tryton, OPTIONS);
-    tryton.script("POST sale.sale", &[Say::Truth, Say::Refusal]);
+    tryton.script("POST sale.sale", &[Action::Execute, Action::Reject]);
     for (reference, expected) in [("web/1", (true, 1)), ("web/2", (false, 1)), ("web/2", (true, 2))] {
-        let told = gateway.tell(&delivery(Notice::OrderCreated, reference, &small(2))).await;
+        let told = gateway.send(&delivery(MessageType::OrderCreated, reference, &small(2))).await;
         assert_eq!((told.is_ok(), tryton.requests("GET product.product")), expected);
     }
 }
 
 #[actix_web::test]
-async fn a_right_that_lacks_is_no_fault_of_the_order() {
+async fn missing_permission_does_not_reject_the_order() {
     let tryton = FakeTryton::start();
     tryton.forbid();
     let gateway = gateway(&tryton, OPTIONS);
-    let said = "the user of the key may not create sale.sale; add the group Sales to it".to_owned();
-    let sent = delivery(Notice::OrderCreated, "web/1", &small(2));
+    let said = "the API user may not create sale.sale; add the group Sales to it".to_owned();
+    let sent = delivery(MessageType::OrderCreated, "web/1", &small(2));
     assert_eq!(gateway.ping(sent.now).await, Err(Failure::Misconfigured(said.clone())));
-    assert_eq!(gateway.tell(&sent).await, Err(Failure::Misconfigured(said)));
+    assert_eq!(gateway.send(&sent).await, Err(Failure::Misconfigured(said)));
 }
 
 #[actix_web::test]
-async fn another_order_under_our_name_is_a_conflict_for_a_person() {
+async fn different_sale_with_our_reference_is_a_conflict() {
     let tryton = FakeTryton::start();
     let gateway = gateway(&tryton, OPTIONS);
     let two_lines = json!({"customerId": "cus_1", "currency": "EUR",
         "items": [{"sku": "ABC", "qty": 1, "total": "10"}, {"sku": "TEE", "qty": 1, "total": "5"}]});
-    gateway.tell(&delivery(Notice::OrderCreated, "web/1", &two_lines)).await.expect("it is taken");
+    gateway.send(&delivery(MessageType::OrderCreated, "web/1", &two_lines)).await.expect("it is taken");
     let dearer = json!({"customerId": "cus_1", "currency": "EUR",
         "items": [{"sku": "ABC", "qty": 1, "total": "10"}, {"sku": "TEE", "qty": 1, "total": "5.13"}]});
     for (other, difference) in [(small(2), "2 lines, ours are 1"), (dearer, "a total of 15, ours is 15.13")] {
-        let sent = delivery(Notice::OrderCreated, "web/1", &other);
-        for failure in [gateway.tell(&sent).await.map(drop), gateway.find(&sent).await.map(drop)] {
+        let sent = delivery(MessageType::OrderCreated, "web/1", &other);
+        for failure in [gateway.send(&sent).await.map(drop), gateway.find(&sent).await.map(drop)] {
             let Err(Failure::Conflict(said)) = failure else { panic!("{failure:?}") };
             assert!(said.contains(difference), "{said}");
         }
     }
     tryton.change(0, "currency", json!({"id": 2, "code": "USD"}));
-    let failure = gateway.find(&delivery(Notice::OrderCreated, "web/1", &two_lines)).await;
+    let failure = gateway.find(&delivery(MessageType::OrderCreated, "web/1", &two_lines)).await;
     assert_eq!(failure, Err(Failure::Conflict("the ERP's sale (id 1) has currency USD, ours is EUR".to_owned())));
 }
 
 #[actix_web::test]
-async fn a_sale_is_driven_as_far_as_it_is_wanted_and_a_person_sees_what_stops_it() {
+async fn sale_advances_to_its_target_or_reports_why_not() {
     for (options, state, number) in [
         (r#"{"webShop":1,"target":"draft"}"#, "draft", Some("id 1")),
         (r#"{"webShop":1,"target":"quotation"}"#, "quotation", Some("S1")),
@@ -148,24 +150,24 @@ async fn a_sale_is_driven_as_far_as_it_is_wanted_and_a_person_sees_what_stops_it
     ] {
         let tryton = FakeTryton::start();
         let gateway = gateway(&tryton, options);
-        let sent = delivery(Notice::OrderCreated, "web/1", &small(2));
-        gateway.tell(&sent).await.expect("it is taken");
+        let sent = delivery(MessageType::OrderCreated, "web/1", &small(2));
+        gateway.send(&sent).await.expect("it is taken");
         assert_eq!(gateway.advance(&sent).await, Ok(number.map(str::to_owned)), "{options}");
         assert_eq!(tryton.sales()[0]["state"], state, "{options}");
     }
     let tryton = FakeTryton::start();
     let gateway = gateway(&tryton, OPTIONS);
-    let sent = delivery(Notice::OrderCreated, "web/1", &small(2));
-    gateway.tell(&sent).await.expect("it is taken");
-    tryton.script("POST quote", &[Say::Refusal]);
+    let sent = delivery(MessageType::OrderCreated, "web/1", &small(2));
+    gateway.send(&sent).await.expect("it is taken");
+    tryton.script("POST quote", &[Action::Reject]);
     let stopped = gateway.advance(&sent).await;
     let said = "the ERP has the sale (id 1, draft) and does not quote it: Nein.";
     assert_eq!(stopped, Err(Failure::Conflict(said.to_owned())));
     // A proxy says this during a deploy.
-    tryton.script("POST quote", &[Say::Page(404)]);
+    tryton.script("POST quote", &[Action::Page(404)]);
     assert!(matches!(gateway.advance(&sent).await, Err(Failure::NotDelivered(_))));
     // A lost answer to a button is a doubt; the next look sees how far it came.
-    tryton.script("POST quote", &[Say::TruthThenCut]);
+    tryton.script("POST quote", &[Action::ExecuteThenCut]);
     assert!(matches!(gateway.advance(&sent).await, Err(Failure::Unknown(_))));
     assert_eq!(gateway.advance(&sent).await, Ok(Some("S1".to_owned())));
     // Somebody else pressed the button between the look and us.
@@ -174,14 +176,14 @@ async fn a_sale_is_driven_as_far_as_it_is_wanted_and_a_person_sees_what_stops_it
 }
 
 #[actix_web::test]
-async fn what_four_decimals_cannot_say_is_a_line_for_the_rounding() {
+async fn price_precision_error_becomes_a_rounding_line() {
     let tryton = FakeTryton::start();
     let gateway = gateway(&tryton, OPTIONS);
     let order = json!({"customerId": "c", "currency": "EUR", "pricesIncludeTax": true, "totals": {"gross": "297"},
         "items": [{"sku": "ABC", "qty": 300, "unitPrice": "0.99", "taxes": [{"rate": 19}]}]});
-    let sent = delivery(Notice::OrderCreated, "web/1", &order);
-    gateway.tell(&sent).await.expect("it is taken");
-    tryton.script("PUT 1", &[Say::TruthThenCut]);
+    let sent = delivery(MessageType::OrderCreated, "web/1", &order);
+    gateway.send(&sent).await.expect("it is taken");
+    tryton.script("PUT 1", &[Action::ExecuteThenCut]);
     assert!(matches!(gateway.advance(&sent).await, Err(Failure::Unknown(_))));
     gateway.advance(&sent).await.expect("it is confirmed");
     let sale = &tryton.sales()[0];
@@ -192,19 +194,19 @@ async fn what_four_decimals_cannot_say_is_a_line_for_the_rounding() {
 }
 
 #[actix_web::test]
-async fn a_refund_is_one_sale_that_gives_back() {
+async fn refund_creates_one_negative_sale() {
     let tryton = FakeTryton::start();
     let gateway = gateway(&tryton, OPTIONS);
     let order = json!({"customerId": "c", "currency": "EUR", "pricesIncludeTax": true, "totals": {"gross": "59.97"},
         "items": [{"lineId": "1", "sku": "TEE", "qty": 3, "total": "59.97", "taxes": [{"rate": 19}]}]});
-    let sent = delivery(Notice::OrderCreated, "web/1", &order);
-    gateway.tell(&sent).await.expect("it is taken");
+    let sent = delivery(MessageType::OrderCreated, "web/1", &order);
+    gateway.send(&sent).await.expect("it is taken");
     let back = json!({"refundId": "ref_1", "orderId": "o", "amount": "19.99", "currency": "EUR", "items": [{"lineId": "1", "qty": 1}]});
     let back = sales::refund("web/1", &order, &back);
     for lost in ["POST sale.sale", "POST quote", "POST confirm"] {
         assert_eq!(gateway.find(&back).await, Ok(None), "{lost}");
-        tryton.script(lost, &[Say::TruthThenCut]);
-        assert!(matches!(gateway.tell(&back).await, Err(Failure::Unknown(_))), "{lost}");
+        tryton.script(lost, &[Action::ExecuteThenCut]);
+        assert!(matches!(gateway.send(&back).await, Err(Failure::Unknown(_))), "{lost}");
     }
     assert!(gateway.find(&back).await.is_ok_and(|found| found.is_some_and(|taken| taken.before)));
     let sale = tryton.sales().pop().expect("it is there");
@@ -220,47 +222,47 @@ async fn a_refund_is_one_sale_that_gives_back() {
 }
 
 #[actix_web::test]
-async fn a_cancel_says_when_it_is_too_late_and_a_payment_is_noted_once() {
+async fn late_cancellation_is_rejected_and_payment_is_noted_once() {
     let tryton = FakeTryton::start();
     let gateway = gateway(&tryton, OPTIONS);
-    let cancel = |reference| delivery(Notice::OrderCancelled, reference, &Value::Null);
-    assert_eq!(gateway.tell(&cancel("web/1")).await, Ok(Receipt::NOTHING_TO_CANCEL));
-    let sent = delivery(Notice::OrderCreated, "web/1", &small(2));
-    gateway.tell(&sent).await.expect("it is taken");
+    let cancel = |reference| delivery(MessageType::OrderCancelled, reference, &Value::Null);
+    assert_eq!(gateway.send(&cancel("web/1")).await, Ok(Receipt::NOTHING_TO_CANCEL));
+    let sent = delivery(MessageType::OrderCreated, "web/1", &small(2));
+    gateway.send(&sent).await.expect("it is taken");
     let paid = json!({"paymentId": "pay_1", "amount": "19", "currency": "EUR", "method": "card"});
-    let payment = delivery(Notice::PaymentReceived, "web/1", &paid);
+    let payment = delivery(MessageType::PaymentReceived, "web/1", &paid);
     assert_eq!(gateway.find(&payment).await, Ok(None));
-    tryton.script("POST ir.note", &[Say::TruthThenCut]);
-    assert!(matches!(gateway.tell(&payment).await, Err(Failure::Unknown(_))));
+    tryton.script("POST ir.note", &[Action::ExecuteThenCut]);
+    assert!(matches!(gateway.send(&payment).await, Err(Failure::Unknown(_))));
     assert!(gateway.find(&payment).await.is_ok_and(|found| found.is_some_and(|taken| taken.before)));
-    assert!(gateway.tell(&payment).await.is_ok_and(|taken| taken.before));
+    assert!(gateway.send(&payment).await.is_ok_and(|taken| taken.before));
     // It reads, and its commits hang: the first request for another payment may be among them.
-    tryton.script("PUT 1", &[Say::Cut, Say::Page(403)]);
+    tryton.script("PUT 1", &[Action::Cut, Action::Page(403)]);
     let mut again = delivery(
-        Notice::PaymentReceived,
+        MessageType::PaymentReceived,
         "web/1",
         &json!({"paymentId": "pay_2", "amount": "1", "currency": "EUR", "method": "card"}),
     );
     (again.number, again.message_id, again.settled_at) = (2, "msg_2".to_owned(), Some(again.now));
-    assert!(matches!(gateway.tell(&again).await, Err(Failure::NotDelivered(_))));
+    assert!(matches!(gateway.send(&again).await, Err(Failure::NotDelivered(_))));
     assert_eq!(tryton.notes().len(), 1);
-    assert_eq!((gateway.tell(&again).await.is_ok(), tryton.notes().len()), (true, 2), "a proxy may forbid PUT");
+    assert_eq!((gateway.send(&again).await.is_ok(), tryton.notes().len()), (true, 2), "a proxy may forbid PUT");
     gateway.advance(&sent).await.expect("it is confirmed");
-    let too_late = gateway.tell(&cancel("web/1")).await;
-    assert_eq!(too_late, Err(Failure::Refused("the sale S1 is processing in the ERP".to_owned())));
-    // Confirmed by a person in the very moment: Tryton refuses, and the sale says why.
-    gateway.tell(&delivery(Notice::OrderCreated, "web/2", &small(2))).await.expect("it is taken");
-    tryton.script("POST cancel", &[Say::Refusal]);
-    let refused = gateway.tell(&cancel("web/2")).await;
-    assert_eq!(refused, Err(Failure::Refused("the sale id 2 is draft in the ERP: Nein.".to_owned())));
+    let too_late = gateway.send(&cancel("web/1")).await;
+    assert_eq!(too_late, Err(Failure::Rejected("the sale S1 is processing in the ERP".to_owned())));
+    // Staff confirm it concurrently: Tryton rejects the cancellation, and the state shows why.
+    gateway.send(&delivery(MessageType::OrderCreated, "web/2", &small(2))).await.expect("it is taken");
+    tryton.script("POST cancel", &[Action::Reject]);
+    let refused = gateway.send(&cancel("web/2")).await;
+    assert_eq!(refused, Err(Failure::Rejected("the sale id 2 is draft in the ERP: Nein.".to_owned())));
     // A page before Tryton says "not found" of a sale that is there.
-    tryton.script("POST cancel", &[Say::Page(404)]);
-    assert!(matches!(gateway.tell(&cancel("web/2")).await, Err(Failure::NotDelivered(_))));
-    assert_eq!(gateway.tell(&cancel("web/2")).await, Ok(Receipt::CANCELLED));
+    tryton.script("POST cancel", &[Action::Page(404)]);
+    assert!(matches!(gateway.send(&cancel("web/2")).await, Err(Failure::NotDelivered(_))));
+    assert_eq!(gateway.send(&cancel("web/2")).await, Ok(Receipt::CANCELLED));
 }
 
 #[actix_web::test]
-async fn customers_and_their_addresses_are_made_once() {
+async fn parties_and_addresses_are_created_once() {
     let tryton = FakeTryton::start();
     let gateway = gateway(&tryton, OPTIONS);
     let with = |customer: &str, city: &str| {
@@ -275,8 +277,8 @@ async fn customers_and_their_addresses_are_made_once() {
         json!({"customer": {"guest": true, "email": "a@example.org"}, "currency": "EUR", "items": [{"sku": "ABC", "qty": 1}]}),
     ];
     for (number, body) in orders.iter().enumerate() {
-        let sent = delivery(Notice::OrderCreated, &format!("web/{number}"), body);
-        gateway.tell(&sent).await.unwrap_or_else(|failure| panic!("{number}: {failure}"));
+        let sent = delivery(MessageType::OrderCreated, &format!("web/{number}"), body);
+        gateway.send(&sent).await.unwrap_or_else(|failure| panic!("{number}: {failure}"));
     }
     let parties = tryton.parties();
     let seen: Vec<(&Value, usize)> =
@@ -288,13 +290,14 @@ async fn customers_and_their_addresses_are_made_once() {
 }
 
 /// Connects the tenant to this Tryton.
-fn connect(world: &World, tryton: &FakeTryton) -> HandRelay {
+fn connect(world: &World, tryton: &FakeTryton) -> ManualRelay {
     set(world, &connection(tryton, OPTIONS));
-    HandRelay::new(world, &[])
+    ManualRelay::new(world, &[])
 }
 
-/// Lets the order that stands be one that older rules took: its note is longer than any is today, it says what nobody may say now,
-/// and it lacks what is required. Returns the order as it waits for the ERP.
+/// Lets the order that stands be one that older rules took: its note is longer than any is today,
+/// it says what nobody may say now, and it lacks what is required. Returns the order as it waits
+/// for the ERP.
 fn age(world: &World) -> Value {
     let long = format!(r#""note":"{}","priority":"high""#, "x".repeat(6_000));
     for (table, column) in [("orders", "document"), ("order_lines", "document"), ("outbox", "payload")] {
@@ -307,13 +310,13 @@ fn age(world: &World) -> Value {
 }
 
 on_both_databases! {
-    async fn an_order_that_older_rules_took_is_shown_delivered_and_written_about(world: World) {
+    async fn order_stored_under_older_rules_is_still_usable(world: World) {
         let tryton = FakeTryton::start();
         let shop = world.caller(TENANT, "shop", &["orders:write", "orders:read", "messages:write"]);
         let relay = connect(&world, &tryton);
         let sent = json!({"customer": {"email": "a@shop.example"}, "currency": "EUR", "note": "-",
             "items": [{"sku": "ABC", "qty": 2, "attributes": [{"name": "Gift", "value": "-"}]}]});
-        let (order_id, _) = hand_over(&shop, "k1", &sent).await;
+        let (order_id, _) = submit_order(&shop, "k1", &sent).await;
         let aged = age(&world);
         let violations = Order::parse(&parse(aged.to_string().as_bytes()).expect("JSON")).expect_err("it breaks the rules");
         let pointers: Vec<&str> = violations.iter().map(|violation| violation.pointer.as_str()).collect();
@@ -329,38 +332,38 @@ on_both_databases! {
         shop.post("/v1/messages", "k2", &mail).await.expect(201);
     }
 
-    async fn an_order_becomes_one_sale_though_its_answer_is_lost(world: World) {
+    async fn lost_response_creates_one_sale(world: World) {
         let tryton = FakeTryton::start();
         let shop = world.caller(TENANT, "shop", &["orders:write", "orders:read", "operations:read"]);
         let relay = connect(&world, &tryton);
         let with_id = |id: &str, sku: &str| {
             json!({"customerId": "cus_1", "items": [{"sku": sku, "qty": 2}], "currency": "EUR", "channel": "web", "externalOrderId": id})
         };
-        tryton.script("POST sale.sale", &[Say::TruthThenCut]);
-        let (order_id, operation_id) = hand_over(&shop, "k1", &with_id("1", "ABC")).await;
+        tryton.script("POST sale.sale", &[Action::ExecuteThenCut]);
+        let (order_id, operation_id) = submit_order(&shop, "k1", &with_id("1", "ABC")).await;
         relay.drain(&world).await;
         let (done, known) = (operation(&shop, &operation_id).await, order(&shop, &order_id).await);
         assert_eq!((&done["status"], outcomes(&done)), (&json!("succeeded"), vec!["unknown".to_owned(), "already_there".to_owned()]));
         assert_eq!((&known["status"], &known["erpReference"]), (&json!("confirmed"), &json!("S1")));
         assert_eq!((tryton.sales().len(), &tryton.sales()[0]["state"]), (1, &json!("processing")));
 
-        let (order_id, operation_id) = hand_over(&shop, "k2", &with_id("2", "NOPE")).await;
+        let (order_id, operation_id) = submit_order(&shop, "k2", &with_id("2", "NOPE")).await;
         relay.drain(&world).await;
         let (done, known) = (operation(&shop, &operation_id).await, order(&shop, &order_id).await);
         assert_eq!((&done["status"], &known["status"]), (&json!("failed"), &json!("rejected")));
-        assert_eq!(done["erp"]["attempts"][0]["detail"], "item 1: unknown SKU NOPE: the ERP has no product of this code");
+        assert_eq!(done["erp"]["attempts"][0]["detail"], "item 1: unknown SKU NOPE: the ERP has no product with this code");
         assert_eq!(tryton.sales().len(), 1);
     }
 
-    async fn a_long_order_is_not_sent_again_while_the_first_request_may_run(world: World) {
+    async fn long_order_is_not_resent_within_the_settle_window(world: World) {
         let tryton = FakeTryton::start();
         let shop = world.caller(TENANT, "shop", &["orders:write", "orders:read", "operations:read"]);
         set(&world, &connection(&tryton, OPTIONS));
-        let relay = HandRelay::new(&world, &[("ORDERS_ERP_SETTLE", "1h")]);
+        let relay = ManualRelay::new(&world, &[("ORDERS_ERP_SETTLE", "1h")]);
         for (lines, sent) in [(99, 2), (100, 3)] {
             let order = json!({"customerId": "c", "currency": "EUR", "items": vec![json!({"sku": "ABC", "qty": 1}); lines]});
-            tryton.script("POST sale.sale", &[Say::Cut]);
-            let (_, operation_id) = hand_over(&shop, &format!("{lines}"), &order).await;
+            tryton.script("POST sale.sale", &[Action::Cut]);
+            let (_, operation_id) = submit_order(&shop, &format!("{lines}"), &order).await;
             relay.step().await;
             make_due(&world);
             relay.step().await;
@@ -390,9 +393,9 @@ on_both_databases! {
         let rows = format!("{:?}", world.rows("SELECT options FROM connections"));
         assert!(rows.contains(&format!("{options:?}")) || rows.contains(options), "{rows}");
         let (done, said) = run(&["erp", "check", "--tenant", TENANT]);
-        assert!(done && said.contains("Tryton answers: web shop 'Shop' of Acme"), "{said}");
-        tryton.script("GET 1", &[Say::Page(401), Say::Page(404), Say::Page(500)]);
-        for wrong in ["does not accept the key in ORDERS_SECRET_HOOK", "there is no web shop 1; the user of the key sees 1 'Shop'", "modules sale and web_shop"] {
+        assert!(done && said.contains("Tryton is reachable: web shop 'Shop' of Acme"), "{said}");
+        tryton.script("GET 1", &[Action::Page(401), Action::Page(404), Action::Page(500)]);
+        for wrong in ["rejected the API key in ORDERS_SECRET_HOOK", "there is no web shop 1; the API user sees 1 'Shop'", "modules sale and web_shop"] {
             let (done, said) = run(&["erp", "check", "--tenant", TENANT]);
             assert!(!done && said.contains(wrong) && !said.contains(SECRET.1), "{said}");
         }

@@ -1,11 +1,11 @@
-//! What makes two requests the same intent, and that it stays so over releases.
+//! Which requests have the same fingerprint, and that this stays true across releases.
 
 mod vectors;
 
+use model::order::Order;
 use order_service::body::{Body, List, Object, PositiveDecimal, Text};
 use order_service::idempotency::fingerprint::{Fingerprint, Intent, UnknownVersion};
 use order_service::json::{Json, parse};
-use order_service::order::Order;
 use std::collections::HashSet;
 use vectors::VECTORS;
 
@@ -51,7 +51,7 @@ fn intent(table: &'static Object, request: Request, body: &Json) -> Intent {
 }
 
 fn of(body: &str) -> String {
-    fingerprint_with(Order::TABLE, CREATE, body)
+    fingerprint_with(Order::SCHEMA, CREATE, body)
 }
 
 #[track_caller]
@@ -69,9 +69,9 @@ fn golden_vectors_of_version_1_hold() {
     assert!(VECTORS.len() >= 20);
     for vector in VECTORS {
         let body = json(vector.sent);
-        assert_eq!(Order::TABLE.normal(&body).canonical(), vector.normal, "{}", vector.name);
+        assert_eq!(Order::SCHEMA.normal(&body).canonical(), vector.normal, "{}", vector.name);
         assert_eq!(
-            fingerprint_with(Order::TABLE, vector.request, vector.sent),
+            fingerprint_with(Order::SCHEMA, vector.request, vector.sent),
             format!("v1:{}", vector.digest),
             "{}",
             vector.name
@@ -86,7 +86,7 @@ fn a_stored_fingerprint_matches_its_own_intent_and_no_other() {
     for stored in VECTORS {
         for asked in VECTORS {
             let body = json(asked.sent);
-            let matches = intent(Order::TABLE, asked.request, &body).matches(&format!("v1:{}", stored.digest));
+            let matches = intent(Order::SCHEMA, asked.request, &body).matches(&format!("v1:{}", stored.digest));
             assert_eq!(matches, Ok(stored.name == asked.name), "{} against {}", asked.name, stored.name);
         }
     }
@@ -95,7 +95,7 @@ fn a_stored_fingerprint_matches_its_own_intent_and_no_other() {
 #[test]
 fn a_fingerprint_of_an_unknown_version_is_neither_match_nor_mismatch() {
     let body = json("{}");
-    let intent = intent(Order::TABLE, CREATE, &body);
+    let intent = intent(Order::SCHEMA, CREATE, &body);
     for stored in ["v9:00", "V1:00", "", "00", ":"] {
         let unknown: UnknownVersion = intent.matches(stored).expect_err("no such version");
         assert!(unknown.to_string().contains("newer release"), "{stored}: {unknown}");
@@ -103,7 +103,7 @@ fn a_fingerprint_of_an_unknown_version_is_neither_match_nor_mismatch() {
 }
 
 #[test]
-fn member_order_and_white_space_are_not_content() {
+fn field_order_and_white_space_are_ignored() {
     same(
         r#"{"currency":"EUR","items":[{"sku":"A","qty":1}],"customerId":"c"}"#,
         "\n{ \"customerId\" : \"c\",\r\n\t\"items\": [ { \"qty\":1 , \"sku\":\"A\" } ] ,\"currency\":\"EUR\" } ",
@@ -112,18 +112,18 @@ fn member_order_and_white_space_are_not_content() {
 }
 
 #[test]
-fn the_order_of_lines_is_content() {
+fn line_order_is_significant() {
     differ(r#"{"items":[{"sku":"A"},{"sku":"B"}]}"#, r#"{"items":[{"sku":"B"},{"sku":"A"}]}"#);
     differ(r#"{"extensions":{"a":[1,2]}}"#, r#"{"extensions":{"a":[2,1]}}"#);
 }
 
 #[test]
-fn another_quantity_is_another_intent() {
+fn a_different_quantity_changes_the_fingerprint() {
     differ(r#"{"items":[{"sku":"A","qty":2}]}"#, r#"{"items":[{"sku":"A","qty":3}]}"#);
 }
 
 #[test]
-fn the_spelling_of_a_decimal_is_not_content() {
+fn decimal_notation_is_ignored() {
     for spelling in ["2", "2.0", "2e0", "20e-1", "\"2\"", "\"2.00\"", "\"02\""] {
         same(r#"{"items":[{"qty":2}]}"#, &format!(r#"{{"items":[{{"qty":{spelling}}}]}}"#));
     }
@@ -140,7 +140,7 @@ fn text_is_compared_as_sent() {
 }
 
 #[test]
-fn absent_null_and_default_are_one_and_empty_text_is_content() {
+fn absent_null_and_default_are_equal_but_an_empty_string_differs() {
     same(r#"{"items":[{}]}"#, r#"{"note":null,"items":[{}]}"#);
     differ(r#"{"items":[{}]}"#, r#"{"note":"","items":[{}]}"#);
     for base in ["1", "\"1\"", "1.0", "\"1.00\"", "null"] {
@@ -153,7 +153,7 @@ fn absent_null_and_default_are_one_and_empty_text_is_content() {
 }
 
 #[test]
-fn in_the_open_bag_null_is_content_and_a_number_is_not_text() {
+fn in_extensions_null_is_significant_and_numbers_differ_from_strings() {
     differ(r#"{"extensions":{}}"#, r#"{"extensions":{"a":null}}"#);
     differ(r#"{"extensions":{"a":2}}"#, r#"{"extensions":{"a":"2"}}"#);
     same(r#"{"extensions":{"a":2}}"#, r#"{"extensions":{"a":2.0}}"#);
@@ -161,7 +161,7 @@ fn in_the_open_bag_null_is_content_and_a_number_is_not_text() {
 }
 
 #[test]
-fn codes_and_instants_have_one_spelling() {
+fn codes_and_timestamps_are_normalised() {
     same(r#"{"currency":"eur"}"#, r#"{"currency":"EUR"}"#);
     same(r#"{"billingAddress":{"country":"sk"}}"#, r#"{"billingAddress":{"country":"SK"}}"#);
     same(r#"{"placedAt":"2026-03-02T08:15:31Z"}"#, r#"{"placedAt":"2026-03-02T09:15:31.000+01:00"}"#);
@@ -184,12 +184,12 @@ fn every_part_of_the_request_is_covered_and_parts_do_not_run_together() {
         Request { if_none_match: Some("*"), ..CREATE },
         Request { if_match: Some(""), if_none_match: Some(""), ..CREATE },
     ];
-    let all: HashSet<String> = requests.iter().map(|request| fingerprint_with(Order::TABLE, *request, "{}")).collect();
+    let all: HashSet<String> = requests.iter().map(|request| fingerprint_with(Order::SCHEMA, *request, "{}")).collect();
     assert_eq!(all.len(), requests.len());
 }
 
 #[test]
-fn an_optional_member_of_a_later_release_leaves_bodies_without_it_as_they_were() {
+fn a_new_optional_field_keeps_existing_fingerprints() {
     order_service::token_enum! {
         enum Priority { Normal = "normal", High = "high", }
     }
@@ -210,12 +210,16 @@ fn an_optional_member_of_a_later_release_leaves_bodies_without_it_as_they_were()
         }
     }
     for body in [r#"{"qty":"2.0"}"#, r#"{"qty":-1}"#, "{}", "[]", r#"{"other":null}"#] {
-        assert_eq!(fingerprint_with(Now::TABLE, CREATE, body), fingerprint_with(Later::TABLE, CREATE, body), "{body}");
+        assert_eq!(
+            fingerprint_with(Now::SCHEMA, CREATE, body),
+            fingerprint_with(Later::SCHEMA, CREATE, body),
+            "{body}"
+        );
     }
     let spelled_out = r#"{"qty":2,"priority":"normal","tags":[]}"#;
     assert_eq!(
-        fingerprint_with(Now::TABLE, CREATE, r#"{"qty":2}"#),
-        fingerprint_with(Later::TABLE, CREATE, spelled_out)
+        fingerprint_with(Now::SCHEMA, CREATE, r#"{"qty":2}"#),
+        fingerprint_with(Later::SCHEMA, CREATE, spelled_out)
     );
 }
 
@@ -235,8 +239,8 @@ fn a_changed_limit_changes_no_fingerprint() {
     }
     for body in [r#"{"note":"a"}"#, r#"{"note":null}"#, r#"{"note":5}"#, r#"{"note":""}"#] {
         assert_eq!(
-            fingerprint_with(Wide::TABLE, CREATE, body),
-            fingerprint_with(Narrow::TABLE, CREATE, body),
+            fingerprint_with(Wide::SCHEMA, CREATE, body),
+            fingerprint_with(Narrow::SCHEMA, CREATE, body),
             "{body}"
         );
     }

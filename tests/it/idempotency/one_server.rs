@@ -1,28 +1,28 @@
-//! Rivals that meet in one process: there is one order, and every rival gets its id.
+//! Concurrent requests in one process create one order, and all of them get its id.
 
 use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
-use support::http::{Answer, Caller};
+use support::http::{Caller, Response};
 use support::orders::{Tally, smallest, with};
 use support::world::{World, on_both_databases};
 
 /// Sends the same order so many times at once.
-async fn send_at_once(caller: &Caller, key: &str, order: &Value, times: usize) -> Vec<Answer> {
+async fn send_at_once(caller: &Caller, key: &str, order: &Value, times: usize) -> Vec<Response> {
     join_all((0..times).map(|_| caller.post("/v1/orders", key, order))).await
 }
 
 /// How many of the answers say that they are the first.
-fn firsts(answers: &[Answer]) -> usize {
+fn firsts(answers: &[Response]) -> usize {
     answers.iter().filter(|answer| answer.header("idempotent-replayed") == Some("false")).count()
 }
 
 on_both_databases! {
-    async fn fifty_rivals_of_one_key_make_one_order(world: World) {
+    async fn concurrent_requests_create_one_order(world: World) {
         let answers = send_at_once(&world.shop(), "one", &smallest(), 50).await;
-        let bodies: BTreeSet<String> = answers.iter().map(Answer::text).collect();
+        let bodies: BTreeSet<String> = answers.iter().map(Response::text).collect();
         assert_eq!(bodies.len(), 1, "{bodies:?}");
         assert!(answers.iter().all(|answer| answer.status == 201), "{answers:?}");
         assert_eq!(firsts(&answers), 1);
@@ -41,7 +41,7 @@ on_both_databases! {
         assert_eq!(Tally::of(world.database()), Tally::orders(1));
     }
 
-    async fn of_two_bodies_under_one_key_the_first_to_commit_stands(world: World) {
+    async fn the_first_of_two_payloads_to_commit_wins(world: World) {
         let shop = world.shop();
         for round in 0..10 {
             let key = format!("key-{round}");
@@ -57,7 +57,7 @@ on_both_databases! {
         assert_eq!(Tally::of(world.database()), Tally::orders(10));
     }
 
-    async fn two_keys_for_one_shop_order_make_one_order(world: World) {
+    async fn two_keys_for_one_shop_order_create_one_order(world: World) {
         let shop = world.shop();
         for round in 0..10 {
             let order = with(&json!({"channel": "web", "externalOrderId": format!("N{round}")}));
@@ -74,10 +74,10 @@ on_both_databases! {
             let link = refused.json()["links"]["order"].as_str().expect("there is a link to the order").to_owned();
             assert_eq!(&shop.get(&link).await.expect(200).json()["orderId"], order_id);
         }
-        assert_eq!(Tally::of(world.database()), Tally::orders(10) + Tally::answers(10));
+        assert_eq!(Tally::of(world.database()), Tally::orders(10) + Tally::responses(10));
     }
 
-    async fn equal_orders_under_two_keys_are_two_intents(world: World) {
+    async fn equal_payloads_with_two_keys_create_two_orders(world: World) {
         let shop = world.shop();
         let keys: Vec<String> = (0..20).map(|number| format!("key-{number}")).collect();
         let order = smallest();

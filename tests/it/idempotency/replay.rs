@@ -1,4 +1,5 @@
-//! The lost answer: the same request again gets the same answer, whatever has happened since; and what counts as the same.
+//! A retry after a lost response gets the stored response, whatever has happened since; and what
+//! counts as the same payload.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -6,7 +7,7 @@ use std::time::Duration;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use support::http::{Answer, Caller, send};
+use support::http::{Caller, Response, send};
 use support::orders::{Tally, smallest, with};
 use support::raw::RawConnection;
 use support::wait::eventually;
@@ -24,17 +25,17 @@ fn bytes(caller: &Caller, key: &str) -> Vec<u8> {
          Content-Type: application/json\r\nContent-Length: {}\r\n\r\n",
         body.len()
     );
-    (head + &body).into_bytes()
+    (head + body.as_str()).into_bytes()
 }
 
-/// The headers of the transport and of the present request. `Idempotency-Expires` is one of them while an operation is not final: its
-/// window begins anew with every answer.
+/// The headers of the transport and of the present request. `Idempotency-Expires` is one of them
+/// while an operation is not final: its window begins anew with every answer.
 const OWN: &[&str] = &["date", "x-trace-id", "idempotent-replayed", "idempotency-expires"];
 
 /// Says that `replay` is `first` again: status, bytes, and every header but those in [`OWN`].
-fn is_replay_of(replay: &Answer, first: &Answer) {
+fn is_replay_of(replay: &Response, first: &Response) {
     assert_eq!((replay.status, replay.text()), (first.status, first.text()));
-    let recorded = |answer: &Answer| -> BTreeSet<(String, Vec<u8>)> {
+    let recorded = |answer: &Response| -> BTreeSet<(String, Vec<u8>)> {
         let all = answer.headers.iter().map(|(name, value)| (name.as_str().to_owned(), value.as_bytes().to_vec()));
         all.filter(|(name, _)| !OWN.contains(&name.as_str())).collect()
     };
@@ -45,7 +46,7 @@ fn is_replay_of(replay: &Answer, first: &Answer) {
 }
 
 on_both_databases! {
-    async fn an_answer_that_was_lost_names_the_same_order(world: World) {
+    async fn a_retry_after_a_lost_response_returns_the_same_order(world: World) {
         let shop = world.shop();
         let mut lost = RawConnection::open(world.address());
         assert!(lost.send(&bytes(&shop, "one")));
@@ -58,7 +59,7 @@ on_both_databases! {
         assert_eq!(Tally::of(world.database()), Tally::orders(1));
     }
 
-    async fn a_client_that_leaves_at_any_point_leaves_nothing_or_a_whole_order(world: World) {
+    async fn a_disconnect_at_any_point_leaves_nothing_or_a_whole_order(world: World) {
         let shop = world.shop();
         for round in 0..10 {
             let key = format!("key-{round}");
@@ -78,7 +79,7 @@ on_both_databases! {
         }
     }
 
-    async fn every_recorded_answer_is_given_again_byte_for_byte(world: World) {
+    async fn every_stored_response_is_replayed_byte_for_byte(world: World) {
         let shop = world.shop();
         let order = with(&json!({"channel": "web", "externalOrderId": "N1"}));
         let cases = [
@@ -105,7 +106,7 @@ on_both_databases! {
         }
     }
 
-    async fn a_replay_tells_what_the_command_did_and_not_what_is_now(world: World) {
+    async fn a_replay_returns_the_original_result_not_the_current_state(world: World) {
         let shop = world.shop();
         let first = shop.post("/v1/orders", "one", &smallest()).await.expect(201);
         let path = first.json()["links"]["self"].as_str().expect("a path").to_owned();
@@ -119,10 +120,10 @@ on_both_databases! {
         assert_eq!((again.header("idempotent-replayed"), &again.body), (Some("true"), &first.body));
         assert_eq!(again.json()["status"], "accepted");
         assert_eq!(shop.get(&path).await.expect(200).json()["status"], "cancelled");
-        assert_eq!(Tally::of(world.database()), Tally::orders(1) + Tally::answers(1));
+        assert_eq!(Tally::of(world.database()), Tally::orders(1) + Tally::responses(1));
     }
 
-    async fn a_correction_of_an_invalid_order_is_a_new_intent(world: World) {
+    async fn a_corrected_order_needs_a_new_key(world: World) {
         let shop = world.shop();
         let invalid = json!({"customerId": "cus_123", "items": [{"sku": "ABC", "qty": 0}], "currency": "RUB"});
         let first = shop.post("/v1/orders", "one", &invalid).await.expect(400);
@@ -132,11 +133,11 @@ on_both_databases! {
         assert_eq!(corrected.error(), "IdempotencyKeyConflict");
         let detail = corrected.json()["detail"].as_str().expect("a text").to_owned();
         assert!(detail.contains("rejected as invalid") && detail.contains("new key"), "{detail}");
-        assert_eq!(Tally::of(world.database()), Tally::answers(1));
+        assert_eq!(Tally::of(world.database()), Tally::responses(1));
         shop.post("/v1/orders", "two", &smallest()).await.expect(201);
     }
 
-    async fn another_spelling_of_the_same_order_is_the_same_intent(world: World) {
+    async fn an_equivalent_payload_is_replayed(world: World) {
         let shop = world.shop();
         let first = r#"{"customerId":"ľ-1","currency":"EUR","placedAt":"2026-03-02T08:15:31Z","items":[{"sku":"A","qty":2}]}"#;
         let answer = shop.post_bytes("/v1/orders", "one", first).await.expect(201);
@@ -166,7 +167,7 @@ on_both_databases! {
         assert_eq!(Tally::of(world.database()), Tally::orders(1));
     }
 
-    async fn what_is_content_makes_another_intent_and_is_named(world: World) {
+    async fn a_conflict_names_the_fields_that_differ(world: World) {
         let shop = world.shop();
         let order = |members: &str| format!(r#"{{"customerId":"c","currency":"EUR","items":[{{"sku":"A","qty":2}}]{members}}}"#);
         let lines = |first: &str, second: &str| {

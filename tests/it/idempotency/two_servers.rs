@@ -1,4 +1,5 @@
-//! What only a process of its own can show: two that share one PostgreSQL, and one that is killed in the middle.
+//! Tests that need separate processes: two servers on one PostgreSQL, and a server killed
+//! mid-transaction.
 
 use std::collections::BTreeSet;
 
@@ -8,19 +9,19 @@ use reqwest::Method;
 use serde_json::json;
 
 use support::database::{Database, Dialect};
-use support::http::{Answer, Caller, send};
+use support::http::{Caller, Response, send};
 use support::orders::{Tally, smallest};
 use support::process::{self, Process};
-use support::rival::{Rival, stop_at_the_outbox, until_waiting, until_written};
+use support::transaction::{OpenTransaction, hang_at_outbox_insert, until_waiting, until_write_locked};
 use support::world::{World, on_both_databases, on_postgres};
 
 /// Sends the smallest order while the test goes on; a connection that breaks is no answer.
-fn post_meanwhile(caller: &Caller, key: &str) -> rt::task::JoinHandle<Option<Answer>> {
+fn post_meanwhile(caller: &Caller, key: &str) -> rt::task::JoinHandle<Option<Response>> {
     let request = caller.command(Method::POST, "/v1/orders", key, &smallest());
     rt::spawn(async move {
         let response = request.send().await.ok()?;
         let (status, headers) = (response.status(), response.headers().clone());
-        Some(Answer { status, headers, body: response.bytes().await.ok()?.to_vec() })
+        Some(Response { status, headers, body: response.bytes().await.ok()?.to_vec() })
     })
 }
 
@@ -34,14 +35,14 @@ fn client_of(process: &Process, database: &Database) -> Caller {
 }
 
 on_postgres! {
-    async fn a_hundred_rivals_over_two_processes_make_one_order(world: World) {
+    async fn concurrent_requests_to_two_processes_create_one_order(world: World) {
         let (one, two) = (world.process(&[]), world.process(&[]));
         let shop = world.shop();
         let callers = [shop.at(one.address()), shop.at(two.address())];
         let order = smallest();
         let answers = join_all((0..100).map(|number| callers[number % 2].post("/v1/orders", "one", &order))).await;
         for answer in &answers {
-            // On a busy machine a rival may hear that the key is at work; nobody may hear of a fault.
+            // On a busy machine a request may get `IdempotencyKeyInProgress`, but never a 5xx.
             assert!(answer.status == 201 || answer.error() == "IdempotencyKeyInProgress", "{}", answer.text());
         }
         let settled = join_all((0..100).map(|number| callers[number % 2].post("/v1/orders", "one", &order))).await;
@@ -52,10 +53,10 @@ on_postgres! {
         assert_eq!(Tally::of(world.database()), Tally::orders(1));
     }
 
-    async fn a_call_that_comes_before_the_first_has_committed_waits_for_it(world: World) {
+    async fn a_retry_waits_for_the_first_request_to_commit(world: World) {
         let (one, two) = (world.process(&[]), world.process(&[]));
         let shop = world.shop();
-        let hold = Rival::begin(world.database(), "LOCK TABLE outbox IN ACCESS EXCLUSIVE MODE");
+        let hold = OpenTransaction::begin(world.database(), "LOCK TABLE outbox IN ACCESS EXCLUSIVE MODE");
         let first = post_meanwhile(&shop.at(one.address()), "one");
         until_waiting(world.database(), 1).await;
         let second = post_meanwhile(&shop.at(two.address()), "one");
@@ -82,15 +83,15 @@ on_both_databases! {
         let client = client_of(&process, &database);
         let (request, release) = match database.dialect() {
             Dialect::Postgres => {
-                let hold = Rival::begin(&database, "LOCK TABLE outbox IN ACCESS EXCLUSIVE MODE");
+                let hold = OpenTransaction::begin(&database, "LOCK TABLE outbox IN ACCESS EXCLUSIVE MODE");
                 let request = post_meanwhile(&client, "one");
                 until_waiting(&database, 1).await;
                 (request, Box::new(|| hold.roll_back()) as Box<dyn FnOnce()>)
             }
             Dialect::Sqlite => {
-                let undo = stop_at_the_outbox(&database);
+                let undo = hang_at_outbox_insert(&database);
                 let request = post_meanwhile(&client, "one");
-                until_written(&database).await;
+                until_write_locked(&database).await;
                 let database = &database;
                 (request, Box::new(move || database.execute(undo)) as Box<dyn FnOnce()>)
             }
@@ -107,30 +108,30 @@ on_both_databases! {
         assert_eq!(Tally::of(&database), Tally::orders(1));
     }
 
-    async fn a_rival_in_the_same_process_hears_that_the_key_is_at_work(world: World) {
+    async fn a_concurrent_request_in_the_same_process_is_in_progress(world: World) {
         let database = Database::migrated(world.dialect());
         let process = Process::serve(database.url(), &[]);
         let client = client_of(&process, &database);
         let hold = match database.dialect() {
-            Dialect::Postgres => Some(Rival::begin(&database, "LOCK TABLE outbox IN ACCESS EXCLUSIVE MODE")),
+            Dialect::Postgres => Some(OpenTransaction::begin(&database, "LOCK TABLE outbox IN ACCESS EXCLUSIVE MODE")),
             Dialect::Sqlite => {
-                stop_at_the_outbox(&database);
+                hang_at_outbox_insert(&database);
                 None
             }
         };
         let first = post_meanwhile(&client, "one");
         match database.dialect() {
             Dialect::Postgres => until_waiting(&database, 1).await,
-            Dialect::Sqlite => until_written(&database).await,
+            Dialect::Sqlite => until_write_locked(&database).await,
         }
-        let rival = client.command(Method::POST, "/v1/orders", "one", &smallest()).header("Prefer", "wait=1");
-        let rival = send(rival.header("Prefer", "respond-async")).await.expect(202);
-        assert_eq!(rival.json()["status"], json!("processing"));
-        assert_eq!(rival.header("preference-applied"), Some("wait=1, respond-async"));
+        let retry = client.command(Method::POST, "/v1/orders", "one", &smallest()).header("Prefer", "wait=1");
+        let retry = send(retry.header("Prefer", "respond-async")).await.expect(202);
+        assert_eq!(retry.json()["status"], json!("processing"));
+        assert_eq!(retry.header("preference-applied"), Some("wait=1, respond-async"));
         if let Some(hold) = hold {
             hold.roll_back();
             let first = first.await.expect("it ends").expect("it is answered").expect(201);
-            assert_eq!(first.json()["operationId"], rival.json()["operationId"]);
+            assert_eq!(first.json()["operationId"], retry.json()["operationId"]);
         }
     }
 }

@@ -47,7 +47,8 @@ on_both_databases! {
                 json!(["81", "accepted", "0"]),
             ];
             assert_eq!(others, expected, "a purchase is one order, and a draft is none");
-            // Purchased, cancelled and deleted. If the cancellation came first, it was not imported.
+            // Purchased, cancelled and deleted. If the cancellation came first, it was not
+            // imported.
             assert!(of_30.is_empty() || of_30 == [json!(["30", "cancelled", "0"])], "{of_30:?}");
             let refunded = world.rows("SELECT refunded_amount FROM orders WHERE external_order_id = '30'");
             assert!(refunded.iter().all(|row| row["refunded_amount"] == "16.25"), "{refunded:?}");

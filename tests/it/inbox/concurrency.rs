@@ -8,8 +8,8 @@ use super::out_of_order::at;
 use super::outage::meet;
 use super::poll::{Api, KEY, connect};
 use super::{close_all, codes, orders};
-use support::rival::Rival;
 use support::scripted::Scripted;
+use support::transaction::OpenTransaction;
 use support::woocommerce::{CHANNEL, SECRET, Woo, inbox, work};
 use support::world::{TENANT, World, on_both_databases, on_postgres};
 
@@ -59,7 +59,7 @@ on_postgres! {
             "INSERT INTO claims (tenant_id, client_id, command, idempotency_key, fingerprint, operation_id, created_at) \
              VALUES ('{TENANT}', '{CHANNEL}', 'orders.create', '{key}', 'unknown', 'op_1', now())"
         );
-        let concurrent = Rival::begin(world.database(), &claim);
+        let concurrent = OpenTransaction::begin(world.database(), &claim);
         let problem = inbox.process_once().await.expect_err("the key is in progress");
         assert!(problem.detail.contains("still in progress"), "{}", problem.detail);
         assert_eq!((world.count("inbox_events WHERE due_at IS NOT NULL"), codes(&world)), (1, Vec::new()));

@@ -1,4 +1,4 @@
-//! The commands in `docs/shops.md` work as they are printed.
+//! The commands in `docs/guides/woocommerce.md` work as they are printed.
 
 use std::process::Command;
 use std::time::Duration;
@@ -9,11 +9,11 @@ use support::database::{Database, Dialect};
 use support::process::Process;
 use support::wait::until;
 
-const PAGE: &str = include_str!("../../../docs/shops.md");
+const PAGE: &str = include_str!("../../../docs/guides/woocommerce.md");
 const DEMO: [(&str, &str); 2] = [("ORDERS_DEMO", "on"), ("ORDERS_RELAY", "on")];
 
 #[test]
-fn the_commands_of_the_page_sell_an_order_without_a_shop() {
+fn documented_commands_import_an_order() {
     let fences = Regex::new("(?s)```sh\n(.*?)```").expect("the pattern is valid");
     let blocks: Vec<&str> = fences.captures_iter(PAGE).map(|block| block.extract::<1>().1[0]).collect();
     let [secret, connect, send, list] = blocks[..] else { panic!("a secret, a shop, a webhook and a query") };
@@ -24,7 +24,7 @@ fn the_commands_of_the_page_sell_an_order_without_a_shop() {
     let address = first_start.address().to_string();
     assert!(first_start.terminate().0.success());
 
-    let home = tempfile::tempdir().expect("a directory for a person to work in");
+    let home = tempfile::tempdir().expect("a temporary directory");
     let repository = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
     std::os::unix::fs::symlink(repository.join("tests"), home.path().join("tests")).expect("a link can be made");
     let run = |commands: &str| {

@@ -1,4 +1,5 @@
-//! An event fails between two of its commands, or waits in a backlog. It keeps its place and is retried.
+//! An event fails between two of its commands, or waits in a backlog. It keeps its place and is
+//! retried.
 
 use reqwest::Method;
 use serde_json::json;
@@ -14,7 +15,8 @@ use support::scripted::Scripted;
 use support::woocommerce::{CHANNEL, Capture, SECRET, Woo, inbox, work};
 use support::world::{TENANT, World, on_both_databases};
 
-/// A shop with one paid order, and a database that rejects a second payment, as after a bad migration.
+/// A shop with one paid order, and a database that rejects a second payment, as after a bad
+/// migration.
 async fn with_failing_payments(world: &World) -> Woo {
     let (shop, mut other) = (Woo::connect(world, &[]).await, order(2, "2026-12-17T07:00:00"));
     other["date_paid_gmt"] = "2026-12-17T07:00:00".into();
@@ -133,7 +135,7 @@ on_both_databases! {
         }
     }
 
-    async fn a_deletion_takes_no_money_from_what_waits_behind_it(world: World) {
+    async fn deletion_keeps_queued_payments_and_refunds(world: World) {
         let (shop, mut sold) = (Woo::connect(&world, &[]).await, at(8, "packing", true));
         send_unpaid(&world, &shop).await;
         delete(&shop).await;
@@ -284,7 +286,7 @@ on_both_databases! {
         }
     }
 
-    async fn an_order_does_not_get_the_payment_of_another_that_had_its_id(world: World) {
+    async fn reused_id_does_not_mix_up_payments(world: World) {
         let (shop, mut other) = (Woo::connect(&world, &[]).await, at(8, "cancelled", true));
         (other["total"], other["order_key"]) = ("10.00".into(), "wc_order_before".into());
         shop.send_order(&other).await;
@@ -334,7 +336,7 @@ on_both_databases! {
         assert_eq!((orders(&world)[0][1].as_str(), world.count("refunds"), codes(&world)), (Some("cancelled"), 1, Vec::new()));
     }
 
-    async fn a_cancel_that_has_not_begun_counts_unless_the_shop_has_taken_it_back(world: World) {
+    async fn queued_cancellation_applies_unless_reverted(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         send_unpaid(&world, &shop).await;
         for (hour, later, status) in [(8, "on-hold", "accepted"), (10, "pending", "cancelled")] {

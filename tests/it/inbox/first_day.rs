@@ -36,7 +36,7 @@ on_both_databases! {
         assert_eq!((world.count("orders"), codes(&world).len()), (1, 1));
     }
 
-    async fn a_shop_begins_with_today_or_with_the_day_that_it_is_given_and_keeps_it(world: World) {
+    async fn first_day_defaults_to_today_and_is_kept(world: World) {
         world.shop();
         let api = Scripted::<Api>::start();
         let sold = |day: u32| {

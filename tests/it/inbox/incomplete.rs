@@ -60,7 +60,7 @@ on_both_databases! {
         }
     }
 
-    async fn a_transfer_gets_its_amount_from_the_whole_order_also_in_the_trash(world: World) {
+    async fn transfer_amount_comes_from_complete_order_even_in_trash(world: World) {
         let api = Scripted::<Api>::start();
         let (shop, inbox) = (connect(&world, &api).await, inbox(&world, &[SECRET, KEY]));
         let mut paid = at(8, "processing", true);
@@ -73,7 +73,7 @@ on_both_databases! {
         assert_eq!((orders(&world), world.count("refunds")), (vec![json!(["1001", "accepted", "7.5"])], 1));
     }
 
-    async fn a_purchase_without_its_key_and_its_customer_is_read_again(world: World) {
+    async fn purchase_without_key_and_customer_is_refetched(world: World) {
         let api = Scripted::<Api>::start();
         connect(&world, &api).await.send_order(&blank(&at(7, "on-hold", false))).await;
         work(&world, &inbox(&world, &[])).await;
@@ -105,7 +105,7 @@ on_both_databases! {
         assert_eq!((world.count("refunds"), codes(&world)), (1, Vec::new()));
     }
 
-    async fn a_return_that_comes_blank_cancels_nothing(world: World) {
+    async fn blank_return_cancels_nothing(world: World) {
         let api = Scripted::<Api>::start();
         let (shop, inbox) = (connect(&world, &api).await, inbox(&world, &[SECRET, KEY]));
         let (mut part, mut whole) = (at(7, "completed", true), at(8, "refunded", true));
@@ -120,7 +120,7 @@ on_both_databases! {
         assert_eq!((orders(&world)[0][1].as_str(), world.count("refunds"), codes(&world)), (Some("accepted"), 2, Vec::new()));
     }
 
-    async fn a_whole_refund_without_its_amount_stops_the_goods(world: World) {
+    async fn full_refund_without_amount_stops_delivery(world: World) {
         let api = Scripted::<Api>::start();
         let (shop, inbox) = (connect(&world, &api).await, inbox(&world, &[SECRET, KEY]));
         let mut refunded = at(8, "refunded", true);

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{close_all, codes, expire, figure, has, has_only, orders, text};
 use support::erp::{FakeErp, Step};
-use support::relay::{HandRelay, connect};
+use support::relay::{ManualRelay, connect};
 use support::woocommerce::{Capture, Woo, inbox, work};
 use support::world::{TENANT, World, on_both_databases};
 
@@ -25,7 +25,7 @@ pub(super) async fn send(world: &World, shop: &Woo, order: &Value) {
 }
 
 on_both_databases! {
-    async fn closing_an_entry_leaves_an_issue_that_was_raised_after_it_was_shown(world: World) {
+    async fn closing_an_entry_keeps_newer_issues_open(world: World) {
         let (shop, desk) = (Woo::connect(&world, &[]).await, world.caller(TENANT, "anna", DESK));
         send(&world, &shop, &order("05a", json!({}))).await;
         world.database().execute("UPDATE orders SET status = 'confirmed'");
@@ -37,7 +37,7 @@ on_both_databases! {
         assert!(has_only(&world, "refund_not_sent"));
     }
 
-    async fn expiry_leaves_no_personal_data_and_still_notices_a_reused_id(world: World) {
+    async fn expiry_removes_personal_data_but_detects_reused_ids(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         for order in [order("23a", json!({})), order("02", json!({})), order("05a", json!({"status": "custom"}))] {
             send(&world, &shop, &order).await;
@@ -80,7 +80,7 @@ on_both_databases! {
         assert_eq!(world.count("orders"), 1, "what was completed is a sale like any other");
     }
 
-    async fn a_restored_shop_that_gives_an_id_again_cancels_no_order_of_another_customer(world: World) {
+    async fn reused_id_does_not_cancel_the_old_order(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         send(&world, &shop, &order("23a", json!({}))).await;
         let new = |status: &str, day: u8| {
@@ -96,7 +96,7 @@ on_both_databases! {
         assert_eq!(world.rows("SELECT status FROM orders"), [json!({"status": "accepted"})]);
     }
 
-    async fn an_id_that_is_given_again_is_noticed_after_a_deletion_too(world: World) {
+    async fn reused_id_is_detected_after_deletion(world: World) {
         let (shop, bought) = (Woo::connect(&world, &[]).await, order("23a", json!({})));
         send(&world, &shop, &bought).await;
         shop.try_send(&Capture::signed("order.deleted", &json!({"id": bought["id"]}))).await.expect(200);
@@ -108,7 +108,7 @@ on_both_databases! {
         assert!(has(&world, "order_id_reused"), "{:?}", codes(&world));
     }
 
-    async fn a_purchase_is_not_dropped_when_the_clock_of_the_shop_was_put_back(world: World) {
+    async fn purchase_survives_shop_clock_going_back(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         let at = |id: u8, status: &str, time: &str| order("23a", json!({"id": id, "status": status, "date_modified_gmt": format!("2026-12-24T{time}:00")}));
         send(&world, &shop, &at(1, "pending", "11:00")).await;
@@ -122,13 +122,13 @@ on_both_databases! {
         assert!(world.count("orders") == 0 && text(&world).contains("values"), "{:?}", codes(&world));
     }
 
-    async fn a_date_that_no_database_holds_is_no_date(world: World) {
+    async fn out_of_range_date_is_ignored(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         send(&world, &shop, &order("23a", json!({"date_modified_gmt": "-9999-01-01T00:00:00"}))).await;
         assert_eq!(world.count("shop_orders WHERE modified_at IS NULL"), 1);
     }
 
-    async fn an_id_that_makes_no_key_holds_up_no_later_order(world: World) {
+    async fn id_unusable_as_key_does_not_block_later_orders(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         shop.send_order(&order("23a", json!({"id": "a b"}))).await;
         shop.send_order(&order("23a", json!({}))).await;
@@ -169,7 +169,7 @@ on_both_databases! {
 
     async fn refunds_and_changes_of_an_order_are_one_entry_and_one_decision(world: World) {
         let shop = Woo::connect(&world, &[]).await;
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         connect(&world, TENANT, &erp, "hold");
         shop.send("05a").await;
         work(&world, &inbox(&world, &[])).await;
@@ -214,7 +214,7 @@ on_both_databases! {
 
     async fn a_cancellation_that_the_erp_rejects_is_an_issue(world: World) {
         let shop = Woo::connect(&world, &[]).await;
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         connect(&world, TENANT, &erp, "hold");
         send(&world, &shop, &order("05a", json!({}))).await;
         relay.drain(&world).await;
@@ -222,7 +222,7 @@ on_both_databases! {
         assert!(has(&world, "order_changed"), "{:?}", codes(&world));
         send(&world, &shop, &order("05b", json!({"status": "cancelled"}))).await;
         close_all(&world);
-        erp.script(&[Step::Refuse("no")]);
+        erp.script(&[Step::Reject("no")]);
         relay.drain(&world).await;
         work(&world, &inbox(&world, &[])).await;
         assert!(has(&world, "cancel_rejected"), "{:?}", codes(&world));
@@ -231,9 +231,9 @@ on_both_databases! {
 
     async fn money_that_the_erp_rejects_is_listed_once(world: World) {
         let shop = Woo::connect(&world, &[]).await;
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         connect(&world, TENANT, &erp, "hold");
-        erp.script(&[Step::Accept, Step::Refuse("no"), Step::Refuse("no")]);
+        erp.script(&[Step::Accept, Step::Reject("no"), Step::Reject("no")]);
         for changes in [json!({}), json!({"refunds": [{"id": 31, "total": "-5.00"}]})] {
             send(&world, &shop, &order("12c", changes)).await;
             relay.drain(&world).await;
@@ -244,7 +244,7 @@ on_both_databases! {
     }
 
     /// The shop lets staff edit an order, and customers pay a second time, while it is 'pending'.
-    async fn a_detour_by_pending_hides_no_change_and_no_purchase(world: World) {
+    async fn pending_status_hides_no_change_or_purchase(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         send(&world, &shop, &order("05a", json!({}))).await;
         for status in ["pending", "processing"] {
@@ -261,7 +261,7 @@ on_both_databases! {
         assert!(has_only(&world, "order_reopened"));
     }
 
-    async fn a_deletion_ends_when_the_order_comes_back(world: World) {
+    async fn deletion_issue_ends_when_order_is_restored(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         send(&world, &shop, &Capture::read("20").json()).await;
         send(&world, &shop, &json!({"id": 46})).await;
@@ -276,9 +276,9 @@ on_both_databases! {
         assert_eq!(orders(&world)[0][1], "cancelled");
     }
 
-    async fn what_the_erp_need_not_know_is_no_change(world: World) {
+    async fn changes_irrelevant_to_the_erp_are_ignored(world: World) {
         let shop = Woo::connect(&world, &[]).await;
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         connect(&world, TENANT, &erp, "hold");
         send(&world, &shop, &Capture::read("24").json()).await;
         relay.drain(&world).await;
@@ -296,7 +296,7 @@ on_both_databases! {
         assert_eq!((codes(&world), world.rows("SELECT version FROM orders")), (Vec::new(), version));
     }
 
-    async fn a_purchase_of_today_counts_though_its_checkout_is_of_yesterday(world: World) {
+    async fn purchase_date_counts_rather_than_checkout_date(world: World) {
         let shop = Woo::connect(&world, &["--settings", r#"{"since":"2026-12-24"}"#]).await;
         // An old order that was changed today.
         send(&world, &shop, &order("22", json!({"id": 7}))).await;

@@ -10,7 +10,7 @@ use crate::retention;
 use support::erp::{FakeErp, Step};
 use support::orders::Tally;
 use support::process;
-use support::relay::{HandRelay, connect};
+use support::relay::{ManualRelay, connect};
 use support::woocommerce::{Capture, Woo, inbox, work};
 use support::world::{TENANT, World, on_both_databases};
 
@@ -24,7 +24,7 @@ async fn live(world: &World, shop: &Woo, names: &[&str]) {
 }
 
 on_both_databases! {
-    async fn updated_comes_before_created_and_makes_one_order(world: World) {
+    async fn update_before_create_makes_one_order(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         live(&world, &shop, &["01a", "01b", "01a"]).await;
         assert_eq!(orders(&world), [json!(["15", "accepted", "0"])]);
@@ -34,13 +34,13 @@ on_both_databases! {
         assert_eq!(*key, json!({"client_id": "woocommerce/sk", "idempotency_key": "woocommerce/sk:15:create:1"}));
     }
 
-    async fn a_visitor_who_only_opened_the_checkout_has_bought_nothing(world: World) {
+    async fn abandoned_checkout_is_not_imported(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         live(&world, &shop, &["02", "07", "12a"]).await;
         assert_eq!((Tally::of(world.database()), codes(&world)), (Tally::default(), Vec::new()));
     }
 
-    async fn what_came_while_the_shop_had_no_rights_is_taken_when_they_are_back(world: World) {
+    async fn events_are_processed_when_permissions_return(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         world.database().execute("UPDATE api_keys SET revoked_at = created_at");
         live(&world, &shop, &["01a"]).await;
@@ -50,7 +50,7 @@ on_both_databases! {
         assert_eq!((orders(&world).len(), codes(&world).len()), (1, 0));
     }
 
-    async fn what_waits_for_a_setting_is_taken_when_it_is_there(world: World) {
+    async fn events_are_processed_when_missing_setting_is_added(world: World) {
         let mut order = Capture::read("12c").json();
         order["status"] = json!("paid-b2b");
         Woo::connect(&world, &[]).await.send_order(&order).await;
@@ -74,7 +74,7 @@ on_both_databases! {
         assert_eq!(world.rows("SELECT reference FROM payments"), [json!({"reference": "pi_invented"})]);
     }
 
-    async fn a_change_a_refund_and_a_cancel_become_what_they_mean(world: World) {
+    async fn change_refund_and_cancellation_become_commands(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         live(&world, &shop, &["05a", "05b"]).await;
         let quantities: Vec<Value> = world.rows("SELECT qty FROM order_lines ORDER BY line_no");
@@ -102,7 +102,7 @@ on_both_databases! {
         let email = bought["billing"]["email"].as_str().expect("a customer has one");
         let erase = ["erase", "--tenant", TENANT, "--customer", email, "--reason", "asked for"];
         let erased = process::run(world.database().url(), &erase, &[]);
-        assert!(String::from_utf8_lossy(&erased.stderr).contains("woocommerce/sk/30 is not over"), "{erased:?}");
+        assert!(String::from_utf8_lossy(&erased.stderr).contains("woocommerce/sk/30 is still in progress"), "{erased:?}");
     }
 
     /// One order has a date of 2136; the clock of a shop may also be a little fast.
@@ -131,9 +131,9 @@ on_both_databases! {
         assert!(has_only(&world, "stale_snapshot"));
     }
 
-    async fn a_change_during_an_attempt_that_reaches_nobody_is_made_after_it(world: World) {
+    async fn change_during_unsent_attempt_applies_afterwards(world: World) {
         let shop = Woo::connect(&world, &[]).await;
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         connect(&world, TENANT, &erp, "hold");
         live(&world, &shop, &["05a"]).await;
         world.database().execute("UPDATE outbox SET state = 'leased', lease_token = 'of an attempt under way'");
@@ -180,7 +180,7 @@ on_both_databases! {
 
     async fn a_change_after_the_export_is_an_issue(world: World) {
         let shop = Woo::connect(&world, &[]).await;
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         connect(&world, TENANT, &erp, "hold");
         live(&world, &shop, &["05a"]).await;
         relay.drain(&world).await;

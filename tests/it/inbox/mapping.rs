@@ -37,13 +37,13 @@ on_both_databases! {
         assert_eq!(only_order(&world).await, expected);
     }
 
-    async fn tax_that_was_rounded_once_is_taken_as_it_is(world: World) {
+    async fn tax_rounded_once_is_kept(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         shop.send("08").await;
         assert_eq!(only_order(&world).await["totals"]["gross"], "48.46");
     }
 
-    async fn thousands_of_taxes_find_their_rates(world: World) {
+    async fn thousands_of_taxes_map_to_their_rates(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         let mut order = Capture::read("01b").json();
         let rates = order["tax_lines"].as_array_mut().expect("the order has taxes");
@@ -61,7 +61,7 @@ on_both_databases! {
         assert!(rates.eq(expected), "each tax has the rate that it names");
     }
 
-    async fn the_settings_say_what_differs_between_shops(world: World) {
+    async fn shop_settings_control_the_mapping(world: World) {
         let settings = r##"{"bought":["packed"],"since":"2026-12-17","registrationNumber":["firma"],
             "skus":{"HRNCEK-01":"MUG-1","#13":"STICKER"}}"##;
         let shop = Woo::connect(&world, &["--settings", settings]).await;

@@ -6,7 +6,8 @@ use super::{codes, orders, text};
 use support::woocommerce::{Capture, Woo, inbox, work};
 use support::world::{World, on_both_databases};
 
-/// An order of two mugs for 24.00 EUR, 4.00 of that tax. The fields of `changes` take the place of its own, those of `line` in its line.
+/// An order of two mugs for 24.00 EUR, 4.00 of that tax. The fields of `changes` take the place of
+/// its own, those of `line` in its line.
 fn order(id: usize, changes: Value, line: Value) -> Value {
     let mut order = Capture::read("12c").json();
     let mut mug = json!({
@@ -59,7 +60,7 @@ async fn taken(world: &World, sent: &[Value]) -> Vec<Value> {
 }
 
 on_both_databases! {
-    async fn the_lines_come_out_at_what_the_customer_pays(world: World) {
+    async fn lines_add_up_to_the_total(world: World) {
         let none = || json!({});
         let cases = [
             (none(), none(), "2 product 20 +20% = 24"),
@@ -76,7 +77,8 @@ on_both_databases! {
             (json!({"total": "0.00", "total_tax": "0.00"}), json!({"total": "-0.01", "total_tax": "0.00", "taxes": []}), "2 product 0 = 0"),
             (json!({"total": "7.00", "total_tax": "0.00", "fee_lines": [{"id": 3, "name": "Fee", "total": "12"}]}),
                 json!({"total": "-5.00", "total_tax": "0", "taxes": []}), "2 product 0, 1 discount -5, 1 fee 12 = 7"),
-            // The rate where the shop does not list it, or a plugin has a name for it, or tells the tax alone.
+            // The rate where the shop does not list it, or a plugin has a name for it, or tells the
+            // tax alone.
             (json!({"tax_lines": []}), none(), "2 product 20 +20% = 24"),
             (json!({"tax_lines": [{"rate_id": "AVATAX-SK", "rate_percent": "20"}]}),
                 json!({"taxes": [{"id": "AVATAX-SK", "total": 4}]}), "2 product 20 +20% = 24"),
@@ -97,7 +99,7 @@ on_both_databases! {
         assert!(rates.clone().all(|rate| rate == "23" || rate == "5"), "{:?}", rates.collect::<Vec<_>>());
     }
 
-    async fn what_plugins_write_in_another_shape_is_read(world: World) {
+    async fn plugin_formats_are_parsed(world: World) {
         let note = "n".repeat(5_100);
         let changes = json!({
             "meta_data": {"1": {"id": 1, "key": "_billing_vat_number", "value": "SK1234567890"}},
@@ -134,8 +136,9 @@ on_both_databases! {
         assert_eq!((summary(&taken[1]), &taken[1]["items"][0]["sku"]), ("1 fee 20 +20% = 24".to_owned(), &Value::Null));
     }
 
-    /// A renewal is an order of its own, with a copy of what the first one had. The subscription itself is none.
-    async fn a_renewal_in_another_currency_is_an_order_and_what_is_only_planned_is_none(world: World) {
+    /// A renewal is an order of its own, with a copy of what the first one had. The subscription
+    /// itself is none.
+    async fn foreign_currency_renewal_is_imported_but_planned_order_is_not(world: World) {
         let mut renewal = order(101, json!({
             "created_via": "subscription", "currency": "CZK",
             "meta_data": [{"key": "_subscription_renewal", "value": "99"}, {"key": "_wcpay_multi_currency_order_exchange_rate", "value": "25.1"}],
@@ -155,11 +158,11 @@ on_both_databases! {
         let shop = Woo::connect(&world, &[]).await;
         let post = |total| json!([{"id": 5, "method_title": "Post", "total": total}]);
         for (id, changes, line, words) in [
-            (100, json!({}), json!({"quantity": null}), "how many pieces were bought of 'Mug'"),
+            (100, json!({}), json!({"quantity": null}), "no valid quantity for 'Mug'"),
             (101, json!({"line_items": []}), json!({}), "no lines"),
-            (102, json!({"line_items": "a:1:{i:0;}", "shipping_lines": post("3")}), json!({}), "read the lines"),
-            (103, json!({"shipping_lines": post("3,50")}), json!({}), "pays for 'Post'"),
-            (104, json!({"total_tax": "4,00"}), json!({}), "the tax of the order"),
+            (102, json!({"line_items": "a:1:{i:0;}", "shipping_lines": post("3")}), json!({}), "lines of the order are unreadable"),
+            (103, json!({"shipping_lines": post("3,50")}), json!({}), "no valid total for 'Post'"),
+            (104, json!({"total_tax": "4,00"}), json!({}), "no tax total"),
         ] {
             shop.send_order(&order(id, changes, line)).await;
             work(&world, &inbox(&world, &[])).await;
@@ -168,7 +171,7 @@ on_both_databases! {
         assert_eq!(world.count("orders"), 0);
     }
 
-    async fn a_payment_is_less_by_what_was_refunded_before(world: World) {
+    async fn payment_is_reduced_by_earlier_refunds(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         let refunded = json!({"payment_method": "cod", "date_paid_gmt": null, "refunds": [{"id": 9, "reason": "", "total": "-5.00"}]});
         let mut sent = order(100, refunded, json!({}));

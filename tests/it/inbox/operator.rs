@@ -5,14 +5,14 @@ use serde_json::json;
 use super::{codes, orders, text};
 use support::erp::{FakeErp, Step};
 use support::process;
-use support::relay::{HandRelay, connect_to_none, create, shop_with};
+use support::relay::{ManualRelay, connect_to_none, create, shop_with};
 use support::woocommerce::{CHANNEL, Capture, Woo, inbox, work};
 use support::world::{TENANT, World, on_both_databases};
 
 const DESK: &[&str] = &["orders:read", "operations:read", "operations:manage"];
 
 on_both_databases! {
-    async fn an_error_instead_of_an_order_waits_and_the_next_order_does_not(world: World) {
+    async fn error_payload_does_not_block_the_next_order(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         // No order costs so much.
         let mut vast = Capture::read("05a").json();
@@ -26,7 +26,7 @@ on_both_databases! {
         assert!(text(&world).contains("instead of an order: Sorry, you cannot view this resource. Either"));
     }
 
-    async fn a_corrected_order_is_a_new_try(world: World) {
+    async fn corrected_order_is_retried(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         world.database().execute("UPDATE api_keys SET scopes = 'orders:read' WHERE client_id = 'woocommerce/sk'");
         shop.send("05a").await;
@@ -104,11 +104,11 @@ on_both_databases! {
     }
 
     async fn every_entry_is_on_exactly_one_page(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
         let mut waiting = Vec::new();
         for number in 0..3 {
-            erp.script(&[Step::Refuse("no")]);
+            erp.script(&[Step::Reject("no")]);
             waiting.push(create(&shop, &number.to_string()).await.1);
             relay.drain(&world).await;
             // Two of them wait since the same moment as the order.
@@ -139,7 +139,7 @@ on_both_databases! {
         assert_eq!(found, waiting, "each is on one page");
     }
 
-    async fn what_was_erased_for_a_customer_does_not_come_back(world: World) {
+    async fn erased_customer_data_is_not_reimported(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         let inbox = inbox(&world, &[]);
         world.caller(TENANT, "shop", &["orders:write"]);
@@ -154,7 +154,7 @@ on_both_databases! {
         work(&world, &inbox).await;
         shop.send("05b").await;
         let refused = erase();
-        assert!(String::from_utf8_lossy(&refused.stderr).contains("the shop sent about it is not dealt with"), "{refused:?}");
+        assert!(String::from_utf8_lossy(&refused.stderr).contains("a webhook event or an issue about it is not dealt with"), "{refused:?}");
         work(&world, &inbox).await;
         assert!(erase().status.success());
         let named = |rows: &String| rows.contains("kaviaren.example");
@@ -170,7 +170,7 @@ on_both_databases! {
         assert_eq!(world.rows("SELECT 1 AS found FROM orders WHERE document LIKE '%deleted%'").len(), 0);
     }
 
-    async fn a_paused_shop_is_kept_waiting_and_nothing_is_lost(world: World) {
+    async fn paused_shop_keeps_its_events(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         let inbox = inbox(&world, &[]);
         world.database().execute("UPDATE shops SET paused_at = created_at");

@@ -8,7 +8,7 @@ use super::outage::meet;
 use super::poll::{Api, KEY, connect, order, poll};
 use super::{close_all, codes, expire, has, has_only, orders, retry_all};
 use support::erp::{FakeErp, Step};
-use support::relay::{self, HandRelay};
+use support::relay::{self, ManualRelay};
 use support::scripted::Scripted;
 use support::woocommerce::{Capture, SECRET, Woo, inbox, work};
 use support::world::{TENANT, World, on_both_databases};
@@ -48,7 +48,7 @@ on_both_databases! {
         assert_eq!((codes(&world), world.count("payments")), (Vec::new(), 0));
     }
 
-    async fn money_counts_that_a_deletion_has_overtaken(world: World) {
+    async fn payments_and_refunds_overtaken_by_deletion_still_apply(world: World) {
         let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
         shop.send_order(&at(7, "on-hold", false)).await;
         work(&world, &inbox).await;
@@ -65,7 +65,7 @@ on_both_databases! {
         }
     }
 
-    async fn a_refund_that_waits_for_its_lines_goes_on_in_the_trash(world: World) {
+    async fn refund_awaiting_lines_proceeds_in_trash(world: World) {
         let api = Scripted::<Api>::start();
         let shop = connect(&world, &api).await;
         let mut sold = at(7, "processing", true);
@@ -83,7 +83,7 @@ on_both_databases! {
 
     async fn a_change_during_a_rejected_cancellation_is_an_issue(world: World) {
         let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         relay::connect(&world, TENANT, &erp, "hold");
         shop.send_order(&at(7, "on-hold", false)).await;
         work(&world, &inbox).await;
@@ -99,7 +99,7 @@ on_both_databases! {
         assert!(has_only(&world, "order_changed"));
     }
 
-    async fn an_older_order_that_was_read_without_its_lines_is_read_again(world: World) {
+    async fn older_order_without_lines_is_refetched(world: World) {
         let api = Scripted::<Api>::start();
         connect(&world, &api).await;
         let mut half = at(7, "on-hold", false);
@@ -170,7 +170,7 @@ on_both_databases! {
         assert!(has_only(&world, "order_changed"), "the shop may have changed it during the cancellation");
     }
 
-    async fn money_whose_webhook_was_lost_is_found_in_the_trash_and_outlives_it(world: World) {
+    async fn payments_and_refunds_with_lost_webhooks_are_found_in_trash(world: World) {
         let api = Scripted::<Api>::start();
         let shop = connect(&world, &api).await;
         shop.send_order(&at(7, "on-hold", false)).await;
@@ -191,7 +191,7 @@ on_both_databases! {
         assert_eq!(world.count("inbox_events"), kept, "it is read once");
     }
 
-    async fn a_refund_that_its_order_does_not_show_is_deleted_only_if_the_shop_lacks_it(world: World) {
+    async fn unlisted_refund_is_deleted_only_if_shop_confirms(world: World) {
         let api = Scripted::<Api>::start();
         let (shop, inbox) = (connect(&world, &api).await, inbox(&world, &[SECRET, KEY]));
         let without_key = support::woocommerce::inbox(&world, &[]);
@@ -211,11 +211,11 @@ on_both_databases! {
         }
     }
 
-    async fn the_money_of_a_rejected_order_follows_it_after_its_issue_was_closed(world: World) {
+    async fn payment_follows_rejected_order_after_issue_is_closed(world: World) {
         let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let desk = relay::shop_with(&world, &erp, "hold");
-        erp.script(&[Step::Refuse("no route")]);
+        erp.script(&[Step::Reject("no route")]);
         shop.send_order(&at(7, "on-hold", false)).await;
         work(&world, &inbox).await;
         relay.drain(&world).await;
@@ -320,7 +320,7 @@ on_both_databases! {
         assert!(has_only(&world, "order_deleted"));
     }
 
-    async fn a_shop_that_shows_no_order_at_all_has_deleted_none(world: World) {
+    async fn empty_order_list_is_not_a_deletion(world: World) {
         let api = Scripted::<Api>::start();
         connect(&world, &api).await.send_order(&at(7, "on-hold", false)).await;
         work(&world, &inbox(&world, &[])).await;

@@ -9,8 +9,8 @@ use super::poll::{Api, KEY, connect, is_polled_soon, order, poll};
 use super::{close_all, codes, expire, has, has_only, orders, retry_all};
 use support::erp::{FakeErp, Step};
 use support::process::{Process, signal};
-use support::relay::{self, FAST, HandRelay};
-use support::scripted::{Say, Scripted};
+use support::relay::{self, FAST, ManualRelay};
+use support::scripted::{Action, Scripted};
 use support::wait::eventually;
 use support::woocommerce::{Capture, SECRET, Woo, inbox, work};
 use support::world::{TENANT, World, on_both_databases, on_postgres};
@@ -42,7 +42,7 @@ on_both_databases! {
         assert_eq!(world.count("orders"), 1);
     }
 
-    async fn the_hour_that_summer_time_skips_hides_no_order(world: World) {
+    async fn daylight_saving_gap_hides_no_order(world: World) {
         let api = Scripted::<Api>::start();
         connect(&world, &api).await;
         // A page ends in that hour, and a later poll begins in it.
@@ -60,7 +60,7 @@ on_both_databases! {
         world.database().execute("UPDATE shops SET page_size = 5");
         api.with(|api| api.orders = (10..16).map(|minute| order(minute, &format!("2026-12-17T07:{minute}:00"))).collect());
         // Only after a page that it has answered.
-        for (script, size) in [(&[Say::Page(429)][..], 5), (&[Say::Truth, Say::Page(429)], 20)] {
+        for (script, size) in [(&[Action::Page(429)][..], 5), (&[Action::Execute, Action::Page(429)], 20)] {
             api.script("/wp-json/wc/v3/orders", script);
             poll(&world).await;
             assert_eq!((world.count(&format!("shops WHERE page_size = {size}")), is_polled_soon(&world)), (1, true));
@@ -85,7 +85,7 @@ on_both_databases! {
         assert_eq!((world.count("orders WHERE status = 'accepted'"), codes(&world)), (1, Vec::new()));
     }
 
-    async fn a_sale_whose_life_has_gone_on_during_an_outage_is_an_order(world: World) {
+    async fn order_that_advanced_during_outage_is_imported(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         let whole = json!([{"id": 9, "total": "-12.50"}]);
         for (number, status, completed) in [(1, "refunded", true), (2, "refunded", false), (3, "shipped", false)] {
@@ -107,7 +107,7 @@ on_both_databases! {
     async fn a_rejected_cancellation_is_an_issue_during_a_fetch_or_days_later(world: World) {
         let (api, gate) = (Scripted::<Api>::start(), Arc::new(Barrier::new(2)));
         let (shop, inbox) = (connect(&world, &api).await, inbox(&world, &[SECRET, KEY]));
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         relay::connect(&world, TENANT, &erp, "hold");
         let mut sold = order(1, "2026-12-17T07:00:00");
         shop.send_order(&sold).await;
@@ -170,7 +170,7 @@ on_both_databases! {
 
     async fn a_deletion_hides_neither_a_queued_refund_nor_its_rejection(world: World) {
         let (shop, inbox) = (Woo::connect(&world, &[]).await, inbox(&world, &[]));
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         relay::connect(&world, TENANT, &erp, "hold");
         let mut sold = order(1, "2026-12-17T07:00:00");
         shop.send_order(&sold).await;
@@ -184,12 +184,12 @@ on_both_databases! {
         work(&world, &inbox).await;
         assert!(world.count("refunds") == 1 && has(&world, "order_deleted"), "{:?}", codes(&world));
 
-        erp.always("refund.created", Step::Refuse("no"));
+        erp.always("refund.created", Step::Reject("no"));
         relay.drain(&world).await;
         assert_eq!(world.count("operations WHERE status = 'unresolved' AND command = 'refunds.create'"), 1);
     }
 
-    async fn a_shops_clock_that_falls_before_the_first_day_loses_no_purchase(world: World) {
+    async fn shop_clock_before_first_day_loses_no_purchase(world: World) {
         let api = Scripted::<Api>::start();
         let shop = connect(&world, &api).await;
         let mut opened = order(1, "2026-12-17T07:00:00");
@@ -210,7 +210,7 @@ on_both_databases! {
         assert!(has_only(&world, "purchase_backdated"), "{:?}", codes(&world));
     }
 
-    async fn the_last_order_of_a_quiet_shop_is_no_news_without_its_snapshot(world: World) {
+    async fn repolled_order_with_expired_snapshot_is_ignored(world: World) {
         let _api = shop_with_a_lost_order(&world).await;
         poll(&world).await;
         for by_operator in ["status = 'confirmed', document = replace(document, 'jan@', 'new@')", "status = 'cancelled'"] {
@@ -220,7 +220,7 @@ on_both_databases! {
         }
     }
 
-    async fn a_start_polls_a_shop_that_is_not_due(world: World) {
+    async fn startup_polls_a_shop_that_is_not_due(world: World) {
         let _api = shop_with_a_lost_order(&world).await;
         let found = eventually(SOON, "the order is here", async || (world.count("orders") == 1).then_some(()));
         tokio::select! {

@@ -7,11 +7,11 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::{codes, figure, has_only, orders, text};
-use support::erp::{Request, answer};
+use support::erp::{Request, http_response};
 use support::orders::Tally;
 use support::process;
 use support::relay::FAST;
-use support::scripted::{Behaviour, Say, Scripted};
+use support::scripted::{Action, Behaviour, Scripted};
 use support::woocommerce::{CHANNEL, Capture, SECRET, Woo, inbox, work};
 use support::world::{TENANT, World, on_both_databases};
 
@@ -47,10 +47,10 @@ impl Behaviour for Api {
         request.path.split('?').next().unwrap_or_default().to_owned()
     }
 
-    fn truth(&mut self, request: &Request) -> String {
+    fn execute(&mut self, request: &Request) -> String {
         let is_asked_by_header = request.header("authorization") == "Basic Y2tfMTpjc18y";
         if !is_asked_by_header && !request.path.ends_with("&consumer_key=ck_1&consumer_secret=cs_2") {
-            return Self::refusal("");
+            return Self::rejection("");
         }
         if let Some(gate) = self.gate.take_if(|_| request.path.contains(self.gate_at)) {
             gate.wait();
@@ -58,17 +58,17 @@ impl Behaviour for Api {
         }
         let (path, query) = request.path.split_once('?').unwrap_or((&request.path, ""));
         if path.ends_with("/notes") {
-            return answer(200, "", &json!([{"date_created_gmt": self.noted}]).to_string());
+            return http_response(200, "", &json!([{"date_created_gmt": self.noted}]).to_string());
         }
         if path.ends_with("/refunds") {
-            return answer(200, "", &json!(self.refunds).to_string());
+            return http_response(200, "", &json!(self.refunds).to_string());
         }
         if query.starts_with("per_page=1&") {
-            return answer(200, "", if self.is_ill { "[]" } else { r#"[{"id":1,"status":"completed"}]"# });
+            return http_response(200, "", if self.is_ill { "[]" } else { r#"[{"id":1,"status":"completed"}]"# });
         }
         if let Some(after) = query.split('&').find_map(|part| part.strip_prefix("after=")) {
             let found = self.orders.iter().filter(|order| order["date_created_gmt"].as_str() > Some(after));
-            return answer(200, "", &found.cloned().collect::<Value>().to_string());
+            return http_response(200, "", &found.cloned().collect::<Value>().to_string());
         }
         if let Some(id) = path.strip_prefix("/wp-json/wc/v3/orders/") {
             let found = self.orders.iter().find(|order| order["id"].as_u64() == id.parse().ok());
@@ -77,32 +77,34 @@ impl Behaviour for Api {
             } else {
                 r#"{"code":"woocommerce_rest_shop_order_invalid_id"}"#
             };
-            return found
-                .map_or_else(|| answer(404, "", gone), |order| answer(200, "", &format!("{}{order}", self.warning)));
+            return found.map_or_else(
+                || http_response(404, "", gone),
+                |order| http_response(200, "", &format!("{}{order}", self.warning)),
+            );
         }
         if let Some(ids) = query.split('&').find_map(|part| part.strip_prefix("include=")) {
             let is_meant = |order: &&Value| {
                 ids.split(',').any(|id| order["id"].as_u64() == id.parse().ok()) && order["status"] != "trash"
             };
             let found: Vec<&Value> = self.orders.iter().filter(is_meant).collect();
-            return answer(200, self.headers, &json!(found).to_string());
+            return http_response(200, self.headers, &json!(found).to_string());
         }
         let found = if request.path.contains("/webhooks") {
             vec![json!({"topic": "order.created", "status": self.hook_status, "delivery_url": self.hook})]
         } else if path == "/wp-json/" {
-            return answer(200, "", r#"{"timezone_string":"Europe/Bratislava"}"#);
+            return http_response(200, "", r#"{"timezone_string":"Europe/Bratislava"}"#);
         } else {
             self.changed(&request.path)
         };
-        answer(200, "", &format!("{}{}", self.warning, Value::from(found)))
+        http_response(200, "", &format!("{}{}", self.warning, Value::from(found)))
     }
 
-    fn refusal(_: &str) -> String {
-        answer(401, "", r#"{"code":"woocommerce_rest_cannot_view"}"#)
+    fn rejection(_: &str) -> String {
+        http_response(401, "", r#"{"code":"woocommerce_rest_cannot_view"}"#)
     }
 
-    fn nothing() -> String {
-        answer(200, "", "[]")
+    fn not_found() -> String {
+        http_response(200, "", "[]")
     }
 }
 
@@ -161,7 +163,7 @@ pub(super) fn is_polled_soon(world: &World) -> bool {
 }
 
 on_both_databases! {
-    async fn an_older_snapshot_makes_the_order_be_fetched(world: World) {
+    async fn stale_snapshot_triggers_a_fetch(world: World) {
         let api = Scripted::<Api>::start();
         let (shop, inbox) = (connect(&world, &api).await, inbox(&world, &[SECRET, KEY]));
         let changes = [(1, "/date_paid_gmt", "2026-12-17T04:00:00"), (2, "/billing/city", "Elsewhere"), (3, "/status", "cancelled")];
@@ -175,7 +177,7 @@ on_both_databases! {
             shop.send_order(&sold).await;
             api.with(|api| api.orders.push(sold));
         }
-        api.script("/wp-json/wc/v3/orders/1003", &[Say::Page(503)]);
+        api.script("/wp-json/wc/v3/orders/1003", &[Action::Page(503)]);
         work(&world, &inbox).await;
         assert_eq!((world.count("payments"), world.count("orders WHERE document LIKE '%Elsewhere%'")), (1, 1));
         assert!(has_only(&world, "stale_snapshot"), "the third fetch has failed");
@@ -183,7 +185,7 @@ on_both_databases! {
         assert_eq!((orders(&world)[2][1].as_str(), codes(&world)), (Some("cancelled"), Vec::new()));
     }
 
-    async fn only_woocommerce_itself_says_that_an_order_is_deleted(world: World) {
+    async fn only_woocommerce_response_proves_deletion(world: World) {
         let api = Scripted::<Api>::start();
         connect(&world, &api).await;
         api.with(|api| api.orders = vec![order(1, "2026-12-17T07:00:00"), order(2, "2026-12-17T07:00:00")]);
@@ -194,7 +196,7 @@ on_both_databases! {
         assert_eq!(world.count("shops WHERE catch_up_fault LIKE '%404%'"), 1);
     }
 
-    async fn lost_webhooks_cost_nothing_and_those_that_came_change_nothing(world: World) {
+    async fn poll_recovers_lost_webhooks_without_duplicates(world: World) {
         let api = Scripted::<Api>::start();
         let shop = connect(&world, &api).await;
         let names = ["01b", "02", "04a", "04b", "07", "08", "12c"];
@@ -258,7 +260,7 @@ on_both_databases! {
         assert_eq!(orders(&world).len(), moments.len());
     }
 
-    async fn a_shop_that_repeats_its_page_holds_up_no_other(world: World) {
+    async fn repeated_page_does_not_block_other_shops(world: World) {
         let (api, other) = (Scripted::<Api>::start(), Scripted::<Api>::start());
         connect(&world, &api).await;
         let url = format!("http://{}", other.address());
@@ -287,8 +289,8 @@ on_both_databases! {
         api.with(|api| api.orders = vec![Capture::read("01b").json()]);
         let desk = world.caller(TENANT, "anna", &["operations:read"]);
         // A refused key is tried in the address, too.
-        api.script("/wp-json/wc/v3/orders", &[Say::Refusal, Say::Refusal, Say::Page(200), Say::Page(403), Say::Page(503), Say::Cut]);
-        for words in ["the status 401", "is it in maintenance", "a firewall", "the status 503", "the connection ended"] {
+        api.script("/wp-json/wc/v3/orders", &[Action::Reject, Action::Reject, Action::Page(200), Action::Page(403), Action::Page(503), Action::Cut]);
+        for words in ["the status 401", "is it in maintenance", "a firewall", "the status 503", "the connection closed"] {
             poll(&world).await;
             assert_eq!((world.count("inbox_events"), is_polled_soon(&world)), (0, true), "{words}");
             let shops = desk.get("/v1/connections").await.expect(200).json()["shops"].clone();
@@ -310,7 +312,7 @@ on_both_databases! {
         assert!(said.ends_with("the webhook for order.created is disabled\n"), "{said}");
     }
 
-    async fn what_was_deleted_or_came_back_from_the_trash_is_seen_without_webhooks(world: World) {
+    async fn poll_detects_deleted_and_restored_orders(world: World) {
         let api = Scripted::<Api>::start();
         connect(&world, &api).await;
         api.with(|api| api.orders = vec![order(0, "2026-12-17T07:00:00"), order(1, "2026-12-17T07:00:01")]);
@@ -357,7 +359,7 @@ on_both_databases! {
         assert!(figure(&world, "orders_shop_fault_since_timestamp_seconds") > Some(0));
     }
 
-    async fn an_order_counts_from_when_it_was_bought(world: World) {
+    async fn first_day_applies_to_the_purchase_date(world: World) {
         let api = Scripted::<Api>::start();
         connect(&world, &api).await;
         world.database().execute("UPDATE shops SET settings = '{\"since\":\"2026-12-24\"}', seen_until = '2026-12-24 00:00:00'");
@@ -376,7 +378,7 @@ on_both_databases! {
             api.orders = vec![late];
             "2026-12-24T00:09:58".clone_into(&mut api.noted);
         });
-        api.script("/wp-json/wc/v3/orders/320/notes", &[Say::Page(503), Say::Rubbish]);
+        api.script("/wp-json/wc/v3/orders/320/notes", &[Action::Page(503), Action::Garbage]);
         poll(&world).await;
         assert!(text(&world).contains("the status 503"));
         poll(&world).await;

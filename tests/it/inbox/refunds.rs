@@ -9,8 +9,8 @@ use super::issues::{order, send};
 use super::poll::{self, Api, poll};
 use super::{codes, figure, has, has_only, orders, text};
 use support::erp::FakeErp;
-use support::relay::{HandRelay, connect};
-use support::scripted::{Say, Scripted};
+use support::relay::{ManualRelay, connect};
+use support::scripted::{Action, Scripted};
 use support::woocommerce::{CHANNEL, Capture, SECRET, Woo, inbox};
 use support::world::{TENANT, World, on_both_databases};
 
@@ -28,14 +28,14 @@ on_both_databases! {
     async fn a_refund_waits_for_its_lines_and_reaches_the_erp_once(world: World) {
         let api = Scripted::<Api>::start();
         let shop = poll::connect(&world, &api).await;
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         connect(&world, TENANT, &erp, "hold");
         let of_piece = serde_json::from_str(include_str!("../../payloads/woocommerce/05g_refund_by_rest.json")).expect("JSON");
         let of_shipping = json!({"id": 31, "amount": "5.00", "shipping_lines": [
             {"total": "-4.065", "total_tax": "-0.935", "meta_data": [{"key": "_refunded_item_id", "value": "111"}]},
         ]});
         api.with(|api| (api.orders, api.refunds) = (vec![Capture::read("05d").json()], vec![of_piece, of_shipping]));
-        api.script("/wp-json/wc/v3/orders/30/refunds", &[Say::Page(503)]);
+        api.script("/wp-json/wc/v3/orders/30/refunds", &[Action::Page(503)]);
         poll(&world).await;
         assert_eq!((world.count("refunds"), codes(&world).len()), (0, 2));
         assert_eq!(["orders_stuck", "orders_stuck_refunds"].map(|name| figure(&world, name)), [Some(1); 2], "no customer waits");
@@ -62,7 +62,7 @@ on_both_databases! {
         let refund = json!({"id": 99, "total": "-5", "date_created_gmt": "2026-12-18T10:00:00"});
         for id in 1..=46 {
             let sent = order("12c", json!({"id": id, "refunds": [refund]}));
-            api.script(&format!("/wp-json/wc/v3/orders/{id}/refunds"), &vec![Say::Page(503); if id == 46 { 99 } else { 1 }]);
+            api.script(&format!("/wp-json/wc/v3/orders/{id}/refunds"), &vec![Action::Page(503); if id == 46 { 99 } else { 1 }]);
             shop.send_order(&sent).await;
             api.with(|api| api.orders.push(sent));
         }
@@ -93,10 +93,10 @@ on_both_databases! {
         api.with(|api| api.refunds = vec![json!({"id": 31, "amount": "5.00"})]);
         poll(&world).await;
         assert_eq!((copies(), world.count("refunds")), (0, 1));
-        api.script("/wp-json/wc/v3/webhooks", &[Say::Page(502)]);
+        api.script("/wp-json/wc/v3/webhooks", &[Action::Page(502)]);
         poll(&world).await;
         assert!(poll::is_polled_soon(&world), "they are off as far as anybody knows");
-        api.script("/wp-json/wc/v3/webhooks", &[Say::TooOften(3_600)]);
+        api.script("/wp-json/wc/v3/webhooks", &[Action::RateLimit(3_600)]);
         poll(&world).await;
         assert!(!poll::is_polled_soon(&world), "the shop gets the pause that it asks for");
     }
@@ -104,7 +104,7 @@ on_both_databases! {
     async fn a_shop_that_fails_to_list_its_webhooks_is_polled_again_soon(world: World) {
         let api = Scripted::<Api>::start();
         poll::connect(&world, &api).await;
-        for (said, is_soon) in [(Say::Page(502), true), (Say::Page(404), false), (Say::Truth, false)] {
+        for (said, is_soon) in [(Action::Page(502), true), (Action::Page(404), false), (Action::Execute, false)] {
             api.script("/wp-json/wc/v3/webhooks", &[said]);
             poll(&world).await;
             assert_eq!(poll::is_polled_soon(&world), is_soon, "{said:?}");
@@ -115,7 +115,7 @@ on_both_databases! {
         let api = Scripted::<Api>::start();
         let woo = poll::connect(&world, &api).await;
         for id in 1..=3 {
-            api.script(&format!("/wp-json/wc/v3/orders/{id}/refunds"), &[Say::Page(503)]);
+            api.script(&format!("/wp-json/wc/v3/orders/{id}/refunds"), &[Action::Page(503)]);
             woo.send_order(&order("12c", json!({"id": id, "refunds": [{"id": 99, "total": "-5"}]}))).await;
         }
         inbox(&world, &[SECRET, poll::KEY]).process_once().await.expect("the database works");
@@ -125,7 +125,7 @@ on_both_databases! {
         assert_eq!(Vec::from_iter(asked), ["1", "2", "3"]);
     }
 
-    async fn an_order_that_is_refunded_whole_before_it_was_completed_is_cancelled(world: World) {
+    async fn full_refund_before_completion_cancels_the_order(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         for (id, completed) in [(1, None), (2, Some("2026-12-17T06:28:27"))] {
             send(&world, &shop, &order("12c", json!({"id": id, "date_paid_gmt": null}))).await;
@@ -144,7 +144,7 @@ on_both_databases! {
 
     async fn shipping_after_a_full_refund_is_an_issue_and_a_return_is_not(world: World) {
         let (shop, warehouse) = (Woo::connect(&world, &[]).await, world.caller(TENANT, "warehouse", &["shipments:write"]));
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         connect(&world, TENANT, &erp, "hold");
         let refunded = |id: u8| order("12c", json!({"id": id, "status": "refunded", "date_completed_gmt": null, "refunds": [{"id": 9, "total": "-12.50"}]}));
         // The refund always arrives last, and is dated 17 December.
@@ -183,7 +183,7 @@ on_both_databases! {
         let refund = json!({"id": 9, "total": "-5", "date_created_gmt": "2026-12-18T10:00:00"});
         let sent = order("12c", json!({"payment_method": "bacs", "refunds": [refund]}));
         api.with(|api| (api.orders, api.refunds) = (vec![sent], vec![refund]));
-        api.script("/wp-json/wc/v3/orders/41/refunds", &[Say::Page(503)]);
+        api.script("/wp-json/wc/v3/orders/41/refunds", &[Action::Page(503)]);
         poll(&world).await;
         poll(&world).await;
         assert_eq!((orders(&world), codes(&world)), (vec![json!(["41", "accepted", "12.5"])], Vec::new()));
@@ -197,7 +197,7 @@ on_both_databases! {
         assert_eq!((orders(&world), world.count("refunds")), (vec![json!(["41", "accepted", "12.5"])], 1));
     }
 
-    async fn the_issue_of_a_payment_overtaken_by_a_cancellation_outlasts_the_next_event(world: World) {
+    async fn overtaken_payment_issue_survives_the_next_event(world: World) {
         let api = Scripted::<Api>::start();
         let shop = poll::connect(&world, &api).await;
         shop.send_order(&order("12c", json!({"payment_method": "bacs", "date_paid_gmt": null}))).await;
@@ -205,7 +205,7 @@ on_both_databases! {
         let refund = json!({"id": 9, "total": "-12.50", "date_created_gmt": "2026-12-18T10:00:00"});
         let over = json!({"payment_method": "bacs", "status": "refunded", "date_modified_gmt": "2026-12-18T10:00:00", "refunds": [refund]});
         api.with(|api| (api.orders, api.refunds) = (vec![order("12c", over)], vec![refund]));
-        api.script("/wp-json/wc/v3/orders/41/refunds", &[Say::Page(503)]);
+        api.script("/wp-json/wc/v3/orders/41/refunds", &[Action::Page(503)]);
         poll(&world).await;
         poll(&world).await;
         assert_eq!((orders(&world), world.count("refunds")), (vec![json!(["41", "cancelled", "0"])], 1));

@@ -44,7 +44,7 @@ on_both_databases! {
         assert_eq!((world.count("orders"), codes(&world)), (1, Vec::new()));
     }
 
-    async fn the_trash_is_read_though_the_changes_after_it_were_read_before(world: World) {
+    async fn trash_is_polled_behind_the_cursor(world: World) {
         let api = Scripted::<Api>::start();
         connect(&world, &api).await;
         world.database().execute("UPDATE shops SET seen_until = '2026-12-19 06:00:00'");
@@ -53,7 +53,7 @@ on_both_databases! {
         assert!(has_only(&world, "deleted_before_import"));
     }
 
-    async fn what_was_erased_is_not_fetched_from_the_trash_again(world: World) {
+    async fn erased_order_is_not_refetched_from_trash(world: World) {
         let api = Scripted::<Api>::start();
         sold(&world, &api, trashed(1001, "cancelled")).await;
         world.database().execute("UPDATE inbox_events SET body = ''; UPDATE shop_orders SET snapshot = NULL");
@@ -61,7 +61,7 @@ on_both_databases! {
         assert_eq!(world.count("inbox_events WHERE body <> ''"), 0);
     }
 
-    async fn a_cancel_before_the_trash_counts(world: World) {
+    async fn cancellation_before_trashing_applies(world: World) {
         sold(&world, &Scripted::start(), trashed(1001, "cancelled")).await;
         assert_eq!((orders(&world)[0][1].as_str(), codes(&world)), (Some("cancelled"), Vec::new()));
     }
@@ -73,7 +73,7 @@ on_both_databases! {
         assert!(orders(&world)[0][1] == "accepted" && has_only(&world, "order_deleted"));
     }
 
-    async fn a_whole_refund_before_the_trash_calls_the_order_off(world: World) {
+    async fn full_refund_before_trashing_cancels_the_order(world: World) {
         let (api, mut refunded) = (Scripted::<Api>::start(), trashed(1001, "refunded"));
         refunded["refunds"] = json!([whole_refund()]);
         api.with(|api| api.refunds = vec![whole_refund()]);

@@ -18,7 +18,7 @@ use support::woocommerce::{CHANNEL, Capture, SECRET, Woo};
 use support::world::{TENANT, World, on_both_databases};
 
 on_both_databases! {
-    async fn what_a_shop_signed_is_kept_as_it_came(world: World) {
+    async fn signed_webhook_is_stored_verbatim(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         let capture = Capture::read("01b");
         shop.try_send(&capture).await.expect(200);
@@ -45,7 +45,7 @@ on_both_databases! {
         assert_eq!(world.count("inbox_events"), 1, "a failed poll does not let the copy in");
         let pool = Pool::single(&relay_config(world.database(), &[]).database, Duration::from_secs(10));
         let (missed, shops) = (shop::Missed::default(), world.rows("SELECT path FROM shops"));
-        missed.add_once_well(shops[0]["path"].as_str().expect("it has an address"));
+        missed.add_when_healthy(shops[0]["path"].as_str().expect("it has an address"));
         missed.write(&pool).await.expect("the database answers");
         assert!(!is_polled_soon(&world), "the shop keeps its pause");
         // The poll that ends the fault may have begun before the webhook.
@@ -53,7 +53,7 @@ on_both_databases! {
         eventually(Duration::from_mins(1), "a further poll", async || is_polled_soon(&world).then_some(())).await;
     }
 
-    async fn shop_set_ends_the_faults_of_the_old_settings(world: World) {
+    async fn shop_set_clears_errors_of_old_settings(world: World) {
         Woo::connect(&world, &[]).await;
         world.database().execute("UPDATE shops SET webhook_fault = 'no variable', catch_up_fault = 'no answer'");
         Woo::connect(&world, &[]).await;
@@ -62,7 +62,7 @@ on_both_databases! {
         assert_eq!(world.count("shops WHERE webhook_fault IS NULL"), 1);
     }
 
-    async fn a_body_that_cannot_be_stored_as_it_is_does_not_grow(world: World) {
+    async fn sanitised_body_does_not_grow(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         shop.try_send(&Capture::signed_bytes("coupon.created", [0, 0xff].repeat(400_000))).await.expect(200);
         assert_eq!(world.rows("SELECT octet_length(body) AS bytes FROM inbox_events"), [json!({"bytes": 800_000})]);
@@ -97,7 +97,7 @@ on_both_databases! {
         shop.path = format!("{}0", shop.path);
         assert_eq!(shop.try_send(&good).await.expect(404).error(), "RouteNotFound");
         let faults = world.rows("SELECT webhook_fault FROM shops");
-        assert!(faults[0]["webhook_fault"].as_str().is_some_and(|fault| fault.contains("another secret")), "{faults:?}");
+        assert!(faults[0]["webhook_fault"].as_str().is_some_and(|fault| fault.contains("Invalid webhook signature")), "{faults:?}");
         world.database().execute("UPDATE shops SET webhook_fault = NULL, webhook_fault_since = NULL");
         assert_eq!(world.database().everything(), before);
     }
@@ -108,13 +108,13 @@ on_both_databases! {
             world.database().execute(&format!("{PLAN_OF}; SET enable_seqscan = off"));
         }
         let asked = statements_of(world.database(), |db| {
-            assert_eq!(shop::at(db, "guessed").expect("it works"), None);
+            assert_eq!(shop::find_by_path(db, "guessed").expect("it works"), None);
         });
         assert_eq!(asked.len(), 1, "{asked:#?}");
         assert_by_index(world.database(), &asked[0], "shops_by_path");
     }
 
-    async fn a_shop_keeps_its_address_and_never_shows_its_secret(world: World) {
+    async fn shop_keeps_its_webhook_url_and_hides_its_secret(world: World) {
         let path = Woo::connect(&world, &[]).await.path;
         let shop = Woo::connect(&world, &[]).await;
         assert_eq!(shop.path, path);
@@ -122,7 +122,7 @@ on_both_databases! {
         let run = |arguments: &[&str]| {
             let output = process::run(world.database().url(), arguments, &[SECRET]);
             let text = |bytes| String::from_utf8(bytes).expect("it is text");
-            (output.status.success(), text(output.stdout) + &text(output.stderr))
+            (output.status.success(), text(output.stdout) + text(output.stderr).as_str())
         };
         assert!(run(&[&["shop", "pause"], &place[..]].concat()).0);
         let (_, list) = run(&["shop", "list"]);

@@ -1,15 +1,15 @@
-//! What `messages.send` promises to who asks: one mail for one intent, written from the order as it stood.
+//! The `messages.send` command: one mail per idempotency key, rendered from the order at that time.
 
 use serde_json::{Value, json};
 
 use super::{ask, mail_shop, order, order_of, outcomes, pay, shop_with_mail, stands};
-use support::relay::{HandRelay, operation};
+use support::relay::{ManualRelay, operation};
 use support::smtp::{FakeSmtp, connect_mail};
 use support::world::{TENANT, World, on_both_databases};
 
 on_both_databases! {
-    async fn a_mail_is_sent_once_and_says_what_it_should(world: World) {
-        let (server, relay) = (FakeSmtp::start(), HandRelay::new(&world, &[]));
+    async fn mail_is_sent_once_with_the_expected_content(world: World) {
+        let (server, relay) = (FakeSmtp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with_mail(&world, &server);
         let order_id = order(&shop, "1").await;
         let (message_id, operation_id) = ask(&shop, "m", &order_id, "order-confirmation").await;
@@ -44,7 +44,7 @@ on_both_databases! {
     }
 
     async fn the_same_key_sends_no_second_mail(world: World) {
-        let (server, relay) = (FakeSmtp::start(), HandRelay::new(&world, &[]));
+        let (server, relay) = (FakeSmtp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with_mail(&world, &server);
         let order_id = order(&shop, "1").await;
         pay(&shop, "p", &order_id).await;
@@ -64,7 +64,7 @@ on_both_databases! {
         assert_eq!(server.mails().len(), 2);
     }
 
-    async fn what_cannot_be_sent_is_refused_with_what_to_do(world: World) {
+    async fn unsendable_mail_is_rejected_with_advice(world: World) {
         let shop = mail_shop(&world);
         let bad = json!({"orderId": "x", "template": "spam", "locale": "tlh"});
         let details = shop.post("/v1/messages", "bad", &bad).await.expect(400).json()["details"].clone();
@@ -80,7 +80,8 @@ on_both_databases! {
             let refused = shop.post("/v1/messages", &format!("to-{key}"), &body).await.expect(409);
             assert_eq!((refused.error(), &refused.json()["orderId"]), ("NoRecipient".into(), &json!(order_id)));
         }
-        // A mail that tells of a payment needs one. The refusal is kept, and a payment afterwards does not change it.
+        // A mail that tells of a payment needs one. The refusal is kept, and a payment afterwards
+        // does not change it.
         let order_id = order(&shop, "5").await;
         let body = json!({"orderId": order_id, "template": "payment-received"});
         let refused = shop.post("/v1/messages", "to-5", &body).await.expect(409);
@@ -92,8 +93,8 @@ on_both_databases! {
         assert_eq!(world.rows("SELECT count(*) AS mails FROM outbox WHERE destination = 'mail'"), [json!({"mails": 0})]);
     }
 
-    async fn nothing_that_a_customer_writes_becomes_a_header(world: World) {
-        let (server, relay) = (FakeSmtp::start(), HandRelay::new(&world, &[]));
+    async fn customer_input_cannot_inject_headers(world: World) {
+        let (server, relay) = (FakeSmtp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with_mail(&world, &server);
         let evil = "a\r\nBcc: victim@customer.example\r\n\r\n.\r\nMAIL FROM:<x@y.example>";
         let body = json!({
@@ -102,7 +103,7 @@ on_both_databases! {
             "items": [{"sku": "ABC", "name": ".\r\n.\r\nRSET", "qty": 1}]
         });
         let answer = shop.post("/v1/orders", "1", &body).await.expect(201).json();
-        let order_id = answer["orderId"].as_str().expect("every answer has it");
+        let order_id = answer["orderId"].as_str().expect("every response has it");
         ask(&shop, "m", order_id, "order-confirmation").await;
         relay.drain(&world).await;
         let mails = server.mails();
@@ -114,7 +115,7 @@ on_both_databases! {
         assert!(mails[0].text().contains("1 × . . RSET\n"), "{}", mails[0].text());
     }
 
-    async fn recorded_answers_and_reads_say_nothing_about_the_customer(world: World) {
+    async fn responses_contain_no_customer_data(world: World) {
         let server = FakeSmtp::start();
         let shop = shop_with_mail(&world, &server);
         let order_id = order(&shop, "1").await;
@@ -129,12 +130,12 @@ on_both_databases! {
             assert!(text.contains(&message_id), "{text}");
             assert!(!text.contains("customer.example") && !text.contains("Jürgen"), "{text}");
         }
-        let stranger = world.caller("other", "shop", &["messages:read"]);
-        assert_eq!(stranger.get(&format!("/v1/messages/{message_id}")).await.expect(404).error(), "MessageNotFound");
+        let other_tenant = world.caller("other", "shop", &["messages:read"]);
+        assert_eq!(other_tenant.get(&format!("/v1/messages/{message_id}")).await.expect(404).error(), "MessageNotFound");
     }
 
     async fn without_a_mail_server_a_message_waits_for_one(world: World) {
-        let (server, relay) = (FakeSmtp::start(), HandRelay::new(&world, &[]));
+        let (server, relay) = (FakeSmtp::start(), ManualRelay::new(&world, &[]));
         let shop = mail_shop(&world);
         let order_id = order(&shop, "1").await;
         let (message_id, operation_id) = ask(&shop, "m", &order_id, "order-cancelled").await;

@@ -1,13 +1,14 @@
-//! The body of an order: what is taken and how it is kept, what is refused and how that is said.
+//! The order body: what is accepted and how it is normalised; what is rejected and with which
+//! errors.
 
+mod accepted;
 mod properties;
 mod rules;
-mod taken;
 mod violations;
 
+use model::order::Order;
 use order_service::body::{Body, Violation};
 use order_service::json::{Json, parse};
-use order_service::order::Order;
 
 fn json(text: &str) -> Json {
     parse(text.as_bytes()).unwrap_or_else(|malformed| panic!("{text}: {malformed}"))

@@ -1,4 +1,5 @@
-//! The life of an order, as `GET /v1/orders/{orderId}/history` tells it: everything once, in order of time, with who and why.
+//! `GET /v1/orders/{orderId}/history` lists every event once, in chronological order, with its
+//! client and reason.
 
 use serde_json::{Value, json};
 
@@ -6,7 +7,7 @@ use crate::retention::seed;
 use support::erp::{FakeErp, Step};
 use support::http::Caller;
 use support::orders::{smallest, with};
-use support::relay::{HandRelay, connect};
+use support::relay::{ManualRelay, connect};
 use support::smtp::{FakeSmtp, connect_mail};
 use support::world::{CLIENT, TENANT, World, on_both_databases};
 
@@ -37,8 +38,8 @@ async fn history(caller: &Caller, order: &str) -> Vec<Value> {
 }
 
 on_both_databases! {
-    async fn everything_that_happened_is_told_once_with_who_and_why(world: World) {
-        let (erp, server, relay) = (FakeErp::start(), FakeSmtp::start(), HandRelay::new(&world, &[]));
+    async fn every_event_is_listed_once_with_its_client_and_reason(world: World) {
+        let (erp, server, relay) = (FakeErp::start(), FakeSmtp::start(), ManualRelay::new(&world, &[]));
         let (shop, anna) = shop_and_person(&world);
         connect(&world, TENANT, &erp, "hold");
         connect_mail(&world, TENANT, &server);
@@ -71,7 +72,7 @@ on_both_databases! {
             let attempt = json!({"message": message, "number": number, "outcome": outcome, "detail": detail});
             json!({"operationId": operation, "by": null, "attempt": attempt})
         };
-        let taken = json!("the ERP has taken it");
+        let taken = json!("accepted by the ERP");
         assert_eq!(json!(events), json!([
             {"operationId": create, "by": "shop", "command": {"name": "orders.create", "status": "succeeded", "error": null}},
             attempt(create, "order.created", 1, "unknown", lost),
@@ -83,13 +84,13 @@ on_both_databases! {
             attempt(&paid["operationId"], "payment.received", 1, "delivered", &taken),
             {"operationId": mailed["operationId"], "by": "shop", "mail": {
                 "messageId": mailed["messageId"], "template": "payment-received", "status": "sent"}},
-            attempt(&mailed["operationId"], "message.requested", 1, "delivered", &json!("the mail server has taken it")),
+            attempt(&mailed["operationId"], "message.requested", 1, "delivered", &json!("accepted by the mail server")),
             {"operationId": cancel, "by": "shop", "command": {"name": "orders.cancel", "status": "succeeded", "error": null}},
-            attempt(&cancel, "order.cancelled", 1, "delivered", &json!("the ERP has cancelled it")),
+            attempt(&cancel, "order.cancelled", 1, "delivered", &json!("cancelled in the ERP")),
         ]));
     }
 
-    async fn what_went_back_and_what_has_left_is_told_with_its_names(world: World) {
+    async fn refunds_and_shipments_are_listed_with_their_ids(world: World) {
         let shop = world.caller(TENANT, CLIENT, &["orders:write", "payments:write", "shipments:write"]);
         let anna = world.caller(TENANT, "anna", &["operations:read"]);
         let body = with(&json!({"totals": {"gross": "39.90"}, "currency": "EUR"}));
@@ -111,18 +112,18 @@ on_both_databases! {
         ]));
     }
 
-    async fn the_history_is_for_those_who_may_see_every_operation_of_the_tenant(world: World) {
+    async fn the_history_requires_the_operations_read_scope(world: World) {
         let (shop, anna) = shop_and_person(&world);
         let made = shop.post("/v1/orders", "one", &smallest()).await.expect(201).json();
         let path = format!("{}/history", made["links"]["self"].as_str().expect("a path"));
         assert_eq!(shop.get(&path).await.expect(403).error(), "Forbidden");
-        let stranger = world.caller("other", "anna", &["operations:read"]);
-        assert_eq!(stranger.get(&path).await.expect(404).error(), "OrderNotFound");
+        let other_tenant = world.caller("other", "anna", &["operations:read"]);
+        assert_eq!(other_tenant.get(&path).await.expect(404).error(), "OrderNotFound");
         assert_eq!(anna.get("/v1/orders/none/history").await.expect(404).error(), "OrderNotFound");
         anna.get(&path).await.expect(200);
     }
 
-    async fn of_a_long_history_the_newest_part_is_told(world: World) {
+    async fn a_long_history_lists_its_newest_events(world: World) {
         let (shop, anna) = shop_and_person(&world);
         let made = shop.post("/v1/orders", "one", &smallest()).await.expect(201).json();
         seed(world.database(), "k", 600, 60, 60);
@@ -131,7 +132,7 @@ on_both_databases! {
         assert_eq!(history(&anna, made["links"]["self"].as_str().expect("a path")).await.len(), 500);
     }
 
-    async fn what_is_forgotten_is_not_told_whether_or_not_the_cleaner_has_been(world: World) {
+    async fn expired_operations_are_hidden_before_and_after_cleanup(world: World) {
         let (shop, anna) = shop_and_person(&world);
         let erp = FakeErp::start();
         connect(&world, TENANT, &erp, "hold");
@@ -139,7 +140,7 @@ on_both_databases! {
         let order = made["links"]["self"].as_str().expect("a path");
         let payment = json!({"orderId": made["orderId"], "amount": "1", "currency": "RUB", "method": "card"});
         shop.post("/v1/payments", "p", &payment).await.expect(201);
-        HandRelay::new(&world, &[]).drain(&world).await;
+        ManualRelay::new(&world, &[]).drain(&world).await;
         world.database().execute("UPDATE operations SET remember_until = '2000-01-01 00:00:00'");
         let events = history(&anna, order).await;
         assert_eq!((events.len(), &events[0]["payment"]["amount"]), (1, &json!("1")));

@@ -1,5 +1,5 @@
-//! `GET /v1/orders?q=`: the order of the customer who calls is found by any whole name of it, by nobody who may not see the name,
-//! and without reading a table from end to end.
+//! `GET /v1/orders?q=` finds an order by an exact match on any of its identifiers, only for callers
+//! who may see that identifier, and without a full table scan.
 
 use diesel::RunQueryDsl;
 use diesel::dsl::sql;
@@ -12,7 +12,7 @@ use support::database::{Database, Dialect};
 use support::erp::FakeErp;
 use support::http::Caller;
 use support::orders::with;
-use support::relay::{HandRelay, connect as connect_erp};
+use support::relay::{ManualRelay, connect as connect_erp};
 use support::world::{TENANT, World, on_both_databases, on_postgres};
 
 use order_service::search::{self, Keys};
@@ -65,8 +65,8 @@ fn names(world: &World) -> Vec<Value> {
 }
 
 on_both_databases! {
-    async fn every_name_finds_its_order_whole_and_nothing_else_does(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn every_identifier_matches_exactly(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = world.shop();
         connect_erp(&world, TENANT, &erp, "lookup");
         let made = shop.post("/v1/orders", "the-key", &order(1)).await.expect(201).json();
@@ -86,13 +86,13 @@ on_both_databases! {
         for name in ["", "id", "ID-1", "2026/", "CUS-1", "jana", "customer.example", "%", "the", "web", "' OR 1=1 --"] {
             assert_eq!(found(&shop, name).await, [] as [String; 0], "{name}");
         }
-        let stranger = world.caller("other", "shop", &["orders:read", "operations:read"]);
+        let other_tenant = world.caller("other", "shop", &["orders:read", "operations:read"]);
         for name in [order_id.as_str(), &operations[0], "id-1", &number, "cus-1", "jana1@customer.example", "the-key"] {
-            assert_eq!(found(&stranger, name).await, [] as [String; 0], "{name}");
+            assert_eq!(found(&other_tenant, name).await, [] as [String; 0], "{name}");
         }
     }
 
-    async fn whose_operations_a_client_may_not_see_it_cannot_search_for(world: World) {
+    async fn a_client_cannot_search_other_clients_operations(world: World) {
         let (shop, connector) = (world.shop(), world.caller(TENANT, "connector", &["orders:read", "orders:write"]));
         let desk = world.caller(TENANT, "desk", &["orders:read", "operations:read"]);
         let ours = shop.post("/v1/orders", "same", &order(1)).await.expect(201).json();
@@ -110,7 +110,7 @@ on_both_databases! {
         assert_eq!(blind.get("/v1/orders?q=same").await.expect(403).error(), "Forbidden");
     }
 
-    async fn an_order_that_is_replaced_loses_its_old_names(world: World) {
+    async fn a_replaced_order_loses_its_old_identifiers(world: World) {
         let shop = world.shop();
         let put = |order: Value, precondition: (&'static str, &'static str)| {
             let request = shop.request(reqwest::Method::PUT, "/v1/orders/mine").header(precondition.0, precondition.1);
@@ -130,7 +130,7 @@ on_both_databases! {
         assert_eq!(names(&world).len(), 2, "no address stays behind");
     }
 
-    async fn what_is_found_is_filtered_and_paged_like_every_list(world: World) {
+    async fn search_results_are_filtered_and_paged(world: World) {
         let shop = world.shop();
         let mut made = Vec::new();
         for number in 0..5 {
@@ -148,7 +148,7 @@ on_both_databases! {
         assert_eq!(found_in(&shop, &rest).await, made[3..]);
     }
 
-    async fn a_page_ends_where_its_orders_are_large(world: World) {
+    async fn a_page_is_limited_in_bytes(world: World) {
         let shop = world.shop();
         let mut made = Vec::new();
         for number in 0..3 {
@@ -170,7 +170,7 @@ on_both_databases! {
         assert_eq!(found, made);
     }
 
-    async fn a_search_by_the_id_of_a_shop_looks_in_two_thousand_channels(world: World) {
+    async fn a_search_by_shop_order_id_covers_two_thousand_channels(world: World) {
         let id = text(&world.shop().post("/v1/orders", "last", &order(0)).await.expect(201).json()["orderId"]);
         orders_by_hand(world.database(), 2_000);
         world.database().execute(&format!("UPDATE orders SET channel = CASE order_id WHEN '{id}' THEN 'z' ELSE order_id END"));
@@ -179,7 +179,7 @@ on_both_databases! {
         assert_eq!(found_in(&shop, &[("externalOrderId", "id-0"), ("channel", "z")]).await, [id.as_str()]);
     }
 
-    async fn a_search_for_a_state_that_no_order_has_ends(world: World) {
+    async fn a_status_filter_scans_a_bounded_number_of_orders(world: World) {
         let shop = world.shop();
         let old = shop.post("/v1/orders", "old", &order(0)).await.expect(201).json();
         let old = text(&old["orderId"]);
@@ -194,7 +194,7 @@ on_both_databases! {
         assert_eq!(found_in(&shop, &[("externalOrderId", "id-0")]).await, [old.as_str()], "an index finds a name at once");
     }
 
-    async fn a_shop_finds_what_has_changed_since_by_an_index(world: World) {
+    async fn changed_since_uses_an_index(world: World) {
         world.shop();
         orders_by_hand(world.database(), 5_000);
         let shop = world.caller(TENANT, "both", &["orders:write", "orders:read", "shipments:write"]);
@@ -213,7 +213,7 @@ on_both_databases! {
         }
     }
 
-    async fn a_search_for_operations_ends(world: World) {
+    async fn an_operation_filter_scans_a_bounded_number_of_rows(world: World) {
         world.shop().post("/v1/orders", "old", &order(0)).await.expect(201);
         world.database().execute("UPDATE operations SET status = 'unresolved', command = 'orders.put', created_at = '2020-01-01 00:00:00'");
         crate::retention::seed(world.database(), "k", 50_000, 3_600, 3_600);
@@ -223,7 +223,7 @@ on_both_databases! {
         assert_eq!(first["operations"], json!([]));
         let rest = page(&format!("command=orders.put&cursor={}", text(&first["nextCursor"]))).await;
         assert_eq!((&rest["operations"][0]["status"], &rest["nextCursor"]), (&json!("unresolved"), &Value::Null));
-        assert_eq!(page("status=unresolved").await, rest, "an index finds at once what waits for people");
+        assert_eq!(page("status=unresolved").await, rest, "an index finds unresolved operations directly");
         let order_id = text(&rest["operations"][0]["orderId"]);
         let of_order = format!("command=orders.put&orderId={order_id}");
         assert_eq!(page(&of_order).await, rest, "the operations of other orders do not count");
@@ -232,7 +232,7 @@ on_both_databases! {
         assert_eq!(page(&of_order).await, first);
     }
 
-    async fn a_search_reads_no_table_from_end_to_end(world: World) {
+    async fn a_search_needs_no_full_table_scan(world: World) {
         world.shop();
         orders_by_hand(world.database(), 20_000);
         let numbers = "WITH RECURSIVE n (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM n WHERE n < 20000)";
@@ -259,7 +259,7 @@ on_both_databases! {
 }
 
 on_postgres! {
-    async fn the_changes_of_another_tenant_make_no_poll_read_all_orders(world: World) {
+    async fn another_tenants_changes_cause_no_full_table_scan(world: World) {
         world.shop();
         world.caller("other", "shop", &["orders:read"]);
         orders_by_hand(world.database(), 20_000);

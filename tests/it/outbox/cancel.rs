@@ -1,10 +1,10 @@
-//! A cancel before the ERP was asked, after it, and too late.
+//! Cancelling an order before, during and after its export.
 
 use serde_json::json;
 
 use support::erp::{FakeErp, Step};
 use support::http::Caller;
-use support::relay::{HandRelay, create, operation, order, shop_with};
+use support::relay::{ManualRelay, create, operation, order, shop_with};
 use support::world::{World, on_both_databases};
 
 async fn cancel(shop: &Caller, order_id: &str) -> (String, String) {
@@ -14,8 +14,8 @@ async fn cancel(shop: &Caller, order_id: &str) -> (String, String) {
 }
 
 on_both_databases! {
-    async fn before_the_erp_was_asked_the_hand_over_is_withdrawn(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn cancel_withdraws_unsent_export(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         let (order_id, operation_id) = create(&shop, "1").await;
         let (status, cancelling) = cancel(&shop, &order_id).await;
@@ -28,8 +28,8 @@ on_both_databases! {
     }
 
     /// An attempt that surely did not arrive has asked the ERP nothing.
-    async fn what_surely_did_not_arrive_can_still_be_withdrawn(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn cancel_withdraws_export_that_was_not_delivered(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         erp.script(&[Step::Busy("1")]);
         let (order_id, _) = create(&shop, "1").await;
@@ -37,8 +37,8 @@ on_both_databases! {
         assert_eq!(cancel(&shop, &order_id).await.0, "cancelled");
     }
 
-    async fn what_may_have_arrived_is_handed_over_first_and_then_cancelled(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn export_with_unknown_outcome_completes_before_cancel(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         erp.script(&[Step::AcceptThenCut]);
         let (order_id, operation_id) = create(&shop, "1").await;
@@ -51,8 +51,8 @@ on_both_databases! {
         assert_eq!((order(&shop, &order_id).await["status"].clone(), erp.orders(), erp.cancelled()), (json!("cancelled"), vec!["web/1".to_owned()], vec!["web/1".to_owned()]));
     }
 
-    async fn too_late_is_said_and_the_order_stays_confirmed(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn rejected_cancel_leaves_order_confirmed(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         let (order_id, operation_id) = create(&shop, "1").await;
         relay.drain(&world).await;
@@ -66,8 +66,8 @@ on_both_databases! {
         assert_eq!(operation(&shop, &operation_id).await["status"], "succeeded");
     }
 
-    async fn a_cancel_whose_answer_is_lost_is_asked_again(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn cancel_with_lost_response_is_resent(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
         let (order_id, _) = create(&shop, "1").await;
         relay.drain(&world).await;
@@ -78,8 +78,8 @@ on_both_databases! {
         assert_eq!((order(&shop, &order_id).await["status"].clone(), erp.cancelled().len()), (json!("cancelled"), 1));
     }
 
-    async fn a_refused_order_that_is_being_cancelled_is_cancelled(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_ERP_SETTLE", "0s")]));
+    async fn rejected_export_completes_pending_cancel(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_ERP_SETTLE", "0s")]));
         let shop = shop_with(&world, &erp, "lookup");
         erp.script(&[Step::Cut, Step::Status(422)]);
         let (order_id, operation_id) = create(&shop, "1").await;

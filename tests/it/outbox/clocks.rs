@@ -1,5 +1,5 @@
-//! The clock was a year ahead for a while, as on a machine without a battery (field case 161). When it is right again, nothing waits for
-//! the times that it wrote.
+//! The database clock was a year ahead for a while. Once it is corrected, no message waits for the
+//! times that it wrote.
 
 use std::time::Duration;
 
@@ -9,13 +9,13 @@ use order_service::outbox::lease::LeasePolicy;
 use serde_json::json;
 
 use support::erp::{FakeErp, Step};
-use support::relay::{HandRelay, create, end_leases, lease_for_erp, make_due, operation, relay_config, shop_with};
+use support::relay::{ManualRelay, create, end_leases, lease_for_erp, make_due, operation, relay_config, shop_with};
 use support::wait::eventually;
 use support::world::{TENANT, World, on_both_databases};
 
 on_both_databases! {
-    async fn a_jump_while_a_request_is_under_way_sends_nothing_twice(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn clock_jump_during_request_sends_no_duplicate(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         erp.ignore_keys();
         erp.script(&[Step::HangThenAccept]);
         create(&shop_with(&world, &erp, "lookup"), "1").await;
@@ -30,8 +30,8 @@ on_both_databases! {
         assert_eq!((erp.requests("POST").len(), world.count("orders WHERE status = 'confirmed'")), (1, 1));
     }
 
-    async fn what_was_tried_then_is_tried_now(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn future_retry_time_is_clamped(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         erp.script(&[Step::Busy("0")]);
         let (_, operation_id) = create(&shop, "1").await;
@@ -46,8 +46,8 @@ on_both_databases! {
         assert_eq!(world.rows("SELECT paused_until FROM connections"), [json!({"paused_until": null})]);
     }
 
-    async fn a_doubt_that_arose_then_ends(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_ERP_SETTLE", "1s")]));
+    async fn unknown_outcome_dated_in_the_future_is_resolved(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_ERP_SETTLE", "1s")]));
         let shop = shop_with(&world, &erp, "lookup");
         erp.script(&[Step::Cut]);
         let (_, operation_id) = create(&shop, "1").await;
@@ -64,8 +64,8 @@ on_both_databases! {
         .await;
     }
 
-    async fn a_lease_of_then_lasts_no_longer_than_one_of_now(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_ERP_SETTLE", "0s")]));
+    async fn future_lease_end_is_clamped(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_ERP_SETTLE", "0s")]));
         let shop = shop_with(&world, &erp, "lookup");
         let (_, operation_id) = create(&shop, "1").await;
         let mut db = Db::open(&relay_config(world.database(), &[]).database).expect("the database takes connections");

@@ -1,4 +1,4 @@
-//! A relay that stands still for longer than its time-outs, while the other side answers.
+//! A relay freezes for longer than its timeouts while the destination responds.
 
 use std::time::{Duration, Instant};
 
@@ -14,12 +14,12 @@ use support::world::{TENANT, World, on_both_databases};
 const SOON: Duration = Duration::from_mins(3);
 
 on_both_databases! {
-    async fn an_answer_that_came_meanwhile_counts_where_only_a_person_could_find_it_out(world: World) {
+    async fn response_during_freeze_is_recorded_if_no_lookup_exists(world: World) {
         let (erp, mail) = (FakeErp::start(), FakeSmtp::start());
         let shop = shop_with(&world, &erp, "hold");
         connect_mail(&world, TENANT, &mail);
         erp.script(&[erp::Step::HangThenAccept]);
-        mail.script(&[smtp::Step::AcceptAndAnswerLate]);
+        mail.script(&[smtp::Step::AcceptThenReplyLate]);
         let order = json!({"customerId": "c", "customer": {"email": "c@shop.example"}, "currency": "EUR", "items": [{"sku": "A", "qty": 1}]});
         let order_id = shop.post("/v1/orders", "o", &order).await.expect(201).json()["orderId"].clone();
         let sender = world.caller(TENANT, "mails", &["messages:write"]);

@@ -1,4 +1,4 @@
-//! A relay that is killed with -9 at each step: the ERP has the order once, and everybody sees it in the end.
+//! A relay is killed with SIGKILL at each step. The ERP gets the order exactly once.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::time::Duration;
@@ -11,9 +11,10 @@ use support::erp::{FakeErp, Step};
 use support::http::Caller;
 use support::process::Process;
 use support::relay::{
-    FAST, HandRelay, SECRET, connect, connect_to, create, end_leases, end_settle_window, make_due, operation, shop_with,
+    FAST, ManualRelay, SECRET, connect, connect_to, create, end_leases, end_settle_window, make_due, operation,
+    shop_with,
 };
-use support::rival::Rival;
+use support::transaction::OpenTransaction;
 use support::wait::until;
 use support::world::{TENANT, World, on_both_databases};
 
@@ -26,9 +27,9 @@ fn start(world: &World, interval: &str) -> Process {
 }
 
 /// After the death of a relay: time passes, another one comes.
-async fn the_next_relay_ends_it_well(world: &World, erp: &FakeErp, shop: &Caller, operation_id: &str) {
+async fn assert_next_relay_recovers(world: &World, erp: &FakeErp, shop: &Caller, operation_id: &str) {
     end_leases(world);
-    let next = HandRelay::new(world, &[]);
+    let next = ManualRelay::new(world, &[]);
     next.step().await;
     erp.release();
     end_settle_window(world);
@@ -51,14 +52,15 @@ on_both_databases! {
         relay.kill();
         make_due(&world);
         assert_eq!(world.count("attempts"), 0);
-        the_next_relay_ends_it_well(&world, &erp, &shop, &operation_id).await;
+        assert_next_relay_recovers(&world, &erp, &shop, &operation_id).await;
         assert_eq!((erp.requests("GET").len(), erp.requests("POST").len()), (0, 1));
     }
 
-    async fn after_the_lease_and_before_the_request(world: World) {
+    async fn killed_after_lease_before_request(world: World) {
         let erp = FakeErp::start();
         let shop = shop_with(&world, &erp, "lookup");
-        // It takes connections and never greets: the relay gets no further than the handshake of TLS, before its request.
+        // It takes connections and never greets: the relay gets no further than the handshake of
+        // TLS, before its request.
         let silent = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
         connect_to(&world, TENANT, &format!("https://{}/", silent.local_addr().expect("it is bound")), "lookup");
         let (_, operation_id) = create(&shop, "1").await;
@@ -69,12 +71,13 @@ on_both_databases! {
         // The silent one was this ERP all the time, so that a look there says enough.
         connect(&world, TENANT, &erp, "lookup");
         world.database().execute("UPDATE outbox SET elsewhere = 0");
-        the_next_relay_ends_it_well(&world, &erp, &shop, &operation_id).await;
-        // The next one cannot know how far it had come, and looks first: at once, and after the settle window.
+        assert_next_relay_recovers(&world, &erp, &shop, &operation_id).await;
+        // The next one cannot know how far it had come, and looks first: at once, and after the
+        // settle window.
         assert_eq!((erp.requests("GET").len(), erp.requests("POST").len()), (2, 1));
     }
 
-    async fn after_the_request_was_sent_and_before_the_erp_did_anything(world: World) {
+    async fn killed_after_request_before_erp_commit(world: World) {
         let erp = FakeErp::start();
         let shop = shop_with(&world, &erp, "lookup");
         erp.script(&[Step::Hang]);
@@ -82,11 +85,11 @@ on_both_databases! {
         let relay = start(&world, "10ms");
         erp.wait_for_posts(1);
         relay.kill();
-        the_next_relay_ends_it_well(&world, &erp, &shop, &operation_id).await;
+        assert_next_relay_recovers(&world, &erp, &shop, &operation_id).await;
         assert_eq!(erp.requests("POST").len(), 2);
     }
 
-    async fn after_the_erp_has_it_and_before_its_answer(world: World) {
+    async fn killed_after_erp_commit_before_response(world: World) {
         let erp = FakeErp::start();
         let shop = shop_with(&world, &erp, "lookup");
         erp.script(&[Step::AcceptThenHang]);
@@ -94,34 +97,35 @@ on_both_databases! {
         let relay = start(&world, "10ms");
         until(SOON, "the ERP has the order", || !erp.orders().is_empty());
         relay.kill();
-        the_next_relay_ends_it_well(&world, &erp, &shop, &operation_id).await;
+        assert_next_relay_recovers(&world, &erp, &shop, &operation_id).await;
         assert_eq!(erp.requests("POST").len(), 1);
     }
 
     /// Field case 64.
-    async fn after_the_answer_and_before_it_is_written_down(world: World) {
+    async fn killed_after_response_before_recording(world: World) {
         let erp = FakeErp::start();
         let shop = shop_with(&world, &erp, "lookup");
         erp.script(&[Step::HangThenAccept]);
         let (_, operation_id) = create(&shop, "1").await;
         let relay = start(&world, "10ms");
         erp.wait_for_posts(1);
-        // A rival holds the locks that the record of the attempt needs: the rows, and on SQLite the file.
+        // A concurrent transaction holds the locks that recording needs: the rows, and on SQLite
+        // the file.
         let hold = match world.dialect() {
             Dialect::Postgres => "SELECT 1 FROM orders FOR UPDATE",
             Dialect::Sqlite => "SELECT 1",
         };
-        let rival = Rival::begin(world.database(), hold);
+        let concurrent = OpenTransaction::begin(world.database(), hold);
         erp.release();
-        until(SOON, "the attempt has ended and cannot be written down", || relay.log().contains("outcome=delivered"));
+        until(SOON, "the attempt has ended and cannot be recorded", || relay.log().contains("outcome=delivered"));
         relay.kill();
-        rival.roll_back();
+        concurrent.roll_back();
         assert_eq!(world.rows("SELECT state FROM outbox"), [json!({"state": "leased"})]);
-        the_next_relay_ends_it_well(&world, &erp, &shop, &operation_id).await;
+        assert_next_relay_recovers(&world, &erp, &shop, &operation_id).await;
         assert_eq!((erp.requests("GET").len(), erp.requests("POST").len()), (1, 1));
     }
 
-    async fn a_stop_that_cuts_an_attempt_off_leaves_a_doubt_and_no_lease(world: World) {
+    async fn aborted_attempt_is_unknown_and_releases_its_lease(world: World) {
         let erp = FakeErp::start();
         let shop = shop_with(&world, &erp, "lookup");
         erp.script(&[Step::AcceptThenHang]);
@@ -131,11 +135,11 @@ on_both_databases! {
         let (status, log) = relay.terminate();
         assert!(status.success() && log.contains("the service stopped before the response arrived"), "{status}: {log}");
         assert_eq!(world.count("outbox WHERE state = 'waiting' AND unknown_since IS NOT NULL"), 1);
-        the_next_relay_ends_it_well(&world, &erp, &shop, &operation_id).await;
+        assert_next_relay_recovers(&world, &erp, &shop, &operation_id).await;
         assert_eq!(erp.requests("POST").len(), 1);
     }
 
-    async fn a_relay_that_is_asked_to_stop_ends_what_it_has_begun(world: World) {
+    async fn graceful_shutdown_finishes_attempts_in_flight(world: World) {
         let erp = FakeErp::start();
         let shop = shop_with(&world, &erp, "lookup");
         erp.script(&[Step::HangThenAccept]);

@@ -1,4 +1,4 @@
-//! A lease ends, and who lost it overrules nobody; messages of one order go one after the other.
+//! Lease expiry, takeover and fencing.
 
 use std::time::Duration;
 
@@ -14,10 +14,10 @@ use support::database::Database;
 use support::erp::{FakeErp, Step};
 use support::proxy::{Mode, Proxy};
 use support::relay::{
-    HandRelay, connect_to, create, end_leases, end_settle_window, lease_for_erp, make_due, operation, outcomes,
+    ManualRelay, connect_to, create, end_leases, end_settle_window, lease_for_erp, make_due, operation, outcomes,
     relay_config, shop_with,
 };
-use support::rival::Rival;
+use support::transaction::OpenTransaction;
 use support::wait::eventually;
 use support::world::{TENANT, World, on_both_databases, on_postgres};
 
@@ -26,8 +26,8 @@ const TERMS: LeasePolicy = LeasePolicy { parallel: 4, length: Duration::from_min
 
 on_both_databases! {
     /// Stuck claims 13, and field case 67: the stale relay's write is refused.
-    async fn a_dead_relays_message_is_taken_over_and_its_token_is_worth_nothing(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_ERP_SETTLE", "0s")]));
+    async fn expired_lease_is_taken_over_and_old_token_is_fenced(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_ERP_SETTLE", "0s")]));
         let shop = shop_with(&world, &erp, "lookup");
         let (_, operation_id) = create(&shop, "1").await;
         let mut db = Db::open(&relay_config(world.database(), &[]).database).expect("the database takes connections");
@@ -42,10 +42,10 @@ on_both_databases! {
         assert_eq!((erp.requests("GET").len(), erp.requests("POST").len()), (1, 1), "what the lost one did is not known: look first");
         assert!(relay.metrics.render().contains("orders_erp_reclaimed_total 1"));
 
-        let answer = Err(Failure::Refused(String::new()));
+        let answer = Err(Failure::Rejected(String::new()));
         let written = db.transaction(SOON, |db| {
             let now = db.now()?;
-            let refused = Plan { state: State::Refused, next_attempt_at: now, unknown_since: None, counts: false, code: None };
+            let refused = Plan { state: State::Rejected, next_attempt_at: now, unknown_since: None, counts: false, code: None };
             record::write(db, TENANT, &[(&stale, &answer, refused)], now)
         });
         assert!(written.expect("it works").is_empty(), "who lost the lease changes nothing");
@@ -53,8 +53,8 @@ on_both_databases! {
     }
 
     /// Stuck claims 10: no length is not no lease.
-    async fn a_lease_of_no_length_is_a_lease_that_is_over(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn zero_length_lease_is_expired(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         let (_, operation_id) = create(&shop, "1").await;
         let columns = "SELECT state, lease_token IS NULL AS free, next_attempt_at IS NULL AS endless FROM outbox";
@@ -71,8 +71,8 @@ on_both_databases! {
         assert_eq!(outcomes(&operation(&shop, &operation_id).await).first().map(String::as_str), Some("unknown"));
     }
 
-    async fn a_relay_that_is_slower_than_its_lease_writes_nothing(world: World) {
-        let (erp, slow, quick) = (FakeErp::start(), HandRelay::new(&world, &[]), HandRelay::new(&world, &[]));
+    async fn relay_slower_than_its_lease_writes_nothing(world: World) {
+        let (erp, slow, quick) = (FakeErp::start(), ManualRelay::new(&world, &[]), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         erp.script(&[Step::AcceptThenHang]);
         let (_, operation_id) = create(&shop, "1").await;
@@ -89,9 +89,9 @@ on_both_databases! {
         assert_eq!((erp.requests("POST").len(), erp.orders().len()), (1, 1));
     }
 
-    async fn a_late_good_answer_counts_where_only_a_person_could_find_it_out(world: World) {
+    async fn late_success_is_recorded_if_no_lookup_exists(world: World) {
         for (name, state) in [("1", "parked"), ("2", "leased")] {
-            let (erp, slow) = (FakeErp::start(), HandRelay::new(&world, &[]));
+            let (erp, slow) = (FakeErp::start(), ManualRelay::new(&world, &[]));
             let shop = shop_with(&world, &erp, "hold");
             erp.script(&[Step::HangThenAccept]);
             let (_, operation_id) = create(&shop, name).await;
@@ -102,7 +102,7 @@ on_both_databases! {
                     let mut db = crate::retention::connect(world.database());
                     lease_for_erp(&mut db, TENANT, TERMS).expect("it is due");
                 } else {
-                    HandRelay::new(&world, &[]).step().await;
+                    ManualRelay::new(&world, &[]).step().await;
                 }
                 assert_eq!(world.count(&format!("outbox WHERE state = '{state}' AND attempts = 2")), 1);
                 erp.release();
@@ -114,20 +114,20 @@ on_both_databases! {
         }
     }
 
-    async fn a_late_not_sent_frees_the_message_unless_it_was_sent_since(world: World) {
+    async fn late_not_sent_requeues_message_unless_resent(world: World) {
         for (name, change, status) in [
             ("1", "SELECT 1", "processing"),
             ("2", "UPDATE outbox SET attempts = 3", "unresolved"),
             ("3", "UPDATE attempts SET code = NULL", "unresolved"),
         ] {
-            let (erp, slow) = (TcpListener::bind("127.0.0.1:0").await.expect("a free port"), HandRelay::new(&world, &[]));
+            let (erp, slow) = (TcpListener::bind("127.0.0.1:0").await.expect("a free port"), ManualRelay::new(&world, &[]));
             let shop = world.shop();
             connect_to(&world, TENANT, &format!("https://{}/", erp.local_addr().expect("it is bound")), "hold");
             let (_, operation_id) = create(&shop, name).await;
             let other = async {
                 let _handshake = erp.accept().await.expect("the relay connects");
                 end_leases(&world);
-                HandRelay::new(&world, &[]).step().await;
+                ManualRelay::new(&world, &[]).step().await;
                 world.database().execute(change);
             };
             assert_eq!(tokio::join!(slow.step(), other).0, 1);
@@ -137,9 +137,10 @@ on_both_databases! {
         }
     }
 
-    /// The lost relay may have sent it as late as the end of its lease, however old an earlier doubt is.
-    async fn the_doubt_about_a_message_that_is_taken_over_is_as_young_as_its_lease(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    /// The lost relay may have sent it as late as the end of its lease, however old an earlier
+    /// doubt is.
+    async fn takeover_starts_the_settle_window(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         erp.script(&[Step::Cut]);
         let (_, operation_id) = create(&shop, "1").await;
@@ -158,7 +159,7 @@ on_both_databases! {
         assert_eq!(outcomes(&operation(&shop, &operation_id).await), ["unknown"; 4]);
     }
 
-    async fn the_lease_of_a_lost_relay_does_not_prolong_a_pause(world: World) {
+    async fn lost_lease_does_not_keep_the_breaker_open(world: World) {
         let shop = shop_with(&world, &FakeErp::start(), "lookup");
         let mut db = Db::open(&relay_config(world.database(), &[]).database).expect("the database takes connections");
         let terms = LeasePolicy { length: Duration::from_mins(10), ..TERMS };
@@ -174,9 +175,9 @@ on_both_databases! {
         assert_eq!([lease(), lease()], [Some(1), None], "one message tries, and only one");
     }
 
-    /// A person had looked before the relay sent and died; what has happened since only another look can tell.
-    async fn a_permission_to_send_again_is_for_one_attempt(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    /// The operator checked before the relay sent and died, so that check is outdated.
+    async fn resend_permission_covers_one_attempt(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
         erp.script(&[Step::Cut]);
         let (_, operation_id) = create(&shop, "1").await;
@@ -191,8 +192,8 @@ on_both_databases! {
         assert_eq!(operation(&shop, &operation_id).await["status"], "unresolved");
     }
 
-    async fn messages_of_one_order_go_one_after_the_other(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_ERP_SETTLE", "0s")]));
+    async fn messages_of_one_order_are_sent_in_sequence(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_ERP_SETTLE", "0s")]));
         let shop = shop_with(&world, &erp, "lookup");
         erp.script(&[Step::Cut]);
         let (order_id, _) = create(&shop, "1").await;
@@ -202,7 +203,7 @@ on_both_databases! {
         }
         for _ in 0..2 {
             make_due(&world);
-            assert_eq!(relay.step().await, 1, "the hand-over alone, though all is due");
+            assert_eq!(relay.step().await, 1, "only the export, though all are due");
         }
         for _ in 0..2 {
             make_due(&world);
@@ -215,10 +216,10 @@ on_both_databases! {
 }
 
 on_postgres! {
-    async fn a_relay_that_cannot_record_an_answer_keeps_its_lease(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn relay_keeps_lease_while_recording_fails(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         create(&shop_with(&world, &erp, "hold"), "1").await;
-        let index = Rival::begin(world.database(), "LOCK TABLE orders IN SHARE MODE");
+        let index = OpenTransaction::begin(world.database(), "LOCK TABLE orders IN SHARE MODE");
         let locked = async {
             eventually(SOON, "the ERP has answered", async || (!erp.orders().is_empty()).then_some(())).await;
             end_leases(&world);
@@ -230,9 +231,10 @@ on_postgres! {
         assert_eq!((world.count("orders WHERE status = 'confirmed'"), world.count("attempts")), (1, 1));
     }
 
-    /// Field case 80: the database refuses the record of an attempt with 40001. The relay repeats the transaction, but not the request to the ERP.
-    async fn a_record_that_meets_a_rival_is_written_again_without_a_request(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    /// Field case 80: the database refuses the record of an attempt with 40001. The relay repeats
+    /// the transaction, but not the request to the ERP.
+    async fn serialization_failure_repeats_recording_but_not_the_request(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         let (_, operation_id) = create(&shop, "1").await;
         refuse_twice(&world, "UPDATE", "WHEN (NEW.state = 'delivered')");
@@ -243,7 +245,7 @@ on_postgres! {
     }
 
     /// The database takes no outcome for longer than a lease lasts.
-    async fn a_relay_does_not_take_over_the_lease_whose_outcome_it_knows(world: World) {
+    async fn relay_does_not_take_over_its_own_unrecorded_lease(world: World) {
         let erp = FakeErp::start();
         let shop = shop_with(&world, &erp, "hold");
         let (_, operation_id) = create(&shop, "1").await;
@@ -259,15 +261,15 @@ on_postgres! {
             eventually(SOON, "the relay has leased since", async || (erp.orders().len() == 2).then_some(())).await;
             world.database().execute("CREATE OR REPLACE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RETURN NEW; END $$");
         };
-        HandRelay::new(&world, &[]).run_beside(bad_day).await;
+        ManualRelay::new(&world, &[]).run_beside(bad_day).await;
         assert_eq!(operation(&shop, &operation_id).await["status"], "succeeded");
         assert_eq!(world.rows("SELECT DISTINCT attempts FROM outbox"), [json!({"attempts": 1})]);
     }
 
-    async fn a_lease_whose_commit_is_in_doubt_is_not_used_and_expires(world: World) {
+    async fn lease_with_unknown_commit_expires_unused(world: World) {
         let (erp, (proxy, url)) = (FakeErp::start(), Proxy::to(world.database().url()));
         let shop = shop_with(&world, &erp, "lookup");
-        let relay = HandRelay::on(&Database::guest(&url), &[("ORDERS_ERP_SETTLE", "0s")]);
+        let relay = ManualRelay::on(&Database::guest(&url), &[("ORDERS_ERP_SETTLE", "0s")]);
         let cases = [(Mode::BreakAfterCommit, &["unknown", "delivered"][..]), (Mode::BreakBeforeCommit, &["delivered"])];
         for (number, (mode, expected)) in cases.into_iter().enumerate() {
             let (_, operation_id) = create(&shop, &number.to_string()).await;
@@ -280,9 +282,10 @@ on_postgres! {
         }
     }
 
-    /// Field case 69: the command fails behind its message, and runs again inside; what was rolled back was never written.
-    async fn a_command_that_runs_again_leaves_one_message(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    /// Field case 69: the command fails behind its message, and runs again inside; what was rolled
+    /// back was never written.
+    async fn retried_command_enqueues_one_message(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         refuse_twice(&world, "INSERT", "");
         create(&shop, "1").await;
@@ -292,15 +295,17 @@ on_postgres! {
         assert_eq!(erp.requests("POST").len(), 1);
     }
 
-    /// Field case 60: a cleaner that sleeps inside its transaction, and a message whose relay has died.
-    async fn a_cleaner_that_is_held_up_holds_up_no_relay(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    /// Field case 60: a cleaner that sleeps inside its transaction, and a message whose relay has
+    /// died.
+    async fn blocked_retention_job_does_not_block_the_relay(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         let (_, old) = create(&shop, "old").await;
         relay.drain(&world).await;
         let (_, stuck) = create(&shop, "stuck").await;
         age_where(world.database(), FORGOTTEN, "idempotency_key = 'key-old'");
-        // An answer that is a year overdue would look like a clock that jumped, and the cleaner would wait.
+        // An answer that is a year overdue would look like a clock that jumped, and the cleaner
+        // would wait.
         world.database().execute("UPDATE operations SET replay_until = remember_until");
         world.database().execute(
             "CREATE FUNCTION doze() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(3600); RETURN OLD; END $$; \
@@ -339,7 +344,7 @@ fn refuse_twice(world: &World, statement: &str, when: &str) {
     world.database().execute(&format!(
         "CREATE SEQUENCE tries; \
          CREATE FUNCTION refuse_twice() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN \
-             IF nextval('tries') <= 2 THEN RAISE EXCEPTION 'rival' USING ERRCODE = '40001'; END IF; \
+             IF nextval('tries') <= 2 THEN RAISE EXCEPTION 'conflict' USING ERRCODE = '40001'; END IF; \
              RETURN NEW; END $$; \
          CREATE TRIGGER refuse AFTER {statement} ON outbox FOR EACH ROW {when} EXECUTE FUNCTION refuse_twice()"
     ));

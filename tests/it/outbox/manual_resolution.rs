@@ -1,18 +1,18 @@
-//! What only a person can decide waits for one, visibly, and is decided once.
+//! Operators retry or resolve dead letters. Each decision applies once.
 
 use serde_json::{Value, json};
 
 use support::erp::{FakeErp, Step};
-use support::http::{Answer, Caller};
-use support::relay::{HandRelay, create, operation, order, outcomes, shop_with};
+use support::http::{Caller, Response};
+use support::relay::{ManualRelay, create, operation, order, outcomes, shop_with};
 use support::world::{World, on_both_databases};
 
-async fn decide(shop: &Caller, operation_id: &str, what: &str, key: &str, body: &Value) -> Answer {
+async fn decide(shop: &Caller, operation_id: &str, what: &str, key: &str, body: &Value) -> Response {
     shop.post(&format!("/v1/operations/{operation_id}/{what}"), key, body).await
 }
 
-/// An order whose delivery only a person can judge.
-async fn unresolved(world: &World, erp: &FakeErp, relay: &HandRelay, step: Step) -> (Caller, String, String) {
+/// An order whose delivery only an operator can judge.
+async fn unresolved(world: &World, erp: &FakeErp, relay: &ManualRelay, step: Step) -> (Caller, String, String) {
     let shop = shop_with(world, erp, "hold");
     erp.script(&[step]);
     let (order_id, operation_id) = create(&shop, "1").await;
@@ -25,8 +25,8 @@ async fn unresolved(world: &World, erp: &FakeErp, relay: &HandRelay, step: Step)
 
 on_both_databases! {
     /// Field case 77: no look-up, no resend.
-    async fn a_retry_sends_again_what_nobody_can_look_for(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn retry_resends_message_without_lookup(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let (shop, order_id, operation_id) = unresolved(&world, &erp, &relay, Step::Cut).await;
         assert_eq!(erp.requests("POST").len(), 1, "nothing is sent again by itself");
         let list = shop.get("/v1/operations?status=unresolved").await.expect(200).json();
@@ -46,8 +46,8 @@ on_both_databases! {
         assert_eq!(audit, [json!({"client_id": "shop", "decision": "retry", "target_operation_id": operation_id})]);
     }
 
-    async fn what_a_person_found_is_written_down_and_stays(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn resolution_as_delivered_is_stored_and_final(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let (shop, order_id, operation_id) = unresolved(&world, &erp, &relay, Step::AcceptThenCut).await;
         let bad = decide(&shop, &operation_id, "resolve", "b", &json!({"outcome": "delivered"})).await.expect(400);
         assert_eq!(bad.json()["details"][0]["pointer"], "/erpReference");
@@ -64,8 +64,8 @@ on_both_databases! {
         assert_eq!(erp.requests("POST").len(), 1);
     }
 
-    async fn what_is_given_up_is_rejected_with_the_reason_on_record(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn abandoned_order_is_rejected_with_audit_reason(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let (shop, order_id, operation_id) = unresolved(&world, &erp, &relay, Step::Cut).await;
         let why = json!({"outcome": "abandoned", "reason": "ordered by telephone"});
         decide(&shop, &operation_id, "resolve", "a", &why).await.expect(200);
@@ -75,13 +75,13 @@ on_both_databases! {
         assert_eq!(world.rows("SELECT reason FROM interventions")[0]["reason"], "ordered by telephone");
     }
 
-    async fn who_may_not_manage_decides_nothing(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn resolving_requires_the_manage_scope(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let (_, _, operation_id) = unresolved(&world, &erp, &relay, Step::Cut).await;
         let plain = world.shop();
         assert_eq!(decide(&plain, &operation_id, "retry", "r", &json!({})).await.expect(403).error(), "Forbidden");
-        let stranger = world.caller("other", "desk", &["operations:manage"]);
-        let hidden = decide(&stranger, &operation_id, "retry", "r", &json!({})).await.expect(404);
+        let other_tenant = world.caller("other", "desk", &["operations:manage"]);
+        let hidden = decide(&other_tenant, &operation_id, "retry", "r", &json!({})).await.expect(404);
         assert_eq!(hidden.error(), "OperationNotFound");
         assert_eq!(world.count("interventions"), 0);
     }

@@ -1,4 +1,5 @@
-//! Messages of one order go in turn. What waits for its turn, for an answer or for a person holds up nothing else.
+//! The messages of one order are delivered in sequence. A blocked, slow or dead message does not
+//! delay other orders.
 
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use serde_json::json;
 use support::erp::{FakeErp, Step};
 use support::http::Caller;
 use support::process::Process;
-use support::relay::{FAST, HandRelay, SECRET, create, make_due, operation, outcomes, shop_with};
+use support::relay::{FAST, ManualRelay, SECRET, create, make_due, operation, outcomes, shop_with};
 use support::wait::until;
 use support::world::{World, on_both_databases, on_postgres};
 
@@ -20,7 +21,7 @@ async fn pay(shop: &Caller, order_id: &str, key: &str) -> String {
 }
 
 on_both_databases! {
-    async fn an_order_has_a_thousand_messages_and_can_still_be_cancelled(world: World) {
+    async fn order_at_message_limit_can_still_be_cancelled(world: World) {
         let shop = world.caller(support::world::TENANT, "till", &["orders:write", "payments:write", "messages:write"]);
         let (order_id, _) = create(&shop, "1").await;
         world.database().execute(
@@ -39,7 +40,7 @@ on_both_databases! {
         assert_eq!(world.rows("SELECT status FROM orders"), [json!({"status": "cancelled"})]);
     }
 
-    async fn cancels_that_the_erp_refuses_end_at_two_thousand_messages(world: World) {
+    async fn rejected_cancels_stop_at_two_thousand_messages(world: World) {
         let shop = world.shop();
         let (order_id, _) = create(&shop, "1").await;
         world.database().execute(
@@ -54,8 +55,8 @@ on_both_databases! {
         }
     }
 
-    async fn the_end_of_a_message_calls_the_next_one(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn finished_message_makes_the_next_one_due(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         let (order_id, _) = create(&shop, "1").await;
         let payments = [pay(&shop, &order_id, "p1").await, pay(&shop, &order_id, "p2").await];
@@ -69,9 +70,10 @@ on_both_databases! {
         }
     }
 
-    /// A person has sent the first payment again while the second was under way, and then the relay was killed.
-    async fn a_lease_is_taken_over_also_behind_a_payment_that_waits_for_a_person(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    /// An operator has sent the first payment again while the second was under way, and then the
+    /// relay was killed.
+    async fn lease_behind_dead_letter_payment_is_taken_over(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "resend");
         let (order_id, _) = create(&shop, "1").await;
         relay.drain(&world).await;
@@ -84,9 +86,10 @@ on_both_databases! {
         assert_eq!((&operation(&shop, &second).await["status"], erp.payments().len()), (&json!("succeeded"), 1));
     }
 
-    /// While two versions run side by side, the other one ends a hand-over and knows nothing of who was put off behind it.
-    async fn what_nobody_calls_comes_up_by_itself(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_BASE", "1h"), ("ORDERS_RETRY_CAP", "1h")]));
+    /// While two versions run side by side, the other one finishes an export without waking its
+    /// successor.
+    async fn postponed_message_becomes_due_by_itself(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_RETRY_BASE", "1h"), ("ORDERS_RETRY_CAP", "1h")]));
         let shop = shop_with(&world, &erp, "lookup");
         erp.script(&[Step::Busy("3600")]);
         let (order_id, _) = create(&shop, "1").await;
@@ -101,9 +104,10 @@ on_both_databases! {
         assert_eq!(operation(&shop, &payment).await["status"], "succeeded");
     }
 
-    /// More than a relay looks at in one go, and all of it due for longer than the one that can be sent.
-    async fn a_crowd_that_waits_for_its_turn_hides_nobody(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RELAY_PARALLEL", "1")]));
+    /// More than a relay looks at in one go, and all of it due for longer than the one that can be
+    /// sent.
+    async fn blocked_messages_do_not_starve_others(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_RELAY_PARALLEL", "1")]));
         let shop = shop_with(&world, &erp, "lookup");
         let (order_id, _) = create(&shop, "stuck").await;
         for number in 0..80 {
@@ -115,7 +119,7 @@ on_both_databases! {
         assert_eq!((attempts, erp.orders()), (1, vec!["web/free".to_owned()]));
     }
 
-    async fn a_slow_answer_holds_up_only_itself(world: World) {
+    async fn slow_response_delays_only_its_message(world: World) {
         let erp = FakeErp::start();
         let shop = shop_with(&world, &erp, "lookup");
         erp.script(&[Step::HangThenAccept]);
@@ -126,7 +130,7 @@ on_both_databases! {
         let relay = Process::relay(world.database().url(), &settings);
         let delivered = || world.rows("SELECT 1 AS one FROM outbox WHERE state = 'delivered'").len();
         until(SOON, "all others are there", || delivered() == 39);
-        assert!(erp.most_under_way() <= 4);
+        assert!(erp.max_in_flight() <= 4);
         create(&shop, "later").await;
         until(SOON, "a new order does not wait for the slow one", || delivered() == 40);
         erp.release();
@@ -138,8 +142,8 @@ on_both_databases! {
 
 on_postgres! {
     /// What is written together fails together; then each is written alone.
-    async fn an_attempt_that_cannot_be_written_down_holds_up_no_other(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn unrecordable_attempt_does_not_block_others(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         let mut operations = Vec::new();
         for external in ["1", "2", "bad"] {

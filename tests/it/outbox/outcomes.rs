@@ -1,23 +1,25 @@
-//! What each outcome leads to: once in effect, whatever becomes of the answer.
+//! What each delivery outcome leads to. A message takes effect once, even if its response is lost.
 
 use serde_json::{Value, json};
 
 use support::erp::{FakeErp, Request, Step};
 use support::relay::{
-    GIVES_UP_SOON, HandRelay, create, end_settle_window, make_due, operation, order, outcomes, shop_with,
+    ManualRelay, SHORT_ERP_TIMEOUT, create, end_settle_window, make_due, operation, order, outcomes, shop_with,
 };
 use support::world::{World, on_both_databases};
 
-/// The headers that no attempt changes: all but the time, the signature over it, and the span of the trace.
+/// The headers that no attempt changes: all but the time, the signature over it, and the span of
+/// the trace.
 fn same_headers(request: &Request) -> Vec<String> {
     let own = ["webhook-timestamp: ", "webhook-signature: ", "traceparent: "];
     request.headers.iter().filter(|line| !own.iter().any(|name| line.starts_with(name))).cloned().collect()
 }
 
 on_both_databases! {
-    /// The ERP may have been frozen while no relay could see that: together with our database, or behind a balancer that says 503 at once.
-    async fn the_settle_window_begins_when_the_erp_answers_a_look_up(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    /// The ERP may have been frozen while no relay could see that: together with our database, or
+    /// behind a balancer that says 503 at once.
+    async fn settle_window_starts_at_first_lookup_response(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         erp.script(&[Step::Cut, Step::Cut]);
         create(&shop_with(&world, &erp, "lookup"), "1").await;
         relay.step().await;
@@ -32,8 +34,8 @@ on_both_databases! {
         assert_eq!(erp.orders().len(), 1);
     }
 
-    async fn the_second_look_up_comes_when_the_window_ends_however_long_the_pauses_were(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_BASE", "1m"), ("ORDERS_RETRY_CAP", "1d")]));
+    async fn second_lookup_is_at_window_end_regardless_of_backoff(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_RETRY_BASE", "1m"), ("ORDERS_RETRY_CAP", "1d")]));
         create(&shop_with(&world, &erp, "lookup"), "1").await;
         world.database().execute("UPDATE outbox SET unknown_since = created_at, spent = 15");
         assert_eq!(relay.step().await, 1);
@@ -41,20 +43,20 @@ on_both_databases! {
         assert_eq!(world.count(&format!("outbox WHERE state = 'waiting' AND next_attempt_at < {soon}")), 1);
     }
 
-    async fn a_slow_order_does_not_begin_the_settle_window_of_the_others_anew(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[GIVES_UP_SOON, ("ORDERS_ERP_SETTLE", "0s")]));
+    async fn slow_order_does_not_restart_other_settle_windows(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[SHORT_ERP_TIMEOUT, ("ORDERS_ERP_SETTLE", "0s")]));
         erp.script(&[Step::Hang]);
         create(&shop_with(&world, &erp, "lookup"), "1").await;
         world.database().execute("UPDATE outbox SET unknown_since = created_at; UPDATE connections SET failures = 5");
         assert_eq!((relay.step().await, erp.requests("POST").len()), (1, 1));
-        erp.script_look_ups(&[Step::Hang]);
+        erp.script_lookups(&[Step::Hang]);
         make_due(&world);
         assert_eq!((relay.step().await, erp.requests("POST").len()), (1, 1), "nor does its slow look-up");
         assert_eq!(world.count("connections WHERE failures > 5 AND stalled_at IS NULL"), 1);
     }
 
-    async fn the_settle_window_counts_from_the_answer_to_a_look_up_and_anew_after_one_that_fails(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn failed_lookup_restarts_settle_window(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         create(&shop_with(&world, &erp, "lookup"), "1").await;
         world.database().execute("UPDATE outbox SET unknown_since = '2000-01-01 00:00:00'");
         let only_looks = async || {
@@ -66,14 +68,14 @@ on_both_databases! {
         only_looks().await;
         for failure in [Step::Status(503), Step::Busy("5"), Step::Status(401), Step::Status(400)] {
             end_settle_window(&world);
-            erp.script_look_ups(&[failure]);
+            erp.script_lookups(&[failure]);
             only_looks().await;
             only_looks().await;
         }
     }
 
-    async fn the_settle_window_does_not_run_while_the_erp_stands_still(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[GIVES_UP_SOON]));
+    async fn settle_window_waits_for_frozen_erp(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[SHORT_ERP_TIMEOUT]));
         erp.script(&[Step::HangThenAccept]);
         create(&shop_with(&world, &erp, "lookup"), "1").await;
         for _ in 0..2 {
@@ -81,7 +83,7 @@ on_both_databases! {
             relay.step().await;
         }
         end_settle_window(&world);
-        erp.script_look_ups(&[Step::Hang]);
+        erp.script_lookups(&[Step::Hang]);
         for _ in 0..2 {
             make_due(&world);
             assert_eq!(relay.step().await, 1);
@@ -89,8 +91,8 @@ on_both_databases! {
         assert_eq!((erp.requests("POST").len(), erp.requests("GET").len()), (1, 3));
     }
 
-    async fn nor_does_it_run_for_the_orders_that_wait_behind_the_probe(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[GIVES_UP_SOON]));
+    async fn settle_window_waits_for_orders_behind_the_probe(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[SHORT_ERP_TIMEOUT]));
         let shop = shop_with(&world, &erp, "lookup");
         create(&shop, "1").await;
         create(&shop, "2").await;
@@ -99,7 +101,7 @@ on_both_databases! {
         world.database().execute("UPDATE connections SET failures = 5");
         end_settle_window(&world);
         make_due(&world);
-        erp.script_look_ups(&[Step::Hang]);
+        erp.script_lookups(&[Step::Hang]);
         assert_eq!(relay.step().await, 1);
         world.database().execute("UPDATE connections SET failures = 0, paused_until = NULL");
         make_due(&world);
@@ -109,29 +111,29 @@ on_both_databases! {
         assert_eq!(erp.orders().len(), 2);
     }
 
-    async fn nor_does_it_run_while_the_erp_ends_no_handshake(world: World) {
+    async fn settle_window_waits_for_stalled_handshake(world: World) {
         let frozen = std::net::TcpListener::bind("127.0.0.1:0").expect("a port is free");
         let url = format!("https://{}/erp", frozen.local_addr().expect("it has an address"));
-        let (shop, relay) = (world.shop(), HandRelay::new(&world, &[]));
+        let (shop, relay) = (world.shop(), ManualRelay::new(&world, &[]));
         support::relay::connect_to(&world, "acme", &url, "lookup");
         create(&shop, "1").await;
         world.database().execute("UPDATE outbox SET unknown_since = created_at");
         assert_eq!((relay.step().await, world.count("outbox WHERE unknown_since > created_at")), (1, 1));
     }
 
-    async fn a_proxy_without_a_route_neither_refuses_nor_doubles_an_order(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_ERP_SETTLE", "0s")]));
+    async fn proxy_without_route_causes_no_rejection_or_duplicate(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_ERP_SETTLE", "0s")]));
         let shop = shop_with(&world, &erp, "lookup");
         erp.ignore_keys();
         erp.script(&[Step::AcceptThenCut, Step::NoRoute("404 page not found")]);
-        erp.script_look_ups(&[Step::NoRoute("404 page not found")]);
+        erp.script_lookups(&[Step::NoRoute("404 page not found")]);
         let (_, operation_id) = create(&shop, "1").await;
         relay.drain(&world).await;
         assert_eq!(outcomes(&operation(&shop, &operation_id).await), ["unknown", "unavailable", "already_there"]);
         assert_eq!(erp.orders(), ["web/1"]);
     }
 
-    async fn an_operation_tells_its_newest_hundred_attempts(world: World) {
+    async fn operation_lists_latest_hundred_attempts(world: World) {
         let shop = world.shop();
         let (_, operation_id) = create(&shop, "1").await;
         for number in 2..=10 {
@@ -147,9 +149,9 @@ on_both_databases! {
         assert_eq!(shop.get("/v1/operations").await.expect(200).text().matches("startedAt").count(), 500);
     }
 
-    async fn each_order_of_the_largest_batch_gets_its_own_name_at_the_erp(world: World) {
+    async fn each_order_of_a_full_batch_gets_its_erp_reference(world: World) {
         let settings = [("ORDERS_RELAY_PARALLEL", "64"), ("ORDERS_ERP_TIMEOUT", "20s"), ("ORDERS_LEASE", "2m")];
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &settings));
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &settings));
         let shop = shop_with(&world, &erp, "lookup");
         for number in 0..64 {
             create(&shop, &number.to_string()).await;
@@ -161,8 +163,8 @@ on_both_databases! {
         }
     }
 
-    async fn an_order_reaches_the_erp_once_and_everybody_can_see_it(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn order_is_delivered_once_and_status_is_visible(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         let (order_id, operation_id) = create(&shop, "1001").await;
         let before = shop.get(&format!("/v1/orders/{order_id}")).await.expect(200);
@@ -183,8 +185,8 @@ on_both_databases! {
         assert_eq!(erp.orders(), ["web/1001"]);
     }
 
-    async fn a_webhook_is_signed_and_says_who_it_is(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn webhook_is_signed_and_identified(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         let (order_id, _) = create(&shop, "1001").await;
         relay.step().await;
@@ -203,9 +205,9 @@ on_both_databases! {
     }
 
     /// Field cases 64, 73, 74 and 83: the ERP has it and we do not know it.
-    async fn a_lost_answer_is_looked_for_and_not_sent_again(world: World) {
-        for step in [Step::AcceptThenCut, Step::AcceptThenHang, Step::AcceptThenRubbish] {
-            let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[GIVES_UP_SOON]));
+    async fn lost_response_triggers_lookup_instead_of_resend(world: World) {
+        for step in [Step::AcceptThenCut, Step::AcceptThenHang, Step::AcceptThenGarbage] {
+            let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[SHORT_ERP_TIMEOUT]));
             let shop = shop_with(&world, &erp, "lookup");
             erp.script(&[step]);
             let name = format!("{step:?}");
@@ -226,8 +228,8 @@ on_both_databases! {
     }
 
     /// Measured with a real ERP: the first request committed after a look-up had said "absent".
-    async fn absent_within_the_settle_window_proves_nothing(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[GIVES_UP_SOON]));
+    async fn not_found_within_settle_window_is_inconclusive(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[SHORT_ERP_TIMEOUT]));
         erp.ignore_keys();
         let shop = shop_with(&world, &erp, "lookup");
         erp.script(&[Step::HangThenAccept]);
@@ -250,9 +252,9 @@ on_both_databases! {
     }
 
     /// Field cases 89 and 90: the second try has the same bytes and the same key.
-    async fn what_the_erp_surely_has_not_is_sent_again_byte_for_byte(world: World) {
+    async fn undelivered_message_is_resent_byte_for_byte(world: World) {
         for step in [Step::Cut, Step::Status(500), Step::Busy("0")] {
-            let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_ERP_SETTLE", "0s")]));
+            let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_ERP_SETTLE", "0s")]));
             erp.ignore_keys();
             let shop = shop_with(&world, &erp, "lookup");
             erp.script(&[step]);
@@ -270,11 +272,11 @@ on_both_databases! {
     }
 
     /// Field case 82: "exists already" is no failure, of whatever is told.
-    async fn what_the_erp_says_it_has_already_is_done(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn already_existing_order_counts_as_delivered(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         erp.script(&[Step::Status(409); 3]);
-        erp.script_look_ups(&[Step::Status(200)]);
+        erp.script_lookups(&[Step::Status(200)]);
         let (order_id, operation_id) = create(&shop, "1").await;
         let payment = json!({"orderId": order_id, "amount": 5, "currency": "EUR", "method": "card"});
         let paid = shop.post("/v1/payments", "pay", &payment).await.expect(201).json();
@@ -290,9 +292,10 @@ on_both_databases! {
         assert_eq!(erp.requests("POST").len(), 3);
     }
 
-    /// A shop that corrects a refused order wants the stock that it has put aside for it; who gives it up releases it.
-    async fn a_refused_order_keeps_its_reservations_until_they_are_released(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    /// A shop that corrects a refused order wants the stock that it has put aside for it; who gives
+    /// it up releases it.
+    async fn rejected_order_keeps_reservations_until_released(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         erp.script(&[Step::Status(422)]);
         let stock = |on_hand: i32| json!({"onHand": on_hand});
@@ -309,8 +312,8 @@ on_both_databases! {
         assert!(held() == 0 || held() == false, "{}", held());
     }
 
-    async fn a_refusal_is_final_and_a_corrected_order_can_follow(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn rejection_is_final_and_corrected_order_can_follow(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         erp.script(&[Step::Status(422)]);
         let body = json!({"customerId": "c", "items": [{"sku": "NONE", "qty": 1}], "currency": "EUR"});
@@ -326,9 +329,9 @@ on_both_databases! {
         relay.drain(&world).await;
         let refused = operation(&shop, first["operationId"].as_str().expect("an id")).await;
         assert_eq!((&refused["status"], &refused["error"]), (&json!("failed"), &json!("RefusedByErp")));
-        assert_eq!(refused["erp"]["attempts"][0]["detail"], "the ERP answered 422: the ERP's own words");
+        assert_eq!(refused["erp"]["attempts"][0]["detail"], "the ERP returned 422: the ERP's own words");
         assert_eq!(order(&shop, "web-1").await["status"], "rejected");
-        // The money was paid all the same: a person sees it.
+        // The money was paid all the same: an operator sees it.
         let paid = paid["operationId"].as_str().expect("an id");
         assert_eq!(operation(&shop, paid).await["status"], "unresolved");
         assert_eq!(erp.payments().len(), 0);
@@ -344,8 +347,8 @@ on_both_databases! {
         assert!(kinds[1].contains("order.replaced") && kinds[2].contains("payment.received"), "{kinds:?}");
     }
 
-    async fn what_the_receiver_deduplicates_is_sent_again_without_a_look(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn deduplicating_receiver_gets_resend_without_lookup(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "resend");
         erp.script(&[Step::AcceptThenCut]);
         let (_, operation_id) = create(&shop, "again").await;

@@ -1,4 +1,4 @@
-//! What a relay asks the database, and how the answer is found, on tables of which the planner knows nothing.
+//! The relay's queries and their plans, on tables without statistics.
 
 use std::time::Duration;
 
@@ -14,7 +14,8 @@ use support::world::{World, on_both_databases};
 
 const TERMS: LeasePolicy = LeasePolicy { parallel: 4, length: Duration::from_mins(1), takes_over: true };
 
-/// A thousand tenants with an ERP and nothing to do, and one whose 20,000 orders wait for it, half of them with a payment.
+/// A thousand tenants with an ERP and nothing to do, and one whose 20,000 orders wait for it, half
+/// of them with a payment.
 fn fill(database: &Database) {
     let now = clock_plus(database, 0);
     let numbers =
@@ -47,14 +48,15 @@ fn lease(db: &mut Db) {
 }
 
 on_both_databases! {
-    async fn one_question_names_the_connections_with_something_due(world: World) {
+    async fn one_query_finds_due_queues(world: World) {
         fill(world.database());
         let asked = statements_of(world.database(), |db| {
             assert_eq!(due::queues(db).expect("it works"), [erp_queue("busy")]);
         });
         assert_eq!(asked.len(), 1, "{asked:#?}");
         assert_by_index(world.database(), &asked[0], "outbox_by_due");
-        // Now the planner knows that one tenant has all messages, and may hope to find one of any tenant at once.
+        // Now the planner knows that one tenant has all messages, and may hope to find one of any
+        // tenant at once.
         world.database().execute("ANALYZE");
         assert_by_index(world.database(), &asked[0], "outbox_by_due");
         let later = clock_plus(world.database(), 60);
@@ -62,7 +64,7 @@ on_both_databases! {
         statements_of(world.database(), |db| assert_eq!(due::queues(db).expect("it works"), []));
     }
 
-    async fn a_lease_reads_what_it_takes_and_not_what_waits(world: World) {
+    async fn lease_query_does_not_scan_the_backlog(world: World) {
         fill(world.database());
         let sent = statements_of(world.database(), lease);
         let of_messages: Vec<&String> = sent.iter().filter(|sql| sql.contains("outbox")).collect();
@@ -75,7 +77,7 @@ on_both_databases! {
         assert_eq!(updates, 1, "one statement leases all");
     }
 
-    async fn a_relay_that_comes_second_asks_once_and_locks_nothing(world: World) {
+    async fn second_relay_runs_one_query_and_takes_no_lock(world: World) {
         fill(world.database());
         world.database().execute("UPDATE outbox SET tenant_id = 'idle1' WHERE message_id = 'order.created1'");
         world.database().execute("ANALYZE");

@@ -1,10 +1,10 @@
-//! The ERP hears of each refund once, behind the order that it is of; and what an ERP does not take of refunds stops no order.
+//! Each refund reaches the ERP once, after its order. A failing refund blocks no order.
 
 use serde_json::{Value, json};
 
 use support::erp::{FakeErp, Step};
 use support::http::Caller;
-use support::relay::{HandRelay, connect_sandbox, create, operation, shop_with};
+use support::relay::{ManualRelay, connect_sandbox, create, operation, shop_with};
 use support::world::{TENANT, World, on_both_databases};
 
 /// Refunds an order of which nothing was paid by its total.
@@ -28,7 +28,7 @@ async fn status(shop: &Caller, operation_id: &str) -> Value {
 
 on_both_databases! {
     async fn a_refund_follows_its_order_to_the_erp(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         erp.verify(support::relay::SECRET.1);
         let (order_id, _) = create(&shop, "one").await;
@@ -51,8 +51,8 @@ on_both_databases! {
         assert_eq!(stored, [json!({"destination": "erp.refund", "kind": "refund.created"})]);
     }
 
-    async fn an_erp_that_lets_no_refund_in_still_gets_orders(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_BASE", "1m"), ("ORDERS_RETRY_CAP", "1h")]));
+    async fn denied_refunds_do_not_block_orders(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_RETRY_BASE", "1m"), ("ORDERS_RETRY_CAP", "1h")]));
         let shop = shop_with(&world, &erp, "lookup");
         let (order_id, _) = create(&shop, "one").await;
         relay.step().await;
@@ -70,13 +70,13 @@ on_both_databases! {
         shop_with(&world, &erp, "lookup");
         assert_eq!([relay.step().await, relay.step().await], [1, 0], "`erp set` ends the pause");
         erp.always("refund.created", Step::Accept);
-        HandRelay::new(&world, &[]).run_beside(async {}).await;
+        ManualRelay::new(&world, &[]).run_beside(async {}).await;
         relay.step().await;
         assert_eq!(erp.refunds(), ["web/one 5"], "so does a restart");
     }
 
-    async fn a_person_can_send_money_again_that_was_refused(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn operator_can_retry_rejected_payment_or_refund(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         erp.script(&[Step::Accept, Step::Status(422), Step::Status(400)]);
         let (order_id, _) = create(&shop, "one").await;
@@ -96,24 +96,24 @@ on_both_databases! {
         assert_eq!((erp.payments().len(), erp.refunds().len()), (2, 2));
     }
 
-    async fn a_refund_of_an_order_that_the_erp_never_gets_asks_nobody(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn refund_of_unexported_order_needs_no_operator(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
-        erp.script(&[Step::Refuse("no product 17")]);
-        let (order_id, handed_over) = create(&shop, "one").await;
+        erp.script(&[Step::Reject("no product 17")]);
+        let (order_id, export_operation) = create(&shop, "one").await;
         let told = give_back(&world, &shop, "r1", &order_id).await;
         relay.drain(&world).await;
         assert_eq!(status(&shop, &told).await, json!(["processing", null]), "a corrected order may follow");
         let given_up = json!({"outcome": "abandoned", "reason": "a test"});
-        shop.post(&format!("/v1/operations/{handed_over}/resolve"), "x", &given_up).await.expect(200);
+        shop.post(&format!("/v1/operations/{export_operation}/resolve"), "x", &given_up).await.expect(200);
         assert_eq!(status(&shop, &told).await, json!(["succeeded", null]));
         let later = give_back(&world, &shop, "r2", &order_id).await;
         assert_eq!(status(&shop, &later).await, json!(["succeeded", null]));
         assert_eq!((erp.refunds(), relay.step().await), (vec![], 0));
     }
 
-    async fn a_refund_that_was_tried_goes_on_when_the_cancel_of_its_order_ends(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn attempted_refund_resumes_after_cancel_finishes(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         let (order_id, _) = create(&shop, "one").await;
         relay.step().await;
@@ -125,8 +125,8 @@ on_both_databases! {
         assert_eq!(erp.refunds(), ["web/one 5"]);
     }
 
-    async fn a_cancel_lets_no_refund_overtake_its_order(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn refund_does_not_overtake_export_during_cancel(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         erp.script(&[Step::AcceptThenCut]);
         let (order_id, _) = create(&shop, "one").await;
@@ -139,8 +139,8 @@ on_both_databases! {
         assert_eq!(erp.refunds(), ["web/one 5"]);
     }
 
-    async fn a_refund_waits_for_a_payment_unless_that_waits_for_a_person(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn refund_waits_for_payment_unless_dead_letter(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
         for (refunds, (name, answer)) in [("one", Step::Accept), ("two", Step::AcceptThenCut)].into_iter().enumerate() {
             let (order_id, _) = create(&shop, name).await;
@@ -153,21 +153,21 @@ on_both_databases! {
         }
     }
 
-    async fn a_refund_goes_at_once_when_a_person_finds_its_refused_order_at_the_erp(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn refund_is_due_when_rejected_order_is_resolved_as_delivered(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
-        erp.script(&[Step::Refuse("no product 17")]);
-        let (order_id, handed_over) = create(&shop, "one").await;
+        erp.script(&[Step::Reject("no product 17")]);
+        let (order_id, export_operation) = create(&shop, "one").await;
         pay(&shop, "p", &order_id).await;
         give_back(&world, &shop, "r1", &order_id).await;
         assert_eq!([relay.step().await, relay.step().await], [1, 0]);
         let found = json!({"outcome": "delivered", "erpReference": "SO-1", "reason": "a test"});
-        shop.post(&format!("/v1/operations/{handed_over}/resolve"), "x", &found).await.expect(200);
+        shop.post(&format!("/v1/operations/{export_operation}/resolve"), "x", &found).await.expect(200);
         assert_eq!((relay.step().await, relay.step().await, erp.refunds().len()), (1, 1, 1));
     }
 
-    async fn a_refund_waits_for_an_order_that_is_handed_over_once_more(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn refund_waits_for_reexport(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
         let (order_id, _) = create(&shop, "one").await;
         // As after `erp reconcile --fix`.
@@ -177,8 +177,8 @@ on_both_databases! {
         assert_eq!((relay.step().await, erp.refunds().len()), (1, 1));
     }
 
-    async fn what_was_tried_goes_on_when_the_message_before_it_ends(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn attempted_message_resumes_after_its_predecessor(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
         let (order_id, _) = create(&shop, "one").await;
         relay.step().await;
@@ -193,8 +193,8 @@ on_both_databases! {
         assert_eq!(world.count("orders WHERE status = 'cancelled'"), 1);
     }
 
-    async fn a_refund_ends_with_its_order_when_there_is_no_erp_any_more(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn refund_is_withdrawn_when_erp_is_removed(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
         let (order_id, _) = create(&shop, "one").await;
         let told = give_back(&world, &shop, "r1", &order_id).await;
@@ -208,7 +208,7 @@ on_both_databases! {
         connect_sandbox(&world, TENANT);
         let (order_id, _) = create(&shop, "one").await;
         let told = give_back(&world, &shop, "r1", &order_id).await;
-        HandRelay::new(&world, &[]).drain(&world).await;
+        ManualRelay::new(&world, &[]).drain(&world).await;
         assert_eq!(status(&shop, &told).await, json!(["succeeded", null]));
     }
 }

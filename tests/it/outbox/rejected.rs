@@ -1,16 +1,17 @@
-//! An order that the ERP refused is work for people until somebody decides: each way out, and what it leaves.
+//! An order that the ERP rejected needs attention until it is re-exported, cancelled or resolved.
 
 use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::stuck::list;
 use support::erp::{FakeErp, Step};
-use support::http::{Answer, Caller, send};
-use support::relay::{HandRelay, create, operation, order, shop_with};
+use support::http::{Caller, Response, send};
+use support::relay::{ManualRelay, create, operation, order, shop_with};
 use support::world::{World, on_both_databases};
 
-/// An order that the ERP refused, with a payment that waits for it: the order, its operation, and that of the payment.
-async fn refused(world: &World, erp: &FakeErp, relay: &HandRelay) -> (Caller, String, String, String) {
+/// An order that the ERP refused, with a payment that waits for it: the order, its operation, and
+/// that of the payment.
+async fn refused(world: &World, erp: &FakeErp, relay: &ManualRelay) -> (Caller, String, String, String) {
     let shop = shop_with(world, erp, "lookup");
     erp.script(&[Step::Status(422)]);
     let (order_id, operation_id) = create(&shop, "1").await;
@@ -22,7 +23,7 @@ async fn refused(world: &World, erp: &FakeErp, relay: &HandRelay) -> (Caller, St
     (shop, order_id, operation_id, payment["operationId"].as_str().expect("an id").to_owned())
 }
 
-async fn put_again(shop: &Caller, order_id: &str, tag: &str) -> Answer {
+async fn put_again(shop: &Caller, order_id: &str, tag: &str) -> Response {
     let body = json!({
         "customerId": "cus_123", "items": [{"sku": "ABC", "qty": 2}], "currency": "EUR", "channel": "web", "externalOrderId": "1",
     });
@@ -30,13 +31,13 @@ async fn put_again(shop: &Caller, order_id: &str, tag: &str) -> Answer {
     send(request.header("Idempotency-Key", format!("put-{tag}")).header("If-Match", tag).json(&body)).await
 }
 
-async fn decide(shop: &Caller, operation_id: &str, what: &str, body: Value) -> Answer {
+async fn decide(shop: &Caller, operation_id: &str, what: &str, body: Value) -> Response {
     shop.post(&format!("/v1/operations/{operation_id}/{what}"), &format!("{what}-{operation_id}"), &body).await
 }
 
 on_both_databases! {
-    async fn the_same_order_put_again_is_handed_over_again(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn put_reexports_rejected_order(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let (shop, order_id, refused, payment) = refused(&world, &erp, &relay).await;
         assert_eq!(put_again(&shop, &order_id, "\"1\"").await.expect(412).error(), "PreconditionFailed");
         let put = put_again(&shop, &order_id, "*").await.expect(200).json();
@@ -52,8 +53,8 @@ on_both_databases! {
         assert_eq!(relay.step().await, 0);
     }
 
-    async fn a_retry_hands_it_over_again_for_an_operation_of_its_own(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn retry_reexports_under_a_new_operation(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let (shop, order_id, refused, _) = refused(&world, &erp, &relay).await;
         let before = operation(&shop, &refused).await;
         erp.script(&[Step::Status(422)]);
@@ -76,8 +77,8 @@ on_both_databases! {
         assert_eq!(world.count("interventions"), 2);
     }
 
-    async fn a_cancel_closes_it_and_what_waited_for_it(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn cancel_closes_rejected_order_and_held_back_messages(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let (shop, order_id, _, payment) = refused(&world, &erp, &relay).await;
         let cancelled = shop.post(&format!("/v1/orders/{order_id}/cancel"), "c", &json!({})).await.expect(200).json();
         assert_eq!(cancelled["status"], "cancelled");
@@ -85,8 +86,8 @@ on_both_databases! {
         assert_eq!((list(&shop).await, relay.step().await, erp.requests("POST").len()), (Vec::<Value>::new(), 0, 1));
     }
 
-    async fn a_person_gives_it_up_or_has_found_it(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn operator_abandons_or_confirms_rejected_order(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let (shop, order_id, refused, _) = refused(&world, &erp, &relay).await;
         decide(&shop, &refused, "resolve", json!({"outcome": "delivered", "erpReference": "SO-9"})).await.expect(200);
         let sold = order(&shop, &order_id).await;

@@ -1,11 +1,11 @@
-//! How often and how soon it is tried: never more than the schedule, never at the cost of the other orders.
+//! Backoff, the retry budget, the circuit breaker and concurrency limits.
 
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
 use support::erp::{FakeErp, Step};
 use support::http::Caller;
-use support::relay::{HandRelay, connect, create, make_due, operation, outcomes, shop_with};
+use support::relay::{ManualRelay, connect, create, make_due, operation, outcomes, shop_with};
 use support::wait::eventually;
 use support::world::{World, on_both_databases};
 
@@ -27,20 +27,21 @@ async fn create_owned(shop: &Caller, number: i32) {
 }
 
 on_both_databases! {
-    async fn a_look_up_that_finds_nothing_yet_leaves_it_to_the_next_message_to_close_the_breaker(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn inconclusive_lookup_does_not_close_the_breaker(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         create(&shop, "1").await;
         world.database().execute("UPDATE outbox SET unknown_since = created_at; UPDATE connections SET failures = 9");
         assert_eq!((relay.step().await, erp.orders().len()), (1, 0));
-        // Else an ERP that can only read would close it again and again, and each order would use up its attempts.
+        // Else an ERP that can only read would close it again and again, and each order would use
+        // up its attempts.
         assert_eq!(world.count("connections WHERE failures >= 5 AND paused_until IS NULL"), 1);
         create(&shop, "2").await;
         assert_eq!((relay.step().await, erp.orders().len(), world.count("connections WHERE failures = 0")), (1, 1, 1));
     }
 
-    async fn a_repair_ends_the_pause_of_a_message_too(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_CAP", "1h")]));
+    async fn reconfiguring_skips_message_backoff(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_RETRY_CAP", "1h")]));
         erp.script(&[Step::Busy("1800")]);
         create(&shop_with(&world, &erp, "lookup"), "1").await;
         assert_eq!([relay.step().await, relay.step().await], [1, 0]);
@@ -48,8 +49,8 @@ on_both_databases! {
         assert_eq!((relay.step().await, erp.orders().len()), (1, 1));
     }
 
-    async fn a_failed_probe_gives_way_to_the_message_that_is_due_longest(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn failed_probe_yields_to_longest_due_message(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         create(&shop, "good").await;
         world.database().execute("UPDATE outbox SET attempts = 50, spent = 2; UPDATE connections SET failures = 5");
@@ -63,10 +64,10 @@ on_both_databases! {
     }
 
     /// Field case 92: the requests are the schedule's and no more.
-    async fn when_the_budget_is_spent_a_person_has_to_look(world: World) {
+    async fn exhausted_attempts_need_an_operator(world: World) {
         // The default number of attempts, and two relays, which together try as often as one.
         let slow = [("ORDERS_RETRY_BASE", "1h"), ("ORDERS_RETRY_CAP", "1d")];
-        let (erp, one, other) = (FakeErp::start(), HandRelay::new(&world, &slow), HandRelay::new(&world, &slow));
+        let (erp, one, other) = (FakeErp::start(), ManualRelay::new(&world, &slow), ManualRelay::new(&world, &slow));
         let shop = shop_with(&world, &erp, "lookup");
         erp.always("web/1", Step::Busy("0"));
         let (_, operation_id) = create(&shop, "1").await;
@@ -88,7 +89,7 @@ on_both_databases! {
         assert_eq!((&spent["status"], outcomes(&spent)), (&json!("unresolved"), vec!["unavailable".to_owned(); 20]));
         assert_eq!((erp.requests("POST").len(), erp.requests("GET").len()), (20, 0));
 
-        // A person's retry has a new budget.
+        // An operator's retry has a new budget.
         shop.post(&format!("/v1/operations/{operation_id}/retry"), "r", &json!({})).await.expect(200);
         for _ in 0..25 {
             time_passes();
@@ -97,13 +98,13 @@ on_both_databases! {
         assert_eq!((operation(&shop, &operation_id).await["status"].clone(), erp.requests("POST").len()), (json!("unresolved"), 40));
     }
 
-    async fn a_night_behind_a_proxy_leaves_no_order_to_a_person(world: World) {
+    async fn long_outage_behind_proxy_creates_no_dead_letter(world: World) {
         for (name, step, posts) in [("proxy", Step::Status(502), 1), ("cdn", Step::Status(521), 1), ("busy", Step::Status(503), 15), ("planned", Step::Busy("600"), 15)] {
             let settings = [("ORDERS_RETRY_ATTEMPTS", "8"), ("ORDERS_ERP_SETTLE", "0s")];
-            let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &settings));
+            let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &settings));
             let shop = shop_with(&world, &erp, "lookup");
             erp.script(&vec![step; posts]);
-            erp.script_look_ups(&[step; 14]);
+            erp.script_lookups(&[step; 14]);
             let (_, operation_id) = create(&shop, name).await;
             relay.drain(&world).await;
             let done = operation(&shop, &operation_id).await;
@@ -111,14 +112,15 @@ on_both_databases! {
         }
     }
 
-    async fn the_time_of_a_budget_ends_too(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn retry_budget_has_a_time_limit(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         erp.always("web/1", Step::Busy("0"));
         let (_, operation_id) = create(&shop, "1").await;
         relay.step().await;
         world.database().execute("UPDATE outbox SET spent_since = '2000-01-01 00:00:00'");
-        // The pauses are 1, 2, 4, 8 and then 10 ms. Before they are that long, years can only come of a clock that has jumped.
+        // The pauses are 1, 2, 4, 8 and then 10 ms. Before they are that long, years can only come
+        // of a clock that has jumped.
         for status in ["processing", "processing", "processing", "unresolved"] {
             make_due(&world);
             relay.step().await;
@@ -127,10 +129,10 @@ on_both_databases! {
         assert_eq!(erp.requests("POST").len(), 5);
     }
 
-    async fn retry_after_is_obeyed_within_the_cap(world: World) {
+    async fn retry_after_is_honoured_up_to_the_cap(world: World) {
         for (number, (asked, least, most)) in (0_i32..).zip([("30", 30, 31), ("86400", 60, 60), ("99999999999999999999", 60, 60), ("soon", 0, 1),
             ("Thu, 01 Jan 1970 00:00:00 GMT", 0, 1), ("Fri, 01 Jan 2100 00:00:00 GMT", 60, 60)]) {
-            let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_CAP", "60s")]));
+            let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_RETRY_CAP", "60s")]));
             let shop = shop_with(&world, &erp, "lookup");
             erp.script(&[Step::Busy(asked)]);
             let (_, operation_id) = create(&shop, &format!("{number}")).await;
@@ -141,8 +143,8 @@ on_both_databases! {
         }
     }
 
-    async fn retry_after_holds_for_every_message_of_the_connection(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_CAP", "1h")]));
+    async fn retry_after_applies_to_the_whole_connection(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_RETRY_CAP", "1h")]));
         let shop = shop_with(&world, &erp, "lookup");
         erp.script(&[Step::Busy("1800"), Step::Accept]);
         create(&shop, "1").await;
@@ -151,13 +153,13 @@ on_both_databases! {
         create(&shop, "3").await;
         assert_eq!((relay.step().await, erp.requests("POST").len()), (0, 2), "nothing is sent before the ERP wants it");
         let resting = world.rows("SELECT pause_reason FROM connections WHERE paused_until > updated_at");
-        assert_eq!(resting, [json!({"pause_reason": "the ERP answered 503"})]);
+        assert_eq!(resting, [json!({"pause_reason": "the ERP returned 503"})]);
         relay.drain(&world).await;
         assert_eq!(erp.orders().len(), 3);
     }
 
-    async fn a_wrong_key_pauses_the_connection_and_not_the_orders(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_BASE", "1h"), ("ORDERS_RETRY_CAP", "1h"), ("ORDERS_RETRY_ATTEMPTS", "1")]));
+    async fn wrong_key_opens_breaker_and_spends_no_attempts(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_RETRY_BASE", "1h"), ("ORDERS_RETRY_CAP", "1h"), ("ORDERS_RETRY_ATTEMPTS", "1")]));
         let shop = shop_with(&world, &erp, "lookup");
         erp.script(&[Step::Status(401), Step::Status(401)]);
         let (_, first) = create(&shop, "1").await;
@@ -167,7 +169,7 @@ on_both_databases! {
         let paused = world.rows("SELECT pause_reason, spent FROM connections, outbox WHERE position = 1");
         assert_eq!(paused[0]["spent"], 0);
         let reason = paused[0]["pause_reason"].as_str().expect("a pause has a reason");
-        assert!(reason.starts_with("the ERP answered 401: the ERP's own words; check that both sides hold the same secret"), "{reason}");
+        assert!(reason.starts_with("the ERP returned 401: the ERP's own words; check that both sides have the same secret"), "{reason}");
         make_due(&world);
         assert_eq!(relay.step().await, 1, "one order tries whether it is well again");
         relay.drain(&world).await;
@@ -177,18 +179,18 @@ on_both_databases! {
         assert_eq!(world.rows("SELECT failures, pause_reason FROM connections"), [json!({"failures": 0, "pause_reason": null})]);
     }
 
-    async fn the_last_process_with_an_old_secret_leaves_no_pause_behind(world: World) {
+    async fn stopping_process_with_old_secret_resumes_connection(world: World) {
         let (erp, settings) = (FakeErp::start(), [("ORDERS_RETRY_BASE", "1h"), ("ORDERS_RETRY_CAP", "1h")]);
         erp.script(&[Step::Status(401)]);
         create(&shop_with(&world, &erp, "lookup"), "1").await;
         let is_paused = async || (world.count("connections WHERE paused_until IS NOT NULL") == 1).then_some(());
-        HandRelay::new(&world, &settings).run_beside(eventually(SOON, "the pause", is_paused)).await;
+        ManualRelay::new(&world, &settings).run_beside(eventually(SOON, "the pause", is_paused)).await;
         assert_eq!(world.count("connections WHERE failures = 5"), 1, "a further refusal gets the shortest pause");
-        assert_eq!((HandRelay::new(&world, &settings).step().await, erp.orders().len()), (1, 1));
+        assert_eq!((ManualRelay::new(&world, &settings).step().await, erp.orders().len()), (1, 1));
     }
 
-    async fn a_wrong_key_leaves_a_hundred_attempts_of_a_message(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn wrong_key_keeps_only_hundred_attempts(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         erp.always("order.created", Step::Status(401));
         create(&shop_with(&world, &erp, "lookup"), "1").await;
         for before in [0, 1, 100] {
@@ -199,10 +201,11 @@ on_both_databases! {
         assert_eq!(world.rows("SELECT number FROM attempts ORDER BY 1"), [json!({"number": 2}), json!({"number": 101})]);
     }
 
-    /// Field case 151: a name server, a certificate or a key that is wrong for a moment. All that was under way fails, and it is one
-    /// failure of the connection, whose pauses grow from seconds.
-    async fn what_is_wrong_for_a_moment_is_tried_again_soon(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_BASE", "1s"), ("ORDERS_RETRY_CAP", "15m")]));
+    /// Field case 151: a name server, a certificate or a key that is wrong for a moment. All that
+    /// was under way fails, and it is one failure of the connection, whose pauses grow from
+    /// seconds.
+    async fn brief_misconfiguration_is_retried_soon(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_RETRY_BASE", "1s"), ("ORDERS_RETRY_CAP", "15m")]));
         let shop = shop_with(&world, &erp, "lookup");
         erp.script(&[Step::Status(401); 6]);
         for number in 0..5 {
@@ -211,10 +214,10 @@ on_both_databases! {
         for (under_way, most) in [(4, 1), (1, 2), (1, 4)] {
             assert_eq!(relay.step().await, under_way);
             let reason = world.rows("SELECT pause_outcome FROM connections");
-            assert_eq!(reason, [json!({"pause_outcome": "misconfigured"})], "people hear what it is");
+            assert_eq!(reason, [json!({"pause_outcome": "misconfigured"})], "the cause is stored");
             let resting = shop.get("/v1/connections").await.expect(200).json()["connections"][0].clone();
             let instant = |value: &Value| chrono::DateTime::parse_from_rfc3339(value.as_str().expect("a text")).expect("an instant");
-            #[expect(clippy::disallowed_methods, reason = "the pause is compared with the time that people see")]
+            #[expect(clippy::disallowed_methods, reason = "the pause is compared with the displayed time")]
             let left = instant(&resting["nextAttemptAt"]) - chrono::Utc::now().fixed_offset();
             assert!(left <= chrono::TimeDelta::seconds(most), "{resting}");
             make_due(&world);
@@ -223,8 +226,8 @@ on_both_databases! {
         assert_eq!(erp.orders().len(), 5);
     }
 
-    async fn a_dead_erp_is_left_alone_and_tried_by_one_order(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_BASE", "1h"), ("ORDERS_RETRY_CAP", "1h")]));
+    async fn open_breaker_probes_with_one_order(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_RETRY_BASE", "1h"), ("ORDERS_RETRY_CAP", "1h")]));
         let shop = shop_with(&world, &erp, "lookup");
         erp.always("", Step::Busy("0"));
         for number in 0..12 {
@@ -244,7 +247,7 @@ on_both_databases! {
     }
 
     async fn a_poisoned_order_starves_no_other(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_ERP_SETTLE", "0s")]));
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_ERP_SETTLE", "0s")]));
         let shop = shop_with(&world, &erp, "lookup");
         erp.always("web/bad", Step::Status(500));
         let (_, bad) = create(&shop, "bad").await;
@@ -259,8 +262,8 @@ on_both_databases! {
         assert_eq!(operation(&shop, &bad).await["status"], "processing");
     }
 
-    async fn many_poisoned_orders_do_not_keep_the_breaker_from_a_good_one(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn poisoned_orders_do_not_monopolise_probes(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         erp.always("web/bad", Step::Status(500));
         for number in 0..45 {
@@ -274,9 +277,9 @@ on_both_databases! {
         assert_eq!(erp.orders(), ["web/good"]);
     }
 
-    async fn a_good_order_that_comes_after_many_poisoned_ones_waits_for_seconds(world: World) {
+    async fn good_order_after_poisoned_ones_waits_only_seconds(world: World) {
         let settings = [("ORDERS_RETRY_BASE", "1s"), ("ORDERS_RETRY_CAP", "15m"), ("ORDERS_RETRY_ATTEMPTS", "3"), ("ORDERS_ERP_SETTLE", "0s")];
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &settings));
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &settings));
         let shop = shop_with(&world, &erp, "lookup");
         erp.always("web/bad", Step::Status(500));
         for number in 0..10 {
@@ -298,8 +301,8 @@ on_both_databases! {
         assert_eq!(erp.orders(), ["web/good"]);
     }
 
-    async fn no_more_than_the_limit_is_under_way_whatever_relays_there_are(world: World) {
-        let (erp, one, two) = (FakeErp::start(), HandRelay::new(&world, &[]), HandRelay::new(&world, &[]));
+    async fn concurrency_limit_holds_across_relays(world: World) {
+        let (erp, one, two) = (FakeErp::start(), ManualRelay::new(&world, &[]), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         erp.script(&[Step::HangThenAccept; 4]);
         for number in 0..8 {
@@ -312,11 +315,11 @@ on_both_databases! {
         };
         assert_eq!(tokio::join!(one.step(), others).0, 4);
         two.drain(&world).await;
-        assert_eq!((erp.orders().len(), erp.most_under_way()), (8, 4));
+        assert_eq!((erp.orders().len(), erp.max_in_flight()), (8, 4));
     }
 
     /// Field case 66: 500 messages that failed before, and three relays that start together.
-    async fn several_relays_share_the_work_and_do_nothing_twice(world: World) {
+    async fn several_relays_share_work_without_duplicates(world: World) {
         let erp = FakeErp::start();
         erp.ignore_keys();
         let shop = shop_with(&world, &erp, "lookup");
@@ -324,7 +327,7 @@ on_both_databases! {
             join_all((0..20).map(|number| create_owned(&shop, chunk * 20 + number))).await;
         }
         world.database().execute("UPDATE outbox SET attempts = 1, spent = 1, last_outcome = 'not_delivered'");
-        let relays: Vec<HandRelay> = (0..3).map(|_| HandRelay::new(&world, &[("ORDERS_RELAY_PARALLEL", "16")])).collect();
+        let relays: Vec<ManualRelay> = (0..3).map(|_| ManualRelay::new(&world, &[("ORDERS_RELAY_PARALLEL", "16")])).collect();
         let attempts = join_all(relays.iter().map(async |relay| {
             let mut attempts = 0;
             eventually(SOON, "all orders are there", async || {
@@ -343,7 +346,7 @@ on_both_databases! {
 
     /// Field case 70.
     async fn each_tenant_has_its_own_erp(world: World) {
-        let (erp, other_erp, relay) = (FakeErp::start(), FakeErp::start(), HandRelay::new(&world, &[]));
+        let (erp, other_erp, relay) = (FakeErp::start(), FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "lookup");
         let other = world.caller("other", "shop", &["orders:write", "orders:read"]);
         connect(&world, "other", &other_erp, "lookup");

@@ -1,4 +1,5 @@
-//! A shop hears of each shipment and of the ERP's cancel once, whatever answers are lost; and what it then reports changes nothing.
+//! A shop is notified once of each shipment and ERP cancellation, even if responses are lost. The
+//! webhooks that it sends in return change nothing.
 
 use order_service::config::{Config, Secrets};
 use reqwest::Method;
@@ -10,9 +11,9 @@ use support::erp::{FakeErp, Step};
 use support::http::{Caller, send};
 use support::process;
 use support::relay::{
-    FAST, HandRelay, SECRET, connect_sandbox, create, end_settle_window, make_due, operation, relay_config,
+    FAST, ManualRelay, SECRET, connect_sandbox, create, end_settle_window, make_due, operation, relay_config,
 };
-use support::scripted::{Say, Scripted};
+use support::scripted::{Action, Scripted};
 use support::woocommerce::{CHANNEL, Capture, Woo, inbox, work};
 use support::world::{TENANT, World, on_both_databases};
 
@@ -20,7 +21,7 @@ mod woocommerce;
 
 const KEY: (&str, &str) = ("ORDERS_SECRET_WOO_API", "ck:cs");
 
-/// Connects the shop of a channel as a person does.
+/// Connects the shop of a channel as an operator does.
 fn tell(world: &World, channel: &str, how: &[&str]) {
     let arguments = [&["shop", "tell", "--tenant", TENANT, "--channel", channel, "--kind"], how].concat();
     let output = process::run(world.database().url(), &arguments, &[KEY, SECRET, FAST[0]]);
@@ -31,12 +32,13 @@ fn text(of: &Value, name: &str) -> String {
     of[name].as_str().unwrap_or_default().to_owned()
 }
 
-/// A WooCommerce has sold three pieces of the line 108, and one each of 109 and 110. The ERP has the order.
+/// A WooCommerce has sold three pieces of the line 108, and one each of 109 and 110. The ERP has
+/// the order.
 struct Sold<'a> {
     world: &'a World,
     shop: Scripted<woocommerce::Woocommerce>,
     webhooks: Woo,
-    relay: HandRelay,
+    relay: ManualRelay,
     erp: Caller,
     order_id: String,
 }
@@ -52,7 +54,7 @@ impl<'a> Sold<'a> {
         work(world, &inbox(world, &[])).await;
         shop.with(|shop| (shop.order, shop.lists) = (order, lists.iter().map(|list| (*list, Vec::new())).collect()));
         let secrets = Secrets::from_iter([KEY, SECRET].map(|(name, secret)| (name.to_owned(), secret.to_owned())));
-        let relay = HandRelay::of(&Config { secrets, ..relay_config(world.database(), &[]) });
+        let relay = ManualRelay::of(&Config { secrets, ..relay_config(world.database(), &[]) });
         relay.drain(world).await;
         let erp = world.caller(
             TENANT,
@@ -74,11 +76,12 @@ impl<'a> Sold<'a> {
         self.erp.post("/v1/shipments", name, &body).await.expect(201).json()
     }
 
-    /// One piece leaves with its number. The rest leaves without one, gets a wrong one, and then the right one. No write is answered.
+    /// One piece leaves with its number. The rest leaves without one, gets a wrong one, and then
+    /// the right one. No write is answered.
     async fn ships_in_two_parcels(&self) {
         for list in ["order", "fulfillments", "shipment-trackings", "notes"] {
             for method in ["POST", "PUT", "DELETE"] {
-                self.shop.script(&format!("{method} {list}"), &[Say::TruthThenCut; 9]);
+                self.shop.script(&format!("{method} {list}"), &[Action::ExecuteThenCut; 9]);
             }
         }
         let first = json!({"carrier": "B&B", "trackingNumber": "N1", "items": [{"lineId": "108", "qty": 1}]});
@@ -147,7 +150,7 @@ on_both_databases! {
         assert_eq!(sold.listed("shipment-trackings", "tracking_number"), ["N1", "N2"]);
         assert_eq!(sold.listed("notes", "note"), ["Shipped: OUT/2"], "the plugin takes nothing without a number");
 
-        // People open the order again in the shop, and clear the number in the ERP.
+        // Staff reopen the order in the shop, and clear the number in the ERP.
         sold.shop.with(|shop| shop.order["status"] = "processing".into());
         let second = text(&world.rows("SELECT shipment_id FROM shipments ORDER BY external_shipment_id")[1], "shipment_id");
         send(sold.erp.command(Method::PUT, &format!("/v1/shipments/{second}"), "cleared", &json!({"carrier": "DHL"}))).await.expect(200);
@@ -164,10 +167,10 @@ on_both_databases! {
         assert_eq!(sold.listed("notes", "customer_note"), [true; 4]);
     }
 
-    async fn a_slow_shop_gets_its_time_and_an_unpaid_order_does_not_become_paid(world: World) {
+    async fn slow_shop_is_awaited_and_unpaid_order_stays_unpaid(world: World) {
         let sold = Sold::by_a_shop_with(&world, &["fulfillments"], false).await;
-        sold.shop.script("POST fulfillments", &[Say::TruthThenCut]);
-        sold.shop.script("GET fulfillments", &[Say::Truth, Say::Nothing, Say::Nothing, Say::Rubbish]);
+        sold.shop.script("POST fulfillments", &[Action::ExecuteThenCut]);
+        sold.shop.script("GET fulfillments", &[Action::Execute, Action::NotFound, Action::NotFound, Action::Garbage]);
         let told = text(&sold.ship("OUT/1", json!({})).await, "operationId");
         sold.relay.drain(&world).await;
         assert_eq!(operation(&sold.erp, &told).await["shop"]["attempts"][4]["outcome"], "already_there");
@@ -175,9 +178,9 @@ on_both_databases! {
         sold.the_echo_changes_nothing().await;
     }
 
-    async fn what_staff_cancels_in_the_erp_is_cancelled_in_the_shop_and_the_history_says_so(world: World) {
+    async fn erp_cancellation_reaches_shop_and_history(world: World) {
         let sold = Sold::by_a_shop_with(&world, &[], true).await;
-        sold.shop.script("PUT order", &[Say::TruthThenCut]);
+        sold.shop.script("PUT order", &[Action::ExecuteThenCut]);
         cancelled(&world, &sold.order_id, b"SO-1/cancelled").await;
         sold.relay.drain(&world).await;
         assert_eq!((sold.status().as_str(), sold.shop.requests("PUT order")), ("cancelled", 1));
@@ -188,18 +191,18 @@ on_both_databases! {
         assert!(page.contains("Cancelled in the ERP") && page.contains("Shop, attempt 2"), "{page}");
     }
 
-    async fn a_cancel_after_a_parcel_is_left_to_a_person_and_no_error_shows_the_key(world: World) {
+    async fn cancel_after_shipment_needs_operator_and_leaks_no_key(world: World) {
         let sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
-        sold.shop.script("GET notes", &[Say::Page(401), Say::Words("no ?consumer_secret=cs here")]);
+        sold.shop.script("GET notes", &[Action::Page(401), Action::RejectWith("no ?consumer_secret=cs here")]);
         let told = text(&sold.ship("OUT/1", json!({"items": [{"lineId": "108", "qty": 1}]})).await, "operationId");
         cancelled(&world, &sold.order_id, b"SO-1/cancelled").await;
         sold.relay.drain(&world).await;
-        assert_eq!(operation(&sold.erp, &told).await["shop"]["attempts"][0]["detail"], "the shop answered 503 'no ?consumer_secret=… here'");
+        assert_eq!(operation(&sold.erp, &told).await["shop"]["attempts"][0]["detail"], "the shop returned 503 'no ?consumer_secret=… here'");
         let stuck = sold.erp.get("/v1/stuck").await.expect(200).json()["stuck"].take();
         assert_eq!((&stuck[0]["kind"], sold.status().as_str()), (&json!("order.cancelled_at_erp"), "processing"));
     }
 
-    async fn a_parcel_does_not_complete_the_order_that_a_restored_shop_has_given_its_id_to(world: World) {
+    async fn shipment_does_not_complete_order_with_reused_id(world: World) {
         let sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
         sold.shop.with(|shop| (shop.order["order_key"], shop.order["date_modified_gmt"]) = (json!("wc_order_new"), json!("2099-01-01T00:00:00")));
         sold.webhooks.send_order(&sold.shop.with(|shop| shop.order.clone())).await;
@@ -209,9 +212,9 @@ on_both_databases! {
         assert_eq!((sold.status().as_str(), sold.listed("notes", "note")), ("processing", Vec::new()));
     }
 
-    async fn an_update_of_wordpress_does_not_pause_the_shop_for_ten_minutes(world: World) {
+    async fn wordpress_maintenance_does_not_pause_shop_for_long(world: World) {
         let sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
-        sold.shop.script("GET notes", &[Say::Words("Maintenance")]);
+        sold.shop.script("GET notes", &[Action::RejectWith("Maintenance")]);
         sold.ship("OUT/1", json!({})).await;
         sold.step().await;
         assert_eq!((world.count("outbox WHERE last_outcome = 'unavailable'"), world.count("connections WHERE paused_until IS NOT NULL")), (1, 0));
@@ -219,7 +222,7 @@ on_both_databases! {
         assert_eq!(sold.listed("notes", "note").len(), 1);
     }
 
-    async fn a_parcel_waits_for_a_shop_that_has_no_order_while_its_database_fails(world: World) {
+    async fn shipment_waits_while_shop_database_fails(world: World) {
         let sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
         sold.shop.with(|shop| shop.is_ill = true);
         sold.ship("OUT/1", json!({})).await;
@@ -227,15 +230,15 @@ on_both_databases! {
         assert_eq!(world.count("outbox WHERE last_outcome = 'unavailable' AND state = 'waiting'"), 1);
         sold.shop.with(|shop| shop.is_ill = false);
         // It recovers between two questions.
-        sold.shop.script("GET notes", &[Say::Refusal]);
+        sold.shop.script("GET notes", &[Action::Reject]);
         sold.relay.drain(&world).await;
         assert_eq!(sold.listed("notes", "note"), ["Shipped: OUT/1"]);
     }
 
-    async fn a_status_that_the_shop_has_not_saved_is_set_again_and_holds_up_no_other(world: World) {
+    async fn unsaved_status_is_set_again_without_blocking_others(world: World) {
         let mut sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
         let secrets = Secrets::from_iter([(KEY.0.to_owned(), KEY.1.to_owned())]);
-        let patient = HandRelay::of(&Config { secrets, ..relay_config(world.database(), &[("ORDERS_ERP_SETTLE", "2m"), ("ORDERS_RETRY_CAP", "15m")]) });
+        let patient = ManualRelay::of(&Config { secrets, ..relay_config(world.database(), &[("ORDERS_ERP_SETTLE", "2m"), ("ORDERS_RETRY_CAP", "15m")]) });
         let usual = std::mem::replace(&mut sold.relay, patient);
         sold.shop.with(|shop| shop.only_reads = true);
         sold.ship("OUT/1", json!({})).await;
@@ -251,7 +254,7 @@ on_both_databases! {
         assert_eq!((sold.shop.with(|shop| text(&shop.order, "status")), sold.listed("notes", "note").len()), ("completed".to_owned(), 1));
     }
 
-    async fn a_shop_that_saves_no_status_for_long_uses_up_no_attempts(world: World) {
+    async fn unsaved_status_uses_up_no_attempts(world: World) {
         let sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
         sold.shop.with(|shop| shop.only_reads = true);
         sold.ship("OUT/1", json!({})).await;
@@ -263,10 +266,10 @@ on_both_databases! {
         assert_eq!((sold.shop.requests("PUT order"), world.count("outbox WHERE state = 'waiting' AND spent = 1")), (3, 1));
     }
 
-    async fn a_firewall_that_answers_200_loses_no_parcel(world: World) {
+    async fn firewall_200_loses_no_shipment(world: World) {
         let sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
         for request in ["POST notes", "GET order", "PUT order"] {
-            sold.shop.script(request, &[Say::Error(200, "a firewall")]);
+            sold.shop.script(request, &[Action::Error(200, "a firewall")]);
         }
         sold.ship("OUT/1", json!({})).await;
         for _ in 0..8 {
@@ -276,16 +279,16 @@ on_both_databases! {
         assert_eq!((sold.status().as_str(), sold.listed("notes", "note").len()), ("completed", 1));
     }
 
-    async fn a_firewall_that_answers_200_leaves_no_wrong_number(world: World) {
+    async fn firewall_200_leaves_no_wrong_tracking_number(world: World) {
         let sold = Sold::by_a_shop_with(&world, &["shipment-trackings"], true).await;
-        sold.shop.script("DELETE shipment-trackings", &[Say::Error(200, "a firewall")]);
+        sold.shop.script("DELETE shipment-trackings", &[Action::Error(200, "a firewall")]);
         let path = text(&sold.ship("OUT/1", json!({"trackingNumber": "wrong"})).await["links"], "self");
         send(sold.erp.command(Method::PUT, &path, "right", &json!({"trackingNumber": "N1"}))).await.expect(200);
         sold.relay.drain(&world).await;
         assert_eq!(sold.listed("shipment-trackings", "tracking_number"), ["N1"]);
     }
 
-    async fn a_blank_order_is_not_taken_for_an_unpaid_one(world: World) {
+    async fn blank_order_is_not_treated_as_unpaid(world: World) {
         let sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
         let blank = json!({"id": 1, "status": "processing", "order_key": ""});
         let whole = sold.shop.with(|shop| std::mem::replace(&mut shop.order, blank));
@@ -296,17 +299,17 @@ on_both_databases! {
         assert_eq!((sold.status().as_str(), sold.listed("notes", "note").len()), ("completed", 1));
     }
 
-    async fn what_a_shop_refuses_waits_for_a_person_and_holds_up_what_follows(world: World) {
+    async fn rejected_notification_is_dead_letter_and_blocks_later_ones(world: World) {
         let sold = Sold::by_a_shop_with(&world, &["notes"], true).await;
-        sold.shop.script("POST notes", &[Say::Error(404, "a gateway has no route")]);
-        sold.shop.script("POST notes", &[Say::Refusal; 4]);
+        sold.shop.script("POST notes", &[Action::Error(404, "a gateway has no route")]);
+        sold.shop.script("POST notes", &[Action::Reject; 4]);
         let first = text(&sold.ship("OUT/1", json!({"items": [{"lineId": "108", "qty": 1}]})).await, "operationId");
         let second = text(&sold.ship("OUT/2", json!({})).await, "operationId");
         sold.relay.drain(&world).await;
         let stuck = sold.erp.get("/v1/stuck").await.expect(200).json()["stuck"].take();
-        assert_eq!(json!([stuck[0]["kind"], stuck[0]["detail"], stuck[1]]), json!(["order.shipped", "the shop answered 404 'Invalid order ID.'", null]));
+        assert_eq!(json!([stuck[0]["kind"], stuck[0]["detail"], stuck[1]]), json!(["order.shipped", "the shop returned 404 'Invalid order ID.'", null]));
         let page = page_at(&world, "/desk/stuck").await;
-        assert!(page.contains("The shop could not be told of the shipment") && page.contains("A retry is safe"), "{page}");
+        assert!(page.contains("The shop could not be notified of the shipment") && page.contains("A retry is safe"), "{page}");
         sold.erp.post(&format!("/v1/operations/{first}/resolve"), "by-hand", &json!({"outcome": "delivered"})).await.expect(200);
         sold.relay.drain(&world).await;
         sold.erp.post(&format!("/v1/operations/{second}/retry"), "again", &json!({})).await.expect(200);
@@ -314,27 +317,27 @@ on_both_databases! {
         assert_eq!(sold.listed("notes", "note"), ["Shipped: OUT/2"]);
     }
 
-    async fn a_night_behind_a_proxy_leaves_no_cancel_for_a_home_made_shop_to_a_person(world: World) {
-        let (home_made, relay) = (FakeErp::start(), HandRelay::new(&world, &[("ORDERS_RETRY_ATTEMPTS", "8")]));
+    async fn long_outage_of_custom_shop_dead_letters_no_cancel(world: World) {
+        let (home_made, relay) = (FakeErp::start(), ManualRelay::new(&world, &[("ORDERS_RETRY_ATTEMPTS", "8")]));
         let (order_id, _) = create(&world.shop(), "7").await;
         connect_sandbox(&world, TENANT);
         tell(&world, "web", &["webhook", "--url", &home_made.url(), "--secret-env", SECRET.0]);
         relay.drain(&world).await;
         home_made.script(&[Step::Status(502)]);
-        home_made.script_look_ups(&[Step::Status(502); 14]);
+        home_made.script_lookups(&[Step::Status(502); 14]);
         cancelled(&world, &order_id, b"SO-1/cancelled").await;
         relay.drain(&world).await;
         assert_eq!((home_made.requests("POST").len(), home_made.requests("GET").len()), (2, 15));
         assert_eq!(world.count("outbox WHERE state <> 'delivered'"), 0);
     }
 
-    async fn a_shop_that_rests_holds_up_no_other_and_a_home_made_one_is_asked_before_it_is_told_again(world: World) {
+    async fn unavailable_shop_blocks_no_other_and_resend_follows_lookup(world: World) {
         let (sold, home_made) = (Sold::by_a_shop_with(&world, &["notes"], true).await, FakeErp::start());
-        sold.shop.script("POST notes", &[Say::Error(401, "read only"); 40]);
+        sold.shop.script("POST notes", &[Action::Error(401, "read only"); 40]);
         sold.ship("OUT/1", json!({})).await;
         home_made.verify(SECRET.1);
         home_made.script(&[Step::AcceptThenCut]);
-        home_made.script_look_ups(&[Step::Status(200)]);
+        home_made.script_lookups(&[Step::Status(200)]);
         tell(&world, "web", &["webhook", "--url", &home_made.url(), "--secret-env", SECRET.0]);
         let (order_id, _) = create(&world.shop(), "7").await;
         let shipment = json!({"orderId": order_id, "externalShipmentId": "OUT/2", "trackingNumber": "N2"});

@@ -1,4 +1,4 @@
-//! What waits for a person is in one list, with what that person has to know.
+//! The list of dead letters and rejected orders: `GET /v1/stuck`.
 
 use order_service::issues::{self, Tally};
 use order_service::outbox::stuck;
@@ -10,7 +10,7 @@ use crate::retention::plans::{PLAN_OF, statements_of};
 use support::erp::{FakeErp, Step};
 use support::http::Caller;
 use support::orders::with;
-use support::relay::{HandRelay, create, shop_with};
+use support::relay::{ManualRelay, create, shop_with};
 use support::world::{World, on_both_databases};
 
 /// The entries of the list, without the times.
@@ -26,8 +26,8 @@ pub async fn list(shop: &Caller) -> Vec<Value> {
 }
 
 on_both_databases! {
-    async fn the_list_tells_what_waits_for_a_person_and_why(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn list_shows_what_needs_attention_and_why(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
         erp.script(&[Step::Status(422), Step::AcceptThenCut]);
         let (refused, of_refused) = create(&shop, "refused").await;
@@ -49,7 +49,7 @@ on_both_databases! {
         assert_eq!((&doubt["kind"], &doubt["lastOutcome"]), (&json!("order.created"), &json!("unknown")));
         let refusal = json!({
             "reason": "refused", "code": "order_rejected", "orderId": refused, "reference": "web/refused", "externalOrderNumber": null,
-            "operationId": of_refused, "kind": "order.created", "lastOutcome": "refused", "detail": "the ERP answered 422: the ERP's own words", "unknownSince": null,
+            "operationId": of_refused, "kind": "order.created", "lastOutcome": "refused", "detail": "the ERP returned 422: the ERP's own words", "unknownSince": null,
         });
         let held_back = json!({
             "reason": "unresolved", "code": "order_not_exported", "orderId": refused, "reference": "web/refused", "externalOrderNumber": null,
@@ -59,8 +59,8 @@ on_both_databases! {
         assert!(found == [refusal.clone(), held_back.clone()] || found == [held_back, refusal], "{found:#?}");
     }
 
-    async fn the_list_is_paged_and_shown_to_its_scope_alone(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn list_is_paged_and_requires_its_scope(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
         for number in 0..5 {
             erp.script(&[if number % 2 == 0 { Step::Status(422) } else { Step::Cut }]);
@@ -91,8 +91,8 @@ on_both_databases! {
         assert_eq!(list(&other).await, Vec::<Value>::new());
     }
 
-    async fn what_a_person_gave_up_is_decided(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn abandoned_entries_are_not_listed(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
         erp.script(&[Step::Cut]);
         let (_, operation_id) = create(&shop, "1").await;
@@ -104,8 +104,8 @@ on_both_databases! {
         assert_eq!(list(&shop).await, Vec::<Value>::new());
     }
 
-    async fn the_work_of_people_is_found_by_its_own_indexes(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn list_uses_partial_indexes(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
         erp.script(&[Step::Cut, Step::Status(422)]);
         create(&shop, "1").await;

@@ -1,4 +1,4 @@
-//! Who has no connection yet, who has no ERP at all, and who gets another one.
+//! Tenants with no connection yet, with no ERP, or with a changed ERP.
 
 use actix_web::rt;
 use order_service::connection::{Connection, Destination};
@@ -11,10 +11,10 @@ use support::erp::{FakeErp, Step};
 use support::http::Caller;
 use support::process;
 use support::relay::{
-    HandRelay, SECRET, connect, connect_to_none, create, end_leases, make_due, operation, order, outcomes, remote, set,
-    shop_with, shop_without_erp,
+    ManualRelay, SECRET, connect, connect_to_none, create, end_leases, make_due, operation, order, outcomes, remote,
+    set, shop_with, shop_without_erp,
 };
-use support::rival::{Rival, until_waiting};
+use support::transaction::{OpenTransaction, until_waiting};
 use support::world::{TENANT, World, on_both_databases, on_postgres};
 
 /// A shop that may do everything, of a tenant of whose ERP nobody has said anything.
@@ -37,8 +37,8 @@ async fn cancel(shop: &Caller, order_id: &str) -> Value {
 }
 
 on_both_databases! {
-    async fn without_a_connection_orders_wait_and_say_so(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn orders_wait_visibly_without_a_connection(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop(&world);
         let (order_id, operation_id) = create(&shop, "1").await;
         let payment = pay(&shop, &order_id, "p").await;
@@ -59,8 +59,8 @@ on_both_databases! {
     }
 
     /// What it does is final at once. An ERP that it gets later hears of new orders alone.
-    async fn a_tenant_that_has_no_erp_leaves_no_message(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn tenant_without_erp_enqueues_nothing(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop(&world);
         connect_to_none(&world, TENANT);
         let (paid, operation_id) = create(&shop, "1").await;
@@ -82,8 +82,8 @@ on_both_databases! {
         assert_eq!((erp.orders(), erp.requests("POST").len()), (vec!["web/3".to_owned()], 1));
     }
 
-    async fn what_waited_ends_when_somebody_says_that_there_is_no_erp(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn setting_kind_none_withdraws_waiting_messages(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop(&world);
         let mut made = Vec::new();
         for number in 0..8 {
@@ -105,8 +105,8 @@ on_both_databases! {
         assert_eq!((relay.step().await, erp.requests("POST").len()), (0, 0));
     }
 
-    async fn an_erp_that_follows_none_at_once_gets_nothing_of_what_waited(world: World) {
-        let (before, after, relay) = (FakeErp::start(), FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn erp_set_right_after_none_gets_no_earlier_messages(world: World) {
+        let (before, after, relay) = (FakeErp::start(), FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &before, "resend");
         before.script(&[Step::Busy("1")]);
         let (order_id, operation_id) = create(&shop, "1").await;
@@ -126,8 +126,8 @@ on_both_databases! {
         assert_eq!(after.requests("POST").len(), 0);
     }
 
-    async fn another_database_at_the_same_address_is_another_erp(world: World) {
-        let (erp, relay) = (FakeErp::start(), HandRelay::new(&world, &[]));
+    async fn other_database_at_same_url_is_another_erp(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "resend");
         let set = |database: &str| {
             let options = json!({"database": database}).to_string();
@@ -144,9 +144,9 @@ on_both_databases! {
         assert_eq!(operation(&shop, &create(&shop, "1").await.1).await["status"], "unresolved");
     }
 
-    async fn what_may_have_arrived_elsewhere_is_not_sent_to_another_erp_without_a_person(world: World) {
+    async fn unknown_outcome_needs_operator_after_erp_change(world: World) {
         let (before, after) = (FakeErp::start(), FakeErp::start());
-        let relay = HandRelay::new(&world, &[]);
+        let relay = ManualRelay::new(&world, &[]);
         let shop = shop_with(&world, &before, "resend");
         before.script(&[Step::AcceptThenCut, Step::Busy("1")]);
         let (_, doubtful) = create(&shop, "doubtful").await;
@@ -177,9 +177,9 @@ on_both_databases! {
     }
 
     /// The relay dies over it, and the tenant gets another ERP before anybody notices.
-    async fn an_attempt_that_was_under_way_is_in_doubt_at_the_erp_before(world: World) {
+    async fn attempt_in_flight_during_erp_change_is_unknown(world: World) {
         let (before, after) = (FakeErp::start(), FakeErp::start());
-        let relay = HandRelay::new(&world, &[]);
+        let relay = ManualRelay::new(&world, &[]);
         let shop = shop_with(&world, &before, "resend");
         create(&shop, "1").await;
         world.database().execute("UPDATE outbox SET state = 'leased', attempts = 1, lease_token = 'gone'");
@@ -189,26 +189,26 @@ on_both_databases! {
         assert_eq!((after.requests("POST").len(), list(&shop).await.len()), (0, 1));
     }
 
-    async fn a_tenant_that_has_no_erp_says_so_when_asked(world: World) {
+    async fn connection_status_reports_no_erp(world: World) {
         let shop = shop_without_erp(&world);
         create(&shop, "1").await;
         let checked = process::run(world.database().url(), &["erp", "check", "--tenant", TENANT], &[]);
         assert!(checked.status.success());
-        assert_eq!(String::from_utf8_lossy(&checked.stdout), "this tenant has no ERP, as somebody said; its orders are told to nobody\n");
+        assert_eq!(String::from_utf8_lossy(&checked.stdout), "this tenant is configured without an ERP; its orders are not exported\n");
     }
 }
 
 on_postgres! {
-    async fn an_erp_that_is_connected_while_a_command_waits_for_its_key_hears_of_the_order(world: World) {
-        let (erp, relay, shop) = (FakeErp::start(), HandRelay::new(&world, &[]), shop_without_erp(&world));
-        let rival = Rival::claims(world.database(), "orders.create", "key-1");
+    async fn erp_connected_while_command_waits_for_key_gets_the_order(world: World) {
+        let (erp, relay, shop) = (FakeErp::start(), ManualRelay::new(&world, &[]), shop_without_erp(&world));
+        let concurrent = OpenTransaction::claims(world.database(), "orders.create", "key-1");
         let waits = rt::spawn({
             let shop = shop.clone();
             async move { create(&shop, "1").await }
         });
         until_waiting(world.database(), 1).await;
         connect(&world, TENANT, &erp, "lookup");
-        rival.roll_back();
+        concurrent.roll_back();
         waits.await.expect("the order is taken");
         relay.drain(&world).await;
         assert_eq!(erp.orders(), ["web/1"]);

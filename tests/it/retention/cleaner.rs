@@ -1,4 +1,5 @@
-//! The cleaner at work: small batches, turns among the tenants, several at once, inside the service and by hand.
+//! The cleaner: batches, round-robin over tenants, concurrent cleaners, the background job and the
+//! CLI.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,7 +30,7 @@ fn bodies_kept(world: &World) -> usize {
 }
 
 on_both_databases! {
-    async fn a_batch_has_its_limit_and_the_tenants_take_turns(world: World) {
+    async fn batches_are_limited_and_tenants_alternate(world: World) {
         world.shop();
         world.caller("zeta", "shop", &["orders:read"]);
         seed(world.database(), "a", 7, -60, DAY);
@@ -47,7 +48,7 @@ on_both_databases! {
         assert_eq!(sweep(world.database(), 3), []);
     }
 
-    async fn a_key_past_its_memory_goes_whole_and_the_oldest_goes_first(world: World) {
+    async fn keys_are_deleted_completely_and_oldest_first(world: World) {
         world.shop();
         seed(world.database(), "late", 2, -DAY, -60);
         seed(world.database(), "early", 2, -DAY, -120);
@@ -82,7 +83,7 @@ on_both_databases! {
         assert_whole(world.database());
     }
 
-    async fn the_service_cleans_by_itself_and_counts_it(world: World) {
+    async fn background_cleanup_runs_and_is_counted(world: World) {
         world.restart(&[
             ("ORDERS_CLEANER_INTERVAL", "100ms"),
             ("ORDERS_METRICS_BIND", "127.0.0.1:0"),
@@ -104,7 +105,7 @@ on_both_databases! {
         }).await;
     }
 
-    async fn a_clock_that_is_a_year_ahead_costs_no_recorded_answer(world: World) {
+    async fn a_clock_jump_deletes_no_stored_response(world: World) {
         let database = support::database::Database::migrated(world.dialect());
         database.execute("INSERT INTO tenants (tenant_id) VALUES ('acme')");
         seed(&database, "fresh", 3, -358 * DAY, 35 * DAY);
@@ -118,7 +119,7 @@ on_both_databases! {
         assert_eq!(database.rows("SELECT reply_body FROM operations WHERE reply_body IS NOT NULL").len(), 3);
     }
 
-    async fn a_restart_does_not_begin_the_day_of_doubt_anew(world: World) {
+    async fn a_restart_does_not_reset_the_grace_period(world: World) {
         world.shop();
         seed(world.database(), "overdue", 3, -500 * DAY, -100 * DAY);
         let yesterday = crate::retention::clock_plus(world.database(), -DAY - 60);
@@ -127,7 +128,7 @@ on_both_databases! {
         eventually(LIMIT, "a sweep", async || (world.count("claims") == 0).then_some(())).await;
     }
 
-    async fn a_sweep_that_fails_is_counted_and_the_next_one_goes_on(world: World) {
+    async fn a_failed_sweep_is_counted_and_resumed(world: World) {
         world.restart(&[("ORDERS_CLEANER_INTERVAL", "100ms"), ("ORDERS_METRICS_BIND", "127.0.0.1:0")]).await;
         world.shop();
         world.database().execute("ALTER TABLE outbox RENAME TO away");
@@ -142,7 +143,7 @@ on_both_databases! {
         eventually(LIMIT, "the cleaner to go on", async || (world.count("claims") == 0).then_some(())).await;
     }
 
-    async fn by_hand_it_counts_first_and_then_cleans_beside_the_service(world: World) {
+    async fn the_cli_counts_and_cleans_while_the_service_runs(world: World) {
         let shop = shop_without_erp(&world);
         world.caller("zeta", "shop", &["orders:read"]);
         world.caller("idle", "shop", &["orders:read"]);
@@ -158,11 +159,11 @@ on_both_databases! {
             String::from_utf8(output.stdout).expect("the program writes text")
         };
 
-        let counted = "acme\t3 keys to forget\t4 bodies to drop\t0 deliveries to remove\nzeta\t0 keys to forget\t2 bodies to drop\t0 deliveries to remove\n";
+        let counted = "acme\t3 keys to delete\t4 responses to delete\t0 webhook events to delete\nzeta\t0 keys to delete\t2 responses to delete\t0 webhook events to delete\n";
         assert_eq!(retention(&["--dry-run"]), counted);
         assert_eq!(retention(&["--dry-run"]), counted);
         assert_eq!((world.count("claims"), bodies_kept(&world)), (10, 10));
-        let done = "acme\t3 keys forgotten\t4 bodies dropped\t0 deliveries removed\nzeta\t0 keys forgotten\t2 bodies dropped\t0 deliveries removed\n";
+        let done = "acme\t3 keys deleted\t4 responses deleted\t0 webhook events deleted\nzeta\t0 keys deleted\t2 responses deleted\t0 webhook events deleted\n";
         assert_eq!(retention(&[]), done);
         assert_eq!((world.count("claims"), bodies_kept(&world)), (7, 1));
         assert_eq!(retention(&[]), "");
@@ -171,7 +172,7 @@ on_both_databases! {
         assert_eq!(replay.header("idempotent-replayed"), Some("true"));
     }
 
-    async fn a_timer_cleans_nothing_under_a_clock_that_may_have_jumped(world: World) {
+    async fn the_cli_deletes_nothing_after_a_clock_jump(world: World) {
         world.shop();
         seed(world.database(), "fresh", 3, -358 * DAY, 35 * DAY);
         let refused = process::run(world.database().url(), &["retention", "run"], &[]);
@@ -181,7 +182,7 @@ on_both_databases! {
         assert_eq!(bodies_kept(&world), 0);
     }
 
-    async fn by_hand_it_says_what_is_missing(world: World) {
+    async fn the_cli_reports_missing_prerequisites(world: World) {
         let empty = Database::empty(world.dialect());
         let output = process::run(empty.url(), &["retention", "run", "--dry-run"], &[]);
         assert!(!output.status.success());
@@ -206,7 +207,7 @@ fn while_locked<T>(database: &Database, lock: &str, work: impl FnOnce() -> T) ->
 }
 
 #[test]
-fn postgres_leaves_what_a_rival_has_locked_to_the_next_sweep() {
+fn postgres_skips_locked_rows() {
     prove(Dialect::Postgres, async |world| {
         world.shop();
         seed(world.database(), "old", 3, -DAY, -60);
@@ -227,7 +228,7 @@ fn postgres_leaves_what_a_rival_has_locked_to_the_next_sweep() {
 }
 
 #[test]
-fn postgres_answers_while_a_cleaner_is_slow() {
+fn postgres_serves_requests_during_a_slow_cleanup() {
     prove(Dialect::Postgres, async |world| {
         world.restart(&[("ORDERS_POOL_SIZE", "1")]).await;
         let shop = shop_without_erp(&world);
@@ -248,7 +249,8 @@ fn postgres_answers_while_a_cleaner_is_slow() {
             "IdempotencyKeyExpired"
         );
         shop.post("/v1/orders", "new", &order(Some("new"))).await.expect(201);
-        // The forgotten key itself is the one thing that has to wait, as long as its client wants, and then hears the truth.
+        // The forgotten key itself is the one thing that has to wait, as long as its client wants,
+        // and then hears the truth.
         let request = shop.request(reqwest::Method::POST, "/v1/orders").header("Idempotency-Key", "old");
         let waiting = support::http::send(request.header("Prefer", "wait=1").json(&order(Some("old")))).await;
         assert_eq!(waiting.expect(409).error(), "IdempotencyKeyInProgress");

@@ -1,6 +1,5 @@
-//! `order-service erase`: afterwards no column of any table names the customer, nothing that comes later brings the name back,
-//! and
-//! replays, the API, the journal and the comparison with the ERP go on.
+//! `order-service erase`: no column names the customer afterwards, no later event restores the
+//! data, and replays, the API, the audit log and reconciliation keep working.
 
 use std::process::Output;
 
@@ -11,7 +10,7 @@ use support::erp::{FakeErp, Step};
 use support::http::{Caller, send};
 use support::orders::with;
 use support::process;
-use support::relay::{FAST, HandRelay, SECRET, connect, connect_to_none, create, order};
+use support::relay::{FAST, ManualRelay, SECRET, connect, connect_to_none, create, order};
 use support::smtp::{FakeSmtp, connect_mail};
 use support::world::{TENANT, World, on_both_databases};
 
@@ -62,8 +61,9 @@ fn tables_with_the_name(database: &Database) -> Vec<String> {
     named.map(|(table, _)| table).collect()
 }
 
-/// What was removed is overwritten in a SQLite file. A row that SQLite had moved before can stay in the gap of its old page, until `VACUUM`.
-fn assert_that_the_file_forgets(database: &Database) {
+/// What was removed is overwritten in a SQLite file. A row that SQLite had moved before can stay in
+/// the gap of its old page, until `VACUUM`.
+fn assert_erased_from_the_file(database: &Database) {
     if database.dialect() == Dialect::Sqlite {
         let file = || {
             database.execute("PRAGMA wal_checkpoint(TRUNCATE)");
@@ -76,18 +76,20 @@ fn assert_that_the_file_forgets(database: &Database) {
     }
 }
 
-/// The cells of a page of a b-tree, and the free blocks between them; all of any other page (<https://sqlite.org/fileformat.html>, 1.6).
+/// The cells of a page of a b-tree, and the free blocks between them; all of any other page
+/// (<https://sqlite.org/fileformat.html>, 1.6).
 fn behind_the_gap(page: &[u8]) -> &[u8] {
     let is_of_a_tree = [2, 5, 10, 13].contains(&page[0]);
     &page[if is_of_a_tree { u16::from_be_bytes([page[5], page[6]]).into() } else { 0 }..]
 }
 
-/// A shop and person on duty in one, whose ERP and mail server speak of the customer, too. Returns the order's id and operation.
-async fn a_life_of_an_order(world: &World, erp: &FakeErp, server: &FakeSmtp, anna: &Caller) -> (String, Value) {
-    let relay = HandRelay::new(world, &[]);
+/// A shop and person on duty in one, whose ERP and mail server speak of the customer, too. Returns
+/// the order's id and operation.
+async fn order_with_full_history(world: &World, erp: &FakeErp, server: &FakeSmtp, anna: &Caller) -> (String, Value) {
+    let relay = ManualRelay::new(world, &[]);
     connect(world, TENANT, erp, "lookup");
     connect_mail(world, TENANT, server);
-    erp.script(&[Step::Refuse("Zuzana has not paid her last order")]);
+    erp.script(&[Step::Reject("Zuzana has not paid her last order")]);
     let made = anna.post("/v1/orders", "one", &order_of_zuzana(1)).await.expect(201).json();
     relay.drain(world).await;
     let retry = format!("/v1/operations/{}/retry", made["operationId"].as_str().expect("an id"));
@@ -124,13 +126,13 @@ fn anna(world: &World) -> Caller {
 on_both_databases! {
     async fn no_column_of_any_table_names_the_customer_of_an_erased_order(world: World) {
         let (erp, server, anna) = (FakeErp::start(), FakeSmtp::start(), anna(&world));
-        let (order_id, made) = a_life_of_an_order(&world, &erp, &server, &anna).await;
+        let (order_id, made) = order_with_full_history(&world, &erp, &server, &anna).await;
         let named = tables_with_the_name(world.database());
         assert_eq!(named, ["attempts", "interventions", "order_lines", "order_names", "orders", "outbox", "refunds", "shipments"]);
 
         erased(&erase(world.database(), ["--order", &order_id]), 1);
         assert_eq!(tables_with_the_name(world.database()), [] as [&str; 0]);
-        assert_that_the_file_forgets(world.database());
+        assert_erased_from_the_file(world.database());
 
         let again = anna.post("/v1/orders", "one", &order_of_zuzana(1)).await.expect(201);
         assert_eq!((again.json(), again.header("idempotent-replayed")), (made, Some("true")));
@@ -146,9 +148,9 @@ on_both_databases! {
         assert!(history["events"].as_array().is_some_and(|events| events.len() > 5), "{history}");
     }
 
-    async fn nothing_brings_the_customer_of_an_erased_order_back(world: World) {
+    async fn erased_data_is_never_restored(world: World) {
         let (erp, server, anna) = (FakeErp::start(), FakeSmtp::start(), anna(&world));
-        let (order_id, _) = a_life_of_an_order(&world, &erp, &server, &anna).await;
+        let (order_id, _) = order_with_full_history(&world, &erp, &server, &anna).await;
         erased(&erase(world.database(), ["--customer", "ZUZANA@customer.example"]), 1);
 
         let path = format!("/v1/orders/{order_id}");
@@ -164,8 +166,8 @@ on_both_databases! {
         let compare = || process::run(world.database().url(), &reconcile, &settings);
         assert_eq!(compare().status.code(), Some(0), "both sides say the same");
         erp.lose("web/1");
-        assert!(String::from_utf8_lossy(&compare().stdout).contains("no hand-over that could be repeated"));
-        HandRelay::new(&world, &[]).drain(&world).await;
+        assert!(String::from_utf8_lossy(&compare().stdout).contains("no export that could be repeated"));
+        ManualRelay::new(&world, &[]).drain(&world).await;
         assert_eq!(erp.requests("POST").len(), told, "the ERP gets no order without its customer");
         assert_eq!(tables_with_the_name(world.database()), [] as [&str; 0]);
     }
@@ -193,10 +195,10 @@ on_both_databases! {
         erased(&erase(world.database(), ["--customer", "jana@müller.example"]), 2);
     }
 
-    async fn nothing_is_erased_before_the_last_word_about_each_order(world: World) {
+    async fn orders_in_progress_are_not_erased(world: World) {
         let (erp, anna) = (FakeErp::start(), anna(&world));
         connect(&world, TENANT, &erp, "hold");
-        let relay = HandRelay::new(&world, &[]);
+        let relay = ManualRelay::new(&world, &[]);
         create(&anna, "1").await;
         relay.drain(&world).await;
         let (waiting, operation_id) = create(&anna, "2").await;
@@ -207,9 +209,9 @@ on_both_databases! {
             assert_eq!(world.database().everything(), before);
         };
         untouched("'order.created' is waiting");
-        erp.script(&[Step::Refuse("no such article")]);
+        erp.script(&[Step::Reject("no such article")]);
         relay.drain(&world).await;
-        untouched("nobody has decided");
+        untouched("no operator has resolved");
         let resolve = format!("/v1/operations/{operation_id}/resolve");
         anna.post(&resolve, "r", &json!({"outcome": "abandoned", "reason": "so be it"})).await.expect(200);
         erased(&erase(world.database(), ["--customer", "cus_123"]), 2);

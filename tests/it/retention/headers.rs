@@ -1,4 +1,4 @@
-//! `Idempotency-Expires`: how long a client may still ask, told by every answer that was executed or replayed.
+//! The `Idempotency-Expires` header, which gives the end of the response TTL.
 
 use serde_json::json;
 
@@ -7,7 +7,7 @@ use support::relay::shop_without_erp;
 use support::world::{World, on_both_databases};
 
 on_both_databases! {
-    async fn every_keyed_answer_tells_the_end_of_the_window_by_the_databases_clock(world: World) {
+    async fn responses_carry_the_expiry_in_database_time(world: World) {
         let shop = shop_without_erp(&world);
         let bad = json!({"currency": "EUR", "items": []});
         for (key, body, status) in [("made", order(Some("1")), 201), ("refused", bad, 400), ("rules", order(Some("1")), 409)] {
@@ -32,7 +32,7 @@ on_both_databases! {
         }
     }
 
-    async fn a_window_that_was_promised_stays_when_the_setting_changes(world: World) {
+    async fn a_promised_ttl_survives_a_setting_change(world: World) {
         let shop = shop_without_erp(&world);
         let first = shop.post("/v1/orders", "key-1", &order(Some("1"))).await.expect(201);
         world.restart(&[("ORDERS_REPLAY_WINDOW", "1h")]).await;
@@ -45,7 +45,7 @@ on_both_databases! {
         assert_eq!(expires(&later), epoch(world.database(), "created_at", "key-2") + 3600);
     }
 
-    async fn while_an_operation_is_not_final_its_window_begins_anew_with_every_answer(world: World) {
+    async fn the_ttl_restarts_while_an_operation_is_pending(world: World) {
         let shop = shop_without_erp(&world);
         shop.post("/v1/orders", "key-1", &order(Some("1"))).await.expect(201);
         world.database().execute(
@@ -58,7 +58,7 @@ on_both_databases! {
         assert!((before..=after).contains(&(expires(&replay) - 7 * DAY)), "{replay:?}");
     }
 
-    async fn an_answer_that_is_neither_executed_nor_replayed_promises_nothing(world: World) {
+    async fn other_responses_have_no_expiry_header(world: World) {
         let shop = shop_without_erp(&world);
         shop.post("/v1/orders", "key-1", &order(Some("1"))).await.expect(201);
         let conflict = shop.post("/v1/orders", "key-1", &order(Some("2"))).await.expect(409);

@@ -1,5 +1,5 @@
-//! The cleaner's statements, as they really run, use indexes on a filled table. The statements are caught on their way to the
-//! database and explained there.
+//! The cleaner's statements use indexes on a filled table. They are captured as they run, then
+//! explained.
 
 use std::sync::{Arc, Mutex};
 
@@ -99,7 +99,7 @@ fn fill(database: &Database) {
 }
 
 on_both_databases! {
-    async fn the_cleaner_reads_no_table_from_end_to_end(world: World) {
+    async fn the_cleaner_scans_no_table(world: World) {
         world.shop();
         fill(world.database());
         let sweep = |db: &mut Db| {

@@ -1,4 +1,5 @@
-//! The cleaner and the requests at the same rows at the same time: no fault, no second order, no half of a key.
+//! Requests that race with the cleaner cause no error, no duplicate order and no partly deleted
+//! key.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +8,7 @@ use serde_json::Value;
 
 use crate::retention::{DAY, FORGOTTEN, SPENT, age_where, assert_whole, connect, order, seed};
 use support::database::Dialect;
-use support::http::{Answer, Caller};
+use support::http::{Caller, Response};
 use support::relay::shop_without_erp;
 use support::wait::eventually;
 use support::world::{World, on_both_databases, prove};
@@ -17,14 +18,16 @@ const ROUNDS: usize = 1_000;
 /// How many requests are made at a time where their order does not matter.
 const AT_ONCE: usize = 16;
 
-/// The cleaner starts at as many different moments of a replay, from its beginning to a little past its end.
+/// The cleaner starts at as many different moments of a replay, from its beginning to a little past
+/// its end.
 const HEAD_STARTS: u32 = 16;
 
-async fn post(shop: &Caller, number: usize) -> Answer {
+async fn post(shop: &Caller, number: usize) -> Response {
     shop.post("/v1/orders", &format!("key-{number}"), &order(Some(&format!("order-{number}")))).await
 }
 
-/// Makes one order for each round, and makes their keys old: the even ones spent, the odd ones forgotten.
+/// Makes one order for each round, and makes their keys old: the even ones spent, the odd ones
+/// forgotten.
 async fn make_old_orders(world: &World, shop: &Caller) {
     for first in (0..ROUNDS).step_by(AT_ONCE) {
         let numbers = first..(first + AT_ONCE).min(ROUNDS);
@@ -46,7 +49,7 @@ fn in_the_cleaners_order(world: &World, until: &str, kind: usize) -> Vec<usize> 
 }
 
 on_both_databases! {
-    async fn a_replay_meets_the_cleaner_a_thousand_times(world: World) {
+    async fn replays_race_with_the_cleaner(world: World) {
         let shop = shop_without_erp(&world);
         make_old_orders(&world, &shop).await;
         let forgotten = in_the_cleaners_order(&world, "remember_until", 1);
@@ -80,7 +83,8 @@ on_both_databases! {
             }
         }
 
-        // Sometimes the cleaner forgot the key, and sometimes its replay had taken it anew already: so they did race.
+        // Sometimes the cleaner forgot the key, and sometimes its replay had taken it anew already:
+        // so they did race.
         assert!((1..ROUNDS / 2).contains(&keys), "the cleaner was first {keys} times");
         assert_eq!(bodies, ROUNDS / 2);
         let rounds = i64::try_from(ROUNDS).expect("a small number");
@@ -92,7 +96,7 @@ on_both_databases! {
         assert_whole(world.database());
     }
 
-    async fn posts_go_on_beside_the_cleaner(world: World) {
+    async fn commands_succeed_during_cleanup(world: World) {
         world.restart(&[("ORDERS_CLEANER_INTERVAL", "100ms")]).await;
         let shop = shop_without_erp(&world);
         seed(world.database(), "spent", 1_000, -60, DAY);
@@ -124,18 +128,18 @@ on_both_databases! {
 }
 
 #[test]
-fn postgres_lets_one_of_the_rivals_for_a_forgotten_key_make_the_order() {
-    // The rivals come in by two services, so that no gate of one process puts them in a row.
+fn concurrent_requests_with_a_key_past_retention_create_one_order() {
+    // The requests go to two services, so that one process's key gate does not serialise them.
     prove(Dialect::Postgres, async |world| {
         let one = shop_without_erp(&world);
         let other = one.at(world.start_another(&[]).await);
         let body = order(None);
         for round in 1..=50 {
-            let rivals = (0..8).map(|number| {
+            let requests = (0..8).map(|number| {
                 let caller = if number % 2 == 0 { &one } else { &other };
                 caller.post("/v1/orders", "key-1", &body)
             });
-            let answers = futures_util::future::join_all(rivals).await;
+            let answers = futures_util::future::join_all(requests).await;
             let bodies: Vec<Vec<u8>> = answers.into_iter().map(|answer| answer.expect(201).body).collect();
             assert!(bodies.iter().all(|body| *body == bodies[0]), "round {round}: one order id in all bodies");
             assert_eq!(world.count("orders"), round, "one order each time that the key is new");

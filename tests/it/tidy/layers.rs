@@ -1,14 +1,14 @@
-//! Who may know whom: the rooms of the service from the top to the bottom, and the crates each of them may use.
+//! Layering rules: which top-level modules may depend on which, and on which external crates.
 
 use super::source::{Mention, Source};
-use super::{Fault, Rule, Scope};
+use super::{Rule, Scope, Violation};
 
-/// Every room and its height. A room uses rooms below it and itself; rooms of one height do not know each other.
-const HEIGHTS: &[(&str, u8)] = &[
+/// The layer of each module. A module may use only itself and modules of lower layers.
+const LAYERS: &[(&str, u8)] = &[
     ("main", 18),
     ("cli", 17),
     ("app", 16),
-    // It answers by the same means as the API, and tells the same.
+    // Shares the API's state and request handling.
     ("desk", 15),
     ("api", 14),
     ("inbox", 14),
@@ -19,13 +19,13 @@ const HEIGHTS: &[(&str, u8)] = &[
     ("search", 13),
     ("commands", 12),
     ("reconcile", 11),
-    // What forgets a key and what erases a customer: both know the two rooms below them.
+    // Key expiry and erasure both use the outbox and idempotency.
     ("key_expiry", 11),
     ("erase", 11),
-    // What the edge and the desk tell of an order.
+    // Read models of the API and the desk.
     ("history", 11),
     ("issues", 11),
-    // What the end of a message does to its order ends the operation, too.
+    // Finishing a message also completes its operation.
     ("outbox", 10),
     ("tx", 9),
     ("idempotency", 8),
@@ -46,7 +46,7 @@ const HEIGHTS: &[(&str, u8)] = &[
 ];
 
 const EDGE: &[&str] = &["main", "cli", "app", "desk", "api"];
-/// There is no layer of repositories: a read of the API is a query where it is answered.
+/// The modules that may use Diesel. There is no repository layer: a read handler has its own query.
 const STORAGE: &[&str] = &[
     "db",
     "api_key",
@@ -68,7 +68,7 @@ const STORAGE: &[&str] = &[
     "collector",
 ];
 
-/// Crates by the beginning of their name, and the rooms they stay in.
+/// Crates by name prefix, and the modules that may use them.
 const CRATES: &[(&str, &[&str])] = &[
     ("actix", EDGE),
     ("utoipa", EDGE),
@@ -103,7 +103,7 @@ pub const RULES: &[Rule] = &[
         ],
     },
     Rule {
-        name: "a crate stays in its rooms",
+        name: "a crate stays in its modules",
         scope: Scope::Service,
         check: crates_out_of_place,
         bad: &[
@@ -130,48 +130,53 @@ pub const RULES: &[Rule] = &[
     },
 ];
 
-fn height(room: &str) -> Option<u8> {
-    HEIGHTS.iter().find(|(name, _)| *name == room).map(|(_, height)| *height)
+fn layer(module: &str) -> Option<u8> {
+    LAYERS.iter().find(|(name, _)| *name == module).map(|(_, layer)| *layer)
 }
 
-fn upward_uses(file: &Source) -> Vec<Fault> {
-    let room = file.room();
+fn upward_uses(file: &Source) -> Vec<Violation> {
+    let module = file.module();
     // Cargo enforces the direction of dependencies between crates.
-    if room == "lib" || room == "crates" {
+    if module == "lib" || module == "crates" {
         return Vec::new();
     }
-    let Some(own) = height(room) else {
-        return vec![Fault { line: 1, advice: format!("give the room `{room}` a height in tests/it/tidy/layers.rs") }];
+    let Some(own) = layer(module) else {
+        return vec![Violation {
+            line: 1,
+            advice: format!("give the module `{module}` a layer in tests/it/tidy/layers.rs"),
+        }];
     };
-    let mut faults = Vec::new();
+    let mut violations = Vec::new();
     for mention in file.mentions.iter().filter(|mention| mention.names[0] == "crate" && mention.names.len() > 1) {
         let other = mention.names[1].as_str();
-        let advice = match height(other) {
-            _ if other == room => continue,
+        let advice = match layer(other) {
+            _ if other == module => continue,
             Some(theirs) if theirs < own => continue,
-            Some(_) => format!("`{room}` must not know `{other}`"),
-            // Macros are of the whole crate; a type is of a room.
-            None if other.starts_with(char::is_uppercase) => format!("name the room that `{other}` is in"),
+            Some(_) => format!("`{module}` must not depend on `{other}`"),
+            // Macros are exported at the crate root; types must be named through their module.
+            None if other.starts_with(char::is_uppercase) => format!("name the module that `{other}` is in"),
             None => continue,
         };
-        faults.push(Fault { line: mention.line, advice });
+        violations.push(Violation { line: mention.line, advice });
     }
-    faults
+    violations
 }
 
-fn crates_out_of_place(file: &Source) -> Vec<Fault> {
-    let place = |(prefix, rooms): &(&str, &[&str])| {
+fn crates_out_of_place(file: &Source) -> Vec<Violation> {
+    let place = |(prefix, modules): &(&str, &[&str])| {
         let found = |mention: &Mention| mention.names.len() > 1 && mention.names[0].starts_with(prefix);
-        unless_in(file, rooms, found, &format!("only {} may use it", rooms.join(", ")))
+        unless_in(file, modules, found, &format!("only {} may use it", modules.join(", ")))
     };
     CRATES.iter().flat_map(place).collect()
 }
 
-/// A fault for every mention found, unless the file is in one of the rooms.
-fn unless_in(file: &Source, rooms: &[&str], found: impl Fn(&Mention) -> bool, advice: &str) -> Vec<Fault> {
-    if rooms.contains(&file.room()) {
+/// A violation for each matching mention, unless the file is in one of these modules.
+fn unless_in(file: &Source, modules: &[&str], found: impl Fn(&Mention) -> bool, advice: &str) -> Vec<Violation> {
+    if modules.contains(&file.module()) {
         return Vec::new();
     }
-    let faults = file.mentions.iter().filter(|mention| found(mention));
-    faults.map(|mention| Fault { line: mention.line, advice: format!("`{}`: {advice}", mention.text()) }).collect()
+    let violations = file.mentions.iter().filter(|mention| found(mention));
+    violations
+        .map(|mention| Violation { line: mention.line, advice: format!("`{}`: {advice}", mention.text()) })
+        .collect()
 }

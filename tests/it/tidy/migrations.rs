@@ -1,5 +1,5 @@
-//! The rules for the schema (`docs/decisions/0003-schema-rules.md`), read from the migrations of PostgreSQL; those of SQLite
-//! make the same tables.
+//! The schema rules, checked against the PostgreSQL migrations. The SQLite migrations must create
+//! the same tables.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -22,11 +22,12 @@ const FORBIDDEN: [&str; 9] = [
     "CONCURRENTLY",
 ];
 
-/// The last migration that never meets a spread table: the first start of version 0.1.0 spreads them after it.
+/// The last migration that never meets a spread table: the first start of version 0.1.0 spreads
+/// them after it.
 const LAST_OF_THE_FIRST_SCHEMA: &str = "2026-12-18-000010_create_order";
 
 /// What breaks the rules in one migration.
-fn faults(name: &str, text: &str) -> Vec<String> {
+fn violations(name: &str, text: &str) -> Vec<String> {
     let plain: Vec<&str> = text.lines().map(|line| line.split("--").next().unwrap_or_default()).collect();
     let plain = plain.join(" ").split_whitespace().collect::<Vec<_>>().join(" ");
     // What a function does is no statement of the migration.
@@ -38,7 +39,7 @@ fn faults(name: &str, text: &str) -> Vec<String> {
         .map(str::trim)
         .filter(|statement| !statement.is_empty())
         .collect();
-    let mut faults: Vec<String> = FORBIDDEN
+    let mut violations: Vec<String> = FORBIDDEN
         .iter()
         .filter(|word| plain.to_uppercase().contains(*word))
         .map(|word| format!("it has {word}"))
@@ -48,20 +49,21 @@ fn faults(name: &str, text: &str) -> Vec<String> {
         let has_tenant = table.is_some_and(|table| !WITHOUT_TENANT.contains(&table));
         for key in ["PRIMARY KEY (", "UNIQUE (", "FOREIGN KEY ("] {
             let keys = statement.split(key).skip(1);
-            faults.extend(
+            violations.extend(
                 keys.filter(|rest| has_tenant && !rest.starts_with("tenant_id")).map(|rest| format!("{key}{rest}")),
             );
         }
         let is_index = statement.starts_with("CREATE INDEX") || statement.starts_with("CREATE UNIQUE INDEX");
         if is_index && has_tenant && !statement.contains(" (tenant_id") {
-            faults.push((*statement).to_owned());
+            violations.push((*statement).to_owned());
         }
     }
-    // Citus sends the whole text to its other servers, and they take one statement at a time. Of a block it sends each by itself.
+    // Citus sends the whole text to its other servers, and they take one statement at a time. Of a
+    // block it sends each by itself.
     if name > LAST_OF_THE_FIRST_SCHEMA && outside.trim_end_matches(';').contains(';') {
-        faults.push("put its statements into one block: DO $$ BEGIN ... END $$;".to_owned());
+        violations.push("put its statements into one block: DO $$ BEGIN ... END $$;".to_owned());
     }
-    faults
+    violations
 }
 
 fn table_after<'a>(statement: &'a str, words: &str) -> Option<&'a str> {
@@ -77,9 +79,9 @@ fn the_migrations_keep_the_rules_for_the_schema() {
     for migration in migrations {
         let name = migration.file_name().to_string_lossy().into_owned();
         let text = fs::read_to_string(migration.path().join("up.sql")).expect("each has an up.sql");
-        assert_eq!(faults(&name, &text), [] as [&str; 0], "{name}");
+        assert_eq!(violations(&name, &text), [] as [&str; 0], "{name}");
         let text = fs::read_to_string(migration.path().join("down.sql")).expect("each has a down.sql");
-        assert_eq!(faults("after all others", &text), [] as [&str; 0], "{name}, down");
+        assert_eq!(violations("after all others", &text), [] as [&str; 0], "{name}, down");
     }
 }
 
@@ -96,14 +98,14 @@ fn each_rule_for_the_schema_can_fail() {
         "DO $$ BEGIN CREATE INDEX a_by_id ON a (id); END $$;",
         "CREATE FUNCTION f() RETURNS VOID LANGUAGE plpgsql AS $$ BEGIN RETURN; END $$; DROP TABLE a;",
     ] {
-        assert_ne!(faults(later, bad), [] as [&str; 0], "{bad}");
+        assert_ne!(violations(later, bad), [] as [&str; 0], "{bad}");
     }
     for good in [
         "-- One; two.\nALTER TABLE a ADD COLUMN b TEXT;\n",
         "DO $$ BEGIN CREATE TABLE a (tenant_id TEXT, PRIMARY KEY (tenant_id)); CREATE INDEX a_by_id ON a (tenant_id, id); END $$;",
         "CREATE FUNCTION f() RETURNS VOID LANGUAGE plpgsql AS $$ BEGIN DELETE FROM a; DELETE FROM b; END $$;",
     ] {
-        assert_eq!(faults(later, good), [] as [&str; 0], "{good}");
+        assert_eq!(violations(later, good), [] as [&str; 0], "{good}");
     }
 }
 

@@ -1,6 +1,5 @@
-//! A source file as the rules see it: its text, its syntax, and every path of names that it mentions.
-//!
-//! Paths are taken from the tokens and not from the syntax tree, so that the inside of a macro call counts too.
+//! A source file as the rules see it: its text, its syntax tree, and the paths that it mentions.
+//! Paths are taken from the tokens, so that macro arguments count too.
 
 use std::fs;
 use std::path::Path;
@@ -19,7 +18,8 @@ pub struct Source {
     pub mentions: Vec<Mention>,
 }
 
-/// A path of names, such as `crate::db::Db`: groups are taken apart, and `super` and `self` are resolved to `crate::…`.
+/// A path of names, such as `crate::db::Db`: groups are taken apart, and `super` and `self` are
+/// resolved to `crate::…`.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Mention {
     /// The names, from left to right.
@@ -63,8 +63,9 @@ impl Source {
         self.path.starts_with("tests/") || self.path.ends_with("/tests.rs")
     }
 
-    /// The room the file belongs to, its first module: `api` for `src/api/body.rs`, `main` and `lib` for themselves.
-    pub fn room(&self) -> &str {
+    /// The top-level module of the file: `api` for `src/api/body.rs`, `main` and
+    /// `lib` for themselves.
+    pub fn module(&self) -> &str {
         let inside = self.path.strip_prefix("src/").unwrap_or(&self.path);
         let end = inside.find(['/', '.']).unwrap_or(inside.len());
         &inside[..end]
@@ -102,7 +103,8 @@ impl Reader {
                 [TokenTree::Punct(hash), TokenTree::Group(attribute), TokenTree::Ident(keyword), ..]
                     if hash.as_char() == '#' && *keyword == "mod" && is_test_only(attribute) =>
                 {
-                    // Unit tests follow the rules of tests: the attribute, `mod`, the name and the body are passed over.
+                    // Unit tests follow the rules of tests: the attribute, `mod`, the name and the
+                    // body are passed over.
                     at + 5
                 }
                 [TokenTree::Ident(keyword), TokenTree::Ident(name), TokenTree::Group(body), ..]
@@ -123,7 +125,8 @@ impl Reader {
         }
     }
 
-    /// Reads the path that begins at `at`, in a group of the path `before`, and returns where the tokens go on.
+    /// Reads the path that begins at `at`, in a group of the path `before`, and returns where the
+    /// tokens go on.
     fn read_path(&mut self, tokens: &[TokenTree], mut at: usize, first: &Ident, before: &[String]) -> usize {
         let mut names = before.to_vec();
         names.push(first.to_string());

@@ -3,13 +3,13 @@
 use syn::visit::{self, Visit};
 
 use super::source::{Mention, Source};
-use super::{Fault, Rule, Scope};
+use super::{Rule, Scope, Violation};
 
-/// A module doc says what the room is for; what is longer belongs into docs/.
+/// A module doc says what the module is for; anything longer belongs in docs/.
 const DOC_LINES: usize = 10;
-/// The docs that tell how the service works, the life of a command and the way of a message, may take a page.
-const STORIES: &[&str] = &["src/lib.rs", "src/outbox.rs"];
-const STORY_LINES: usize = 60;
+/// The overviews of the service and of the outbox may be longer.
+const OVERVIEWS: &[&str] = &["src/lib.rs", "src/outbox.rs"];
+const OVERVIEW_LINES: usize = 60;
 /// Names that say nothing about what is inside.
 const EMPTY_NAMES: &[&str] = &["utils", "util", "helpers", "common", "manager", "service", "types", "misc"];
 /// Marks of unfinished work, written so that this file does not contain them.
@@ -58,24 +58,26 @@ pub const RULES: &[Rule] = &[
     },
 ];
 
-fn module_doc(file: &Source) -> Vec<Fault> {
+fn module_doc(file: &Source) -> Vec<Violation> {
     let doc: Vec<&str> = file.text.lines().map_while(|line| line.strip_prefix("//!")).collect();
-    let limit = if STORIES.contains(&file.path.as_str()) { STORY_LINES } else { DOC_LINES };
+    let limit = if OVERVIEWS.contains(&file.path.as_str()) { OVERVIEW_LINES } else { DOC_LINES };
     if doc.iter().all(|line| line.trim().is_empty()) {
-        return vec![Fault { line: 1, advice: "begin it with //! and a sentence".to_owned() }];
+        return vec![Violation { line: 1, advice: "begin it with //! and a sentence".to_owned() }];
     }
     if doc.len() > limit {
-        return vec![Fault { line: limit, advice: format!("it has {} lines, the limit is {limit}", doc.len()) }];
+        return vec![Violation { line: limit, advice: format!("it has {} lines, the limit is {limit}", doc.len()) }];
     }
     Vec::new()
 }
 
-fn empty_name(file: &Source) -> Vec<Fault> {
+fn empty_name(file: &Source) -> Vec<Violation> {
     let of_path = file.path.trim_end_matches(".rs").split('/').map(str::to_owned);
     let mut modules = Modules(of_path.collect());
     modules.visit_file(&file.syntax);
     let empty = modules.0.into_iter().filter(|name| EMPTY_NAMES.contains(&name.as_str()));
-    empty.map(|name| Fault { line: 1, advice: format!("`{name}` could hold anything; name what it holds") }).collect()
+    empty
+        .map(|name| Violation { line: 1, advice: format!("`{name}` could hold anything; name what it holds") })
+        .collect()
 }
 
 /// Collects the names of modules.
@@ -88,13 +90,15 @@ impl<'ast> Visit<'ast> for Modules {
     }
 }
 
-fn unfinished(file: &Source) -> Vec<Fault> {
+fn unfinished(file: &Source) -> Vec<Violation> {
     let marked = |line: &str| MARKS.iter().any(|mark| line.contains(mark));
     let lines = file.text.lines().enumerate().filter(|(_, line)| marked(line));
-    lines.map(|(index, _)| Fault { line: index + 1, advice: "finish it, or file an issue".to_owned() }).collect()
+    lines.map(|(index, _)| Violation { line: index + 1, advice: "finish it, or file an issue".to_owned() }).collect()
 }
 
-fn forbidden(file: &Source, found: impl Fn(&Mention) -> bool, advice: &str) -> Vec<Fault> {
-    let faults = file.mentions.iter().filter(|mention| found(mention));
-    faults.map(|mention| Fault { line: mention.line, advice: format!("`{}`: {advice}", mention.text()) }).collect()
+fn forbidden(file: &Source, found: impl Fn(&Mention) -> bool, advice: &str) -> Vec<Violation> {
+    let violations = file.mentions.iter().filter(|mention| found(mention));
+    violations
+        .map(|mention| Violation { line: mention.line, advice: format!("`{}`: {advice}", mention.text()) })
+        .collect()
 }

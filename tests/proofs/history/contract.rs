@@ -1,61 +1,63 @@
-//! The contract as a sequential model: what one call may hear, given everything that has happened before it.
+//! The sequential model of the API: which responses a call may get, given the calls before it.
 
 use std::collections::BTreeMap;
 
-use super::event::{Answer, Ask, Heard, Scope};
+use super::event::{Observed, Request, Scope, StoredResponse};
 
-/// Everything that the service should know. What no client has heard yet is unknown here, and learned from the first who
-/// hears it.
+/// The service's expected state. Values that no client has seen are unknown, and are learned from
+/// the first response that shows them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct State {
     claims: BTreeMap<Scope, Claim>,
-    /// The orders that have an identity, by tenant and identity; with their ids once these are known.
+    /// The orders that have an identity, by tenant and identity; with their ids once these are
+    /// known.
     orders: BTreeMap<(&'static str, String), Option<String>>,
 }
 
-/// A key that was won.
+/// A claimed key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Claim {
     body: u8,
     made: bool,
-    /// The order and the text of the recorded answer.
+    /// The order and the text of the stored response.
     answer: Option<(String, String)>,
 }
 
 impl State {
-    /// The state after this call, heard as it was; `None` when the contract does not allow it here.
-    pub fn after(&self, ask: &Ask, heard: Option<&Heard>) -> Option<State> {
+    /// The state after this call and its response, or `None` if the model does not allow it here.
+    pub fn after(&self, ask: &Request, heard: Option<&Observed>) -> Option<State> {
         match (ask, heard) {
-            // A call that nobody knows the end of matters only where it was carried out.
-            (Ask::List { .. } | Ask::Look { .. }, None) | (Ask::Create { .. }, Some(Heard::InProgress)) => {
-                Some(self.clone())
-            }
-            (Ask::Create { scope, body, identity }, heard) => match self.claims.get(scope) {
+            // A call with an unknown outcome matters only if it was executed.
+            (Request::List { .. } | Request::Look { .. }, None)
+            | (Request::Create { .. }, Some(Observed::InProgress)) => Some(self.clone()),
+            (Request::Create { scope, body, identity }, heard) => match self.claims.get(scope) {
                 Some(claim) => self.answer((scope, claim), *body, identity.as_ref(), heard),
                 None => self.execute(scope, *body, identity.as_ref(), heard),
             },
-            (Ask::List { tenant, identity }, Some(Heard::Orders(ids))) => self.list(tenant, identity, ids),
-            (Ask::Look { scope }, Some(Heard::Known(known))) => {
+            (Request::List { tenant, identity }, Some(Observed::Orders(ids))) => self.list(tenant, identity, ids),
+            (Request::Look { scope }, Some(Observed::Known(known))) => {
                 (self.claims.contains_key(scope) == *known).then(|| self.clone())
             }
-            (Ask::List { .. } | Ask::Look { .. }, Some(_)) => None,
+            (Request::List { .. } | Request::Look { .. }, Some(_)) => None,
         }
     }
 
-    /// How many keys are won, and how many orders are made.
+    /// The numbers of claims and of orders.
     pub fn count(&self) -> (usize, usize) {
         (self.claims.len(), self.claims.values().filter(|claim| claim.made).count())
     }
 
-    /// The key is free: the command is carried out, once.
-    fn execute(&self, scope: &Scope, body: u8, identity: Option<&String>, heard: Option<&Heard>) -> Option<State> {
+    /// The key is free, so the command is executed.
+    fn execute(&self, scope: &Scope, body: u8, identity: Option<&String>, heard: Option<&Observed>) -> Option<State> {
         let mut next = self.clone();
         let identity = identity.map(|identity| (scope.tenant, identity.clone()));
         let stands = identity.as_ref().and_then(|identity| self.orders.get(identity));
         let (made, answer) = match (heard, stands) {
             (None, stands) => (stands.is_none(), None),
-            (Some(Heard::Made(answer)), None) if !answer.replayed && !self.knows(&answer.order) => (true, Some(answer)),
-            (Some(Heard::Duplicate(answer)), Some(known))
+            (Some(Observed::Made(answer)), None) if !answer.replayed && !self.knows(&answer.order) => {
+                (true, Some(answer))
+            }
+            (Some(Observed::Duplicate(answer)), Some(known))
                 if !answer.replayed && may_be(known.as_ref(), &answer.order) =>
             {
                 (false, Some(answer))
@@ -71,20 +73,20 @@ impl State {
         Some(next)
     }
 
-    /// The key is taken: what was recorded is heard again, or the conflict.
+    /// The key is taken, so the result is a replay or a conflict.
     fn answer(
         &self,
         (scope, claim): (&Scope, &Claim),
         body: u8,
         identity: Option<&String>,
-        heard: Option<&Heard>,
+        heard: Option<&Observed>,
     ) -> Option<State> {
         let Some(heard) = heard else { return Some(self.clone()) };
         if claim.body != body {
-            return (*heard == Heard::Conflict).then(|| self.clone());
+            return (*heard == Observed::Conflict).then(|| self.clone());
         }
-        let (Heard::Made(answer) | Heard::Duplicate(answer)) = heard else { return None };
-        let same_kind = matches!(heard, Heard::Made(_)) == claim.made;
+        let (Observed::Made(answer) | Observed::Duplicate(answer)) = heard else { return None };
+        let same_kind = matches!(heard, Observed::Made(_)) == claim.made;
         if !same_kind || !answer.replayed {
             return None;
         }
@@ -94,8 +96,13 @@ impl State {
         }
     }
 
-    /// The first answer was lost; this is the first time that somebody hears it.
-    fn learn(&self, (scope, claim): (&Scope, &Claim), identity: Option<&String>, answer: &Answer) -> Option<State> {
+    /// The first response was lost, and is seen here for the first time.
+    fn learn(
+        &self,
+        (scope, claim): (&Scope, &Claim),
+        identity: Option<&String>,
+        answer: &StoredResponse,
+    ) -> Option<State> {
         if claim.made && self.claims.values().any(|other| other.made && other.names(&answer.order)) {
             return None;
         }

@@ -1,15 +1,16 @@
-//! A history: what each client asked, when, and what it heard. It can be written as lines of JSON, one for each event, in
-//! the words of Jepsen: `invoke`, then `ok` (heard) or `info` (nobody knows). What surely had no effect is left out.
+//! A history: each client's requests and responses, with their times. It can be written as JSON
+//! Lines in Jepsen's terms: `invoke`, then `ok` or `info` (unknown). Requests that certainly had no
+//! effect are left out.
 
 use std::fmt::Write;
 
 use serde::Serialize;
 use serde_json::json;
 
-/// What a client asks.
+/// A request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Ask {
+pub enum Request {
     /// `POST /v1/orders` with a key.
     Create {
         /// The scope of the key.
@@ -42,14 +43,14 @@ pub struct Scope {
     pub key: String,
 }
 
-/// What a client hears.
+/// What a client observes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Heard {
+pub enum Observed {
     /// 201: the order is made.
-    Made(Answer),
+    Made(StoredResponse),
     /// 409 `DuplicateOrder`: another key has made it.
-    Duplicate(Answer),
+    Duplicate(StoredResponse),
     /// 409 `IdempotencyKeyConflict`.
     Conflict,
     /// 409 `IdempotencyKeyInProgress`.
@@ -58,13 +59,13 @@ pub enum Heard {
     Orders(Vec<String>),
     /// Whether the key names an operation.
     Known(bool),
-    /// What the contract does not know here, such as 500.
+    /// A response that the model does not allow, such as 500.
     Other(String),
 }
 
-/// A recorded answer.
+/// A stored response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Answer {
+pub struct StoredResponse {
     /// The order that it names.
     pub order: String,
     /// Status, `Content-Type`, `Location` and body, byte for byte.
@@ -76,14 +77,14 @@ pub struct Answer {
 /// One call, from its beginning to its end.
 #[derive(Clone, Debug)]
 pub struct Entry {
-    /// Who asked.
+    /// The client.
     pub client: usize,
-    /// What.
-    pub ask: Ask,
+    /// The request.
+    pub ask: Request,
     /// When it was sent: nanoseconds since the run began.
     pub begin: u64,
-    /// When and what was heard; `None`: it may have had its effect at any time since, or never.
-    pub end: Option<(u64, Heard)>,
+    /// The time and the response. `None`: it may take effect at any later time, or never.
+    pub end: Option<(u64, Observed)>,
 }
 
 /// The history as lines of JSON, in the order of time.

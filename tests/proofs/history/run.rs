@@ -1,5 +1,5 @@
-//! One mixed run: the program in processes of its own, killed and started again while the shops are at work; then the
-//! check of every history, and of the rows that are left.
+//! One run: kills and restarts the real binary under load, then checks every history and the
+//! remaining rows.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,8 +13,8 @@ use futures_util::stream::{self, StreamExt, TryStreamExt};
 use order_service::api_key;
 use order_service::db::Db;
 
-use super::event::{self, Answer, Entry, Heard};
-use super::linear::check;
+use super::checker::check;
+use super::event::{self, Entry, Observed, StoredResponse};
 use super::workload::{Draw, Ground, TENANTS, group};
 use support::database::{Database, Dialect};
 use support::http::Caller;
@@ -117,7 +117,8 @@ fn play(plan: &Plan, seed: u64, ground: &Ground) -> Result<Vec<Vec<Entry>>, Stri
     })
 }
 
-/// Kills one process after the other, each time when so many calls more were made, and starts another in its place.
+/// Kills one process after the other, each time when so many calls more were made, and starts
+/// another in its place.
 fn kill_now_and_then(
     plan: &Plan,
     mut processes: Vec<Process>,
@@ -149,7 +150,8 @@ fn client_of(database: &Database, tenant: &str, address: SocketAddr) -> Caller {
     Caller::new(address, Some(api_key.unwrap_or_else(|error| panic!("a key can be issued: {error}"))))
 }
 
-/// Checks each history, and that the rows are those of the last states: nothing more, nothing less. Returns how many orders.
+/// Checks each history, and that the rows are those of the last states: nothing more, nothing less.
+/// Returns how many orders.
 fn judge(database: &Database, histories: &[Vec<Entry>]) -> Result<usize, (String, Vec<Entry>)> {
     let (mut keys, mut orders) = (0, 0);
     for history in histories {
@@ -163,20 +165,20 @@ fn judge(database: &Database, histories: &[Vec<Entry>]) -> Result<usize, (String
     if found == expected {
         return Ok(orders);
     }
-    Err((format!("the rows are {found:?}; what was heard makes {expected:?}"), histories.concat()))
+    Err((format!("the rows are {found:?}; the responses imply {expected:?}"), histories.concat()))
 }
 
 /// How often each case happened.
 fn variety(history: &[Entry]) -> BTreeMap<&'static str, usize> {
-    let is_replay = |answer: &Answer| if answer.replayed { "replays" } else { "firsts" };
+    let is_replay = |answer: &StoredResponse| if answer.replayed { "replays" } else { "firsts" };
     let case = |entry: &Entry| match entry.end.as_ref().map(|(_, heard)| heard) {
-        None => "without an answer",
-        Some(Heard::Made(answer)) => is_replay(answer),
-        Some(Heard::Duplicate(_)) => "duplicates",
-        Some(Heard::Conflict) => "conflicts",
-        Some(Heard::InProgress | Heard::Orders(_) | Heard::Known(_) | Heard::Other(_)) => "others",
+        None => "without a response",
+        Some(Observed::Made(answer)) => is_replay(answer),
+        Some(Observed::Duplicate(_)) => "duplicates",
+        Some(Observed::Conflict) => "conflicts",
+        Some(Observed::InProgress | Observed::Orders(_) | Observed::Known(_) | Observed::Other(_)) => "others",
     };
-    let cases = ["without an answer", "replays", "firsts", "duplicates", "conflicts"];
+    let cases = ["without a response", "replays", "firsts", "duplicates", "conflicts"];
     let mut found: BTreeMap<&'static str, usize> = cases.into_iter().map(|case| (case, 0)).collect();
     for entry in history {
         *found.entry(case(entry)).or_default() += 1;

@@ -1,5 +1,5 @@
-//! The shops of a mixed run. Each group of them shares a few keys and a few orders, misuses the keys, loses answers and
-//! looks at what became of them; at the end it asks for everything again until it is answered.
+//! The clients of a run. Each group shares a few keys and orders, misuses the keys, loses responses
+//! and looks up the outcomes. At the end it retries everything until it has a response.
 
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpStream};
@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use reqwest::{Method, RequestBuilder, Response};
 use serde_json::{Value, json};
 
-use super::event::{Answer, Ask, Entry, Heard, Scope};
+use super::event::{Entry, Observed, Request, Scope, StoredResponse};
 use support::http::Caller;
 use support::wait::eventually;
 
@@ -22,7 +22,7 @@ pub const TENANTS: [&str; 2] = ["acme", "other"];
 const SHOPS: usize = 4;
 const CALLS: usize = 6;
 
-/// How long a restart of the service may take, on a busy machine; and how often a call is made that is not answered.
+/// How long a restart may take on a busy machine, and how often a call is retried.
 const RESTART: Duration = Duration::from_mins(1);
 const TRIES: usize = 40;
 
@@ -67,7 +67,7 @@ impl Draw {
 /// Runs one group to its end, and returns its history.
 ///
 /// # Errors
-/// A call that is never answered.
+/// A call never gets a response.
 pub async fn group(ground: &Ground, number: usize, mut draw: Draw) -> Result<Vec<Entry>, String> {
     let shops = (0..SHOPS).map(|shop| {
         let draw = Draw(draw.below(u64::MAX));
@@ -75,12 +75,15 @@ pub async fn group(ground: &Ground, number: usize, mut draw: Draw) -> Result<Vec
     });
     let mut history: Vec<Entry> = join_all(shops).await.concat();
     let asked: BTreeSet<(Scope, u8)> = history.iter().filter_map(Entry::intent).collect();
-    let mut rest: Vec<Ask> = asked.iter().map(|(scope, body)| create(number, scope.clone(), *body)).collect();
+    let mut rest: Vec<Request> = asked.iter().map(|(scope, body)| create(number, scope.clone(), *body)).collect();
     let scopes: BTreeSet<Scope> = asked.into_iter().map(|(scope, _)| scope).collect();
-    rest.extend(scopes.into_iter().map(|scope| Ask::Look { scope }));
+    rest.extend(scopes.into_iter().map(|scope| Request::Look { scope }));
     for tenant in TENANTS {
         rest.extend(
-            [0, 1].into_iter().filter_map(|body| identity(number, body)).map(|identity| Ask::List { tenant, identity }),
+            [0, 1]
+                .into_iter()
+                .filter_map(|body| identity(number, body))
+                .map(|identity| Request::List { tenant, identity }),
         );
     }
     for ask in rest {
@@ -92,7 +95,7 @@ pub async fn group(ground: &Ground, number: usize, mut draw: Draw) -> Result<Vec
 async fn shop_about(ground: &Ground, group: usize, shop: usize, mut draw: Draw) -> Vec<Entry> {
     let mut history = Vec::new();
     for call in 0..CALLS {
-        // They all begin as rivals of one key.
+        // They all start with concurrent requests on one key.
         let is_first = call == 0;
         let tenant = if is_first { "acme" } else { draw.of(&["acme", "acme", "acme", "other"]) };
         let name = if is_first { "a" } else { draw.of(&["a", "b"]) };
@@ -101,8 +104,8 @@ async fn shop_about(ground: &Ground, group: usize, shop: usize, mut draw: Draw) 
         let body = if name == "a" { draw.of(&[0, 0, 0, 0, 1, 2]) } else { draw.of(&[0, 2, 2, 1]) };
         let ask = match draw.below(10) {
             kind if is_first || kind < 7 => create(group, scope, body),
-            7 | 8 => Ask::List { tenant, identity: format!("{group}-{}", draw.of(&["x", "y"])) },
-            _ => Ask::Look { scope },
+            7 | 8 => Request::List { tenant, identity: format!("{group}-{}", draw.of(&["x", "y"])) },
+            _ => Request::Look { scope },
         };
         let leaves = draw.below(4) == 0;
         let timeout = if leaves { Duration::from_millis(draw.below(SHORT_TIMEOUT)) } else { TIMEOUT };
@@ -111,11 +114,11 @@ async fn shop_about(ground: &Ground, group: usize, shop: usize, mut draw: Draw) 
     history
 }
 
-/// Asks until it is answered: what a client does that wants to know.
-async fn settle(ground: &Ground, ask: &Ask, draw: &mut Draw, history: &mut Vec<Entry>) -> Result<(), String> {
+/// Retries until it gets a response.
+async fn settle(ground: &Ground, ask: &Request, draw: &mut Draw, history: &mut Vec<Entry>) -> Result<(), String> {
     for _ in 0..TRIES {
         let entry = ground.call(SHOPS, ask, TIMEOUT, draw).await;
-        let is_over = entry.as_ref().is_some_and(|entry| !matches!(entry.end, None | Some((_, Heard::InProgress))));
+        let is_over = entry.as_ref().is_some_and(|entry| !matches!(entry.end, None | Some((_, Observed::InProgress))));
         history.extend(entry);
         if is_over {
             return Ok(());
@@ -124,8 +127,8 @@ async fn settle(ground: &Ground, ask: &Ask, draw: &mut Draw, history: &mut Vec<E
     Err(format!("{ask:?} is not answered, {TRIES} times"))
 }
 
-fn create(group: usize, scope: Scope, body: u8) -> Ask {
-    Ask::Create { scope, body, identity: identity(group, body) }
+fn create(group: usize, scope: Scope, body: u8) -> Request {
+    Request::Create { scope, body, identity: identity(group, body) }
 }
 
 /// The order's own identity; the third body has none.
@@ -136,15 +139,16 @@ fn identity(group: usize, body: u8) -> Option<String> {
 impl Entry {
     fn intent(&self) -> Option<(Scope, u8)> {
         match &self.ask {
-            Ask::Create { scope, body, .. } => Some((scope.clone(), *body)),
-            Ask::List { .. } | Ask::Look { .. } => None,
+            Request::Create { scope, body, .. } => Some((scope.clone(), *body)),
+            Request::List { .. } | Request::Look { .. } => None,
         }
     }
 }
 
 impl Ground {
-    /// Makes one call to one of the processes. `None`: it surely had no effect, or it only read and was not answered.
-    async fn call(&self, client: usize, ask: &Ask, timeout: Duration, draw: &mut Draw) -> Option<Entry> {
+    /// Makes one call to one of the processes. `None` if it certainly had no effect and nothing was
+    /// observed.
+    async fn call(&self, client: usize, ask: &Request, timeout: Duration, draw: &mut Draw) -> Option<Entry> {
         self.calls.fetch_add(1, Ordering::Relaxed);
         let addresses = self.addresses.lock().expect("no test panics with it").clone();
         let address = draw.of(&addresses);
@@ -158,21 +162,21 @@ impl Ground {
             Err(_) | Ok(Err(_)) => None,
             Ok(Ok(response)) => heard(ask, response).await.map(|heard| (self.now(), heard)),
         };
-        let matters = end.is_some() || matches!(ask, Ask::Create { .. });
+        let matters = end.is_some() || matches!(ask, Request::Create { .. });
         matters.then(|| Entry { client, ask: ask.clone(), begin, end })
     }
 
-    fn request(&self, address: SocketAddr, ask: &Ask) -> RequestBuilder {
+    fn request(&self, address: SocketAddr, ask: &Request) -> RequestBuilder {
         let caller = |tenant: &str| self.callers[usize::from(tenant != TENANTS[0])].at(address);
         match ask {
-            Ask::Create { scope, body, identity } => {
+            Request::Create { scope, body, identity } => {
                 let order = order(*body, identity.as_deref());
                 caller(scope.tenant).command(Method::POST, "/v1/orders", &scope.key, &order)
             }
-            Ask::List { tenant, identity } => {
+            Request::List { tenant, identity } => {
                 caller(tenant).request(Method::GET, &format!("/v1/orders?channel=web&externalOrderId={identity}"))
             }
-            Ask::Look { scope } => {
+            Request::Look { scope } => {
                 let path = format!("/v1/operations?command=orders.create&idempotencyKey={}", scope.key);
                 caller(scope.tenant).request(Method::GET, &path)
             }
@@ -203,8 +207,8 @@ fn order(body: u8, identity: Option<&str>) -> Value {
     order
 }
 
-/// What the answer says; `None` when it is cut off, or says that nobody knows.
-async fn heard(ask: &Ask, response: Response) -> Option<Heard> {
+/// Interprets a response. `None` if it is truncated or leaves the outcome unknown.
+async fn heard(ask: &Request, response: Response) -> Option<Observed> {
     let status = response.status().as_u16();
     let header =
         |name: &str| response.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or("").to_owned();
@@ -212,7 +216,7 @@ async fn heard(ask: &Ask, response: Response) -> Option<Heard> {
         (header("idempotent-replayed") == "true", header("content-type"), header("location"));
     let text = response.text().await.ok()?;
     let document: Value = serde_json::from_str(&text).unwrap_or_default();
-    let answer = || Answer {
+    let answer = || StoredResponse {
         order: document["orderId"].as_str().unwrap_or("").to_owned(),
         text: format!("{status} {kind} {location} {text}"),
         replayed,
@@ -223,12 +227,12 @@ async fn heard(ask: &Ask, response: Response) -> Option<Heard> {
     };
     Some(match (ask, status, document["error"].as_str().unwrap_or("")) {
         (_, 503, "ServiceUnavailable") => return None,
-        (Ask::Create { .. }, 201, _) => Heard::Made(answer()),
-        (Ask::Create { .. }, 409, "IdempotencyKeyInProgress") => Heard::InProgress,
-        (Ask::Create { .. }, 409, "DuplicateOrder") => Heard::Duplicate(answer()),
-        (Ask::Create { .. }, 409, "IdempotencyKeyConflict") => Heard::Conflict,
-        (Ask::List { .. }, 200, _) => Heard::Orders(ids("orders")),
-        (Ask::Look { .. }, 200, _) => Heard::Known(!ids("operations").is_empty()),
-        _ => Heard::Other(format!("{status} {text}")),
+        (Request::Create { .. }, 201, _) => Observed::Made(answer()),
+        (Request::Create { .. }, 409, "IdempotencyKeyInProgress") => Observed::InProgress,
+        (Request::Create { .. }, 409, "DuplicateOrder") => Observed::Duplicate(answer()),
+        (Request::Create { .. }, 409, "IdempotencyKeyConflict") => Observed::Conflict,
+        (Request::List { .. }, 200, _) => Observed::Orders(ids("orders")),
+        (Request::Look { .. }, 200, _) => Observed::Known(!ids("operations").is_empty()),
+        _ => Observed::Other(format!("{status} {text}")),
     })
 }

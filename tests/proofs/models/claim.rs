@@ -1,10 +1,9 @@
-//! A model of claim, execute, record and replay: one key, calls in two processes that may die at every step, and the
-//! cleaner.
+//! A model of the idempotency protocol: one key, requests in two processes that may crash at any
+//! step, and the retention job.
 //!
-//! The promise (contract, "One transaction", "What an outcome does to the key" and "Retention"): one intent, one effect;
-//! every answer to it is the first one; another body under the key is neither executed nor answered; what is
-//! acknowledged is there; a fault leaves the key free. [`Action`] says which function of the service each step stands
-//! for.
+//! The properties: a key has one effect; every replay equals the first response; another payload is
+//! neither executed nor given that response; what is acknowledged exists; an error leaves the key
+//! free. [`Action`] names the function that each step stands for.
 
 use stateright::{Checker, HasDiscoveries, Model};
 
@@ -16,15 +15,15 @@ mod steps;
 enum Flaw {
     /// A SELECT decides whether the key is taken: no unique constraint does.
     LooksThenInserts,
-    /// The effects commit before the answer is recorded.
+    /// The effects commit before the response is stored.
     CommitsBeforeTheReply,
-    /// A refusal is answered, and rolled back.
-    ForgetsRefusals,
+    /// A rejection is returned, but rolled back.
+    ForgetsRejections,
     /// `replay_or_conflict` replays before it compares the fingerprint.
     AnswersWithoutComparing,
-    /// The cleaner removes the key that it saw, without another look at its time.
+    /// The retention job deletes a key without checking its expiry again.
     CleansWhatItSaw,
-    /// A key is expired once the cleaner has been, not once its time is over.
+    /// A key expires when the retention job runs, not when its TTL ends.
     ExpiresByTheCleaner,
 }
 
@@ -68,9 +67,9 @@ struct State {
     cleaner: Cleaner,
     /// Whether a command finds what it needs; when not, the rules say no.
     in_stock: bool,
-    /// What was carried out and committed, in this order.
+    /// The committed executions, in order.
     executions: Vec<Execution>,
-    /// How often the key memory was over.
+    /// How often the key retention has ended.
     memories: u8,
     /// How often a process may still die.
     crashes: u8,
@@ -85,10 +84,10 @@ enum Holder {
     Cleaner,
 }
 
-/// What is recorded under the key.
+/// What is stored under the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Recorded {
-    /// Which call was carried out.
+    /// The call that was executed.
     by: usize,
     outcome: Outcome,
     age: Age,
@@ -101,11 +100,11 @@ struct Recorded {
 enum Age {
     /// The operation is not final: no window has begun.
     Open,
-    /// Inside the replay window.
+    /// Within the response TTL.
     Fresh,
-    /// Past the replay window.
+    /// Past the response TTL.
     Expired,
-    /// Past the key memory.
+    /// Past the key retention.
     Forgotten,
 }
 
@@ -137,16 +136,16 @@ enum Phase {
     Claimed,
     Executed(Outcome),
     Recorded(Outcome),
-    /// Only with a flaw: the effects are committed, the answer is not recorded.
+    /// Only with a flaw: the effects are committed, the response is not stored.
     Unrecorded(Outcome),
-    /// The transaction is over, and the answer is on its way.
-    Answering(Told),
-    Ended(Told),
+    /// The transaction is over, and the response is in flight.
+    Answering(Received),
+    Ended(Received),
 }
 
-/// What the client hears.
+/// What the client receives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Told {
+enum Received {
     First(Execution),
     /// The record as it was read, with its age at that moment.
     Replay(Execution, Age),
@@ -181,9 +180,10 @@ enum Action {
     Insert(usize),
     /// `claim::load`: a separate statement, which reads what is committed by then.
     Load(usize),
-    /// `key_expiry::forget_key`, a transaction of its own: it compares the time in the statement that deletes.
+    /// `key_expiry::delete_expired_key`, a transaction of its own: it compares the time in the
+    /// statement that deletes.
     Forget(usize),
-    /// A rival held the key for longer than the call may wait.
+    /// A concurrent request held the key for longer than the wait limit.
     GiveUp(usize),
     /// `Command::execute`.
     Execute(usize),
@@ -193,17 +193,17 @@ enum Action {
     Commit(usize),
     /// Anything that rolls a transaction back: the database away, a serialisation failure, a bug.
     Fail(usize),
-    /// The answer reaches the client.
-    Answer(usize),
-    /// The answer is lost.
-    LoseAnswer(usize),
-    /// kill -9 of a process: its transactions are rolled back, its answers are lost.
+    /// The response reaches the client.
+    Respond(usize),
+    /// The response is lost.
+    LoseResponse(usize),
+    /// kill -9 of a process: its transactions are rolled back, its responses are lost.
     Crash(usize),
     /// `operation::end`: the operation becomes final, and its windows begin.
     End,
-    /// The replay window ends.
+    /// The response TTL ends.
     WindowEnds,
-    /// The key memory ends.
+    /// The key retention ends.
     MemoryEnds,
     /// Stock arrives.
     Restock,
@@ -229,7 +229,7 @@ fn arrangements() -> Vec<Vec<Call>> {
 const CALLS: usize = 3;
 
 #[test]
-fn one_intent_has_one_effect_whatever_fails() {
+fn claim_protocol_keeps_its_invariants() {
     for guarded in [true, false] {
         let mut reached = Vec::new();
         for calls in arrangements() {
@@ -249,12 +249,12 @@ fn one_intent_has_one_effect_whatever_fails() {
 }
 
 #[test]
-fn every_flaw_of_the_claim_is_found() {
+fn every_claim_flaw_is_detected() {
     let flaws = [
         (Flaw::LooksThenInserts, properties::ONE_EFFECT),
         (Flaw::CommitsBeforeTheReply, properties::WHOLE),
-        (Flaw::ForgetsRefusals, properties::SAME_ANSWER),
-        (Flaw::AnswersWithoutComparing, properties::SAME_ANSWER),
+        (Flaw::ForgetsRejections, properties::SAME_RESPONSE),
+        (Flaw::AnswersWithoutComparing, properties::SAME_RESPONSE),
         (Flaw::CleansWhatItSaw, properties::ONE_EFFECT),
         (Flaw::ExpiresByTheCleaner, properties::IN_THE_WINDOW),
     ];

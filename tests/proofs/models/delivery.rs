@@ -1,9 +1,9 @@
-//! A model of lease, look first, send and record: one message that hands an order over, two relays that may die or be late
-//! at every step, an ERP that may commit late or lose what it was sent, a shop that cancels, and people who decide.
+//! A model of the outbox protocol: one order message, two relays that may crash or stall at any
+//! step, an ERP that may commit late or lose a request, a shop that cancels, and an operator.
 //!
-//! The promise (contract, "One transaction" and "The operation"): delivery is at least once, its effect is once; who lost
-//! its lease changes nothing; a final state never changes; nothing is dropped. [`Action`] says which function of the
-//! service each step stands for.
+//! The properties: delivery is at least once and its effect exactly once; a relay that lost its
+//! lease changes nothing; a final state never changes; nothing is dropped. [`Action`] names the
+//! function that each step stands for.
 
 use stateright::{Checker, HasDiscoveries, Model};
 
@@ -14,17 +14,18 @@ mod steps;
 /// The attempts that a message has; in the service a setting.
 const BUDGET: u8 = 2;
 
-/// What follows when nobody knows whether the message arrived, and what the ERP promises: `erp::Verification`.
+/// What follows when nobody knows whether the message arrived, and what the ERP promises:
+/// `erp::Verification`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verification {
-    /// The ERP refuses a second order of one reference.
-    LookThenSend,
+    /// The ERP rejects a second order with the same reference.
+    LookupThenSend,
     /// It does not, but it ends every request within the settle window.
-    LookAndWait,
+    LookupAndWait,
     /// It makes no second order of one message.
-    SendAgain,
-    /// It can neither be asked nor trusted.
-    AskAPerson,
+    Resend,
+    /// It supports neither lookups nor deduplication.
+    Manual,
 }
 
 /// One way to build the protocol wrongly.
@@ -32,7 +33,7 @@ enum Verification {
 enum Flaw {
     /// `outbox::record::write` does not compare the token of the lease.
     NoFencing,
-    /// `outbox::deliver` sends without a look at what an earlier attempt left.
+    /// The relay sends without looking up an earlier attempt.
     SendsUnverified,
     /// "Not found" counts before the settle window is over.
     AbsenceCountsAtOnce,
@@ -40,14 +41,14 @@ enum Flaw {
     TakeoverWithoutDoubt,
     /// It knows, but counts the settle window from an older doubt that a look has removed since.
     TakeoverWithOldDoubt,
-    /// The permission to send again without a look outlives the attempt that it was given for.
+    /// The permission to resend without a lookup outlives the attempt that it was given for.
     PermissionStays,
-    /// `outbox::withdraw_hand_over` takes back what the ERP may have.
+    /// A cancellation withdraws a message that the ERP may already have.
     WithdrawsInDoubt,
-    /// A relay sends without a look at how much of its lease is left.
+    /// A relay sends without checking how much of its lease is left.
     SendsLate,
-    /// A refusal is final, although an earlier request may still come through.
-    RefusalIsTheLastWord,
+    /// A rejection is final, although an earlier request may still arrive.
+    RejectionIsFinal,
 }
 
 /// The protocol with one kind of ERP.
@@ -68,7 +69,7 @@ struct State {
     crashes: u8,
     /// How often one may still be so late that its lease is over.
     delays: u8,
-    /// How often a person may still ask for another try.
+    /// How often an operator may still retry.
     retries: u8,
     /// The final state that the message had first.
     first_end: Option<Place>,
@@ -78,13 +79,14 @@ struct State {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Message {
     place: Place,
-    /// The token of the newest lease. Tokens that nobody has any more are used again; see `State::rename`.
+    /// The token of the newest lease. Tokens that nobody has any more are used again; see
+    /// `State::rename`.
     token: u8,
     /// Whether the time of that lease is over.
     lease_is_over: bool,
     /// Whether the ERP may have it: the column `unknown_since`.
     doubt: Option<Since>,
-    /// Whether a person has asked for it to be sent again although nobody can look.
+    /// Whether an operator has allowed a resend without a lookup.
     resend_asked: bool,
     /// The attempts that count against the budget.
     spent: u8,
@@ -164,8 +166,8 @@ enum Outcome {
     /// Surely not arrived.
     NotDelivered,
     Unknown,
-    /// Unknown, and nobody but a person can tell.
-    AskAPerson,
+    /// Unknown, and only an operator can find out.
+    Manual,
 }
 
 /// The other side.
@@ -199,19 +201,21 @@ struct Request {
 /// The steps. Between any two of them anything else may happen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Action {
-    /// `outbox::lease::lease`: a relay takes the message, or takes it over. Relays have no names: the number is a place.
+    /// `outbox::lease::lease`: a relay takes the message, or takes it over. Relays have no names:
+    /// the number is a place.
     Lease(usize),
-    /// `outbox::deliver::Attempt::verify`, with an answer to the look where there is one.
+    /// The lookup before a resend, with its result if the ERP supports one.
     Verify(usize),
-    /// The same, when the look fails.
+    /// The same, when the lookup fails.
     LookFails(usize),
     /// `Transport::send`: the request leaves.
     Send(usize),
-    /// The same, when no connection is made; or `outbox::deliver::deliver` finds its lease nearly over.
+    /// The same, when no connection is made; or `outbox::deliver::deliver` finds its lease nearly
+    /// over.
     DoNotSend(usize),
-    /// The answer to the request arrives.
+    /// The response arrives.
     Hear(usize),
-    /// The `until` of `Transport::send`: no answer came, or it was cut off.
+    /// The request times out, or its response is cut off.
     TimeOut(usize),
     /// `outbox::record::commit_attempts`: message, order and operation in one transaction.
     Settle(usize),
@@ -225,17 +229,18 @@ enum Action {
     Decide(u8),
     /// A request is lost before the ERP decides.
     Lose(u8),
-    /// Somebody changes at the ERP what the order needs: it takes now what it refused, or the other way round.
+    /// The ERP's master data changes: it now accepts what it rejected, or the reverse.
     ErpChanges,
-    /// `command::cancel_order`: withdraws the hand-over, or asks the ERP.
+    /// `orders.cancel`: withdraws the order's message, or sends a cancellation to the ERP.
     Cancel,
-    /// The message of the cancel, delivered behind the hand-over; the ERP agrees or says that it is too late.
+    /// The cancellation is delivered after the order. The ERP accepts it or says that it is too
+    /// late.
     CancelAtErp(bool),
-    /// `command::retry_operation` by a person.
+    /// An operator retries the operation.
     Retry,
-    /// `command::resolve_operation`, delivered: the person has seen it in the ERP.
+    /// An operator resolves it as delivered, having seen it in the ERP.
     ResolveDelivered,
-    /// `command::resolve_operation`, abandoned: the person has made sure that it is not there and will not come.
+    /// An operator abandons it, having made sure that it is not in the ERP and will not arrive.
     Abandon,
 }
 
@@ -249,10 +254,10 @@ impl Place {
 }
 
 const VERIFICATIONS: [Verification; 4] =
-    [Verification::LookThenSend, Verification::LookAndWait, Verification::SendAgain, Verification::AskAPerson];
+    [Verification::LookupThenSend, Verification::LookupAndWait, Verification::Resend, Verification::Manual];
 
 #[test]
-fn an_order_reaches_the_erp_once_whatever_fails() {
+fn outbox_protocol_keeps_its_invariants() {
     for verification in VERIFICATIONS {
         let protocol = Protocol { verification, flaw: None };
         let checker = protocol.checker().threads(2).spawn_bfs().join();
@@ -263,19 +268,19 @@ fn an_order_reaches_the_erp_once_whatever_fails() {
 }
 
 #[test]
-fn every_flaw_of_the_delivery_is_found() {
+fn every_outbox_flaw_is_detected() {
     let flaws = [
-        (Verification::LookAndWait, Flaw::NoFencing, properties::ONCE),
-        (Verification::LookThenSend, Flaw::NoFencing, properties::FINAL),
-        (Verification::LookAndWait, Flaw::SendsUnverified, properties::ONCE),
-        (Verification::AskAPerson, Flaw::SendsUnverified, properties::ONCE),
-        (Verification::LookAndWait, Flaw::AbsenceCountsAtOnce, properties::ONCE),
-        (Verification::LookAndWait, Flaw::TakeoverWithoutDoubt, properties::ONCE),
-        (Verification::LookAndWait, Flaw::TakeoverWithOldDoubt, properties::ONCE),
-        (Verification::AskAPerson, Flaw::PermissionStays, properties::ONCE),
-        (Verification::LookThenSend, Flaw::WithdrawsInDoubt, properties::ABSENT),
-        (Verification::LookAndWait, Flaw::SendsLate, properties::ONCE),
-        (Verification::LookThenSend, Flaw::RefusalIsTheLastWord, properties::ABSENT),
+        (Verification::LookupAndWait, Flaw::NoFencing, properties::ONCE),
+        (Verification::LookupThenSend, Flaw::NoFencing, properties::FINAL),
+        (Verification::LookupAndWait, Flaw::SendsUnverified, properties::ONCE),
+        (Verification::Manual, Flaw::SendsUnverified, properties::ONCE),
+        (Verification::LookupAndWait, Flaw::AbsenceCountsAtOnce, properties::ONCE),
+        (Verification::LookupAndWait, Flaw::TakeoverWithoutDoubt, properties::ONCE),
+        (Verification::LookupAndWait, Flaw::TakeoverWithOldDoubt, properties::ONCE),
+        (Verification::Manual, Flaw::PermissionStays, properties::ONCE),
+        (Verification::LookupThenSend, Flaw::WithdrawsInDoubt, properties::ABSENT),
+        (Verification::LookupAndWait, Flaw::SendsLate, properties::ONCE),
+        (Verification::LookupThenSend, Flaw::RejectionIsFinal, properties::ABSENT),
     ];
     for (verification, flaw, broken) in flaws {
         let protocol = Protocol { verification, flaw: Some(flaw) };
@@ -286,8 +291,8 @@ fn every_flaw_of_the_delivery_is_found() {
 }
 
 #[test]
-fn an_erp_that_refuses_a_second_order_forgives_a_relay_that_sends_late() {
-    let protocol = Protocol { verification: Verification::LookThenSend, flaw: Some(Flaw::SendsLate) };
+fn deduplicating_erp_tolerates_a_late_send() {
+    let protocol = Protocol { verification: Verification::LookupThenSend, flaw: Some(Flaw::SendsLate) };
     let checker = protocol.checker().threads(2).spawn_bfs().join();
     assert!(checker.is_done());
     checker.assert_no_discovery(properties::ONCE);

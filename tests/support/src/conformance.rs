@@ -1,47 +1,48 @@
-//! What every gateway keeps, whatever ERP is behind it. It knows nothing of the harness, so that it also runs beside a real ERP.
+//! The conformance suite that every ERP connector must pass. It needs no other fixture, so it also
+//! runs against a real ERP.
 
 use chrono::TimeDelta;
+use order_service::connectors::{Failure, Gateway, Listed, Listing, MessageType, Outgoing, Receipt};
 use order_service::db;
-use order_service::erp::{Failure, Gateway, Listed, Listing, Notice, Outgoing, Receipt};
 use serde_json::json;
 
-/// What an ERP needs to be tried.
+/// The parameters of one conformance run.
 #[derive(Clone, Copy, Debug)]
 pub struct Trial<'a> {
-    /// The kind of gateway, for messages.
+    /// The connector's kind, for failure messages.
     pub kind: &'a str,
-    /// Begins every reference; new to the ERP.
+    /// The prefix of every order reference. It must be new to the ERP.
     pub prefix: &'a str,
-    /// The code of a product that the ERP has a price for.
+    /// The SKU of a product that has a price in the ERP.
     pub sku: &'a str,
     /// The time of the attempts.
     pub now: db::Timestamp,
-    /// A moment before the first of them, by the ERP's clock.
+    /// A time before the first attempt, by the ERP's clock.
     pub since: db::Timestamp,
 }
 
 impl Trial<'_> {
-    /// A message about the order of this number, as the relay hands it to a gateway.
-    pub fn delivery(&self, notice: Notice, number: u32) -> Outgoing {
+    /// A message about the order with this number, as the relay passes it to a connector.
+    pub fn delivery(&self, message_type: MessageType, number: u32) -> Outgoing {
         let (reference, sku) = (self.reference(number), self.sku);
-        let (name, content) = match notice {
-            Notice::OrderCreated | Notice::OrderReplaced => (
+        let (name, content) = match message_type {
+            MessageType::OrderCreated | MessageType::OrderReplaced => (
                 "order",
                 format!(r#""order":{{"customerId":"cus_1","items":[{{"sku":"{sku}","qty":2}}],"currency":"EUR"}}"#),
             ),
-            Notice::OrderCancelled => ("cancel", r#""reason":"no longer wanted""#.to_owned()),
-            Notice::PaymentReceived => (
+            MessageType::OrderCancelled => ("cancel", r#""reason":"no longer wanted""#.to_owned()),
+            MessageType::PaymentReceived => (
                 "payment",
                 r#""payment":{"paymentId":"pay_1","amount":"19","currency":"EUR","method":"card"}"#.to_owned(),
             ),
-            Notice::RefundCreated => (
+            MessageType::RefundCreated => (
                 "refund",
                 r#""refund":{"refundId":"ref_1","orderId":"ord_1","amount":"19","currency":"EUR"}"#.to_owned(),
             ),
         };
         let payload = format!(
             r#"{{"type":"{}","reference":"{reference}","orderId":"ord_1","occurredAt":"2026-03-02T08:00:00.000Z",{content}}}"#,
-            notice.as_str()
+            message_type.as_str()
         );
         let id = format!("msg_{name}_{reference}");
         Outgoing::new(&id, &payload, &"a".repeat(32), (1, self.now)).expect("the payload can be read")
@@ -52,39 +53,39 @@ impl Trial<'_> {
     }
 }
 
-/// Tries a gateway, and fails with the promise that it does not keep. Returns how many orders the ERP has got.
-pub async fn keeps_the_promises(gateway: &dyn Gateway, trial: &Trial<'_>) -> usize {
+/// Runs the suite, and panics at the first violation. Returns the number of orders created.
+pub async fn check_conformance(gateway: &dyn Gateway, trial: &Trial<'_>) -> usize {
     let kind = trial.kind;
     gateway.ping(trial.now).await.unwrap_or_else(|failure| panic!("{kind}: {failure}"));
-    let order = trial.delivery(Notice::OrderCreated, 1);
+    let order = trial.delivery(MessageType::OrderCreated, 1);
     assert_eq!(gateway.find(&order).await, Ok(None), "{kind}: nothing is there yet");
-    let nothing = gateway.tell(&trial.delivery(Notice::OrderCancelled, 9)).await;
+    let nothing = gateway.send(&trial.delivery(MessageType::OrderCancelled, 9)).await;
     assert!([Ok(Receipt::NOTHING_TO_CANCEL), Ok(Receipt::CANCELLED)].contains(&nothing), "{kind}: {nothing:?}");
 
-    let first = gateway.tell(&order).await.expect(kind);
+    let first = gateway.send(&order).await.expect(kind);
     assert!(!first.before && first.erp_reference.is_some(), "{kind}: {first:?}");
-    let again = gateway.tell(&order).await.expect(kind);
-    assert!(again.before, "{kind}: a second one is not made");
+    let again = gateway.send(&order).await.expect(kind);
+    assert!(again.before, "{kind}: no duplicate is created");
     let found = gateway.find(&order).await.expect(kind).expect(kind);
     assert!(found.before && found.erp_reference == first.erp_reference, "{kind}: {found:?}");
-    assert_eq!(gateway.find(&trial.delivery(Notice::OrderCreated, 2)).await, Ok(None), "{kind}: another order");
+    assert_eq!(gateway.find(&trial.delivery(MessageType::OrderCreated, 2)).await, Ok(None), "{kind}: another order");
 
-    let payment = trial.delivery(Notice::PaymentReceived, 1);
-    gateway.tell(&payment).await.expect(kind);
-    gateway.tell(&payment).await.expect(kind);
-    let cancel = trial.delivery(Notice::OrderCancelled, 1);
-    assert_eq!(gateway.tell(&cancel).await, Ok(Receipt::CANCELLED), "{kind}");
-    assert_eq!(gateway.tell(&cancel).await, Ok(Receipt::CANCELLED_BEFORE), "{kind}");
+    let payment = trial.delivery(MessageType::PaymentReceived, 1);
+    gateway.send(&payment).await.expect(kind);
+    gateway.send(&payment).await.expect(kind);
+    let cancel = trial.delivery(MessageType::OrderCancelled, 1);
+    assert_eq!(gateway.send(&cancel).await, Ok(Receipt::CANCELLED), "{kind}");
+    assert_eq!(gateway.send(&cancel).await, Ok(Receipt::CANCELLED_BEFORE), "{kind}");
 
-    let other = trial.delivery(Notice::OrderCreated, 2);
-    gateway.tell(&other).await.expect(kind);
+    let other = trial.delivery(MessageType::OrderCreated, 2);
+    gateway.send(&other).await.expect(kind);
     let named = gateway.advance(&other).await.expect(kind);
-    assert_eq!(gateway.advance(&other).await, Ok(named), "{kind}: to be driven on twice is to be driven on once");
+    assert_eq!(gateway.advance(&other).await, Ok(named), "{kind}: advancing is idempotent");
     lists(gateway, trial).await;
     2
 }
 
-/// An ERP that can list its orders names each of ours once, on one of its pages.
+/// If the ERP can list orders, each of ours appears exactly once across the pages.
 async fn lists(gateway: &dyn Gateway, trial: &Trial<'_>) {
     let (mut ours, mut after): (Vec<Listed>, Option<String>) = (Vec::new(), None);
     loop {
@@ -103,27 +104,28 @@ async fn lists(gateway: &dyn Gateway, trial: &Trial<'_>) {
     assert_eq!(seen, [(trial.reference(1), true), (trial.reference(2), false)], "{}", trial.kind);
 }
 
-/// Tells an ERP that takes notes of four payments, and of the first once more under new ids, as after a restore.
-pub async fn notes_each_payment_once(gateway: &dyn Gateway, trial: &Trial<'_>) {
-    gateway.tell(&trial.delivery(Notice::OrderCreated, 1)).await.expect(trial.kind);
+/// Sends four payments to an ERP that stores them as notes, then the first again under new ids, as
+/// after a restore.
+pub async fn check_payment_notes(gateway: &dyn Gateway, trial: &Trial<'_>) {
+    gateway.send(&trial.delivery(MessageType::OrderCreated, 1)).await.expect(trial.kind);
     let (first, like_it) = (r#","reference":"<pi_12""#, r#","reference":"<pi_1""#);
     for (id, reference) in [first, like_it, "", "", first].into_iter().enumerate() {
-        let payload = trial.delivery(Notice::PaymentReceived, 1).payload;
+        let payload = trial.delivery(MessageType::PaymentReceived, 1).payload;
         let payload = payload.replace(r#""pay_1""#, &format!(r#""pay_{id}"{reference}"#));
         let payment = Outgoing::new(&format!("msg_{id}"), &payload, "trace", (1, trial.now)).expect("it can be read");
-        assert_eq!(gateway.tell(&payment).await.expect(trial.kind).before, id == 4, "{}: {id}", trial.kind);
+        assert_eq!(gateway.send(&payment).await.expect(trial.kind).before, id == 4, "{}: {id}", trial.kind);
     }
 }
 
-/// Tells of payments by `method` for two orders. One that is older than a restore may be one that the ERP has under another reference:
-/// it is left to a person. The ERP gets four.
-pub async fn doubts_a_payment_from_before_a_restore(gateway: &dyn Gateway, trial: &Trial<'_>, method: &str) {
+/// Sends payments by `method` for two orders; the ERP stores four. A payment older than a restore
+/// may already exist there under another reference, so it must fail with a conflict.
+pub async fn check_payments_after_restore(gateway: &dyn Gateway, trial: &Trial<'_>, method: &str) {
     let (before, after) = (trial.now - TimeDelta::days(1), trial.now + TimeDelta::days(1));
     for order in [1, 2] {
-        gateway.tell(&trial.delivery(Notice::OrderCreated, order)).await.expect(trial.kind);
+        gateway.send(&trial.delivery(MessageType::OrderCreated, order)).await.expect(trial.kind);
     }
-    let told = [
-        // The last: whether the ERP had it before. `None` for a person.
+    let cases = [
+        // The last field: whether the ERP already had it. `None` expects a conflict.
         (1, "held", before, None, Some(false)),
         (1, "captured", before, Some(trial.now), None),
         (1, "held", before, Some(trial.now), Some(true)),
@@ -131,14 +133,14 @@ pub async fn doubts_a_payment_from_before_a_restore(gateway: &dyn Gateway, trial
         (1, "second", before, None, Some(false)),
         (2, "captured", before, Some(trial.now), Some(false)),
     ];
-    for (id, (order, reference, paid_at, restored_at, was_there)) in told.into_iter().enumerate() {
+    for (id, (order, reference, paid_at, restored_at, was_there)) in cases.into_iter().enumerate() {
         let payment = json!({"paymentId": format!("pay_{id}"), "amount": "1", "currency": "EUR", "method": method,
             "reference": reference, "paidAt": db::rfc3339(paid_at)});
         let payload = json!({"type": "payment.received", "reference": trial.reference(order), "payment": payment});
         let message = Outgoing::new(&format!("msg_{id}"), &payload.to_string(), "trace", (1, trial.now));
-        match gateway.tell(&Outgoing { restored_at, ..message.expect("it can be read") }).await {
+        match gateway.send(&Outgoing { restored_at, ..message.expect("it can be read") }).await {
             Err(Failure::Conflict(why)) if was_there.is_none() => assert!(why.contains("restore"), "{why}"),
-            said => assert_eq!(Some(said.expect(trial.kind).before), was_there, "{}: {id}", trial.kind),
+            result => assert_eq!(Some(result.expect(trial.kind).before), was_there, "{}: {id}", trial.kind),
         }
     }
 }

@@ -223,13 +223,13 @@ struct SqliteRow(Map<String, Value>);
 
 impl QueryableByName<Sqlite> for SqliteRow {
     fn build<'a>(row: &impl NamedRow<'a, Sqlite>) -> deserialize::Result<Self> {
-        let mut members = Map::new();
+        let mut fields = Map::new();
         for index in 0..row.field_count() {
             let field = Row::get(row, index).ok_or("a column is missing")?;
             let name = field.field_name().ok_or("a column has no name")?.to_owned();
-            members.insert(name, sqlite_value(&field)?);
+            fields.insert(name, sqlite_value(&field)?);
         }
-        Ok(Self(members))
+        Ok(Self(fields))
     }
 }
 

@@ -23,7 +23,7 @@ use ledger::Ledger;
 pub use ledger::{Deduplication, Document, read_journal};
 
 /// How long a test waits for a request; far longer than any backoff in the tests.
-const SOON: Duration = Duration::from_mins(3);
+const TIMEOUT: Duration = Duration::from_mins(3);
 
 const PAGE_HEADERS: &str = "content-type: text/html; charset=utf-8\r\nlocation: /login\r\n";
 
@@ -51,11 +51,11 @@ pub enum Step {
     /// Executes it and responds with 200 and this text.
     AcceptWith(&'static str),
     /// Responds with 422 and this message.
-    Refuse(&'static str),
+    Reject(&'static str),
     /// Responds with 503 and this `Retry-After`.
     Busy(&'static str),
     /// Executes it and responds with something that is not HTTP.
-    AcceptThenRubbish,
+    AcceptThenGarbage,
 }
 
 /// A received request.
@@ -105,8 +105,8 @@ struct Inner {
     /// If set, unsigned requests get 401.
     secret: Option<Vec<u8>>,
     released: u64,
-    under_way: usize,
-    most_under_way: usize,
+    in_flight: usize,
+    max_in_flight: usize,
 }
 
 impl State {
@@ -151,7 +151,7 @@ impl FakeErp {
                     return;
                 }
                 let (state, tls) = (Arc::clone(&served), tls.clone());
-                thread::spawn(move || talk(&state, stream, tls));
+                thread::spawn(move || handle_connection(&state, stream, tls));
             }
         });
         Self { scheme, address, state, listening: Some(listening) }
@@ -168,12 +168,12 @@ impl FakeErp {
     }
 
     /// Clears the script for messages.
-    pub fn be_well(&self) {
+    pub fn clear_script(&self) {
         self.state.lock().posts.clear();
     }
 
-    /// Scripts the next lookups. Later ones are answered truthfully.
-    pub fn script_look_ups(&self, steps: &[Step]) {
+    /// Scripts the next lookups. Later ones are handled normally.
+    pub fn script_lookups(&self, steps: &[Step]) {
         self.state.lock().gets.extend(steps);
     }
 
@@ -206,7 +206,7 @@ impl FakeErp {
 
     /// Waits until `count` messages have arrived.
     pub fn wait_for_posts(&self, count: usize) {
-        until(SOON, "the ERP has got the message", || self.requests("POST").len() >= count);
+        until(TIMEOUT, "the ERP has got the message", || self.requests("POST").len() >= count);
     }
 
     /// The references of the created orders, including duplicates.
@@ -235,8 +235,8 @@ impl FakeErp {
     }
 
     /// The highest number of concurrent requests so far.
-    pub fn most_under_way(&self) -> usize {
-        self.state.lock().most_under_way
+    pub fn max_in_flight(&self) -> usize {
+        self.state.lock().max_in_flight
     }
 }
 
@@ -251,7 +251,7 @@ impl Drop for FakeErp {
     }
 }
 
-fn talk(state: &State, mut stream: TcpStream, tls: Option<Arc<ServerConfig>>) {
+fn handle_connection(state: &State, mut stream: TcpStream, tls: Option<Arc<ServerConfig>>) {
     let connection = stream.try_clone().expect("a socket can be named twice");
     match tls {
         None => serve(state, &mut stream),
@@ -269,18 +269,18 @@ fn serve(state: &State, stream: &mut (impl Read + Write)) {
     let step = {
         let mut inner = state.lock();
         inner.requests.push(request.clone());
-        inner.under_way += 1;
-        inner.most_under_way = inner.most_under_way.max(inner.under_way);
+        inner.in_flight += 1;
+        inner.max_in_flight = inner.max_in_flight.max(inner.in_flight);
         let marked = inner.always.clone().filter(|(mark, _)| request.method == "POST" && request.body.contains(mark));
         let queue = if request.method == "POST" { &mut inner.posts } else { &mut inner.gets };
         marked.map(|(_, step)| step).or_else(|| queue.pop_front())
     };
-    let stranger = state.lock().secret.as_ref().is_some_and(|secret| !is_signed(&request, secret));
-    let step = if stranger { Step::Status(401) } else { step.unwrap_or(Step::Accept) };
-    let answer = act(state, &request, step);
-    state.lock().under_way -= 1;
-    if let Some(answer) = answer {
-        let _ = stream.write_all(answer.as_bytes()).and_then(|()| stream.flush());
+    let is_unsigned = state.lock().secret.as_ref().is_some_and(|secret| !is_signed(&request, secret));
+    let step = if is_unsigned { Step::Status(401) } else { step.unwrap_or(Step::Accept) };
+    let response = act(state, &request, step);
+    state.lock().in_flight -= 1;
+    if let Some(response) = response {
+        let _ = stream.write_all(response.as_bytes()).and_then(|()| stream.flush());
     }
 }
 
@@ -315,17 +315,17 @@ fn act(state: &State, request: &Request, step: Step) -> Option<String> {
             state.wait_for_release();
             Some(take(state, request))
         }
-        Step::Status(status) => Some(answer(status, "", r#"{"message":"the ERP's own words"}"#)),
-        Step::Page(status) => Some(answer(status, PAGE_HEADERS, "<!DOCTYPE html>\n<title>Log in</title>")),
-        Step::NoRoute(text) => Some(answer(404, "", text)),
+        Step::Status(status) => Some(http_response(status, "", r#"{"message":"the ERP's own words"}"#)),
+        Step::Page(status) => Some(http_response(status, PAGE_HEADERS, "<!DOCTYPE html>\n<title>Log in</title>")),
+        Step::NoRoute(text) => Some(http_response(404, "", text)),
         Step::AcceptWith(text) => {
             take(state, request);
             // PHP's default content type.
-            Some(answer(200, "content-type: text/html; charset=UTF-8\r\n", text))
+            Some(http_response(200, "content-type: text/html; charset=UTF-8\r\n", text))
         }
-        Step::Refuse(words) => Some(answer(422, "", &serde_json::json!({ "message": words }).to_string())),
-        Step::Busy(retry_after) => Some(answer(503, &format!("retry-after: {retry_after}\r\n"), "")),
-        Step::AcceptThenRubbish => {
+        Step::Reject(message) => Some(http_response(422, "", &serde_json::json!({ "message": message }).to_string())),
+        Step::Busy(retry_after) => Some(http_response(503, &format!("retry-after: {retry_after}\r\n"), "")),
+        Step::AcceptThenGarbage => {
             take(state, request);
             Some("\u{1}\u{2}this is no HTTP\r\n\r\n".to_owned())
         }
@@ -338,7 +338,7 @@ fn take(state: &State, request: &Request) -> String {
 }
 
 /// Builds a response.
-pub fn answer(status: u16, headers: &str, body: &str) -> String {
+pub fn http_response(status: u16, headers: &str, body: &str) -> String {
     format!("HTTP/1.1 {status} X\r\n{headers}content-length: {}\r\nconnection: close\r\n\r\n{body}", body.len())
 }
 

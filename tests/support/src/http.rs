@@ -9,14 +9,14 @@ use reqwest::{Client, Method, RequestBuilder, StatusCode};
 use serde_json::Value;
 
 /// The request timeout; far above every timeout of the service.
-const PATIENCE: Duration = Duration::from_mins(3);
+const TIMEOUT: Duration = Duration::from_mins(3);
 
 /// Shared by all tests, because building a client parses the system's root certificates.
 static CLIENT: LazyLock<Client> = LazyLock::new(|| {
     // Fails if a provider is already installed, which is just as good.
     let _ = rustls::crypto::ring::default_provider().install_default();
     Client::builder()
-        .timeout(PATIENCE)
+        .timeout(TIMEOUT)
         // No pooling: a connection belongs to one test's runtime, and the service may close an idle
         // connection just as it is reused.
         .pool_max_idle_per_host(0)
@@ -35,7 +35,7 @@ pub struct Caller {
 
 /// A complete response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct Response {
     /// The status.
     pub status: StatusCode,
     /// All headers, including `date`.
@@ -85,30 +85,30 @@ impl Caller {
     }
 
     /// Sends a command: `POST` with an idempotency key and a JSON body.
-    pub async fn post(&self, path: &str, idempotency_key: &str, body: &Value) -> Answer {
+    pub async fn post(&self, path: &str, idempotency_key: &str, body: &Value) -> Response {
         send(self.command(Method::POST, path, idempotency_key, body)).await
     }
 
     /// Like [`Caller::post`], with these bytes as the JSON body.
-    pub async fn post_bytes(&self, path: &str, idempotency_key: &str, body: impl Into<Vec<u8>>) -> Answer {
+    pub async fn post_bytes(&self, path: &str, idempotency_key: &str, body: impl Into<Vec<u8>>) -> Response {
         let request = self.request(Method::POST, path).header("Idempotency-Key", idempotency_key);
         send(request.header("Content-Type", "application/json").body(body.into())).await
     }
 
     /// Sends a `GET`.
-    pub async fn get(&self, path: &str) -> Answer {
+    pub async fn get(&self, path: &str) -> Response {
         send(self.request(Method::GET, path)).await
     }
 }
 
 /// Sends a request and reads the response. Panics on a transport error, never on a status.
-pub async fn send(request: RequestBuilder) -> Answer {
-    let response = request.send().await.unwrap_or_else(|error| panic!("the service answers: {error:?}"));
+pub async fn send(request: RequestBuilder) -> Response {
+    let response = request.send().await.unwrap_or_else(|error| panic!("the request failed: {error:?}"));
     let status = response.status();
     let mut headers = response.headers().clone();
     in_order(&mut headers);
     let body = response.bytes().await.unwrap_or_else(|error| panic!("the body arrives whole: {error:?}")).to_vec();
-    Answer { status, headers, body }
+    Response { status, headers, body }
 }
 
 /// Sorts the exposed CORS headers, whose order differs between workers.
@@ -120,7 +120,7 @@ fn in_order(headers: &mut HeaderMap) {
     }
 }
 
-impl Answer {
+impl Response {
     /// The body as JSON.
     pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error}: {}", self.text()))

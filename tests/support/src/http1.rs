@@ -108,7 +108,7 @@ pub fn connect(address: SocketAddr) -> Option<TcpStream> {
 }
 
 /// Sends a request and reads the response. `None` means that the outcome is unknown.
-pub fn ask(address: SocketAddr, request: &[u8], timeout: Duration) -> Option<Message> {
+pub fn exchange(address: SocketAddr, request: &[u8], timeout: Duration) -> Option<Message> {
     let mut stream = connect(address)?;
     stream.write_all(request).ok()?;
     read(&mut stream, timeout)

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
-use crate::erp::answer;
+use crate::erp::http_response;
 use crate::http1::{self, Message};
 use crate::wait::eventually;
 
@@ -276,7 +276,7 @@ fn inject(
             forward(server, request)
         }
         NetworkFault::ErrorPage => {
-            Some(answer(404, "content-type: text/html\r\nretry-after: 1\r\n", "<h1>Not here</h1>").into_bytes())
+            Some(http_response(404, "content-type: text/html\r\nretry-after: 1\r\n", "<h1>Not here</h1>").into_bytes())
         }
     }
 }

@@ -1,5 +1,6 @@
-//! Enough of Odoo's JSON-2 API to try the gateway on, built from the answers of a real Odoo 19.0 Community: the failures that come
-//! with 200, the page that means that the database is away, the import that doubles the lines of an order in another context.
+//! A fake of Odoo's JSON-2 API, modelled on the responses of Odoo 19.0 Community. It reproduces the
+//! quirks: errors with status 200, an HTML page for an unavailable database, and an import that
+//! duplicates order lines unless it has the right context.
 
 use std::collections::BTreeMap;
 
@@ -10,15 +11,15 @@ mod totals;
 
 use totals::TAXES;
 
-use super::erp::{Request, answer};
+use super::erp::{Request, http_response};
 use super::scripted::{Behaviour, Scripted};
 
-/// The settings of a connection to it. Two taxes of 19 % are there, so that one was chosen.
+/// The connection's options. The fake has two taxes of 19 %, so one must be chosen.
 pub const OPTIONS: &str = r#"{"database":"shop","taxes":{"19":14}}"#;
 
 const JSON: &str = "content-type: application/json\r\n";
 
-/// The columns that its imports know.
+/// The columns that an import accepts.
 const COLUMNS: &[&str] = &[
     "id",
     "parent_id/id",
@@ -78,20 +79,20 @@ const COLUMNS: &[&str] = &[
 /// The server.
 pub type FakeOdoo = Scripted<Odoo>;
 
-/// What it has. An id is the place in its list, from 1.
+/// The fake's state. A record's id is its position in its list, starting at 1.
 #[derive(Default)]
 pub struct Odoo {
-    /// What has an external id: its model and its id.
+    /// The model and id of each external id.
     external: BTreeMap<String, (String, usize)>,
     /// Its sales orders.
     pub orders: Vec<Value>,
     /// The sales orders that were shipped or cancelled, with their lines and deliveries.
     pub changed: Vec<Value>,
-    /// How many more pages of these it gives, where it has a limit.
+    /// How many more pages of `changed` it serves. `None` is unlimited.
     pub pages_left: Option<u8>,
-    /// Further header lines of its good answers.
+    /// Extra header lines for successful responses.
     pub headers: String,
-    /// The one sales order as a replica shows it that is behind.
+    /// The only sales order, as a lagging replica returns it.
     pub replica: Option<Value>,
     /// Its credit notes, with their totals.
     pub credit_notes: Vec<Value>,
@@ -99,105 +100,112 @@ pub struct Odoo {
     pub payments: Vec<Value>,
     /// Its contacts, as they were sent.
     pub partners: Vec<Value>,
-    /// What was written at orders.
+    /// The notes posted on orders.
     pub notes: Vec<Value>,
-    /// The model or the field that the user of the key may not use.
+    /// The model or field that the API user may not access.
     pub forbidden: Option<&'static str>,
-    /// What its cache says of the external ids with this part in them, after an import that was rolled back: `false`, or an id.
+    /// A stale cache entry (`false` or an id) for external ids that contain this text, as after a
+    /// rolled-back import.
     pub stale: Option<(&'static str, Value)>,
-    /// What its price list takes off in percent, where an import does not say otherwise.
+    /// The price list's discount in percent, unless an import overrides it.
     pub discount: u32,
-    /// Whether it rounds once for the whole order, as a new company does, and not line by line.
+    /// Whether tax is rounded per order (the default of a new company) instead of per line.
     pub rounds_globally: bool,
 }
 
 impl FakeOdoo {
-    /// Where it is.
+    /// The base URL.
     pub fn url(&self) -> String {
         format!("http://{}/", self.address())
     }
 }
 
-/// How it says no: the status, the name of the error, its words.
-type No = (u16, &'static str, String);
+/// An error response: the status, the exception's name and the message.
+type OdooError = (u16, &'static str, String);
 
-fn no(status: u16, name: &'static str, words: &str) -> No {
-    (status, name, words.to_owned())
+fn odoo_error(status: u16, name: &'static str, message: &str) -> OdooError {
+    (status, name, message.to_owned())
 }
 
-/// A request is its model and its method, such as `sale.order/load`.
+/// A request is named by model and method, such as `sale.order/load`.
 impl Behaviour for Odoo {
     fn name(request: &Request) -> String {
         request.path.trim_start_matches("/json/2/").to_owned()
     }
 
-    fn truth(&mut self, request: &Request) -> String {
+    fn execute(&mut self, request: &Request) -> String {
         if request.header("content-type") != "application/json" {
-            return answer(415, "content-type: text/html\r\n", "<title>415 Unsupported Media Type</title>");
+            return http_response(415, "content-type: text/html\r\n", "<title>415 Unsupported Media Type</title>");
         }
         if request.header("x-odoo-database") != "shop" {
-            return answer(404, "content-type: text/html\r\n", "<title>404</title>No database is selected");
+            return http_response(404, "content-type: text/html\r\n", "<title>404</title>No database is selected");
         }
-        let said = if request.header("authorization") == format!("bearer {}", super::relay::SECRET.1) {
+        let result = if request.header("authorization") == format!("bearer {}", super::relay::SECRET.1) {
             self.call(&Self::name(request), &serde_json::from_str(&request.body).expect("JSON"))
         } else {
-            Err(no(401, "werkzeug.exceptions.Unauthorized", "Invalid apikey"))
+            Err(odoo_error(401, "werkzeug.exceptions.Unauthorized", "Invalid apikey"))
         };
-        match said {
-            Ok(value) => answer(200, &format!("{JSON}{}", self.headers), &value.to_string()),
-            Err((status, name, words)) => {
+        match result {
+            Ok(value) => http_response(200, &format!("{JSON}{}", self.headers), &value.to_string()),
+            Err((status, name, message)) => {
                 let error =
-                    json!({"name": name, "message": words, "arguments": [], "context": {}, "debug": "Traceback"});
-                answer(status, JSON, &error.to_string())
+                    json!({"name": name, "message": message, "arguments": [], "context": {}, "debug": "Traceback"});
+                http_response(status, JSON, &error.to_string())
             }
         }
     }
 
-    fn refusal(name: &str) -> String {
-        Self::refusal_in(name, "Nein.")
+    fn rejection(name: &str) -> String {
+        Self::rejection_with(name, "Nein.")
     }
 
-    fn refusal_in(name: &str, words: &str) -> String {
+    fn rejection_with(name: &str, message: &str) -> String {
         if name.ends_with("/load") {
-            return answer(200, JSON, &not_taken(words).to_string());
+            return http_response(200, JSON, &import_error(message).to_string());
         }
-        answer(422, JSON, &json!({"name": "odoo.exceptions.UserError", "message": words}).to_string())
+        http_response(422, JSON, &json!({"name": "odoo.exceptions.UserError", "message": message}).to_string())
     }
 
-    fn nothing() -> String {
+    fn not_found() -> String {
         let text = "External ID not found in the system: order_service.x";
-        answer(500, JSON, &json!({"name": "builtins.ValueError", "message": text}).to_string())
+        http_response(500, JSON, &json!({"name": "builtins.ValueError", "message": text}).to_string())
     }
 }
 
-/// An import that was not taken: the answer is 200 all the same.
-fn not_taken(words: &str) -> Value {
-    json!({"ids": false, "messages": [{"type": "error", "record": 0, "message": words}], "nextrow": 0})
+/// The body of a rejected import, which Odoo sends with status 200.
+fn import_error(message: &str) -> Value {
+    json!({"ids": false, "messages": [{"type": "error", "record": 0, "message": message}], "nextrow": 0})
 }
 
 impl Odoo {
-    fn call(&mut self, name: &str, sent: &Value) -> Result<Value, No> {
+    fn call(&mut self, name: &str, sent: &Value) -> Result<Value, OdooError> {
         let (model, method) =
-            name.split_once('/').ok_or_else(|| no(404, "werkzeug.exceptions.NotFound", "no route"))?;
+            name.split_once('/').ok_or_else(|| odoo_error(404, "werkzeug.exceptions.NotFound", "no route"))?;
         match method {
             "context_get" => Ok(json!({"lang": "en_US", "tz": false, "uid": 5})),
             "has_group" => Ok(json!(self.forbidden != Some("sales of others"))),
             "has_access" => Ok(json!(self.forbidden != Some(model))),
-            _ if self.forbidden == Some(model) => Err(no(403, "odoo.exceptions.AccessError", "You are not allowed.")),
+            _ if self.forbidden == Some(model) => {
+                Err(odoo_error(403, "odoo.exceptions.AccessError", "You are not allowed."))
+            }
             "search_read" => match self.forbidden.filter(|field| sent["fields"].to_string().contains(field)) {
-                Some("delivery_status") => Err(no(500, "builtins.ValueError", "Invalid field 'delivery_status'")),
-                Some(field) => Err(no(403, "odoo.exceptions.AccessError", &format!("No rights on the field {field}"))),
+                Some("delivery_status") => {
+                    Err(odoo_error(500, "builtins.ValueError", "Invalid field 'delivery_status'"))
+                }
+                Some(field) => {
+                    Err(odoo_error(403, "odoo.exceptions.AccessError", &format!("No rights on the field {field}")))
+                }
                 None => Ok(self.search(model, &sent["domain"])),
             },
-            "check_object_reference" => self.remembered(sent),
-            "get_external_id" => Ok(self.names_of(model, sent)),
+            "check_object_reference" => self.cached_external_id(sent),
+            "get_external_id" => Ok(self.external_ids_of(model, sent)),
             "fields_get" => Ok(json!({"carrier_id": {"type": "many2one"}})),
             "web_search_read" if self.pages_left == Some(0) => Ok(json!("too many requests")),
             "web_search_read" => {
                 self.pages_left = self.pages_left.map(|left| left - 1);
                 let (after, since) = (sent["domain"][0][2].as_u64(), text(&sent["domain"][6][2]));
-                let is_asked = |sale: &&Value| sale["id"].as_u64() > after && text(&sale["write_date"]) >= since;
-                Ok(json!({"records": self.changed.iter().filter(is_asked).take(10).collect::<Vec<_>>()}))
+                let is_wanted = |sale: &&Value| sale["id"].as_u64() > after && text(&sale["write_date"]) >= since;
+                Ok(json!({"records": self.changed.iter().filter(is_wanted).take(10).collect::<Vec<_>>()}))
             }
             "load" => self.load(model, sent),
             "read" | "action_post" if model == "account.payment" => {
@@ -219,7 +227,7 @@ impl Odoo {
                 self.notes.push(json!({"id": self.notes.len() + 1, "res_id": sent["ids"][0], "body": sent["body"]}));
                 Ok(json!([self.notes.len()]))
             }
-            _ => Err(no(404, "werkzeug.exceptions.NotFound", "no such method")),
+            _ => Err(odoo_error(404, "werkzeug.exceptions.NotFound", "no such method")),
         }
     }
 
@@ -265,25 +273,32 @@ impl Odoo {
         rows.filter(|row| conditions.iter().all(|condition| holds(row, condition))).collect()
     }
 
-    fn press(&mut self, method: &str, sent: &Value) -> Result<Value, No> {
-        let order = self.order(sent).ok_or_else(|| no(404, "odoo.exceptions.MissingError", "Record does not exist"))?;
-        // It cancels what is shipped, too.
+    fn press(&mut self, method: &str, sent: &Value) -> Result<Value, OdooError> {
+        let order =
+            self.order(sent).ok_or_else(|| odoo_error(404, "odoo.exceptions.MissingError", "Record does not exist"))?;
+        // Odoo also cancels orders that have shipped.
         let (state, shipped) = match (method, text(&order["state"])) {
             ("action_confirm", "draft" | "sent") => ("sale", json!("pending")),
             ("action_cancel", _) if order["locked"] != true => ("cancel", order["delivery_status"].clone()),
-            _ => return Err(no(422, "odoo.exceptions.UserError", "Some orders are not in a state requiring this.")),
+            _ => {
+                return Err(odoo_error(
+                    422,
+                    "odoo.exceptions.UserError",
+                    "Some orders are not in a state requiring this.",
+                ));
+            }
         };
         (order["state"], order["delivery_status"]) = (json!(state), shipped);
         Ok(json!(true))
     }
 
-    /// Imports rows. A row without an `id` is a further line of the order before it.
-    fn load(&mut self, model: &str, sent: &Value) -> Result<Value, No> {
+    /// Imports rows. A row without an `id` is another line of the preceding order.
+    fn load(&mut self, model: &str, sent: &Value) -> Result<Value, OdooError> {
         let columns: Vec<&str> = sent["fields"].as_array().into_iter().flatten().map(text).collect();
         let rows = sent["data"].as_array().cloned().unwrap_or_default();
         let is_text = rows.iter().flat_map(|row| row.as_array().into_iter().flatten()).all(Value::is_string);
         if !is_text || columns.iter().any(|column| !COLUMNS.contains(column)) {
-            return Err(no(500, "builtins.ValueError", "Invalid field"));
+            return Err(odoo_error(500, "builtins.ValueError", "Invalid field"));
         }
         let mut records: Vec<(Value, Vec<Value>)> = Vec::new();
         for row in rows {
@@ -297,23 +312,25 @@ impl Odoo {
                 _ => records.push((cells.clone(), vec![cells])),
             }
         }
-        if let Some(fault) = records.iter().find_map(|(head, lines)| self.fault(head, lines, &records)) {
-            return Ok(not_taken(&fault));
+        if let Some(validation_error) =
+            records.iter().find_map(|(head, lines)| self.validation_error(head, lines, &records))
+        {
+            return Ok(import_error(&validation_error));
         }
         let once = sent["context"] == json!({"mode": "update", "noupdate": true, "tz": "UTC"});
-        let ids: Vec<usize> = records.into_iter().map(|(head, lines)| self.keep(model, head, &lines, once)).collect();
+        let ids: Vec<usize> = records.into_iter().map(|(head, lines)| self.upsert(model, head, &lines, once)).collect();
         Ok(json!({"ids": ids, "messages": [], "nextrow": 0}))
     }
 
-    /// What it finds wrong with a record.
-    fn fault(&self, head: &Value, lines: &[Value], all: &[(Value, Vec<Value>)]) -> Option<String> {
+    /// The validation error of a record, if any.
+    fn validation_error(&self, head: &Value, lines: &[Value], all: &[(Value, Vec<Value>)]) -> Option<String> {
         let known = |id: &str| self.external.contains_key(id) || all.iter().any(|(head, _)| text(&head["id"]) == id);
         let linked = ["parent_id/id", "partner_id/id", "partner_invoice_id/id", "partner_shipping_id/id"];
-        let stranger = linked.iter().map(|column| text(&head[*column])).find(|id| !id.is_empty() && !known(id));
+        let missing = linked.iter().map(|column| text(&head[*column])).find(|id| !id.is_empty() && !known(id));
         let date = text(&head["date_order"]);
         let country = text(&head["country_id"]);
-        if text(&head["id"]).contains(' ') || stranger.is_some() {
-            return Some(format!("No matching record found for external id '{}'", stranger.unwrap_or_default()));
+        if text(&head["id"]).contains(' ') || missing.is_some() {
+            return Some(format!("No matching record found for external id '{}'", missing.unwrap_or_default()));
         }
         if !date.is_empty() && chrono::NaiveDateTime::parse_from_str(date, "%Y-%m-%d %H:%M:%S").is_err() {
             return Some(format!("'{date}' does not seem to be a valid date"));
@@ -332,8 +349,9 @@ impl Odoo {
         Some(format!("No matching record found for database id '{unknown}' in field 'Order Lines/Product'"))
     }
 
-    /// Makes a record, or finds the one that has its external id. In another context an order that is there gets its lines again.
-    fn keep(&mut self, model: &str, head: Value, lines: &[Value], once: bool) -> usize {
+    /// Creates a record, or finds it by its external id. Unless `once`, an existing order gets its
+    /// lines a second time.
+    fn upsert(&mut self, model: &str, head: Value, lines: &[Value], once: bool) -> usize {
         let external = text(&head["id"]).to_owned();
         if let Some((_, id)) = self.external.get(&external) {
             if !once && model == "sale.order" {
@@ -346,7 +364,7 @@ impl Odoo {
             let named = head.as_object().into_iter().flatten().filter(|(column, _)| *column != "order_id/.id");
             let line: Value = named.map(|(column, cell)| (format!("order_line/{column}"), cell.clone())).collect();
             self.orders[order - 1]["sent"][1].as_array_mut().expect("it has lines").push(line);
-            self.add_up(order - 1);
+            self.update_totals(order - 1);
             1_000 + self.external.len()
         } else if model == "account.move.line" {
             self.credit(text(&head["move_id/.id"]).parse().expect("a line belongs to a credit note"), lines);
@@ -368,7 +386,7 @@ impl Odoo {
                 "partner_id": [1, "Acme"], "partner_invoice_id": [2, "Acme"],
                 "delivery_status": false, "invoice_status": "no", "invoice_ids": [], "sent": [head, lines]
             }));
-            self.add_up(id - 1);
+            self.update_totals(id - 1);
             id
         } else {
             self.partners.push(head);
@@ -384,9 +402,9 @@ fn text(value: &Value) -> &str {
 }
 
 impl Odoo {
-    fn add_up(&mut self, order: usize) {
+    fn update_totals(&mut self, order: usize) {
         let lines = self.orders[order]["sent"][1].as_array().cloned().unwrap_or_default();
-        let (untaxed, total) = self.counted(&lines);
+        let (untaxed, total) = self.compute_totals(&lines);
         let row = &mut self.orders[order];
         row["order_line"] = (1..=lines.len()).collect();
         (row["amount_untaxed"], row["amount_total"]) = (untaxed, total);

@@ -12,10 +12,10 @@ pub fn smallest() -> Value {
 }
 
 /// The smallest order, with these fields added or replaced.
-pub fn with(members: &Value) -> Value {
+pub fn with(fields: &Value) -> Value {
     let mut order = smallest();
-    let members = members.as_object().expect("members are an object");
-    order.as_object_mut().expect("an order is an object").extend(members.clone());
+    let fields = fields.as_object().expect("the fields are an object");
+    order.as_object_mut().expect("an order is an object").extend(fields.clone());
     order
 }
 
@@ -54,11 +54,11 @@ impl Tally {
 
     /// The counts after this many one-line orders, each with its own key.
     pub fn orders(number: i64) -> Self {
-        Self { orders: number, lines: number, messages: number, ..Self::answers(number) }
+        Self { orders: number, lines: number, messages: number, ..Self::responses(number) }
     }
 
     /// The counts after this many commands that stored only a response, such as rejections.
-    pub fn answers(number: i64) -> Self {
+    pub fn responses(number: i64) -> Self {
         Self { claims: number, operations: number, ..Self::default() }
     }
 }

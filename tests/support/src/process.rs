@@ -139,7 +139,7 @@ impl Process {
         }
         let mut connection = RawConnection::open(self.address);
         connection.send(b"GET /readyz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
-        connection.answer().status == Some(200)
+        connection.response().status == Some(200)
     }
 }
 

@@ -9,7 +9,7 @@ use std::thread;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
     /// Forwards everything.
-    Whole,
+    Forward,
     /// Closes all connections, including new ones.
     Cut,
     /// Existing connections stay open but get no more responses. New ones work.
@@ -47,7 +47,7 @@ impl Proxy {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free");
         let address = listener.local_addr().expect("a bound listener has an address");
         let shared =
-            Arc::new(Shared { state: Mutex::new(State { server, mode: Mode::Whole, ends: Vec::new(), hanging: 0 }) });
+            Arc::new(Shared { state: Mutex::new(State { server, mode: Mode::Forward, ends: Vec::new(), hanging: 0 }) });
         let accepting = Arc::clone(&shared);
         // This thread runs until the process ends.
         thread::spawn(move || accepting.accept(&listener));
@@ -55,7 +55,7 @@ impl Proxy {
     }
 
     /// Sends new connections to another server.
-    pub fn lead_to(&self, server: &str) {
+    pub fn redirect_to(&self, server: &str) {
         self.0.state.lock().unwrap_or_else(PoisonError::into_inner).server = server.parse().expect("it is an address");
     }
 
@@ -94,16 +94,16 @@ impl Shared {
             let breaks = Arc::new(Mutex::new(false));
             let (shared, other) = (Arc::clone(&self), Arc::clone(&breaks));
             let (from, to) = (copy_of(&client), copy_of(&server));
-            thread::spawn(move || shared.carry_requests(from, to, &other));
+            thread::spawn(move || shared.forward_requests(from, to, &other));
             let shared = Arc::clone(&self);
             let hangs = move || place < shared.state.lock().unwrap_or_else(PoisonError::into_inner).hanging;
-            thread::spawn(move || carry_answers(server, client, &breaks, hangs));
+            thread::spawn(move || forward_responses(server, client, &breaks, hangs));
         }
     }
 
     /// Forwards the client's bytes, watching for COMMIT.
-    fn carry_requests(&self, mut client: TcpStream, mut server: TcpStream, breaks: &Mutex<bool>) {
-        carry(
+    fn forward_requests(&self, mut client: TcpStream, mut server: TcpStream, breaks: &Mutex<bool>) {
+        forward(
             &mut client,
             &mut server,
             || false,
@@ -116,7 +116,7 @@ impl Shared {
                 if !has(bytes, "COMMIT\0") || !matches!(state.mode, Mode::BreakBeforeCommit | Mode::BreakAfterCommit) {
                     return true;
                 }
-                let mode = std::mem::replace(&mut state.mode, Mode::Whole);
+                let mode = std::mem::replace(&mut state.mode, Mode::Forward);
                 *breaks.lock().unwrap_or_else(PoisonError::into_inner) = mode == Mode::BreakAfterCommit;
                 mode != Mode::BreakBeforeCommit
             },
@@ -128,13 +128,13 @@ fn has(bytes: &[u8], text: &str) -> bool {
     bytes.windows(text.len()).any(|some| some == text.as_bytes())
 }
 
-fn carry_answers(mut server: TcpStream, mut client: TcpStream, breaks: &Mutex<bool>, hangs: impl Fn() -> bool) {
-    carry(&mut server, &mut client, hangs, |_| !*breaks.lock().unwrap_or_else(PoisonError::into_inner));
+fn forward_responses(mut server: TcpStream, mut client: TcpStream, breaks: &Mutex<bool>, hangs: impl Fn() -> bool) {
+    forward(&mut server, &mut client, hangs, |_| !*breaks.lock().unwrap_or_else(PoisonError::into_inner));
 }
 
 /// Copies bytes until one side closes or `has_message` returns `false`, then closes both. While
 /// `hangs` is true, bytes and the close are dropped.
-fn carry(
+fn forward(
     from: &mut TcpStream,
     to: &mut TcpStream,
     hangs: impl Fn() -> bool,

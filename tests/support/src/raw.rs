@@ -5,14 +5,14 @@ use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
 
 /// The read and write timeout; longer than any timeout of the service.
-const SILENCE: Duration = Duration::from_mins(3);
+const TIMEOUT: Duration = Duration::from_mins(3);
 
 /// One connection. It blocks the test's thread; the service runs on its own threads.
 pub struct RawConnection(TcpStream);
 
 /// A response, or what arrived before the service closed the connection.
 #[derive(Debug)]
-pub struct RawAnswer {
+pub struct RawResponse {
     /// `None` if no status line arrived.
     pub status: Option<u16>,
     /// The status line and the headers.
@@ -26,8 +26,8 @@ impl RawConnection {
     pub fn open(address: SocketAddr) -> Self {
         let stream = TcpStream::connect(address).expect("the service takes connections");
         stream.set_nodelay(true).expect("a TCP stream has this option");
-        stream.set_read_timeout(Some(SILENCE)).expect("the limit is not zero");
-        stream.set_write_timeout(Some(SILENCE)).expect("the limit is not zero");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("the limit is not zero");
+        stream.set_write_timeout(Some(TIMEOUT)).expect("the limit is not zero");
         Self(stream)
     }
 
@@ -43,10 +43,10 @@ impl RawConnection {
     }
 
     /// Reads one response, up to its `Content-Length` or the end of the connection.
-    pub fn answer(&mut self) -> RawAnswer {
+    pub fn response(&mut self) -> RawResponse {
         let mut bytes = Vec::new();
         let mut block = [0; 4096];
-        while !is_whole(&bytes) {
+        while !is_complete(&bytes) {
             match self.0.read(&mut block) {
                 Ok(0) => break,
                 Ok(count) => bytes.extend_from_slice(&block[..count]),
@@ -54,7 +54,7 @@ impl RawConnection {
                 // The service resets a client that is still sending; keep what arrived before.
                 Err(error) if error.kind() == ErrorKind::ConnectionReset => break,
                 Err(error) => {
-                    panic!("no answer within {SILENCE:?}, and the connection is open: {error}")
+                    panic!("no response within {TIMEOUT:?}, and the connection is open: {error}")
                 }
             }
         }
@@ -62,11 +62,11 @@ impl RawConnection {
     }
 }
 
-fn parse(bytes: &[u8]) -> RawAnswer {
+fn parse(bytes: &[u8]) -> RawResponse {
     let end = head_end(bytes).unwrap_or(bytes.len());
     let head = String::from_utf8_lossy(&bytes[..end]).into_owned();
     let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
-    RawAnswer { status, head, body: bytes[end..].to_vec() }
+    RawResponse { status, head, body: bytes[end..].to_vec() }
 }
 
 /// The offset after the empty line.
@@ -74,7 +74,7 @@ fn head_end(bytes: &[u8]) -> Option<usize> {
     bytes.windows(4).position(|four| four == b"\r\n\r\n").map(|start| start + 4)
 }
 
-fn is_whole(bytes: &[u8]) -> bool {
+fn is_complete(bytes: &[u8]) -> bool {
     let Some(end) = head_end(bytes) else {
         return false;
     };

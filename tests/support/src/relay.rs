@@ -1,4 +1,4 @@
-//! The relay of the tests: it moves only when a test says so, and the clock is moved by moving what the rows say.
+//! An outbox relay that a test advances step by step. Time passes by rewriting timestamps in rows.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,11 +20,10 @@ use super::http::Caller;
 use super::settings::config;
 use super::world::{TENANT, World};
 
-/// The variable that holds the secret of the tests' webhooks, and what it holds.
+/// The name and value of the variable that holds the tests' webhook secret.
 pub const SECRET: (&str, &str) = ("ORDERS_SECRET_HOOK", "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw");
 
-/// What lets a relay of the tests work fast, and with an ERP on this machine. An ERP that answers has 15 seconds for its answer, because
-/// the machine may be busy.
+/// Settings for fast retries and an ERP on localhost. The timeout allows for a busy machine.
 pub const FAST: [(&str, &str); 6] = [
     ("ORDERS_ERP_ALLOW_PRIVATE", "on"),
     ("ORDERS_ERP_TIMEOUT", "15s"),
@@ -34,17 +33,17 @@ pub const FAST: [(&str, &str); 6] = [
     ("ORDERS_RELAY_INTERVAL", "10ms"),
 ];
 
-/// For a test in which the ERP does not answer: the relay gives up soon, and yet late enough for a request on a busy machine.
-pub const GIVES_UP_SOON: (&str, &str) = ("ORDERS_ERP_TIMEOUT", "3s");
+/// For tests in which the ERP hangs: short, but long enough for a request on a busy machine.
+pub const SHORT_ERP_TIMEOUT: (&str, &str) = ("ORDERS_ERP_TIMEOUT", "3s");
 
-/// The configuration of a relay of the tests.
+/// The configuration of a test relay.
 pub fn relay_config(database: &Database, settings: &[(&str, &str)]) -> Config {
     let all: Vec<(&str, &str)> = FAST.iter().chain(settings).copied().collect();
     let secrets = Secrets::from_iter([(SECRET.0.to_owned(), SECRET.1.to_owned())]);
     Config { secrets, ..config(database.url(), &all) }
 }
 
-/// Leases what is due for the tenant's ERP, as a relay does that then dies.
+/// Leases the due messages for the tenant's ERP without sending them, like a relay that crashes.
 pub fn lease_for_erp(db: &mut Db, tenant: &str, terms: LeasePolicy) -> Option<(Connection, Vec<Leased>)> {
     lease::lease(db, &erp_queue(tenant), terms).expect("it works")
 }
@@ -54,14 +53,14 @@ pub fn erp_queue(tenant: &str) -> Queue {
     Queue { tenant_id: tenant.to_owned(), destination: Destination::Erp }
 }
 
-/// A relay that is moved by hand, and what it counted.
-pub struct HandRelay {
+/// A relay that runs only when the test calls it.
+pub struct ManualRelay {
     relay: Arc<Relay>,
     /// Its metrics.
     pub metrics: Arc<Metrics>,
 }
 
-impl HandRelay {
+impl ManualRelay {
     /// A relay on the world's database.
     pub fn new(world: &World, settings: &[(&str, &str)]) -> Self {
         Self::on(world.database(), settings)
@@ -79,7 +78,7 @@ impl HandRelay {
         Self { relay: Arc::new(Relay::new(config, pool, Arc::clone(&metrics))), metrics }
     }
 
-    /// One round; returns how many attempts it made.
+    /// Runs one tick, and returns the number of attempts.
     pub async fn step(&self) -> usize {
         self.relay.run_once().await.expect("the database of the test works")
     }
@@ -89,22 +88,23 @@ impl HandRelay {
         self.relay.clamp_due_times().await.expect("the database of the test works");
     }
 
-    /// Attempts what is due for the tenant's ERP. It asks for its lease with the first poll.
+    /// Attempts the due messages for the tenant's ERP. The first poll of the future requests the
+    /// lease.
     pub async fn serve_erp(&self) {
         self.relay.serve(&erp_queue(TENANT)).await.expect("the database of the test works");
     }
 
-    /// Ends the attempts under way, as a stop does that cannot wait for them.
+    /// Aborts the attempts in flight, as a shutdown does at its deadline.
     pub fn abort_attempts(&self) {
         self.relay.abort_attempts();
     }
 
-    /// Runs by itself until `scene` is over, and then ends what is under way.
+    /// Runs the production loop until `scene` completes, then shuts down.
     pub async fn run_beside(self, scene: impl Future<Output = ()>) {
         self.relay.run(scene).await;
     }
 
-    /// Rounds until there is nothing to do any more, without waiting for anything: what is due later counts as due now.
+    /// Ticks until no work is left, skipping all backoff.
     pub async fn drain(&self, world: &World) {
         for _ in 0..200 {
             make_due(world);
@@ -123,7 +123,7 @@ pub async fn poll_erps(world: &World, config: &Config) {
     ErpPoller::new(config, &pools).run_once().await.expect("the database of the test works");
 }
 
-/// What waits for its next attempt, and a connection that rests, need wait no longer.
+/// Makes all waiting messages due, and ends the pause of every open circuit breaker.
 pub fn make_due(world: &World) {
     make_due_on(world.database());
 }
@@ -136,7 +136,7 @@ pub fn make_due_on(database: &Database) {
     );
 }
 
-/// Lets every doubt be old, and the settle window be over where a look-up has begun it.
+/// Ends the settle window of every message with an unknown outcome whose lookup has started one.
 pub fn end_settle_window(world: &World) {
     end_settle_window_on(world.database());
 }
@@ -150,17 +150,17 @@ pub fn end_settle_window_on(database: &Database) {
     );
 }
 
-/// Lets every lease be over, as if its relay had died.
+/// Expires every lease, as if its relay had crashed.
 pub fn end_leases(world: &World) {
     world.database().execute("UPDATE outbox SET next_attempt_at = '2000-01-01 00:00:00' WHERE state = 'leased'");
 }
 
-/// Connects a tenant, which has a client already, to an ERP.
+/// Connects an existing tenant to a fake ERP.
 pub fn connect(world: &World, tenant: &str, erp: &FakeErp, unknown_outcome: &str) {
     connect_to(world, tenant, &erp.url(), unknown_outcome);
 }
 
-/// Connects a tenant, which has a client already, to a webhook at this address.
+/// Connects an existing tenant to a webhook at this URL.
 pub fn connect_to(world: &World, tenant: &str, url: &str, unknown_outcome: &str) {
     connect_on(world.database(), tenant, url, unknown_outcome);
 }
@@ -176,7 +176,7 @@ pub fn connect_sandbox(world: &World, tenant: &str) {
     set(world, &Connection::new(tenant, Destination::Erp, "sandbox"));
 }
 
-/// Says that a tenant, which has a client already, has no ERP.
+/// Configures an existing tenant to have no ERP.
 pub fn connect_to_none(world: &World, tenant: &str) {
     connect_to_none_on(world.database(), tenant);
 }
@@ -186,20 +186,20 @@ pub fn connect_to_none_on(database: &Database, tenant: &str) {
     set_on(database, &Connection::new(tenant, Destination::Erp, "none"));
 }
 
-/// The usual client application, of a tenant that has no ERP: its operations are final at once.
+/// The default client, of a tenant without an ERP. Its operations are final immediately.
 pub fn shop_without_erp(world: &World) -> Caller {
     let shop = world.shop();
     connect_to_none(world, TENANT);
     shop
 }
 
-/// A connection to this address, with the secret of the tests.
+/// A connection to this URL, with the tests' secret.
 pub fn remote((tenant, channel): (&str, Destination), kind: &str, url: &str) -> Connection {
     let secret_name = Some(SECRET.0.to_owned());
     Connection { url: Some(url.to_owned()), secret_name, ..Connection::new(tenant, channel, kind) }
 }
 
-/// Writes a connection of a tenant down, unchecked.
+/// Stores a connection without validating it.
 pub fn set(world: &World, wanted: &Connection) {
     set_on(world.database(), wanted);
 }
@@ -209,7 +209,7 @@ fn set_on(database: &Database, wanted: &Connection) {
     outbox::connect(&mut db, wanted).expect("the tenant exists");
 }
 
-/// A shop that may do everything, of a tenant that is connected to this ERP.
+/// A client with broad scopes, of a tenant that is connected to this ERP.
 pub fn shop_with(world: &World, erp: &FakeErp, unknown_outcome: &str) -> Caller {
     let shop = world.caller(
         TENANT,
@@ -230,14 +230,14 @@ pub async fn order(shop: &Caller, order_id: &str) -> Value {
     shop.get(&format!("/v1/orders/{order_id}")).await.expect(200).json()
 }
 
-/// Creates an order with this name in the shop; returns its id and its operation's.
+/// Creates an order with this external id. Returns the order id and the operation id.
 pub async fn create(shop: &Caller, external: &str) -> (String, String) {
     let body = serde_json::json!({
         "customerId": "cus_123", "items": [{"sku": "ABC", "qty": 2}], "currency": "EUR",
         "channel": "web", "externalOrderId": external
     });
-    let answer = shop.post("/v1/orders", &format!("key-{external}"), &body).await.expect(201).json();
-    let text = |name: &str| answer[name].as_str().expect("every answer has it").to_owned();
+    let response = shop.post("/v1/orders", &format!("key-{external}"), &body).await.expect(201).json();
+    let text = |name: &str| response[name].as_str().expect("every response has it").to_owned();
     (text("orderId"), text("operationId"))
 }
 

@@ -8,33 +8,33 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 
-use super::erp::{Request, answer, read};
+use super::erp::{Request, http_response, read};
 
 /// How one request is handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Say {
+pub enum Action {
     /// Normally.
-    Truth,
+    Execute,
     /// Executes it and disconnects.
-    TruthThenCut,
+    ExecuteThenCut,
     /// Disconnects without executing it.
     Cut,
     /// Rejects it as the real system would.
-    Refusal,
+    Reject,
     /// Rejects it with this message.
-    Words(&'static str),
+    RejectWith(&'static str),
     /// Responds with this status and a JSON error of this name.
     Error(u16, &'static str),
     /// Executes it, but responds with 500 and a JSON error of this name.
-    TruthThenError(&'static str),
+    ExecuteThenError(&'static str),
     /// Responds with this status and an HTML page.
     Page(u16),
     /// Responds with 200 and an HTML page.
-    Rubbish,
+    Garbage,
     /// Responds with a `Retry-After` of this many seconds.
-    TooOften(u32),
+    RateLimit(u32),
     /// Finds nothing, as if an earlier write were not committed yet.
-    Nothing,
+    NotFound,
 }
 
 /// The state and the normal responses of a fake system.
@@ -42,16 +42,16 @@ pub trait Behaviour: Default + Send + 'static {
     /// The name of a request in a script.
     fn name(request: &Request) -> String;
     /// Executes a request.
-    fn truth(&mut self, request: &Request) -> String;
+    fn execute(&mut self, request: &Request) -> String;
     /// The rejection of a request with this name.
-    fn refusal(name: &str) -> String;
-    /// Like [`Behaviour::refusal`], with this message if the system has messages.
-    fn refusal_in(name: &str, words: &str) -> String {
-        let _ = words;
-        Self::refusal(name)
+    fn rejection(name: &str) -> String;
+    /// Like [`Behaviour::rejection`], with this message if the system has messages.
+    fn rejection_with(name: &str, message: &str) -> String {
+        let _ = message;
+        Self::rejection(name)
     }
     /// The response to a lookup that finds nothing.
-    fn nothing() -> String;
+    fn not_found() -> String;
 }
 
 /// The server. It stops when dropped.
@@ -69,7 +69,7 @@ struct State<B> {
 
 #[derive(Default)]
 struct Inner<B> {
-    scripts: BTreeMap<String, VecDeque<Say>>,
+    scripts: BTreeMap<String, VecDeque<Action>>,
     requests: Vec<String>,
     erp: B,
 }
@@ -105,7 +105,7 @@ impl<B: Behaviour> Scripted<B> {
     }
 
     /// Scripts the next requests with this name.
-    pub fn script(&self, request: &str, steps: &[Say]) {
+    pub fn script(&self, request: &str, steps: &[Action]) {
         self.state.lock().scripts.entry(request.to_owned()).or_default().extend(steps);
     }
 
@@ -134,29 +134,29 @@ fn serve<B: Behaviour>(state: &State<B>, mut stream: TcpStream) {
     let name = B::name(&request);
     let mut inner = state.lock();
     inner.requests.push(name.clone());
-    let step = inner.scripts.get_mut(&name).and_then(VecDeque::pop_front).unwrap_or(Say::Truth);
-    let error = |status, name| answer(status, "", &format!(r#"{{"name":"{name}","message":"Nein."}}"#));
-    let said = match step {
-        Say::Truth => Some(inner.erp.truth(&request)),
-        Say::TruthThenCut => {
-            inner.erp.truth(&request);
+    let step = inner.scripts.get_mut(&name).and_then(VecDeque::pop_front).unwrap_or(Action::Execute);
+    let error = |status, name| http_response(status, "", &format!(r#"{{"name":"{name}","message":"Nein."}}"#));
+    let response = match step {
+        Action::Execute => Some(inner.erp.execute(&request)),
+        Action::ExecuteThenCut => {
+            inner.erp.execute(&request);
             None
         }
-        Say::Cut => None,
-        Say::Refusal => Some(B::refusal(&name)),
-        Say::Words(words) => Some(B::refusal_in(&name, words)),
-        Say::Error(status, name) => Some(error(status, name)),
-        Say::TruthThenError(name) => {
-            inner.erp.truth(&request);
+        Action::Cut => None,
+        Action::Reject => Some(B::rejection(&name)),
+        Action::RejectWith(message) => Some(B::rejection_with(&name, message)),
+        Action::Error(status, name) => Some(error(status, name)),
+        Action::ExecuteThenError(name) => {
+            inner.erp.execute(&request);
             Some(error(500, name))
         }
-        Say::Page(status) => Some(answer(status, "", "<title>Something else speaks</title>")),
-        Say::TooOften(seconds) => Some(answer(429, &format!("retry-after: {seconds}\r\n"), "")),
-        Say::Nothing => Some(B::nothing()),
-        Say::Rubbish => Some(answer(200, "", "<title>not JSON</title>")),
+        Action::Page(status) => Some(http_response(status, "", "<title>Proxy error</title>")),
+        Action::RateLimit(seconds) => Some(http_response(429, &format!("retry-after: {seconds}\r\n"), "")),
+        Action::NotFound => Some(B::not_found()),
+        Action::Garbage => Some(http_response(200, "", "<title>not JSON</title>")),
     };
     drop(inner);
-    if let Some(said) = said {
-        let _ = stream.write_all(said.as_bytes());
+    if let Some(response) = response {
+        let _ = stream.write_all(response.as_bytes());
     }
 }

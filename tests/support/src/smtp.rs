@@ -1,4 +1,4 @@
-//! A mail server, over real SMTP on this machine, that does what a test asks of it: accept, refuse, hang, cut.
+//! A fake mail server that speaks real SMTP, with scripted failures.
 
 use std::collections::VecDeque;
 use std::io::{BufRead, BufReader, Write};
@@ -18,39 +18,39 @@ use super::relay::{remote, set};
 use super::wait::until;
 use super::world::World;
 
-/// A test waits so long for a mail; far longer than any relay of the tests pauses.
-const SOON: Duration = Duration::from_mins(3);
+/// How long a test waits for a mail; far longer than any backoff in the tests.
+const TIMEOUT: Duration = Duration::from_mins(3);
 
 /// The sender of the tests' mails.
 pub const FROM: &str = "Müller & Söhne <orders@shop.example>";
 
-/// What the server does with one conversation.
+/// How the server handles one SMTP session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Takes the mail.
+    /// Accepts the mail.
     Accept,
-    /// Answers a command with this line, takes nothing and goes on.
-    Say(Moment, &'static str),
-    /// Cuts the connection instead of an answer, and takes nothing.
-    Cut(Moment),
-    /// Says nothing until [`FakeSmtp::release`], takes nothing, and cuts the connection.
-    Hang(Moment),
-    /// Says one line that never ends, until the other side hangs up.
-    Flood(Moment),
-    /// Takes the mail, and cuts the connection instead of an answer.
+    /// Replies with this line at that phase, and continues without accepting the mail.
+    Reply(Phase, &'static str),
+    /// Disconnects at that phase.
+    Cut(Phase),
+    /// Hangs at that phase until [`FakeSmtp::release`], then disconnects.
+    Hang(Phase),
+    /// Sends an endless line at that phase, until the client disconnects.
+    Flood(Phase),
+    /// Accepts the mail and disconnects without a reply.
     AcceptThenCut,
-    /// Takes the mail, says nothing until [`FakeSmtp::release`], and cuts the connection.
+    /// Accepts the mail, hangs until [`FakeSmtp::release`], then disconnects.
     AcceptThenHang,
-    /// Takes the mail, and says so after [`FakeSmtp::release`].
-    AcceptAndAnswerLate,
+    /// Accepts the mail, and replies after [`FakeSmtp::release`].
+    AcceptThenReplyLate,
 }
 
-/// A moment of a conversation: what the server is to answer to.
+/// A phase of an SMTP session: what the server replies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Moment {
+pub enum Phase {
     /// The connection.
     Greeting,
-    /// `STARTTLS`, which the server offers only to refuse it.
+    /// `STARTTLS`, which the server advertises but then rejects.
     Encryption,
     /// `AUTH`
     Login,
@@ -60,18 +60,18 @@ pub enum Moment {
     Recipient,
     /// `DATA`
     Data,
-    /// The dot behind the mail.
+    /// The dot that ends the message.
     Content,
 }
 
-/// A mail that was taken.
+/// An accepted mail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mail {
-    /// What `MAIL FROM` named.
+    /// The address of `MAIL FROM`.
     pub sender: String,
-    /// What `RCPT TO` named, each.
+    /// The address of each `RCPT TO`.
     pub recipients: Vec<String>,
-    /// The mail as it came, dots unstuffed.
+    /// The message as received, with dot-stuffing removed.
     pub raw: String,
 }
 
@@ -81,7 +81,7 @@ impl Mail {
         self.parsed().headers.get_all_values(name)
     }
 
-    /// The value of a header that there is once, decoded.
+    /// The decoded value of a header. Panics unless it occurs exactly once.
     pub fn header(&self, name: &str) -> String {
         let mut values = self.headers(name);
         assert_eq!(values.len(), 1, "{name}: {}", self.raw);
@@ -98,7 +98,7 @@ impl Mail {
     }
 }
 
-/// The mail server. It hangs up and ends with this value.
+/// The server. It stops when dropped.
 pub struct FakeSmtp {
     address: SocketAddr,
     state: Arc<State>,
@@ -136,7 +136,7 @@ impl State {
 }
 
 impl FakeSmtp {
-    /// A mail server on a free port that accepts everything.
+    /// Starts on a free port, and accepts everything.
     pub fn start() -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
         let address = listener.local_addr().expect("it is bound");
@@ -148,54 +148,54 @@ impl FakeSmtp {
                     return;
                 }
                 let state = Arc::clone(&served);
-                // A client may hang up at any time, which is what some tests want.
+                // Some tests make the client disconnect early.
                 thread::spawn(move || {
-                    let _ = converse(&state, stream);
+                    let _ = serve(&state, stream);
                 });
             }
         });
         Self { address, state, listening: Some(listening) }
     }
 
-    /// Where it takes mails.
+    /// The server's URL.
     pub fn url(&self) -> String {
         format!("smtp://{}", self.address)
     }
 
-    /// What it does with the next conversations; afterwards it accepts.
+    /// Scripts the next sessions. Later ones are accepted.
     pub fn script(&self, steps: &[Step]) {
         self.state.lock().script.extend(steps);
     }
 
-    /// Lets go on who hangs now.
+    /// Resumes the sessions that hang.
     pub fn release(&self) {
         self.state.lock().released += 1;
         self.state.changed.notify_all();
     }
 
-    /// The mails that it has taken.
+    /// The accepted mails.
     pub fn mails(&self) -> Vec<Mail> {
         self.state.lock().mails.clone()
     }
 
-    /// How often it was connected to.
+    /// The number of sessions so far.
     pub fn conversations(&self) -> usize {
         self.state.lock().conversations
     }
 
-    /// What it was told to let somebody in: name and password of `AUTH PLAIN`, after a NUL each.
+    /// The `AUTH PLAIN` credentials received: user and password, each preceded by NUL.
     pub fn logins(&self) -> Vec<String> {
         self.state.lock().logins.clone()
     }
 
-    /// How many bytes of endless lines it could send.
+    /// The number of bytes sent by [`Step::Flood`].
     pub fn flooded(&self) -> usize {
         self.state.lock().flooded
     }
 
-    /// Waits until it has taken so many mails.
+    /// Waits until `count` mails have been accepted.
     pub fn wait_for_mails(&self, count: usize) {
-        until(SOON, "the mail server has the mail", || self.mails().len() >= count);
+        until(TIMEOUT, "the mail server has the mail", || self.mails().len() >= count);
     }
 }
 
@@ -203,61 +203,61 @@ impl Drop for FakeSmtp {
     fn drop(&mut self) {
         self.state.closed.store(true, Ordering::SeqCst);
         self.release();
-        // Wakes the thread that listens; when it has ended, the port is closed.
+        // Wakes the accepting thread, which closes the port.
         let _ = TcpStream::connect(self.address);
         let ended = self.listening.take().map(JoinHandle::join);
         assert!(matches!(ended, Some(Ok(()))) || thread::panicking(), "the thread that listens does not panic");
     }
 }
 
-/// Connects a tenant, which has a client already, to a mail server.
+/// Connects an existing tenant to a mail server.
 pub fn connect_mail(world: &World, tenant: &str, server: &FakeSmtp) {
     let options = serde_json::json!({"from": FROM, "user": "shop"}).to_string();
     set(world, &Connection { options, ..remote((tenant, Destination::Mail), "smtp", &server.url()) });
 }
 
-/// One conversation, as RFC 5321 has it. `None`: somebody hung up.
-fn converse(state: &State, stream: TcpStream) -> Option<()> {
+/// Serves one session (RFC 5321). `None` if either side disconnected.
+fn serve(state: &State, stream: TcpStream) -> Option<()> {
     let step = {
         let mut inner = state.lock();
         inner.conversations += 1;
         inner.script.pop_front().unwrap_or(Step::Accept)
     };
-    let mut talk = Talk { state, step, reader: BufReader::new(stream.try_clone().ok()?), stream };
-    talk.answer(Moment::Greeting, "220 mail.test ESMTP")?;
+    let mut session = Session { state, step, reader: BufReader::new(stream.try_clone().ok()?), stream };
+    session.reply(Phase::Greeting, "220 mail.test ESMTP")?;
     let (mut sender, mut recipients) = (String::new(), Vec::new());
     loop {
-        let line = talk.line()?;
+        let line = session.line()?;
         let verb: String = line.chars().take(4).collect::<String>().to_ascii_uppercase();
         match verb.as_str() {
-            "EHLO" if matches!(talk.step, Step::Say(Moment::Encryption, _)) => {
-                talk.say("250-mail.test\r\n250 STARTTLS")?;
+            "EHLO" if matches!(session.step, Step::Reply(Phase::Encryption, _)) => {
+                session.write_line("250-mail.test\r\n250 STARTTLS")?;
             }
             "STAR" => {
-                talk.answer(Moment::Encryption, "502 not here")?;
+                session.reply(Phase::Encryption, "502 not here")?;
             }
-            "EHLO" => talk.say("250-mail.test\r\n250-8BITMIME\r\n250 AUTH PLAIN LOGIN")?,
+            "EHLO" => session.write_line("250-mail.test\r\n250-8BITMIME\r\n250 AUTH PLAIN LOGIN")?,
             "AUTH" => {
                 let decoded = STANDARD.decode(line.rsplit(' ').next()?).ok()?;
                 state.lock().logins.push(String::from_utf8(decoded).ok()?);
-                talk.answer(Moment::Login, "235 welcome")?;
+                session.reply(Phase::Login, "235 welcome")?;
             }
             "MAIL" => {
                 sender = within_brackets(&line)?;
-                talk.answer(Moment::Sender, "250 ok")?;
+                session.reply(Phase::Sender, "250 ok")?;
             }
             "RCPT" => {
                 recipients.push(within_brackets(&line)?);
-                talk.answer(Moment::Recipient, "250 ok")?;
+                session.reply(Phase::Recipient, "250 ok")?;
             }
             "DATA" => {
-                if talk.answer(Moment::Data, "354 end with a dot")? {
-                    let raw = talk.content()?;
-                    talk.take(Mail { sender: sender.clone(), recipients: recipients.clone(), raw })?;
+                if session.reply(Phase::Data, "354 end with a dot")? {
+                    let raw = session.content()?;
+                    session.take(Mail { sender: sender.clone(), recipients: recipients.clone(), raw })?;
                 }
             }
-            "QUIT" => return talk.say("221 bye"),
-            _ => talk.say("502 not here")?,
+            "QUIT" => return session.write_line("221 bye"),
+            _ => session.write_line("502 not here")?,
         }
     }
 }
@@ -266,17 +266,17 @@ fn within_brackets(line: &str) -> Option<String> {
     Some(line.split_once('<')?.1.split_once('>')?.0.to_owned())
 }
 
-/// The server's side of a conversation.
-struct Talk<'a> {
+/// The server's side of a session.
+struct Session<'a> {
     state: &'a State,
     step: Step,
     reader: BufReader<TcpStream>,
     stream: TcpStream,
 }
 
-impl Talk<'_> {
+impl Session<'_> {
     fn line(&mut self) -> Option<String> {
-        // Who speaks TLS to a server that does not is no reason to hang up.
+        // Read bytes, because a client may start a TLS handshake on this plain connection.
         let mut line = Vec::new();
         if self.reader.read_until(b'\n', &mut line).ok()? == 0 {
             return None;
@@ -284,7 +284,7 @@ impl Talk<'_> {
         Some(String::from_utf8_lossy(&line).trim_end_matches(['\r', '\n']).to_owned())
     }
 
-    /// The mail up to its dot.
+    /// Reads the message up to the final dot.
     fn content(&mut self) -> Option<String> {
         let mut raw = String::new();
         loop {
@@ -297,7 +297,7 @@ impl Talk<'_> {
         }
     }
 
-    fn say(&mut self, text: &str) -> Option<()> {
+    fn write_line(&mut self, text: &str) -> Option<()> {
         self.stream.write_all(format!("{text}\r\n").as_bytes()).ok()
     }
 
@@ -306,27 +306,28 @@ impl Talk<'_> {
         None
     }
 
-    /// Answers as usual, or as the script wants it at this moment. Whether it was the usual answer.
-    fn answer(&mut self, moment: Moment, usual: &str) -> Option<bool> {
+    /// Sends the usual reply, unless the script overrides this phase. Returns whether it was the
+    /// usual one.
+    fn reply(&mut self, phase: Phase, usual: &str) -> Option<bool> {
         match self.step {
-            Step::Say(at, text) if at == moment => self.say(text).map(|()| false),
-            Step::Cut(at) if at == moment => self.cut().map(|()| false),
-            Step::Hang(at) if at == moment => {
+            Step::Reply(at, text) if at == phase => self.write_line(text).map(|()| false),
+            Step::Cut(at) if at == phase => self.cut().map(|()| false),
+            Step::Hang(at) if at == phase => {
                 self.state.wait_for_release();
                 self.cut().map(|()| false)
             }
-            Step::Flood(at) if at == moment => loop {
+            Step::Flood(at) if at == phase => loop {
                 self.stream.write_all(&[b'2'; 4096]).ok()?;
                 self.state.lock().flooded += 4096;
             },
-            _ => self.say(usual).map(|()| true),
+            _ => self.write_line(usual).map(|()| true),
         }
     }
 
-    /// What becomes of a mail that has come to its dot.
+    /// Handles a completely received message.
     fn take(&mut self, mail: Mail) -> Option<()> {
         let taken =
-            matches!(self.step, Step::Accept | Step::AcceptThenCut | Step::AcceptThenHang | Step::AcceptAndAnswerLate);
+            matches!(self.step, Step::Accept | Step::AcceptThenCut | Step::AcceptThenHang | Step::AcceptThenReplyLate);
         if taken {
             self.state.lock().mails.push(mail);
         }
@@ -336,11 +337,11 @@ impl Talk<'_> {
                 self.state.wait_for_release();
                 self.cut()
             }
-            Step::AcceptAndAnswerLate => {
+            Step::AcceptThenReplyLate => {
                 self.state.wait_for_release();
-                self.say("250 taken")
+                self.write_line("250 taken")
             }
-            _ => self.answer(Moment::Content, "250 taken").map(|_| ()),
+            _ => self.reply(Phase::Content, "250 taken").map(|_| ()),
         }
     }
 }

@@ -17,7 +17,7 @@ pub struct Identity {
 
 impl Identity {
     /// Generates one.
-    pub fn signed_by_itself() -> Self {
+    pub fn self_signed() -> Self {
         // Fails if a provider is already installed, which is just as good.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("an address can be certified");

@@ -1,5 +1,5 @@
-//! Enough of Tryton's REST API to try the gateway on: a web shop, three products, and sales whose `web_id` is unique. What it
-//! does is scripted; that it does what Tryton does is shown beside a real one.
+//! A fake of Tryton's REST API: one web shop, three products, and sales with a unique `web_id`. The
+//! end-to-end tests check the same behaviour against a real Tryton.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE;
@@ -7,93 +7,93 @@ use rust_decimal::Decimal;
 use serde_json::{Value, json};
 use url::Url;
 
-use super::erp::{Request, answer};
+use super::erp::{Request, http_response};
 use super::scripted::{Behaviour, Scripted};
 
-/// The settings of a connection to it.
+/// The connection's options.
 pub const OPTIONS: &str = r#"{"webShop":1}"#;
 
 /// The server.
 pub type FakeTryton = Scripted<Tryton>;
 
-/// What it has.
+/// The fake's state.
 #[derive(Default)]
 pub struct Tryton {
     sales: Vec<Value>,
     parties: Vec<Value>,
     notes: Vec<Value>,
     may_not_create: bool,
-    /// Whether the user of the key lacks the company. Then Tryton shows none of its records.
+    /// Whether the API user has no access to the company, so that Tryton hides its records.
     pub lacks_company: bool,
-    /// Whether the web shop is shown without the currency of its company.
+    /// Whether the web shop is returned without its company's currency.
     pub hides_currency: bool,
-    /// A model of the catalogue, and the one record that it shows for now in the place of its usual ones.
+    /// A model, and the only record that a search of it returns instead of the usual ones.
     pub shows_only: Option<(&'static str, Value)>,
 }
 
 impl FakeTryton {
-    /// Where it is.
+    /// The base URL.
     pub fn url(&self) -> String {
         format!("http://{}/erp", self.address())
     }
 
-    /// The sales that it has made.
+    /// The sales created.
     pub fn sales(&self) -> Vec<Value> {
         self.with(|tryton| tryton.sales.clone())
     }
 
-    /// The parties that it has made.
+    /// The parties created.
     pub fn parties(&self) -> Vec<Value> {
         self.with(|tryton| tryton.parties.clone())
     }
 
-    /// The notes that it has made.
+    /// The notes created.
     pub fn notes(&self) -> Vec<Value> {
         self.with(|tryton| tryton.notes.clone())
     }
 
-    /// The user of the key may make nothing from now on, though it may look.
+    /// Revokes the API user's permission to create records.
     pub fn forbid(&self) {
         self.with(|tryton| tryton.may_not_create = true);
     }
 
-    /// Changes a sale, as a person may in the ERP.
-    pub fn change(&self, sale: usize, member: &str, value: Value) {
-        self.with(|tryton| tryton.sales[sale][member] = value);
+    /// Changes a field of a sale, as a user of the ERP would.
+    pub fn change(&self, sale: usize, field: &str, value: Value) {
+        self.with(|tryton| tryton.sales[sale][field] = value);
     }
 }
 
-/// A request is its method and what its path ends with, such as `POST sale.sale`.
+/// A request is named by its method and last path segment, such as `POST sale.sale`.
 impl Behaviour for Tryton {
     fn name(request: &Request) -> String {
         let path = request.path.split('?').next().unwrap_or_default();
         format!("{} {}", request.method, path.rsplit('/').next().unwrap_or_default())
     }
 
-    fn truth(&mut self, request: &Request) -> String {
+    fn execute(&mut self, request: &Request) -> String {
         let url = Url::parse(&format!("http://erp{}", request.path)).expect("a path");
         let path: Vec<&str> = url.path().trim_start_matches("/erp/rest/model/").split('/').collect();
-        match self.answer(request, &path, &url) {
-            Ok(value) => answer(200, "content-type: application/json\r\n", &value.to_string()),
-            Err(0) => Self::refusal(""),
-            Err(status) => answer(status, "", "<title>No</title>"),
+        match self.route(request, &path, &url) {
+            Ok(value) => http_response(200, "content-type: application/json\r\n", &value.to_string()),
+            Err(0) => Self::rejection(""),
+            Err(status) => http_response(status, "", "<title>No</title>"),
         }
     }
 
-    fn refusal(request: &str) -> String {
-        Self::refusal_in(request, "Nein.")
+    fn rejection(request: &str) -> String {
+        Self::rejection_with(request, "Nein.")
     }
 
-    fn refusal_in(_: &str, words: &str) -> String {
-        answer(
+    fn rejection_with(_: &str, message: &str) -> String {
+        http_response(
             400,
             "content-type: application/json\r\n",
-            &json!({"status": 400, "message": words, "description": ""}).to_string(),
+            &json!({"status": 400, "message": message, "description": ""}).to_string(),
         )
     }
 
-    fn nothing() -> String {
-        answer(200, "", "[]")
+    fn not_found() -> String {
+        http_response(200, "", "[]")
     }
 }
 
@@ -106,8 +106,8 @@ fn decimal(value: &Value) -> Decimal {
 }
 
 impl Tryton {
-    /// `Err(0)` is a refusal in JSON, any other a page of this status.
-    fn answer(&mut self, request: &Request, path: &[&str], url: &Url) -> Result<Value, u16> {
+    /// `Err(0)` is a JSON rejection; any other error is an HTML page with that status.
+    fn route(&mut self, request: &Request, path: &[&str], url: &Url) -> Result<Value, u16> {
         if request.header("authorization") != format!("Bearer {}", super::relay::SECRET.1) {
             return Err(401);
         }
@@ -140,7 +140,7 @@ impl Tryton {
                     self.sales.iter_mut().find(|sale| has_id(sale, id) && sale["state"] == "draft").ok_or(0_u16)?;
                 let more = body["lines"][0][1].as_array().cloned().unwrap_or_default();
                 sale["sent_lines"].as_array_mut().expect("it has lines").extend(more);
-                add_up(sale)?;
+                update_totals(sale)?;
                 Ok(sale.clone())
             }
             ("GET", ["sale.sale", id]) => self.sales.iter().find(|sale| has_id(sale, id)).cloned().ok_or(404),
@@ -167,7 +167,7 @@ impl Tryton {
         };
         let rows = catalogue.as_array().cloned().unwrap_or_default();
         rows.into_iter()
-            .filter(|row| domain.as_array().is_none_or(|all| all.iter().all(|one| holds(row, one))))
+            .filter(|row| domain.as_array().is_none_or(|all| all.iter().all(|one| matches_clause(row, one))))
             .collect()
     }
 
@@ -200,7 +200,7 @@ impl Tryton {
         sale["id"] = json!(self.sales.len() + 1);
         sale["state"] = json!("draft");
         sale["currency"] = json!({"id": 1, "code": "EUR"});
-        add_up(&mut sale)?;
+        update_totals(&mut sale)?;
         self.sales.push(sale.clone());
         Ok(sale)
     }
@@ -221,8 +221,8 @@ impl Tryton {
     }
 }
 
-/// Counts the totals of a sale. Tax is rounded line by line, and counted on what was not rounded.
-fn add_up(sale: &mut Value) -> Result<(), u16> {
+/// Computes a sale's totals. Tax is computed on the unrounded amount, and rounded per line.
+fn update_totals(sale: &mut Value) -> Result<(), u16> {
     let (mut net, mut tax) = (Decimal::ZERO, Decimal::ZERO);
     let lines = sale["sent_lines"].as_array().cloned().ok_or(0_u16)?;
     for line in &lines {
@@ -263,15 +263,15 @@ fn numbered(after: usize, records: Option<&Vec<Value>>) -> Value {
         .collect()
 }
 
-/// Whether a record fulfils a condition. What it does not know holds, as the fake has one company and one web shop.
-fn holds(row: &Value, condition: &Value) -> bool {
+/// Whether a record matches a domain clause. Date and `OR` clauses always match.
+fn matches_clause(row: &Value, condition: &Value) -> bool {
     let (field, wanted) = (condition[0].as_str().unwrap_or_default(), &condition[2]);
     match (field, condition[1].as_str()) {
         ("create_date" | "OR", _) => true,
         (_, Some("=")) => &row[field] == wanted,
         (_, Some("in")) => wanted.as_array().is_some_and(|all| all.contains(&row[field])),
         (_, Some(">")) => row[field].as_u64() > wanted.as_u64(),
-        (_, Some("not like")) => !holds(row, &json!([field, "like", wanted])),
+        (_, Some("not like")) => !matches_clause(row, &json!([field, "like", wanted])),
         (_, Some("like")) => {
             let part = wanted.as_str().unwrap_or_default().trim_matches('%');
             row[field].as_str().is_some_and(|text| text.contains(part))

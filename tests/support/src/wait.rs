@@ -1,37 +1,35 @@
-//! Waiting for a condition, with a deadline: the only place of the tests that lets time pass.
+//! Polls a condition with a deadline. Tests use this instead of sleeping.
 
 use std::time::{Duration, Instant};
 
-/// How often a condition is looked at. Short against what is waited for, long against the look itself.
+/// The polling interval.
 const INTERVAL: Duration = Duration::from_millis(20);
 
-/// Looks until the condition holds, and fails the test after `limit`.
+/// Polls until the condition holds, and panics after `limit`.
 ///
-/// `limit` only ends a test that would wait for ever. Let it be minutes: on a busy machine everything takes ten times as long.
-/// `what` completes the sentence "waited in vain until …". It blocks the thread: inside an asynchronous test the
-/// service's own worker threads go on, but other futures of the same test do not.
+/// `limit` only ends a test that hangs, so make it minutes: a busy machine is ten times slower.
+/// `what` completes the message "timed out waiting until …". This blocks the thread, so other
+/// futures of the same test do not run; the service has its own threads.
 pub fn until(limit: Duration, what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + limit;
     while !condition() {
-        assert!(Instant::now() < deadline, "waited {limit:?} in vain until {what}");
-        #[expect(
-            clippy::disallowed_methods,
-            reason = "a poll of a condition under a deadline needs a pause between looks"
-        )]
+        assert!(Instant::now() < deadline, "timed out after {limit:?} waiting until {what}");
+        #[expect(clippy::disallowed_methods, reason = "the interval between polls")]
         std::thread::sleep(INTERVAL);
     }
 }
 
-/// Asks until there is an answer, and fails the test after `limit`; `what` completes the sentence "waited in vain for …".
+/// Polls until `poll` returns a value, and panics after `limit`. `what` completes the message
+/// "timed out waiting for …".
 ///
-/// The asynchronous form of [`until`]: between the questions the other futures of the test go on.
-pub async fn eventually<T>(limit: Duration, what: &str, mut ask: impl AsyncFnMut() -> Option<T>) -> T {
+/// The asynchronous form of [`until`]: the test's other futures keep running.
+pub async fn eventually<T>(limit: Duration, what: &str, mut poll: impl AsyncFnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + limit;
     loop {
-        if let Some(answer) = ask().await {
-            return answer;
+        if let Some(value) = poll().await {
+            return value;
         }
-        assert!(Instant::now() < deadline, "waited {limit:?} in vain for {what}");
+        assert!(Instant::now() < deadline, "timed out after {limit:?} waiting for {what}");
         tokio::time::sleep(INTERVAL).await;
     }
 }

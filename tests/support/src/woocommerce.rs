@@ -1,4 +1,4 @@
-//! What a real WooCommerce sent, byte for byte (`tests/payloads/woocommerce`), and who sends it again.
+//! Replays webhooks captured from a real WooCommerce (`tests/payloads/woocommerce`).
 
 use std::time::Duration;
 
@@ -13,29 +13,30 @@ use serde_json::Value;
 use sha2::Sha256;
 
 use super::database::Database;
-use super::http::{Answer, Caller, send};
+use super::http::{Caller, Response, send};
 use super::process;
 use super::relay::FAST;
 use super::settings::config;
 use super::world::{TENANT, World};
 
-/// The variable that holds the secret of every capture, and what it holds: the characters that go wrong.
+/// The name and value of the variable that holds the captures' secret. The value has characters
+/// that WooCommerce escapes.
 pub const SECRET: (&str, &str) = ("ORDERS_SECRET_WOO", "tajne & <heslo>");
 
 /// The channel of the tests' shop.
 pub const CHANNEL: &str = "woocommerce/sk";
 
-/// A request as it was captured.
+/// A captured request.
 #[derive(Clone, Debug)]
 pub struct Capture {
-    /// The headers that tell something: the type, and those of WooCommerce.
+    /// `Content-Type` and the `X-WC-` headers.
     pub headers: Vec<(String, String)>,
     /// The body.
     pub body: Vec<u8>,
 }
 
 impl Capture {
-    /// Reads the file whose name begins like this, such as `05a`.
+    /// Reads the capture with this prefix, such as `05a`.
     pub fn read(name: &str) -> Self {
         let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../payloads/woocommerce");
         let files = std::fs::read_dir(directory).expect("the captures are part of the repository");
@@ -52,12 +53,12 @@ impl Capture {
         Self { headers, body: whole[end + 4..].to_vec() }
     }
 
-    /// A delivery with this body, signed as the shop signs.
+    /// A webhook with this body, signed as WooCommerce signs it.
     pub fn signed(topic: &str, body: &Value) -> Self {
         Self::signed_bytes(topic, body.to_string().into_bytes())
     }
 
-    /// The same for a body that need not be JSON.
+    /// Like [`Capture::signed`], for a body that need not be JSON.
     pub fn signed_bytes(topic: &str, body: Vec<u8>) -> Self {
         let mut mac = Hmac::<Sha256>::new_from_slice(SECRET.1.as_bytes()).expect("HMAC takes a key of any length");
         mac.update(&body);
@@ -66,18 +67,18 @@ impl Capture {
         Self { headers: vec![header("X-WC-Webhook-Topic", topic), header("X-WC-Webhook-Signature", &signature)], body }
     }
 
-    /// What the shop says it is about, such as `order.created`.
+    /// The webhook's topic, such as `order.created`.
     pub fn topic(&self) -> &str {
         let topic = self.headers.iter().find(|(name, _)| name == "X-WC-Webhook-Topic");
         topic.map_or("", |(_, topic)| topic)
     }
 
-    /// The body as JSON, to make another one of it.
+    /// The body as JSON.
     pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body).expect("a shop sends JSON")
     }
 
-    /// The request to the shop's address.
+    /// Builds the request to this webhook path.
     pub fn request(&self, service: &Caller, path: &str) -> RequestBuilder {
         let request = service.request(Method::POST, path).body(self.body.clone());
         self.headers.iter().fold(request, |request, (name, value)| request.header(name, value))
@@ -87,22 +88,22 @@ impl Capture {
 /// A shop that is connected to the service.
 pub struct Woo {
     service: Caller,
-    /// Its address.
+    /// The path of its webhook.
     pub path: String,
 }
 
 impl Woo {
-    /// Connects the shop by the command line, as a person does, to a service that knows its secret.
+    /// Restarts the service with the shop's secret, and connects the shop through the CLI.
     pub async fn connect(world: &World, options: &[&str]) -> Self {
         Self::connect_with(world, options, &[]).await
     }
 
-    /// As [`Woo::connect`], where the command line needs more settings.
+    /// Like [`Woo::connect`], with more settings for the CLI.
     pub async fn connect_with(world: &World, options: &[&str], settings: &[(&str, &str)]) -> Self {
         world.restart(&[SECRET]).await;
         world.shop();
         let set = ["shop", "set", "--tenant", TENANT, "--channel", CHANNEL, "--kind", "woocommerce"];
-        // The captures are older than today, with which a new shop begins.
+        // By default a new shop ignores orders from before today, and the captures are older.
         let begin: &[&str] =
             if options.contains(&"--settings") { &[] } else { &["--settings", r#"{"since":"2026-12-17"}"#] };
         let arguments = [&set[..], &["--secret-env", SECRET.0], options, begin].concat();
@@ -110,21 +111,21 @@ impl Woo {
         assert!(output.status.success(), "{output:?}");
         let address = String::from_utf8(output.stdout).expect("an address is text");
         let (_, path) = address.trim_end().split_once("/v1/shops/").expect("it ends in the path of the shop");
-        Self { service: world.stranger(), path: format!("/v1/shops/{path}") }
+        Self { service: world.anonymous(), path: format!("/v1/shops/{path}") }
     }
 
-    /// Sends a capture, and wants to hear what a shop wants to hear.
+    /// Sends a capture, and expects 200.
     pub async fn send(&self, name: &str) {
         self.try_send(&Capture::read(name)).await.expect(200);
     }
 
-    /// Sends an order that a test has made up.
+    /// Sends this order as `order.updated`, and expects 200.
     pub async fn send_order(&self, order: &Value) {
         self.try_send(&Capture::signed("order.updated", order)).await.expect(200);
     }
 
     /// Sends a request.
-    pub async fn try_send(&self, capture: &Capture) -> Answer {
+    pub async fn try_send(&self, capture: &Capture) -> Response {
         send(capture.request(&self.service, &self.path)).await
     }
 }
@@ -136,15 +137,15 @@ pub fn inbox(world: &World, settings: &[(&str, &str)]) -> Inbox {
 
 /// Like [`inbox`], on any database.
 pub fn inbox_on(database: &Database, settings: &[(&str, &str)]) -> Inbox {
-    // What the shop sent has fixed dates, and a refund that is older than the memory of keys is left to a person.
-    let memory = [("ORDERS_KEY_MEMORY", "36500d")];
-    let all: Vec<(&str, &str)> = FAST.iter().chain(&memory).chain(settings).copied().collect();
+    // The captures have fixed dates, and a refund older than the key retention raises an issue.
+    let retention = [("ORDERS_KEY_MEMORY", "36500d")];
+    let all: Vec<(&str, &str)> = FAST.iter().chain(&retention).chain(settings).copied().collect();
     let config: Config = config(database.url(), &all);
     let pools = Pools::single(&config.database, Duration::from_secs(10)).expect("the database opens");
     Inbox::new(&config, &pools)
 }
 
-/// Processes every event that is due. Only an event that has failed may be left, and those behind it.
+/// Processes every due event. Asserts that only failed events, and those behind them, remain.
 pub async fn work(world: &World, inbox: &Inbox) {
     inbox.process_once().await.expect("no event fails temporarily");
     let failed = "SELECT external_order_id FROM issues WHERE code IN ('internal_error', 'shop_key_revoked')";

@@ -197,7 +197,7 @@ impl World {
     }
 
     /// An unauthenticated client.
-    pub fn stranger(&self) -> Caller {
+    pub fn anonymous(&self) -> Caller {
         Caller::new(self.address(), None)
     }
 

@@ -1,4 +1,4 @@
-"""The master data of a small company, as docs/odoo.md asks for them. `odoo shell` runs this; it prints two keys and a journal."""
+"""The master data of a small company, for `odoo shell`. Prints two API keys and a journal id."""
 
 import json
 

@@ -25,7 +25,7 @@ PRODUCTS = (
     ("MUG-01", "Mug", "goods", "9.50", "19"),
     ("SHIPPING", "Shipping", "service", "4.90", "19"),
 )
-# What docs/tryton.md asks for: to sell, to see packages, to book payments.
+# What docs/guides/tryton.md asks for: to sell, to see packages, to book payments.
 GROUPS = ("sale.group_sale", "stock.group_stock", "account_payment.group_payment")
 STAFF_GROUPS = (
     *GROUPS,

@@ -44,7 +44,7 @@ fn page() -> String {
             .expect("writing to a String cannot fail");
     }
     let codes = code::ALL.iter().map(|code| format!("`{code}`")).collect::<Vec<_>>().join(", ");
-    page + DETAILS + &codes + ".\n"
+    page + DETAILS + codes.as_str() + ".\n"
 }
 
 #[test]

@@ -4,7 +4,8 @@ use serde_json::{Value, json};
 
 use super::{closed, examples_of, faults, made, operations, resolved, stored};
 
-/// Checks the example or examples of a media type, a parameter or a header; returns how many there were.
+/// Checks the example or examples of a media type, a parameter or a header; returns how many there
+/// were.
 fn check(document: &Value, place: &str, described: &Value) -> usize {
     let examples = examples_of(document, described);
     for example in &examples {
@@ -92,6 +93,6 @@ fn the_decimal_schema_accepts_what_the_service_accepts() {
         assert_eq!(faults(&document, &schema, &json!(text)).is_empty(), valid, "{text:?}");
         let body = format!(r#"{{"currency":"EUR","customerId":"c","items":[{{"sku":"a","qty":"{text}"}}]}}"#);
         let body = order_service::json::parse(body.as_bytes()).expect("JSON");
-        assert_eq!(<order_service::order::Order as order_service::body::Body>::parse(&body).is_ok(), valid, "{text:?}");
+        assert_eq!(<model::order::Order as order_service::body::Body>::parse(&body).is_ok(), valid, "{text:?}");
     }
 }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::{closed, examples_of, faults, made, operation_of, operations, resolved};
 use support::database::Dialect;
-use support::http::{Answer, Caller, send};
+use support::http::{Caller, Response, send};
 use support::world::{World, prove};
 
 /// Headers of the transport and of CORS, which no operation declares.
@@ -18,7 +18,7 @@ const OF_EVERY_ANSWER: &[&str] = &["content-type", "content-length", "date", "va
 
 /// Fails when the document does not declare this answer of an operation.
 #[track_caller]
-fn assert_declared(document: &Value, method: &str, path: &str, answer: &Answer) {
+fn assert_declared(document: &Value, method: &str, path: &str, answer: &Response) {
     let place = format!("{method} {path} {}", answer.status);
     let responses = &document["paths"][path][method.to_lowercase()]["responses"];
     let response = resolved(document, &responses[answer.status.as_str()]);
@@ -97,9 +97,10 @@ fn every_operation_is_served_as_documented() {
         let (document, shop) = (closed(&made()), everybody(&world));
         for (method, path, _) in operations(&document) {
             let verb: Method = method.parse().expect("a method of HTTP");
-            let anonymous = send(world.stranger().request(verb.clone(), &filled(path))).await;
+            let anonymous = send(world.anonymous().request(verb.clone(), &filled(path))).await;
             assert_declared(&document, &method, path, &anonymous);
-            // Without a key a command is refused before anything happens, so that this asks nothing of the others' state.
+            // Without a key a command is refused before anything happens, so that this asks nothing
+            // of the others' state.
             let known = send(shop.request(verb, &filled(path))).await;
             assert_declared(&document, &method, path, &known);
             // An unknown shop is `RouteNotFound` on purpose.
@@ -152,7 +153,7 @@ fn the_served_spec_and_the_policy_state_the_configured_durations() {
         assert_eq!(policy["replayWindowSeconds"], 259_200);
         assert_eq!(policy["keyMemory"], "P400D");
         assert_eq!(policy["waitLimit"], "PT1.5S");
-        let served = world.stranger().get("/openapi.json").await.expect(200).json();
+        let served = world.anonymous().get("/openapi.json").await.expect(200).json();
         assert_eq!(served["x-idempotency"], policy);
         let (configured, by_default) =
             (served["info"]["description"].to_string(), made()["info"]["description"].to_string());
@@ -169,7 +170,7 @@ fn the_served_spec_and_the_policy_state_the_configured_durations() {
 #[test]
 fn swagger_ui_is_served_with_all_its_assets() {
     on_sqlite(|world| async move {
-        let anonymous = world.stranger();
+        let anonymous = world.anonymous();
         let redirect = anonymous.get("/docs").await.expect(308);
         assert_eq!(redirect.header("location"), Some("/docs/"));
         assert_eq!(anonymous.get("/").await.expect(307).header("location"), Some("/docs/"));
@@ -217,7 +218,7 @@ fn the_documented_scope_is_the_enforced_scope() {
 fn the_spec_is_compressed_for_clients_that_accept_gzip() {
     on_sqlite(|world| async move {
         let fetch = |encodings| {
-            send(world.stranger().request(Method::GET, "/openapi.json").header("Accept-Encoding", encodings))
+            send(world.anonymous().request(Method::GET, "/openapi.json").header("Accept-Encoding", encodings))
         };
         let plain = fetch("br, gzip;q=0").await.expect(200);
         assert_eq!(plain.header("content-encoding"), None);

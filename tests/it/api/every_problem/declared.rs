@@ -72,7 +72,8 @@ fn problems(document: &Value, responses: &Value) -> BTreeMap<u16, Declared> {
     numbered.filter(|(status, _)| *status >= 400).map(|(status, it)| (status, declared(document, status, it))).collect()
 }
 
-/// One code for each example; an example says the same code and status as its place in the document.
+/// One code for each example; an example says the same code and status as its place in the
+/// document.
 fn declared(document: &Value, status: u16, response: &Value) -> Declared {
     let content = &response["content"][PROBLEM_JSON];
     assert_eq!(content["schema"], json!({"$ref": "#/components/schemas/Problem"}), "{status}");

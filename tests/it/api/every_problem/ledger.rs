@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::declared::Operation;
 use crate::api::contract::{closed, faults_by, validator};
-use support::http::Answer;
+use support::http::Response;
 
 /// Headers of the transport, which no operation declares; those of CORS beside them.
 const OF_EVERY_ANSWER: &[&str] = &["connection", "content-length", "content-type", "date", "vary"];
@@ -27,8 +27,9 @@ impl Ledger {
         Ledger { schema, met: BTreeSet::new(), headers: BTreeMap::new() }
     }
 
-    /// Says that `answer` is just the problem `code`, as it is declared for the operation, and notes that it came.
-    pub fn note(&mut self, operation: &Operation, code: Code, answer: &Answer) {
+    /// Says that `answer` is just the problem `code`, as it is declared for the operation, and
+    /// notes that it came.
+    pub fn note(&mut self, operation: &Operation, code: Code, answer: &Response) {
         let place = format!("{} {code:?}", operation.name);
         self.is_problem(&place, code, answer);
         assert!(operation.declares(code), "{place} came, and is not declared: {}", answer.text());
@@ -45,7 +46,7 @@ impl Ledger {
     }
 
     /// Says that `answer` is the problem `code` as the catalogue has it.
-    pub fn is_problem(&self, place: &str, code: Code, answer: &Answer) {
+    pub fn is_problem(&self, place: &str, code: Code, answer: &Response) {
         let entry = code.entry();
         assert_eq!(answer.status.as_u16(), entry.status, "{place}: {}", answer.text());
         assert_eq!(answer.error(), entry.name, "{place}: {}", answer.text());
@@ -60,7 +61,8 @@ impl Ledger {
         let retry = json!({"advised": advised, "sameKey": advised, "afterSeconds": seconds});
         assert_eq!(body["retry"], retry, "{place}: the body and Retry-After");
         assert!(seconds.is_none_or(|seconds| advised && seconds > 0), "{place}: {seconds:?}");
-        // Nobody knows when a mistake of ours is mended; whatever else passes, passes in a time that can be told.
+        // Nobody knows when a mistake of ours is mended; whatever else passes, passes in a time
+        // that can be told.
         assert_eq!(seconds.is_some(), advised && code != Code::InternalError, "{place}: Retry-After");
         assert_eq!(answer.header("www-authenticate").is_some(), code == Code::Unauthenticated, "{place}");
         assert_eq!(answer.header("x-trace-id"), body["traceId"].as_str(), "{place}");

@@ -12,8 +12,8 @@ use crate::commands::every_command::recipes::Call;
 use crate::commands::every_command::{Names, ask, filled, request};
 use support::database::Database;
 use support::head::Head;
-use support::http::{Answer, Caller, send};
-use support::raw::{RawAnswer, RawConnection};
+use support::http::{Caller, Response, send};
+use support::raw::{RawConnection, RawResponse};
 use support::world::{TENANT, World};
 
 /// The key of the call that works. Whatever is asked before in a wrong way leaves it free.
@@ -64,20 +64,20 @@ impl Working {
     }
 
     /// Asks as it works; a command under this key.
-    pub async fn ask(&self, caller: &Caller, key: &str) -> Answer {
+    pub async fn ask(&self, caller: &Caller, key: &str) -> Response {
         ask(caller, &self.call, &self.names, self.is_command().then_some(key)).await
     }
 
     /// Asks with another call in the place of the one that works.
-    pub async fn ask_for(&self, caller: &Caller, call: &Call) -> Answer {
+    pub async fn ask_for(&self, caller: &Caller, call: &Call) -> Response {
         ask(caller, call, &self.names, self.is_command().then_some(KEY)).await
     }
 
     /// The answer to the wrong way of asking that provokes `code`, one of [`OF_THE_REQUEST`].
-    pub async fn asked_wrongly(&self, world: &World, caller: &Caller, code: Code) -> Answer {
+    pub async fn asked_wrongly(&self, world: &World, caller: &Caller, code: Code) -> Response {
         let usual = || request(caller, &self.call, &self.names, self.is_command().then_some(KEY));
         match code {
-            Code::Unauthenticated => self.ask(&world.stranger(), KEY).await,
+            Code::Unauthenticated => self.ask(&world.anonymous(), KEY).await,
             Code::Forbidden => self.ask(&self.powerless, KEY).await,
             Code::NotAcceptable => send(usual().header("Accept", "text/html")).await,
             Code::IdempotencyKeyMissing => ask(caller, &self.call, &self.names, None).await,
@@ -94,7 +94,7 @@ impl Working {
     }
 
     /// Says that a body of `declared` bytes comes, and sends one byte of it.
-    fn unfinished(&self, world: &World, caller: &Caller, declared: usize) -> Answer {
+    fn unfinished(&self, world: &World, caller: &Caller, declared: usize) -> Response {
         let head = Head::new(self.call.method, &filled(self.call.path, &self.names))
             .line(format!("Authorization: Bearer {}", caller.api_key().expect("a client has an API key")))
             .line("Content-Type: application/json")
@@ -103,7 +103,7 @@ impl Working {
         let head = self.call.headers.iter().fold(head, |head, (name, value)| head.line(format!("{name}: {value}")));
         let mut connection = RawConnection::open(world.address());
         connection.send(&[head.bytes(), b"{".to_vec()].concat());
-        read(&connection.answer())
+        read(&connection.response())
     }
 }
 
@@ -113,14 +113,14 @@ fn with_rubbish(path: &str) -> String {
 }
 
 /// An answer that came over a bare connection.
-fn read(raw: &RawAnswer) -> Answer {
+fn read(raw: &RawResponse) -> Response {
     let mut headers = HeaderMap::new();
     for (name, value) in raw.head.lines().filter_map(|line| line.split_once(": ")) {
         let name: HeaderName = name.parse().expect("a header's name");
         headers.append(name, HeaderValue::from_str(value).expect("a header's value"));
     }
     let status = raw.status.and_then(|status| StatusCode::from_u16(status).ok()).expect("an answer has a status");
-    Answer { status, headers, body: raw.body.clone() }
+    Response { status, headers, body: raw.body.clone() }
 }
 
 /// A table whose rows all lack a value that no row can lack, as long as this lives.

@@ -12,7 +12,8 @@ use crate::commands::every_command::client;
 use support::http::send;
 use support::world::{World, on_both_databases};
 
-/// Every method of HTTP that asks for something (RFC 9110, section 9.3, and RFC 5789). OPTIONS is a question of browsers.
+/// Every method of HTTP that asks for something (RFC 9110, section 9.3, and RFC 5789). OPTIONS is a
+/// question of browsers.
 const METHODS: [Method; 6] = [Method::GET, Method::HEAD, Method::POST, Method::PUT, Method::PATCH, Method::DELETE];
 
 /// The methods of every path of the document.
@@ -30,7 +31,7 @@ fn methods_by_path(operations: &[Operation]) -> BTreeMap<&str, BTreeSet<&str>> {
 
 on_both_databases! {
     async fn an_unsupported_method_gets_405_with_allow(world: World) {
-        let document = world.stranger().get("/openapi.json").await.expect(200).json();
+        let document = world.anonymous().get("/openapi.json").await.expect(200).json();
         let (operations, ledger, client) = (Operation::all(&document), Ledger::of(&document), client(&world));
         let before = world.database().everything();
         let mut wrong = 0;
@@ -54,7 +55,7 @@ on_both_databases! {
     }
 
     async fn the_spec_documents_every_code_that_an_operation_returns(world: World) {
-        let document = world.stranger().get("/openapi.json").await.expect(200).json();
+        let document = world.anonymous().get("/openapi.json").await.expect(200).json();
         let mut declared: BTreeSet<Code> = Operation::all(&document).iter().flat_map(Operation::codes).collect();
         // The last four appear only in the `error` field of an operation.
         let elsewhere = [

@@ -1,5 +1,5 @@
-//! For every command a call that works, and one that its own rules refuse. A new command needs its recipe here, and then
-//! is held to the rules that all commands keep.
+//! For every command, one request that succeeds and one that its business rules reject. A new
+//! command needs a recipe here.
 
 /// How to make a command succeed, and how to have it refused.
 pub struct Recipe {
@@ -9,11 +9,13 @@ pub struct Recipe {
     pub before: &'static [Step],
     /// The call that works.
     pub call: Call,
-    /// The call, under a key of its own and after the one that works, that the rules refuse; and the code of the refusal.
+    /// The call, under a key of its own and after the one that works, that the rules refuse; and
+    /// the code of the refusal.
     pub refused: (Call, &'static str),
 }
 
-/// What is asked for. `{name}` in the path or the body stands for the member `name` of an answer before.
+/// What is asked for. `{name}` in the path or the body stands for the member `name` of an answer
+/// before.
 #[derive(Clone, Copy)]
 pub struct Call {
     /// HTTP method.
@@ -57,7 +59,7 @@ pub const SHIPMENT: &str = r#"{"orderId":"{orderId}","externalShipmentId":"OUT/1
 pub const UNRESOLVED: &str = "UPDATE operations SET status = 'unresolved', completed_at = NULL WHERE operation_id = '{operationId}'; \
      UPDATE outbox SET state = 'parked' WHERE operation_id = '{operationId}'";
 
-/// Something that a shop sent, and that waits for a person.
+/// A shop's webhook event that needs attention.
 pub const SENT: &str = "INSERT INTO issues (tenant_id, issue_id, channel, external_order_id, code, subject, params, state, created_at, checked_at) \
      SELECT tenant_id, 'dlv_{orderId}', 'web', NULL, 'event_unreadable', '', '{}', 'open', created_at, created_at \
      FROM orders WHERE order_id = '{orderId}'";

@@ -1,4 +1,4 @@
-//! What a client asks for, as plain data. Two asks are the same intent exactly when they are equal.
+//! A request as plain data. Two values are equal exactly when their payloads are the same.
 
 use serde_json::{Value, json};
 
@@ -65,7 +65,7 @@ impl Kind {
     }
 
     /// The member of the answer that names what the command is about.
-    pub fn id_member(self) -> &'static str {
+    pub fn id_field(self) -> &'static str {
         match self {
             Kind::Create | Kind::Put | Kind::Cancel => "orderId",
             Kind::Pay => "paymentId",
@@ -75,7 +75,8 @@ impl Kind {
         }
     }
 
-    /// Members of the body that are optional, and that no body of the model has with another meaning than its own.
+    /// Members of the body that are optional, and that no body of the model has with another
+    /// meaning than its own.
     pub fn optional_members(self) -> &'static [&'static str] {
         match self {
             Kind::Create | Kind::Put => &["shippingAddress", "note", "channel", "externalOrderId", "discounts"],
@@ -121,12 +122,13 @@ impl Ask {
         Some((self.text("channel"), self.body["externalOrderId"].as_str()?))
     }
 
-    /// Another intent of the same command: with another body, or where `number` is odd and the command has them, with
-    /// another path or another precondition.
+    /// Another intent of the same command: with another body, or where `number` is odd and the
+    /// command has them, with another path or another precondition.
     pub fn changed(&self, number: usize) -> Ask {
         let mut other = self.clone();
         match self.kind {
-            // A body that is not valid stays so; a name that no client may choose is only wrong where it is to be made.
+            // A body that is not valid stays so; a name that no client may choose is only wrong
+            // where it is to be made.
             Kind::Put if number % 2 == 1 && !self.invalid => {
                 other.if_none_match = None;
                 other.if_match = Some("\"99\"".to_owned());

@@ -1,7 +1,7 @@
-//! Bodies of commands in one plain form, in which two bodies are equal when they mean the same.
+//! Command bodies in a canonical form, so that the model can compare them by value.
 //!
-//! Decimals are text without needless zeros, codes are in upper case, and what is absent is not there. Every other
-//! spelling of the same content is made from this form by [`super::spelling`], so that the model compares values only.
+//! Decimals are strings without redundant zeros, codes are upper case, and absent fields are
+//! omitted. [`super::spelling`] derives the equivalent notations from this form.
 
 use proptest::prelude::*;
 use proptest::sample::select;

@@ -1,4 +1,5 @@
-//! The model of the contract: what becomes of a key. It is told each try and its answer, and says where they part.
+//! The model of an idempotency key's lifecycle. It receives each request and its response, and
+//! reports any mismatch.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::ask::{Ask, Asked, Kind};
 use super::rules::{Names, Outcome, Tenant};
-use support::http::Answer;
+use support::http::Response;
 
 /// Which tenant each client belongs to. The first and the last client have the same name.
 pub const TENANT_OF: [usize; 3] = [0, 0, 1];
@@ -33,7 +34,7 @@ pub struct Claim {
     pub operation: String,
     pub outcome: Outcome,
     /// The answer that was recorded.
-    pub first: Answer,
+    pub first: Response,
     pub age: Age,
     /// Whether the cleaner has dropped the recorded body.
     pub is_body_dropped: bool,
@@ -44,7 +45,7 @@ pub struct Claim {
 pub enum Age {
     /// Within the replay window.
     Live,
-    /// Past it, within the key memory.
+    /// Past it, within the key retention.
     Spent,
     /// Past both.
     Forgotten,
@@ -93,7 +94,7 @@ impl Model {
     ///
     /// # Errors
     /// The first difference.
-    pub fn judge(&mut self, asked: &Asked, answer: &Answer) -> Verdict {
+    pub fn judge(&mut self, asked: &Asked, answer: &Response) -> Verdict {
         if asked.ask.kind == Kind::Put && asked.ask.if_match.is_none() && asked.ask.if_none_match.is_none() {
             return unrecorded(answer, 428, "PreconditionRequired");
         }
@@ -114,13 +115,13 @@ impl Model {
         self.tenants[TENANT_OF[scope.client]].messages.retain(|message| message.operation != claim.operation);
     }
 
-    fn execute(&mut self, asked: &Asked, answer: &Answer) -> Verdict {
+    fn execute(&mut self, asked: &Asked, answer: &Response) -> Verdict {
         let body = answer.json();
         let text = |value: &Value| value.as_str().unwrap_or("").to_owned();
         let link = text(&body["links"]["operation"]);
         let operation = link.strip_prefix("/v1/operations/").unwrap_or("").to_owned();
         // A refusal may name an order that exists.
-        let made = if answer.status.is_success() { text(&body[asked.ask.kind.id_member()]) } else { String::new() };
+        let made = if answer.status.is_success() { text(&body[asked.ask.kind.id_field()]) } else { String::new() };
         let names = Names { made, operation: operation.clone(), client: asked.client };
         self.is_new_name(&operation, "op_")?;
         let outcome = self.tenants[TENANT_OF[asked.client]].execute(&asked.ask, &names);
@@ -144,7 +145,7 @@ impl Model {
 }
 
 impl Claim {
-    fn answer_again(&self, asked: &Asked, answer: &Answer) -> Verdict {
+    fn answer_again(&self, asked: &Asked, answer: &Response) -> Verdict {
         if asked.ask != self.ask {
             unrecorded(answer, 409, "IdempotencyKeyConflict")?;
             let differing = if self.age == Age::Live { differing_members(&self.ask, &asked.ask) } else { Vec::new() };
@@ -157,7 +158,7 @@ impl Claim {
             unrecorded(answer, 409, "IdempotencyKeyExpired")?;
             return same("the links of what it once made", self.links(), answer.json()["links"].clone());
         }
-        let told = |answer: &Answer| {
+        let told = |answer: &Response| {
             let header = |name| answer.header(name).map(str::to_owned);
             (answer.status, answer.text(), header("content-type"), header("location"), header("idempotency-key"))
         };
@@ -187,7 +188,7 @@ fn differing_members(first: &Ask, second: &Ask) -> Vec<Value> {
 }
 
 /// The answer to a try that was executed, or refused by the rules.
-fn first_answer(asked: &Asked, outcome: &Outcome, operation: &str, answer: &Answer) -> Verdict {
+fn first_answer(asked: &Asked, outcome: &Outcome, operation: &str, answer: &Response) -> Verdict {
     match outcome {
         Outcome::Done { status, state, id, .. } => {
             same("the status", (*status, None), (answer.status.as_u16(), answer.json()["error"].as_str()))?;
@@ -195,7 +196,7 @@ fn first_answer(asked: &Asked, outcome: &Outcome, operation: &str, answer: &Answ
             let location = own_path(kind, id);
             let links = json!({"self": location, "operation": format!("/v1/operations/{operation}")});
             let mut body = json!({"status": state, "operationId": operation, "links": links});
-            body[kind.id_member()] = id.as_str().into();
+            body[kind.id_field()] = id.as_str().into();
             same("the body", body, answer.json())?;
             same("Content-Type", Some("application/json"), answer.header("content-type"))?;
             let location = (*status == 201).then_some(location.as_str());
@@ -225,7 +226,7 @@ fn own_path(kind: Kind, id: &str) -> String {
     }
 }
 
-pub fn problem(answer: &Answer, status: u16, code: &str) -> Verdict {
+pub fn problem(answer: &Response, status: u16, code: &str) -> Verdict {
     let body = answer.json();
     let found = (answer.status.as_u16(), body["error"].as_str().unwrap_or("no problem"));
     same("the answer", (status, code), found)?;
@@ -234,7 +235,7 @@ pub fn problem(answer: &Answer, status: u16, code: &str) -> Verdict {
 }
 
 /// A problem that leaves the key as it was.
-pub fn unrecorded(answer: &Answer, status: u16, code: &str) -> Verdict {
+pub fn unrecorded(answer: &Response, status: u16, code: &str) -> Verdict {
     problem(answer, status, code)?;
     same("Idempotent-Replayed", None, answer.header("idempotent-replayed"))
 }

@@ -1,4 +1,5 @@
-//! Plays a sequence against the running service, tells the model what was answered, and ends with a look at all rows.
+//! Runs a sequence against the service, passes each response to the model, and finally compares all
+//! rows.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -14,8 +15,8 @@ use super::step::{Rights, Step, Try};
 use super::wish;
 use support::database::Database;
 use support::erp::FakeErp;
-use support::http::{Answer, Caller, send};
-use support::relay::HandRelay;
+use support::http::{Caller, Response, send};
+use support::relay::ManualRelay;
 
 /// The clients. Two of one tenant, and one of another that has the name of the first.
 pub const CLIENTS: [&str; 3] = ["shop", "connector", "shop"];
@@ -30,10 +31,10 @@ pub struct Ground<'a> {
     pub database: &'a Database,
     /// A connection of its own, for keys and for the cleaner.
     pub db: &'a mut Db,
-    /// What the relay brings hand-overs to.
+    /// The ERP that the relay exports orders to.
     pub erp: FakeErp,
     /// The relay, which moves when a step says so.
-    pub relay: HandRelay,
+    pub relay: ManualRelay,
     /// Anybody who calls the service.
     pub caller: Caller,
     /// How often each command came to each end.
@@ -47,7 +48,7 @@ pub struct Play<'a, 'b> {
     pub(super) api_keys: Vec<[ApiKey; 2]>,
     pub(super) model: Model,
     tried: Vec<Asked>,
-    /// What was sent and answered, for people.
+    /// The requests and responses, for the failure report.
     pub(super) log: String,
 }
 
@@ -113,8 +114,8 @@ impl<'a, 'b> Play<'a, 'b> {
                 Some(attempt) => self.one(attempt).await,
                 None => Ok(()),
             },
-            Step::Rivals(one, other) => match (self.attempt(one), self.attempt(other)) {
-                (Some(one), Some(other)) => self.rivals(one, other).await,
+            Step::Concurrent(one, other) => match (self.attempt(one), self.attempt(other)) {
+                (Some(one), Some(other)) => self.concurrent(one, other).await,
                 _ => Ok(()),
             },
             Step::Broken { client, broken } => self.broken(*client, *broken).await,
@@ -173,9 +174,9 @@ impl<'a, 'b> Play<'a, 'b> {
         self.judge_in(&mut self.model.clone(), &attempt, &answer).map(|model| self.model = model)
     }
 
-    /// Two at the same time come to what they come to one after the other, whichever is first. Where the answers fit both
-    /// orders, the rows say which it was.
-    async fn rivals(&mut self, one: Attempt, other: Attempt) -> Verdict {
+    /// Two at the same time come to what they come to one after the other, whichever is first.
+    /// Where the answers fit both orders, the rows say which it was.
+    async fn concurrent(&mut self, one: Attempt, other: Attempt) -> Verdict {
         let (first, second) = tokio::join!(send(self.request(&one)), send(self.request(&other)));
         self.log.push_str("both at once:\n");
         self.note(&one, &first);
@@ -199,7 +200,7 @@ impl<'a, 'b> Play<'a, 'b> {
     }
 
     /// The model after this try; the rights of the API key are looked at before anything else.
-    fn judge_in(&self, model: &mut Model, attempt: &Attempt, answer: &Answer) -> Result<Model, String> {
+    fn judge_in(&self, model: &mut Model, attempt: &Attempt, answer: &Response) -> Result<Model, String> {
         match self.api_keys[attempt.asked.client][attempt.slot].rights {
             Rights::Revoked => unrecorded(answer, 401, "Unauthenticated")?,
             Rights::ReadOnly => unrecorded(answer, 403, "Forbidden")?,
@@ -227,7 +228,7 @@ impl<'a, 'b> Play<'a, 'b> {
         }
     }
 
-    fn note(&mut self, attempt: &Attempt, answer: &Answer) {
+    fn note(&mut self, attempt: &Attempt, answer: &Response) {
         let Asked { client, key, ask } = &attempt.asked;
         let Attempt { slot, spelling, .. } = attempt;
         let replayed = answer.header("idempotent-replayed").unwrap_or("-");

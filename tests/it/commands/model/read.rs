@@ -1,4 +1,4 @@
-//! What is read, and requests that never reach a claim: they must say what the model says, and change nothing.
+//! Reads, and requests that never reach a claim. They must match the model and change nothing.
 
 use std::fmt::Write;
 
@@ -12,10 +12,11 @@ use super::rules::{Order, Outcome, decimal};
 use super::spelling::Spelling;
 use super::step::{Broken, Read, Rights};
 use super::wish;
-use support::http::{Answer, send};
+use support::http::{Response, send};
 
 impl Play<'_, '_> {
-    /// A request that is refused before the claim: that it leaves nothing is seen in the rows at the end.
+    /// A request that is refused before the claim: that it leaves nothing is seen in the rows at
+    /// the end.
     pub(super) async fn broken(&mut self, client: usize, broken: Broken) -> Verdict {
         let ApiKey { caller, rights } = self.api_keys[client][0].clone();
         let caller = if matches!(broken, Broken::NoApiKey) { caller.with_api_key(None) } else { caller };
@@ -87,7 +88,7 @@ impl Play<'_, '_> {
         })
     }
 
-    fn compare(&self, client: usize, read: Read, answer: &Answer) -> Verdict {
+    fn compare(&self, client: usize, read: Read, answer: &Response) -> Verdict {
         let tenant = self.model.tenant(client);
         match read {
             Read::Order(name) => match tenant.order(&wish::order_id(&self.model, client, name)) {
@@ -132,9 +133,9 @@ impl Play<'_, '_> {
         }
     }
 
-    /// An operation is seen by its own client, and only while its key is remembered. Another client that names the same
-    /// key means its own.
-    fn shows_operation(&self, client: usize, nth: usize, read: Read, answer: &Answer) -> Verdict {
+    /// An operation is seen by its own client, and only while its key is remembered. Another client
+    /// that names the same key means its own.
+    fn shows_operation(&self, client: usize, nth: usize, read: Read, answer: &Response) -> Verdict {
         let mut scope = self.nth_claim(nth).expect("it was there when the path was made");
         let by_key = matches!(read, Read::OperationByKey(_));
         if by_key {
@@ -159,7 +160,7 @@ fn text(value: &Value) -> String {
     value.as_str().unwrap_or("").to_owned()
 }
 
-fn shows_order(order: &Order, answer: &Answer) -> Verdict {
+fn shows_order(order: &Order, answer: &Response) -> Verdict {
     let body = answer.json();
     let tag = format!("\"{}\"", order.version);
     same("ETag", Some(tag.as_str()), answer.header("etag"))?;
@@ -183,7 +184,7 @@ fn shows_all(sent: &Value, found: &Value) -> Verdict {
     }
 }
 
-fn shows_stock(on_hand: Decimal, reserved: Decimal, answer: &Answer) -> Verdict {
+fn shows_stock(on_hand: Decimal, reserved: Decimal, answer: &Response) -> Verdict {
     let body = answer.json();
     let told = ["onHand", "reserved", "available"].map(|member| decimal(&body[member]));
     same("the stock", [on_hand, reserved, on_hand - reserved], told)

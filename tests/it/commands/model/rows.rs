@@ -1,4 +1,4 @@
-//! All rows that the tenants of a sequence should have, and those that they have.
+//! The expected and the actual rows of a sequence's tenants.
 
 use rust_decimal::Decimal;
 use rust_decimal::prelude::ToPrimitive;
@@ -15,7 +15,8 @@ pub struct Names {
     pub clients: [&'static str; 3],
 }
 
-/// A table as the model sees it: columns to compare, each a name and an expression, and the rows that it expects.
+/// A table as the model sees it: columns to compare, each a name and an expression, and the rows
+/// that it expects.
 struct Table {
     name: &'static str,
     columns: &'static [(&'static str, &'static str)],
@@ -127,7 +128,8 @@ pub fn compare(model: &Model, names: &Names, database: &Database) -> Verdict {
     Ok(())
 }
 
-/// The rows of all tables, each as a JSON text beside its table and its tenant: one look for all of them.
+/// The rows of all tables, each as a JSON text beside its table and its tenant: one look for all of
+/// them.
 fn read(names: &Names, database: &Database) -> Vec<Value> {
     let function = match database.dialect() {
         Dialect::Postgres => "jsonb_build_object",

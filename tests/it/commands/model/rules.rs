@@ -1,4 +1,4 @@
-//! The rules of business, small enough to be seen to be right: what one tenant has, and what a command does to it.
+//! A minimal model of the business rules: a tenant's state, and how each command changes it.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -70,14 +70,15 @@ pub struct Message {
     pub order: String,
     pub kind: &'static str,
     pub position: i64,
-    /// `waiting`, `withdrawn`, `delivered`, `refused`, or `parked` behind a hand-over that was refused.
+    /// `waiting`, `withdrawn`, `delivered`, `refused`, or `parked` behind an export that was
+    /// refused.
     pub state: &'static str,
 }
 
 /// What a command comes to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It was carried out.
+    /// The command was executed.
     Done { status: u16, state: &'static str, id: String, order: Option<String> },
     /// The rules say no.
     Refused { status: u16, code: &'static str, order: Option<String> },
@@ -112,7 +113,7 @@ fn order_done(status: u16, state: &'static str, id: &str) -> Outcome {
 const A_MAIL: &str = "message.requested";
 
 /// The messages that hand an order over.
-pub const HAND_OVERS: [&str; 2] = ["order.created", "order.replaced"];
+pub const EXPORTS: [&str; 2] = ["order.created", "order.replaced"];
 
 impl Tenant {
     /// Carries a command out, or says why not. A refusal changes nothing.
@@ -194,7 +195,7 @@ impl Tenant {
         if ask.body["totals"].is_object() && decimal(&ask.body["totals"]["gross"]) < old.paid {
             return refused(409, "Overpayment", Some(id));
         }
-        let withdrawn = self.withdraw_hand_over(id);
+        let withdrawn = self.withdraw_export(id);
         if withdrawn.is_none() && old.status != "rejected" {
             return refused(409, "OrderNotReplaceable", Some(id));
         }
@@ -206,7 +207,7 @@ impl Tenant {
         if let Some(position) = withdrawn {
             self.tell("order.created", id, position, names);
         } else {
-            // What was held back when the ERP refused the order comes after the new hand-over.
+            // What was held back when the ERP refused the order comes after the new export.
             let held_back = |message: &&mut Message| message.order == id && message.state == "parked";
             self.messages.iter_mut().filter(held_back).for_each(|message| message.state = "waiting");
             self.tell("order.replaced", id, 1, names);
@@ -236,10 +237,11 @@ impl Tenant {
         order_done(200, state, id)
     }
 
-    /// Withdraws the order's open messages, provided that the ERP was not asked for the order yet, or has refused it.
+    /// Withdraws the order's open messages, provided that the ERP was not asked for the order yet,
+    /// or has refused it.
     fn withdraw(&mut self, order: &str) -> bool {
         let is_refused = self.order_mut(order).status == "rejected";
-        let not_asked = self.withdraw_hand_over(order).is_some() || is_refused;
+        let not_asked = self.withdraw_export(order).is_some() || is_refused;
         if not_asked {
             let waits = |message: &&mut Message| {
                 message.order == order && ["waiting", "parked"].contains(&message.state) && message.kind != A_MAIL
@@ -249,12 +251,13 @@ impl Tenant {
         not_asked
     }
 
-    /// Withdraws the hand-over of the order, if it waits, and tells its place among the order's messages.
-    fn withdraw_hand_over(&mut self, order: &str) -> Option<i64> {
+    /// Withdraws the export of the order, if it waits, and tells its place among the order's
+    /// messages.
+    fn withdraw_export(&mut self, order: &str) -> Option<i64> {
         let waits = |message: &&mut Message| message.order == order && message.state == "waiting";
-        let hand_over = self.messages.iter_mut().filter(waits).find(|message| HAND_OVERS.contains(&message.kind))?;
-        hand_over.state = "withdrawn";
-        Some(hand_over.position)
+        let export = self.messages.iter_mut().filter(waits).find(|message| EXPORTS.contains(&message.kind))?;
+        export.state = "withdrawn";
+        Some(export.position)
     }
 
     fn tell(&mut self, kind: &'static str, order: &str, position: i64, names: &Names) {

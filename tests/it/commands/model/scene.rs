@@ -1,5 +1,5 @@
-//! What happens to the scene between two requests: rights come and go, time passes, the cleaner comes by, the ERP answers.
-//! All of it is done to the database, or by the relay, and told to the model.
+//! Background events between requests: scope changes, the passing of time, the retention job and
+//! ERP responses. Each is applied to the database or through the relay, and to the model.
 
 use std::fmt::Write;
 
@@ -8,10 +8,10 @@ use sha2::{Digest, Sha256};
 
 use super::contract::{Age, Scope, TENANT_OF};
 use super::play::{CLIENTS, Ground, Play, READ, WRITE};
-use super::rules::{HAND_OVERS, Message, Tenant};
+use super::rules::{EXPORTS, Message, Tenant};
 use super::step::Rights;
 use crate::retention::{FORGOTTEN, SPENT, age_where, clock_plus};
-use support::erp::Step as Answer;
+use support::erp::Step as Response;
 use support::relay::connect_on as connect;
 
 /// Long ago, as both databases write it.
@@ -95,17 +95,17 @@ impl Play<'_, '_> {
         writeln!(self.log, "time passes for {id}: {}", reservation.state).expect("text takes text");
     }
 
-    /// The relay brings the order's hand-over to the ERP, which says what it thinks of the order. The tenant has an ERP for as
-    /// long as that takes, and nothing else is due.
+    /// The relay brings the order's export to the ERP, which says what it thinks of the order. The
+    /// tenant has an ERP for as long as that takes, and nothing else is due.
     pub(super) async fn erp_answers(&mut self, tenant: usize, nth: usize, status: &'static str) {
         let Tenant { orders, messages, .. } = &mut self.model.tenants[tenant];
         let Some(order) = orders.get_mut(nth) else { return };
         let of_order = |message: &&mut Message| message.order == order.id && message.state == "waiting";
-        let waits = |message: &&mut Message| of_order(message) && HAND_OVERS.contains(&message.kind);
-        let Some(hand_over) = messages.iter_mut().find(waits) else { return };
-        hand_over.state = if status == "rejected" { "refused" } else { "delivered" };
+        let waits = |message: &&mut Message| of_order(message) && EXPORTS.contains(&message.kind);
+        let Some(export) = messages.iter_mut().find(waits) else { return };
+        export.state = if status == "rejected" { "refused" } else { "delivered" };
         if status == "rejected" {
-            // What was to be told of it next waits for another hand-over.
+            // What was to be told of it next waits for another export.
             messages.iter_mut().filter(of_order).for_each(|message| message.state = "parked");
         }
         order.status = status;
@@ -113,7 +113,7 @@ impl Play<'_, '_> {
         let (id, tenant) = (&order.id, &self.names.tenants[tenant]);
         let Ground { database, erp, relay, .. } = &self.ground;
         if status == "rejected" {
-            erp.script(&[Answer::Status(422)]);
+            erp.script(&[Response::Status(422)]);
         }
         let later = clock_plus(database, 300);
         database.execute(&format!(
@@ -123,7 +123,7 @@ impl Play<'_, '_> {
         connect(database, tenant, &erp.url(), "lookup");
         let attempts = relay.step().await;
         database.execute(&format!("DELETE FROM connections WHERE tenant_id = '{tenant}'"));
-        assert_eq!(attempts, 1, "of {id} the hand-over alone is due");
+        assert_eq!(attempts, 1, "of {id} the export alone is due");
         writeln!(self.log, "the ERP says of {id}: {status}").expect("text takes text");
     }
 }

@@ -1,5 +1,5 @@
-//! Other spellings of the same request, by the table of the contract: what a client may change between two tries without
-//! changing what it asks for.
+//! Equivalent notations of a request: what a client may change between retries without changing the
+//! fingerprint.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -105,8 +105,9 @@ impl Spelling {
         path
     }
 
-    /// A body in the plain form, as JSON text; `None` for a body that may be left out and is. `optional` are the members
-    /// that a body of this command may have and that are `null` when they are absent; `defaults` those of an order.
+    /// A body in the plain form, as JSON text; `None` for a body that may be left out and is.
+    /// `optional` are the members that a body of this command may have and that are `null` when
+    /// they are absent; `defaults` those of an order.
     pub fn body(&self, body: &Value, optional: &[&str], is_order: bool) -> Option<String> {
         let mut body = body.clone();
         if self.has(Twist::NoBody) && body == Value::Object(Map::new()) {

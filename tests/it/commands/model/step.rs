@@ -1,5 +1,5 @@
-//! The steps of a sequence. Whatever a step is about is named by a small number, so that any part of a sequence is a
-//! sequence too, and a failure shrinks to the few steps that make it.
+//! The steps of a sequence. Steps refer to things by small indices, so every subsequence is valid
+//! and a failure can shrink.
 
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -14,7 +14,7 @@ pub enum Step {
     /// A command is sent.
     Try(Try),
     /// Two commands are sent at the same time.
-    Rivals(Try, Try),
+    Concurrent(Try, Try),
     /// A request that is refused before the claim.
     Broken { client: usize, broken: Broken },
     /// An API key gets other rights, or its own back.
@@ -36,7 +36,8 @@ pub enum Step {
 pub enum Try {
     /// By one of the two API keys of a client, under one of few idempotency keys.
     New { client: usize, slot: usize, key: usize, wish: Wish, spelling: Spelling },
-    /// The n-th try again, under the same key, in any spelling; by another client where one is named.
+    /// The n-th try again, under the same key, in any spelling; by another client where one is
+    /// named.
     Again { nth: usize, client: Option<usize>, slot: usize, spelling: Spelling },
     /// Another body under the key and to the path of the n-th try.
     Otherwise { nth: usize, slot: usize, number: usize, spelling: Spelling },
@@ -158,12 +159,13 @@ fn opening() -> Vec<Step> {
     (OPENING_KEYS..).zip(wishes).map(|(key, wish)| Step::Try(new((key, wish)))).collect()
 }
 
-/// Keys of the first steps, and of rivals that are to meet at an order or a SKU and not at a key.
+/// Keys of the first steps, and of concurrent requests that collide on an order or a SKU and not on
+/// a key.
 const OPENING_KEYS: usize = 10;
-const RIVAL_KEYS: usize = 20;
+const CONCURRENT_KEYS: usize = 20;
 
 /// Two commands about the same order or the same SKU, under keys that nobody else has used much.
-fn any_rivals() -> BoxedStrategy<Step> {
+fn any_concurrent_pair() -> BoxedStrategy<Step> {
     let order = OrderName::Nth(0);
     let wish = || {
         prop_oneof![
@@ -182,8 +184,8 @@ fn any_rivals() -> BoxedStrategy<Step> {
         ]
     };
     let new = |key, wish| Try::New { client: 0, slot: 0, key, wish, spelling: Spelling::default() };
-    (RIVAL_KEYS..RIVAL_KEYS + 20, wish(), wish())
-        .prop_map(move |(key, one, other)| Step::Rivals(new(key, one), new(key + 20, other)))
+    (CONCURRENT_KEYS..CONCURRENT_KEYS + 20, wish(), wish())
+        .prop_map(move |(key, one, other)| Step::Concurrent(new(key, one), new(key + 20, other)))
         .boxed()
 }
 
@@ -203,9 +205,9 @@ fn any_step() -> BoxedStrategy<Step> {
     let says = select(vec!["confirmed", "rejected"]);
     prop_oneof![
         24 => any_try().prop_map(Step::Try),
-        2 => (any_try(), any_try()).prop_map(|(one, other)| Step::Rivals(one, other)),
-        4 => any_rivals(),
-        1 => any_try().prop_map(|one| Step::Rivals(one.clone(), one)),
+        2 => (any_try(), any_try()).prop_map(|(one, other)| Step::Concurrent(one, other)),
+        4 => any_concurrent_pair(),
+        1 => any_try().prop_map(|one| Step::Concurrent(one.clone(), one)),
         1 => (any_client(), broken).prop_map(|(client, broken)| Step::Broken { client, broken }),
         2 => (any_client(), 0..2_usize, rights).prop_map(|(client, slot, rights)| Step::Rights { client, slot, rights }),
         3 => (0..8_usize, select(vec![Age::Spent, Age::Forgotten])).prop_map(|(nth, age)| Step::Age { nth, age }),

@@ -1,4 +1,4 @@
-//! From a wish, which names things by small numbers, to the very request, which names them by their ids.
+//! Resolves an abstract request, which uses small indices, to a concrete one with real ids.
 
 use serde_json::{Value, json};
 

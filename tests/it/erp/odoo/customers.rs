@@ -1,16 +1,16 @@
-//! Who buys, as contacts of Odoo's.
+//! Mapping customers to Odoo contacts.
 
 use order_service::connection::Connection;
-use order_service::erp::{Failure, Notice, Outgoing, Receipt};
+use order_service::connectors::{Failure, MessageType, Outgoing, Receipt};
 use serde_json::json;
 
 use super::{connection, gateway};
 use crate::erp::sales::{self, delivery};
 use support::odoo::{FakeOdoo, OPTIONS};
-use support::scripted::Say;
+use support::scripted::Action;
 
 #[actix_web::test]
-async fn customers_and_their_addresses_are_made_once_and_never_changed() {
+async fn contacts_are_created_once_and_never_updated() {
     let odoo = FakeOdoo::start();
     let with = |customer: &str, city: &str, vat: &str| {
         json!({"customerId": customer, "channel": "web", "currency": "EUR", "items": [{"sku": "ABC", "qty": 1}],
@@ -21,8 +21,8 @@ async fn customers_and_their_addresses_are_made_once_and_never_changed() {
     let orders =
         [with("1", "Köln", "DE1"), with("1", "Köln", "DE2"), with("1", "Bonn", "DE1"), with("2", "Köln", "XX1"), guest];
     for (number, order) in orders.iter().enumerate() {
-        let sent = delivery(Notice::OrderCreated, &format!("web/{number}"), order);
-        gateway(&odoo).tell(&sent).await.unwrap_or_else(|failure| panic!("{number}: {failure}"));
+        let sent = delivery(MessageType::OrderCreated, &format!("web/{number}"), order);
+        gateway(&odoo).send(&sent).await.unwrap_or_else(|failure| panic!("{number}: {failure}"));
     }
     let partners = odoo.with(|odoo| odoo.partners.clone());
     let seen: Vec<(&str, &str, &str)> = partners
@@ -59,32 +59,32 @@ async fn customers_and_their_addresses_are_made_once_and_never_changed() {
     assert_eq!((&partners[1]["street"], &partners[1]["street2"]), (&json!("Weg 1"), &json!("Hof")));
     // Another tenant with the same names in its shop has customers and orders of its own.
     let other = Connection { tenant_id: "other".to_owned(), ..connection(&odoo, OPTIONS) };
-    let taken = sales::gateway(&other).tell(&delivery(Notice::OrderCreated, "web/0", &orders[0])).await;
+    let taken = sales::gateway(&other).send(&delivery(MessageType::OrderCreated, "web/0", &orders[0])).await;
     assert_eq!(taken, Ok(Receipt::created(Some("S00006".to_owned()))));
 }
 
 #[actix_web::test]
-async fn a_vat_number_is_not_lost_when_two_requests_meet_or_its_check_fails() {
+async fn vat_number_survives_races_and_failed_checks() {
     let odoo = FakeOdoo::start();
     let order = json!({"customerId": "1", "currency": "EUR", "items": [{"sku": "ABC", "qty": 1}],
         "customer": {"business": {"name": "Acme", "vatNumber": "DE1"}}});
-    let sent = delivery(Notice::OrderCreated, "web/1", &order);
+    let sent = delivery(MessageType::OrderCreated, "web/1", &order);
     for words in [
         "could not serialize access due to concurrent update",
         "Unknown error during import: <class 'TimeoutError'>: timed out",
     ] {
-        odoo.script("res.partner/load", &[Say::Words(words)]);
-        assert!(matches!(gateway(&odoo).tell(&sent).await, Err(Failure::NotDelivered(_))), "{words}");
+        odoo.script("res.partner/load", &[Action::RejectWith(words)]);
+        assert!(matches!(gateway(&odoo).send(&sent).await, Err(Failure::NotDelivered(_))), "{words}");
     }
-    let crash = [Say::Words("Unknown error during import: <class 'KeyError'>: 'valid'")];
+    let crash = [Action::RejectWith("Unknown error during import: <class 'KeyError'>: 'valid'")];
     odoo.script("res.partner/load", &crash);
     let after_an_outage = Outgoing { number: 50, ..sent.clone() };
-    assert!(matches!(gateway(&odoo).tell(&after_an_outage).await, Err(Failure::Crashed(_))));
-    gateway(&odoo).tell(&sent).await.expect("it is taken");
+    assert!(matches!(gateway(&odoo).send(&after_an_outage).await, Err(Failure::Crashed(_))));
+    gateway(&odoo).send(&sent).await.expect("it is taken");
     assert_eq!(odoo.with(|odoo| odoo.partners[0]["vat"].clone()), "DE1");
 
     let odoo = FakeOdoo::start();
     odoo.script("res.partner/load", &crash);
-    gateway(&odoo).tell(&Outgoing { spent: 10, ..sent }).await.expect("a number that always crashes stops no order");
+    gateway(&odoo).send(&Outgoing { spent: 10, ..sent }).await.expect("a number that always crashes stops no order");
     assert_eq!(odoo.with(|odoo| odoo.partners[0]["vat"].clone()), json!(null));
 }

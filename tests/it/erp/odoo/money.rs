@@ -1,13 +1,12 @@
-//! What the shop sold is what Odoo has: the total to the cent, and the tax of the country. Of a difference people hear before the sale is
-//! confirmed.
+//! Totals, taxes and payments in Odoo. A mismatch is reported before the sale is confirmed.
 
-use order_service::erp::{Failure, Notice};
+use order_service::connectors::{Failure, MessageType};
 use serde_json::{Value, json};
 
 use super::{connection, created, gateway, orders};
 use crate::erp::sales::{self, delivery};
 use support::odoo::FakeOdoo;
-use support::scripted::Say;
+use support::scripted::Action;
 
 /// The totals of a sales order: without tax, and with tax.
 #[expect(clippy::disallowed_methods, reason = "Odoo itself says binary floats")]
@@ -16,10 +15,10 @@ fn totals(odoo: &FakeOdoo) -> [Option<f64>; 2] {
     ["amount_untaxed", "amount_total"].map(|total| order[total].as_f64())
 }
 
-/// What the shop sold is what Odoo has before it confirms: for each order the untaxed amount and the total, the number of lines, and
-/// whether tax is rounded for the whole order.
+/// What the shop sold is what Odoo has before it confirms: for each order the untaxed amount and
+/// the total, the number of lines, and whether tax is rounded for the whole order.
 #[actix_web::test]
-async fn the_total_of_the_shop_is_that_of_the_sale_to_the_cent() {
+async fn sale_total_matches_the_shop_total() {
     let line = |qty: &str, price: &str, rate: u32| json!({"sku": "ABC", "qty": qty, "unitPrice": price, "taxes": [{"rate": rate}]});
     let many = |count: usize, line: &Value| json!(vec![line.clone(); count]);
     let gift = json!({"kind": "gift_card", "name": "Gift card", "qty": 1, "total": "-10"});
@@ -45,8 +44,8 @@ async fn the_total_of_the_shop_is_that_of_the_sale_to_the_cent() {
         let options = r#"{"database":"shop","taxes":{"19":14},"skus":{"rounding":"ROUNDING","gift_card":"COUPON","discount":"COUPON"}}"#;
         let gateway = sales::gateway(&connection(&odoo, options));
         let order = json!({"customerId": "c", "currency": "EUR", "pricesIncludeTax": includes_tax, "items": items, "totals": {"gross": gross}});
-        gateway.tell(&created(&order)).await.unwrap_or_else(|failure| panic!("{order}: {failure}"));
-        odoo.script("sale.order.line/load", &[Say::TruthThenCut]);
+        gateway.send(&created(&order)).await.unwrap_or_else(|failure| panic!("{order}: {failure}"));
+        odoo.script("sale.order.line/load", &[Action::ExecuteThenCut]);
         // The answer to the line for the rounding may be lost.
         let rounded = gateway.advance(&created(&order)).await.is_err();
         gateway.advance(&created(&order)).await.unwrap_or_else(|failure| panic!("{order}: {failure}"));
@@ -60,9 +59,10 @@ async fn the_total_of_the_shop_is_that_of_the_sale_to_the_cent() {
     }
 }
 
-/// A price is right for its line and for the whole order: for each line, how many there are, and whether their prices include tax.
+/// A price is right for its line and for the whole order: for each line, how many there are, and
+/// whether their prices include tax.
 #[actix_web::test]
-async fn a_price_has_the_decimals_that_it_needs() {
+async fn unit_price_has_enough_decimals() {
     let tax = json!([{"rate": 7, "amount": "2.60"}]);
     for (line, lines, includes_tax, price) in [
         (json!({"qty": 2, "unitPrice": "19.90", "total": "39.80"}), 1, false, "19.9"),
@@ -79,43 +79,43 @@ async fn a_price_has_the_decimals_that_it_needs() {
         line["sku"] = json!("ABC");
         let items = vec![line; lines];
         let order = json!({"customerId": "c", "currency": "EUR", "pricesIncludeTax": includes_tax, "items": items});
-        gateway(&odoo).tell(&created(&order)).await.unwrap_or_else(|failure| panic!("{order}: {failure}"));
+        gateway(&odoo).send(&created(&order)).await.unwrap_or_else(|failure| panic!("{order}: {failure}"));
         assert_eq!(orders(&odoo)[0]["sent"][1][0]["order_line/price_unit"], price, "{}", order["items"][0]);
     }
 }
 
 #[actix_web::test]
-async fn people_hear_of_a_difference_before_the_sale_is_confirmed() {
+async fn total_mismatch_is_reported_before_confirmation() {
     let odoo = FakeOdoo::start();
     let gateway = gateway(&odoo);
     let lines = vec![json!({"sku": "ABC", "qty": 1, "total": "2.005"}); 200];
     let order = json!({"customerId": "c", "currency": "EUR", "items": lines, "totals": {"gross": "399.01"}});
     let said = "the ERP's sale (S00001) has a total of 402, ours is 399.01".to_owned();
-    assert_eq!(gateway.tell(&created(&order)).await, Err(Failure::Conflict(said.clone())));
+    assert_eq!(gateway.send(&created(&order)).await, Err(Failure::Conflict(said.clone())));
     assert_eq!(gateway.advance(&created(&order)).await, Err(Failure::Conflict(said)));
     assert_eq!(orders(&odoo)[0]["state"], "draft");
-    // A person has mended it.
+    // An operator has corrected it.
     odoo.with(|odoo| ["amount_untaxed", "amount_total"].map(|total| odoo.orders[0][total] = json!(399.01)));
     assert!(gateway.advance(&created(&order)).await.is_ok());
     // Without a product for it there is no line for the rounding.
     let cent = json!({"customerId": "c", "currency": "EUR", "items": [{"sku": "ABC", "qty": 1, "total": "9.99"}], "totals": {"gross": "10"}});
-    let cent = delivery(Notice::OrderCreated, "web/2", &cent);
-    gateway.tell(&cent).await.expect("it is taken");
+    let cent = delivery(MessageType::OrderCreated, "web/2", &cent);
+    gateway.send(&cent).await.expect("it is taken");
     let Err(Failure::Conflict(said)) = gateway.advance(&cent).await else { panic!("it is told") };
     assert!(said.contains("lacks a line of 0.01 for the rounding") && said.contains("--rounding-sku"), "{said}");
 }
 
 #[actix_web::test]
-async fn the_tax_is_that_of_the_country() {
+async fn tax_is_chosen_by_country() {
     let odoo = FakeOdoo::start();
     let sold_to = |country: &str, includes_tax: bool, rate: u32| {
         json!({"customerId": "c", "currency": "EUR", "pricesIncludeTax": includes_tax, "shippingAddress": {"country": country},
             "items": [{"sku": "ABC", "qty": 1, "total": "12.10", "taxes": [{"rate": rate}]}]})
     };
     let open = sales::gateway(&connection(&odoo, r#"{"database":"shop"}"#));
-    let said = "item 1: the ERP has several taxes that fit; choose one: --tax 21=21 ('21%'), --tax 21=22 ('21.0% ES VAT'), \
-        --tax 21=23 ('21.0% NL VAT'); for SK alone write --tax SK:21=ID";
-    assert_eq!(open.tell(&created(&sold_to("SK", false, 21))).await, Err(Failure::Conflict(said.to_owned())));
+    let said = "item 1: the ERP has several matching taxes; choose one: --tax 21=21 ('21%'), --tax 21=22 ('21.0% ES VAT'), \
+        --tax 21=23 ('21.0% NL VAT'); for SK only, use --tax SK:21=ID";
+    assert_eq!(open.send(&created(&sold_to("SK", false, 21))).await, Err(Failure::Conflict(said.to_owned())));
     let chosen = r#"{"database":"shop","taxes":{"21":21,"SK:21":22,"0":18}}"#;
     let gateway = sales::gateway(&connection(&odoo, chosen));
     for (number, (country, includes_tax, rate, tax, price)) in [
@@ -127,33 +127,34 @@ async fn the_tax_is_that_of_the_country() {
     .into_iter()
     .enumerate()
     {
-        let order = delivery(Notice::OrderCreated, &format!("web/{number}"), &sold_to(country, includes_tax, rate));
-        gateway.tell(&order).await.unwrap_or_else(|failure| panic!("{country}: {failure}"));
+        let order =
+            delivery(MessageType::OrderCreated, &format!("web/{number}"), &sold_to(country, includes_tax, rate));
+        gateway.send(&order).await.unwrap_or_else(|failure| panic!("{country}: {failure}"));
         let line = orders(&odoo)[number]["sent"][1][0].clone();
         assert_eq!((&line["order_line/tax_ids/.id"], &line["order_line/price_unit"]), (&json!(tax), &json!(price)));
     }
 }
 
 #[actix_web::test]
-async fn a_payment_is_booked_once_in_the_journal_of_its_method_and_else_is_a_note() {
+async fn payment_is_booked_once_or_becomes_a_note() {
     let odoo = FakeOdoo::start();
     let gateway = sales::gateway(&connection(&odoo, r#"{"database":"shop","journals":{"card":6,"EUR:card":7}}"#));
-    gateway.tell(&created(&sales::small(1))).await.expect("it is taken");
+    gateway.send(&created(&sales::small(1))).await.expect("it is taken");
     let paid = |method: &str| {
         let payment =
             json!({"paymentId": "pay_1", "amount": "9.5", "currency": "EUR", "method": method, "reference": "pi_1"});
-        delivery(Notice::PaymentReceived, "web/1", &payment)
+        delivery(MessageType::PaymentReceived, "web/1", &payment)
     };
     odoo.with(|odoo| odoo.forbidden = Some("account.payment"));
-    assert!(matches!(gateway.tell(&paid("card")).await, Err(Failure::Conflict(_))), "the connection does not rest");
+    assert!(matches!(gateway.send(&paid("card")).await, Err(Failure::Conflict(_))), "the connection does not rest");
     odoo.with(|odoo| odoo.forbidden = None);
     for (step, is_booked) in [("account.payment/load", false), ("account.payment/action_post", true)] {
-        odoo.script(step, &[Say::TruthThenCut]);
-        assert!(matches!(gateway.tell(&paid("card")).await, Err(Failure::Unknown(_))), "{step}");
+        odoo.script(step, &[Action::ExecuteThenCut]);
+        assert!(matches!(gateway.send(&paid("card")).await, Err(Failure::Unknown(_))), "{step}");
         assert_eq!(gateway.find(&paid("card")).await.map(|found| found.is_some()), Ok(is_booked), "{step}");
     }
-    assert!(gateway.tell(&paid("card")).await.is_ok_and(|taken| taken.before));
-    gateway.tell(&paid("cod")).await.expect("it is noted");
+    assert!(gateway.send(&paid("card")).await.is_ok_and(|taken| taken.before));
+    gateway.send(&paid("cod")).await.expect("it is noted");
     let (payments, notes) = odoo.with(|odoo| (odoo.payments.clone(), odoo.notes.len()));
     assert_eq!((payments.len(), notes), (1, 1));
     let sent =
@@ -162,23 +163,25 @@ async fn a_payment_is_booked_once_in_the_journal_of_its_method_and_else_is_a_not
 }
 
 #[actix_web::test]
-async fn at_the_end_of_a_payment_a_crash_leaves_no_doubt_and_a_strange_answer_does() {
+async fn final_payment_step_distinguishes_crash_from_unknown_outcome() {
     const OF_AN_ADD_ON: &str = "requests.exceptions.HTTPError";
     for (method, step) in [("card", "account.payment/action_post"), ("cod", "sale.order/message_post")] {
         let odoo = FakeOdoo::start();
         let gateway = sales::gateway(&connection(&odoo, r#"{"database":"shop","journals":{"card":6}}"#));
-        gateway.tell(&created(&sales::small(1))).await.expect("it is taken");
+        gateway.send(&created(&sales::small(1))).await.expect("it is taken");
         let payment = json!({"paymentId": "pay_1", "amount": "9.5", "currency": "EUR", "method": method});
-        let paid = delivery(Notice::PaymentReceived, "web/1", &payment);
-        for no_crash in
-            [Say::Error(200, "a gateway"), Say::Error(500, "TimeoutError"), Say::Error(500, "psycopg2.InterfaceError")]
-        {
+        let paid = delivery(MessageType::PaymentReceived, "web/1", &payment);
+        for no_crash in [
+            Action::Error(200, "a gateway"),
+            Action::Error(500, "TimeoutError"),
+            Action::Error(500, "psycopg2.InterfaceError"),
+        ] {
             odoo.script(step, &[no_crash]);
-            assert!(matches!(gateway.tell(&paid).await, Err(Failure::Unknown(_))), "{step}");
+            assert!(matches!(gateway.send(&paid).await, Err(Failure::Unknown(_))), "{step}");
         }
-        odoo.script(step, &[Say::Error(500, OF_AN_ADD_ON), Say::TruthThenError(OF_AN_ADD_ON)]);
-        assert!(matches!(gateway.tell(&paid).await, Err(Failure::Crashed(_))), "{step}");
-        assert!(gateway.tell(&paid).await.is_ok_and(|taken| taken.before), "{step}: it crashed after its commit");
+        odoo.script(step, &[Action::Error(500, OF_AN_ADD_ON), Action::ExecuteThenError(OF_AN_ADD_ON)]);
+        assert!(matches!(gateway.send(&paid).await, Err(Failure::Crashed(_))), "{step}");
+        assert!(gateway.send(&paid).await.is_ok_and(|taken| taken.before), "{step}: it crashed after its commit");
         assert_eq!(odoo.with(|odoo| odoo.payments.len() + odoo.notes.len()), 1, "{step}");
     }
 }

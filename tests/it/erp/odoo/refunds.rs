@@ -1,12 +1,12 @@
-//! Refunds as credit notes: drafts, each once, and none of them a matter of the orders.
+//! Each refund creates one draft credit note, and never blocks orders.
 
-use order_service::erp::{Failure, Receipt};
+use order_service::connectors::{Failure, Receipt};
 use serde_json::{Value, json};
 
 use super::{connection, created, gateway, orders};
 use crate::erp::sales::{self, refund};
 use support::odoo::FakeOdoo;
-use support::scripted::Say;
+use support::scripted::Action;
 
 fn order() -> Value {
     json!({"customerId": "c", "currency": "EUR", "pricesIncludeTax": true, "totals": {"gross": "64.87"}, "items": [
@@ -19,13 +19,13 @@ fn back(id: &str, amount: &str, items: &Value) -> Value {
 }
 
 #[actix_web::test]
-async fn each_refund_is_one_credit_note_to_the_cent_though_answers_are_lost() {
+async fn refund_creates_one_credit_note_despite_lost_responses() {
     let odoo = FakeOdoo::start();
     let gateway = gateway(&odoo);
     let early = refund("web/1", &order(), &back("ref_0", "1", &json!([])));
-    let said = "the ERP has no sale of this order any more".to_owned();
-    assert_eq!(gateway.tell(&early).await, Err(Failure::Refused(said)));
-    gateway.tell(&created(&order())).await.expect("it is taken");
+    let said = "the order's sale no longer exists in the ERP".to_owned();
+    assert_eq!(gateway.send(&early).await, Err(Failure::Rejected(said)));
+    gateway.send(&created(&order())).await.expect("it is taken");
     gateway.advance(&created(&order())).await.expect("it is confirmed");
     for (id, amount, items, count) in [
         ("ref_1", "19.99", json!([{"lineId": "1", "qty": 1}]), 1),
@@ -35,10 +35,10 @@ async fn each_refund_is_one_credit_note_to_the_cent_though_answers_are_lost() {
     ] {
         let sent = refund("web/1", &order(), &back(id, amount, &items));
         assert_eq!(gateway.find(&sent).await, Ok(None));
-        odoo.script("account.move/load", &[Say::TruthThenCut]);
-        assert!(matches!(gateway.tell(&sent).await, Err(Failure::Unknown(_))), "{id}");
+        odoo.script("account.move/load", &[Action::ExecuteThenCut]);
+        assert!(matches!(gateway.send(&sent).await, Err(Failure::Unknown(_))), "{id}");
         assert_eq!(gateway.find(&sent).await, Ok(Some(Receipt::already_there(None))));
-        assert_eq!(gateway.tell(&sent).await, Ok(Receipt::already_there(None)));
+        assert_eq!(gateway.send(&sent).await, Ok(Receipt::already_there(None)));
         let notes = odoo.with(|odoo| odoo.credit_notes.clone());
         let note = notes.last().expect("it is there");
         let total: f64 = amount.parse().expect("a number");
@@ -56,47 +56,48 @@ async fn each_refund_is_one_credit_note_to_the_cent_though_answers_are_lost() {
     assert_eq!(odoo.with(|odoo| odoo.credit_notes.len()), 3, "each once");
     assert_eq!(orders(&odoo)[0]["invoice_status"], "no", "the sale is left alone");
     odoo.with(|odoo| odoo.orders[0]["state"] = json!("cancel"));
-    gateway.tell(&refund("web/1", &order(), &back("ref_4", "10", &json!([])))).await.expect("it is taken");
+    gateway.send(&refund("web/1", &order(), &back("ref_4", "10", &json!([])))).await.expect("it is taken");
     assert!(odoo.with(|odoo| odoo.credit_notes[3]["sent"][0]["narration"].to_string().contains("do not post")));
 }
 
 #[actix_web::test]
-async fn a_right_that_lacks_stops_refunds_and_no_order() {
+async fn missing_permission_blocks_only_refunds() {
     let odoo = FakeOdoo::start();
     let gateway = gateway(&odoo);
     odoo.with(|odoo| odoo.forbidden = Some("account.move"));
-    gateway.tell(&created(&order())).await.expect("orders go on");
+    gateway.send(&created(&order())).await.expect("orders go on");
     let sent = refund("web/1", &order(), &back("ref_1", "4.90", &json!([])));
-    for failure in [gateway.find(&sent).await.map(drop), gateway.tell(&sent).await.map(drop)] {
+    for failure in [gateway.find(&sent).await.map(drop), gateway.send(&sent).await.map(drop)] {
         let Err(Failure::Conflict(said)) = failure else { panic!("{failure:?}") };
         assert!(said.contains("add the group account.group_account_invoice"), "{said}");
     }
     odoo.with(|odoo| odoo.forbidden = None);
-    assert!(gateway.tell(&sent).await.is_ok());
+    assert!(gateway.send(&sent).await.is_ok());
     // Nobody knows the taxes of an order that tells none.
     let bare = json!({"customerId": "c", "currency": "EUR", "items": [{"sku": "ABC", "qty": 1, "unitPrice": 5}]});
     let sent = refund("web/1", &bare, &back("ref_2", "5", &json!([])));
-    assert!(matches!(gateway.tell(&sent).await, Err(Failure::Conflict(_))));
+    assert!(matches!(gateway.send(&sent).await, Err(Failure::Conflict(_))));
 }
 
-/// Odoo rounds the amount and the tax of each rate: 1.73 + 0.07 + 0.17 are a cent more than the shop gave back.
+/// Odoo rounds the amount and the tax of each rate: 1.73 + 0.07 + 0.17 are a cent more than the
+/// shop gave back.
 #[actix_web::test]
-async fn a_cent_of_rounding_is_a_line_of_the_credit_note_and_asks_nobody() {
+async fn rounding_difference_becomes_a_credit_note_line() {
     let odoo = FakeOdoo::start();
     odoo.with(|odoo| odoo.rounds_globally = true);
     let gateway =
         sales::gateway(&connection(&odoo, r#"{"database":"shop","taxes":{"21":21},"skus":{"rounding":"ROUNDING"}}"#));
     let mut order = order();
     order["items"][0]["taxes"][0]["rate"] = json!(21);
-    gateway.tell(&created(&order)).await.expect("it is taken");
+    gateway.send(&created(&order)).await.expect("it is taken");
     let items = json!([{"lineId": "1", "qty": 0, "amount": "0.96"}, {"lineId": "2", "qty": 0, "amount": "1.00"}]);
     let sent = refund("web/1", &order, &back("ref_1", "1.96", &items));
     for (step, is_done) in [("account.move/load", false), ("account.move.line/load", true)] {
-        odoo.script(step, &[Say::TruthThenCut]);
-        assert!(matches!(gateway.tell(&sent).await, Err(Failure::Unknown(_))), "{step}");
+        odoo.script(step, &[Action::ExecuteThenCut]);
+        assert!(matches!(gateway.send(&sent).await, Err(Failure::Unknown(_))), "{step}");
         assert_eq!(gateway.find(&sent).await.map(|found| found.is_some()), Ok(is_done), "{step}");
     }
-    assert_eq!(gateway.tell(&sent).await, Ok(Receipt::already_there(None)));
+    assert_eq!(gateway.send(&sent).await, Ok(Receipt::already_there(None)));
     let notes = odoo.with(|odoo| odoo.credit_notes.clone());
     assert_eq!(
         (notes.len(), &notes[0]["amount_total"], &notes[0]["invoice_line_ids"]),

@@ -1,6 +1,8 @@
-//! Golden vectors of fingerprint version 1. Frozen: a row with such a digest is in somebody's database.
+//! Golden vectors of fingerprint version 1. Frozen: a row with such a digest is in somebody's
+//! database.
 //!
-//! The digests were calculated from the written rules by a second program, not by the code under test.
+//! The digests were calculated from the written rules by a second program, not by the code under
+//! test.
 
 use super::{CREATE, Request, cancel, put};
 

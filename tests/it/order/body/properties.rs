@@ -1,15 +1,16 @@
-//! Properties of normalisation and validation, on bodies made from the table itself, valid and not.
+//! Property tests of normalisation and validation, on valid and invalid bodies generated from the
+//! schema.
 
 use crate::api::json_input::any_json;
-use order_service::body::{Body, Kind, Member, Object, Presence, code};
+use model::order::Order;
+use order_service::body::{Body, FieldSchema, Kind, Object, Presence, code};
 use order_service::json::{Json, Name, Number};
-use order_service::order::Order;
 use proptest::prelude::*;
 
 /// Any body whose members are mostly of the right kind, and now and then anything at all.
 fn any_body(table: &'static Object) -> BoxedStrategy<Json> {
     let members: Vec<_> = table
-        .members
+        .fields
         .iter()
         .map(|member| {
             let value = prop_oneof![12 => any_value(&member.kind), 1 => Just(Json::Null), 1 => any_json()];
@@ -36,7 +37,7 @@ fn any_value(kind: &'static Kind) -> BoxedStrategy<Json> {
         Kind::Bool => any::<bool>().prop_map(Json::Bool).boxed(),
         Kind::List { of, .. } => prop::collection::vec(any_value(of), 0..3).prop_map(Json::Array).boxed(),
         Kind::Object(table) => any_body(table),
-        Kind::Bag { .. } => prop::collection::btree_map("[a-c]", any_json(), 0..3)
+        Kind::FreeForm { .. } => prop::collection::btree_map("[a-c]", any_json(), 0..3)
             .prop_map(|members| Json::Object(members.into_iter().map(|(name, value)| (name.into(), value)).collect()))
             .boxed(),
     }
@@ -103,14 +104,14 @@ fn choices() -> impl Strategy<Value = Choices> {
     prop::collection::vec(any::<u8>(), 64).prop_map(|drawn| Choices { drawn, next: 0 })
 }
 
-/// The same intent in another spelling: members in another order, `null` or the default for absent, decimals, codes and
-/// instants written otherwise.
+/// The same intent in another spelling: members in another order, `null` or the default for absent,
+/// decimals, codes and instants written otherwise.
 fn respell(table: &Object, body: &Json, choices: &mut Choices) -> Json {
     let Json::Object(sent) = body else {
         return body.clone();
     };
     let mut members: Vec<(Name, Json)> = Vec::new();
-    for member in table.members {
+    for member in table.fields {
         let value = body.get(member.name).filter(|value| !value.is_null());
         let value = match value {
             Some(value) => Some(respell_value(&member.kind, value, choices)),
@@ -118,12 +119,12 @@ fn respell(table: &Object, body: &Json, choices: &mut Choices) -> Json {
         };
         members.extend(value.map(|value| (member.name.into(), value)));
     }
-    members.extend(sent.iter().filter(|(name, _)| table.member(name).is_none()).cloned());
+    members.extend(sent.iter().filter(|(name, _)| table.field(name).is_none()).cloned());
     shuffle(&mut members, choices);
     Json::Object(members)
 }
 
-fn absence(member: &Member, choices: &mut Choices) -> Option<Json> {
+fn absence(member: &FieldSchema, choices: &mut Choices) -> Option<Json> {
     match (choices.below(3), member.presence, &member.kind) {
         (0, _, _) => Some(Json::Null),
         (1, Presence::Optional, Kind::List { .. }) => Some(Json::Array(Vec::new())),
@@ -146,7 +147,7 @@ fn respell_value(kind: &Kind, value: &Json, choices: &mut Choices) -> Json {
         (Kind::List { of, .. }, Json::Array(elements)) => {
             Json::Array(elements.iter().map(|element| respell_value(of, element, choices)).collect())
         }
-        (Kind::Bag { .. }, Json::Object(members)) => {
+        (Kind::FreeForm { .. }, Json::Object(members)) => {
             let mut members = members.clone();
             shuffle(&mut members, choices);
             Json::Object(members)
@@ -167,14 +168,14 @@ fn respell_decimal(text: &str, choices: &mut Choices) -> Option<Json> {
     })
 }
 
-fn shuffle(members: &mut [(Name, Json)], choices: &mut Choices) {
-    for index in (1..members.len()).rev() {
-        members.swap(index, choices.below(index + 1));
+fn shuffle(fields: &mut [(Name, Json)], choices: &mut Choices) {
+    for index in (1..fields.len()).rev() {
+        fields.swap(index, choices.below(index + 1));
     }
 }
 
 fn normal(body: &Json) -> String {
-    Order::TABLE.normal(body).canonical()
+    Order::SCHEMA.normal(body).canonical()
 }
 
 /// The violations without their order, as `pointer code`.
@@ -188,26 +189,26 @@ fn fault_set(body: &Json) -> Vec<String> {
 
 proptest! {
     #[test]
-    fn normalisation_is_idempotent(body in any_body(Order::TABLE)) {
-        let once = Order::TABLE.normal(&body);
+    fn normalisation_is_idempotent(body in any_body(Order::SCHEMA)) {
+        let once = Order::SCHEMA.normal(&body);
         prop_assert_eq!(normal(&once), once.canonical());
     }
 
     #[test]
     fn normalisation_is_total(body in any_json()) {
-        prop_assert_eq!(normal(&Order::TABLE.normal(&body)), normal(&body));
+        prop_assert_eq!(normal(&Order::SCHEMA.normal(&body)), normal(&body));
         prop_assert!(Order::parse(&body).is_err());
     }
 
     #[test]
-    fn another_spelling_is_the_same_intent_and_has_the_same_violations(body in any_body(Order::TABLE), mut choices in choices()) {
-        let respelled = respell(Order::TABLE, &body, &mut choices);
+    fn equivalent_notation_has_the_same_fingerprint_and_violations(body in any_body(Order::SCHEMA), mut choices in choices()) {
+        let respelled = respell(Order::SCHEMA, &body, &mut choices);
         prop_assert_eq!(normal(&respelled), normal(&body));
         prop_assert_eq!(fault_set(&respelled), fault_set(&body));
     }
 
     #[test]
-    fn another_order_of_lines_is_another_intent(body in valid_order()) {
+    fn reordered_lines_change_the_fingerprint(body in valid_order()) {
         let Some(items) = body.get("items").and_then(Json::as_array) else { return Ok(()) };
         let mut reversed = items.to_vec();
         reversed.reverse();
@@ -224,12 +225,12 @@ proptest! {
         prop_assert_eq!(&order_service::json::parse(document.to_string().as_bytes()).expect("our own text"), &document);
         prop_assert_eq!(Order::read(&document), Some(order.clone()));
         prop_assert_eq!(Order::parse(&document), Ok(order.clone()));
-        let respelled = Order::parse(&respell(Order::TABLE, &body, &mut choices)).map(|order| order.to_json().canonical());
+        let respelled = Order::parse(&respell(Order::SCHEMA, &body, &mut choices)).map(|order| order.to_json().canonical());
         prop_assert_eq!(respelled, Ok(document.canonical()));
     }
 
     #[test]
-    fn every_fault_has_a_known_code_and_points_into_the_body(body in any_body(Order::TABLE)) {
+    fn every_violation_has_a_known_code_and_points_into_the_body(body in any_body(Order::SCHEMA)) {
         let sent: serde_json::Value = serde_json::from_str(&body.to_string()).expect("our own text");
         for violation in Order::parse(&body).err().unwrap_or_default() {
             prop_assert!(code::ALL.contains(&violation.code), "{:?}", violation);

@@ -1,9 +1,9 @@
-//! The rules that join several members: customer, product, lines among each other, signs, totals.
+//! Validation rules that span several fields: customer, product, related lines, signs and totals.
 
 use super::{codes, line_with, order_of_lines, order_with, refused, taken};
+use model::order::Order;
 use order_service::body::Body;
 use order_service::money::exact;
-use order_service::order::Order;
 
 const NONE: [&str; 0] = [];
 

@@ -1,11 +1,11 @@
-//! Single members that are refused: where, with which code, and in which words.
+//! Invalid fields: the pointer, code and message of each violation.
 
 use super::{codes, line_with, order_of_lines, order_with, refused};
 use order_service::body::{Violations, code};
 use std::collections::HashSet;
 
 #[test]
-fn all_faults_of_a_body_are_reported_at_once() {
+fn all_violations_are_reported_at_once() {
     let body = r#"{
         "currency": "EURO", "frobnicate": 1, "a/b~c": 2, "pricesIncludeTax": "false", "placedAt": "2026-03-02 08:15:31",
         "items": [
@@ -55,7 +55,7 @@ fn all_faults_of_a_body_are_reported_at_once() {
 }
 
 #[test]
-fn a_body_that_is_not_an_object_or_is_empty_is_refused_as_such() {
+fn an_empty_or_non_object_body_is_rejected() {
     for body in ["null", "[]", "\"\"", "1", "true"] {
         assert_eq!(codes(body), [" WrongType"], "{body}");
     }
@@ -65,7 +65,7 @@ fn a_body_that_is_not_an_object_or_is_empty_is_refused_as_such() {
 }
 
 #[test]
-fn every_limit_of_a_member_is_kept() {
+fn every_field_limit_is_enforced() {
     let id = "x".repeat(65);
     let cases = [
         (order_with(&format!(r#""externalOrderId":"{id}""#)), "/externalOrderId TooLong"),
@@ -134,7 +134,7 @@ fn quantities_follow_the_grammar_of_decimals_and_their_digits() {
 }
 
 #[test]
-fn only_currencies_that_can_be_paid_in_are_taken() {
+fn only_payable_currencies_are_accepted() {
     for currency in ["XXX", "XTS", "XAU", "XDR", "XAD", "EU", "EURO", "", "€", "978", "еur"] {
         let body = format!(r#"{{"customerId":"c","currency":"{currency}","items":[{{"sku":"A","qty":1}}]}}"#);
         assert_eq!(codes(&body), ["/currency NotACurrency"], "{currency}");
@@ -142,7 +142,7 @@ fn only_currencies_that_can_be_paid_in_are_taken() {
 }
 
 #[test]
-fn an_instant_needs_the_grammar_of_rfc_3339_and_an_offset() {
+fn a_timestamp_must_be_rfc_3339_with_an_offset() {
     for instant in [
         "2026-03-02T08:15:31",
         "2026-03-02 08:15:31Z",
@@ -173,7 +173,7 @@ fn an_instant_needs_the_grammar_of_rfc_3339_and_an_offset() {
 }
 
 #[test]
-fn a_bad_body_of_any_size_has_a_short_answer() {
+fn the_error_response_is_short_for_any_body() {
     let lines = vec!["{}"; 100_000].join(",");
     let names: Vec<String> = (0..50_000).map(|index| format!("\"{index}\":0")).collect();
     let long = format!(r#"{{"{}":1}}"#, "n".repeat(1_000_000));
@@ -187,7 +187,10 @@ fn a_bad_body_of_any_size_has_a_short_answer() {
     let last = violations.last().expect("there are violations");
     // Every line lacks its quantity and its name, and there are too many of them.
     assert_eq!((last.pointer.as_str(), last.code), ("", code::MORE_FAULTS));
-    assert_eq!(last.message, format!("{} more faults were found; correct these first.", 200_001 - Violations::LISTED));
+    assert_eq!(
+        last.message,
+        format!("{} more violations were found; fix the listed ones first.", 200_001 - Violations::LISTED)
+    );
 }
 
 #[test]
@@ -213,7 +216,7 @@ fn a_message_never_repeats_the_value_that_was_sent() {
 }
 
 #[test]
-fn the_list_of_codes_is_whole_and_has_no_code_twice() {
+fn the_list_of_codes_is_complete_and_unique() {
     let unique: HashSet<&str> = code::ALL.iter().copied().collect();
     assert_eq!(unique.len(), code::ALL.len());
     for code in unique {

@@ -1,10 +1,11 @@
-//! The REST API of a WooCommerce with one order. Like the real one, it makes a second shipment of a request that comes twice.
+//! A fake WooCommerce REST API with one order. Like the real one, it does not deduplicate
+//! shipments.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use support::erp::{Request, answer};
+use support::erp::{Request, http_response};
 use support::scripted::Behaviour;
 
 /// What the shop has.
@@ -34,12 +35,12 @@ impl Behaviour for Woocommerce {
         format!("{} {}", request.method, parts(request).get(1).unwrap_or(&"order"))
     }
 
-    fn truth(&mut self, request: &Request) -> String {
+    fn execute(&mut self, request: &Request) -> String {
         let (parts, mut body) = (parts(request), serde_json::from_str::<Value>(&request.body).unwrap_or_default());
         match (parts.is_empty(), self.is_ill) {
-            (true, true) => return Self::nothing(),
-            (true, false) => return answer(200, "", &json!([self.order]).to_string()),
-            (false, true) => return Self::refusal(""),
+            (true, true) => return Self::not_found(),
+            (true, false) => return http_response(200, "", &json!([self.order]).to_string()),
+            (false, true) => return Self::rejection(""),
             (false, false) => {}
         }
         assert_eq!(
@@ -54,9 +55,11 @@ impl Behaviour for Woocommerce {
                     self.order["date_paid_gmt"] = "2026-12-18T10:00:00".into();
                 }
             }
-            return answer(200, "", &self.order.to_string());
+            return http_response(200, "", &self.order.to_string());
         };
-        let Some(list) = self.lists.get_mut(*name) else { return answer(404, "", r#"{"code":"rest_no_route"}"#) };
+        let Some(list) = self.lists.get_mut(*name) else {
+            return http_response(404, "", r#"{"code":"rest_no_route"}"#);
+        };
         let id = if *name == "shipment-trackings" { "tracking_id" } else { "id" };
         let place = list.iter().position(|entry| entry[id].as_u64() == parts.get(2).and_then(|id| id.parse().ok()));
         let said = match (request.method.as_str(), place) {
@@ -72,21 +75,21 @@ impl Behaviour for Woocommerce {
                 list[place].clone()
             }
             ("DELETE", Some(place)) => list.remove(place),
-            _ => return Self::refusal(""),
+            _ => return Self::rejection(""),
         };
         let wrapper = if said.is_array() { "fulfillments" } else { "fulfillment" };
-        answer(200, "", &if self.wraps { json!({ wrapper: said }) } else { said }.to_string())
+        http_response(200, "", &if self.wraps { json!({ wrapper: said }) } else { said }.to_string())
     }
 
-    fn refusal(_: &str) -> String {
-        answer(404, "", r#"{"code":"woocommerce_rest_order_invalid_id","message":"Invalid order ID."}"#)
+    fn rejection(_: &str) -> String {
+        http_response(404, "", r#"{"code":"woocommerce_rest_order_invalid_id","message":"Invalid order ID."}"#)
     }
 
-    fn refusal_in(_: &str, words: &str) -> String {
-        answer(503, "retry-after: 600\r\n", &format!("<title>{words}</title>"))
+    fn rejection_with(_: &str, words: &str) -> String {
+        http_response(503, "retry-after: 600\r\n", &format!("<title>{words}</title>"))
     }
 
-    fn nothing() -> String {
-        answer(200, "", "[]")
+    fn not_found() -> String {
+        http_response(200, "", "[]")
     }
 }

@@ -1,8 +1,8 @@
-//! What must hold in every state, and what must be reached in some.
+//! The invariants of the claim model, and the cases that it must reach.
 
 use stateright::Model;
 
-use super::{Age, Body, Cleaner, Execution, Holder, Outcome, Phase, Protocol, State, Told};
+use super::{Age, Body, Cleaner, Execution, Holder, Outcome, Phase, Protocol, Received, State};
 
 /// A name, and whether it is so in a state.
 type Claim = (&'static str, fn(&Protocol, &State) -> bool);
@@ -11,8 +11,8 @@ type Claim = (&'static str, fn(&Protocol, &State) -> bool);
 pub(super) const ONE_EFFECT: &str = "one intent has one effect";
 /// Nothing is half there.
 pub(super) const WHOLE: &str = "claim, effects and answer are there together or not at all";
-/// A replay is no new answer, and nobody else's.
-pub(super) const SAME_ANSWER: &str = "everybody who is answered hears the recorded answer to what they asked";
+/// A replay is the first response to the same payload.
+pub(super) const SAME_RESPONSE: &str = "every response is the stored response for its payload";
 /// Time decides.
 pub(super) const IN_THE_WINDOW: &str = "nothing is replayed after its window";
 
@@ -20,10 +20,12 @@ pub(super) const IN_THE_WINDOW: &str = "nothing is replayed after its window";
 pub(super) const PROMISES: &[Claim] = &[
     (ONE_EFFECT, has_one_effect),
     (WHOLE, is_whole),
-    (SAME_ANSWER, |protocol, state| {
+    (SAME_RESPONSE, |protocol, state| {
         heard(protocol, state).all(|(body, answer)| is_recorded(protocol, state, body, answer))
     }),
-    (IN_THE_WINDOW, |_, state| !told(state).any(|told| matches!(told, Told::Replay(_, Age::Expired | Age::Forgotten)))),
+    (IN_THE_WINDOW, |_, state| {
+        !received(state).any(|received| matches!(received, Received::Replay(_, Age::Expired | Age::Forgotten)))
+    }),
     ("what is acknowledged is there", |protocol, state| {
         heard(protocol, state).all(|(body, answer)| answer.outcome != Outcome::Made || state.orders[body as usize] > 0)
     }),
@@ -32,7 +34,7 @@ pub(super) const PROMISES: &[Claim] = &[
         Some(Holder::Cleaner) => state.cleaner == Cleaner::Deleted,
         Some(Holder::Call(call)) => !matches!(state.calls[call], Phase::Unsent | Phase::Answering(_) | Phase::Ended(_)),
     }),
-    ("a claim is made or found", |_, state| !told(state).any(|told| told == Told::Bug)),
+    ("a claim is made or found", |_, state| !received(state).any(|received| received == Received::Bug)),
     ("everybody comes to an end", |protocol, state| {
         let mut actions = Vec::new();
         protocol.actions(state, &mut actions);
@@ -65,15 +67,15 @@ fn is_recorded(protocol: &Protocol, state: &State, body: Body, answer: Execution
     state.executions.contains(&answer) && protocol.calls[answer.by].body == body
 }
 
-/// What clients have heard.
-fn told(state: &State) -> impl Iterator<Item = Told> {
-    state.calls.iter().filter_map(|phase| if let Phase::Ended(told) = phase { Some(*told) } else { None })
+/// What clients have received.
+fn received(state: &State) -> impl Iterator<Item = Received> {
+    state.calls.iter().filter_map(|phase| if let Phase::Ended(received) = phase { Some(*received) } else { None })
 }
 
-/// The bodies of those who have heard how the command came out, and what they heard.
+/// The payload and the outcome of every call that received one.
 fn heard(protocol: &Protocol, state: &State) -> impl Iterator<Item = (Body, Execution)> {
     protocol.calls.iter().zip(&state.calls).filter_map(|(call, phase)| match phase {
-        Phase::Ended(Told::First(answer) | Told::Replay(answer, _)) => Some((call.body, *answer)),
+        Phase::Ended(Received::First(answer) | Received::Replay(answer, _)) => Some((call.body, *answer)),
         _ => None,
     })
 }
@@ -81,29 +83,33 @@ fn heard(protocol: &Protocol, state: &State) -> impl Iterator<Item = (Body, Exec
 /// The cases that the model is for; without them its promises would be easy to keep.
 pub(super) fn cases(guarded: bool) -> Vec<Claim> {
     let mut cases: Vec<Claim> = vec![
-        ("a lost answer is asked for again, and replayed", |_, state| {
-            told(state).any(
-                |told| matches!(told, Told::Replay(answer, _) if state.calls[answer.by] == Phase::Ended(Told::Nothing)),
+        ("a lost response is replayed on retry", |_, state| {
+            received(state).any(
+                |received| matches!(received, Received::Replay(answer, _) if state.calls[answer.by] == Phase::Ended(Received::Nothing)),
             )
         }),
-        ("a rival executes, because the first rolled back", |_, state| {
-            state.calls[0] == Phase::Ended(Told::Unavailable) && state.executions.iter().any(|one| one.by > 0)
+        ("a concurrent request executes, because the first rolled back", |_, state| {
+            state.calls[0] == Phase::Ended(Received::Unavailable) && state.executions.iter().any(|one| one.by > 0)
         }),
-        ("a process dies after the commit, before the answer", |_, state| {
-            state.crashes == 0 && state.executions.iter().any(|one| state.calls[one.by] == Phase::Ended(Told::Nothing))
+        ("a process dies after the commit, before the response", |_, state| {
+            state.crashes == 0
+                && state.executions.iter().any(|one| state.calls[one.by] == Phase::Ended(Received::Nothing))
         }),
-        ("a rival waits for an open transaction", |_, state| {
+        ("a concurrent request waits for an open transaction", |_, state| {
             state.lock.is_some() && state.calls.iter().filter(|phase| matches!(phase, Phase::Inserting(_))).count() > 1
         }),
-        ("a rival hears that the key is at work", |_, state| told(state).any(|told| told == Told::InProgress)),
-        ("the other body is told of the conflict", |_, state| told(state).any(|told| told == Told::Conflict)),
+        ("a concurrent request gets 409 in progress", |_, state| {
+            received(state).any(|received| received == Received::InProgress)
+        }),
+        ("the other body gets a conflict", |_, state| received(state).any(|received| received == Received::Conflict)),
         ("the other body comes first", |protocol, state| {
             state.executions.first().is_some_and(|first| protocol.calls[first.by].body == Body::Other)
         }),
-        ("a key is found expired", |_, state| told(state).any(|told| told == Told::Expired)),
-        ("a refusal is replayed although it would now succeed", |_, state| {
-            let refused = |told| matches!(told, Told::Replay(answer, _) if answer.outcome == Outcome::OutOfStock);
-            state.in_stock && told(state).any(refused)
+        ("a key is found expired", |_, state| received(state).any(|received| received == Received::Expired)),
+        ("a rejection is replayed although it would now succeed", |_, state| {
+            let refused =
+                |received| matches!(received, Received::Replay(answer, _) if answer.outcome == Outcome::OutOfStock);
+            state.in_stock && received(state).any(refused)
         }),
         ("the cleaner has forgotten the key", |_, state| state.claim.is_none() && !state.executions.is_empty()),
         ("a forgotten key is claimed anew", |_, state| {
@@ -119,7 +125,9 @@ pub(super) fn cases(guarded: bool) -> Vec<Claim> {
     ];
     cases.push(if guarded {
         ("a forgotten key is stopped by the order's own identity", |_, state| {
-            told(state).any(|told| matches!(told, Told::First(answer) if answer.outcome == Outcome::DuplicateOrder))
+            received(state).any(
+                |received| matches!(received, Received::First(answer) if answer.outcome == Outcome::DuplicateOrder),
+            )
         })
     } else {
         ("an order without an identity is made again, once its key is forgotten", |_, state| state.orders[0] == 2)

@@ -1,9 +1,10 @@
-//! What can happen in a state, and what comes of it.
+//! The transitions of the claim model.
 
 use stateright::{Model, Property};
 
 use super::{
-    Action, Age, Body, Cleaner, Execution, Flaw, Holder, Outcome, Phase, Protocol, Recorded, State, Told, properties,
+    Action, Age, Body, Cleaner, Execution, Flaw, Holder, Outcome, Phase, Protocol, Received, Recorded, State,
+    properties,
 };
 
 /// How often a call tries to make or find a claim: `MAX_ATTEMPTS` of `commands::submit`.
@@ -59,20 +60,20 @@ impl Model for Protocol {
             Action::Load(call) => self.load(&mut next, call)?,
             Action::Insert(call) => self.insert(&mut next, call)?,
             Action::Forget(call) => next.forget(call)?,
-            Action::GiveUp(call) => next.calls[call] = Phase::Answering(Told::InProgress),
+            Action::GiveUp(call) => next.calls[call] = Phase::Answering(Received::InProgress),
             Action::Execute(call) => self.execute(&mut next, call),
             Action::Record(call) => next.record(call)?,
             Action::Commit(call) => self.commit(&mut next, call)?,
             Action::Fail(call) => {
                 next.faults -= 1;
                 next.release(call);
-                next.calls[call] = Phase::Answering(Told::Unavailable);
+                next.calls[call] = Phase::Answering(Received::Unavailable);
             }
-            Action::Answer(call) => {
-                let Phase::Answering(told) = next.calls[call] else { return None };
-                next.calls[call] = Phase::Ended(told);
+            Action::Respond(call) => {
+                let Phase::Answering(received) = next.calls[call] else { return None };
+                next.calls[call] = Phase::Ended(received);
             }
-            Action::LoseAnswer(call) => next.calls[call] = Phase::Ended(Told::Nothing),
+            Action::LoseResponse(call) => next.calls[call] = Phase::Ended(Received::Nothing),
             Action::Crash(process) => self.crash(&mut next, process),
             Action::End => next.grow_old(Age::Fresh)?,
             Action::WindowEnds => next.grow_old(Age::Expired)?,
@@ -121,7 +122,7 @@ impl Protocol {
             Phase::Executed(_) | Phase::Unrecorded(_) => actions.push(Action::Record(call)),
             Phase::Recorded(_) => actions.push(Action::Commit(call)),
             Phase::Answering(_) => {
-                actions.extend([Action::Answer(call), Action::LoseAnswer(call)]);
+                actions.extend([Action::Respond(call), Action::LoseResponse(call)]);
                 return;
             }
         }
@@ -161,23 +162,23 @@ impl Protocol {
     fn load(&self, state: &mut State, call: usize) -> Option<()> {
         let Phase::Loading(tries) = state.calls[call] else { return None };
         state.calls[call] = match state.claim.zip(state.result) {
-            Some((body, result)) if result.age != Age::Forgotten => Phase::Answering(self.told(call, body, result)),
+            Some((body, result)) if result.age != Age::Forgotten => Phase::Answering(self.received(call, body, result)),
             _ if tries > 1 => Phase::Forgetting(tries - 1),
-            _ => Phase::Answering(Told::Bug),
+            _ => Phase::Answering(Received::Bug),
         };
         Some(())
     }
 
     /// `ExistingClaim::replay_or_conflict`.
-    fn told(&self, call: usize, body: Body, result: Recorded) -> Told {
+    fn received(&self, call: usize, body: Body, result: Recorded) -> Received {
         if body != self.calls[call].body && !self.has(Flaw::AnswersWithoutComparing) {
-            return Told::Conflict;
+            return Received::Conflict;
         }
         let is_expired = result.age == Age::Expired && !self.has(Flaw::ExpiresByTheCleaner);
         if is_expired || !result.has_body {
-            return Told::Expired;
+            return Received::Expired;
         }
-        Told::Replay(Execution { by: result.by, outcome: result.outcome }, result.age)
+        Received::Replay(Execution { by: result.by, outcome: result.outcome }, result.age)
     }
 
     fn execute(&self, state: &mut State, call: usize) {
@@ -188,9 +189,9 @@ impl Protocol {
             () => Outcome::Made,
         };
         state.calls[call] = Phase::Executed(outcome);
-        if self.has(Flaw::ForgetsRefusals) && outcome != Outcome::Made {
+        if self.has(Flaw::ForgetsRejections) && outcome != Outcome::Made {
             state.release(call);
-            state.calls[call] = Phase::Answering(Told::First(Execution { by: call, outcome }));
+            state.calls[call] = Phase::Answering(Received::First(Execution { by: call, outcome }));
         }
     }
 
@@ -216,7 +217,7 @@ impl Protocol {
             let is_idle = matches!(state.calls[call], Phase::Unsent | Phase::Ended(_));
             if self.calls[call].process == process && !is_idle {
                 state.release(call);
-                state.calls[call] = Phase::Ended(Told::Nothing);
+                state.calls[call] = Phase::Ended(Received::Nothing);
                 has_died = true;
             }
         }
@@ -246,10 +247,10 @@ impl State {
     }
 
     fn save_reply(&mut self, call: usize, outcome: Outcome) {
-        // An order goes on to the ERP; a refusal is final at once.
+        // An order goes on to the ERP; a rejection is final at once.
         let age = if outcome == Outcome::Made { Age::Open } else { Age::Fresh };
         self.result = Some(Recorded { by: call, outcome, age, has_body: true });
-        self.calls[call] = Phase::Answering(Told::First(Execution { by: call, outcome }));
+        self.calls[call] = Phase::Answering(Received::First(Execution { by: call, outcome }));
     }
 
     fn forget(&mut self, call: usize) -> Option<()> {

@@ -1,4 +1,4 @@
-//! What must hold in every state, and what must be reached in some.
+//! The invariants of the outbox model, and the cases that it must reach.
 
 use stateright::{Model, Property};
 
@@ -6,15 +6,15 @@ use super::{Doubt, Order, Place, Protocol, Relay, State, Verification};
 
 /// The promise of the whole.
 pub(super) const ONCE: &str = "the ERP has the order at most once";
-/// What is told of an order agrees with the ERP.
+/// The reported state of an order agrees with the ERP.
 pub(super) const THERE: &str = "what is delivered is there";
 /// See [`THERE`].
 pub(super) const ABSENT: &str = "what is refused, withdrawn or abandoned is not there and does not come";
 /// See [`THERE`].
 pub(super) const CANCELLED: &str = "a cancelled order is not there, or cancelled there too";
-/// What was told once is not taken back.
+/// A reported result is never revoked.
 pub(super) const FINAL: &str = "a final state never changes";
-/// Every message comes to an end, or to a person.
+/// Every message becomes final, or a dead letter.
 pub(super) const NOT_DROPPED: &str = "nothing is left behind";
 
 /// The properties of the protocol with this kind of ERP.
@@ -22,20 +22,20 @@ pub(super) fn of(verification: Verification) -> Vec<Property<Protocol>> {
     let mut properties = promises();
     properties.extend(cases());
     properties.push(match verification {
-        Verification::LookThenSend => {
+        Verification::LookupThenSend => {
             Property::sometimes("a request is sent again while the first may still commit", |_, state: &State| {
                 state.erp.requests.iter().filter(|request| request.answer.is_none()).count() > 1
             })
         }
-        Verification::LookAndWait => {
+        Verification::LookupAndWait => {
             Property::sometimes("not found counts, once the settle window is over", |_, state: &State| {
                 relays(state).any(|relay| matches!(relay, Relay::MaySend(lease, Doubt::None) if lease.doubt.is_some()))
             })
         }
-        Verification::SendAgain => Property::sometimes("what is there is sent again", |_, state: &State| {
+        Verification::Resend => Property::sometimes("what is there is sent again", |_, state: &State| {
             state.erp.orders == 1 && state.erp.requests.iter().any(|request| request.answer.is_none())
         }),
-        Verification::AskAPerson => Property::sometimes("a person has it sent again", |_, state: &State| {
+        Verification::Manual => Property::sometimes("an operator resends it", |_, state: &State| {
             relays(state)
                 .any(|relay| matches!(relay, Relay::Asking(lease, _) if lease.resend_asked && lease.doubt.is_some()))
         }),
@@ -92,7 +92,7 @@ fn cases() -> Vec<Property<Protocol>> {
             state.order == Order::Cancelled && state.message.place == Place::Refused
         }),
         Property::sometimes("the ERP refuses the order", |_, state: &State| state.order == Order::Rejected),
-        Property::sometimes("a person has to look", |_, state: &State| state.message.place == Place::DeadLetter),
+        Property::sometimes("it becomes a dead letter", |_, state: &State| state.message.place == Place::DeadLetter),
         Property::sometimes("it is parked although the ERP has it", |_, state: &State| {
             state.message.place == Place::DeadLetter && state.erp.orders == 1
         }),

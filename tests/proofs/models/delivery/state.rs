@@ -1,4 +1,4 @@
-//! What can be asked of a state, and what makes two states the same.
+//! Predicates on a state of the outbox model, and its symmetry reduction.
 
 use super::{Erp, Lease, Relay, Request, State};
 
@@ -8,7 +8,8 @@ impl State {
         self.relays.iter().filter_map(Relay::lease).any(|lease| lease.token == self.message.token)
     }
 
-    /// Gives equal names to states that differ in names alone: tokens are counted from one, relays have no order.
+    /// Gives equal names to states that differ in names alone: tokens are counted from one, relays
+    /// have no order.
     pub(super) fn rename(&mut self) {
         let mut tokens: Vec<u8> = self.relays.iter().filter_map(Relay::lease).map(|lease| lease.token).collect();
         tokens.extend(self.erp.requests.iter().map(|request| request.token));

@@ -1,4 +1,4 @@
-//! What can happen in a state, and what comes of it.
+//! The transitions of the outbox model.
 
 use stateright::{Model, Property};
 
@@ -7,7 +7,8 @@ use super::{
     State, Verification, properties,
 };
 
-/// A relay that dies in the middle; with one that is late that is enough for a takeover of a takeover.
+/// A relay that dies in the middle; with one that is late that is enough for a takeover of a
+/// takeover.
 const CRASHES: u8 = 1;
 /// A relay that is late, and settles after another one has taken over.
 const DELAYS: u8 = 1;
@@ -17,10 +18,10 @@ impl Model for Protocol {
     type Action = Action;
 
     fn init_states(&self) -> Vec<State> {
-        // Elsewhere a retry by a person is a new budget, and nothing else.
-        let retries = u8::from(matches!(self.verification, Verification::LookAndWait | Verification::AskAPerson));
-        // An ERP that knows a message by its name answers it the same way every time.
-        let changes = u8::from(self.verification != Verification::SendAgain);
+        // In the other modes an operator's retry only resets the retry budget.
+        let retries = u8::from(matches!(self.verification, Verification::LookupAndWait | Verification::Manual));
+        // An ERP that deduplicates by message id always gives the same response.
+        let changes = u8::from(self.verification != Verification::Resend);
         let state = |takes_it| State {
             message: Message {
                 place: Place::Waiting,
@@ -157,7 +158,7 @@ impl Protocol {
         }
     }
 
-    /// A person looks before deciding. Where the program can look by itself, a retry needs no person's look.
+    /// An operator checks the ERP before deciding, unless the relay can look the order up itself.
     fn actions_of_the_desk(&self, state: &State, actions: &mut Vec<Action>) {
         if state.erp.orders > 0 {
             actions.push(Action::ResolveDelivered);
@@ -165,15 +166,15 @@ impl Protocol {
         if state.erp.is_surely_absent() {
             actions.push(Action::Abandon);
         }
-        if state.retries > 0 && (self.verification != Verification::AskAPerson || state.erp.is_surely_absent()) {
+        if state.retries > 0 && (self.verification != Verification::Manual || state.erp.is_surely_absent()) {
             actions.push(Action::Retry);
         }
     }
 
     fn looks(&self) -> bool {
         match self.verification {
-            Verification::LookThenSend | Verification::LookAndWait => !self.has(Flaw::SendsUnverified),
-            Verification::SendAgain | Verification::AskAPerson => false,
+            Verification::LookupThenSend | Verification::LookupAndWait => !self.has(Flaw::SendsUnverified),
+            Verification::Resend | Verification::Manual => false,
         }
     }
 
@@ -212,22 +213,22 @@ impl Protocol {
         let is_found = state.erp.orders > 0;
         let absence_counts = since.window_is_over || self.has(Flaw::AbsenceCountsAtOnce);
         match self.verification {
-            Verification::SendAgain => state.relays[relay] = Relay::MaySend(lease, Doubt::Kept),
-            Verification::AskAPerson if lease.resend_asked => state.relays[relay] = Relay::MaySend(lease, Doubt::Kept),
-            Verification::AskAPerson => state.report(relay, Outcome::AskAPerson, Doubt::Kept),
+            Verification::Resend => state.relays[relay] = Relay::MaySend(lease, Doubt::Kept),
+            Verification::Manual if lease.resend_asked => state.relays[relay] = Relay::MaySend(lease, Doubt::Kept),
+            Verification::Manual => state.report(relay, Outcome::Manual, Doubt::Kept),
             _ if is_found => state.report(relay, Outcome::Taken, Doubt::None),
-            Verification::LookThenSend => state.relays[relay] = Relay::MaySend(lease, Doubt::Kept),
-            Verification::LookAndWait if absence_counts => state.relays[relay] = Relay::MaySend(lease, Doubt::None),
-            Verification::LookAndWait => state.report(relay, Outcome::Unknown, Doubt::Kept),
+            Verification::LookupThenSend => state.relays[relay] = Relay::MaySend(lease, Doubt::Kept),
+            Verification::LookupAndWait if absence_counts => state.relays[relay] = Relay::MaySend(lease, Doubt::None),
+            Verification::LookupAndWait => state.report(relay, Outcome::Unknown, Doubt::Kept),
         }
     }
 
     fn hear(&self, state: &mut State, relay: usize) -> Option<()> {
         let Relay::Asking(lease, _) = state.relays[relay] else { return None };
         let outcome = state.erp.request(lease.token)?.answer?;
-        let another_may_come = self.verification == Verification::LookThenSend
+        let another_may_come = self.verification == Verification::LookupThenSend
             && lease.doubt == Some(Since { window_is_over: false })
-            && !self.has(Flaw::RefusalIsTheLastWord);
+            && !self.has(Flaw::RejectionIsFinal);
         if outcome == Outcome::Refused && another_may_come {
             state.report(relay, Outcome::Unknown, Doubt::Kept);
         } else {
@@ -238,15 +239,15 @@ impl Protocol {
 
     fn time_out(&self, state: &mut State, relay: usize) -> Option<()> {
         let Relay::Asking(..) = state.relays[relay] else { return None };
-        let ask = self.verification == Verification::AskAPerson;
-        let outcome = if ask { Outcome::AskAPerson } else { Outcome::Unknown };
+        let ask = self.verification == Verification::Manual;
+        let outcome = if ask { Outcome::Manual } else { Outcome::Unknown };
         state.report(relay, outcome, Doubt::Arose);
         Some(())
     }
 
     fn decide(&self, state: &mut State, token: u8) -> Option<()> {
         let erp = &mut state.erp;
-        let makes_a_second = matches!(self.verification, Verification::LookAndWait | Verification::AskAPerson);
+        let makes_a_second = matches!(self.verification, Verification::LookupAndWait | Verification::Manual);
         let outcome = if erp.takes_it { Outcome::Taken } else { Outcome::Refused };
         if erp.takes_it && (erp.orders == 0 || makes_a_second) {
             erp.orders += 1;
@@ -275,7 +276,7 @@ impl Protocol {
         match report.outcome {
             Outcome::Taken => state.apply(Place::Delivered),
             Outcome::Refused => state.apply(Place::Refused),
-            Outcome::AskAPerson => message.place = Place::DeadLetter,
+            Outcome::Manual => message.place = Place::DeadLetter,
             Outcome::NotDelivered | Outcome::Unknown => {
                 message.spent = lease.spent + 1;
                 message.place = if message.spent < BUDGET { Place::Waiting } else { Place::DeadLetter };

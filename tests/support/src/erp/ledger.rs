@@ -6,7 +6,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use super::{Request, answer};
+use super::{Request, http_response};
 
 /// Which repeated messages the ERP rejects with 409.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -82,9 +82,9 @@ impl Ledger {
         let segment = request.path.rsplit('/').next().unwrap_or_default();
         let wanted = percent_encoding::percent_decode_str(segment).decode_utf8_lossy();
         match self.orders.iter().position(|order| *order == wanted) {
-            Some(index) => answer(200, "", &order_body(index)),
-            None if self.has_key(&wanted) => answer(200, "", DOCUMENT_BODY),
-            None => answer(404, "", ""),
+            Some(index) => http_response(200, "", &order_body(index)),
+            None if self.has_key(&wanted) => http_response(200, "", DOCUMENT_BODY),
+            None => http_response(404, "", ""),
         }
     }
 
@@ -98,17 +98,17 @@ impl Ledger {
             key: request.header("idempotency-key").to_owned(),
         };
         if self.deduplication != Deduplication::Off && self.has_key(&document.key) {
-            return answer(409, "", "");
+            return http_response(409, "", "");
         }
         if self.deduplication == Deduplication::KeyAndReference
             && document.is_order()
             && let Some(index) = self.orders.iter().position(|order| *order == document.reference)
         {
-            return answer(409, "", &order_body(index));
+            return http_response(409, "", &order_body(index));
         }
         let body = if document.is_order() { order_body(self.orders.len()) } else { DOCUMENT_BODY.to_owned() };
         self.store(document, &message);
-        answer(200, "", &body)
+        http_response(200, "", &body)
     }
 
     fn store(&mut self, document: Document, message: &Value) {

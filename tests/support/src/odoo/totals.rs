@@ -1,4 +1,5 @@
-//! How the fake Odoo counts: taxes in prices or on top of them, rounded by line or for the whole, and the discount of a price list.
+//! The fake Odoo's totals: inclusive and exclusive taxes, rounding per line or per order, and price
+//! list discounts.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +8,8 @@ use serde_json::Value;
 
 use super::Odoo;
 
-/// Its taxes: id, name, percent, and whether prices include it. The one-stop shop has made those of other countries.
+/// The taxes: id, name, percent, and whether prices include it. The foreign ones are those that
+/// Odoo's EU One-Stop Shop module creates.
 pub(super) const TAXES: [(u32, &str, u32, bool); 9] = [
     (14, "19%", 19, false),
     (15, "19% EU D", 19, false),
@@ -21,7 +23,7 @@ pub(super) const TAXES: [(u32, &str, u32, bool); 9] = [
 ];
 
 impl Odoo {
-    /// Adds lines to a credit note, and counts them as those of a sales order.
+    /// Adds lines to a credit note, and recomputes its totals like those of a sales order.
     pub(super) fn credit(&mut self, id: usize, more: &[Value]) {
         let named = |column: &str| {
             format!("order_line/{}", column.replace("invoice_line_ids/", "").replace("quantity", "product_uom_qty"))
@@ -32,14 +34,14 @@ impl Odoo {
         let lines = self.credit_notes[id - 1]["sent"][1].as_array_mut().expect("it has lines");
         lines.extend_from_slice(more);
         let lines: Vec<Value> = lines.iter().map(renamed).collect();
-        let totals = self.counted(&lines);
+        let totals = self.compute_totals(&lines);
         let note = &mut self.credit_notes[id - 1];
         (note["amount_untaxed"], note["amount_total"]) = totals;
         note["invoice_line_ids"] = (1..=lines.len()).collect();
     }
 
-    /// The totals of lines: without tax, and with tax. Without a column a line has the price, the discount and the taxes that Odoo knows.
-    pub(super) fn counted(&self, lines: &[Value]) -> (Value, Value) {
+    /// The net and gross totals of lines. A missing price, discount or tax takes Odoo's default.
+    pub(super) fn compute_totals(&self, lines: &[Value]) -> (Value, Value) {
         let (mut untaxed, mut tax, mut by_rate) = (Decimal::ZERO, Decimal::ZERO, BTreeMap::<u32, Decimal>::new());
         for line in lines {
             let number = |column: &str, missing: Decimal| {
@@ -54,7 +56,7 @@ impl Odoo {
             for (_, _, rate, included) in taxes {
                 let rate_of_one = Decimal::from(*rate) / Decimal::ONE_HUNDRED;
                 if *included {
-                    // A price with tax in it stays what it is.
+                    // The gross amount of a tax-inclusive price does not change.
                     net = money(amount / (Decimal::ONE + rate_of_one));
                     tax += money(amount) - net;
                 } else {
@@ -74,7 +76,7 @@ impl Odoo {
     }
 }
 
-/// As Odoo rounds money: the half upwards.
+/// Rounds half away from zero, as Odoo does.
 fn money(amount: Decimal) -> Decimal {
     amount.round_dp_with_strategy(2, RoundingStrategy::MidpointAwayFromZero)
 }

@@ -1,0 +1,127 @@
+//! Tests the audit: corrupts the rows, the ERP's documents and the journal of a good run, and
+//! expects each corruption to be reported.
+
+use std::fs;
+use std::sync::Arc;
+
+use crate::audit::audit;
+use crate::environment::{CHANNEL, Environment};
+use crate::erp::Promise;
+use crate::progress::Progress;
+use crate::scenarios::BASELINE;
+use crate::shop::Shop;
+use crate::shop::intent::Intent;
+use crate::shop::journal::Journal;
+
+/// Enough for one order of each kind.
+const FAMILIES: usize = 12;
+
+/// A corruption, its undo, and the finding that it must cause.
+struct Corruption {
+    statement: &'static str,
+    undo: &'static str,
+    said: &'static str,
+}
+
+const ROWS: &[Corruption] = &[
+    Corruption {
+        statement: "INSERT INTO orders (tenant_id, order_id, client_id, operation_id, channel, currency, status, reference, \
+            paid_amount, document, version, created_at, updated_at) \
+            SELECT tenant_id, 'ord_twice', client_id, operation_id, channel, currency, status, reference, \
+            paid_amount, document, version, created_at, updated_at FROM orders ORDER BY order_id LIMIT 1",
+        undo: "DELETE FROM orders WHERE order_id = 'ord_twice'",
+        said: "2 orders, not 1",
+    },
+    Corruption {
+        statement: "UPDATE orders SET document = replace(document, 'intent-', 'corrupt-') \
+            WHERE order_id = (SELECT min(order_id) FROM orders)",
+        undo: "UPDATE orders SET document = replace(document, 'corrupt-', 'intent-')",
+        said: "0 orders, not 1",
+    },
+    Corruption {
+        statement: "UPDATE outbox SET kind = 'order.replaced' WHERE kind = 'order.created' \
+            AND order_id = (SELECT min(order_id) FROM orders)",
+        undo: "UPDATE outbox SET kind = 'order.created' WHERE kind = 'order.replaced'",
+        said: "orders without exactly one order.created message",
+    },
+    Corruption {
+        statement: "UPDATE outbox SET operation_id = 'x' || operation_id WHERE order_id = (SELECT min(order_id) FROM orders)",
+        undo: "UPDATE outbox SET operation_id = substr(operation_id, 2) WHERE operation_id LIKE 'xop%'",
+        said: "messages without an operation",
+    },
+    Corruption {
+        statement: "UPDATE operations SET reply_body = reply_body || ' ' WHERE command = 'orders.create'",
+        undo: "UPDATE operations SET reply_body = trim(reply_body)",
+        said: "not replayed as it was",
+    },
+    Corruption {
+        statement: "INSERT INTO claims SELECT tenant_id, client_id, command, 'nobody', fingerprint, 'op_nobody', created_at \
+            FROM claims LIMIT 1",
+        undo: "DELETE FROM claims WHERE idempotency_key = 'nobody'",
+        said: "claims without a result",
+    },
+    Corruption {
+        statement: "UPDATE outbox SET state = 'parked' WHERE kind = 'order.created'",
+        undo: "UPDATE outbox SET state = 'delivered' WHERE state = 'parked'",
+        said: "messages that are dead letters",
+    },
+];
+
+/// Panics if the audit reports a good run, or misses a corruption.
+pub fn audit_detects_corruption(seed: u64) {
+    let mut env = Environment::set(&BASELINE, &BASELINE.topologies[0], seed, Promise::Resend);
+    let progress = Arc::new(Progress::default());
+    let shop = Shop::new(Journal::begin(env.home()), progress, seed, &env.api_key);
+    // No cancellations: the statements expect every order to be delivered.
+    for number in 0..FAMILIES {
+        shop.execute(&Intent::smallest(&format!("intent-{number}")), env.front.address(), "worker");
+    }
+    let said = |env: &mut Environment| audit(env, &shop).wrong.join("\n");
+    assert_eq!(said(&mut env), "", "a good run is good");
+    let database = env.database();
+    for Corruption { statement, undo, said: wanted } in ROWS {
+        database.execute(statement);
+        let found = said(&mut env);
+        assert!(found.contains(wanted), "after {statement}: {found}");
+        database.execute(undo);
+    }
+    let file = env.erp.file().to_owned();
+    let documents = fs::read_to_string(&file).expect("the ERP has its file");
+    let (first, others) = documents.split_once('\n').expect("the ERP has an order");
+    for (corrupted, wanted) in [
+        (format!("{documents}{first}\n"), "the ERP has 2 of it, not 1"),
+        (others.to_owned(), "the ERP has 0 of it, not 1"),
+        (format!("{documents}order.created\tnobody\tkey\n"), "the service has not"),
+    ] {
+        fs::write(&file, corrupted).expect("the directory is ours");
+        let found = said(&mut env);
+        assert!(found.contains(wanted), "{wanted}: {found}");
+    }
+    fs::write(&file, &documents).expect("the directory is ours");
+    assert_eq!(said(&mut env), "", "every corruption was undone");
+    audit_detects_lost_or_duplicate_shipment(&mut env, &shop);
+    shop.journal.intend(&Intent::smallest("never sent"));
+    let found = audit(&mut env, &shop);
+    assert!(found.lost == 1 && found.wrong == ["never sent: no response"], "{found:?}");
+}
+
+fn audit_detects_lost_or_duplicate_shipment(env: &mut Environment, shop: &Shop) {
+    let (database, file) = (env.database(), env.erp.file().to_owned());
+    let documents = || fs::read_to_string(&file).expect("the ERP has its file");
+    let before = documents();
+    database.execute(&format!("UPDATE orders SET channel = '{CHANNEL}'"));
+    let order = database.rows("SELECT order_id FROM orders").remove(0);
+    shop.execute(
+        &Intent::shipment("parcel", order["order_id"].as_str().expect("an id")),
+        env.front.address(),
+        "worker",
+    );
+    assert_eq!(audit(env, shop).shipments, 1);
+    let after = documents();
+    for (shown, wanted) in [(before, (1, 0)), (format!("{after}order.shipped\tparcel\tkey\n"), (0, 1)), (after, (0, 0))]
+    {
+        fs::write(&file, shown).expect("the directory is ours");
+        let found = audit(env, shop);
+        assert_eq!((found.lost, found.duplicates), wanted, "{found:?}");
+    }
+}

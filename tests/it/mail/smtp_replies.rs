@@ -1,0 +1,247 @@
+//! How each SMTP reply is classified, and what the relay does next.
+
+use std::time::{Duration, Instant};
+
+use order_service::config::Secrets;
+use order_service::connection::outcome::{Failure, Outcome, Receipt};
+use order_service::connection::{Connection, Destination};
+use order_service::connectors::{Email, Mailer, Mailers};
+use serde_json::json;
+
+use super::{ask, order, shop_with_mail, stands};
+use support::relay::{ManualRelay, SECRET, make_due, operation, remote};
+use support::smtp::{FROM, FakeSmtp, Phase, Step};
+use support::world::{World, on_both_databases};
+
+fn mailer(url: &str, allow_private: bool) -> Result<Mailer, Failure> {
+    let secrets = Secrets::from_iter([(SECRET.0.to_owned(), SECRET.1.to_owned())]);
+    let options = json!({"from": FROM, "user": "shop"}).to_string();
+    let connection = Connection { options, ..remote(("acme", Destination::Mail), "smtp", url) };
+    Mailers::new(secrets, allow_private).open(&connection)
+}
+
+fn email(address: &str) -> Email {
+    let payload = json!({
+        "occurredAt": "2026-03-02T08:15:31.402Z",
+        "mail": {"address": address, "subject": "s", "text": "t"}
+    });
+    Email::read("msg_1", &payload.to_string()).expect("it can be read")
+}
+
+async fn send(mailer: &Mailer, timeout: Duration) -> Result<Receipt, Failure> {
+    mailer.send(&email("jana@customer.example"), Instant::now() + timeout, || ()).await
+}
+
+fn meaning(sent: &Result<Receipt, Failure>) -> &'static str {
+    Outcome::of(sent).as_str()
+}
+
+const LONG: Duration = Duration::from_secs(20);
+const ENOUGH: Duration = Duration::from_secs(4);
+const SHORT: Duration = Duration::from_millis(300);
+
+#[actix_web::test]
+async fn smtp_replies_are_classified() {
+    let server = FakeSmtp::start();
+    let mailer = mailer(&server.url(), true).expect("it is well configured");
+    let steps = [
+        (Step::Accept, "delivered"),
+        (Step::Reply(Phase::Greeting, "421 busy"), "unavailable"),
+        (Step::Reply(Phase::Greeting, "554 not for you"), "misconfigured"),
+        (Step::Cut(Phase::Greeting), "not_delivered"),
+        (Step::Hang(Phase::Greeting), "not_delivered"),
+        (Step::Reply(Phase::Login, "535 wrong password"), "misconfigured"),
+        (Step::Reply(Phase::Login, "454 later"), "unavailable"),
+        (Step::Cut(Phase::Login), "not_delivered"),
+        (Step::Reply(Phase::Sender, "550 not your address"), "misconfigured"),
+        (Step::Reply(Phase::Sender, "451 later"), "unavailable"),
+        (Step::Reply(Phase::Recipient, "450 greylisted"), "unavailable"),
+        (Step::Reply(Phase::Recipient, "550 no such user"), "refused"),
+        (Step::Reply(Phase::Recipient, "530 log in first"), "misconfigured"),
+        (Step::Reply(Phase::Recipient, "554 5.7.1 relay access denied"), "unavailable"),
+        (Step::Reply(Phase::Recipient, "554 5.7.1 Client host [192.0.2.1] blocked"), "unavailable"),
+        (Step::Reply(Phase::Content, "550 5.4.5 daily quota exceeded"), "unavailable"),
+        (Step::Reply(Phase::Content, "554 Throttling failure: Maximum sending rate exceeded"), "unavailable"),
+        (Step::Reply(Phase::Recipient, "554 5.7.1 Recipient address rejected"), "refused"),
+        (Step::Reply(Phase::Recipient, "550 Sender verify failed"), "unavailable"),
+        (Step::Reply(Phase::Recipient, "554 5.7.1 Recipient address rejected: Quota Exceeded"), "unavailable"),
+        (Step::Reply(Phase::Recipient, "552 5.3.1 full"), "unavailable"),
+        (Step::Reply(Phase::Content, "554 5.3.0 Error: queue file write error"), "unavailable"),
+        (Step::Reply(Phase::Content, "552 5.3.4 too big"), "refused"),
+        (Step::Reply(Phase::Recipient, "552 5.2.2 Mailbox is over quota"), "refused"),
+        (Step::Reply(Phase::Recipient, "550 5.1.1 User unknown in relay recipient table"), "refused"),
+        (Step::Reply(Phase::Recipient, "550 Outgoing mail has been suspended"), "unavailable"),
+        (Step::Reply(Phase::Content, "554 5.7.1 Message rejected by policy"), "refused"),
+        (Step::Cut(Phase::Recipient), "not_delivered"),
+        (Step::Hang(Phase::Recipient), "not_delivered"),
+        (Step::Reply(Phase::Data, "451 later"), "unavailable"),
+        (Step::Reply(Phase::Data, "554 no"), "unavailable"),
+        (Step::Reply(Phase::Data, "554 no valid recipients"), "refused"),
+        (Step::Reply(Phase::Data, "250 ok"), "not_delivered"),
+        (Step::Cut(Phase::Data), "not_delivered"),
+        (Step::Reply(Phase::Content, "452 disk full"), "unavailable"),
+        (Step::Reply(Phase::Content, "554 spam"), "refused"),
+        (Step::Reply(Phase::Content, "gibberish"), "unknown"),
+        (Step::Cut(Phase::Content), "unknown"),
+        (Step::Hang(Phase::Content), "unknown"),
+        (Step::AcceptThenCut, "unknown"),
+        (Step::AcceptThenHang, "unknown"),
+    ];
+    for (number, (step, means)) in (1_usize..).zip(steps) {
+        server.script(&[step]);
+        let timeout = match step {
+            // Long enough for the mail to be sent, on a busy machine too.
+            Step::Hang(Phase::Content) | Step::AcceptThenHang => ENOUGH,
+            Step::Hang(_) => SHORT,
+            _ => LONG,
+        };
+        let sent = send(&mailer, timeout).await;
+        assert_eq!(meaning(&sent), means, "{step:?}: {sent:?}");
+        assert_eq!(server.conversations(), number, "{step:?}: each was one conversation");
+    }
+    let gone = server.url();
+    drop(server);
+    let mailer = self::mailer(&gone, true).expect("it is well configured");
+    assert_eq!(meaning(&send(&mailer, LONG).await), "not_delivered");
+}
+
+#[actix_web::test]
+async fn quota_and_starttls_errors_are_not_login_failures() {
+    let server = FakeSmtp::start();
+    let mailer = mailer(&server.url(), true).expect("it is well configured");
+    server.script(&[Step::Reply(Phase::Sender, "550 5.4.5 Daily user sending quota exceeded")]);
+    assert!(matches!(send(&mailer, LONG).await, Err(Failure::Unreachable(_))));
+    server.script(&[Step::Reply(Phase::Encryption, "502 no certificate")]);
+    assert!(matches!(send(&mailer, LONG).await, Err(Failure::Unreachable(said)) if said.contains("502")));
+    server.script(&[Step::Reply(Phase::Login, "535 rate limit of wrong passwords")]);
+    assert!(matches!(send(&mailer, LONG).await, Err(Failure::Unauthorized(_))));
+}
+
+#[actix_web::test]
+async fn endless_reply_closes_the_connection() {
+    let server = FakeSmtp::start();
+    let mailer = mailer(&server.url(), true).expect("it is well configured");
+    for (moment, means) in [
+        (Phase::Greeting, "not_delivered"),
+        (Phase::Login, "not_delivered"),
+        (Phase::Recipient, "not_delivered"),
+        (Phase::Content, "unknown"),
+    ] {
+        server.script(&[Step::Flood(moment)]);
+        let sent = send(&mailer, LONG).await;
+        assert_eq!(meaning(&sent), means, "{moment:?}: {sent:?}");
+    }
+    // Far more fits into the buffers of four connections than the service takes.
+    assert!((1..64 * 1024 * 1024).contains(&server.flooded()), "{} bytes", server.flooded());
+}
+
+#[actix_web::test]
+async fn recipient_is_redacted_from_replies() {
+    let server = FakeSmtp::start();
+    let mailer = mailer(&server.url(), true).expect("it is well configured");
+    server.script(&[Step::Reply(Phase::Recipient, "550 5.1.1 <jana@customer.example> is nobody")]);
+    let Err(Failure::Rejected(words)) = send(&mailer, LONG).await else { panic!("it was not refused") };
+    assert_eq!(words, "the mail server replied 550: 5.1.1 <the recipient> is nobody");
+    server.script(&[Step::Reply(Phase::Recipient, "550 5.1.1 <JANA@Customer.Example> is nobody")]);
+    let Err(Failure::Rejected(words)) = send(&mailer, LONG).await else { panic!("it was not refused") };
+    assert_eq!(words, "the mail server replied 550: 5.1.1 <the recipient> is nobody");
+    let abroad = mailer.send(&email("jürgen@customer.example"), Instant::now() + LONG, || ()).await;
+    assert_eq!(meaning(&abroad), "refused", "the server takes ASCII only: {abroad:?}");
+    assert_eq!(server.mails().len(), 0);
+}
+
+#[actix_web::test]
+async fn international_domain_is_sent_in_ascii() {
+    let server = FakeSmtp::start();
+    let mailer = mailer(&server.url(), true).expect("it is well configured");
+    let sent = mailer.send(&email("jana@müller.example"), Instant::now() + LONG, || ()).await;
+    assert_eq!(meaning(&sent), "delivered", "{sent:?}");
+    assert_eq!(server.mails()[0].recipients, ["jana@xn--mller-kva.example"]);
+}
+
+#[actix_web::test]
+async fn ssrf_and_encryption_rules_are_enforced() {
+    let server = FakeSmtp::start();
+    let plain = server.url();
+    // A server that speaks no TLS, where TLS is wanted from the first byte.
+    let wrapped = mailer(&plain.replace("smtp:", "smtps:"), true).expect("it is well configured");
+    let refused = send(&wrapped, LONG).await;
+    assert!(matches!(&refused, Err(Failure::Unreachable(said)) if said.contains("TLS")), "{refused:?}");
+    let before = server.conversations();
+    for (url, words) in [
+        (plain.as_str(), "in a private network"),
+        ("smtps://localhost", "in a private network"),
+        ("smtp://[::1]:25", "in a private network"),
+        ("smtps://no-such-host.invalid", "cannot be resolved"),
+    ] {
+        // A literal address is looked at when the connection is made, a name when it is resolved.
+        let refused = match mailer(url, false) {
+            Ok(mailer) => send(&mailer, LONG).await,
+            Err(failure) => Err(failure),
+        };
+        assert!(
+            matches!(&refused, Err(Failure::Misconfigured(said) | Failure::Unreachable(said)) if said.contains(words)),
+            "{url}: {refused:?}"
+        );
+    }
+    assert_eq!(server.conversations(), before, "nothing was connected to");
+    for url in [
+        "http://mail.example",
+        "smtp://",
+        "smtp://user:hunter2@mail.example",
+        "smtp://mail.example/?tls=none",
+        "smtp://mail.example/path",
+        "mail.example",
+    ] {
+        let refused = mailer(url, true).map(|_| ());
+        assert!(
+            matches!(&refused, Err(Failure::Misconfigured(said)) if !said.contains("hunter2")),
+            "{url}: {refused:?}"
+        );
+    }
+}
+
+on_both_databases! {
+    async fn rejected_mail_fails_without_affecting_the_order(world: World) {
+        let (server, relay) = (FakeSmtp::start(), ManualRelay::new(&world, &[]));
+        let shop = shop_with_mail(&world, &server);
+        server.script(&[Step::Reply(Phase::Recipient, "550 no such user")]);
+        let order_id = order(&shop, "1").await;
+        let (message_id, operation_id) = ask(&shop, "m", &order_id, "order-confirmation").await;
+        let orders = world.rows("SELECT * FROM orders");
+        relay.drain(&world).await;
+        assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("failed".into(), "failed".into()));
+        let failed = operation(&shop, &operation_id).await;
+        assert_eq!((&failed["error"], &failed["mail"]["state"]), (&json!("RefusedByMailServer"), &json!("refused")));
+        assert_eq!(failed["mail"]["attempts"][0]["detail"], "the mail server replied 550: no such user");
+        assert_eq!(world.rows("SELECT * FROM orders"), orders);
+        assert_eq!(server.conversations(), 1);
+    }
+
+    async fn busy_server_is_retried_until_the_budget_is_spent(world: World) {
+        let (server, relay) = (FakeSmtp::start(), ManualRelay::new(&world, &[("ORDERS_RETRY_ATTEMPTS", "3")]));
+        let shop = shop_with_mail(&world, &server);
+        server.script(&[Step::Reply(Phase::Recipient, "450 greylisted"); 4]);
+        let order_id = order(&shop, "1").await;
+        let (message_id, operation_id) = ask(&shop, "m", &order_id, "order-confirmation").await;
+        relay.drain(&world).await;
+        assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("unresolved".into(), "unresolved".into()));
+        assert_eq!((server.conversations(), server.mails().len()), (3, 0));
+    }
+
+    async fn a_wrong_password_pauses_the_connection_and_not_the_mails(world: World) {
+        let settings = [("ORDERS_RETRY_BASE", "1h"), ("ORDERS_RETRY_CAP", "1h"), ("ORDERS_RETRY_ATTEMPTS", "1")];
+        let (server, relay) = (FakeSmtp::start(), ManualRelay::new(&world, &settings));
+        let shop = shop_with_mail(&world, &server);
+        server.script(&[Step::Reply(Phase::Login, "535 wrong password")]);
+        let order_id = order(&shop, "1").await;
+        let (message_id, operation_id) = ask(&shop, "m", &order_id, "order-confirmation").await;
+        relay.step().await;
+        assert_eq!(relay.step().await, 0, "while it is paused nothing is sent");
+        let paused = world.rows("SELECT destination, pause_reason FROM connections WHERE paused_until IS NOT NULL");
+        assert_eq!(paused, [json!({"destination": "mail", "pause_reason": "the mail server replied 535: wrong password"})]);
+        make_due(&world);
+        assert_eq!(relay.step().await, 1);
+        assert_eq!(stands(&shop, (&message_id, &operation_id)).await, ("sent".into(), "succeeded".into()));
+    }
+}
