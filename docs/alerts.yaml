@@ -1,13 +1,14 @@
-# Alerts for Prometheus. Name this file in `rule_files` of prometheus.yml. Each alert says what it means and what to do;
-# docs/running.md tells more. The times suit a shop with some orders an hour: change them to yours.
+# Prometheus alerts. Add this file to `rule_files` in prometheus.yml. docs/runbook.md says what to do
+# for each alert. The thresholds suit a shop with a few orders an hour; adjust them to yours.
 #
-# Figures of the database are the same in every process of the service, so that an alert takes their max. What a process counts
-# for itself is summed.
+# Metrics read from the database are the same in every process, so alerts take their maximum.
+# Per-process counters are summed.
 groups:
   - name: orders
     rules:
       - alert: OrdersConnectionRests
-        # Only a message closes a circuit breaker. With none that waits, the other side may be back long since. Refunds go by the ERP's.
+        # Only a delivery closes a circuit breaker, so with an empty queue the destination may have
+        # recovered long ago. Refunds share the ERP's breaker.
         expr: >-
           time() - max by (tenant, destination, why) (orders_connection_resting_since_timestamp_seconds) > 300
           and on (tenant, destination) (
@@ -17,21 +18,24 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Nothing reaches the {{ $labels.destination }} of {{ $labels.tenant }}: {{ $labels.why }}"
+          summary: "{{ $labels.tenant }}: the circuit breaker for {{ $labels.destination }} is open ({{ $labels.why }})"
           description: >-
-            The service pauses and tries again by itself; orders are taken and wait. Run `order-service erp check --tenant
-            {{ $labels.tenant }}` (or `mail check`): it says what is wrong. `misconfigured` is for you: the key, the address or the
-            certificate. For anything else ask the people who run the other side.
+            Orders are stored, and delivery is retried automatically. Run `order-service erp check
+            --tenant {{ $labels.tenant }}` (or `mail check`) to see the cause. For `misconfigured`,
+            fix the key, URL or certificate; otherwise contact the operator of the destination.
+          runbook: docs/runbook.md#alerts
 
       - alert: OrdersShopFault
         expr: time() - max by (tenant, channel, way) (orders_shop_fault_since_timestamp_seconds) > 900
         labels:
           severity: critical
         annotations:
-          summary: "Orders of {{ $labels.channel }} may stay away: {{ $labels.way }}"
+          summary: "Orders from {{ $labels.channel }} may be missing ({{ $labels.way }})"
           description: >-
-            The shop's webhooks bring nothing (`webhook`), or the shop does not answer what has changed (`catch_up`). `GET /v1/connections`
-            and `order-service shop check --tenant {{ $labels.tenant }} --channel {{ $labels.channel }}` say why, and what to do.
+            The shop's webhooks (`webhook`) or the polling of its API (`catch_up`) are failing. See
+            `GET /v1/connections`, or run `order-service shop check --tenant {{ $labels.tenant }}
+            --channel {{ $labels.channel }}`.
+          runbook: docs/runbook.md#alerts
 
       - alert: OrdersNeedAPerson
         expr: max by (tenant) (orders_stuck - orders_stuck_refunds or orders_stuck) > 0
@@ -39,10 +43,11 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.tenant }}: {{ $value }} orders, payments or mails wait for a decision"
+          summary: "{{ $labels.tenant }}: {{ $value }} orders, payments or mails need attention"
           description: >-
-            Nothing here goes on by itself. `GET /v1/stuck` lists them with the reason. Mend the cause first, such as an unknown SKU,
-            then retry or resolve each; docs/erp.md, "Manual resolution", says when a retry is safe.
+            They are not retried automatically. `GET /v1/stuck` lists them with the reason. Fix the
+            cause, such as an unknown SKU, then retry or resolve each.
+          runbook: docs/runbook.md#alerts
 
       - alert: OrdersRefundsWait
         expr: max by (tenant) (orders_stuck_refunds) > 0
@@ -50,30 +55,35 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.tenant }}: {{ $value }} refunds wait for a decision"
+          summary: "{{ $labels.tenant }}: {{ $value }} refunds need attention"
           description: >-
-            The customers have their money, and the ERP lacks the credit notes. `GET /v1/stuck` lists them with the reason.
+            The customers have been refunded, but the ERP has no credit notes. `GET /v1/stuck` lists
+            them with the reason.
+          runbook: docs/runbook.md#alerts
 
       - alert: OrdersWaitTooLong
         expr: time() - min by (tenant, destination) (orders_messages_oldest_timestamp_seconds) > 1800
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.tenant }}: a message to the {{ $labels.destination }} waits for {{ $value | humanizeDuration }}"
+          summary: "{{ $labels.tenant }}: a message to {{ $labels.destination }} has been queued for {{ $value | humanizeDuration }}"
           description: >-
-            Customers have ordered, and the other side does not know it. Look at `GET /v1/connections`: `resting` says why,
-            `missing` wants an `erp set`. If all are `working`, see that a relay runs (ORDERS_RELAY, or `order-service relay`) and
-            what its log says.
+            Check `GET /v1/connections`: `resting` means an open circuit breaker, and `missing`
+            needs `erp set`. If all are `working`, check that a relay is running (ORDERS_RELAY, or
+            `order-service relay`), and read its log.
+          runbook: docs/runbook.md#alerts
 
       - alert: OrdersErpNotPolled
         expr: time() - max by (tenant) (orders_erp_polled_timestamp_seconds) > 1800
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.tenant }}: shipments have not come back from the ERP for {{ $value | humanizeDuration }}"
+          summary: "{{ $labels.tenant }}: the ERP has not been polled for shipments for {{ $value | humanizeDuration }}"
           description: >-
-            Customers do not hear of their parcels. `order-service erp check --tenant {{ $labels.tenant }}` says why, such as a missing
-            right. If it finds no fault, the ERP's clock is behind. Nothing is lost: the next poll that works goes on where the last one ended.
+            Customers are not notified of shipments. `order-service erp check --tenant
+            {{ $labels.tenant }}` shows the cause, such as a missing permission. If it passes, the
+            ERP's clock is behind. Nothing is lost: polling resumes where it stopped.
+          runbook: docs/runbook.md#alerts
 
       - alert: OrdersChannelSilent
         expr: time() - max by (tenant, channel) (orders_channel_last_order_timestamp_seconds) > 86400
@@ -82,8 +92,10 @@ groups:
         annotations:
           summary: "{{ $labels.tenant }}: no order from the channel '{{ $labels.channel }}' for {{ $value | humanizeDuration }}"
           description: >-
-            Either nobody buys there, or its orders do not get here. Place a test order in the shop. If none arrives, look at the
-            log of the shop's connector for answers such as 401 and 400. Silence the alert for a channel that was closed.
+            Either there are no sales, or orders are not arriving. Place a test order. If it does
+            not arrive, check the shop's log for 400 and 401 responses. Silence this alert for a
+            closed channel.
+          runbook: docs/runbook.md#alerts
 
       - alert: OrdersFaults
         expr: sum by (route) (rate(orders_http_requests_total{status=~"5.."}[5m])) > 0.02
@@ -91,10 +103,12 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.route }} fails"
+          summary: "{{ $labels.route }} is returning 5xx"
           description: >-
-            Shops get 5xx and try again with the same key; nothing is lost while they do. The log lines of `order_service::fault`
-            say what failed. 503 without such a line: the database is away or too slow, see OrdersPoolExhausted.
+            Nothing is lost while clients retry with the same key. The log shows the errors. A 503
+            without a logged error means that the database is unreachable or slow; see
+            OrdersPoolExhausted.
+          runbook: docs/runbook.md#alerts
 
       - alert: OrdersPoolExhausted
         expr: max by (instance) (orders_pool_connections{state="in_use"} / ignoring (state) orders_pool_connections{state="max"}) >= 1
@@ -104,8 +118,10 @@ groups:
         annotations:
           summary: "Every database connection of {{ $labels.instance }} is in use"
           description: >-
-            Requests queue, and get a 503 after ORDERS_POOL_TIMEOUT. Look for slow statements and locks in the database first
-            (pg_stat_activity). Raise ORDERS_POOL_SIZE only if the database has time to spare.
+            Requests queue, and get 503 after ORDERS_POOL_TIMEOUT. Check pg_stat_activity for slow
+            statements and locks first. Raise ORDERS_POOL_SIZE only if the database has spare
+            capacity.
+          runbook: docs/runbook.md#alerts
 
       - alert: OrdersRetriedTooLate
         expr: >-
@@ -114,20 +130,23 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A client repeats its commands near or past the end of the replay window"
+          summary: "A client is retrying near or after the end of the response TTL"
           description: >-
-            Past it, the client does not get its answer any more, but a 409 IdempotencyKeyExpired with links. The access log names the
-            client. Let it give up earlier, or raise ORDERS_REPLAY_WINDOW.
+            After the TTL it gets 409 IdempotencyKeyExpired instead of the stored response. The
+            access log names the client. Shorten its retry period, or raise ORDERS_REPLAY_WINDOW.
+          runbook: docs/runbook.md#alerts
 
       - alert: OrdersCleanerBehind
         expr: time() - min(orders_cleaner_oldest_due_timestamp_seconds) > 21600
         labels:
           severity: warning
         annotations:
-          summary: "The cleaner is behind by {{ $value | humanizeDuration }}"
+          summary: "The retention job is behind by {{ $value | humanizeDuration }}"
           description: >-
-            No client notices; the database grows. See that ORDERS_CLEANER_INTERVAL is not `off` everywhere, and look for warnings of
-            `order_service::retention`. If the clock is right, `order-service retention run --force` cleans at once.
+            Clients are not affected, but the database grows. Check that ORDERS_CLEANER_INTERVAL is
+            not `off` in every process, and look for warnings from `order_service::retention`. If
+            the clock is correct, run `order-service retention run --force`.
+          runbook: docs/runbook.md#alerts
 
       - alert: OrdersBlind
         expr: absent(orders_figures_read_timestamp_seconds) or time() - max(orders_figures_read_timestamp_seconds) > 600
@@ -135,7 +154,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Nobody watches: the figures of the database are missing or old"
+          summary: "The database metrics are missing or stale"
           description: >-
-            No process of the service is scraped, or none can read the database. Ask `/readyz`, and see that Prometheus reaches
-            ORDERS_METRICS_BIND. Until this is mended the other alerts say nothing.
+            No process is being scraped, or none can read the database. Check `/readyz`, and that
+            Prometheus reaches ORDERS_METRICS_BIND. Until then most other alerts cannot fire.
+          runbook: docs/runbook.md#alerts

@@ -1,5 +1,5 @@
-"""Receives orders by webhook, for an ERP that has no gateway of its own. It checks who sends, and makes each thing once, however
-often it is told. `make` is your part. docs/erp.md says what each answer means: "What a webhook receives".
+"""An example webhook receiver for an ERP without a connector. It verifies the signature, and creates
+each document once, however often a message is delivered. Replace `make` with your ERP's code.
 
     ORDERS_SECRET_ACME=... python3 erp_receiver.py 8090 erp.db
 """
@@ -21,7 +21,7 @@ ERP.execute("CREATE TABLE IF NOT EXISTS documents (number INTEGER PRIMARY KEY, n
 
 
 def name_of(message, message_id):
-    """What a thing is called for ever. A service that was restored from a backup may tell it again under a new message id."""
+    """The document's permanent identity. After a restore, the service may resend it under a new message id."""
     reference = message["reference"]
     if message["type"] == "payment.received":
         return f"payment {reference} {message['payment'].get('reference', message_id)}"
@@ -31,7 +31,7 @@ def name_of(message, message_id):
 
 
 def make(name, body):
-    """Makes the document, if there is none of this name. The database decides, so that two requests at once make one."""
+    """Creates the document unless it exists. The unique constraint decides between concurrent requests."""
     return ERP.execute("INSERT OR IGNORE INTO documents (name, body) VALUES (?, ?)", (name, body)).rowcount == 1
 
 
@@ -44,17 +44,17 @@ class Receiver(BaseHTTPRequestHandler):
         body = self.rfile.read(int(self.headers["Content-Length"]))
         if self.is_signed(body):
             name = name_of(json.loads(body), self.headers["Webhook-Id"])
-            self.answer(200 if make(name, body.decode()) else 409, name)
+            self.respond(200 if make(name, body.decode()) else 409, name)
         else:
-            self.answer(401)
+            self.respond(401)
 
     def do_GET(self):
-        """The look-up that `--unknown-outcome lookup` promises."""
+        """The lookup that `--unknown-outcome lookup` requires."""
         if self.is_signed(b""):
             name = "order " + urllib.parse.unquote(self.path.rpartition("/")[2])
-            self.answer(200 if number_of(name) else 404, name)
+            self.respond(200 if number_of(name) else 404, name)
         else:
-            self.answer(401)
+            self.respond(401)
 
     def is_signed(self, body):
         sent_at = self.headers.get("Webhook-Timestamp", "0")
@@ -65,7 +65,7 @@ class Receiver(BaseHTTPRequestHandler):
             and abs(time.time() - int(sent_at)) < 300
         )
 
-    def answer(self, status, name=""):
+    def respond(self, status, name=""):
         number = number_of(name)
         body = json.dumps({"erpReference": f"SO-{number[0]}"} if number else {}).encode()
         self.send_response(status)

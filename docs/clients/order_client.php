@@ -1,26 +1,26 @@
 <?php
-// Sends orders so that each becomes one order, whatever is lost on the way. Needs PHP 8.1 and no extension.
+// An example client that creates each order exactly once, despite lost responses. Needs PHP 8.1 and no extension.
 //
 //     SHOP_KEY=osk_... php order_client.php http://127.0.0.1:8080 intents < order.json
 //
-// A run writes down the order that it reads, and then sends all that is not done yet, also of earlier runs. Every order has a
-// `channel` (your shop) and an `externalOrderId` (your id of the order): the service makes one order of the two, for ever.
+// Each run persists the order from standard input, then sends all pending orders. Give every order a
+// `channel` (your shop) and an `externalOrderId` (your order id): the pair prevents duplicates even after the key expires.
 
-const TIMEOUT = 10; // seconds for one try: longer than the service may wait (5 s)
-define('BUDGET', (float) ($_SERVER['SHOP_BUDGET'] ?? 60)); // seconds for one order in one run; the next run goes on
+const TIMEOUT = 10; // seconds per attempt: above the service's wait limit (5 s)
+define('BUDGET', (float) ($_SERVER['SHOP_BUDGET'] ?? 60)); // seconds per order and run; the next run continues
 
-/** Writes the order down under a new key. A shop does this in the transaction that stores the purchase. */
+/** Persists the order under a new idempotency key. In a shop, do this in the transaction that stores the purchase. */
 function remember(string $folder, string $order): void
 {
     $intent = $folder . '/' . bin2hex(random_bytes(16));
     $file = fopen("$intent.new", 'w');
     if (!$file || fwrite($file, $order) !== strlen($order) || !fsync($file)) {
-        throw new RuntimeException('the order could not be written down, and was not sent');
+        throw new RuntimeException('the order could not be persisted, and was not sent');
     }
     rename("$intent.new", "$intent.json");
 }
 
-/** Sends once. Returns the status, the answer and the pause that the service asks for; 0 is "no clear answer". */
+/** Makes one attempt. Returns the status (0: outcome unknown), the body and the Retry-After delay. */
 function attempt(string $url, string $key, string $order): array
 {
     $headers = ['Authorization: Bearer ' . getenv('SHOP_KEY'), 'Content-Type: application/json', "Idempotency-Key: $key"];
@@ -30,42 +30,42 @@ function attempt(string $url, string $key, string $order): array
     if ($text === false) {
         return [0, [], 0];
     }
-    $answer = json_decode($text, true) ?? []; // a page of a proxy is no answer of the service
+    $reply = json_decode($text, true) ?? []; // such as a proxy's error page
     $status = (int) explode(' ', $http_response_header[0])[1];
     $pauses = preg_filter('/^retry-after: *(\d+)$/i', '$1', $http_response_header);
-    $isOurs = isset($answer['links']) || isset($answer['error']);
-    $inProgress = ($answer['error'] ?? '') === 'IdempotencyKeyInProgress'; // a 409 to retry, unlike a conflict
-    $isClear = $isOurs && $status < 500 && !in_array($status, [408, 429]) && !$inProgress;
-    return [$isClear ? $status : 0, $answer, (int) reset($pauses)];
+    $isOurs = isset($reply['links']) || isset($reply['error']);
+    $inProgress = ($reply['error'] ?? '') === 'IdempotencyKeyInProgress'; // a 409 to retry, unlike a conflict
+    $isFinal = $isOurs && $status < 500 && !in_array($status, [408, 429]) && !$inProgress;
+    return [$isFinal ? $status : 0, $reply, (int) reset($pauses)];
 }
 
-/** Sends an order until the answer is clear: always the same key, always the same bytes. Says what became of it. */
+/** Retries with the same key and payload until the outcome is known, and describes it. */
 function send(string $url, string $intent): string
 {
     $key = basename($intent, '.json');
     $end = microtime(true) + BUDGET;
     for ($longest = 0.5; ; $longest = min($longest * 2, 30)) {
-        [$status, $answer, $asked] = attempt($url, $key, file_get_contents($intent));
+        [$status, $reply, $wait] = attempt($url, $key, file_get_contents($intent));
         if ($status) {
             break;
         }
-        $pause = max($asked, $longest * mt_rand() / mt_getrandmax());
+        $pause = max($wait, $longest * mt_rand() / mt_getrandmax());
         if (microtime(true) + $pause > $end) {
-            return 'waits for the next run: no clear answer yet';
+            return 'pending: outcome unknown, the next run retries';
         }
         usleep((int) ($pause * 1_000_000));
     }
     if ($status === 401 || $status === 403) {
-        return "waits for a valid API key: {$answer['error']}";
+        return "pending: needs a valid API key: {$reply['error']}";
     }
-    file_put_contents(dirname($intent) . "/$key.answer", json_encode($answer));
+    file_put_contents(dirname($intent) . "/$key.response", json_encode($reply));
     unlink($intent);
-    // Of these two the order is there already, made under another key or long ago.
-    if ($status < 300 || in_array($answer['error'], ['DuplicateOrder', 'IdempotencyKeyExpired'])) {
-        return $answer['links']['order'] ?? $answer['links']['self'] ?? $answer['links']['operation'];
+    // These two errors mean that the order exists: under another key, or from before the TTL.
+    if ($status < 300 || in_array($reply['error'], ['DuplicateOrder', 'IdempotencyKeyExpired'])) {
+        return $reply['links']['order'] ?? $reply['links']['self'] ?? $reply['links']['operation'];
     }
-    // Anything else is refused for good. Correct the order: that is a new intent, with a new key.
-    return "refused: {$answer['error']}: {$answer['message']}";
+    // Any other error is final. Correct the order, and send it with a new key.
+    return "rejected: {$reply['error']}: {$reply['message']}";
 }
 
 [, $url, $folder] = $argv;
@@ -75,6 +75,6 @@ if ($purchase !== '') {
     remember($folder, $purchase);
 }
 foreach (glob("$folder/*.json") as $intent) {
-    $became = send($url, $intent);
-    echo basename($intent, '.json'), " $became\n";
+    $summary = send($url, $intent);
+    echo basename($intent, '.json'), " $summary\n";
 }

@@ -1,9 +1,9 @@
-"""Sends orders so that each becomes one order, whatever is lost on the way. Needs Python 3.9 and nothing else.
+"""An example client that creates each order exactly once, despite lost responses. Needs Python 3.9 and nothing else.
 
     SHOP_KEY=osk_... python3 order_client.py http://127.0.0.1:8080 intents < order.json
 
-A run writes down the order that it reads, and then sends all that is not done yet, also of earlier runs. Every order has a
-`channel` (your shop) and an `externalOrderId` (your id of the order): the service makes one order of the two, for ever.
+Each run persists the order from standard input, then sends all pending orders. Give every order a
+`channel` (your shop) and an `externalOrderId` (your order id): the pair prevents duplicates even after the key expires.
 """
 
 import json
@@ -17,12 +17,12 @@ from pathlib import Path
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
-TIMEOUT = 10  # seconds for one try: longer than the service may wait (5 s)
-BUDGET = float(os.environ.get("SHOP_BUDGET", "60"))  # seconds for one order in one run; the next run goes on
+TIMEOUT = 10  # seconds per attempt: above the service's wait limit (5 s)
+BUDGET = float(os.environ.get("SHOP_BUDGET", "60"))  # seconds per order and run; the next run continues
 
 
 def remember(folder: Path, order: str) -> None:
-    """Writes the order down under a new key. A shop does this in the transaction that stores the purchase."""
+    """Persists the order under a new idempotency key. In a shop, do this in the transaction that stores the purchase."""
     intent = folder / f"{uuid.uuid4()}.json"
     with open(intent.with_suffix(".new"), "w", encoding="utf-8") as file:
         file.write(order)
@@ -32,13 +32,13 @@ def remember(folder: Path, order: str) -> None:
 
 
 def attempt(url: str, key: str, order: bytes) -> tuple[int, dict, float]:
-    """Sends once. Returns the status, the answer and the pause that the service asks for; 0 is "no clear answer"."""
+    """Makes one attempt. Returns the status (0: outcome unknown), the body and the Retry-After delay."""
     headers = {"Authorization": f"Bearer {os.environ['SHOP_KEY']}", "Content-Type": "application/json"}
     request = Request(f"{url}/v1/orders", order, {**headers, "Idempotency-Key": key})
     try:
         try:
             response = urlopen(request, timeout=TIMEOUT)
-        except HTTPError as error:  # an answer, too
+        except HTTPError as error:  # still a response
             response = error
         with response:
             status, text = response.status, response.read()
@@ -46,36 +46,36 @@ def attempt(url: str, key: str, order: bytes) -> tuple[int, dict, float]:
     except (OSError, HTTPException):
         return 0, {}, 0
     try:
-        answer = json.loads(text)
-    except ValueError:  # a page of a proxy is no answer of the service
-        answer = {}
-    is_ours = "links" in answer or "error" in answer
-    in_progress = answer.get("error") == "IdempotencyKeyInProgress"  # a 409 to retry, unlike a conflict
-    is_clear = is_ours and status < 500 and status not in (408, 429) and not in_progress
-    return status if is_clear else 0, answer, float(pause) if pause.isdigit() else 0
+        reply = json.loads(text)
+    except ValueError:  # such as a proxy's error page
+        reply = {}
+    is_ours = "links" in reply or "error" in reply
+    in_progress = reply.get("error") == "IdempotencyKeyInProgress"  # a 409 to retry, unlike a conflict
+    is_final = is_ours and status < 500 and status not in (408, 429) and not in_progress
+    return status if is_final else 0, reply, float(pause) if pause.isdigit() else 0
 
 
 def send(url: str, intent: Path) -> str:
-    """Sends an order until the answer is clear: always the same key, always the same bytes. Says what became of it."""
+    """Retries with the same key and payload until the outcome is known, and describes it."""
     end, longest = time.monotonic() + BUDGET, 0.5
     while True:
-        status, answer, asked = attempt(url, intent.stem, intent.read_bytes())
+        status, reply, wait = attempt(url, intent.stem, intent.read_bytes())
         if status in (401, 403):
-            return f"waits for a valid API key: {answer['error']}"
+            return f"pending: needs a valid API key: {reply['error']}"
         if status:
             break
-        pause, longest = max(asked, random.uniform(0, longest)), min(longest * 2, 30)
+        pause, longest = max(wait, random.uniform(0, longest)), min(longest * 2, 30)
         if time.monotonic() + pause > end:
-            return "waits for the next run: no clear answer yet"
+            return "pending: outcome unknown, the next run retries"
         time.sleep(pause)
-    intent.with_suffix(".answer").write_text(json.dumps(answer), encoding="utf-8")
+    intent.with_suffix(".response").write_text(json.dumps(reply), encoding="utf-8")
     intent.unlink()
-    # Of these two the order is there already, made under another key or long ago.
-    if status < 300 or answer["error"] in ("DuplicateOrder", "IdempotencyKeyExpired"):
-        links = answer["links"]
+    # These two errors mean that the order exists: under another key, or from before the TTL.
+    if status < 300 or reply["error"] in ("DuplicateOrder", "IdempotencyKeyExpired"):
+        links = reply["links"]
         return links.get("order") or links.get("self") or links["operation"]
-    # Anything else is refused for good. Correct the order: that is a new intent, with a new key.
-    return f"refused: {answer['error']}: {answer['message']}"
+    # Any other error is final. Correct the order, and send it with a new key.
+    return f"rejected: {reply['error']}: {reply['message']}"
 
 
 if __name__ == "__main__":
