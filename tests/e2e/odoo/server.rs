@@ -1,5 +1,5 @@
-//! Runs a real Odoo on the tests' PostgreSQL. Its apps are installed once per run, and each test
-//! gets a copy of that database.
+//! Runs a real Odoo on the tests' PostgreSQL. Its apps are installed once and cached as a dump.
+//! Each run adds the master data, and each test gets a copy of that database.
 
 use std::cell::RefCell;
 use std::fs::{self, File};
@@ -11,14 +11,14 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use support::cluster::Cluster;
+use support::cluster::{Cluster, find_programs};
 use support::database::Database;
 use support::ports::free_port;
 use support::raw::RawConnection;
 use support::wait::until;
 
 const MASTER_DATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/tools/odoo/master_data.py");
-const APPS: &str = "--init=sale_management,stock_delivery";
+const APPS: &str = "sale_management,stock_delivery,mrp";
 /// Runs a program until standard input ends. The kernel closes that when the tests end, however
 /// they end.
 const KEEPER: &str = r#""$@" & read -r _; kill -9 $!; wait"#;
@@ -128,16 +128,45 @@ fn template() -> &'static Template {
         // Odoo refuses to work as the user postgres.
         Cluster::shared().execute("CREATE ROLE odoo LOGIN PASSWORD 'odoo'");
         let name = Cluster::shared().create("OWNER odoo");
-        let run = |command: &mut Command| {
-            let done = command.output().expect("env starts");
-            assert!(done.status.success(), "{done:?}\n{}", fs::read_to_string(log(&name)).unwrap_or_default());
-            done.stdout
-        };
-        run(with_odoo(&mut Command::new("env"), "server", &name).args([APPS, "--stop-after-init", "--no-http"]));
+        install_apps(&name);
         let script = File::open(MASTER_DATA).expect("it is in the repository");
-        let made = run(with_odoo(&mut Command::new("env"), "shell", &name).stdin(script));
+        let made = run(with_odoo(&mut Command::new("env"), "shell", &name).stdin(script), &name);
         Template { made: serde_json::from_slice(&made).expect("the script prints JSON"), name }
     })
+}
+
+/// Installing takes minutes, so later runs restore a dump. `need-odoo.sh` deletes it with the Odoo
+/// that made it.
+fn install_apps(database: &str) {
+    let dump = home().join(format!("{APPS}.sql"));
+    let client = |program: &str| {
+        let mut url = reqwest::Url::parse(&Cluster::shared().url(database)).expect("it is a URL");
+        url.set_username("odoo").and(url.set_password(Some("odoo"))).expect("the URL has a host");
+        let mut command = Command::new(find_programs().expect("PostgreSQL is running").join(program));
+        command.arg(format!("--dbname={url}"));
+        command
+    };
+    if dump.is_file() {
+        run(
+            client("psql").args(["--no-psqlrc", "--single-transaction", "--set=ON_ERROR_STOP=1", "--file"]).arg(dump),
+            database,
+        );
+        return;
+    }
+    let install = ["--init", APPS, "--stop-after-init", "--no-http"];
+    run(with_odoo(&mut Command::new("env"), "server", database).args(install), database);
+    // An interrupted run must not leave half a dump.
+    let partial = last_run().join("apps.sql");
+    run(client("pg_dump").args(["--no-owner", "--file"]).arg(&partial), database);
+    fs::rename(partial, dump).expect("the directory is writable");
+}
+
+/// Runs a command that must succeed, and returns its standard output.
+fn run(command: &mut Command, database: &str) -> Vec<u8> {
+    let done = command.output().expect("the program exists");
+    let errors = String::from_utf8_lossy(&done.stderr);
+    assert!(done.status.success(), "{errors}\n{}", fs::read_to_string(log(database)).unwrap_or_default());
+    done.stdout
 }
 
 fn serve(database: &str, port: u16) -> Child {
