@@ -9,6 +9,9 @@ pub(crate) mod mail;
 pub(crate) mod reconcile;
 pub(crate) mod shop;
 
+use std::fmt::Display;
+use std::io::{Write, stderr, stdout};
+
 use order_service::config::DatabaseUrl;
 use order_service::db::{self, Db};
 
@@ -20,6 +23,17 @@ pub(crate) fn open_existing(url: &DatabaseUrl) -> Result<Db, CliError> {
     let db = Db::open(url)?;
     db::migrate_unless_served(url)?;
     Ok(db)
+}
+
+/// Prints a line of a report. If the reader has gone, as after `| head -1`, the command must still
+/// finish its work and return its own exit code; `println!` would panic.
+pub(crate) fn report(line: impl Display) {
+    let _ = writeln!(stdout(), "{line}");
+}
+
+/// Like [`report`], for standard error.
+pub(crate) fn hint(line: impl Display) {
+    let _ = writeln!(stderr(), "{line}");
 }
 
 /// Escapes control characters, so that text from a shop or an ERP cannot manipulate the terminal.

@@ -6,7 +6,7 @@ use order_service::db::{self, Db};
 use order_service::outbox;
 use order_service::{api_key, app};
 
-use super::{CliError, printable};
+use super::{CliError, printable, report};
 
 /// Validates and saves a tenant's connection.
 pub(super) fn set(config: &Config, db: &mut Db, wanted: &Connection) -> Result<(), CliError> {
@@ -25,18 +25,18 @@ pub(super) fn set(config: &Config, db: &mut Db, wanted: &Connection) -> Result<(
         // receive them.
         actix_web::rt::System::new().block_on(app::deliver(config, tenant, wanted.destination))?;
         let what = if wanted.destination.is_shop() { "connection to this shop" } else { "ERP" };
-        println!("tenant '{tenant}' has no {what}; {waiting} pending messages are withdrawn");
+        report(format!("tenant '{tenant}' has no {what}; {waiting} pending messages are withdrawn"));
     } else {
-        println!("tenant '{tenant}' is connected to '{}'; {waiting} messages are pending", wanted.kind);
+        report(format!("tenant '{tenant}' is connected to '{}'; {waiting} messages are pending", wanted.kind));
     }
     if in_doubt > 0 {
-        println!(
+        report(format!(
             "{in_doubt} of them may have reached the previous address and are not resent automatically; check there, \
              then resolve each one (GET /v1/stuck)"
-        );
+        ));
     }
     if let Some(name) = &wanted.secret_name {
-        println!("restart the service if it was already running when {name} was set");
+        report(format!("restart the service if it was already running when {name} was set"));
     }
     print_choices(config, wanted);
     Ok(())
@@ -46,8 +46,10 @@ pub(super) fn set(config: &Config, db: &mut Db, wanted: &Connection) -> Result<(
 /// error here: the connection is already saved.
 fn print_choices(config: &Config, connection: &Connection) {
     match actix_web::rt::System::new().block_on(app::choices(config, connection)) {
-        Ok(choices) => choices.iter().for_each(|choice| println!("{}", printable(choice))),
-        Err(failure) => println!("the remote system could not be checked yet: {}", printable(&failure.to_string())),
+        Ok(choices) => choices.iter().for_each(|choice| report(printable(choice))),
+        Err(failure) => {
+            report(format!("the remote system could not be checked yet: {}", printable(&failure.to_string())));
+        }
     }
 }
 
@@ -73,14 +75,14 @@ pub(super) fn check(config: &Config, db: &mut Db, (tenant, destination): (&str, 
         }
     })?;
     if let (Some(until), Some(reason)) = (found.paused_until, &found.pause_reason) {
-        println!("paused until {}: {}", db::rfc3339(until), printable(reason));
+        report(format!("paused until {}: {}", db::rfc3339(until), printable(reason)));
     }
     if let Some(error) = &found.poll_fault {
-        println!("{}", printable(error));
+        report(printable(error));
     }
     let now = db.now()?;
     let status = actix_web::rt::System::new().block_on(app::ping(config, &found, now));
-    println!("{}", printable(&status.map_err(|failure| printable(&failure.to_string()))?));
+    report(printable(&status.map_err(|failure| printable(&failure.to_string()))?));
     print_choices(config, &found);
     Ok(())
 }

@@ -8,7 +8,7 @@ use order_service::api_key::{self, KeyInfo};
 use order_service::config::DatabaseUrl;
 use order_service::db::{self, Db};
 
-use super::{CliError, open_existing};
+use super::{CliError, hint, open_existing};
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
@@ -49,7 +49,7 @@ pub(crate) fn run(url: &DatabaseUrl, command: Command) -> Result<(), CliError> {
             let scopes: Vec<&str> = scopes.iter().map(|scope| scope.trim()).collect();
             let key = api_key::issue_for(&mut db, &tenant, &client, &scopes, expires)?;
             // Standard output holds only the key, for scripts.
-            eprintln!("API key for tenant '{tenant}', client '{client}' in {} (shown only once):", absolute(url));
+            hint(format!("API key for tenant '{tenant}', client '{client}' in {} (shown only once):", absolute(url)));
             writeln!(stdout(), "{key}")?;
         }
         Command::List => list(&mut db)?,

@@ -13,7 +13,7 @@ use order_service::connectors::sandbox;
 use order_service::db::{Pool, Timestamp};
 use order_service::reconcile::{Event, Finding, Reconciler, Summary};
 
-use super::{CliError, open_existing, printable};
+use super::{CliError, hint, open_existing, printable};
 
 /// Exit code when the two sides differ, as in diff(1).
 const DIFFERENT: u8 = 1;
@@ -40,7 +40,7 @@ pub(crate) fn run(config: &Config, args: &Reconcile) -> Result<ExitCode, CliErro
         Ok(summary) => Ok(if summary.is_equal() { ExitCode::SUCCESS } else { ExitCode::from(DIFFERENT) }),
         Err(error) if crate::is_broken_pipe(error.as_ref()) => Err(error),
         Err(error) => {
-            eprintln!("order-service: {error}");
+            hint(format!("order-service: {error}"));
             Ok(ExitCode::from(TROUBLE))
         }
     }

@@ -14,7 +14,7 @@ use order_service::inbox::ShopApis;
 use order_service::shop::{self, Shop, events, snapshots};
 use serde_json::{Value, json};
 
-use super::{CliError, connection, open_existing, printable};
+use super::{CliError, connection, hint, open_existing, printable};
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
@@ -182,8 +182,8 @@ fn set(config: &Config, db: &mut Db, args: Set) -> Result<(), CliError> {
     let connector = connectors::shop(&args.kind).ok_or("there is no connector of this --kind")?;
     let (settings, since) = settings(db, connector, &args, known.as_ref())?;
     if args.from.is_none() && known.as_ref().is_some_and(|known| known.settings != settings) {
-        eprintln!(
-            "The settings have changed. Orders that the old ones skipped are imported only if you add --from with their date."
+        hint(
+            "The settings have changed. Orders that the old ones skipped are imported only if you add --from with their date.",
         );
     }
     let known = if let Some(known) = known {
@@ -211,7 +211,7 @@ fn set(config: &Config, db: &mut Db, args: Set) -> Result<(), CliError> {
     if args.dry_run {
         return Ok(());
     }
-    eprintln!("{}", connector.setup_instructions(&shop.secret_name));
+    hint(connector.setup_instructions(&shop.secret_name));
     let address = format!("http://{}{}{}", config.bind, shop::WEBHOOK_PREFIX, shop.path);
     // Before saving, because the shop is polled as soon as it is saved.
     if args.from.is_some() && shop.url.is_some() {
@@ -246,17 +246,17 @@ fn print_import_preview(config: &Config, shop: &Shop, from: NaiveDate) -> Result
     let numbers = actix_web::rt::System::new().block_on(api.order_numbers(from));
     let numbers = numbers.map_err(|error| printable(&error.to_string()))?;
     match &numbers[..] {
-        [] => eprintln!("From {from} on, the shop has no orders."),
-        [first, .., last] => eprintln!(
+        [] => hint(format!("From {from} on, the shop has no orders.")),
+        [first, .., last] => hint(format!(
             "From {from} on, the shop has {} orders, {} to {}. Those that were placed are sent to the ERP.",
             numbers.len(),
             printable(first),
             printable(last)
-        ),
-        [only] => eprintln!(
+        )),
+        [only] => hint(format!(
             "From {from} on, the shop has one order, {}. If it was placed, it is sent to the ERP.",
             printable(only)
-        ),
+        )),
     }
     Ok(())
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use support::erp::{FakeErp, Step};
 use support::http::Caller;
-use support::process::Process;
+use support::process::{self, Process};
 use support::relay::{
     FAST, ManualRelay, SECRET, connect, connect_to, create, make_due, operation, outcomes, relay_config, remote, set,
     shop_with,
@@ -45,6 +45,14 @@ async fn is_well(world: &World, shop: &Caller, operation_id: &str) {
 }
 
 on_both_databases! {
+    async fn a_closed_pipe_changes_neither_the_effect_nor_the_exit_code(world: World) {
+        support::relay::shop_without_erp(&world);
+        let run = |arguments: &[&str]| process::run_into_closed_pipe(world.database().url(), arguments).code();
+        assert_eq!(run(&["erp", "set", "--tenant", TENANT, "--kind", "sandbox"]), Some(0));
+        assert_eq!(world.count("connections WHERE kind = 'sandbox'"), 1);
+        assert_eq!([TENANT, "nobody"].map(|tenant| run(&["erp", "check", "--tenant", tenant])), [Some(0), Some(1)]);
+    }
+
     async fn untrusted_certificate_pauses_the_connection(world: World) {
         let identity = Identity::self_signed();
         let (erp, relay) = (FakeErp::start_with_tls(&identity), ManualRelay::new(&world, ONE_ATTEMPT));

@@ -170,6 +170,15 @@ pub fn run(database_url: &str, arguments: &[&str], settings: &[(&str, &str)]) ->
         .expect("the program was built with the tests")
 }
 
+/// Like [`run`], with standard output and error connected to a pipe that nobody reads any more.
+pub fn run_into_closed_pipe(database_url: &str, arguments: &[&str]) -> ExitStatus {
+    let home = tempfile::Builder::new().prefix("orders-process-").tempdir().expect("a directory for the process");
+    let (_, pipe) = std::io::pipe().expect("a pipe");
+    let mut command = program(&home);
+    command.stdout(pipe.try_clone().expect("a descriptor")).stderr(pipe);
+    command.args(arguments).env("DATABASE_URL", database_url).status().expect("the program was built with the tests")
+}
+
 /// The binary, with an empty environment so that the developer's settings do not apply.
 fn program(home: &TempDir) -> Command {
     let mut command = Command::new(release_build().unwrap_or_else(debug_build));
