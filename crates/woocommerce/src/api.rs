@@ -99,41 +99,67 @@ pub const NO_ORDER: &str = "order_invalid_id";
 /// The path of the shop's webhooks.
 pub const WEBHOOKS: &str = "/wp-json/wc/v3/webhooks?per_page=100";
 
-/// How many positions are tried as the start of the JSON, behind PHP's warnings.
-const MAX_TRIES: usize = 5;
-
 /// The most orders in a response: twice the largest page that is requested.
 const MAX_ORDERS: usize = 200;
 
-/// Parses the JSON in a response. A byte order mark or PHP warnings may precede it.
+/// Parses the JSON in a response, ignoring stray output around it.
 #[must_use]
 pub fn read(body: &str) -> Option<Json> {
-    candidates(body).find_map(|text| json::parse_response(text).ok())
+    json::parse_response(json_in(body)?).ok()
 }
 
-/// The suffixes of a response that may be its JSON.
-fn candidates(body: &str) -> impl Iterator<Item = &str> {
-    let body = body.trim_start_matches([' ', '\u{feff}']);
-    // A bracket in the middle of a line belongs to a warning, or to truncated JSON.
-    let is_begin = move |place: &usize| body[..*place].trim_end_matches([' ', '\u{feff}']).ends_with(['\n', '>']);
-    let begins = body.match_indices(['[', '{']).map(|(place, _)| place);
-    let begins = begins.filter(move |place| *place == 0 || is_begin(place));
-    begins.take(MAX_TRIES).map(move |place| &body[place..])
+/// The JSON in a response. Plugins print byte order marks, PHP warnings and cache comments before
+/// and after it, and these may contain brackets or small JSON values of their own.
+///
+/// `None` for a web page and for truncated JSON, since a part of either could pass for a response.
+fn json_in(body: &str) -> Option<&str> {
+    let length = |text: &str| {
+        let mut values = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
+        values.next()?.ok().map(|_| values.byte_offset())
+    };
+    let body = body.trim_matches(|character: char| character.is_whitespace() || character == '\u{feff}');
+    if length(body) == Some(body.len()) {
+        return Some(body);
+    }
+    let page = ["<html", "<HTML", "<!DOCTYPE", "<!doctype"].iter().filter_map(|tag| body.find(tag)).min();
+    let (mut longest, mut end) = ("", 0);
+    for (start, _) in body[..page.unwrap_or(body.len())].match_indices(['[', '{']) {
+        if start >= end && may_begin_json(&body[..start], &body[start..]) {
+            end = start + length(&body[start..])?;
+            if end - start >= longest.len() {
+                longest = &body[start..end];
+            }
+        }
+    }
+    (!longest.is_empty()).then_some(longest)
+}
+
+/// Whether `rest`, which begins with a bracket, looks like a record or a list of records.
+fn may_begin_json(before: &str, rest: &str) -> bool {
+    match (rest.as_bytes()[0], rest[1..].trim_start().as_bytes().first()) {
+        (b'{', Some(b'"')) | (b'[', Some(b'{')) => true,
+        // In the middle of a line, `[]` belongs to a warning.
+        (b'[', Some(b']')) => before.is_empty() || before.trim_end_matches([' ', '\u{feff}']).ends_with(['\n', '>']),
+        _ => false,
+    }
 }
 
 /// Splits a list into its orders without parsing them, so that an unreadable one hides no other.
 /// `None` if it is not a list, or longer than any page.
 #[must_use]
 pub fn orders(body: &str) -> Option<Vec<String>> {
-    let is_page = |text: &&str| serde_json::from_str::<Vec<IgnoredAny>>(text).is_ok_and(|all| all.len() <= MAX_ORDERS);
-    let orders: Vec<&RawValue> = serde_json::from_str(candidates(body).find(is_page)?).ok()?;
+    let list = json_in(body)?;
+    if serde_json::from_str::<Vec<IgnoredAny>>(list).ok()?.len() > MAX_ORDERS {
+        return None;
+    }
+    let orders: Vec<&RawValue> = serde_json::from_str(list).ok()?;
     Some(orders.into_iter().map(to_payload).collect())
 }
 
 /// Like [`orders`], for the response to [`one`].
 #[must_use]
 pub fn order(body: &str) -> Option<String> {
-    candidates(body).find_map(|text| serde_json::from_str(text).ok()).map(to_payload)
+    serde_json::from_str(json_in(body)?).ok().map(to_payload)
 }
 
 /// The most bytes of an order that are stored: the default limit of a webhook.
@@ -250,5 +276,25 @@ mod tests {
             error_message(r#"{"code":"x","message":"Sorry, you cannot list resources."}"#),
             "Sorry, you cannot list resources."
         );
+    }
+
+    #[test]
+    fn stray_output_around_json_is_ignored() {
+        let list = r#"[{"id":7,"note":"<html> []"}]"#;
+        let dump = "Array\n(\n    [0] => x\n)\n";
+        for before in ["", "Notice: $list[] is deprecated", dump, r#"{"debug":1}"#] {
+            for after in ["", "\n<!-- cached in 0.1 s -->", dump, "0", "<!DOCTYPE html><title>Fatal error</title>"] {
+                assert_eq!(json_in(&format!("{before}{list}{after}")), Some(list), "{before} {after}");
+            }
+        }
+        assert_eq!(json_in("[]<!-- cached -->"), Some("[]"));
+    }
+
+    #[test]
+    fn no_part_of_a_page_or_of_truncated_json_is_a_response() {
+        let page = "<!DOCTYPE html><script>\n[]\n</script>";
+        for body in [page, "[{\"id\":1},\n{\"id\":2}", "[]\n[{\"id\":1,\"refunds\":[]", "Error in $list[]", ""] {
+            assert_eq!(json_in(body), None, "{body}");
+        }
     }
 }

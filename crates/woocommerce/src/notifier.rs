@@ -100,7 +100,7 @@ impl Notifier {
                 _ if message.document.text("fulfilment") != Some("open") => Err(Failure::Rejected(
                     "part of the order has already shipped; refund the rest in the shop".to_owned(),
                 )),
-                _ => Ok((path, vec![("PUT", String::new(), Some(json!({ "status": "cancelled" })))])),
+                _ => Ok((path, vec![("POST", String::new(), Some(json!({ "status": "cancelled" })))])),
             };
         }
         let unreadable = || Failure::Conflict("the stored message cannot be read".to_owned());
@@ -158,7 +158,7 @@ impl Notifier {
             return Err(Failure::Unavailable { detail, retry_after: None });
         }
         if parcel::may_be_completed(&order) {
-            let written = self.request("PUT", &path, Some(json!({ "status": "completed" })), message.now).await?;
+            let written = self.request("POST", &path, Some(json!({ "status": "completed" })), message.now).await?;
             // A plugin may substitute a custom status, which is fine.
             if parcel::may_be_completed(&written.ok_or_else(not_woocommerce)?) {
                 return Err(not_saved());
@@ -179,9 +179,14 @@ impl Notifier {
         body: Option<Value>,
         now: Timestamp,
     ) -> Result<Option<Json>, Failure> {
-        let url = self.client.check(&format!("{}{path}", self.home))?;
+        let mut url = self.client.check(&format!("{}{path}", self.home))?;
+        // Some hosts block every method but GET and POST. WordPress accepts POST for all changes.
+        let sent_as = if method == "GET" { "GET" } else { "POST" };
+        if method != sent_as {
+            url.query_pairs_mut().append_pair("_method", method);
+        }
         let body = body.as_ref().map(Value::to_string);
-        let mut response = self.key.send(&self.client, (method, url.clone(), body.clone()), MAX_RESPONSE).await?;
+        let mut response = self.key.send(&self.client, (sent_as, url.clone(), body.clone()), MAX_RESPONSE).await?;
         if matches!(response.status, 400 | 404) && response.body.contains(api::NO_ORDER) && path != api::ANY {
             // A shop whose database is failing says of every order that it does not exist.
             let any_order: Pending<'_, Json> = self.any_order(now);
@@ -190,7 +195,7 @@ impl Notifier {
                 return Err(Failure::Unavailable { detail, retry_after: None });
             }
             // It may have recovered between the two requests.
-            response = self.key.send(&self.client, (method, url, body), MAX_RESPONSE).await?;
+            response = self.key.send(&self.client, (sent_as, url, body), MAX_RESPONSE).await?;
         }
         let detail =
             || format!("the shop returned {} '{}'", response.status, shortened(&api::error_message(&response.body)));

@@ -60,25 +60,25 @@ pub fn fulfillment(listed: &[Json], shipment: &Shipment) -> Option<Write> {
     };
     let entry = |key: &str, value: Value| json!({ "id": 0, "key": key, "value": value });
     let mut entries = Vec::from(wanted.map(|(key, value)| entry(key, value.unwrap_or_default().into())));
-    let (method, place) = match listed.iter().find(|known| has(known, (NAME, name))) {
+    let place = match listed.iter().find(|known| has(known, (NAME, name))) {
         Some(known) if wanted.into_iter().all(|wanted| has(known, wanted)) => return None,
         Some(known) => {
             // The shop deletes each entry that a change leaves out.
             let is_other = |entry: &&Json| wanted.iter().all(|(key, _)| entry.text("key") != Some(*key));
             entries
                 .extend(list(known, "meta_data").into_iter().filter(is_other).map(|entry| as_json(&entry.to_string())));
-            ("PUT", format!("/{}", id(known).unwrap_or_default()))
+            format!("/{}", id(known).unwrap_or_default())
         }
         None => {
             let items = shipment.items.iter().map(
                 |item| json!({ "item_id": as_json(&item.line_id), "qty": as_json(&item.qty.normalize().to_string()) }),
             );
             entries.push(entry("_items", items.collect()));
-            ("POST", String::new())
+            String::new()
         }
     };
     let body = json!({ "status": "fulfilled", "is_fulfilled": true, "meta_data": entries });
-    Some((method, format!("{place}?notify_customer=true"), Some(body)))
+    Some(("POST", format!("{place}?notify_customer=true"), Some(body)))
 }
 
 /// A tracking is recognised by its number and cannot be updated, so the `replaced` one is deleted.

@@ -6,7 +6,7 @@ use model::body::{Body, Violation};
 use model::json::{self, Json};
 use model::order::Order;
 
-use super::read::{id, instant, list, text};
+use super::read::{id, id_in, instant, list, text};
 use super::totals::Totals;
 use super::{Settings, api, order, refund};
 
@@ -18,6 +18,9 @@ const MAX_ENTRIES: usize = 2_000;
 
 /// Payment methods whose money arrives long after the purchase.
 const DEFERRED_METHODS: [&str; 3] = ["bacs", "cheque", "cod"];
+
+/// How marketplace plugins begin the `created_via` of a sub-order.
+const MARKETPLACES: [&str; 4] = ["dokan", "wcmp", "mvx", "yith_wcmv"];
 
 pub(super) fn parse_json(payload: &str) -> Result<Json, json::Malformed> {
     json::parse_up_to(payload.as_bytes(), MAX_VALUES)
@@ -33,7 +36,7 @@ pub(super) fn parse(payload: &str, channel: &str, settings: &Settings) -> Result
     let deleted = status == "trash";
     let totals = Totals::read(&body).ok();
     let refunds: Vec<&Json> = list(&body, "refunds").into_iter().rev().collect();
-    Ok(Snapshot {
+    let snapshot = Snapshot {
         stage: if deleted { stage_before_trash(&body, settings) } else { settings.stage_of(&status) },
         status: shortened(&status),
         deleted,
@@ -49,7 +52,34 @@ pub(super) fn parse(payload: &str, channel: &str, settings: &Settings) -> Result
         refund_ids: refunds.iter().map(|refund| id(refund).unwrap_or_default()).collect(),
         refunds: refunds.iter().map(|listed| refund::parse(listed, totals.as_ref()?.currency)).collect(),
         summary: summary(&body, &order_id, totals.as_ref()),
+    };
+    Ok(match marketplace_parent(&body) {
+        Some(parent) => as_sub_order(snapshot, &parent),
+        None => snapshot,
     })
+}
+
+/// The order that this one repeats a vendor's part of. Other child orders, such as an upsell or the
+/// balance after a deposit, are sales of their own.
+fn marketplace_parent(body: &Json) -> Option<String> {
+    let parent = id_in(body, "parent_id").filter(|id| id != "0")?;
+    let created_via = body.text("created_via").unwrap_or_default();
+    let names_a_vendor = |entry: &Json| entry.text("key").is_some_and(|key| key.ends_with("vendor_id"));
+    let is_of_vendor = MARKETPLACES.iter().any(|plugin| created_via.starts_with(plugin))
+        || list(body, "meta_data").into_iter().any(names_a_vendor);
+    is_of_vendor.then_some(parent)
+}
+
+/// The parent order has the same goods and money, so a sub-order is never imported. If a vendor
+/// cancels or refunds a paid one, the parent does not show that, so it becomes an issue.
+fn as_sub_order(snapshot: Snapshot, parent: &str) -> Snapshot {
+    let is_reversed = matches!(snapshot.stage, Stage::Cancelled | Stage::Refunded) || !snapshot.refund_ids.is_empty();
+    let needs_attention = is_reversed && snapshot.payment.is_some() && !snapshot.deleted;
+    let message = format!(
+        "This is a vendor's part of order {parent}, and was cancelled or refunded. Only order {parent} is sent to the \
+         ERP: make sure that it has the same change, then close this issue."
+    );
+    Snapshot { stage: if needs_attention { Stage::Purchased } else { Stage::Open }, order: Err(message), ..snapshot }
 }
 
 /// Returns the order's id, unless the payload is an error or too large to process.

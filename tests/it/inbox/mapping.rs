@@ -30,6 +30,29 @@ async fn only_order(world: &World) -> Value {
 }
 
 on_both_databases! {
+    async fn a_marketplace_sub_order_is_not_imported_and_its_refund_is_an_issue(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        let parent = Capture::read("01b").json();
+        let child = |id: u32, created_via: &str| {
+            let mut child = parent.clone();
+            (child["id"], child["parent_id"], child["created_via"]) = (json!(id), parent["id"].clone(), json!(created_via));
+            child["date_paid_gmt"] = parent["date_modified_gmt"].clone();
+            child
+        };
+        let mut vendors = child(901, "dokan");
+        for order in [&parent, &vendors, &child(902, "upsell")] {
+            shop.send_order(order).await;
+        }
+        work(&world, &inbox(&world, &[])).await;
+        let imported = || ["901", "902"].map(|id| world.count(&format!("orders WHERE external_order_id = '{id}'")));
+        assert_eq!((world.count("orders"), imported(), codes(&world).len()), (2, [0, 1], 0));
+
+        vendors["refunds"] = json!([{"id": 903, "total": "-1.00"}]);
+        shop.send_order(&vendors).await;
+        work(&world, &inbox(&world, &[])).await;
+        assert_eq!((imported(), codes(&world)), ([0, 1], vec!["order_unreadable".to_owned()]));
+    }
+
     async fn a_purchase_is_imported_with_all_its_fields(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         shop.send("01b").await;

@@ -1,5 +1,5 @@
 //! A fake WooCommerce REST API with one order. Like the real one, it does not deduplicate
-//! shipments.
+//! shipments. Its host blocks every method but GET and POST.
 
 use std::collections::BTreeMap;
 
@@ -30,12 +30,24 @@ fn parts(request: &Request) -> Vec<&str> {
     path.split_once("/orders/").map(|(_, rest)| rest.split('/').collect()).unwrap_or_default()
 }
 
+/// What WordPress makes of the request. A POST to an order or an entry updates it.
+fn method(request: &Request) -> &str {
+    match (request.method.as_str(), parts(request).len()) {
+        ("POST", _) if request.path.ends_with("_method=DELETE") => "DELETE",
+        ("POST", 1 | 3) => "PUT",
+        (method, _) => method,
+    }
+}
+
 impl Behaviour for Woocommerce {
     fn name(request: &Request) -> String {
-        format!("{} {}", request.method, parts(request).get(1).unwrap_or(&"order"))
+        format!("{} {}", method(request), parts(request).get(1).unwrap_or(&"order"))
     }
 
     fn execute(&mut self, request: &Request) -> String {
+        if !["GET", "POST"].contains(&request.method.as_str()) {
+            return http_response(405, "content-type: text/html\r\n", "<title>405 Not Allowed</title>");
+        }
         let (parts, mut body) = (parts(request), serde_json::from_str::<Value>(&request.body).unwrap_or_default());
         match (parts.is_empty(), self.is_ill) {
             (true, true) => return Self::not_found(),
@@ -48,7 +60,7 @@ impl Behaviour for Woocommerce {
             (self.order["id"].as_u64(), "Basic Y2s6Y3M=")
         );
         let Some(name) = parts.get(1) else {
-            if request.method == "PUT" && !self.only_reads {
+            if method(request) == "PUT" && !self.only_reads {
                 self.order["status"] = body["status"].take();
                 self.order["date_modified_gmt"] = "2026-12-18T10:00:00".into();
                 if self.order["status"] == "completed" && self.order["date_paid_gmt"].is_null() {
@@ -62,7 +74,7 @@ impl Behaviour for Woocommerce {
         };
         let id = if *name == "shipment-trackings" { "tracking_id" } else { "id" };
         let place = list.iter().position(|entry| entry[id].as_u64() == parts.get(2).and_then(|id| id.parse().ok()));
-        let said = match (request.method.as_str(), place) {
+        let said = match (method(request), place) {
             ("GET", None) => json!(list),
             ("POST", None) => {
                 self.made += 1;
