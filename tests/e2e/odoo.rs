@@ -1,6 +1,7 @@
 //! Tests against a real Odoo 19, with one database per test. They assert on Odoo's tables. `make
 //! test-odoo` installs Odoo and runs them.
 
+mod books;
 mod failures;
 mod sales;
 mod server;

@@ -16,6 +16,7 @@ use crate::{Access, Failure, Receipt, Settings};
 
 pub mod changes;
 pub mod comparison;
+pub mod line_taxes;
 mod listing;
 pub mod none;
 pub mod options;
@@ -232,12 +233,12 @@ impl Outgoing {
         }
     }
 
-    /// The order in the payload.
+    /// The order in the payload, with its taxes [restated](line_taxes::restated) for an ERP.
     ///
     /// # Errors
     /// [`Failure::Conflict`] if there is none.
     pub fn order(&self) -> Result<Order, Failure> {
-        let order = self.document.get("order").and_then(Order::read);
+        let order = self.document.get("order").and_then(Order::read).map(line_taxes::restated);
         order.ok_or_else(|| Failure::Conflict("the stored message has no readable order".to_owned()))
     }
 }

@@ -25,6 +25,14 @@ pub(super) struct Product {
     pub(super) unit: (i64, String),
 }
 
+impl Product {
+    /// Takes the unit from a many2one field of `record`.
+    pub(super) fn new(id: i64, record: &Json, unit_field: &str) -> Product {
+        let unit = linked_id(record, unit_field).zip(linked_name(record, unit_field));
+        Product { id, unit: unit.map(|(id, name)| (id, name.to_owned())).unwrap_or_default() }
+    }
+}
+
 /// A price list, which determines the currency of an order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Pricelist {
@@ -96,9 +104,7 @@ pub(super) async fn products(
     let mut products = HashMap::<String, Vec<Product>>::new();
     for row in &rows {
         if let (Some(code), Some(id)) = (row.text("default_code"), value::id(row, &["id"])) {
-            let unit = linked_id(row, "uom_id").zip(linked_name(row, "uom_id"));
-            let unit = unit.map(|(id, name)| (id, name.to_owned())).unwrap_or_default();
-            products.entry(code.to_owned()).or_default().push(Product { id, unit });
+            products.entry(code.to_owned()).or_default().push(Product::new(id, row, "uom_id"));
         }
     }
     Ok(products)

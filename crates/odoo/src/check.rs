@@ -22,7 +22,7 @@ const REQUIRED_FIELDS: [(&str, &[&str], &str); 2] = [
 ];
 
 impl Session<'_> {
-    /// Verifies the connection and the permissions, and describes the instance.
+    /// Verifies the connection, the permissions and the master data, and describes the instance.
     pub(super) async fn check_connection(&self) -> Result<String, Failure> {
         // The first call verifies the URL, the database and the key.
         self.api.call_read_only(("res.users", "context_get"), &json!({})).await.map_err(|failure| match failure {
@@ -33,6 +33,7 @@ impl Session<'_> {
             other => other,
         })?;
         self.check_rights().await?;
+        self.check_setup().await?;
         let companies = self.api.search("res.company", json!([]), &["name"]).await?;
         let names = companies.iter().filter_map(|company| company.text("name")).collect::<Vec<_>>().join(", ");
         Ok(format!("Odoo is reachable: {names}, and the key may write orders"))

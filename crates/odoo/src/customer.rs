@@ -1,83 +1,250 @@
-//! Maps customers to contacts: one per shop customer or guest order, with a child contact for each
-//! address.
+//! Maps customers to contacts: one customer per VAT number, or else per e-mail address, with a
+//! child contact for each further address.
 //!
-//! Existing contacts are never changed. A different address becomes a new contact, and so does a
-//! different VAT number, because Odoo prints it from the contact.
+//! Existing contacts are reused and never changed. New ones get an external id derived from what
+//! identifies them, so concurrent first orders of one customer create one contact.
 
 use connector::Failure;
-use connector::erp::Outgoing;
 use connector::erp::text::{customer_name, non_blank, person, returning_customer, vat_number};
+use connector::erp::{Outgoing, value};
+use model::json::Json;
 use model::order::{Address, Business, Customer, Order};
+use serde_json::json;
 use sha2::{Digest, Sha256};
 
-use super::api::{Api, Reply, Row};
+use super::api::{Reply, Row};
 use super::external_id::ExternalId;
-use super::{html, is_transient, rejected_if_final};
+use super::lookup::{ids, is_named};
+use super::options::EmailMatch;
+use super::{Session, html, is_transient, rejected_if_final};
 
 const MODEL: &str = "res.partner";
+
+/// The fields that decide whether a contact is an order's address.
+const FIELDS: &[&str] = &["name", "street", "street2", "zip", "city", "country_code", "email", "phone"];
 
 /// After this many counted attempts (a few minutes by default), a crash is blamed on the VAT
 /// number.
 const CRASH_ATTEMPTS: i32 = 10;
 
-/// The external ids of an order's contacts.
+/// Fewer digits are a placeholder such as "n/a" or "0", which unrelated buyers share.
+const MIN_VAT_DIGITS: usize = 5;
+
+/// The ids of an order's contacts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Buyer {
-    pub(super) customer: ExternalId,
-    /// Defaults to the customer.
-    pub(super) invoice: Option<ExternalId>,
-    /// Defaults to the customer.
-    pub(super) delivery: Option<ExternalId>,
+    pub(super) customer: i64,
+    /// `None` if the order has no address; Odoo then uses the customer's.
+    pub(super) invoice: Option<i64>,
+    /// `None` like `invoice`.
+    pub(super) delivery: Option<i64>,
 }
 
-/// Finds or creates the customer and addresses of an order. On failure the order was not sent.
-pub(super) async fn buyer(api: &Api, order: &Order, tenant: &str, delivery: &Outgoing) -> Result<Buyer, Failure> {
-    // Customer ids are unique only within a channel.
-    let mut customer = match returning_customer(order) {
-        Some(customer) => vec![tenant, "customer", order.channel_or_empty(), customer],
-        None => vec![tenant, "guest", &delivery.reference],
-    };
-    customer.extend(vat_number(order).into_iter().flat_map(|number| ["vat", number]));
-    let (billing, shipping) = (order.billing_address.as_ref(), order.shipping_address.as_ref());
-    let id = ExternalId::of(&customer);
-    let mut rows = vec![contact(order, &id, billing.or(shipping))];
-    let mut below = |kind: &'static str, address: Option<&Address>| {
-        let mut place = cells(address?);
-        if kind == "delivery" {
-            // The carrier needs them.
-            place.extend(contact_details(order));
+impl Session<'_> {
+    /// Finds or creates the customer and addresses of an order. On failure the order was not sent.
+    pub(super) async fn buyer(&self, order: &Order, delivery: &Outgoing) -> Result<Buyer, Failure> {
+        let (billing, shipping) = (order.billing_address.as_ref(), order.shipping_address.as_ref());
+        let own_id = self.customer_id(order, &delivery.reference);
+        let (customer, is_ours) = match self.find_customer(order, &own_id).await? {
+            Some(found) => found,
+            None => (self.load_contact(contact(order, &own_id, billing.or(shipping)), delivery).await?, true),
+        };
+        let Some((billing, shipping)) = billing.or(shipping).zip(shipping.or(billing)) else {
+            return Ok(Buyer { customer, invoice: None, delivery: None });
+        };
+        let known = self.api.search(MODEL, json!([["id", "child_of", customer]]), FIELDS).await?;
+        let family = Family { customer, known: &known, order };
+        // An invoice or delivery contact would become the default for the staff's own sales.
+        let kind = |kind| if is_ours { kind } else { "other" };
+        let (billing, shipping) = (family.columns(billing), family.columns(shipping));
+        let invoice = self.address(&family, &billing, kind("invoice"), delivery).await?;
+        let ship_to = if shipping == billing {
+            invoice
+        } else {
+            self.address(&family, &shipping, kind("delivery"), delivery).await?
+        };
+        Ok(Buyer { customer, invoice: Some(invoice), delivery: Some(ship_to) })
+    }
+
+    /// The external id for a new customer. The format must never change.
+    fn customer_id(&self, order: &Order, reference: &str) -> ExternalId {
+        let tenant = self.tenant;
+        if let Some(account) = returning_customer(order) {
+            // Customer ids are unique only within a channel.
+            let mut parts = vec![tenant, "customer", order.channel_or_empty(), account];
+            parts.extend(vat_number(order).into_iter().flat_map(|number| ["vat", number]));
+            return ExternalId::of(&parts);
         }
-        let digest: String = place.iter().flat_map(|(column, text)| [column, text.as_str(), "\n"]).collect();
-        let digest = hex::encode(&Sha256::digest(digest)[..8]);
-        let own = ExternalId::of(&[customer.as_slice(), &[kind, &digest]].concat());
-        let mut row = vec![("id", own.to_string()), ("parent_id/id", id.to_string()), ("type", kind.to_owned())];
-        row.extend(place);
-        rows.push(row);
-        Some(own)
-    };
-    let (invoice, delivery_address) = (below("invoice", billing.or(shipping)), below("delivery", shipping.or(billing)));
-    load(api, rows, delivery).await?;
-    Ok(Buyer { customer: id, invoice, delivery: delivery_address })
+        match (vat_key(order), email(order)) {
+            (Some(number), _) => ExternalId::of(&[tenant, "vat", &number]),
+            (None, Some(email)) => {
+                let company = company(order).unwrap_or_default();
+                ExternalId::of(&[tenant, "email", &digest([email.as_str(), company.as_str()])])
+            }
+            (None, None) => ExternalId::of(&[tenant, "guest", reference]),
+        }
+    }
+
+    /// The existing customer, and whether this tenant has created it. Of several, that with `own_id`
+    /// or else the oldest is taken.
+    async fn find_customer(&self, order: &Order, own_id: &ExternalId) -> Result<Option<(i64, bool)>, Failure> {
+        let (candidates, accepts_any) = if let Some(number) = vat_key(order) {
+            // Odoo stores some numbers with punctuation.
+            let pattern: String = number.chars().flat_map(|character| [character, '%']).collect();
+            let domain = json!([["vat", "=ilike", pattern], "|", ["parent_id", "=", false], ["is_company", "=", true]]);
+            let mut rows = self.api.search(MODEL, domain, &["vat"]).await?;
+            rows.retain(|row| row.text("vat").is_some_and(|vat| compact(vat) == number));
+            (rows, true)
+        } else if let Some(email) = email(order) {
+            // A private order must not be invoiced to the buyer's company, nor the reverse.
+            let company = company(order);
+            let domain = json!([
+                ["email_normalized", "=", email],
+                ["parent_id", "=", false],
+                ["is_company", "=", company.is_some()]
+            ]);
+            let mut rows = self.api.search(MODEL, domain, &["name"]).await?;
+            rows.retain(|row| company.is_none() || row.text("name").map(normalized) == company);
+            (rows, self.options.match_email == EmailMatch::All)
+        } else {
+            return Ok(None);
+        };
+        let ids = ids(&candidates);
+        let names = self.names_of(MODEL, &ids).await?;
+        let is_ours =
+            |id: i64| names.text(&id.to_string()).is_some_and(|name| ExternalId::is_of_tenant(name, self.tenant));
+        let accepted = ids.into_iter().filter(|id| accepts_any || is_ours(*id));
+        Ok(accepted.min_by_key(|id| (!is_named(&names, *id, own_id), *id)).map(|id| (id, is_ours(id))))
+    }
+
+    /// The contact that has these columns, which is created if the customer has none.
+    async fn address(
+        &self,
+        family: &Family<'_>,
+        columns: &Row,
+        kind: &str,
+        delivery: &Outgoing,
+    ) -> Result<i64, Failure> {
+        if let Some(id) = family.find(columns) {
+            return Ok(id);
+        }
+        let (parent, content) =
+            (family.customer.to_string(), digest(columns.iter().flat_map(|(name, text)| [*name, text])));
+        let load = async |id: ExternalId| {
+            let head = [("id", id.to_string()), ("parent_id/.id", parent.clone()), ("type", kind.to_owned())];
+            self.load_contact(head.into_iter().chain(columns.iter().cloned()).collect(), delivery).await
+        };
+        let id = load(ExternalId::of(&[self.tenant, "address", &parent, &content])).await?;
+        if !ids(family.known).contains(&id) {
+            return Ok(id);
+        }
+        // Staff have edited that contact, so it no longer is the order's address.
+        load(ExternalId::of(&[self.tenant, "address", &parent, &content, &delivery.reference])).await
+    }
+
+    /// Creates a contact unless its external id exists, and returns its id.
+    async fn load_contact(&self, mut row: Row, delivery: &Outgoing) -> Result<i64, Failure> {
+        let once = async |row: &Row| {
+            self.api.load(MODEL, std::slice::from_ref(row)).await.map_err(connector::http::nothing_changed)
+        };
+        let mut reply = once(&row).await;
+        // An invalid VAT number must not fail the order, so retry without it; it is also in the
+        // notes. A transient error says nothing about the number.
+        let is_checked = match &reply {
+            Ok(Reply::Rejected(text)) => !is_transient(text),
+            Err(Failure::Crashed(_)) => delivery.spent >= CRASH_ATTEMPTS,
+            _ => false,
+        };
+        if is_checked && row.iter().any(|(column, _)| *column == "vat") {
+            row.retain(|(column, _)| *column != "vat");
+            reply = once(&row).await;
+        }
+        match reply? {
+            Reply::Done(reply) => value::records(&reply, "ids")
+                .first()
+                .and_then(|id| value::id(id, &[]))
+                .ok_or_else(|| Failure::NotDelivered("the ERP did not return the customer's id".to_owned())),
+            Reply::Rejected(text) => Err(rejected_if_final(delivery, format!("the ERP rejected the customer: {text}"))),
+        }
+    }
 }
 
-async fn load(api: &Api, mut rows: Vec<Row>, delivery: &Outgoing) -> Result<(), Failure> {
-    let once = async |rows: &[Row]| api.load(MODEL, rows).await.map_err(connector::http::nothing_changed);
-    let mut reply = once(&rows).await;
-    // An invalid VAT number must not fail the order, so retry without it; it is also in the notes.
-    // A transient error says nothing about the number.
-    let is_checked = match &reply {
-        Ok(Reply::Rejected(text)) => !is_transient(text),
-        Err(Failure::Crashed(_)) => delivery.spent >= CRASH_ATTEMPTS,
-        _ => false,
-    };
-    if is_checked && rows[0].iter().any(|(column, _)| *column == "vat") {
-        rows[0].retain(|(column, _)| *column != "vat");
-        reply = once(&rows).await;
+/// A customer with the contacts that it has, itself included.
+struct Family<'a> {
+    customer: i64,
+    known: &'a [Json],
+    order: &'a Order,
+}
+
+impl Family<'_> {
+    /// The customer's name in Odoo.
+    fn name(&self) -> String {
+        let own = self.known.iter().find(|row| value::id(row, &["id"]) == Some(self.customer));
+        own.and_then(|row| row.text("name")).map_or_else(|| customer_name(self.order), str::to_owned)
     }
-    match reply? {
-        Reply::Done(_) => Ok(()),
-        Reply::Rejected(text) => Err(rejected_if_final(delivery, format!("the ERP rejected the customer: {text}"))),
+
+    /// The columns of the contact for an address. Invoices and carriers need e-mail and phone.
+    fn columns(&self, address: &Address) -> Row {
+        let name = self.addressee(address).map(|name| ("name", name));
+        name.into_iter().chain(cells(address)).chain(contact_details(self.order)).collect()
     }
+
+    /// Odoo prints the customer's name before a contact's, so the contact must not repeat it.
+    fn addressee(&self, address: &Address) -> Option<String> {
+        let printed = [Some(normalized(&self.name())), company(self.order)];
+        let names = [address.company.clone(), person([&address.first_name, &address.last_name])];
+        let names = names.iter().flatten().filter_map(|name| non_blank(name));
+        let names: Vec<&str> = names.filter(|name| !printed.contains(&Some(normalized(name)))).collect();
+        (!names.is_empty()).then(|| names.join(", "))
+    }
+
+    /// The oldest contact that says the same as `columns`.
+    fn find(&self, columns: &Row) -> Option<i64> {
+        let customer = normalized(&self.name());
+        let agrees = |row: &Json, field: &str| {
+            let column = if field == "country_code" { "country_id" } else { field };
+            let wanted = columns.iter().find(|(name, _)| *name == column).map(|(_, text)| normalized(text));
+            let stored = row.text(field).and_then(non_blank).map(normalized);
+            match (field, wanted) {
+                ("email" | "phone", None) => true,
+                ("name", None) => stored.is_none_or(|name| name == customer),
+                (_, wanted) => stored == wanted,
+            }
+        };
+        let matching = self.known.iter().filter(|row| FIELDS.iter().all(|field| agrees(row, field)));
+        matching.filter_map(|row| value::id(row, &["id"])).min()
+    }
+}
+
+/// A text for comparison, regardless of case and spacing.
+fn normalized(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ").to_lowercase()
+}
+
+fn compact(vat_number: &str) -> String {
+    vat_number.chars().filter(char::is_ascii_alphanumeric).map(|character| character.to_ascii_uppercase()).collect()
+}
+
+/// The buyer's VAT number without punctuation, if it can identify a company.
+fn vat_key(order: &Order) -> Option<String> {
+    vat_number(order)
+        .map(compact)
+        .filter(|number| number.chars().filter(char::is_ascii_digit).count() >= MIN_VAT_DIGITS)
+}
+
+fn email(order: &Order) -> Option<String> {
+    non_blank(order.customer.as_ref()?.email.as_deref()?).map(normalized)
+}
+
+/// The normalised name of the buyer, if that is a company.
+fn company(order: &Order) -> Option<String> {
+    order.customer.as_ref()?.business.as_ref().map(|_| normalized(&customer_name(order)))
+}
+
+/// Keeps personal data out of external ids, which outlive an anonymised contact.
+fn digest<'a>(parts: impl IntoIterator<Item = &'a str>) -> String {
+    let text: String = parts.into_iter().flat_map(|part| [part, "\n"]).collect();
+    hex::encode(&Sha256::digest(text)[..16])
 }
 
 /// The customer's row. Destructured exhaustively, so that a new field forces a decision here.
@@ -97,7 +264,7 @@ fn contact(order: &Order, id: &ExternalId, address: Option<&Address>) -> Row {
         ("vat", vat_number(order).map(str::to_owned)),
         ("comment", business.and_then(numbers)),
     ];
-    let place = address.map(cells).unwrap_or_default().into_iter().filter(|(column, _)| *column != "name");
+    let place = address.map(cells).unwrap_or_default();
     columns
         .into_iter()
         .filter_map(|(column, text)| Some((column, text?)))
@@ -125,9 +292,10 @@ fn numbers(business: &Business) -> Option<String> {
 /// The address columns. The region becomes a street line, because Odoo accepts only its own states.
 fn cells(address: &Address) -> Row {
     let Address {
-        first_name,
-        last_name,
-        company,
+        // Mapped by `addressee`.
+        first_name: _,
+        last_name: _,
+        company: _,
         lines,
         city,
         postal_code,
@@ -136,13 +304,10 @@ fn cells(address: &Address) -> Row {
         // Mapped by `text::comment`.
         pickup_point_id: _,
     } = address;
-    let name = [company.clone(), person([first_name, last_name])];
-    let name = name.iter().flatten().filter_map(|name| non_blank(name)).collect::<Vec<_>>().join(", ");
     let mut lines = lines.iter().chain(region).filter_map(|line| non_blank(line));
     let street = lines.next().unwrap_or_default().to_owned();
     let text = |text: &Option<String>| text.as_deref().and_then(non_blank).unwrap_or_default().to_owned();
     let columns = [
-        ("name", name),
         ("street", street),
         ("street2", lines.collect::<Vec<_>>().join(", ")),
         ("zip", text(postal_code)),

@@ -19,6 +19,11 @@ impl ExternalId {
         ExternalId(parts.iter().map(|part| escaped(part)).collect::<Vec<_>>().join(SEPARATOR))
     }
 
+    /// Whether a qualified external id, as Odoo returns it, is one of this tenant's.
+    pub(super) fn is_of_tenant(qualified: &str, tenant: &str) -> bool {
+        qualified.starts_with(&ExternalId::of(&[tenant, ""]).to_string())
+    }
+
     /// The id without the module prefix.
     pub(super) fn name(&self) -> &str {
         &self.0

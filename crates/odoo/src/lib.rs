@@ -22,13 +22,16 @@ mod catalogue;
 mod changes;
 mod check;
 mod customer;
+mod delivery;
 mod external_id;
+mod lines;
 mod lookup;
 mod options;
 mod payment;
 mod price;
 mod refund;
 mod sale;
+mod setup;
 mod transient;
 
 use api::{Api, Reply};
@@ -139,9 +142,14 @@ impl Session<'_> {
         let mapping = Mapping { order: &order, products, units, catalogue, options: self.options };
         // Map the lines first, so that an invalid order leaves no customer behind.
         let (pricelist, mut rows) = (self.pricelist(catalogue, &order.currency).await?, mapping.lines()?);
-        let buyer = customer::buyer(&self.api, &order, self.tenant, delivery).await?;
+        for (row, line) in rows.iter_mut().zip(&order.items) {
+            row.extend(line.line_id.as_ref().map(|id| ("order_line/id", self.line_id(reference, id).to_string())));
+        }
+        let (carrier, buyer) = (self.carrier(&order).await?, self.buyer(&order, delivery).await?);
+        let mut head = mapping.head(&self.external_id(reference), delivery, &buyer, pricelist);
+        head.extend(carrier.map(|id| ("carrier_id/.id", id.to_string())));
         // The first line shares the order's row.
-        rows[0].splice(0..0, mapping.head(&self.external_id(reference), delivery, &buyer, pricelist));
+        rows[0].splice(0..0, head);
         let reply = self.api.load(SALE, &rows).await?;
         imported(delivery, reply, self.find_order(reference, &order).await)
     }
@@ -188,6 +196,9 @@ impl Session<'_> {
                     )));
                 }
             }
+        }
+        if state(&sale) == "sale" {
+            self.note_deliveries(id, &order).await?;
         }
         let name = sale::name(&sale);
         match state(&sale) {
@@ -329,13 +340,7 @@ impl Gateway for Odoo {
 
     fn choices(&self) -> Pending<'_, Vec<String>> {
         Box::pin(async {
-            let mut choices = Catalogue::fetch(&self.api).await?.choices(&self.options);
-            if !self.options.sales.skus.has_rounding() {
-                let advice = "set a product for rounding lines with --rounding-sku; without one, an order needs \
-                              attention whenever the ERP rounds it differently from the shop";
-                choices.push(advice.to_owned());
-            }
-            Ok(choices)
+            Session { api: self.api.clone(), options: &self.options, tenant: &self.tenant }.advice().await
         })
     }
 

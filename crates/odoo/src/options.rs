@@ -1,6 +1,6 @@
 //! The options of an Odoo connection.
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use connector::erp::options::{GatewayOptions, Named};
 use connector::erp::sale_options::{SaleOptions, check_names};
 use serde::{Deserialize, Serialize};
@@ -17,10 +17,32 @@ pub(super) struct Options {
     #[arg(long = "pricelist", value_name = "CURRENCY=ID")]
     #[serde(default, skip_serializing_if = "Vec::is_empty", with = "Named")]
     pub(super) pricelists: Vec<Named>,
+    /// The customers that an order may be assigned to by its e-mail address.
+    #[arg(long, value_enum, default_value_t)]
+    #[serde(default, skip_serializing_if = "EmailMatch::is_own")]
+    pub(super) match_email: EmailMatch,
     /// Options shared by all ERPs that have sales.
     #[command(flatten)]
     #[serde(flatten)]
     pub(super) sales: SaleOptions,
+}
+
+/// Shops do not verify a guest's e-mail address, so Odoo's own customers are excluded by default.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum EmailMatch {
+    /// Those that this service has created.
+    #[default]
+    Own,
+    /// All of Odoo's.
+    All,
+}
+
+impl EmailMatch {
+    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+    fn is_own(&self) -> bool {
+        *self == EmailMatch::Own
+    }
 }
 
 impl GatewayOptions for Options {

@@ -7,12 +7,14 @@ use connector::erp::comparison;
 use connector::erp::refund::{self, CreditNote};
 use connector::erp::{Outgoing, value};
 use connector::{Failure, Receipt};
+use model::json::Json;
 use rust_decimal::Decimal;
 use serde_json::json;
 
 use super::api::Row;
-use super::catalogue::{self, Catalogue, Units};
+use super::catalogue::{Catalogue, Units};
 use super::external_id::ExternalId;
+use super::lookup::ids;
 use super::sale::{self, Mapping};
 use super::{Session, html, imported, linked_id, not_visible};
 
@@ -51,10 +53,12 @@ impl Session<'_> {
             .find(&delivery.reference, &["name", "state", "invoice_ids", "partner_invoice_id", "currency_id"])
             .await?;
         let sale = sale.ok_or_else(|| Failure::Rejected("the order's sale no longer exists in the ERP".to_owned()))?;
-        let order = &credit.order;
-        let (catalogue, products) =
-            (Catalogue::fetch(&self.api).await?, catalogue::products(&self.api, order, self.options).await?);
-        let units = Units::default();
+        let (order, sale_id) = (&credit.order, value::id(&sale, &["id"]).ok_or_else(not_visible)?);
+        let ordered = delivery.order()?;
+        let sold = self.sale_lines(sale_id, &delivery.reference, &ordered).await?;
+        let (catalogue, products) = (Catalogue::fetch(&self.api).await?, self.products_as_sold(order, &sold).await?);
+        let units = Units::fetch(&self.api, order, &products, self.options).await?;
+        let invoice = self.invoice_of(&sale).await?;
         let mapping =
             Mapping { order, products: &products, units: &units, catalogue: &catalogue, options: self.options };
         let mut rows: Vec<Row> = mapping.lines()?.into_iter().map(of_credit_note).collect();
@@ -68,13 +72,25 @@ impl Session<'_> {
             ("partner_id/.id", linked("partner_invoice_id")),
             ("currency_id/.id", linked("currency_id")),
             ("invoice_origin", text("name")),
-            ("ref", shop_name(credit).to_owned()),
-            ("narration", html(&format!("{warning}{}", order.note.as_deref().unwrap_or_default()))),
+            ("ref", order_number(credit).to_owned()),
+            ("reversed_entry_id/.id", invoice.map(|id| id.to_string()).unwrap_or_default()),
+            ("narration", html(&format!("{warning}{}", credit.refund.reason.as_deref().unwrap_or_default()))),
         ];
         // The first line shares the credit note's row.
         rows[0].splice(0..0, head);
         let reply = self.api.load(MODEL, &rows).await?;
         imported(delivery, reply, self.credit_note(credit).await.map(|found| found.map(|(_, receipt, _)| receipt)))
+    }
+
+    /// The sale's newest invoice that is not cancelled. Odoo reconciles a credit note with the
+    /// invoice that it reverses.
+    async fn invoice_of(&self, sale: &Json) -> Result<Option<i64>, Failure> {
+        let all: Vec<i64> = value::records(sale, "invoice_ids").iter().filter_map(|id| value::id(id, &[])).collect();
+        if all.is_empty() {
+            return Ok(None);
+        }
+        let domain = json!([["id", "in", all], ["move_type", "=", "out_invoice"], ["state", "!=", "cancel"]]);
+        Ok(ids(&self.api.search(MODEL, domain, &["id"]).await?).into_iter().max())
     }
 
     fn refund_id(&self, credit: &CreditNote) -> ExternalId {
@@ -84,7 +100,9 @@ impl Session<'_> {
     /// Finds the credit note and verifies that it matches. Also returns its id, and the rounding
     /// difference of a draft.
     async fn credit_note(&self, credit: &CreditNote) -> Result<Option<(i64, Receipt, Option<Decimal>)>, Failure> {
-        let likely = json!([["ref", "=", shop_name(credit)]]);
+        // Version 0.1 used the refund's id as the reference.
+        let former = credit.refund.external_refund_id.as_deref().unwrap_or(&credit.refund_id);
+        let likely = json!([["ref", "in", [order_number(credit), former]]]);
         let Some(id) = self.lookup(MODEL, &self.refund_id(credit), likely).await?.visible() else { return Ok(None) };
         let Some(note) = self.api.read(MODEL, id, FIELDS).await? else { return Ok(None) };
         let theirs = sale::totals(&note, "invoice_line_ids", &credit.order);
@@ -96,9 +114,10 @@ impl Session<'_> {
     }
 }
 
-/// The refund's id in the shop, or else ours.
-fn shop_name(credit: &CreditNote) -> &str {
-    credit.refund.external_refund_id.as_deref().unwrap_or(&credit.refund_id)
+/// The order number that the customer knows, or else our id of the order.
+fn order_number(credit: &CreditNote) -> &str {
+    let order = &credit.order;
+    order.external_order_number.as_ref().or(order.external_order_id.as_ref()).unwrap_or(&credit.refund.order_id)
 }
 
 /// Renames the columns of a sales order line to those of a credit note line.
@@ -112,5 +131,8 @@ pub(super) fn of_credit_note(line: Row) -> Row {
         "order_line/tax_ids/.id" => "invoice_line_ids/tax_ids/.id",
         other => other,
     };
-    line.into_iter().map(|(name, text)| (column(name), text)).collect()
+    line.into_iter()
+        .filter(|(name, _)| *name != sale::COMPUTED_PRICE)
+        .map(|(name, text)| (column(name), text))
+        .collect()
 }

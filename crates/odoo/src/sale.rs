@@ -7,9 +7,9 @@ use std::collections::HashMap;
 use connector::Failure;
 use connector::erp::Outgoing;
 use connector::erp::comparison::{self, Sale};
-use connector::erp::price::{leaves_taxes_to_the_erp, tax_rates};
+use connector::erp::price::{self, leaves_taxes_to_the_erp};
 use connector::erp::tax::{self, Tax};
-use connector::erp::text::{attributes, comment, each_line};
+use connector::erp::text::{attributes, each_line};
 use model::json::Json;
 use model::money::Currency;
 use model::order::{Order, OrderLine};
@@ -19,13 +19,17 @@ use rust_decimal::Decimal;
 use super::api::Row;
 use super::catalogue::{Catalogue, Product, Units};
 use super::customer::Buyer;
+use super::delivery::instructions;
 use super::external_id::ExternalId;
 use super::options::Options;
 use super::price::unit_price;
-use super::{decimal, html, is_draft, linked_name};
+use super::{SALE, decimal, html, is_draft, linked_name};
 
 /// The fields to fetch of a sales order.
 pub(super) const FIELDS: &[&str] = &["name", "state", "amount_untaxed", "amount_total", "currency_id", "order_line"];
+
+/// The import column of the price that Odoo believes it has computed itself.
+pub(super) const COMPUTED_PRICE: &str = "order_line/technical_price_unit";
 
 /// An order with the master data needed to map it.
 #[derive(Clone, Copy)]
@@ -57,7 +61,7 @@ impl Mapping<'_> {
             currency: _,
             prices_include_tax: _,
             totals: _,
-            // Mapped by `text::comment`.
+            // Mapped by `delivery::instructions`.
             note: _,
             payment: _,
             // Not sent: line totals are already discounted, and extensions are opaque.
@@ -66,22 +70,31 @@ impl Mapping<'_> {
         } = self.order;
         let seen = external_order_number.as_ref().or(external_order_id.as_ref());
         let placed = placed_at.or_else(|| from_rfc3339(delivery.document.text("occurredAt")?));
-        // Confirming overwrites the order date, so repeat it in the note.
+        // Confirming overwrites the order date, so repeat it in the log note.
         let ordered = placed.map(|placed| format!("Ordered at: {} UTC", placed.format("%Y-%m-%d %H:%M")));
-        let text = [comment(self.order), ordered].into_iter().flatten().collect::<Vec<_>>().join("\n");
-        let address = |id: &Option<ExternalId>| id.as_ref().map(ToString::to_string);
+        let text = [instructions(self.order), ordered].into_iter().flatten().collect::<Vec<_>>().join("\n");
         let columns = [
             ("id", Some(id.to_string())),
-            ("partner_id/id", Some(buyer.customer.to_string())),
-            ("partner_invoice_id/id", address(&buyer.invoice)),
-            ("partner_shipping_id/id", address(&buyer.delivery)),
+            ("partner_id/.id", Some(buyer.customer.to_string())),
+            ("partner_invoice_id/.id", buyer.invoice.map(|id| id.to_string())),
+            ("partner_shipping_id/.id", buyer.delivery.map(|id| id.to_string())),
             ("client_order_ref", Some(seen.unwrap_or(&delivery.reference).clone())),
             ("origin", Some(delivery.reference.clone())),
             ("date_order", placed.map(|placed| placed.format("%Y-%m-%d %H:%M:%S").to_string())),
             ("pricelist_id/.id", pricelist.map(|id| id.to_string())),
-            ("note", Some(html(&text))),
         ];
-        columns.into_iter().filter_map(|(column, text)| Some((column, text?))).collect()
+        let mut row: Row = columns.into_iter().filter_map(|(column, text)| Some((column, text?))).collect();
+        // The field `note` holds the company's terms, and is printed on the invoice. A log note is
+        // internal, and as part of the import it is written exactly once.
+        if !text.is_empty() {
+            row.extend([
+                ("message_ids/model", SALE.to_owned()),
+                ("message_ids/message_type", "comment".to_owned()),
+                ("message_ids/subtype_id/id", "mail.mt_note".to_owned()),
+                ("message_ids/body", html(&text)),
+            ]);
+        }
+        row
     }
 
     /// One row per order line, in order.
@@ -90,12 +103,7 @@ impl Mapping<'_> {
         // An empty cell means a price of 0, so either all lines have a price or none has.
         let has_price = |line: &OrderLine| [line.unit_price, line.total].iter().any(Option::is_some);
         let priced = self.order.items.iter().any(|line| has_price(line) || line.parent_line_id.is_some());
-        let taxes = tax::TaxResolver::new(
-            self.order,
-            self.order.prices_include_tax,
-            &self.catalogue.taxes,
-            &self.options.sales.taxes,
-        );
+        let taxes = tax::TaxResolver::new(self.order, &self.catalogue.taxes, &self.options.sales.taxes);
         each_line(self.order, |line| self.line(line, (!own_taxes).then_some(&taxes), priced))
     }
 
@@ -115,21 +123,23 @@ impl Mapping<'_> {
             total: _,
             parent_line_id: _,
             taxes: _,
-            // Not sent: Odoo keeps the order of the lines.
+            // Part of the line's external id, which the caller adds.
             line_id: _,
         } = line;
         let product = self.product(line)?;
         let named = name.as_deref().or(sku.as_deref()).unwrap_or(kind.as_str());
         let text = [Some(named.to_owned()), attributes(line)].into_iter().flatten().collect::<Vec<_>>().join("\n");
         let qty = self.units.quantity((*qty, unit), product).map_err(Failure::Rejected)?;
-        let taxes = resolver.map_or(Ok(Vec::new()), |resolver| taxes(line, resolver))?;
+        let taxes = resolver.map_or(Ok(Vec::new()), |resolver| resolver.of_line(line))?;
         let mut row = vec![
             ("order_line/product_id/.id", product.id.to_string()),
             ("order_line/name", text),
             ("order_line/product_uom_qty", qty.to_string()),
         ];
         if let Some(price) = self.price(line, qty, &taxes, priced)? {
-            row.push(("order_line/price_unit", price));
+            row.push(("order_line/price_unit", price.to_string()));
+            // Odoo resets a price that equals this field to the list price when the quantity changes.
+            row.push((COMPUTED_PRICE, (price - Decimal::ONE).to_string()));
             // Otherwise a price list would discount the shop's price again.
             row.push(("order_line/discount", "0".to_owned()));
         }
@@ -154,40 +164,34 @@ impl Mapping<'_> {
         }
     }
 
-    /// The unit price, including tax if both the shop's prices and the line's taxes do. `None`
-    /// leaves the price to Odoo.
-    fn price(&self, line: &OrderLine, qty: Decimal, taxes: &[&Tax], priced: bool) -> Result<Option<String>, Failure> {
+    /// The unit price, including tax if Odoo's taxes are included in prices. `None` leaves the price
+    /// to Odoo.
+    fn price(&self, line: &OrderLine, qty: Decimal, taxes: &[&Tax], priced: bool) -> Result<Option<Decimal>, Failure> {
         let currency = Currency::from_code(&self.order.currency);
         let currency = currency.ok_or_else(|| rejected("its currency's minor unit is unknown".to_owned()))?;
-        let on_top = |tax: &&&Tax| !tax.included && !tax.rate.is_zero();
-        let includes_tax = self.order.prices_include_tax;
-        let takes_tax_out = includes_tax && taxes.iter().any(|tax| on_top(&tax));
-        let rate = taxes.iter().filter(|_| takes_tax_out).map(|tax| tax.rate).sum();
-        if takes_tax_out && !taxes.iter().all(|tax| on_top(&tax) || tax.rate.is_zero()) {
+        let rate = |included: bool| -> Decimal {
+            taxes.iter().filter(|tax| tax.included == included).map(|tax| tax.rate).sum()
+        };
+        let (included, on_top) = (rate(true), rate(false));
+        if !included.is_zero() && !on_top.is_zero() {
             return Err(Failure::Conflict("the ERP's prices include one of its taxes and not another".to_owned()));
         }
+        let includes_tax = self.order.prices_include_tax;
         // Half a minor unit for the whole order.
         let error = currency.minor_unit() / Decimal::from(2 * self.order.items.len());
-        let price = unit_price(line, qty, rate, error);
+        let price = match price::amount(line).zip(price::tax(line, false)) {
+            Some((net, tax)) if !includes_tax && !included.is_zero() => {
+                let gross = OrderLine { unit_price: None, total: net.checked_add(tax), ..line.clone() };
+                unit_price(&gross, qty, Decimal::ZERO, error)
+            }
+            _ => unit_price(line, qty, if includes_tax { on_top } else { Decimal::ZERO }, error),
+        };
         match price.map_err(|wrong| rejected(wrong.to_string()))? {
-            Some(price) => Ok(Some(price.to_string())),
             None if priced => Err(rejected("it has no price, and other lines have one".to_owned())),
             None if includes_tax => Err(rejected("it has no price, and the ERP's may be without tax".to_owned())),
-            None => Ok(None),
+            price => Ok(price),
         }
     }
-}
-
-fn taxes<'a>(line: &OrderLine, resolver: &tax::TaxResolver<'a>) -> Result<Vec<&'a Tax>, Failure> {
-    let mut taxes = Vec::new();
-    for rate in tax_rates(line)? {
-        match resolver.of_rate(rate)? {
-            Some(tax) => taxes.push(tax),
-            None if rate.is_zero() => {}
-            None => return Err(rejected(format!("the ERP has no tax of {rate} % on sales that matches"))),
-        }
-    }
-    Ok(taxes)
 }
 
 fn rejected(text: String) -> Failure {

@@ -8,6 +8,7 @@ use connector::erp::refund::{self, CreditNote};
 use connector::{Failure, Receipt};
 use model::json::Json;
 use model::order::{LineKind, Order, OrderLine, Totals};
+use rust_decimal::Decimal;
 
 use super::advance::next_step;
 use super::rest::Reply;
@@ -68,11 +69,25 @@ impl Session<'_> {
 
 /// The refund as a sale: negative amounts, and no products, which would be returned to stock.
 fn negative(credit: &CreditNote) -> Order {
-    let line = |line: &OrderLine| OrderLine {
-        kind: LineKind::Product,
-        sku: None,
-        total: line.total.map(|total| -total),
-        ..line.clone()
+    let returns_goods = |line: &OrderLine| {
+        credit.refund.items.iter().any(|item| Some(&item.line_id) == line.line_id.as_ref() && !item.qty.is_zero())
+    };
+    // Without a product a line has no unit, so the quantity moves into its text.
+    let line = |line: &OrderLine| {
+        let name = line.name.as_deref().unwrap_or_default();
+        OrderLine {
+            kind: LineKind::Product,
+            sku: None,
+            name: Some(if returns_goods(line) {
+                format!("{} × {name}", line.qty.normalize())
+            } else {
+                name.to_owned()
+            }),
+            qty: Decimal::ONE,
+            unit: "C62".to_owned(),
+            total: line.total.map(|total| -total),
+            ..line.clone()
+        }
     };
     Order {
         items: credit.order.items.iter().map(line).collect(),

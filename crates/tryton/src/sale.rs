@@ -4,7 +4,7 @@
 
 use connector::Failure;
 use connector::erp::comparison::{self, Sale};
-use connector::erp::price::{leaves_taxes_to_the_erp, tax_rates, unit_price};
+use connector::erp::price::{leaves_taxes_to_the_erp, unit_price};
 use connector::erp::tax;
 use connector::erp::text::{attributes, comment, each_line};
 use connector::erp::units::counts_pieces;
@@ -95,7 +95,7 @@ impl Mapping<'_> {
     /// One sale line per order line, in order.
     pub(super) fn lines(&self) -> Result<Vec<Json>, Failure> {
         let (includes_tax, own_taxes) = (self.order.prices_include_tax, leaves_taxes_to_the_erp(self.order)?);
-        let taxes = &tax::TaxResolver::new(self.order, false, &self.catalogue.taxes, &self.options.sales.taxes);
+        let taxes = &tax::TaxResolver::new(self.order, &self.catalogue.taxes, &self.options.sales.taxes);
         each_line(self.order, |line| LineMapping { mapping: self, line, includes_tax, own_taxes, taxes }.record())
     }
 }
@@ -208,15 +208,7 @@ impl LineMapping<'_, '_> {
             let hidden = "the API user may not read the taxes of products; add the group Account to it";
             return product.taxes.clone().ok_or_else(|| Failure::Misconfigured(hidden.to_owned()));
         }
-        let mut ids = Vec::new();
-        for rate in tax_rates(self.line)? {
-            match self.taxes.of_rate(rate)? {
-                Some(tax) => ids.push(tax.id),
-                None if rate.is_zero() => {}
-                None => return Err(rejected(format!("the ERP has no tax of {rate} % on sales"))),
-            }
-        }
-        Ok(ids)
+        Ok(self.taxes.of_line(self.line)?.iter().map(|tax| tax.id).collect())
     }
 }
 

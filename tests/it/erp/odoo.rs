@@ -247,7 +247,8 @@ const RICH: &str = r#"{"customerId":"c","currency":"EUR","externalOrderNumber":"
 #[actix_web::test]
 async fn an_order_becomes_this_import() {
     let odoo = FakeOdoo::start();
-    let gateway = sales::gateway(&connection(&odoo, r#"{"database":"shop","skus":{"shipping":"SHIP"}}"#));
+    let gateway =
+        sales::gateway(&connection(&odoo, r#"{"database":"shop","taxes":{"19":16},"skus":{"shipping":"SHIP"}}"#));
     gateway.send(&created(&serde_json::from_str(RICH).expect("JSON"))).await.expect("it can be said in Odoo");
     let sent = orders(&odoo)[0]["sent"].clone();
     let own: Vec<(&str, &str)> = sent[0]
@@ -261,12 +262,18 @@ async fn an_order_becomes_this_import() {
         own,
         [
             ("id", "order_service.acme__order__web_2F1"),
-            ("partner_id/id", "order_service.acme__customer____c"),
+            ("partner_id/.id", "1"),
             ("client_order_ref", "2026-1"),
             ("origin", "web/1"),
             ("date_order", "2026-03-01 23:30:00"),
             ("pricelist_id/.id", "2"),
-            ("note", "2×.<br>&lt;b&gt;<br>Payment: cod<br>Ordered at: 2026-03-01 23:30 UTC"),
+            ("message_ids/model", "sale.order"),
+            ("message_ids/message_type", "comment"),
+            ("message_ids/subtype_id/id", "mail.mt_note"),
+            (
+                "message_ids/body",
+                "2×.<br>&lt;b&gt;<br>Payment: cod<br>Shipping: DHL<br>Ordered at: 2026-03-01 23:30 UTC"
+            ),
         ]
     );
     let columns = ["product_id/.id", "name", "product_uom_qty", "price_unit", "discount", "tax_ids/.id"];
@@ -310,7 +317,7 @@ async fn unmappable_line_is_rejected_without_side_effects() {
         (json!({"sku": "ABC", "qty": 1}), "it has no price, and other lines have one"),
         (
             json!({"sku": "ABC", "qty": 1, "unitPrice": 1, "taxes": [{"rate": 23}]}),
-            "the ERP has no tax of 23 % on sales that matches",
+            "the ERP has no tax of 23 % on sales",
         ),
     ] {
         let order =
@@ -376,10 +383,10 @@ on_both_databases! {
         let choice = "several taxes of 19 %; choose one, or one for each country: --tax 19=14 ('19%') --tax 19=15 ('19% EU D')";
         assert!(done && said.contains("connected to 'odoo'") && said.contains(choice), "{said}");
         assert!(said.contains("set a product for rounding lines with --rounding-sku"), "{said}");
-        let (done, said) = run(&[&set[..], &["--rounding-sku", "ROUNDING", "--tax", "19=14", "--tax", "21=21", "--tax", "ES:21=22"]].concat());
+        let (done, said) = run(&[&set[..], &["--rounding-sku", "ROUNDING", "--shipping-sku", "SHIP", "--tax", "EU:0=18", "--tax", "19=14", "--tax", "21=21", "--tax", "ES:21=22"]].concat());
         let rest = "a country may need its own tax of 21 %: --tax NL:21=23 ('21.0% NL VAT')\n";
         assert!(done && !said.contains("choose") && said.contains(rest), "{said}");
-        let (done, said) = run(&[&set[..], &["--rounding-sku", "ROUNDING", "--tax", "19=14", "--tax", "21=21", "--tax", "ES:21=22", "--tax", "NL:21=23"]].concat());
+        let (done, said) = run(&[&set[..], &["--rounding-sku", "ROUNDING", "--shipping-sku", "SHIP", "--tax", "EU:0=18", "--tax", "19=14", "--tax", "21=21", "--tax", "ES:21=22", "--tax", "NL:21=23"]].concat());
         assert!(done && !said.contains("a country"), "everything is chosen: {said}");
         let check = ["erp", "check", "--tenant", TENANT];
         let (done, said) = run(&check);

@@ -14,7 +14,7 @@ use totals::TAXES;
 use super::erp::{Request, http_response};
 use super::scripted::{Behaviour, Scripted};
 
-/// The connection's options. The fake has two taxes of 19 %, so one must be chosen.
+/// The connection's options. The fake has three taxes of 19 %, so one must be chosen.
 pub const OPTIONS: &str = r#"{"database":"shop","taxes":{"19":14}}"#;
 
 const JSON: &str = "content-type: application/json\r\n";
@@ -22,7 +22,7 @@ const JSON: &str = "content-type: application/json\r\n";
 /// The columns that an import accepts.
 const COLUMNS: &[&str] = &[
     "id",
-    "parent_id/id",
+    "parent_id/.id",
     "type",
     "name",
     "email",
@@ -36,14 +36,20 @@ const COLUMNS: &[&str] = &[
     "vat",
     "is_company",
     "comment",
-    "partner_id/id",
-    "partner_invoice_id/id",
-    "partner_shipping_id/id",
+    "partner_invoice_id/.id",
+    "partner_shipping_id/.id",
     "client_order_ref",
     "origin",
     "date_order",
     "pricelist_id/.id",
-    "note",
+    "message_ids/model",
+    "message_ids/message_type",
+    "message_ids/subtype_id/id",
+    "message_ids/body",
+    "order_line/id",
+    "order_line/technical_price_unit",
+    "technical_price_unit",
+    "reversed_entry_id/.id",
     "order_line/product_id/.id",
     "order_line/name",
     "order_line/product_uom_qty",
@@ -254,6 +260,7 @@ impl Odoo {
                 .collect(),
             "product.pricelist" => json!([{"id": 2, "name": "Default", "currency_id": [126, "EUR"]}]),
             "res.company" => json!([{"id": 1, "name": "Acme", "currency_id": [126, "EUR"]}]),
+            "account.journal" => json!([{"id": 6}, {"id": 7}]),
             "mail.message" => json!(self.notes),
             "account.payment" => json!(self.payments),
             "account.move" => json!(self.credit_notes),
@@ -262,7 +269,8 @@ impl Odoo {
         };
         let holds = |row: &Value, condition: &Value| match (text(&condition[0]), &condition[2]) {
             ("default_code", codes) => codes.as_array().is_some_and(|codes| codes.contains(&row["default_code"])),
-            (column @ ("origin" | "ref"), wanted) => row["sent"][0][column] == *wanted,
+            ("origin", wanted) => row["sent"][0]["origin"] == *wanted,
+            ("ref", any) => any.as_array().is_some_and(|any| any.contains(&row["sent"][0]["ref"])),
             ("res_id", id) => row["res_id"] == *id,
             ("memo", start) => text(&row["sent"]["memo"]).starts_with(text(start).trim_end_matches('%')),
             ("body", part) => text(&row["body"]).contains(text(part)),
@@ -312,9 +320,7 @@ impl Odoo {
                 _ => records.push((cells.clone(), vec![cells])),
             }
         }
-        if let Some(validation_error) =
-            records.iter().find_map(|(head, lines)| self.validation_error(head, lines, &records))
-        {
+        if let Some(validation_error) = records.iter().find_map(|(head, lines)| self.validation_error(head, lines)) {
             return Ok(import_error(&validation_error));
         }
         let once = sent["context"] == json!({"mode": "update", "noupdate": true, "tz": "UTC"});
@@ -323,14 +329,11 @@ impl Odoo {
     }
 
     /// The validation error of a record, if any.
-    fn validation_error(&self, head: &Value, lines: &[Value], all: &[(Value, Vec<Value>)]) -> Option<String> {
-        let known = |id: &str| self.external.contains_key(id) || all.iter().any(|(head, _)| text(&head["id"]) == id);
-        let linked = ["parent_id/id", "partner_id/id", "partner_invoice_id/id", "partner_shipping_id/id"];
-        let missing = linked.iter().map(|column| text(&head[*column])).find(|id| !id.is_empty() && !known(id));
+    fn validation_error(&self, head: &Value, lines: &[Value]) -> Option<String> {
         let date = text(&head["date_order"]);
         let country = text(&head["country_id"]);
-        if text(&head["id"]).contains(' ') || missing.is_some() {
-            return Some(format!("No matching record found for external id '{}'", missing.unwrap_or_default()));
+        if text(&head["id"]).contains(' ') {
+            return Some("External IDs cannot contain spaces".to_owned());
         }
         if !date.is_empty() && chrono::NaiveDateTime::parse_from_str(date, "%Y-%m-%d %H:%M:%S").is_err() {
             return Some(format!("'{date}' does not seem to be a valid date"));
@@ -338,7 +341,7 @@ impl Odoo {
         if !["", "DE", "SK"].contains(&country) {
             return Some(format!("No matching record found for name '{country}' in field 'Country'"));
         }
-        if self.forbidden == Some("credit_limit") && !text(&head["parent_id/id"]).is_empty() {
+        if self.forbidden == Some("credit_limit") && !text(&head["parent_id/.id"]).is_empty() {
             return Some("You do not have enough rights to access the field credit_limit".to_owned());
         }
         if text(&head["vat"]).starts_with("XX") {

@@ -6,11 +6,12 @@
 use std::collections::BTreeMap;
 
 use model::body::Body;
-use model::money::Currency;
+use model::money::{Currency, sum};
 use model::order::{LineKind, Order, OrderLine, Tax, Totals};
 use model::refund::{Refund, RefundedLine};
 use rust_decimal::Decimal;
 
+use super::line_taxes;
 use super::price::{amount, leaves_taxes_to_the_erp, rounded, tax};
 use super::value::records;
 use super::{Failure, Outgoing};
@@ -24,7 +25,8 @@ pub struct CreditNote {
     pub refund_id: String,
     /// The refund as the shop reported it.
     pub refund: Refund,
-    /// What is credited.
+    /// What is credited. A line that the refund names keeps its `lineId`, and has the quantity
+    /// returned, or 1 if only money is.
     pub order: Order,
 }
 
@@ -81,17 +83,7 @@ fn total(lines: &[OrderLine]) -> Decimal {
 /// The lines of a credit note. `credited` are those of earlier credit notes.
 fn lines(refund: &Refund, order: &Order, credited: &[OrderLine]) -> Vec<OrderLine> {
     let digits = Currency::from_code(&order.currency).map_or(2, Currency::minor_digits);
-    let mut items = Vec::new();
-    for RefundedLine { line_id, qty, amount } in &refund.items {
-        let Some(line) = order.items.iter().find(|line| line.line_id.as_ref() == Some(line_id)) else { continue };
-        let part = || gross(line, order)?.checked_mul(*qty)?.checked_div(line.qty);
-        let name = line.name.as_deref().or(line.sku.as_deref()).unwrap_or(line.kind.as_str());
-        let text = if qty.is_zero() { name.to_owned() } else { format!("{} × {name}", qty.normalize()) };
-        // A line without a price is skipped; the remainder is spread below.
-        if let Some(amount) = amount.or_else(part).map(|amount| rounded(amount, digits)).filter(|it| !it.is_zero()) {
-            items.push(credit_line(line, text, amount));
-        }
-    }
+    let mut items: Vec<OrderLine> = refund.items.iter().flat_map(|named| named_lines(named, order, digits)).collect();
     let rest = refund.amount - total(&items);
     // A few cents of rounding by the shop.
     if let Some(first) = items.first_mut().filter(|_| rest.abs() <= Decimal::new(5, digits)) {
@@ -101,7 +93,7 @@ fn lines(refund: &Refund, order: &Order, credited: &[OrderLine]) -> Vec<OrderLin
     let sold = order.items.iter().map(|line| (line, gross(line, order).unwrap_or_default()));
     let open = by_tax(sold.chain(credited.iter().chain(&items).map(|line| (line, -line.total.unwrap_or_default()))));
     let card = open.iter().find(|(line, paid)| line.kind == LineKind::GiftCard && *paid <= rest);
-    let parts = match card {
+    let shares = match card {
         // The named goods cost more than the refund: a gift card paid the difference.
         Some((card, _)) if rest < Decimal::ZERO => vec![(*card, rest)],
         // The final refund reverses the whole sale, including tax and gift cards.
@@ -117,7 +109,7 @@ fn lines(refund: &Refund, order: &Order, credited: &[OrderLine]) -> Vec<OrderLin
         let own = line.name.as_deref().filter(|_| line.kind == LineKind::GiftCard);
         credit_line(line, own.unwrap_or(name.trim_end()).to_owned(), rounded(part, digits))
     };
-    let mut more: Vec<OrderLine> = parts.into_iter().map(line).collect();
+    let mut more: Vec<OrderLine> = shares.into_iter().map(line).collect();
     // The largest line absorbs the rounding error.
     let remainder = rest - total(&more);
     if let Some(largest) = more.iter_mut().max_by_key(|line| line.total) {
@@ -125,6 +117,28 @@ fn lines(refund: &Refund, order: &Order, credited: &[OrderLine]) -> Vec<OrderLin
     }
     items.extend(more.into_iter().filter(|line| line.total != Some(Decimal::ZERO)));
     items
+}
+
+/// The credit for a line that the refund names, divided like the line if that has several rates.
+/// A line without a price yields none.
+fn named_lines(RefundedLine { line_id, qty, amount }: &RefundedLine, order: &Order, digits: u32) -> Vec<OrderLine> {
+    let sold = line_taxes::parts(order, line_id);
+    let whole = sum(sold.iter().map(|line| gross(line, order)));
+    let by_quantity = || whole?.checked_mul(*qty)?.checked_div(sold.first()?.qty);
+    let Some(amount) = amount.or_else(by_quantity).map(|amount| rounded(amount, digits)) else { return Vec::new() };
+    let (mut lines, mut rest) = (Vec::new(), amount);
+    for (index, line) in sold.iter().enumerate() {
+        let share = || gross(line, order)?.checked_div(whole?)?.checked_mul(amount);
+        let share = if index + 1 == sold.len() { rest } else { rounded(share().unwrap_or_default(), digits) };
+        rest -= share;
+        let name = line.name.as_deref().or(line.sku.as_deref()).unwrap_or(line.kind.as_str());
+        let mut credit = OrderLine { line_id: line.line_id.clone(), ..credit_line(line, name.to_owned(), share) };
+        if !qty.is_zero() {
+            (credit.qty, credit.unit) = (*qty, line.unit.clone());
+        }
+        lines.extend((!share.is_zero()).then_some(credit));
+    }
+    lines
 }
 
 /// A line that credits `amount`, with the product and taxes of an order line.
@@ -186,6 +200,7 @@ mod tests {
     use model::refund::Refund;
 
     use super::credited_order;
+    use crate::erp::line_taxes::restated;
 
     const ORDER: &str = r#"{"customerId":"c","currency":"EUR","externalOrderNumber":"7","pricesIncludeTax":false,"items":[
         {"lineId":"a","sku":"TEE","name":"T-shirt","qty":3,"total":"30","taxes":[{"rate":19,"amount":"5.70"}]},
@@ -206,10 +221,15 @@ mod tests {
         let (last, earlier) = refunds.split_last().expect("there is one");
         let order = Order::read(&json::parse(order.as_bytes()).expect("JSON")).expect("it is an order");
         let text = |line: model::order::OrderLine| {
+            let pieces = line.line_id.map(|_| format!("{} × ", line.qty)).unwrap_or_default();
             let rate = line.taxes.first().and_then(|tax| tax.rate).unwrap_or_default();
-            format!("{}: {} at {rate}", line.name.unwrap_or_default(), line.total.unwrap_or_default().normalize())
+            format!(
+                "{pieces}{}: {} at {rate}",
+                line.name.unwrap_or_default(),
+                line.total.unwrap_or_default().normalize()
+            )
         };
-        credited_order(last, earlier, &order).expect("it can be mapped").items.into_iter().map(text).collect()
+        credited_order(last, earlier, &restated(order)).expect("it can be mapped").items.into_iter().map(text).collect()
     }
 
     #[test]
@@ -233,5 +253,15 @@ mod tests {
         assert_eq!(lines(WITH_CARD, &[("24.80", r#"{"lineId":"a","qty":2}"#)]), ["2 × TEE: 39.8 at 19", card]);
         assert_eq!(lines(WITH_CARD, &[("5", "")]), ["Refund: 5 at 19"]);
         assert_eq!(lines(WITH_CARD, &[("5", ""), ("19.80", "")]), ["Refund: 34.8 at 19", card]);
+    }
+
+    #[test]
+    fn shipping_at_two_rates_is_refunded_at_both() {
+        let order = ORDER.replace(
+            r#""5","taxes":[{"rate":19}]"#,
+            r#""5","taxes":[{"rate":19,"amount":"0.63"},{"rate":7,"amount":"0.12"}]"#,
+        );
+        let shipping = r#"{"lineId":"s","qty":0,"amount":"5.75"}"#;
+        assert_eq!(lines(&order, &[("5.75", shipping)]), ["1 × DHL: 3.95 at 19", "DHL: 1.8 at 7"]);
     }
 }

@@ -30,7 +30,8 @@ pub struct SaleOptions {
     #[serde(skip_serializing_if = "Vec::is_empty", with = "Named")]
     pub units: Vec<Named>,
     /// The ERP's tax for a rate in percent, such as 21=14, or for a rate in one country, such as
-    /// ES:21=57; may be repeated. Default: the only sales tax with this rate.
+    /// ES:21=57; may be repeated. EU:0 is for tax-free orders of businesses in the EU, and EXPORT:0
+    /// for those to other countries. Default: the only sales tax with this rate, unless that is 0.
     #[arg(long = "tax", value_name = "[COUNTRY:]RATE=ID")]
     #[serde(skip_serializing_if = "Vec::is_empty", with = "Named")]
     pub taxes: Vec<Named>,
@@ -127,12 +128,6 @@ impl Skus {
         self.all().find(|(known, _)| *known == line.kind.as_str()).map(|(_, sku)| sku)
     }
 
-    /// Whether a product for rounding lines is configured.
-    #[must_use]
-    pub fn has_rounding(&self) -> bool {
-        self.rounding.is_some()
-    }
-
     fn check(&self) -> Result<(), String> {
         match self.all().find(|(_, sku)| sku.trim().is_empty()) {
             Some((kind, _)) => Err(format!("the product code for '{kind}' must not be empty")),
@@ -144,7 +139,8 @@ impl Skus {
         self.all().next().is_none()
     }
 
-    fn all(&self) -> impl Iterator<Item = (&'static str, &str)> {
+    /// The configured codes, each with its kind of line.
+    pub fn all(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let all = [
             ("shipping", &self.shipping),
             ("fee", &self.fee),

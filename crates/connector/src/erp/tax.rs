@@ -1,5 +1,7 @@
 //! Matches an order's tax rates to the ERP's taxes. If several match, an operator chooses, in
 //! general or per country: six countries use 21 %, and each needs its own tax.
+//!
+//! A configured tax is used or reported, never replaced by another.
 
 use std::cell::RefCell;
 use std::collections::btree_map::Entry;
@@ -7,14 +9,22 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::body::is_country;
 use model::money::exact;
-use model::order::Order;
+use model::order::{Order, OrderLine};
 use rust_decimal::Decimal;
 
 use super::Failure;
+use super::line_taxes::{EXPORT, INTRA_EU, country};
 use super::options::Named;
+use super::price::tax_rates;
 
 /// Bounds the work, since each rate of an order is compared with all taxes.
 const MAX_TAXES: usize = 5_000;
+
+/// The scope of a choice for intra-EU supplies, as in `--tax EU:0=10`.
+const EU_SCOPE: &str = "EU";
+
+/// The scope of a choice for exports, as in `--tax EXPORT:0=11`.
+const EXPORT_SCOPE: &str = "EXPORT";
 
 /// A sales tax in the ERP.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,142 +51,187 @@ impl Tax {
     }
 }
 
-/// Splits the name of a choice, `21` or `ES:21`, into country and rate.
+/// Splits the name of a choice, such as `21`, `ES:21` or `EU:0`, into scope and rate.
 #[must_use]
 pub fn key(name: &str) -> (Option<&str>, &str) {
-    name.split_once(':').map_or((None, name), |(country, rate)| (Some(country), rate))
+    name.split_once(':').map_or((None, name), |(scope, rate)| (Some(scope), rate))
 }
 
 /// Checks that each choice is valid and unique, however its rate is spelt.
 pub fn check(choices: &[Named]) -> Result<(), String> {
     let mut known = BTreeMap::new();
     for Named(name, _) in choices {
-        let (country, rate) = key(name);
+        let (scope, rate) = key(name);
         let rate = exact(rate).ok_or_else(|| format!("'{rate}' is not a rate in percent, such as 19 or 5.5"))?;
-        if let Some(country) = country.filter(|country| !is_country(country)) {
-            return Err(format!("'{country}' is not a country code; expected a value such as ES:21=57"));
+        let is_valid = |scope: &str| is_country(scope) || (rate.is_zero() && [EU_SCOPE, EXPORT_SCOPE].contains(&scope));
+        if let Some(scope) = scope.filter(|scope| !is_valid(scope)) {
+            return Err(format!("'{scope}' is not a country code; expected a value such as ES:21=57 or EU:0=10"));
         }
-        if let Some(before) = known.insert((country, rate), name) {
+        if let Some(before) = known.insert((scope, rate), name) {
             return Err(format!("the rate {before} is given twice, also as {name}; choose one tax for it"));
         }
     }
     Ok(())
 }
 
-/// The tax configured for a rate, in one country or in general.
-fn chosen(choices: &[Named], country: Option<&str>, rate: Decimal) -> Option<i64> {
-    let fits = |name: &str| key(name) == (country, key(name).1) && exact(key(name).1) == Some(rate);
-    choices.iter().find(|Named(name, _)| fits(name)).map(|Named(_, id)| i64::from(*id))
+/// The choice for a rate, in one scope or in general.
+fn chosen<'a>(choices: &'a [Named], scope: Option<&str>, rate: Decimal) -> Option<&'a Named> {
+    choices.iter().find(|Named(name, _)| key(name).0 == scope && exact(key(name).1) == Some(rate))
 }
 
-/// The country that determines the taxes: the shipping address's, or else the billing address's.
-fn country(order: &Order) -> Option<&str> {
-    let addresses = [&order.shipping_address, &order.billing_address];
-    addresses.into_iter().flatten().find_map(|address| address.country.as_deref())
+/// The tax that a choice names. Fails if the ERP has no such tax with the choice's rate.
+fn configured<'a>(taxes: &'a [Tax], Named(name, id): &Named) -> Result<&'a Tax, String> {
+    let rate = key(name).1;
+    match taxes.iter().find(|tax| tax.id == i64::from(*id)) {
+        Some(tax) if Some(tax.rate) == exact(rate) => Ok(tax),
+        Some(tax) => Err(format!("--tax {name}={id} names '{}', which has {} %; choose another", tax.name, tax.rate)),
+        None => Err(format!("--tax {name}={id} names no active sales tax of the ERP; choose another")),
+    }
 }
+
+/// A rate, and the scope of its exemption if it has one.
+type Wanted = (Decimal, Option<&'static str>);
 
 /// Resolves the tax rates of one order. Memoised, because an order may name a rate 50,000 times.
 pub struct TaxResolver<'a> {
     taxes: &'a [Tax],
-    included: bool,
     country: Option<&'a str>,
     choices: &'a [Named],
-    found: RefCell<BTreeMap<Decimal, Option<&'a Tax>>>,
+    found: RefCell<BTreeMap<Wanted, Option<&'a Tax>>>,
 }
 
 impl<'a> TaxResolver<'a> {
-    /// `included` says whether the prices sent to the ERP may include tax.
+    /// `choices` are the connection's `--tax` options.
     #[must_use]
-    pub fn new(order: &'a Order, included: bool, taxes: &'a [Tax], choices: &'a [Named]) -> TaxResolver<'a> {
-        TaxResolver { taxes, included, country: country(order), choices, found: RefCell::default() }
+    pub fn new(order: &'a Order, taxes: &'a [Tax], choices: &'a [Named]) -> TaxResolver<'a> {
+        TaxResolver { taxes, country: country(order), choices, found: RefCell::default() }
     }
 
-    /// The tax for a rate, or `None` if the ERP has none.
-    pub fn of_rate(&self, rate: Decimal) -> Result<Option<&'a Tax>, Failure> {
-        Ok(match self.found.borrow_mut().entry(rate) {
-            Entry::Occupied(known) => *known.get(),
-            Entry::Vacant(new) => *new.insert(of_rate(self.taxes, (rate, self.included), self.country, self.choices)?),
-        })
+    /// The ERP's taxes for a line.
+    ///
+    /// # Errors
+    /// [`Failure::Rejected`] if the ERP has no tax of a rate, and [`Failure::Conflict`] if an
+    /// operator has to choose one.
+    pub fn of_line(&self, line: &OrderLine) -> Result<Vec<&'a Tax>, Failure> {
+        if self.taxes.len() > MAX_TAXES {
+            let text = format!("the ERP has more than {MAX_TAXES} sales taxes; archive the unused ones");
+            return Err(Failure::Misconfigured(text));
+        }
+        let exemption = line.taxes.iter().find_map(|tax| match tax.category.as_deref()? {
+            INTRA_EU => Some(EU_SCOPE),
+            EXPORT => Some(EXPORT_SCOPE),
+            _ => None,
+        });
+        let mut taxes = Vec::new();
+        for rate in tax_rates(line)? {
+            let wanted = (rate, exemption.filter(|_| rate.is_zero()));
+            let tax = match self.found.borrow_mut().entry(wanted) {
+                Entry::Occupied(known) => *known.get(),
+                Entry::Vacant(new) => {
+                    *new.insert(of_rate(self.taxes, wanted, self.country, self.choices).map_err(Failure::Conflict)?)
+                }
+            };
+            if tax.is_none() && !rate.is_zero() {
+                return Err(Failure::Rejected(format!("the ERP has no tax of {rate} % on sales")));
+            }
+            taxes.extend(tax);
+        }
+        Ok(taxes)
     }
 }
 
+/// The most specific choice, or else the only tax of the rate. The error says what to choose.
 fn of_rate<'a>(
     taxes: &'a [Tax],
-    (rate, included): (Decimal, bool),
+    (rate, exemption): Wanted,
     country: Option<&str>,
     choices: &[Named],
-) -> Result<Option<&'a Tax>, Failure> {
-    if taxes.len() > MAX_TAXES {
-        return Err(Failure::Misconfigured(format!(
-            "the ERP has more than {MAX_TAXES} sales taxes; archive the unused ones"
-        )));
+) -> Result<Option<&'a Tax>, String> {
+    let mut scopes = [country, exemption].into_iter().flatten().map(Some).chain([None]);
+    if let Some(choice) = scopes.find_map(|scope| chosen(choices, scope, rate)) {
+        return configured(taxes, choice).map(Some);
     }
-    // A gross price can be converted to net, but not the reverse. A zero rate fits both.
-    let of_rate: Vec<&Tax> =
-        taxes.iter().filter(|tax| tax.rate == rate && (included || !tax.included || rate.is_zero())).collect();
-    if let Some(id) = country.and_then(|country| chosen(choices, Some(country), rate)) {
-        let none =
-            || Failure::Conflict(format!("the ERP's tax {id} is not a matching tax of {rate} %; choose another"));
-        return of_rate.into_iter().find(|tax| tax.id == id).map(Some).ok_or_else(none);
-    }
-    let alike: Vec<&Tax> = of_rate.iter().copied().filter(|tax| tax.included == included).collect();
-    let of_country = |taxes: &[&Tax]| country.is_some() && taxes.iter().any(|tax| tax.country.as_deref() == country);
-    let is_alike = !alike.is_empty() && !rate.is_zero() && (of_country(&alike) || !of_country(&of_rate));
-    let fitting = if is_alike { alike } else { of_rate };
-    let general = chosen(choices, None, rate);
+    let matching: Vec<&Tax> = taxes.iter().filter(|tax| tax.rate == rate).collect();
+    let options = |scope| matching.iter().map(|tax| as_option(tax, scope)).collect::<Vec<_>>().join(", ");
     let is_foreign = |tax: &Tax| tax.country.as_deref().zip(country).is_some_and(|(named, ours)| named != ours);
-    match (fitting.iter().find(|tax| Some(tax.id) == general), fitting.as_slice()) {
+    match matching.as_slice() {
+        [] => Ok(None),
+        _ if exemption == Some(EU_SCOPE) => Err(format!(
+            "a tax-free sale to a business in the EU belongs in the VAT return; choose its tax: {}",
+            options(exemption)
+        )),
+        // A zero tax states a legal reason, which is never guessed.
+        _ if rate.is_zero() => Ok(None),
         // Odoo's One Stop Shop may have 13 % for Greece only, although Austria also uses it.
-        (None, [tax]) if is_foreign(tax) && !rate.is_zero() => Err(Failure::Conflict(format!(
+        [tax] if is_foreign(tax) => Err(format!(
             "the only matching tax is named after another country; create one for {}, or choose it explicitly: {}",
             country.unwrap_or_default(),
-            as_option(tax, country)
-        ))),
-        (Some(tax), _) | (None, [tax]) => Ok(Some(tax)),
-        (None, []) => Ok(None),
-        // No tax is equivalent to a zero rate, unless one is configured.
-        (None, _) if rate.is_zero() => Ok(None),
-        (None, several) => {
-            let each = several.iter().map(|tax| as_option(tax, None)).collect::<Vec<_>>().join(", ");
+            options(country)
+        )),
+        [tax] => Ok(Some(tax)),
+        _ => {
             let alone = country.map(|country| format!("; for {country} only, use --tax {country}:{rate}=ID"));
-            let alone = alone.unwrap_or_default();
-            Err(Failure::Conflict(format!("the ERP has several matching taxes; choose one: {each}{alone}")))
+            let (each, alone) = (options(None), alone.unwrap_or_default());
+            Err(format!("the ERP has several matching taxes; choose one: {each}{alone}"))
         }
     }
 }
 
 /// The option that selects this tax.
-fn as_option(Tax { id, name, rate, .. }: &Tax, country: Option<&str>) -> String {
-    let country = country.map(|country| format!("{country}:")).unwrap_or_default();
-    format!("--tax {country}{rate}={id} ('{name}')")
+fn as_option(Tax { id, name, rate, .. }: &Tax, scope: Option<&str>) -> String {
+    let scope = scope.map(|scope| format!("{scope}:")).unwrap_or_default();
+    format!("--tax {scope}{rate}={id} ('{name}')")
 }
 
-/// The choices still to be made: one message per rate that several taxes share.
+/// What would make orders fail: choices that name no matching tax, and a standard rate that cannot
+/// be resolved in the seller's own country.
+#[must_use]
+pub fn problems(taxes: &[Tax], choices: &[Named], standard_rate: Option<Decimal>, home: Option<&str>) -> Vec<String> {
+    let mut problems: Vec<String> = choices.iter().filter_map(|choice| configured(taxes, choice).err()).collect();
+    let at_home = standard_rate.and_then(|rate| of_rate(taxes, (rate, None), home, choices).err());
+    problems.extend(at_home.filter(|problem| !problems.contains(problem)));
+    problems
+}
+
+/// The choices still to be made: one message per rate that several taxes share, and one for
+/// tax-free orders.
 #[must_use]
 pub fn choices(taxes: &[Tax], choices: &[Named]) -> Vec<String> {
-    let rates: BTreeSet<(Decimal, bool)> =
-        taxes.iter().filter(|tax| !tax.rate.is_zero()).map(|tax| (tax.rate, tax.included)).collect();
-    let of = |(rate, included): (Decimal, bool)| {
-        let fitting: Vec<&Tax> = taxes.iter().filter(|tax| (tax.rate, tax.included) == (rate, included)).collect();
+    let rates: BTreeSet<Decimal> = taxes.iter().map(|tax| tax.rate).filter(|rate| !rate.is_zero()).collect();
+    let of = |rate: Decimal| {
+        let matching: Vec<&Tax> = taxes.iter().filter(|tax| tax.rate == rate).collect();
         let is_named = |tax: &&&Tax| choices.iter().any(|Named(_, id)| i64::from(*id) == tax.id);
-        let general = chosen(choices, None, rate).is_some_and(|id| fitting.iter().any(|tax| tax.id == id));
-        let open = fitting.iter().filter(|tax| !is_named(tax) && (!general || tax.country.is_some()));
+        let general = chosen(choices, None, rate).is_some_and(|choice| configured(taxes, choice).is_ok());
+        let open = matching.iter().filter(|tax| !is_named(tax) && (!general || tax.country.is_some()));
         let open = open.map(|tax| as_option(tax, tax.country.as_deref())).collect::<Vec<_>>().join(" ");
         let question = if general {
             format!("a country may need its own tax of {rate} %")
         } else {
             format!("the ERP has several taxes of {rate} %; choose one, or one for each country")
         };
-        (fitting.len() > 1 && !open.is_empty()).then(|| format!("{question}: {open}"))
+        (matching.len() > 1 && !open.is_empty()).then(|| format!("{question}: {open}"))
     };
-    rates.into_iter().filter_map(of).collect()
+    rates.into_iter().filter_map(of).chain(tax_free_choice(taxes, choices)).collect()
+}
+
+fn tax_free_choice(taxes: &[Tax], choices: &[Named]) -> Option<String> {
+    let zero = taxes.iter().filter(|tax| tax.rate.is_zero());
+    let zero: Vec<String> = zero.map(|tax| format!("{} ('{}')", tax.id, tax.name)).collect();
+    let is_chosen = choices.iter().any(|Named(name, _)| exact(key(name).1) == Some(Decimal::ZERO));
+    (!zero.is_empty() && !is_chosen).then(|| {
+        format!(
+            "for tax-free orders, choose --tax EU:0=ID (businesses in the EU) and --tax EXPORT:0=ID (outside the EU) \
+             from: {}",
+            zero.join(" ")
+        )
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use rust_decimal::Decimal;
 
-    use super::{Tax, check, choices, of_rate};
+    use super::{Tax, check, choices, of_rate, problems};
     use crate::erp::options::Named;
 
     fn taxes() -> Vec<Tax> {
@@ -185,10 +240,12 @@ mod tests {
             tax(14, "21%", 21, false),
             tax(57, "21.0% ES VAT", 21, false),
             tax(58, "21.0% NL VAT", 21, false),
-            tax(16, "21% incl", 21, true),
             tax(10, "0% export", 0, false),
             tax(11, "0% EU", 0, false),
             tax(17, "12%", 12, false),
+            tax(18, "19%", 19, true),
+            tax(19, "19.0% CY VAT", 19, false),
+            tax(73, "13.0% GR VAT", 13, false),
         ]
     }
 
@@ -197,60 +254,65 @@ mod tests {
     }
 
     #[test]
-    fn country_choice_overrides_the_general_one() {
-        let both = ["21=14", "ES:21.0=57"];
-        for (rate, included, country, choices, found) in [
-            (21, false, Some("ES"), &both[..], Ok(Some(57))),
-            (21, true, Some("ES"), &both, Ok(Some(57))),
-            (21, false, Some("NL"), &both, Ok(Some(14))),
-            (21, false, None, &both, Ok(Some(14))),
-            (21, false, Some("ES"), &[], Err(())),
-            // The only included tax is used, except for a country that has its own.
-            (21, true, Some("CZ"), &[], Ok(Some(16))),
-            (21, true, Some("ES"), &[], Err(())),
-            (21, false, Some("ES"), &["ES:21=17"], Err(())),
-            (12, true, Some("ES"), &[], Ok(Some(17))),
-            (0, true, Some("ES"), &["0=10"], Ok(Some(10))),
-            (0, true, Some("ES"), &[], Ok(None)),
-            (19, false, None, &[], Ok(None)),
+    fn the_most_specific_choice_is_used_or_reported() {
+        let (both, zero) = (["21=14", "ES:21.0=57"], ["EU:0=11", "EXPORT:0=10"]);
+        for (rate, exemption, country, choices, found) in [
+            (21, None, Some("ES"), &both[..], Ok(Some(57))),
+            (21, None, Some("NL"), &both, Ok(Some(14))),
+            (21, None, None, &both, Ok(Some(14))),
+            (21, None, Some("ES"), &[], Err(())),
+            (21, None, Some("ES"), &["ES:21=17"], Err(())),
+            (12, None, Some("ES"), &[], Ok(Some(17))),
+            (12, None, Some("ES"), &["12=99"], Err(())),
+            (23, None, None, &[], Ok(None)),
+            // Whether prices include a tax never selects it.
+            (19, None, Some("DE"), &["19=18"], Ok(Some(18))),
+            (19, None, Some("DE"), &[], Err(())),
+            // The only tax of a rate is that of another country.
+            (13, None, Some("AT"), &["GR:13=73"], Err(())),
+            (13, None, Some("AT"), &["AT:13=73"], Ok(Some(73))),
+            (13, None, Some("GR"), &[], Ok(Some(73))),
+            (0, Some("EU"), Some("AT"), &zero, Ok(Some(11))),
+            (0, Some("EXPORT"), Some("CH"), &zero, Ok(Some(10))),
+            (0, None, Some("AT"), &zero, Ok(None)),
+            (0, Some("EU"), Some("AT"), &["EU:0=11", "AT:0=10"], Ok(Some(10))),
+            (0, Some("EU"), Some("AT"), &["0=10"], Ok(Some(10))),
+            (0, Some("EU"), Some("AT"), &[], Err(())),
+            (0, Some("EXPORT"), Some("US"), &[], Ok(None)),
         ] {
             let taxes = taxes();
-            let tax = of_rate(&taxes, (Decimal::from(rate), included), country, &named(choices));
+            let tax = of_rate(&taxes, (Decimal::from(rate), exemption), country, &named(choices));
             let tax = tax.map(|tax| tax.map(|tax| tax.id)).map_err(drop);
-            assert_eq!(tax, found, "{rate} {included} {country:?} {choices:?}");
+            assert_eq!(tax, found, "{rate} {exemption:?} {country:?} {choices:?}");
         }
     }
 
     #[test]
-    fn tax_of_another_country_needs_an_explicit_choice() {
-        let rate = Decimal::from(13);
-        let taxes = [Tax::new(73, "13.0% GR VAT".to_owned(), rate, false)];
-        let found = |country: Option<&str>, choices: &[&str]| {
-            of_rate(&taxes, (rate, true), country, &named(choices)).map(|tax| tax.map(|tax| tax.id)).map_err(drop)
-        };
-        assert_eq!(found(Some("AT"), &[]), Err(()));
-        assert_eq!(found(Some("AT"), &["GR:13=73"]), Err(()));
-        assert_eq!(found(Some("AT"), &["AT:13=73"]), Ok(Some(73)));
-        assert_eq!(found(Some("AT"), &["13=73"]), Ok(Some(73)));
-        assert_eq!(found(Some("GR"), &[]), Ok(Some(73)));
-        assert_eq!(found(None, &[]), Ok(Some(73)));
+    fn open_choices_are_shown_as_options() {
+        let with = |more: &[&str]| choices(&taxes(), &named(&[&["19=18", "CY:19=19"], more].concat()));
+        let all = "--tax 21=14 ('21%') --tax ES:21=57 ('21.0% ES VAT') --tax NL:21=58 ('21.0% NL VAT')";
+        let open = format!("the ERP has several taxes of 21 %; choose one, or one for each country: {all}");
+        assert_eq!(with(&["EU:0=11"]), [open]);
+        let rest = "a country may need its own tax of 21 %: --tax NL:21=58 ('21.0% NL VAT')";
+        assert_eq!(with(&["EU:0=11", "21=14", "ES:21=57"]), [rest]);
+        let zero = with(&["21=14", "ES:21=57", "NL:21=58"]);
+        assert!(matches!(&zero[..], [one] if one.ends_with("from: 10 ('0% export') 11 ('0% EU')")), "{zero:?}");
     }
 
     #[test]
-    fn open_choices_are_shown_as_options() {
-        let all = "--tax 21=14 ('21%') --tax ES:21=57 ('21.0% ES VAT') --tax NL:21=58 ('21.0% NL VAT')";
-        let open = format!("the ERP has several taxes of 21 %; choose one, or one for each country: {all}");
-        assert_eq!(choices(&taxes(), &[]), [open]);
-        let rest = "a country may need its own tax of 21 %: --tax NL:21=58 ('21.0% NL VAT')";
-        assert_eq!(choices(&taxes(), &named(&["21=14", "ES:21=57"])), [rest]);
-        assert_eq!(choices(&taxes(), &named(&["21=14", "ES:21=57", "NL:21=58"])), [""; 0]);
+    fn wrong_choices_and_an_ambiguous_standard_rate_are_problems() {
+        let with = |choices: &[&str]| problems(&taxes(), &named(choices), Some(19.into()), Some("DE"));
+        assert_eq!(with(&["19=18"]), [""; 0]);
+        assert_eq!(with(&["19=17"]), ["--tax 19=17 names '12%', which has 12 %; choose another"]);
+        assert_eq!(with(&["19=18", "7=99"]), ["--tax 7=99 names no active sales tax of the ERP; choose another"]);
+        assert!(with(&[])[0].contains("choose one: --tax 19=18 ('19%')"));
     }
 
     #[test]
     fn invalid_and_duplicate_choices_are_rejected() {
-        assert_eq!(check(&named(&["21=1", "ES:21=2", "5.5=3"])), Ok(()));
-        for wrong in [&["nineteen=1"][..], &["es:21=1"], &["XX:21=1"], &["21=1", "21.0=2"], &["ES:21=1", "ES:21.00=2"]]
-        {
+        assert_eq!(check(&named(&["21=1", "ES:21=2", "5.5=3", "EU:0=4", "EXPORT:0=5"])), Ok(()));
+        let twice = [&["21=1", "21.0=2"][..], &["ES:21=1", "ES:21.00=2"]];
+        for wrong in [&["nineteen=1"][..], &["es:21=1"], &["XX:21=1"], &["EU:21=1"]].into_iter().chain(twice) {
             assert!(check(&named(wrong)).is_err(), "{wrong:?}");
         }
     }

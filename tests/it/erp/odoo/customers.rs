@@ -1,4 +1,4 @@
-//! Mapping customers to Odoo contacts.
+//! Creating Odoo contacts. Finding existing ones is tested against the real Odoo.
 
 use order_service::connection::Connection;
 use order_service::connectors::{Failure, MessageType, Outgoing, Receipt};
@@ -29,34 +29,26 @@ async fn contacts_are_created_once_and_never_updated() {
         .iter()
         .map(|partner| ["type", "city", "vat"].map(|cell| partner[cell].as_str().unwrap_or_default()).into())
         .collect();
-    let (invoice, to) = ("invoice", "delivery");
-    assert_eq!(
-        seen,
-        [
-            ("contact", "Köln", "DE1"),
-            (invoice, "Köln", ""),
-            (to, "Köln", ""),
-            // Odoo prints the number of the contact, so that another number is another contact.
-            ("contact", "Köln", "DE2"),
-            (invoice, "Köln", ""),
-            (to, "Köln", ""),
-            (invoice, "Bonn", ""),
-            (to, "Bonn", ""),
-            // Odoo does not take the number, and people find it in the notes.
-            ("contact", "Köln", ""),
-            (invoice, "Köln", ""),
-            (to, "Köln", ""),
-            ("contact", "", ""),
-        ]
-    );
+    let expected = [
+        ("contact", "Köln", "DE1"),
+        ("invoice", "Köln", ""),
+        // Odoo prints the customer's VAT number, so another number is another customer.
+        ("contact", "Köln", "DE2"),
+        ("invoice", "Köln", ""),
+        ("invoice", "Bonn", ""),
+        // Odoo rejects this number, and staff find it in the notes.
+        ("contact", "Köln", ""),
+        ("invoice", "Köln", ""),
+        ("contact", "", ""),
+    ];
+    assert_eq!(seen, expected);
     assert_eq!(
         (&partners[0]["id"], &partners[0]["name"], &partners[0]["is_company"]),
         (&json!("order_service.acme__customer__web__1__vat__DE1"), &json!("Acme"), &json!("1"))
     );
-    // The carrier calls the number at the address where the goods go.
-    assert_eq!((&partners[1]["phone"], &partners[2]["phone"]), (&json!(""), &json!("+49 1")));
-    assert_eq!((&partners[8]["comment"], &partners[11]["name"]), (&json!("VAT number: XX1"), &json!("a@example.org")));
-    assert_eq!((&partners[1]["street"], &partners[1]["street2"]), (&json!("Weg 1"), &json!("Hof")));
+    assert_eq!((&partners[5]["comment"], &partners[7]["name"]), (&json!("VAT number: XX1"), &json!("a@example.org")));
+    let address = ["name", "street", "street2", "phone"].map(|column| &partners[1][column]);
+    assert_eq!(address, ["Ada L", "Weg 1", "Hof", "+49 1"]);
     // Another tenant with the same names in its shop has customers and orders of its own.
     let other = Connection { tenant_id: "other".to_owned(), ..connection(&odoo, OPTIONS) };
     let taken = sales::gateway(&other).send(&delivery(MessageType::OrderCreated, "web/0", &orders[0])).await;

@@ -41,8 +41,9 @@ async fn sale_total_matches_the_shop_total() {
     ] {
         let odoo = FakeOdoo::start();
         odoo.with(|odoo| (odoo.discount, odoo.rounds_globally) = (10, globally));
-        let options = r#"{"database":"shop","taxes":{"19":14},"skus":{"rounding":"ROUNDING","gift_card":"COUPON","discount":"COUPON"}}"#;
-        let gateway = sales::gateway(&connection(&odoo, options));
+        let skus = json!({"rounding": "ROUNDING", "gift_card": "COUPON", "discount": "COUPON"});
+        let options = json!({"database": "shop", "taxes": {"19": if includes_tax { 16 } else { 14 }}, "skus": skus});
+        let gateway = sales::gateway(&connection(&odoo, &options.to_string()));
         let order = json!({"customerId": "c", "currency": "EUR", "pricesIncludeTax": includes_tax, "items": items, "totals": {"gross": gross}});
         gateway.send(&created(&order)).await.unwrap_or_else(|failure| panic!("{order}: {failure}"));
         odoo.script("sale.order.line/load", &[Action::ExecuteThenCut]);

@@ -49,9 +49,7 @@ async fn refund_creates_one_credit_note_despite_lost_responses() {
         );
         let head = ["move_type", "partner_id/.id", "invoice_origin", "ref", "narration"]
             .map(|column| &note["sent"][0][column]);
-        let named = format!("s{id}");
-        let text = format!("Too small<br>Refund in the shop: {named}");
-        assert_eq!(head, ["out_refund", "2", "S00001", &named, &text]);
+        assert_eq!(head, ["out_refund", "2", "S00001", "o", "Too small"]);
     }
     assert_eq!(odoo.with(|odoo| odoo.credit_notes.len()), 3, "each once");
     assert_eq!(orders(&odoo)[0]["invoice_status"], "no", "the sale is left alone");

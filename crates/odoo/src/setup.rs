@@ -1,0 +1,110 @@
+//! Checks Odoo's master data and settings against the connection's options, so that `erp check`
+//! finds a mistake before the first order does.
+
+use connector::Failure;
+use connector::erp::options::Named;
+use connector::erp::tax;
+use model::json::Json;
+use serde_json::json;
+
+use super::catalogue::Catalogue;
+use super::lookup::ids;
+use super::{Session, linked_id, linked_name};
+
+const COMPANY_FIELDS: &[&str] =
+    &["currency_id", "country_code", "account_sale_tax_id", "tax_calculation_rounding_method"];
+
+impl Session<'_> {
+    /// Fails with everything that would make orders fail, or leave an invoice incomplete.
+    pub(super) async fn check_setup(&self) -> Result<(), Failure> {
+        let (catalogue, company) = (Catalogue::fetch(&self.api).await?, self.company().await?);
+        let standard = catalogue.taxes.iter().find(|tax| Some(tax.id) == linked_id(&company, "account_sale_tax_id"));
+        let (rate, home) = (standard.map(|tax| tax.rate), company.text("country_code"));
+        let mut problems = tax::problems(&catalogue.taxes, &self.options.sales.taxes, rate, home);
+        problems.extend(self.pricelist_problems(&catalogue, linked_name(&company, "currency_id").unwrap_or_default()));
+        problems.extend(self.product_problems().await?);
+        problems.extend(self.journal_problems().await?);
+        if problems.is_empty() {
+            return Ok(());
+        }
+        let numbered: Vec<String> = (1..).zip(problems).map(|(number, text)| format!("({number}) {text}")).collect();
+        Err(Failure::Misconfigured(format!("Odoo is reachable, but orders would fail: {}", numbered.join(" "))))
+    }
+
+    /// What only some orders need, or what is a matter of taste.
+    pub(super) async fn advice(&self) -> Result<Vec<String>, Failure> {
+        let mut advice = Catalogue::fetch(&self.api).await?.choices(self.options);
+        let has_product = |wanted: &str| self.options.sales.skus.all().any(|(kind, _)| kind == wanted);
+        if !has_product("rounding") {
+            let text = "set a product for rounding lines with --rounding-sku; without one, an order needs attention \
+                        whenever the ERP rounds it differently from the shop";
+            advice.push(text.to_owned());
+        }
+        if !has_product("shipping") {
+            let text = "set a product for shipping with --shipping-sku; without one, orders with shipping are rejected";
+            advice.push(text.to_owned());
+        }
+        if self.company().await?.text("tax_calculation_rounding_method") == Some("round_globally") {
+            let text = "Odoo rounds tax once per order; if the shop rounds it per line, the two can differ by a cent: \
+                        in Invoicing > Configuration > Settings, set Rounding Method to 'Round per Line'";
+            advice.push(text.to_owned());
+        }
+        Ok(advice)
+    }
+
+    async fn company(&self) -> Result<Json, Failure> {
+        let companies = self.api.search("res.company", json!([]), COMPANY_FIELDS).await?;
+        Ok(companies.into_iter().next().unwrap_or(Json::Null))
+    }
+
+    fn pricelist_problems(&self, catalogue: &Catalogue, currency: &str) -> Vec<String> {
+        let mut problems = Vec::new();
+        for Named(currency, id) in &self.options.pricelists {
+            if !catalogue.pricelists.iter().any(|list| list.id == i64::from(*id) && list.currency == *currency) {
+                problems.push(format!("--pricelist {currency}={id} names no active price list in {currency}"));
+            }
+        }
+        if self.options.pricelists.is_empty() && !catalogue.pricelists.is_empty() {
+            match catalogue.pricelist(currency, self.options) {
+                Ok(Some(_)) => {}
+                Ok(None) => problems.push(format!(
+                    "no price list is in the company's currency, {currency}; create one, or choose the shop's with \
+                     --pricelist"
+                )),
+                Err(ambiguous) => problems.push(ambiguous),
+            }
+        }
+        problems
+    }
+
+    async fn product_problems(&self) -> Result<Vec<String>, Failure> {
+        let skus = &self.options.sales.skus;
+        let domain = json!([["default_code", "in", skus.all().map(|(_, code)| code).collect::<Vec<_>>()]]);
+        let rows = self.api.search("product.product", domain, &["default_code", "type", "invoice_policy"]).await?;
+        let problem = |(kind, code): (&str, &str)| {
+            let matching: Vec<&Json> = rows.iter().filter(|row| row.text("default_code") == Some(code)).collect();
+            let what = match matching.as_slice() {
+                [] => "no active product",
+                [row] if row.text("type") == Some("consu") => "goods, which Odoo would wait to ship; make it a service",
+                [row] if row.text("invoice_policy") == Some("delivery") => {
+                    "a product that invoices would omit; set its invoicing policy to 'Ordered quantities'"
+                }
+                [_] => return None,
+                _ => "several products",
+            };
+            Some(format!("--{}-sku {code} names {what}", kind.replace('_', "-")))
+        };
+        Ok(skus.all().filter_map(problem).collect())
+    }
+
+    async fn journal_problems(&self) -> Result<Vec<String>, Failure> {
+        let journals = &self.options.sales.journals;
+        if journals.is_empty() {
+            return Ok(Vec::new());
+        }
+        let for_payments = json!([["type", "in", ["bank", "cash", "credit"]]]);
+        let known = ids(&self.api.search("account.journal", for_payments, &["id"]).await?);
+        let unknown = journals.iter().filter(|Named(_, id)| !known.contains(&i64::from(*id)));
+        Ok(unknown.map(|Named(method, id)| format!("--journal {method}={id} names no bank or cash journal")).collect())
+    }
+}
