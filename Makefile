@@ -38,12 +38,12 @@ release:
 	@sh tests/tools/need-postgres.sh
 	@sh tests/tools/need-bench.sh
 	@sh tests/tools/need-wrk.sh
-	$(CARGO) build --release --locked
+	$(CARGO) build --release --locked --bin order-service
 
 chaos: ## run the chaos tests and write docs/chaos-report.md (options: MINUTES=30, SEED)
 	@sh tests/tools/need-postgres.sh
 	@sh tests/tools/need-bench.sh all
-	$(CARGO) build --locked --release
+	$(CARGO) build --locked --release --bin order-service
 	TEST_PROGRAM=$(abspath $(or $(CARGO_TARGET_DIR),target))/release/order-service \
 		$(CARGO) test --locked --test chaos -- --minutes $(or $(MINUTES),30) $(if $(SEED),--seed $(SEED)) --report docs/chaos-report.md
 

@@ -1,0 +1,179 @@
+//! Safety rules for requests that are cut short by a disconnect, a server error or a crash.
+
+use std::io::ErrorKind;
+use std::sync::Barrier;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use super::RuleResult;
+use crate::client::{Client, Request};
+use crate::http::Response;
+use crate::pause::pause;
+use crate::session::{Interrupt, Session, failed, not_tested, rejected, run_hook};
+use crate::{Error, Hook};
+
+/// Disconnects are spread evenly over the time that a request takes.
+const DISCONNECTS: u32 = 4;
+
+/// A crash can miss the moment at which it does harm, so there are several.
+const CRASHES: usize = 3;
+
+/// The least time under load before the crash, so that every thread is sending by then.
+const MIN_LOAD: Duration = Duration::from_millis(100);
+
+pub fn disconnect(session: &mut Session<'_>) -> RuleResult {
+    let latency = session.profile.latency;
+    let mut requests = Vec::new();
+    for step in 0..DISCONNECTS {
+        let request = session.client.new_request();
+        let connection = session.start(&request, 0)?;
+        pause(latency * step / DISCONNECTS);
+        drop(connection);
+        session.record("request, then disconnect", &request, None);
+        requests.push(request);
+    }
+    // Let the abandoned requests finish, so that their effects are counted in this rule.
+    pause(latency * 2);
+    session.retry_until_success(&requests)?;
+    require_count(session)?;
+    session.expect_effects(requests.len())?;
+    Ok(format!("{DISCONNECTS} disconnects, 1 effect each"))
+}
+
+pub fn partial_body(session: &mut Session<'_>) -> RuleResult {
+    let request = session.client.new_request();
+    if request.body.is_empty() {
+        return not_tested("the body is empty");
+    }
+    session.start(&request, request.body.len().div_ceil(2))?.hang_up();
+    session.record("half the body, then disconnect", &request, None);
+    session.retry_until_success(&[request])?;
+    session.expect_effects(1)?;
+    Ok("the retry succeeded".to_owned())
+}
+
+pub fn server_error(session: &mut Session<'_>) -> RuleResult {
+    let (Some(fail), Some(recover)) = (&session.hooks.fail, &session.hooks.recover) else {
+        return not_tested("needs --fail and --recover");
+    };
+    let request = session.client.new_request();
+    run_hook("--fail", fail)?;
+    let response = session.send("request during the failure", &request);
+    // Repair the API even if the request got no response.
+    run_hook("--recover", recover)?;
+    let status = response?.status;
+    if status < 500 {
+        return Err(Error::Hook { option: "--fail", cause: format!("the API returned {status}, not 5xx") }.into());
+    }
+    session.await_recovery()?;
+    session.retry_until_success(&[request])?;
+    session.expect_effects(2)?;
+    Ok(format!("got {status}, then a 2xx"))
+}
+
+pub fn crash_replay(session: &mut Session<'_>) -> RuleResult {
+    let Some(restart) = &session.hooks.restart else { return not_tested("needs --restart") };
+    let request = session.client.new_request();
+    let first = session.create(&request)?;
+    run_hook("--restart", restart)?;
+    session.await_recovery()?;
+    let replay = session.send("retry after the crash", &request)?;
+    session.expect_effects(2)?;
+    // If the crash lost the effect along with its key, the count is right but the result is new.
+    let profile = &session.profile;
+    if (profile.replays_succeed && !replay.is_success())
+        || (profile.replays_are_recognisable && !session.same_result(&first, &replay))
+    {
+        return failed(format!("the retry got {}, but not the first result", replay.status));
+    }
+    Ok("the retry made no second effect".to_owned())
+}
+
+pub fn crash_in_flight(session: &mut Session<'_>) -> RuleResult {
+    let Some(restart) = &session.hooks.restart else { return not_tested("needs --restart") };
+    let (mut keys, mut interrupted) = (0, 0);
+    for _ in 0..CRASHES {
+        let mut unfinished = Vec::new();
+        for worker in crash_under_load(session, restart)? {
+            keys += worker.acknowledged;
+            interrupted += usize::from(worker.was_interrupted);
+            let Some((request, response)) = worker.unfinished else { continue };
+            if let Some(response) = response.as_ref().filter(|response| !response.is_temporary()) {
+                return Err(rejected(response).into());
+            }
+            session.record("request during the crash", &request, response.as_ref());
+            unfinished.push(request);
+        }
+        session.await_recovery()?;
+        session.retry_until_success(&unfinished)?;
+        keys += 1 + unfinished.len();
+        if session.hooks.count.is_some() {
+            session.expect_effects(keys)?;
+        }
+    }
+    require_count(session)?;
+    if interrupted == 0 {
+        return not_tested("--restart interrupted no request; it must use SIGKILL, and a rate limit must be off");
+    }
+    Ok(format!("{CRASHES} crashes interrupted {interrupted} of {keys} requests, 1 effect each"))
+}
+
+/// What one thread saw of the crash.
+#[derive(Default)]
+struct Worker {
+    acknowledged: usize,
+    /// Its first request without a 2xx, which ended it.
+    unfinished: Option<(Request, Option<Response>)>,
+    /// Whether that request may have been running when the API died.
+    was_interrupted: bool,
+}
+
+impl Worker {
+    fn send_next(&mut self, client: &Client<'_>) {
+        let request = client.new_request();
+        let result = client.send(&request);
+        self.was_interrupted = match &result {
+            Ok(response) if response.is_success() => {
+                self.acknowledged += 1;
+                return;
+            }
+            // A reverse proxy reports a dead upstream as 502.
+            Ok(response) => response.status == 502,
+            Err(error) => error.kind() != ErrorKind::ConnectionRefused,
+        };
+        self.unfinished = Some((request, result.ok()));
+    }
+}
+
+/// Runs `restart` under continuous load, because it is unknown when the command will strike.
+fn crash_under_load(session: &Session<'_>, restart: &Hook<'_>) -> Result<Vec<Worker>, Error> {
+    let (client, latency, concurrency) = (&session.client, session.profile.latency, session.options.concurrency);
+    let (started, restarted) = (&Barrier::new(concurrency as usize + 1), &AtomicBool::new(false));
+    let work = move |index: u32| {
+        let mut worker = Worker::default();
+        started.wait();
+        // Staggered, so that the crash finds requests both before and after their effect.
+        pause(latency * index / concurrency);
+        while worker.unfinished.is_none() && !restarted.load(Ordering::Relaxed) {
+            worker.send_next(client);
+        }
+        worker
+    };
+    thread::scope(|scope| {
+        let threads: Vec<_> = (0..concurrency).map(|index| scope.spawn(move || work(index))).collect();
+        started.wait();
+        pause(latency * 2 + MIN_LOAD);
+        let result = run_hook("--restart", restart);
+        restarted.store(true, Ordering::Relaxed);
+        let workers = threads.into_iter().map(|thread| thread.join().expect("a worker does not panic")).collect();
+        result.map(|_| workers)
+    })
+}
+
+fn require_count(session: &Session<'_>) -> Result<(), Interrupt> {
+    match session.hooks.count {
+        Some(_) => Ok(()),
+        None => not_tested("no key stayed locked, but a duplicate behind a lost response needs --count"),
+    }
+}

@@ -1,0 +1,120 @@
+//! Safety rules for what a key belongs to: one client, one endpoint and its full length.
+
+use uuid::Uuid;
+
+use super::RuleResult;
+use crate::Error;
+use crate::client::{Credential, Request};
+use crate::session::{Interrupt, Session, failed, not_tested};
+
+/// Just over the usual column sizes, longest first. The last is just over a UUID.
+const KEY_LENGTHS: [usize; 5] = [300, 255, 129, 65, 40];
+
+pub fn credential_scope(session: &mut Session<'_>) -> RuleResult {
+    if session.options.other_auth.is_none() {
+        return not_tested("needs --other-auth");
+    }
+    // Without this, an invalid second credential would look like a blocked key.
+    let probe = Request { credential: Credential::Other, ..session.client.new_request() };
+    let probe = session.send("other client, new key", &probe)?;
+    if !probe.is_success() {
+        return Err(
+            Error::Options(format!("--other-auth was rejected with {}: {}", probe.status, probe.excerpt())).into()
+        );
+    }
+
+    let request = session.client.new_request();
+    let first = session.create(&request)?;
+    let as_other = Request { credential: Credential::Other, ..request };
+    let mut other = session.send("other client, same key", &as_other)?;
+    if session.profile.replays_are_recognisable && session.same_result(&first, &other) {
+        return failed("the second client got the first client's response");
+    }
+    if !other.is_success() {
+        // The cause may be a unique field rather than the key.
+        let new_payload = Request { body: session.client.new_request().body, ..as_other };
+        other = session.send("other client, same key", &new_payload)?;
+    }
+    if !other.is_success() {
+        return failed(format!("the second client cannot use the first client's key: {}", other.status));
+    }
+    if !session.profile.replays_are_recognisable {
+        if session.hooks.count.is_none() {
+            return not_tested("a replay cannot be recognised; needs --id or --count");
+        }
+        session.expect_effects(3)?;
+    }
+    Ok("each client got its own result".to_owned())
+}
+
+pub fn replay_needs_auth(session: &mut Session<'_>) -> RuleResult {
+    send_unauthenticated(session, &session.client.new_request())?;
+    let request = session.client.new_request();
+    let first = session.create(&request)?;
+    let replay = session.send("retry without credential", &Request { credential: Credential::None, ..request })?;
+    if replay.is_success() || (session.profile.replays_are_recognisable && session.same_result(&first, &replay)) {
+        return failed("the response was replayed without a credential");
+    }
+    Ok(format!("got {}", replay.status))
+}
+
+pub fn unauthorized(session: &mut Session<'_>) -> RuleResult {
+    let request = session.client.new_request();
+    let status = send_unauthenticated(session, &request)?;
+    let retry = session.send("retry with credential", &request)?;
+    if !retry.is_success() {
+        return failed(format!("got {status}, then {} with the credential", retry.status));
+    }
+    session.expect_effects(1)?;
+    Ok(format!("got {status}, then {}", retry.status))
+}
+
+pub fn path_scope(session: &mut Session<'_>) -> RuleResult {
+    if session.options.other_url.is_none() {
+        return not_tested("needs --other-url");
+    }
+    if !session.profile.replays_are_recognisable {
+        return not_tested("a replay cannot be recognised; needs a response with an id, and --id");
+    }
+    let request = session.client.new_request();
+    let first = session.create(&request)?;
+    let other = session.send("other URL, same key", &Request { to_other_url: true, ..request })?;
+    if session.same_result(&first, &other) {
+        return failed("the other URL replayed the first response");
+    }
+    if matches!(other.status, 300..=399 | 401 | 403..=405 | 500..) {
+        return Err(Error::Options(format!("--other-url returned {}: {}", other.status, other.excerpt())).into());
+    }
+    Ok(format!("got {}", other.status))
+}
+
+pub fn long_key(session: &mut Session<'_>) -> RuleResult {
+    for length in KEY_LENGTHS {
+        let prefix = format!("{:0<width$}", Uuid::new_v4().to_string(), width = length - 1);
+        let [one, other] =
+            ['a', 'b'].map(|last| Request { key: Some(format!("{prefix}{last}")), ..session.client.new_request() });
+        // Rejecting a long key is safe. Look for the longest one that is accepted.
+        if !session.send("long key", &one)?.is_success() {
+            continue;
+        }
+        let response = session.send("last character changed", &other)?;
+        if !response.is_success() {
+            return failed(format!("two keys of {length} characters collided: {}", response.status));
+        }
+        session.expect_effects(2)?;
+        return Ok(format!("keys of {length} characters are kept apart"));
+    }
+    Ok("keys longer than a UUID are rejected".to_owned())
+}
+
+/// Sends the request without its credential, and returns the status of the rejection.
+fn send_unauthenticated(session: &mut Session<'_>, request: &Request) -> Result<u16, Interrupt> {
+    if !session.client.has_credential() {
+        return not_tested(format!("needs -H '{}: …' or --auth-header", session.options.auth_header));
+    }
+    let response = session.send("no credential", &Request { credential: Credential::None, ..request.clone() })?;
+    if response.is_success() {
+        return not_tested("the API accepts requests without a credential");
+    }
+    Ok(response.status)
+}

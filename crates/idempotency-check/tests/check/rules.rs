@@ -1,0 +1,110 @@
+//! Every rule passes on a correct server, and fails on a server with the matching defect.
+
+use std::collections::BTreeSet;
+use std::thread;
+
+use clap::Parser;
+use idempotency_check::{Error, Group, Hooks, Options, Report, Verdict, check};
+
+use crate::server::{Defect, Server};
+
+pub const BODY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/check/order.json");
+
+/// Each defect, the rule that must find it, and whether it does so without `--count`.
+const DEFECTS: [(Defect, &str, bool); 18] = [
+    (Defect::UsesPayloadAsKey, "two-keys", false),
+    (Defect::IgnoresKey, "replay", true),
+    (Defect::ChecksThenActs, "burst", true),
+    (Defect::IgnoresPayload, "different-payload", true),
+    (Defect::IgnoresPayloadAfterWaiting, "concurrent-payloads", true),
+    (Defect::StaysLockedAfterDisconnect, "disconnect", true),
+    (Defect::ForgetsKeyAfterDisconnect, "disconnect", false),
+    (Defect::ClaimsBeforeReadingBody, "partial-body", true),
+    (Defect::SharesKeysBetweenClients, "credential-scope", true),
+    (Defect::ReplaysBeforeAuthentication, "replay-needs-auth", true),
+    (Defect::StoresUnauthorized, "unauthorized", true),
+    (Defect::IgnoresPath, "path-scope", true),
+    (Defect::TruncatesKey, "long-key", true),
+    (Defect::StoresServerError, "server-error", true),
+    (Defect::KeepsKeysInMemory, "crash-replay", true),
+    (Defect::LosesCommitsInCrash, "crash-replay", true),
+    (Defect::StaysLockedAfterCrash, "crash-in-flight", true),
+    (Defect::CommitsEffectBeforeKey, "crash-in-flight", false),
+];
+
+fn run(server: &Server, hooks: &Hooks<'_>, extra: &[&str]) -> Result<Report, Error> {
+    let [url, other_url] = ["orders", "refunds"].map(|path| format!("http://{}/{path}", server.address));
+    let target = ["idempotency-check", &url, "--other-url", &other_url, "--body", BODY];
+    let credentials = ["-H", "Authorization: secret-a", "--other-auth", "Authorization: secret-b"];
+    check(&Options::parse_from([&target[..], &credentials, extra].concat()), hooks, |_, _, _| ())
+}
+
+#[test]
+fn a_correct_server_passes_every_rule() {
+    let server = Server::start(None, None);
+    let report = run(&server, &server.hooks(), &[]).expect("a verdict");
+    assert!(report.findings.iter().all(|finding| finding.verdict == Verdict::Passed), "{report:#}");
+    assert!(report.findings.iter().all(|finding| !finding.evidence.is_empty()), "{report:#}");
+
+    let with_defect: BTreeSet<_> = DEFECTS.iter().map(|(_, rule, _)| *rule).collect();
+    assert_eq!(with_defect, report.safety_rules(Verdict::Passed).into_iter().collect(), "each rule needs a defect");
+}
+
+#[test]
+fn each_defect_fails_its_rule() {
+    thread::scope(|scope| {
+        for (defect, rule, _) in DEFECTS {
+            scope.spawn(move || {
+                let server = Server::start(Some(defect), None);
+                let report =
+                    run(&server, &server.hooks(), &["--only", rule, "--lock-timeout", "1s"]).expect("a verdict");
+                assert_eq!(report.safety_rules(Verdict::Failed), [rule], "{defect:?}\n{report:#}");
+            });
+        }
+    });
+}
+
+#[test]
+fn without_a_count_no_defect_passes() {
+    thread::scope(|scope| {
+        for (defect, rule, is_visible) in DEFECTS {
+            scope.spawn(move || {
+                let server = Server::start(Some(defect), None);
+                let hooks = Hooks { count: None, ..server.hooks() };
+                let result = run(&server, &hooks, &["--only", rule, "--lock-timeout", "1s"]);
+                if defect == Defect::UsesPayloadAsKey {
+                    assert!(matches!(result, Err(Error::Options(_))), "{result:?}");
+                    return;
+                }
+                let report = result.expect("a verdict");
+                let expected = if is_visible { Verdict::Failed } else { Verdict::NotTested };
+                assert_eq!(report.safety_rules(expected), [rule], "{defect:?}\n{report:#}");
+            });
+        }
+    });
+}
+
+#[test]
+fn an_unconventional_server_fails_every_rule_except_the_safety_rules() {
+    let server = Server::start(Some(Defect::Unconventional), None);
+    let report = run(&server, &server.hooks(), &[]).expect("a verdict");
+    for finding in &report.findings {
+        let expected = if finding.group == Group::Safety { Verdict::Passed } else { Verdict::Failed };
+        assert_eq!(finding.verdict, expected, "{finding:#}");
+    }
+}
+
+#[test]
+fn nothing_is_tested_after_a_failed_control() {
+    let server = Server::start(Some(Defect::UsesPayloadAsKey), None);
+    let report = run(&server, &server.hooks(), &[]).expect("a verdict");
+    assert!(report.findings[1..].iter().all(|finding| finding.verdict == Verdict::NotTested), "{report}");
+}
+
+#[test]
+fn a_restart_that_interrupts_nothing_proves_nothing() {
+    let server = Server::start(None, None);
+    let hooks = Hooks { restart: Some(Box::new(|| Ok(String::new()))), ..server.hooks() };
+    let report = run(&server, &hooks, &["--only", "crash-in-flight"]).expect("a verdict");
+    assert_eq!(report.safety_rules(Verdict::NotTested), ["crash-in-flight"], "{report}");
+}

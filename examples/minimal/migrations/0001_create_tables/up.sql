@@ -1,0 +1,24 @@
+-- One row per idempotency key.
+CREATE TABLE IF NOT EXISTS operations (
+    id                INTEGER PRIMARY KEY AUTOINCREMENT,
+    client_id         TEXT NOT NULL,
+    idempotency_key   TEXT NOT NULL,
+    fingerprint       BLOB NOT NULL,   -- SHA-256 of the method, path and payload
+    expires_at        BIGINT NOT NULL, -- Unix time in seconds
+    -- The stored response. Only the transaction that inserts the row ever sees the defaults.
+    response_status   INTEGER NOT NULL DEFAULT 0,
+    response_location TEXT,
+    response_body     TEXT NOT NULL DEFAULT '',
+    -- Picks the one request that executes.
+    UNIQUE (client_id, idempotency_key)
+);
+CREATE INDEX IF NOT EXISTS operations_by_expiry ON operations (expires_at);
+
+-- The application's own data.
+CREATE TABLE IF NOT EXISTS orders (
+    id        INTEGER PRIMARY KEY AUTOINCREMENT,
+    client_id TEXT NOT NULL,
+    sku       TEXT NOT NULL,
+    quantity  INTEGER NOT NULL,
+    status    TEXT NOT NULL DEFAULT 'accepted'
+);
