@@ -62,7 +62,7 @@ impl Drop for Nginx {
 }
 
 /// The file that operators copy.
-const SAMPLE: &str = include_str!("../../docs/server/nginx.conf");
+const SAMPLE: &str = include_str!("../../deploy/nginx.conf");
 
 /// The sample with other addresses, without TLS, and as a single process. Its timeout is shorter
 /// than the shop's, so nginx retries first.
@@ -89,7 +89,7 @@ fn configuration(home: &str, address: SocketAddr, services: &[SocketAddr]) -> St
             "proxy_next_upstream error timeout http_502 http_503 non_idempotent;",
         ),
     ] {
-        assert!(sample.contains(from), "docs/server/nginx.conf has no '{from}'");
+        assert!(sample.contains(from), "deploy/nginx.conf has no '{from}'");
         sample = sample.replace(from, to);
     }
     format!(

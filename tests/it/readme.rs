@@ -141,7 +141,9 @@ fn text_files() -> Vec<(PathBuf, String)> {
     };
     let root = Path::new(ROOT);
     let mut pending: Vec<PathBuf> = entries(root).into_iter().filter(|path| path.is_file()).collect();
-    pending.extend(["crates", "docs", "examples", "migrations", "openapi", "src", "tests"].map(|name| root.join(name)));
+    pending.extend(
+        ["crates", "deploy", "docs", "examples", "migrations", "openapi", "src", "tests"].map(|name| root.join(name)),
+    );
     let mut files = Vec::new();
     while let Some(path) = pending.pop() {
         if path.is_dir() {

@@ -1,6 +1,6 @@
-# Unit tests of docs/alerts.yaml: a healthy service, only pending refunds, and everything failing
+# Unit tests of deploy/monitoring/alerts.yaml: a healthy service, only pending refunds, and everything failing
 # from time 0. Run by tests/tools/check-alerts.sh.
-rule_files: [../../docs/alerts.yaml]
+rule_files: [../../deploy/monitoring/alerts.yaml]
 evaluation_interval: 1m
 
 tests:

@@ -4,5 +4,5 @@
 set -eu
 
 promtool=$(sh tests/tools/need-promtool.sh)
-"$promtool" check rules docs/alerts.yaml
+"$promtool" check rules deploy/monitoring/alerts.yaml
 "$promtool" test rules tests/tools/alerts.test.yaml

@@ -39,7 +39,7 @@ dpkg-deb -Znone --root-owner-group --build "$place/next" "$tree/root/order-servi
     echo 'export HOME=/root DEBIAN_FRONTEND=noninteractive; cd'
     awk '/^```sh$/ { block = 1; next } /^```$/ { block = 0 } block' docs/deployment.md
 } >"$tree/root/page.sh"
-sed -n "s/^    CMD \(bash .*\)/\1/p" docs/server/Containerfile >"$tree/root/healthy.sh"
+sed -n "s/^    CMD \(bash .*\)/\1/p" Dockerfile >"$tree/root/healthy.sh"
 cp tests/tools/server-promises.sh "$tree/root/promises.sh"
 cat >"$tree/etc/systemd/system/page.service" <<'UNIT'
 [Service]

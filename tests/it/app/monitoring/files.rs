@@ -7,8 +7,8 @@ use order_service::metrics::{Metrics, PoolConnections};
 use regex::Regex;
 use serde_json::Value;
 
-const ALERTS: &str = include_str!("../../../../docs/alerts.yaml");
-const DASHBOARD: &str = include_str!("../../../../docs/grafana-dashboard.json");
+const ALERTS: &str = include_str!("../../../../deploy/monitoring/alerts.yaml");
+const DASHBOARD: &str = include_str!("../../../../deploy/monitoring/grafana-dashboard.json");
 const RUNBOOK: &str = include_str!("../../../../docs/runbook.md");
 
 /// The expression of an alert.

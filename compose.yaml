@@ -1,0 +1,49 @@
+# The service with PostgreSQL. See docs/deployment.md#docker-compose.
+
+name: order-service
+
+services:
+  orders:
+    build:
+      context: .
+      args:
+        GIT_COMMIT: ${GIT_COMMIT:-}
+    # Further settings, and the secrets of ERPs and shops.
+    env_file: .env
+    environment:
+      DATABASE_URL: postgres://orders@postgres/orders
+      # Not in the URL, where it would need percent-encoding.
+      PGPASSWORD: &password ${POSTGRES_PASSWORD:?set it in .env}
+      ORDERS_BIND: 0.0.0.0:8080
+      ORDERS_METRICS_BIND: 0.0.0.0:9464
+    # Only for this host: publish the API through a reverse proxy with TLS.
+    ports:
+      - 127.0.0.1:8080:8080
+      - 127.0.0.1:9464:9464
+    depends_on:
+      postgres:
+        condition: service_healthy
+    restart: unless-stopped
+    init: true
+    # Above ORDERS_DRAIN, so that requests and deliveries in flight can finish.
+    stop_grace_period: 45s
+    read_only: true
+    cap_drop: [ALL]
+    security_opt: ["no-new-privileges:true"]
+
+  postgres:
+    image: docker.io/library/postgres:17
+    environment:
+      POSTGRES_USER: orders
+      POSTGRES_PASSWORD: *password
+    volumes:
+      - postgres:/var/lib/postgresql/data
+    healthcheck:
+      # Over TCP, because the server that initialises the database listens only on its socket.
+      test: [CMD, pg_isready, --host=127.0.0.1, --username=orders]
+      interval: 5s
+      start_period: 60s
+    restart: unless-stopped
+
+volumes:
+  postgres:
