@@ -1,6 +1,6 @@
-# `make` lists the targets. Building needs Rust and a C compiler. The tests also need curl,
-# PostgreSQL 13 or later, PgBouncer and nginx. Targets that install packages use apt-get, and only
-# as root or with passwordless sudo.
+# `make` lists the targets. Building needs Rust, a C compiler and the OpenSSL headers. The tests also
+# need curl, PostgreSQL 13 or later, PgBouncer and nginx. Targets that install packages use apt-get,
+# and only as root or with passwordless sudo.
 
 CARGO ?= cargo
 
@@ -11,6 +11,7 @@ help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 run: ## build and serve on http://127.0.0.1:8080, with a SQLite database
+	@sh tests/tools/need-openssl.sh
 	@sh tests/tools/need-port.sh
 	$(CARGO) run --locked -- serve
 
@@ -20,9 +21,11 @@ demo: ## start a shop, the service and an ERP, to follow an order by hand (needs
 	@$(CARGO) test --locked --quiet --test demo
 
 build: ## build the service without running it
+	@sh tests/tools/need-openssl.sh
 	$(CARGO) build --locked
 
 test: ## run all tests and a short chaos run on both databases (installs PostgreSQL, PgBouncer, nginx)
+	@sh tests/tools/need-openssl.sh
 	@sh tests/tools/need-postgres.sh
 	@sh tests/tools/need-bench.sh
 	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh
@@ -77,6 +80,7 @@ test-clients: ## test the example clients in docs/clients (installs Python 3, No
 	@CARGO="$(CARGO)" sh tests/tools/run-tests.sh --test e2e -- clients::
 
 package: ## build the Debian package, into target/debian (builds cargo-deb once)
+	@sh tests/tools/need-openssl.sh
 	@CARGO="$(CARGO)" sh tests/tools/need-cargo-deb.sh
 	PATH="$${CARGO_TARGET_DIR:-target}/tools/bin:$$PATH" $(CARGO) deb --locked
 

@@ -260,6 +260,7 @@ CREATE TABLE outbox (
     last_outcome    TEXT,
     trace_id        TEXT NOT NULL DEFAULT '',
     elsewhere       INTEGER NOT NULL DEFAULT 0,
+    traceparent     TEXT NOT NULL DEFAULT '',
     PRIMARY KEY (tenant_id, message_id),
     UNIQUE (tenant_id, operation_id, kind)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);

@@ -24,6 +24,7 @@ mod policy;
 mod prefer;
 mod rate_limit;
 mod reader;
+mod readiness;
 mod refunds;
 mod reservations;
 pub mod routes;
@@ -37,5 +38,7 @@ pub mod trace_id;
 mod watch;
 
 pub use caller::admit_caller;
+pub use health::configure_probes;
+pub use readiness::Readiness;
 pub use routes::configure;
 pub use state::AppState;

@@ -14,7 +14,7 @@ use futures_util::FutureExt;
 use futures_util::future::try_join;
 use tokio::sync::oneshot;
 
-use crate::api::{self, AppState, limits, trace};
+use crate::api::{self, AppState, Readiness, limits, trace};
 use crate::api_key::{self, KeyError, SCOPES, last_use};
 use crate::collector;
 use crate::config::{self, Config, CorsOrigins};
@@ -24,15 +24,17 @@ use crate::db::{self, Db, MigrateError, OpenError, Pool, Pools, Usage};
 use crate::desk;
 use crate::erp_sync::ErpPoller;
 use crate::inbox::Inbox;
-use crate::metrics::{Metrics, PoolConnections};
 use crate::outbox;
 use crate::outbox::{Relay, ToShop};
 use crate::retention::Cleaner;
+use crate::telemetry::metrics::{Metrics, PoolConnections};
 
 mod background;
+mod database;
 mod standalone_relay;
 
 use background::Task;
+pub use database::{prepare_schema, wait_for_database};
 pub use standalone_relay::StandaloneRelay;
 
 /// How long shutdown waits for delivery attempts after the port is closed. It is short, so that a
@@ -82,15 +84,19 @@ impl App {
     /// enabled.
     pub fn build(config: Config) -> Result<App, StartError> {
         let state = web::Data::new(AppState::open(config)?);
-        db::migrate(&state.config.database)?;
+        prepare_schema(&state.config, db::migrate)?;
         let metrics = web::Data::new(metrics_of(&state.pools));
         let relay = state.config.relay.then(|| {
             let pool = state.pools.background.clone();
             Arc::new(Relay::new(&state.config, pool, metrics.clone().into_inner()))
         });
         let (server, address) = serve(state.config.bind, state.clone(), metrics.clone())?;
-        let (metrics_server, metrics_address) =
-            state.config.metrics_bind.map(|bind| serve_metrics(bind, metrics.clone())).transpose()?.unzip();
+        let (metrics_server, metrics_address) = state
+            .config
+            .metrics_bind
+            .map(|bind| serve_metrics(bind, metrics.clone(), Arc::clone(&state.readiness)))
+            .transpose()?
+            .unzip();
         // Last, because the keys would never be shown if a later step failed.
         let demo = if state.config.demo_enabled() { create_demo(&state.config)? } else { None };
         Ok(App { server, metrics_server, address, metrics_address, demo, state, relay, metrics })
@@ -301,8 +307,18 @@ fn whole_seconds(drain: Duration) -> u64 {
     drain.as_secs() + u64::from(drain.subsec_nanos() > 0)
 }
 
-fn serve_metrics(bind: SocketAddr, metrics: web::Data<Metrics>) -> Result<(Server, SocketAddr), StartError> {
-    let app = move || actix_web::App::new().app_data(metrics.clone()).route("/metrics", web::get().to(metrics_page));
+/// Serves `/metrics` and the probes.
+fn serve_metrics(
+    bind: SocketAddr,
+    metrics: web::Data<Metrics>,
+    readiness: Arc<Readiness>,
+) -> Result<(Server, SocketAddr), StartError> {
+    let app = move || {
+        actix_web::App::new()
+            .app_data(metrics.clone())
+            .route("/metrics", web::get().to(metrics_page))
+            .configure(|config| api::configure_probes(config, Arc::clone(&readiness).into()))
+    };
     let server = HttpServer::new(app).workers(1).disable_signals().bind(bind).map_err(|error| StartError::Bind {
         setting: "ORDERS_METRICS_BIND",
         address: bind,

@@ -6,22 +6,24 @@ pub(crate) mod erase;
 pub(crate) mod erp;
 pub(crate) mod key;
 pub(crate) mod mail;
+pub(crate) mod migrate;
 pub(crate) mod reconcile;
 pub(crate) mod shop;
 
 use std::fmt::Display;
 use std::io::{Write, stderr, stdout};
 
-use order_service::config::DatabaseUrl;
+use order_service::app;
+use order_service::config::Config;
 use order_service::db::{self, Db};
 
 /// An error of a subcommand, shown to the operator as one line.
 pub(crate) type CliError = Box<dyn std::error::Error>;
 
-/// Opens an existing database and applies pending migrations.
-pub(crate) fn open_existing(url: &DatabaseUrl) -> Result<Db, CliError> {
-    let db = Db::open(url)?;
-    db::migrate_unless_served(url)?;
+/// Opens an existing database and applies pending migrations, unless `ORDERS_MIGRATE` is off.
+pub(crate) fn open_existing(config: &Config) -> Result<Db, CliError> {
+    let db = Db::open(&config.database)?;
+    app::prepare_schema(config, db::migrate_unless_served)?;
     Ok(db)
 }
 

@@ -15,8 +15,8 @@ use crate::connection::outcome::Outcome;
 use crate::connection::poll;
 use crate::db::schema::{operations, tenants};
 use crate::db::{self, Db, DbError, Pool};
-use crate::metrics::Metrics;
-use crate::metrics::gauge::{self, Gauge, Sample};
+use crate::telemetry::metrics::Metrics;
+use crate::telemetry::metrics::gauge::{self, Gauge, Sample};
 use crate::{connection, on_db, search, shop, worker};
 use crate::{issues, outbox};
 

@@ -8,6 +8,7 @@ mod database;
 mod environment;
 mod error;
 mod example;
+mod otel;
 mod parse;
 
 use std::error::Error as _;
@@ -22,7 +23,7 @@ use clap::{Arg, ArgAction, Args, Command, FromArgMatches};
 pub use connector::{SECRET_PREFIX, Secrets};
 pub use cors::CorsOrigins;
 pub use database::DatabaseUrl;
-pub use environment::reject_unknown;
+pub use environment::{log_format, reject_unknown};
 pub use error::ConfigError;
 pub use example::env_example;
 
@@ -35,6 +36,7 @@ type OrKeyword<T> = Option<T>;
 /// All settings, parsed and validated.
 // A `help_heading` starts a new section of `.env.example`.
 #[derive(Clone, Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent settings")]
 pub struct Config {
     /// The database. SQLite suits a first look and a single process; use PostgreSQL in production.
     /// `sqlite:///var/lib/orders/orders.db` is an absolute path. Only the directory of the default
@@ -55,6 +57,21 @@ pub struct Config {
     #[arg(env = "ORDERS_POOL_TIMEOUT", default_value = "5s", value_parser = duration("10ms", "60s"))]
     pub pool_timeout: Duration,
 
+    /// How long `serve`, `relay` and `migrate` wait at start-up for PostgreSQL to accept a
+    /// connection.
+    #[arg(env = "ORDERS_DATABASE_WAIT", default_value = "30s", value_parser = duration("0s", "1h"))]
+    pub database_wait: Duration,
+
+    /// Whether pending migrations are applied at start-up. If off, only `order-service migrate`
+    /// changes the schema, and the other commands fail until it has run.
+    #[arg(env = "ORDERS_MIGRATE", default_value = "on", value_parser = boolean, action = ArgAction::Set)]
+    pub migrate: bool,
+
+    /// How long `/readyz` waits for the database before it returns 503, at most
+    /// `ORDERS_POOL_TIMEOUT`. Keep it below the timeout of the probe.
+    #[arg(env = "ORDERS_READY_TIMEOUT", default_value = "800ms", value_parser = duration("10ms", "60s"))]
+    pub ready_timeout: Duration,
+
     /// Listen address of the API. The service speaks plain HTTP, so run it behind a reverse proxy
     /// that terminates TLS. Port 0 picks a free port.
     #[arg(help_heading = "HTTP")]
@@ -62,7 +79,7 @@ pub struct Config {
     pub bind: SocketAddr,
 
     /// Listen address of `/metrics` (Prometheus), separate from the API so that it is not published
-    /// by accident. An empty value disables it.
+    /// by accident. It also serves `/healthz` and `/readyz`. An empty value disables it.
     #[arg(env = "ORDERS_METRICS_BIND", default_value = "127.0.0.1:9464", value_parser = keyword_or("", address))]
     pub metrics_bind: OrKeyword<SocketAddr>,
 
@@ -177,6 +194,10 @@ pub struct Config {
     #[arg(env = "ORDERS_LOG", default_value = "text", value_parser = parse::log_format)]
     pub log_format: LogFormat,
 
+    /// Whether traces are exported, according to the variables `OTEL_*`.
+    #[arg(skip)]
+    pub tracing: bool,
+
     /// The variables `ORDERS_SECRET_*`. Filled by [`Config::from_env`], not by [`Config::read`].
     #[arg(skip)]
     pub secrets: Secrets,
@@ -220,7 +241,8 @@ pub enum LogFormat {
 
 impl Config {
     /// Reads `.env` (in the working directory or its nearest ancestor that has one) and the
-    /// environment, which takes precedence. The process environment is not modified.
+    /// environment, which takes precedence. Call it before any thread starts, because it adds
+    /// the `OTEL_*` variables of `.env` to the process environment.
     ///
     /// # Errors
     /// An unreadable `.env`, an unknown variable with the prefix `ORDERS_`, or an invalid value.
@@ -235,6 +257,7 @@ impl Config {
             let expected = "one host; list several in DATABASE_URL, as in postgres://shop@db1,db2/orders";
             return Err(ConfigError::invalid("PGHOST", hosts, expected));
         }
+        otel::export(&variables)?;
         let database = config.database.with_options(variables.get("PGOPTIONS"));
         let warnings = environment::warnings(&variables);
         Ok(Config { database, secrets: variables.into_iter().collect(), warnings, ..config })
@@ -256,7 +279,7 @@ impl Config {
         let matches = command.try_get_matches_from(arguments).map_err(|error| invalid_value(&error))?;
         let config = Config::from_arg_matches(&matches).expect("each parser returns the type of its field");
         config.validate()?;
-        Ok(config)
+        Ok(Config { tracing: otel::is_enabled(&lookup)?, ..config })
     }
 
     /// The default of every setting.

@@ -63,11 +63,10 @@ pub mod limits; // per-tenant caps
 
 // Infrastructure.
 pub mod db; // PostgreSQL, Citus and SQLite
-pub mod logging; // text and JSON logs
+pub mod telemetry; // logs, metrics and traces
 
 // Building blocks that do not use the database.
 pub mod config; // settings
-pub mod metrics; // Prometheus metrics
 pub mod precondition; // `If-Match` and `If-None-Match`
 pub mod worker; // background loops
 

@@ -7,12 +7,13 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use clap::{Args, Parser, Subcommand};
-use order_service::app::{App, DemoKeys, StandaloneRelay};
+use clap::{Parser, Subcommand};
+use order_service::api;
+use order_service::app::{self, App, DemoKeys, StandaloneRelay};
 use order_service::config::{self, Config};
 use order_service::db::{self, Db, Pool};
 use order_service::retention::{self, Cleaner, Due, Step};
-use order_service::{api, logging};
+use order_service::telemetry::{COMMIT, VERSION, logging, trace};
 
 mod cli;
 
@@ -32,8 +33,8 @@ struct Cli {
 enum Command {
     /// Create or migrate the database, then serve the API until SIGTERM or SIGINT.
     Serve,
-    /// Apply pending database migrations.
-    Migrate(Migrate),
+    /// Apply pending database migrations, or list them.
+    Migrate(cli::migrate::Migrate),
     /// Back up the SQLite database. Safe while the service runs, unlike copying the file.
     Backup {
         /// The backup file. It must not exist.
@@ -75,13 +76,6 @@ enum Command {
     Key(cli::key::Command),
 }
 
-#[derive(Args)]
-struct Migrate {
-    /// Revert all migrations instead. This deletes all data.
-    #[arg(long)]
-    down: bool,
-}
-
 #[derive(Subcommand)]
 enum Retention {
     /// Run the periodic cleanup once. Safe while the service runs.
@@ -102,8 +96,7 @@ fn main() -> ExitCode {
         // For example `order-service key list | head -1`.
         Err(error) if is_broken_pipe(error.as_ref()) => ExitCode::SUCCESS,
         Err(error) => {
-            // `eprintln` would panic on a full disk.
-            let _ = writeln!(io::stderr(), "order-service: {error}");
+            logging::write_fatal(config::log_format(), &error);
             ExitCode::FAILURE
         }
     }
@@ -132,13 +125,7 @@ fn run(command: Command) -> Result<ExitCode, CliError> {
     }
     match command {
         Command::Serve => serve(config)?,
-        Command::Migrate(migrate) => {
-            let names =
-                if migrate.down { db::revert(&config.database)? } else { db::migrate_unless_served(&config.database)? };
-            for name in names {
-                writeln!(stdout(), "{name}")?;
-            }
-        }
+        Command::Migrate(migrate) => return cli::migrate::run(&config, &migrate),
         Command::Backup { file } => cli::backup::backup(&config.database, &file)?,
         Command::Restore { file, with_journal } => cli::backup::restore(&config.database, &file, with_journal)?,
         Command::Restored => cli::backup::restored(&config.database)?,
@@ -148,7 +135,7 @@ fn run(command: Command) -> Result<ExitCode, CliError> {
         Command::Shop(command) => cli::shop::run(&config, command)?,
         Command::Retention(Retention::Run { dry_run, force }) => clean(&config, dry_run, force)?,
         Command::Erase(args) => cli::erase::run(&config, &args)?,
-        Command::Key(command) => cli::key::run(&config.database, command)?,
+        Command::Key(command) => cli::key::run(&config, command)?,
         Command::Openapi | Command::Settings => unreachable!("handled before the settings are read"),
     }
     Ok(ExitCode::SUCCESS)
@@ -164,8 +151,17 @@ fn raise_file_limit() {
     }
 }
 
-fn serve(config: Config) -> Result<(), CliError> {
+/// The first steps of `serve` and `relay`. Spans are exported until the result is dropped.
+fn start(config: &Config) -> Result<Option<trace::Export>, CliError> {
+    log::info!(version = VERSION, commit = COMMIT, database:% = config.database, tracing = config.tracing; "starting");
     raise_file_limit();
+    let export = config.tracing.then(trace::Export::start).transpose()?;
+    app::wait_for_database(config)?;
+    Ok(export)
+}
+
+fn serve(config: Config) -> Result<(), CliError> {
+    let _export = start(&config)?;
     until_stopped(async {
         let app = App::build(config)?;
         let address = app.address();
@@ -185,8 +181,8 @@ fn serve(config: Config) -> Result<(), CliError> {
 }
 
 fn relay(config: Config) -> Result<(), CliError> {
-    raise_file_limit();
-    db::migrate_unless_served(&config.database)?;
+    let _export = start(&config)?;
+    app::prepare_schema(&config, db::migrate_unless_served)?;
     until_stopped(async {
         let relay = StandaloneRelay::build(config)?;
         log::info!("relay started");

@@ -281,7 +281,7 @@ impl Reconciler {
             self.with_db(move |db, tenant, _| Ok((local::latest_export(db, tenant, &order_id)?, db.now()?))).await;
         let (export, now) = read.map_err(|error| Failure::NotDelivered(error.to_string()))?;
         let (message_id, payload) = export.unwrap_or_else(|| local::placeholder(&order.position.order_id, &reference));
-        Outgoing::new(&message_id, &payload, &self.trace_id, (1, now))
+        Outgoing::new(&message_id, &payload, (1, now))
     }
 
     /// Counts the result and reports a difference. With `fix`, it also queues a re-export.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::db::{Db, DbError, Pool};
-use crate::metrics::Metrics;
+use crate::telemetry::metrics::Metrics;
 use crate::worker;
 
 mod sweep;

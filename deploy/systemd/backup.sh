@@ -14,12 +14,15 @@ find "$copies" -maxdepth 1 -type f -name '[0-9]*Z.*' -mtime +29 ! -name "$(readl
 # A partial backup may have filled the disk.
 trap 'rm -f "$copies"/*.part' EXIT
 
-case ${DATABASE_URL:-} in
+[ -z "${DATABASE_URL_FILE:-}" ] || url=$(cat "$DATABASE_URL_FILE")
+url=${url:-${DATABASE_URL:-}}
+
+case $url in
 postgres*)
     copy=$copy.dump
     # The URL may list a lagging standby first. Connect to PostgreSQL directly, because a pooler may
     # report a primary as read-only.
-    PGTARGETSESSIONATTRS=read-write pg_dump --format=custom --file="$copy.part" "$DATABASE_URL"
+    PGTARGETSESSIONATTRS=read-write pg_dump --format=custom --file="$copy.part" "$url"
     mv "$copy.part" "$copy"
     ;;
 *)

@@ -1,4 +1,5 @@
-//! The access log and request metrics. Every request gets exactly one entry, even if it is aborted.
+//! The access log, request metrics and request spans. Every request gets exactly one entry, even if
+//! it is aborted.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -9,7 +10,8 @@ use actix_web::http::Method;
 use actix_web::{HttpMessage, HttpRequest, web};
 
 use crate::api::trace_id::TraceId;
-use crate::metrics::{CommandOutcome, Metrics};
+use crate::telemetry::metrics::{CommandOutcome, Metrics};
+use crate::telemetry::trace::{Span, SpanKind};
 
 /// The target of the access log, for `RUST_LOG`.
 pub const ACCESS_LOG: &str = "order_service::access";
@@ -70,6 +72,8 @@ pub(super) struct AccessLogEntry {
     method: &'static str,
     notes: RequestNotes,
     metrics: Option<web::Data<Metrics>>,
+    span: Span,
+    level: log::Level,
     finished: bool,
 }
 
@@ -77,7 +81,19 @@ impl AccessLogEntry {
     pub(super) fn begin(request: &ServiceRequest, trace_id: TraceId, notes: RequestNotes) -> AccessLogEntry {
         let metrics = request.app_data::<web::Data<Metrics>>().cloned();
         let method = known_method(request.method());
-        AccessLogEntry { started: Instant::now(), trace_id, method, notes, metrics, finished: false }
+        // Probes arrive every few seconds, and would drown the other requests.
+        let (span, level) = if matches!(request.path(), "/healthz" | "/readyz") {
+            (Span::default(), log::Level::Debug)
+        } else {
+            let parent = request.headers().get("traceparent").and_then(|value| value.to_str().ok());
+            (Span::start(method, SpanKind::Server, trace_id.as_str(), parent), log::Level::Info)
+        };
+        AccessLogEntry { started: Instant::now(), trace_id, method, notes, metrics, span, level, finished: false }
+    }
+
+    /// The `traceparent` of the request's span. `None` if it has none.
+    pub(super) fn traceparent(&self) -> Option<String> {
+        self.span.traceparent()
     }
 
     /// Logs and counts the request. `route` is the route template, or `None` if none matched.
@@ -100,8 +116,10 @@ impl AccessLogEntry {
                 metrics.count_replay(remaining, ttl);
             }
         }
-        log::info!(
+        describe_span(&mut self.span, (self.method, route, status), notes.tenant.as_deref(), outcome);
+        log::log!(
             target: ACCESS_LOG,
+            self.level,
             trace_id = self.trace_id.as_str(),
             tenant = notes.tenant.as_deref().unwrap_or("-"),
             client = notes.client.as_deref().unwrap_or("-"),
@@ -113,6 +131,30 @@ impl AccessLogEntry {
             route;
             "request"
         );
+    }
+}
+
+/// Follows the semantic conventions for HTTP servers, but omits the path, which may be a secret.
+fn describe_span(
+    span: &mut Span,
+    (method, route, status): (&str, &str, u16),
+    tenant: Option<&str>,
+    outcome: Option<CommandOutcome>,
+) {
+    span.set("http.request.method", method);
+    span.set_number("http.response.status_code", status);
+    if route != NO_ROUTE {
+        span.rename(format_args!("{method} {route}"));
+        span.set("http.route", route);
+    }
+    if let Some(tenant) = tenant {
+        span.set("orders.tenant", tenant);
+    }
+    if let Some(outcome) = outcome {
+        span.set("orders.outcome", outcome.as_str());
+    }
+    if status >= 500 {
+        span.fail("server error");
     }
 }
 

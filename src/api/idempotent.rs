@@ -22,8 +22,8 @@ use crate::commands::{Command, CommandRequest};
 use crate::db::Timestamp;
 use crate::idempotency::key::IdempotencyKey;
 use crate::idempotency::response::{self, IN_PROGRESS_RETRY_AFTER, Outcome, StoredResponse, operation_path};
-use crate::metrics::CommandOutcome;
 use crate::problem::Problem;
+use crate::telemetry::metrics::CommandOutcome;
 
 /// An authorised request for command `C`, with its `Idempotency-Key` and its body.
 ///

@@ -1,18 +1,17 @@
 //! The state that all handlers share.
 
-use std::time::Instant;
+use std::sync::Arc;
 
 use actix_web::HttpRequest;
 use actix_web::web::Data;
-use tokio::task::JoinHandle;
 
 use super::rate_limit::RateLimit;
+use super::readiness::Readiness;
 use super::watch::Watch;
 use crate::api_key::last_use::UsedKeys;
 use crate::commands::Service;
 use crate::config::Config;
 use crate::db::{Db, DbError, OpenError, Pools};
-use crate::problem::Problem;
 use crate::shop::Missed;
 
 /// The state that all handlers share.
@@ -34,20 +33,8 @@ pub struct AppState {
     pub watch: Watch,
     /// The shops whose webhooks could not be stored.
     pub missed: Missed,
-    /// The last result of `/readyz`.
-    pub(super) readiness: tokio::sync::Mutex<Readiness>,
-}
-
-/// The state of `/readyz`. A probe writes and the route is public, so concurrent requests share
-/// probes.
-#[derive(Default)]
-pub(super) struct Readiness {
-    /// When the last check started, and its result. That result serves every request that arrived
-    /// before the start.
-    pub last: Option<(Instant, Result<(), Problem>)>,
-    /// At most two running probes. A second gets past one hung connection; more would exhaust the
-    /// pool if every COMMIT hangs.
-    pub probes: Vec<JoinHandle<Result<bool, DbError>>>,
+    /// The check behind `/readyz`.
+    pub readiness: Arc<Readiness>,
 }
 
 impl AppState {
@@ -56,13 +43,13 @@ impl AppState {
         let pools = Pools::open(&config.database, config.pool_size, config.pool_timeout)?;
         Ok(AppState {
             service: Service::new(&config, &pools),
+            readiness: Arc::new(Readiness::new(&config, &pools)),
             pools,
             used_keys: UsedKeys::default(),
             rate_limit: RateLimit::per_second(config.rate_limit),
             sign_ins: RateLimit::for_sign_ins(),
             watch: Watch::default(),
             missed: Missed::default(),
-            readiness: tokio::sync::Mutex::default(),
             config,
         })
     }

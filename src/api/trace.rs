@@ -1,5 +1,5 @@
-//! Middleware that gives each request a trace id (W3C Trace Context), an access log entry, and a
-//! response even if its handler panics.
+//! Middleware that gives each request a trace id (W3C Trace Context), a span, an access log entry,
+//! and a response even if its handler panics.
 
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
@@ -17,6 +17,7 @@ use crate::api::error::{self, ApiError};
 use crate::api::trace_id::TraceId;
 use crate::db::ERROR_LOG;
 use crate::problem::{Code, Problem};
+use crate::telemetry::trace::traceparent;
 
 /// The response header with the request's trace id.
 pub const X_TRACE_ID: HeaderName = HeaderName::from_static("x-trace-id");
@@ -36,7 +37,8 @@ pub async fn middleware(
     let log_entry = AccessLogEntry::begin(&request, trace_id.clone(), notes.clone());
     request.extensions_mut().insert(trace_id.clone());
     request.extensions_mut().insert(notes);
-    let result = AssertUnwindSafe(async { next.call(request).await }).catch_unwind().await;
+    let handler = traceparent::scope(log_entry.traceparent(), async { next.call(request).await });
+    let result = AssertUnwindSafe(handler).catch_unwind().await;
     let error = match result {
         Ok(Ok(response)) => {
             let mut response = error::finish_error(response, &trace_id);

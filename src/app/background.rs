@@ -80,13 +80,11 @@ pub(super) async fn stop_signal() -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::app::serve_metrics;
-    use crate::metrics::{Metrics, PoolConnections};
 
     #[actix_web::test]
     async fn a_task_that_ends_by_itself_ends_the_process() {
-        let metrics = actix_web::web::Data::new(Metrics::new(PoolConnections::default));
-        let (server, _) = serve_metrics(([127, 0, 0, 1], 0).into(), metrics).unwrap();
+        let server = actix_web::HttpServer::new(actix_web::App::new).workers(1).disable_signals();
+        let server = server.bind("127.0.0.1:0").unwrap().run();
         let _stopping = server.handle().stop(false);
         let cleaner: Task = ("the cleaner", async { panic!("a bug in the cleaner") }.boxed_local());
         for (server, loops, expected) in [(Some(server), Vec::new(), "metrics"), (None, vec![cleaner], "panicked")] {

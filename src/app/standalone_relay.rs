@@ -1,5 +1,5 @@
 //! `order-service relay`: a process that runs the relay, the inbox and ERP sync, and serves only
-//! its metrics.
+//! its metrics and probes.
 
 use std::io;
 use std::net::SocketAddr;
@@ -12,6 +12,7 @@ use futures_util::future::join;
 use tokio::sync::oneshot;
 
 use super::{StartError, Task, background, metrics_of, serve_metrics};
+use crate::api::Readiness;
 use crate::config::Config;
 use crate::db::Pools;
 use crate::erp_sync::ErpPoller;
@@ -41,8 +42,9 @@ impl StandaloneRelay {
         let metrics = web::Data::new(metrics_of(&pools));
         let inbox = Inbox::new(&config, &pools);
         let relay = Arc::new(Relay::new(&config, pools.background.clone(), metrics.clone().into_inner()));
+        let readiness = Arc::new(Readiness::new(&config, &pools));
         let (metrics_server, metrics_address) =
-            config.metrics_bind.map(|bind| serve_metrics(bind, metrics)).transpose()?.unzip();
+            config.metrics_bind.map(|bind| serve_metrics(bind, metrics, readiness)).transpose()?.unzip();
         Ok(StandaloneRelay { relay, inbox, metrics_server, metrics_address, config, pools })
     }
 

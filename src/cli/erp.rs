@@ -41,7 +41,7 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<ExitCode, CliErro
     if let Command::Reconcile(args) = &command {
         return reconcile::run(config, args);
     }
-    let mut db = open_existing(&config.database)?;
+    let mut db = open_existing(config)?;
     match command {
         Command::Set(Set { tenant, erp }) => {
             connection::set(config, &mut db, &erp.connection(&tenant)?)?;

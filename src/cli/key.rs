@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use order_service::api_key::{self, KeyInfo};
-use order_service::config::DatabaseUrl;
+use order_service::config::{Config, DatabaseUrl};
 use order_service::db::{self, Db};
 
 use super::{CliError, hint, open_existing};
@@ -42,8 +42,8 @@ fn lifetime(text: &str) -> Result<Duration, String> {
     lifetime.ok_or_else(|| "expected a duration from 1m to 3650d, such as 90d".to_owned())
 }
 
-pub(crate) fn run(url: &DatabaseUrl, command: Command) -> Result<(), CliError> {
-    let mut db = open_existing(url)?;
+pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
+    let (url, mut db) = (&config.database, open_existing(config)?);
     match command {
         Command::Add { tenant, client, scopes, expires } => {
             let scopes: Vec<&str> = scopes.iter().map(|scope| scope.trim()).collect();

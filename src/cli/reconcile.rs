@@ -47,7 +47,7 @@ pub(crate) fn run(config: &Config, args: &Reconcile) -> Result<ExitCode, CliErro
 }
 
 fn compare(config: &Config, args: &Reconcile) -> Result<Summary, CliError> {
-    let found = connection::find(&mut open_existing(&config.database)?, &args.tenant, Destination::Erp)?;
+    let found = connection::find(&mut open_existing(config)?, &args.tenant, Destination::Erp)?;
     let found =
         found.ok_or_else(|| format!("tenant '{}' has no ERP; 'erp set' creates the connection", args.tenant))?;
     if found.kind == sandbox::KIND {

@@ -103,7 +103,7 @@ fn platforms() -> impl Iterator<Item = &'static str> {
 }
 
 pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
-    let mut db = open_existing(&config.database)?;
+    let mut db = open_existing(config)?;
     match command {
         Command::Set(args) => set(config, &mut db, args)?,
         Command::Notify(args) => notify(config, &mut db, args)?,

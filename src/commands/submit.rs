@@ -20,6 +20,7 @@ use crate::json::{self, Json};
 use crate::key_expiry;
 use crate::limits::{SMALL_BODY, TenantLimits};
 use crate::problem::{Code, Problem, Storage};
+use crate::telemetry::trace::{Span, SpanKind, traceparent};
 use crate::tx::Tx;
 
 /// How often a transaction is attempted when it loses a race with a concurrent one.
@@ -104,11 +105,11 @@ impl Service {
             deadline,
             retention: self.retention,
         };
-        let erps = Arc::clone(&self.erps);
+        let (erps, parent) = (Arc::clone(&self.erps), traceparent::current());
         let outcome = self.write(&caller.tenant_id, move |db| {
             // The transaction outlives a client that disconnects, and so must its permit.
             let _permit = permit;
-            run_with_retries(db, &request, &command, &erps)
+            traced(&request, parent.as_deref(), || run_with_retries(db, &request, &command, &erps))
         });
         outcome.await.map_err(|error| error.problem(&trace_id))
     }
@@ -131,6 +132,19 @@ impl Service {
         let _slot = self.limits.of(tenant_id).database_slot().await?;
         self.pool.run(work).await
     }
+}
+
+/// Runs a transaction in a span, which becomes the parent of the messages that it enqueues.
+fn traced(
+    request: &RequestContext,
+    parent: Option<&str>,
+    transaction: impl FnOnce() -> Result<Outcome, DbError>,
+) -> Result<Outcome, DbError> {
+    let mut span = Span::start("transaction", SpanKind::Internal, &request.trace_id, parent);
+    span.rename(format_args!("transaction {}", request.command));
+    span.set("orders.tenant", &request.tenant_id);
+    span.set("orders.operation_id", &request.operation_id);
+    traceparent::sync_scope(span.traceparent(), transaction).inspect_err(|_| span.fail("database error"))
 }
 
 /// Calls [`idempotency::run`], and again if the transaction lost a race. `command` is the parsed

@@ -7,14 +7,54 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::{ConfigError, SECRET_PREFIX, names};
+use super::{ConfigError, LogFormat, SECRET_PREFIX, names};
 
 /// Former settings. They cause a warning, so that they do not prevent the start after an upgrade.
 const RETIRED: &[&str] = &["ORDERS_CLEANER_BATCH", "ORDERS_DAILY_QUOTA", "ORDERS_WORKERS"];
 
+/// The conventional variables for an outbound proxy.
+const PROXIES: [&str; 2] = ["HTTPS_PROXY", "https_proxy"];
+
+/// The variables of `.env` and the environment, with secrets read from their files.
+pub(super) fn variables() -> Result<BTreeMap<String, String>, ConfigError> {
+    read_secret_files(given_variables()?)
+}
+
+/// The log format alone, so that an error in another setting can be reported in it.
+#[must_use]
+pub fn log_format() -> LogFormat {
+    let variables = given_variables().or_else(|_| merge(BTreeMap::new(), env::vars_os())).unwrap_or_default();
+    let format = variables.get("ORDERS_LOG").and_then(|text| super::parse::log_format(text.trim()).ok());
+    format.unwrap_or(LogFormat::Text)
+}
+
+/// Replaces `NAME_FILE` with `NAME`, as Docker's official images do. An empty variable is unset.
+fn read_secret_files(mut variables: BTreeMap<String, String>) -> Result<BTreeMap<String, String>, ConfigError> {
+    let files: Vec<_> = variables.extract_if(.., |name, _| name.strip_suffix("_FILE").is_some_and(is_secret)).collect();
+    for (name, path) in files.into_iter().filter(|(_, path)| !path.is_empty()) {
+        let target = name.strip_suffix("_FILE").unwrap_or(&name);
+        let error = |problem: String| ConfigError::SecretFile { name: name.escape_debug().to_string(), problem };
+        if variables.get(target).is_some_and(|value| !value.is_empty()) {
+            return Err(error(format!("cannot be combined with {}", target.escape_debug())));
+        }
+        let content = fs::read_to_string(path)
+            .map_err(|cause| error(format!("names a file that cannot be read ({})", cause.kind())))?;
+        let value = content.trim_end_matches(['\r', '\n']);
+        if value.is_empty() {
+            return Err(error("names an empty file".to_owned()));
+        }
+        variables.insert(target.to_owned(), value.to_owned());
+    }
+    Ok(variables)
+}
+
+fn is_secret(name: &str) -> bool {
+    name.starts_with(SECRET_PREFIX) || matches!(name, "DATABASE_URL" | "OTEL_EXPORTER_OTLP_HEADERS")
+}
+
 /// The variables of `.env`, overridden by those of the environment. The file is read into a map,
 /// because modifying the process environment is not thread-safe.
-pub(super) fn variables() -> Result<BTreeMap<String, String>, ConfigError> {
+fn given_variables() -> Result<BTreeMap<String, String>, ConfigError> {
     let from_file = match env::current_dir().ok().and_then(|directory| find_file(&directory)) {
         Some(file) => parse(&read(&file)?)?,
         None => BTreeMap::new(),
@@ -55,7 +95,10 @@ fn merge(
 }
 
 fn is_relevant(name: &str) -> bool {
-    name.starts_with("ORDERS_") || matches!(name, "DATABASE_URL" | "RUST_LOG" | "PGOPTIONS" | "PGHOST")
+    name.starts_with("ORDERS_")
+        || name.starts_with("OTEL_")
+        || PROXIES.contains(&name)
+        || matches!(name, "DATABASE_URL" | "DATABASE_URL_FILE" | "RUST_LOG" | "PGOPTIONS" | "PGHOST")
 }
 
 /// A private-use character that replaces `$` during parsing.
@@ -98,18 +141,33 @@ fn file_error(error: &dotenvy::Error) -> ConfigError {
 /// # Errors
 /// The first unknown name, with the most similar known one.
 pub fn reject_unknown<'a>(variables: impl Iterator<Item = &'a str>) -> Result<(), ConfigError> {
-    for name in variables.filter(|name| name.starts_with("ORDERS_") && !name.starts_with(SECRET_PREFIX)) {
-        if !RETIRED.contains(&name) && !names().any(|known| known == name) {
+    let variables: Vec<&str> = variables.filter(|name| name.starts_with("ORDERS_")).collect();
+    let services: Vec<&str> = variables.iter().filter_map(|name| name.strip_suffix("_SERVICE_HOST")).collect();
+    for name in variables.iter().copied().filter(|name| !name.starts_with(SECRET_PREFIX)) {
+        let is_injected = services.iter().any(|service| is_service_link(name, service));
+        if !is_injected && !RETIRED.contains(&name) && !names().any(|known| known == name) {
             return Err(ConfigError::Unknown { name: name.escape_debug().to_string(), nearest: nearest(name) });
         }
     }
     Ok(())
 }
 
-/// One warning for each retired setting that is still set.
+/// Whether Kubernetes sets this variable for a Service of the namespace, such as `ORDERS_DB_PORT`
+/// for the Service `orders-db`.
+fn is_service_link(name: &str, service: &str) -> bool {
+    let rest = name.strip_prefix(service).unwrap_or_default();
+    rest == "_PORT" || rest.starts_with("_PORT_") || rest.starts_with("_SERVICE_")
+}
+
+/// One warning for each variable that is set, but does not have the expected effect.
 pub(super) fn warnings(variables: &BTreeMap<String, String>) -> Vec<String> {
     let retired = RETIRED.iter().filter(|name| variables.contains_key(**name));
-    retired.map(|name| format!("{name} is no longer a setting and has no effect; remove it")).collect()
+    let retired = retired.map(|name| format!("{name} is no longer a setting and has no effect; remove it"));
+    let proxy = PROXIES.iter().find(|name| variables.get(**name).is_some_and(|value| !value.is_empty()));
+    let proxy = proxy.map(|name| {
+        format!("{name} is set, but proxies are not supported; ERPs, shops and mail servers are contacted directly")
+    });
+    retired.chain(proxy).collect()
 }
 
 fn nearest(name: &str) -> String {

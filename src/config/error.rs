@@ -37,6 +37,14 @@ pub enum ConfigError {
         /// The variable.
         name: String,
     },
+    /// A variable with the suffix `_FILE` cannot be used.
+    #[error("{name} {problem}")]
+    SecretFile {
+        /// The variable.
+        name: String,
+        /// What is wrong. Never quotes the value, which may be the secret itself by mistake.
+        problem: String,
+    },
     /// The file `.env` cannot be used.
     #[error(".env {problem}: expected a readable file with one NAME=value per line")]
     DotEnv {
@@ -47,7 +55,8 @@ pub enum ConfigError {
 
 impl ConfigError {
     pub(super) fn invalid(name: &str, value: &str, expected: &str) -> ConfigError {
-        let value = if name == "DATABASE_URL" { database::redact(value) } else { value.to_owned() };
+        let value =
+            if name == "DATABASE_URL" && !value.is_empty() { database::redact(value) } else { value.to_owned() };
         let value = value.escape_debug().to_string();
         ConfigError::Invalid { name: name.to_owned(), value, expected: expected.to_owned() }
     }

@@ -21,6 +21,15 @@ const SECRETS: &str = "\
 # Variables with the prefix ORDERS_SECRET_ hold the secrets of ERP, shop and mail connections. A
 # connection stores only the name of its variable, and the value is never printed. If you keep
 # secrets in .env, restrict access to it: chmod 600 .env
+#
+# DATABASE_URL, ORDERS_SECRET_* and OTEL_EXPORTER_OTLP_HEADERS can be read from a file instead, if
+# you add _FILE to the name: DATABASE_URL_FILE=/run/secrets/database-url
+";
+
+const TRACES: &str = "\
+# The standard OTEL_* variables configure OpenTelemetry traces, which are off without an endpoint.
+# The protocol is http/protobuf. See docs/deployment.md#telemetry.
+#OTEL_EXPORTER_OTLP_ENDPOINT=http://localhost:4318
 ";
 
 /// The content of `.env.example`: every setting with its help text, valid values and default.
@@ -31,7 +40,7 @@ pub fn env_example() -> String {
         paragraphs.extend(setting.get_help_heading().map(heading));
         paragraphs.push(describe(setting));
     }
-    paragraphs.extend([heading("Secrets"), SECRETS.to_owned()]);
+    paragraphs.extend([heading("Traces"), TRACES.to_owned(), heading("Secrets"), SECRETS.to_owned()]);
     paragraphs.join("\n")
 }
 

@@ -2,7 +2,7 @@
 //! shown after "expected" in error messages, and in `.env.example`.
 
 use std::fmt::Display;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -48,8 +48,10 @@ pub(super) fn boolean(text: &str) -> Result<bool, String> {
     }
 }
 
+/// A hostname is resolved once. IPv4 is preferred, because containers often lack IPv6.
 pub(super) fn address(text: &str) -> Result<SocketAddr, String> {
-    text.parse().map_err(|_| "an IP address and a port, such as 0.0.0.0:8080 or [::1]:8080".to_owned())
+    let address = text.to_socket_addrs().ok().and_then(|addresses| addresses.min_by_key(SocketAddr::is_ipv6));
+    address.ok_or_else(|| "an IP address or hostname and a port, such as 0.0.0.0:8080 or localhost:8080".to_owned())
 }
 
 pub(super) fn database_url(text: &str) -> Result<DatabaseUrl, String> {

@@ -1,11 +1,13 @@
 //! Applies and reverts the embedded migrations of both databases.
 
+use diesel::backend::Backend;
 use diesel::connection::SimpleConnection;
 use diesel::dsl::sql;
 use diesel::migration::{MigrationConnection, MigrationSource, MigrationVersion};
 use diesel::pg::Pg;
 use diesel::prelude::*;
 use diesel::sql_types::{Array, Bool, Nullable, Text};
+use diesel::sqlite::Sqlite;
 use diesel_migrations::{EmbeddedMigrations, MigrationHarness, embed_migrations};
 
 use super::connect::with_setup_timeout;
@@ -39,6 +41,9 @@ pub enum MigrateError {
          restore again into an empty database"
     )]
     IncompleteRestore,
+    /// Migrations are pending, and this process must not apply them.
+    #[error("the database has pending migrations and ORDERS_MIGRATE is off; run 'order-service migrate'")]
+    Pending,
     /// A migration failed.
     #[error("migration failed: {0}")]
     Failed(String),
@@ -117,6 +122,69 @@ pub fn revert(url: &DatabaseUrl) -> Result<Vec<String>, MigrateError> {
         }
         Db::Sqlite(conn) => versions(conn.revert_all_migrations(SQLITE)),
     }
+}
+
+/// A migration of this build, and whether the database has it.
+#[derive(Debug)]
+pub struct MigrationStatus {
+    /// The name of its directory.
+    pub name: String,
+    /// `false` if it is pending.
+    pub is_applied: bool,
+}
+
+/// Lists this build's migrations, oldest first. It changes nothing in the database.
+pub fn migration_status(url: &DatabaseUrl) -> Result<Vec<MigrationStatus>, MigrateError> {
+    Ok(status(&mut Db::open(url)?)?)
+}
+
+/// Makes the checks of [`migrate`], for a process that must not change the schema.
+///
+/// # Errors
+/// [`MigrateError::Pending`] if [`migrate`] has work to do.
+pub fn require_migrated(url: &DatabaseUrl) -> Result<(), MigrateError> {
+    let mut db = Db::open(url)?;
+    let check = move || {
+        let is_applied = status(&mut db)?.iter().all(|migration| migration.is_applied);
+        let is_ready = is_applied && (matches!(db, Db::Sqlite(_)) || is_up_to_date(&mut db)?);
+        if is_ready { Ok(()) } else { Err(MigrateError::Pending) }
+    };
+    with_setup_timeout(check).map_err(|error| OpenError::Connect(error.to_string()))?
+}
+
+/// Diesel's own listing would first create its table.
+fn status(db: &mut Db) -> QueryResult<Vec<MigrationStatus>> {
+    const VERSIONS: &str = "SELECT version FROM __diesel_schema_migrations";
+    match db {
+        Db::Postgres(postgres) | Db::Citus(postgres) => {
+            let conn = postgres.connection();
+            let applied = if has_migrations_table(conn)? { sql::<Text>(VERSIONS).load(conn)? } else { Vec::new() };
+            Ok(compare::<Pg>(&POSTGRES, &applied))
+        }
+        Db::Sqlite(conn) => {
+            let exists = sql::<Bool>("EXISTS (SELECT 1 FROM sqlite_master WHERE name = '__diesel_schema_migrations')");
+            let exists = diesel::select(exists).get_result(conn)?;
+            let applied = if exists { sql::<Text>(VERSIONS).load(conn)? } else { Vec::new() };
+            Ok(compare::<Sqlite>(&SQLITE, &applied))
+        }
+    }
+}
+
+fn compare<B: Backend>(embedded: &EmbeddedMigrations, applied: &[String]) -> Vec<MigrationStatus> {
+    let known = MigrationSource::<B>::migrations(embedded).expect("embedded migrations are always readable");
+    let mut all: Vec<MigrationStatus> = known
+        .iter()
+        .map(|migration| MigrationStatus {
+            name: migration.name().to_string(),
+            is_applied: applied.contains(&migration.name().version().to_string()),
+        })
+        .collect();
+    all.sort_by(|one, other| one.name.cmp(&other.name));
+    all
+}
+
+fn has_migrations_table(conn: &mut PgConnection) -> QueryResult<bool> {
+    diesel::select(sql::<Bool>("to_regclass('__diesel_schema_migrations') IS NOT NULL")).get_result(conn)
 }
 
 /// Whether this build has migrations that the database lacks.
@@ -200,8 +268,7 @@ const HIDDEN_SCHEMA: &str = "(SELECT min(relnamespace::regnamespace::text) FROM 
 /// Creates Diesel's table of applied migrations, unless it is in use already.
 fn create_migrations_table(conn: &mut PgConnection) -> Result<(), MigrateError> {
     // IF NOT EXISTS checks only the first schema, and a new table there would hide ours.
-    let exists = diesel::select(sql::<Bool>("to_regclass('__diesel_schema_migrations') IS NOT NULL"));
-    if exists.get_result(conn)? && applied_flags(conn)?.contains(&true) {
+    if has_migrations_table(conn)? && applied_flags(conn)?.contains(&true) {
         return Ok(());
     }
     if let Some(schema) = diesel::select(sql::<Nullable<Text>>(HIDDEN_SCHEMA)).get_result(conn)? {
@@ -223,8 +290,7 @@ fn create_migrations_table(conn: &mut PgConnection) -> Result<(), MigrateError> 
 fn applied_flags(conn: &mut PgConnection) -> QueryResult<Vec<bool>> {
     let applied = sql::<Array<Text>>("ARRAY(SELECT version::text FROM __diesel_schema_migrations)");
     let applied: Vec<String> = diesel::select(applied).get_result(conn)?;
-    let known = MigrationSource::<Pg>::migrations(&POSTGRES).expect("embedded migrations are always readable");
-    Ok(known.iter().map(|migration| applied.contains(&migration.name().version().to_string())).collect())
+    Ok(compare::<Pg>(&POSTGRES, &applied).iter().map(|migration| migration.is_applied).collect())
 }
 
 fn versions(result: diesel::migration::Result<Vec<MigrationVersion<'_>>>) -> Result<Vec<String>, MigrateError> {

@@ -144,6 +144,7 @@ diesel::table! {
         last_outcome -> Nullable<Text>,
         trace_id -> Text,
         elsewhere -> Integer,
+        traceparent -> Text,
     }
 }
 

@@ -20,6 +20,7 @@ use crate::json::Json;
 use crate::on_db;
 use crate::shop::issues::{self, IssueCode};
 use crate::store::order::{self, FIRST_VERSION, OrderRow, Status, reference};
+use crate::telemetry::trace::traceparent;
 use crate::tx::Tx;
 
 /// The command that causes a message.
@@ -196,6 +197,7 @@ struct NewMessage {
     next_attempt_at: db::Timestamp,
     unknown_since: Option<db::Timestamp>,
     trace_id: String,
+    traceparent: String,
 }
 
 /// Inserts a message that is due at once, and returns its id. The payload is rendered here, so
@@ -222,6 +224,7 @@ fn append(
         next_attempt_at: cause.now,
         unknown_since: None,
         trace_id: cause.trace_id.to_owned(),
+        traceparent: traceparent::current().unwrap_or_default(),
     };
     db.insert(outbox::table, row)?;
     Ok(message_id)
@@ -379,6 +382,7 @@ pub fn repeat(db: &mut Db, cause: Cause<'_>, message_id: &str) -> Result<(), DbE
         next_attempt_at: cause.now,
         unknown_since: Some(cause.now),
         trace_id: cause.trace_id.to_owned(),
+        traceparent: traceparent::current().unwrap_or_default(),
     };
     db.insert(outbox::table, row)
 }

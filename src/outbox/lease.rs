@@ -57,6 +57,7 @@ struct Candidate {
     resend_asked: i32,
     elsewhere: i32,
     trace_id: String,
+    traceparent: String,
 }
 
 /// Which due messages to read, and in which order.
@@ -275,6 +276,7 @@ fn begin_attempts(
         operation_id: candidate.operation_id,
         order_id: candidate.order_id,
         trace_id: candidate.trace_id,
+        traceparent: candidate.traceparent,
         number: candidate.attempts + 1,
         spent: candidate.spent,
         // A time in the future was written by a wrong clock.

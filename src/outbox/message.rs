@@ -152,6 +152,8 @@ pub struct Leased {
     pub payload: String,
     /// The W3C trace id of the command that wrote it.
     pub trace_id: String,
+    /// The span of the transaction that wrote it. Empty if tracing was off.
+    pub traceparent: String,
     /// The number of this attempt, from 1.
     pub number: i32,
     /// How many earlier attempts count against the retry budget.
@@ -208,6 +210,7 @@ impl Leased {
             order_id: "ord_1".to_owned(),
             payload: "{}".to_owned(),
             trace_id: String::new(),
+            traceparent: String::new(),
             number: 1,
             spent: 0,
             spent_since: None,

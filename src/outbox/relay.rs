@@ -23,7 +23,8 @@ use super::{connect, due, ordering};
 use crate::config::Config;
 use crate::connection::outcome::{self, Failure, Outcome};
 use crate::db::{Db, DbError, Pool};
-use crate::metrics::Metrics;
+use crate::telemetry::metrics::Metrics;
+use crate::telemetry::trace::{self, Span, SpanKind, traceparent};
 use crate::worker;
 
 /// Attempts that finish within this time of each other are recorded together. It is about the
@@ -245,6 +246,7 @@ impl Relay {
         if leased.reclaimed {
             self.metrics.count_reclaimed();
         }
+        let mut span = attempt_span(&leased);
         let mut is_aborted = self.is_aborted.subscribe();
         let abort = async move { drop(is_aborted.wait_for(|is_aborted| *is_aborted).await) };
         let report = match transport {
@@ -256,11 +258,18 @@ impl Relay {
                 let detail = "it may have arrived at the address that was connected before; look there first";
                 Report::still_unknown(detail, Next::Operator)
             }
-            Ok(transport) => transport.deliver(&leased, &self.policy, lease_start, abort).await,
+            Ok(transport) => {
+                let parent = span.traceparent().unwrap_or_else(|| trace::unrecorded_parent(&leased.trace_id));
+                traceparent::scope(Some(parent), transport.deliver(&leased, &self.policy, lease_start, abort)).await
+            }
             Err(failure) => Report::new(Err(failure), Uncertainty::Unchanged),
         };
         let name = Outcome::of(&report.result).as_str();
         self.metrics.count_attempt(leased.kind.as_str(), name);
+        span.set("orders.outcome", name);
+        if report.result.is_err() {
+            span.fail(name);
+        }
         log::info!(
             target: "order_service::delivery",
             trace_id:% = leased.trace_id, tenant:% = leased.tenant_id, operation:% = leased.operation_id,
@@ -270,6 +279,17 @@ impl Relay {
         );
         FinishedAttempt { leased, report }
     }
+}
+
+/// Continues the trace of the transaction that wrote the message.
+fn attempt_span(leased: &Leased) -> Span {
+    let mut span = Span::start("deliver", SpanKind::Client, &leased.trace_id, Some(&leased.traceparent));
+    span.rename(format_args!("deliver {}", leased.kind.as_str()));
+    span.set("orders.tenant", &leased.tenant_id);
+    span.set("orders.order_id", &leased.order_id);
+    span.set("orders.message_id", &leased.message_id);
+    span.set_number("orders.attempt", leased.number);
+    span
 }
 
 fn log_failed_tick(queue: &Queue, error: &DbError) {

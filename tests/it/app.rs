@@ -1,6 +1,8 @@
 //! The binary: start-up and shutdown, settings, logs and alerts.
 
+mod hosting;
 mod logs;
 mod monitoring;
 mod settings;
 mod start;
+mod traces;

@@ -6,4 +6,6 @@ mod failover;
 mod pooler;
 mod schema;
 mod statistics;
+#[cfg(feature = "postgres-tls")]
+mod tls;
 pub mod upgrade;

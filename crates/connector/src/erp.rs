@@ -177,8 +177,6 @@ pub struct Outgoing {
     pub payload: String,
     /// The payload, parsed.
     pub document: Json,
-    /// The W3C trace id.
-    pub trace_id: String,
     /// The number of this attempt, from 1.
     pub number: i32,
     /// The earlier attempts that counted against the retry budget. Probes during an outage do not.
@@ -196,12 +194,7 @@ impl Outgoing {
     ///
     /// # Errors
     /// [`Failure::Conflict`] if it is unreadable.
-    pub fn new(
-        message_id: &str,
-        payload: &str,
-        trace_id: &str,
-        (number, now): (i32, Timestamp),
-    ) -> Result<Outgoing, Failure> {
+    pub fn new(message_id: &str, payload: &str, (number, now): (i32, Timestamp)) -> Result<Outgoing, Failure> {
         let unreadable = |what: &str| Failure::Conflict(format!("the stored message {what}"));
         let document = json::parse(payload.as_bytes()).map_err(|_| unreadable("cannot be read"))?;
         let message_type = document.text("type").and_then(MessageType::from_text);
@@ -211,7 +204,6 @@ impl Outgoing {
             reference: document.text("reference").ok_or_else(|| unreadable("has no reference"))?.to_owned(),
             payload: payload.to_owned(),
             document,
-            trace_id: trace_id.to_owned(),
             number,
             spent: 0,
             now,

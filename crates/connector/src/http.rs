@@ -23,9 +23,9 @@ use tokio_rustls::TlsConnector;
 use url::{Position, Url};
 
 use super::Failure;
-use crate::address;
 use crate::deadline::await_response;
 use crate::socket::{self, Socket, Stream};
+use crate::{address, traceparent};
 
 mod response;
 #[cfg(test)]
@@ -147,7 +147,10 @@ impl Client {
     }
 
     async fn connect_and_send(&self, request: Request, deadline: Instant) -> Result<Response, Failure> {
-        let Request { url, head, body, max_response, .. } = request;
+        let Request { url, mut head, body, max_response, .. } = request;
+        if let Some(traceparent) = traceparent::current() {
+            head = head.header("traceparent", traceparent);
+        }
         let body_length = body.len();
         let invalid = |_| Failure::Misconfigured("these settings produce an invalid HTTP request".to_owned());
         let mut request = head.body(body).map_err(invalid)?;

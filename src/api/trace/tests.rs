@@ -14,8 +14,8 @@ use super::middleware;
 use crate::api::access::{ACCESS_LOG, RequestNotes};
 use crate::api::error::ApiError;
 use crate::api::trace_id::TraceId;
-use crate::metrics::{CommandOutcome, Metrics, PoolConnections};
 use crate::problem::Problem;
+use crate::telemetry::metrics::{CommandOutcome, Metrics, PoolConnections};
 
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 const TRACEPARENT: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
@@ -31,7 +31,7 @@ impl log::Log for Recorder {
     }
 
     fn log(&self, record: &log::Record) {
-        LOGGED.lock().unwrap().push((record.target().to_owned(), crate::logging::Text(record).to_string()));
+        LOGGED.lock().unwrap().push((record.target().to_owned(), crate::telemetry::logging::Text(record).to_string()));
     }
 
     fn flush(&self) {}

@@ -24,7 +24,7 @@ impl Transport for ToErp {
 
     fn read(leased: &Leased, policy: &DeliveryPolicy) -> Result<Outgoing, Failure> {
         let attempt = (leased.number, leased.leased_at);
-        let message = Outgoing::new(&leased.message_id, &leased.payload, &leased.trace_id, attempt)?;
+        let message = Outgoing::new(&leased.message_id, &leased.payload, attempt)?;
         let settled_at = leased.settled_at(policy.settle_window);
         Ok(Outgoing { spent: leased.spent, restored_at: leased.restored_at, settled_at, ..message })
     }

@@ -70,7 +70,6 @@ impl Transport for ToShop {
             reference: leased.message_id.clone(),
             payload: leased.payload.clone(),
             document: json::parse(leased.payload.as_bytes()).map_err(|_| unreadable())?,
-            trace_id: leased.trace_id.clone(),
             number: leased.number,
             spent: leased.spent,
             now: leased.leased_at,

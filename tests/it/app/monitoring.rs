@@ -6,7 +6,7 @@ mod plans;
 use std::time::Duration;
 
 use order_service::collector;
-use order_service::metrics::{Metrics, PoolConnections};
+use order_service::telemetry::metrics::{Metrics, PoolConnections};
 use serde_json::json;
 
 use crate::retention::{self, DAY, clock_plus, connect};

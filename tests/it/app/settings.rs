@@ -26,6 +26,7 @@ fn the_defaults_are_stable() {
     assert_eq!(config.metrics_bind.expect("metrics are on").to_string(), "127.0.0.1:9464");
     assert!((10..=32).contains(&config.pool_size));
     assert_eq!(config.pool_timeout, Duration::from_secs(5));
+    assert_eq!((config.ready_timeout, config.database_wait), (Duration::from_millis(800), Duration::from_secs(30)));
     assert_eq!((config.wait_limit, config.drain), (Duration::from_secs(5), Duration::from_secs(30)));
     assert_eq!(config.response_ttl, Duration::from_hours(7 * 24));
     assert_eq!(config.key_retention, Duration::from_hours(400 * 24));
@@ -160,6 +161,19 @@ fn an_unknown_name_is_rejected_with_the_nearest_known_one() {
     insta::assert_snapshot!(line, @"ORDERS_POOLSIZE is not a setting: did you mean ORDERS_POOL_SIZE? .env.example lists all settings");
     assert_eq!(config::reject_unknown(["HOME", "RUST_LOG", "ORDERS_SECRET_TRYTON"].into_iter()), Ok(()));
     assert_eq!(config::reject_unknown(["ORDERS_WORKERS"].into_iter()), Ok(()), "a retired setting is ignored");
+}
+
+#[test]
+fn variables_that_kubernetes_injects_are_ignored() {
+    let injected = ["ORDERS", "ORDERS_DB"].into_iter().flat_map(|service| {
+        ["SERVICE_HOST", "SERVICE_PORT", "SERVICE_PORT_HTTP", "PORT", "PORT_80_TCP", "PORT_80_TCP_ADDR"]
+            .map(|suffix| format!("{service}_{suffix}"))
+    });
+    let injected: Vec<String> = injected.collect();
+    let names = || injected.iter().map(String::as_str);
+    assert_eq!(config::reject_unknown(names()), Ok(()));
+    assert!(config::reject_unknown(names().chain(["ORDERS_POOLSIZE"])).is_err());
+    assert!(config::reject_unknown(["ORDERS_PORT"].into_iter()).is_err(), "without a Service, it is a mistake");
 }
 
 #[test]

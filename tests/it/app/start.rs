@@ -298,17 +298,6 @@ on_both_databases! {
         assert_eq!((list.matches("\tused 2").count(), list.matches("\tnever used").count()), (1, 1), "{list}");
     }
 
-    async fn migrations_are_applied_once_and_can_be_undone(world: World) {
-        let database = Database::empty(world.dialect());
-        let migrate = |arguments: &[&str]| printed(&process::run(database.url(), arguments, &[]));
-        let applied = migrate(&["migrate"]);
-        assert!(applied.lines().count() > 0);
-        assert_eq!(migrate(&["migrate"]), "");
-        assert_eq!(Tally::of(&database), Tally::default());
-        assert_eq!(migrate(&["migrate", "--down"]).lines().count(), applied.lines().count());
-        assert_eq!(migrate(&["migrate"]), applied);
-    }
-
     async fn shutdown_does_not_wait_for_idle_connections(world: World) {
         let database = Database::migrated(world.dialect());
         let process = Process::serve(database.url(), &[]);

@@ -187,7 +187,7 @@ let attempts = log.lines().filter(|line| line.contains(&format!("tenant={} opera
         let metrics = watcher.get("/metrics").await.expect(200).text();
         let counted = r#"orders_erp_attempts_total{kind="order.created",outcome="delivered"} 1"#;
         assert!(metrics.contains(counted) && metrics.contains(r#"orders_pool_connections{state="max"} "#), "{metrics}");
-        for path in ["/v1/orders", "/healthz", "/docs/", "/"] {
+        for path in ["/v1/orders", "/docs/", "/"] {
             watcher.get(path).await.expect(404);
         }
         let mut second = Process::relay(world.database().url(), &settings);

@@ -37,9 +37,8 @@ const LAYERS: &[(&str, u8)] = &[
     ("api_key", 4),
     ("limits", 4),
     ("db", 3),
-    ("logging", 3),
+    ("telemetry", 3),
     ("config", 2),
-    ("metrics", 2),
     ("worker", 2),
     ("precondition", 2),
     ("problem", 1),
@@ -79,6 +78,7 @@ const CRATES: &[(&str, &[&str])] = &[
     ("askama", &["desk"]),
     ("diesel", STORAGE),
     ("r2d2", STORAGE),
+    ("opentelemetry", &["telemetry"]),
     ("dotenvy", &["main", "config"]),
 ];
 
@@ -123,10 +123,10 @@ pub const RULES: &[Rule] = &[
         check: |file| {
             let found =
                 |mention: &Mention| mention.names.iter().any(|name| ["f32", "f64", "as_f64"].contains(&name.as_str()));
-            unless_in(file, &["metrics"], found, "use rust_decimal::Decimal, or an integer of a smaller unit")
+            unless_in(file, &["telemetry"], found, "use rust_decimal::Decimal, or an integer of a smaller unit")
         },
         bad: &[("src/money.rs", "fn f(a: f64) {}"), ("src/json.rs", "fn f(v: V) { v.as_f64(); }")],
-        good: &[("src/metrics.rs", "fn f(seconds: f64) {}")],
+        good: &[("src/telemetry/metrics.rs", "fn f(seconds: f64) {}")],
     },
 ];
 

@@ -7,7 +7,7 @@ use std::env;
 use std::ffi::OsString;
 use std::fs;
 use std::io::{Read, Write};
-use std::os::unix::fs::{chown, symlink};
+use std::os::unix::fs::{PermissionsExt, chown, symlink};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -24,6 +24,7 @@ use super::database::Database;
 use super::ports::free_port;
 use super::process::signal;
 use super::settings::config;
+use super::tls::Identity;
 use super::wait::until;
 
 const KEEPER: &str = include_str!("../../tools/keep-postgres.sh");
@@ -77,6 +78,22 @@ impl Cluster {
     /// A separate server whose commits survive a crash. Its data is on `volume`, if one is given.
     pub fn durable(volume: Option<&Path>) -> Self {
         Self::start("--wal-segsize=1", &DURABLE, volume)
+    }
+
+    /// A separate server that accepts only TLS connections, and presents this certificate.
+    pub fn requiring_tls(identity: &Identity) -> Self {
+        let cluster = Self::alone();
+        let data = cluster.home.join("data");
+        for (from, name) in [(identity.certificate(), "server.crt"), (identity.key(), "server.key")] {
+            let file = data.join(name);
+            fs::copy(from, &file).expect("the directory is writable");
+            fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).expect("the file is ours");
+            give_to_server(&file);
+        }
+        cluster.execute("ALTER SYSTEM SET ssl = on");
+        fs::write(data.join("pg_hba.conf"), "hostssl all all all scram-sha-256\n").expect("the file is writable");
+        cluster.control("restart");
+        cluster
     }
 
     fn start(initdb_options: &str, settings: &[&str], volume: Option<&Path>) -> Self {

@@ -182,7 +182,8 @@ pub fn run_into_closed_pipe(database_url: &str, arguments: &[&str]) -> ExitStatu
 /// The binary, with an empty environment so that the developer's settings do not apply.
 fn program(home: &TempDir) -> Command {
     let mut command = Command::new(release_build().unwrap_or_else(debug_build));
-    command.current_dir(home.path()).env_clear().env("RUST_LOG", "info").stdin(Stdio::null());
+    command.current_dir(home.path()).env_clear().stdin(Stdio::null());
+    command.envs([("RUST_LOG", "info"), ("ORDERS_DATABASE_WAIT", "0s")]);
     command
 }
 

@@ -8,10 +8,10 @@ use order_service::connection::Connection;
 use order_service::connection::Destination;
 use order_service::db::{Db, Pool, Pools};
 use order_service::erp_sync::ErpPoller;
-use order_service::metrics::{Metrics, PoolConnections};
 use order_service::outbox;
 use order_service::outbox::lease::{self, LeasePolicy};
 use order_service::outbox::{Leased, Queue, Relay};
+use order_service::telemetry::metrics::{Metrics, PoolConnections};
 use serde_json::Value;
 
 use super::database::Database;

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use order_service::config::{Config, Secrets};
 
 /// No fixed port, demo tenant or background work, and no 503 merely because the machine is busy.
-pub const QUIET: [(&str, &str); 5] = [
+pub const QUIET: [(&str, &str); 6] = [
     ("ORDERS_METRICS_BIND", ""),
     ("ORDERS_DEMO", "off"),
     ("ORDERS_CLEANER_INTERVAL", "off"),
     ("ORDERS_RELAY", "off"),
     ("ORDERS_POOL_TIMEOUT", "15s"),
+    ("ORDERS_READY_TIMEOUT", "60s"),
 ];
 
 /// The configuration for a service on this database and a free port. `settings` override it, and

@@ -1,10 +1,10 @@
-//! A self-signed certificate, which no client trusts by default.
+//! Certificates that no client trusts by default.
 
-use std::fs::File;
-use std::io::Write;
+use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use rcgen::{BasicConstraints, Certificate, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
 use tempfile::TempDir;
@@ -16,23 +16,54 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Generates one.
+    /// Generates a self-signed one.
     pub fn self_signed() -> Self {
+        let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("an address can be certified");
+        Self::new(&made.cert, &made.signing_key, &made.cert)
+    }
+
+    /// Generates a CA, and a certificate that it has signed.
+    pub fn with_private_ca() -> Self {
+        let [ca_key, key] = [(); 2].map(|()| KeyPair::generate().expect("ring generates keys"));
+        let mut ca = CertificateParams::default();
+        ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        ca.distinguished_name.push(DnType::CommonName, format!("Test CA {}", uuid::Uuid::new_v4()));
+        let ca = CertifiedIssuer::self_signed(ca, ca_key).expect("the parameters are valid");
+        let server = CertificateParams::new(["127.0.0.1".to_owned()]).expect("an address can be certified");
+        Self::new(&server.signed_by(&key, &ca).expect("the parameters are valid"), &key, ca.as_ref())
+    }
+
+    fn new(certificate: &Certificate, key: &KeyPair, root: &Certificate) -> Self {
         // Fails if a provider is already installed, which is just as good.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("an address can be certified");
-        let key = PrivateKeyDer::try_from(made.signing_key.serialize_der()).expect("it was made a line ago");
-        let server = ServerConfig::builder().with_no_client_auth().with_single_cert(vec![made.cert.der().clone()], key);
+        let der = PrivateKeyDer::try_from(key.serialize_der()).expect("rcgen writes PKCS #8");
+        let server =
+            ServerConfig::builder().with_no_client_auth().with_single_cert(vec![certificate.der().clone()], der);
         let home = tempfile::Builder::new().prefix("orders-tls-").tempdir().expect("a directory for the certificate");
         let identity = Self { server: Arc::new(server.expect("the key is the certificate's")), home };
-        let mut file = File::create(identity.certificate()).expect("the directory is ours");
-        file.write_all(made.cert.pem().as_bytes()).expect("the file is ours");
+        for (path, pem) in [
+            (identity.certificate(), certificate.pem()),
+            (identity.key(), key.serialize_pem()),
+            (identity.root(), root.pem()),
+        ] {
+            fs::write(path, pem).expect("the directory is writable");
+        }
         identity
     }
 
-    /// The certificate file, to be used as a trusted root.
+    /// The certificate file. If it is self-signed, it can be used as a trusted root.
     pub fn certificate(&self) -> PathBuf {
         self.home.path().join("certificate.pem")
+    }
+
+    /// The private key file.
+    pub fn key(&self) -> PathBuf {
+        self.home.path().join("key.pem")
+    }
+
+    /// The certificate file of the issuer.
+    pub fn root(&self) -> PathBuf {
+        self.home.path().join("root.pem")
     }
 
     /// The TLS configuration of a server.

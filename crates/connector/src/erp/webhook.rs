@@ -107,7 +107,6 @@ impl Webhook {
             .header("webhook-timestamp", timestamp)
             .header("webhook-signature", self.key.sign(id, timestamp, &delivery.payload))
             .header("idempotency-key", id)
-            .header("traceparent", traceparent(&delivery.trace_id))
             .body(delivery.payload.clone())
             .accept_late_response();
         self.client.send(request).await
@@ -128,7 +127,7 @@ impl Webhook {
 
     async fn lookup_order(&self, delivery: &Outgoing) -> Result<Option<Receipt>, Failure> {
         let request = self.lookup_request(&delivery.reference, &delivery.message_id, delivery.now)?;
-        let response = self.client.send(request.header("traceparent", traceparent(&delivery.trace_id))).await?;
+        let response = self.client.send(request).await?;
         match response.status {
             // A proxy reports the ERP as down (520 to 530 are Cloudflare's). A lookup has no
             // effect.
@@ -233,12 +232,6 @@ fn reason(response: &Response) -> String {
     let Ok(body) = json::parse(response.body.as_bytes()) else { return String::new() };
     let text = body.text("message").or_else(|| body.text("detail")).unwrap_or_default();
     if text.is_empty() { String::new() } else { format!(": {}", shortened(text)) }
-}
-
-/// The W3C `traceparent` header: the original request's trace, with a new span for this attempt.
-fn traceparent(trace_id: &str) -> String {
-    let span = uuid::Uuid::new_v4().simple().to_string();
-    format!("00-{trace_id}-{}-01", &span[..16])
 }
 
 impl Gateway for Webhook {

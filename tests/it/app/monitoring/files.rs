@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use order_service::metrics::{Metrics, PoolConnections};
+use order_service::telemetry::metrics::{Metrics, PoolConnections};
 use regex::Regex;
 use serde_json::Value;
 

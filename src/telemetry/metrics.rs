@@ -8,11 +8,13 @@ use std::time::Duration;
 
 use prometheus::core::Collector;
 use prometheus::{
-    Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGaugeVec, Opts, Registry, TextEncoder,
+    Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
+    TextEncoder,
 };
 
 pub mod gauge;
 
+use super::{COMMIT, VERSION};
 use gauge::{GAUGES, Sample};
 
 /// Bucket bounds in seconds, from a fast replay (1 ms) to the longest wait a client may request (60
@@ -113,12 +115,9 @@ impl Metrics {
             "Attempts that lost their lease before they were recorded.",
         );
         let (reclaimed, lost_leases) = (reclaimed.expect(VALID), lost.expect(VALID));
-        let opts = HistogramOpts::new(
-            "orders_replay_window_used_ratio",
-            "Fraction of the response TTL that had elapsed at each replay; near 1, the retry was almost too late.",
-        );
-        let replay_ages = Histogram::with_opts(opts.buckets(SHARE_BUCKETS.to_vec())).expect(VALID);
-        let collectors: [Box<dyn Collector>; 10] = [
+        let replay_ages = replay_ages();
+        let collectors: [Box<dyn Collector>; 11] = [
+            Box::new(build_info()),
             Box::new(commands.clone()),
             Box::new(requests.clone()),
             Box::new(durations.clone()),
@@ -133,8 +132,7 @@ impl Metrics {
         let counted =
             collectors.iter().flat_map(|collector| collector.desc()).map(|described| described.fq_name.clone());
         let names = counted.chain(GAUGES.iter().map(|gauge| gauge.name.to_owned())).collect();
-        let registry = registry_of(collectors);
-        let pool_now = Box::new(pool_now);
+        let registry = registry_of(collectors.into_iter().chain(process_metrics()));
         Metrics {
             names,
             registry,
@@ -149,7 +147,7 @@ impl Metrics {
             lost_leases,
             replay_ages,
             gauges: Mutex::default(),
-            pool_now,
+            pool_now: Box::new(pool_now),
         }
     }
 
@@ -199,7 +197,7 @@ impl Metrics {
         self.sweeps.with_label_values(&[if done { "done" } else { "failed" }]).inc();
     }
 
-    /// The names of all metrics, including those without a value yet.
+    /// The names of the service's own metrics, including those without a value yet.
     #[must_use]
     pub fn names(&self) -> &[String] {
         &self.names
@@ -228,6 +226,29 @@ impl fmt::Debug for Metrics {
 }
 
 const VALID: &str = "the name is a valid constant and registered once";
+
+fn replay_ages() -> Histogram {
+    let opts = HistogramOpts::new(
+        "orders_replay_window_used_ratio",
+        "Fraction of the response TTL that had elapsed at each replay; near 1, the retry was almost too late.",
+    );
+    Histogram::with_opts(opts.buckets(SHARE_BUCKETS.to_vec())).expect(VALID)
+}
+
+fn build_info() -> IntGauge {
+    let opts = Opts::new("orders_build_info", "Always 1. The labels identify the build.");
+    let info = IntGauge::with_opts(opts.const_label("version", VERSION).const_label("commit", COMMIT)).expect(VALID);
+    info.set(1);
+    info
+}
+
+/// The standard `process_*` metrics, which the library reads from Linux's `/proc`.
+fn process_metrics() -> Vec<Box<dyn Collector>> {
+    vec![
+        #[cfg(target_os = "linux")]
+        Box::new(prometheus::process_collector::ProcessCollector::for_self()),
+    ]
+}
 
 fn registry_of(collectors: impl IntoIterator<Item = Box<dyn Collector>>) -> Registry {
     let registry = Registry::new();

@@ -6,10 +6,11 @@
 //! forge a field.
 
 use std::fmt;
-use std::io::Write;
+use std::io::{self, Write};
+use std::time::SystemTime;
 
-use log::Record;
 use log::kv::{self, Key, VisitSource};
+use log::{Level, Record};
 use serde_json::{Map, Value};
 
 use crate::config::{Config, LogFormat};
@@ -32,6 +33,22 @@ pub fn init(config: &Config) {
         }),
     };
     builder.init();
+}
+
+/// Writes the error that ends the process. This works before [`init`], and ignores the log filter.
+pub fn write_fatal(format: LogFormat, error: &dyn fmt::Display) {
+    let line = match format {
+        LogFormat::Text => format!("order-service: {error}"),
+        LogFormat::Json => {
+            #[expect(clippy::disallowed_methods, reason = "the time of a log line")]
+            let time = humantime::format_rfc3339_millis(SystemTime::now()).to_string();
+            let mut record = Record::builder();
+            json(&time, &record.level(Level::Error).target("order_service").args(format_args!("{error}")).build())
+                .to_string()
+        }
+    };
+    // `eprintln` would panic on a full disk.
+    let _ = writeln!(io::stderr(), "{line}");
 }
 
 /// Displays a record's message, followed by its fields as `name=value`.

@@ -1,0 +1,51 @@
+//! Prepares the database at start-up.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use crate::config::{Config, DatabaseUrl};
+use crate::db::{self, Db, MigrateError, OpenError};
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Blocks until PostgreSQL accepts a connection, for about `ORDERS_DATABASE_WAIT` at most.
+///
+/// Every error is retried: next to a database that is still being set up, even a missing role is
+/// temporary.
+///
+/// # Errors
+/// That of the last attempt.
+pub fn wait_for_database(config: &Config) -> Result<(), OpenError> {
+    if matches!(config.database, DatabaseUrl::Sqlite(_)) || config.database_wait.is_zero() {
+        return Ok(());
+    }
+    let deadline = Instant::now() + config.database_wait;
+    let mut last_logged = String::new();
+    while let Err(error) = Db::open(&config.database) {
+        if Instant::now() >= deadline {
+            return Err(error);
+        }
+        if error.to_string() != last_logged {
+            log::warn!(error:%, limit:% = humantime::format_duration(config.database_wait); "waiting for the database");
+            last_logged = error.to_string();
+        }
+        #[expect(clippy::disallowed_methods, reason = "nothing else runs yet")]
+        thread::sleep(RETRY_INTERVAL);
+    }
+    Ok(())
+}
+
+/// Applies pending migrations with `migrate`, or only checks that there are none if
+/// `ORDERS_MIGRATE` is off.
+pub fn prepare_schema(
+    config: &Config,
+    migrate: fn(&DatabaseUrl) -> Result<Vec<String>, MigrateError>,
+) -> Result<(), MigrateError> {
+    if !config.migrate {
+        return db::require_migrated(&config.database);
+    }
+    if let applied @ [.., latest] = migrate(&config.database)?.as_slice() {
+        log::info!(migrations = applied.len(), latest:%; "migrated the database");
+    }
+    Ok(())
+}

@@ -1,0 +1,66 @@
+//! `order-service migrate`: applies, lists or reverts the database migrations.
+
+use std::io::{Write, stdout};
+use std::process::ExitCode;
+
+use clap::{Args, Subcommand};
+use order_service::app;
+use order_service::config::{Config, DatabaseUrl};
+use order_service::db;
+
+use super::CliError;
+
+#[derive(Args)]
+#[command(args_conflicts_with_subcommands = true)]
+pub(crate) struct Migrate {
+    #[command(subcommand)]
+    command: Option<Command>,
+    /// The former name of `delete-all-data`. Other tools undo only one migration under this name.
+    #[arg(long, hide = true)]
+    down: bool,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// List the migrations without changing anything. Exits with 1 if any is pending.
+    Status,
+    /// Drop all tables, with every order in them.
+    DeleteAllData {
+        /// Confirm the deletion.
+        #[arg(long, required = true)]
+        yes: bool,
+    },
+}
+
+pub(crate) fn run(config: &Config, migrate: &Migrate) -> Result<ExitCode, CliError> {
+    let url = &config.database;
+    match migrate.command {
+        None if migrate.down => {
+            return Err("nothing was changed: --down deleted all data, and is now 'migrate delete-all-data'".into());
+        }
+        None => {
+            app::wait_for_database(config)?;
+            let applied = db::migrate_unless_served(url)?;
+            for version in &applied {
+                writeln!(stdout(), "applied {version}")?;
+            }
+            writeln!(stdout(), "{url} is up to date; migrations applied now: {}", applied.len())?;
+        }
+        Some(Command::Status) => return status(url),
+        Some(Command::DeleteAllData { .. }) => {
+            let reverted = db::revert(url)?;
+            writeln!(stdout(), "{url} is empty; migrations reverted: {}", reverted.len())?;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn status(url: &DatabaseUrl) -> Result<ExitCode, CliError> {
+    let migrations = db::migration_status(url)?;
+    for migration in &migrations {
+        writeln!(stdout(), "{} {}", if migration.is_applied { "applied" } else { "pending" }, migration.name)?;
+    }
+    let pending = migrations.iter().filter(|migration| !migration.is_applied).count();
+    writeln!(stdout(), "{url}: {} applied, {pending} pending", migrations.len() - pending)?;
+    Ok(if pending == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}

@@ -1,0 +1,83 @@
+//! OpenTelemetry traces: request, transaction, delivery attempt.
+//!
+//! Each span hands its W3C `traceparent` to the next. Within a process it travels in a task-local
+//! scope. The outbox stores it with each message, so the trace continues in whichever process
+//! delivers that. Spans carry ids and outcomes, but no payloads, paths or remote error texts.
+
+mod export;
+
+use std::collections::HashMap;
+
+use opentelemetry::propagation::TextMapPropagator;
+use opentelemetry::trace::{Span as _, SpanBuilder, Status, TraceContextExt, TraceId};
+use opentelemetry::{Context, KeyValue, Value};
+use opentelemetry_sdk::propagation::TraceContextPropagator;
+
+pub use connector::traceparent;
+pub use export::{Export, ExportError};
+pub use opentelemetry::trace::SpanKind;
+
+/// A span, which ends when it is dropped. It does nothing unless [`Export`] has been started.
+#[derive(Debug, Default)]
+pub struct Span(Option<opentelemetry_sdk::trace::Span>);
+
+impl Span {
+    /// Starts a span in the trace `trace_id`, the id that the logs show. It is a child of the
+    /// `traceparent` in `parent`, or a root if that is missing, invalid or of another trace.
+    #[must_use]
+    pub fn start(name: &'static str, kind: SpanKind, trace_id: &str, parent: Option<&str>) -> Span {
+        let Some(tracer) = export::tracer() else { return Span(None) };
+        let Ok(trace_id) = TraceId::from_hex(trace_id) else { return Span(None) };
+        let parent = parent.map(parse).filter(|parent| parent.span().span_context().trace_id() == trace_id);
+        // For the id generator, in case this is a root.
+        let _root_id = Context::new().with_value(trace_id).attach();
+        Span(Some(SpanBuilder::from_name(name).with_kind(kind).start_with_context(tracer, &parent.unwrap_or_default())))
+    }
+
+    /// The `traceparent` for children of this span. `None` if tracing is off.
+    #[must_use]
+    pub fn traceparent(&self) -> Option<String> {
+        let context = self.0.as_ref()?.span_context();
+        Some(format!("00-{}-{}-{:02x}", context.trace_id(), context.span_id(), u8::from(context.is_sampled())))
+    }
+
+    /// Replaces the name.
+    pub fn rename(&mut self, name: std::fmt::Arguments<'_>) {
+        if let Some(span) = &mut self.0 {
+            span.update_name(name.to_string());
+        }
+    }
+
+    /// Sets a text attribute.
+    pub fn set(&mut self, name: &'static str, text: &str) {
+        if let Some(span) = &mut self.0 {
+            span.set_attribute(KeyValue::new(name, text.to_owned()));
+        }
+    }
+
+    /// Sets an integer attribute.
+    pub fn set_number(&mut self, name: &'static str, number: impl Into<i64>) {
+        if let Some(span) = &mut self.0 {
+            span.set_attribute(KeyValue::new(name, Value::I64(number.into())));
+        }
+    }
+
+    /// Marks the span as failed.
+    pub fn fail(&mut self, description: &'static str) {
+        if let Some(span) = &mut self.0 {
+            span.set_status(Status::error(description));
+        }
+    }
+}
+
+/// A `traceparent` that passes `trace_id` on from a process that records no spans.
+#[must_use]
+pub fn unrecorded_parent(trace_id: &str) -> String {
+    let (_, span_id) = uuid::Uuid::new_v4().as_u64_pair();
+    format!("00-{trace_id}-{span_id:016x}-01")
+}
+
+fn parse(traceparent: &str) -> Context {
+    let headers = HashMap::from([("traceparent".to_owned(), traceparent.to_owned())]);
+    TraceContextPropagator::new().extract_with_context(&Context::new(), &headers)
+}
