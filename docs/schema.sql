@@ -225,6 +225,9 @@ CREATE TABLE orders (
     erased_at         TIMESTAMP,
     refunded_amount   TEXT NOT NULL DEFAULT '0',
     fulfilment        TEXT NOT NULL DEFAULT 'open',
+    held              BOOLEAN NOT NULL DEFAULT false,
+    cancelled_by      TEXT,
+    reopened_version  BIGINT,
     PRIMARY KEY (tenant_id, order_id),
     UNIQUE (tenant_id, channel, external_order_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);

@@ -9,9 +9,10 @@ use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::outbox::{self, cause};
 use crate::problem::{Code, Problem};
-use crate::store::order::{self, OrderRow};
+use crate::store::order::{self, OrderRow, Status};
 use crate::tx::Tx;
 
+pub mod amend_order;
 pub mod cancel_order;
 pub mod cancelled_at_erp;
 pub mod create_order;
@@ -19,15 +20,18 @@ pub mod create_payment;
 pub mod create_refund;
 pub mod create_reservation;
 pub mod create_shipment;
+pub mod fulfil_order;
 pub mod put_order;
 pub mod put_shipment;
 pub mod put_stock;
 pub mod release_reservation;
+pub mod reopen_order;
 pub mod resolve_delivery;
 pub mod resolve_operation;
 pub mod retry_operation;
 pub mod send_message;
 mod submit;
+pub mod withdraw_refund;
 
 #[cfg(test)]
 mod tests;
@@ -79,6 +83,19 @@ fn lock_order(tx: &mut Tx<'_>, order_id: &str) -> Result<OrderRow, CommandError>
     tx.extend_lock_timeout()?;
     let order = order::lock(tx.db, &tx.request.tenant_id, order_id)?;
     Ok(order.ok_or_else(order::not_found)?)
+}
+
+/// The output of a command that changed an existing order.
+fn order_output(order_id: String, state: Status, has_message: bool) -> CommandOutput {
+    CommandOutput {
+        status: 200,
+        state: state.as_str(),
+        id_field: "orderId",
+        path: order::order_path(&order_id),
+        order_id: Some(order_id.clone()),
+        id: order_id,
+        has_message,
+    }
 }
 
 /// Caps the outbox messages of an order, for commands that can add them without bound.

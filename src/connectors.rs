@@ -9,6 +9,9 @@ pub use connector::{Access, Failure, Receipt};
 use connector::{Secrets, Settings};
 pub use smtp::{Email, KINDS, Mailer, Mailers, SANDBOX, SMTP, Sender};
 
+use crate::connection::{self, Destination};
+use crate::db::{Db, DbError};
+
 /// The drivers of all supported ERPs.
 #[must_use]
 pub fn drivers() -> Vec<Box<dyn Driver>> {
@@ -19,6 +22,13 @@ pub fn drivers() -> Vec<Box<dyn Driver>> {
         Box::new(webhook::WebhookDriver),
         Box::new(none::NoErpDriver),
     ]
+}
+
+/// What a tenant's ERP can do with an order after its export. Nothing, if there is no ERP yet.
+pub fn capabilities(db: &mut Db, tenant_id: &str) -> Result<Capabilities, DbError> {
+    let kind = connection::find(db, tenant_id, Destination::Erp)?.map(|connection| connection.kind);
+    let driver = drivers().into_iter().find(|driver| kind.as_deref() == Some(driver.name()));
+    Ok(driver.map(|driver| driver.capabilities()).unwrap_or_default())
 }
 
 /// The connectors of all supported shop platforms.

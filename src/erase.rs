@@ -114,9 +114,7 @@ fn pending_work(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<Option
     if order.has_open_rejection() {
         return Ok(Some("the ERP rejected it, and no operator has resolved that yet".to_owned()));
     }
-    if let Some(key) = OrderKey::of(tenant_id, order)
-        && inbox::is_in_progress(db, &key)?
-    {
+    if inbox::is_in_progress(db, &OrderKey::of_issues(tenant_id, order))? {
         return Ok(Some(UNPROCESSED_EVENT.to_owned()));
     }
     let open: Option<(String, State)> = on_db!(db, conn => outbox::table
@@ -212,8 +210,9 @@ fn anonymize_discount(Discount { code: _, kind, amount, tax_amount, applies_to }
 }
 
 /// Accounting needs every field.
-fn anonymize_payment(OrderPayment { method, status, reference, amount }: OrderPayment) -> OrderPayment {
-    OrderPayment { method, status, reference, amount }
+fn anonymize_payment(payment: OrderPayment) -> OrderPayment {
+    let OrderPayment { method, status, reference, amount, hold_until_paid } = payment;
+    OrderPayment { method, status, reference, amount, hold_until_paid }
 }
 
 /// The tax depends on the country.

@@ -1,7 +1,7 @@
-//! Polls ERPs for shipments, tracking numbers and sales that their staff cancelled.
+//! Polls ERPs for shipments, tracking numbers, returns, and sales that their staff cancelled.
 //!
-//! Each sale is compared with our order, and each difference becomes a command. So a repeated poll
-//! has no effect, and a failed one resumes at the same page.
+//! Each sale is compared with our order by [`plan`], and each difference becomes a command or an
+//! issue. So a repeated poll has no effect, and a failed one resumes at the same page.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
@@ -15,18 +15,27 @@ use crate::api_key::internal;
 use crate::body::Body;
 use crate::commands::cancelled_at_erp::CancelledAtErp;
 use crate::commands::create_shipment::CreateShipment;
+use crate::commands::fulfil_order::FulfilOrder;
 use crate::commands::put_shipment::{PutShipment, SHIPMENT_ID};
 use crate::commands::{Command, CommandRequest, Service};
 use crate::config::Config;
 use crate::connection::{Connection, poll};
-use crate::connectors::{self, ChangedSale, Contents, Gateways};
-use crate::db::{Db, DbError, Pools, Timestamp};
+use crate::connectors::{self, ChangedSale, Gateways};
+use crate::db::{self, Db, DbError, Pools, Timestamp};
 use crate::idempotency::key::IdempotencyKey;
 use crate::idempotency::response::Outcome;
-use crate::problem::Problem;
-use crate::store::order::{self, Status};
-use crate::store::shipment::{self, Shipment, ShipmentRow, Tracking};
+use crate::outbox::lifecycle;
+use crate::problem::{Code, Problem};
+use crate::shop::OrderKey;
+use crate::shop::issues::{self, Issue, IssueCode, State, of_erp};
+use crate::store::order::{self, OrderRow};
+use crate::store::refund;
+use crate::store::shipment::{self, Ledger, Shipment, ShipmentRow, Tracking};
 use crate::worker;
+
+pub mod plan;
+
+use plan::{Action, Facts};
 
 /// How often to check for polls that are due.
 const TICK: Duration = Duration::from_secs(1);
@@ -71,6 +80,15 @@ struct Progress {
     /// Whether this is the hourly poll. It leaves known tracking numbers alone, which a client may
     /// have corrected.
     only_missed: bool,
+}
+
+/// What we have stored about a sale.
+struct Ours {
+    row: OrderRow,
+    shipments: Vec<ShipmentRow>,
+    facts: Facts,
+    /// Whether an earlier poll has left an open issue.
+    has_issues: bool,
 }
 
 impl ErpPoller {
@@ -146,14 +164,12 @@ impl ErpPoller {
 
     async fn sync_changes(&self, erp: &Connection, since: Timestamp, progress: &mut Progress) -> Result<(), String> {
         let gateway = self.gateways.open(erp).map_err(|failure| failure.to_string())?;
-        let mut has_warned = false;
         for _ in 0..MAX_PAGES {
+            let read_at = self.pools.reads.run(Db::now).await.map_err(|error| error.to_string())?;
             let page = gateway.changes(since, progress.after).await.map_err(|failure| failure.to_string())?;
             progress.began = page.erp_time.map_or(progress.began, |erp_time| erp_time.min(progress.began));
             for sale in page.sales {
-                self.sync_sale(erp, sale, progress.only_missed, &mut has_warned)
-                    .await
-                    .map_err(|problem| problem.detail)?;
+                self.sync_sale(erp, &sale, read_at, progress.only_missed).await.map_err(|problem| problem.detail)?;
             }
             match page.next {
                 Some(next) if next > progress.after => (progress.after, progress.failures) = (next, 0),
@@ -164,112 +180,104 @@ impl ErpPoller {
         Err("its pagination does not terminate".to_owned())
     }
 
-    /// Submits what our order lacks. It warns of only one empty parcel in each poll, to bound the
-    /// log.
+    /// Performs the plan for a sale that was requested at `read_at`.
     async fn sync_sale(
         &self,
         erp: &Connection,
-        sale: ChangedSale,
+        sale: &ChangedSale,
+        read_at: Timestamp,
         only_missed: bool,
-        has_warned: &mut bool,
     ) -> Result<(), Problem> {
-        let (tenant_id, reference, cancelled) = (erp.tenant_id.clone(), sale.reference.clone(), sale.cancelled);
-        let read = move |db: &mut Db| {
-            let Some(row) = order::by_reference(db, &tenant_id, &reference)? else { return Ok(None) };
-            Ok(Some((order::whole(db, &tenant_id, &row)?, shipment::of_orders(db, &tenant_id, &[&row.order_id])?, row)))
-        };
+        let (tenant_id, reference) = (erp.tenant_id.clone(), sale.reference.clone());
+        let ours = self.pools.reads.run(move |db| load(db, &tenant_id, &reference, read_at)).await;
         // Sales that match no order are reported by `erp reconcile`.
-        let Some((order, known, row)) = self.pools.reads.run(read).await.map_err(|error| error.problem(""))? else {
+        let Some(ours) = ours.map_err(|error| error.problem(""))? else { return Ok(()) };
+        let mut raised = Vec::new();
+        for action in plan::plan(sale, &ours.facts) {
+            raised.extend(Box::pin(self.perform(erp, &ours, action, only_missed)).await?);
+        }
+        let replaced = if ours.facts.is_current && ours.has_issues { IssueCode::POLLED } else { &[] };
+        if raised.is_empty() && replaced.is_empty() {
             return Ok(());
+        }
+        let (tenant_id, order_id) = (erp.tenant_id.clone(), ours.row.order_id);
+        let store = move |db: &mut Db| {
+            db.transaction(db::LOCK_WAIT, |db| match order::lock(db, &tenant_id, &order_id)? {
+                Some(order) => of_erp::set(db, &tenant_id, &order, replaced, &raised),
+                None => Ok(()),
+            })
         };
-        let shipments = sale.shipments(&order);
-        // After a parcel, a cancellation applies only to the rest: the customer has goods.
-        let cancelled = cancelled && shipments.is_empty();
-        for (number, mut tracking, contents) in shipments {
-            // Erased personal data must not come back.
-            if row.erased_at.is_some() {
-                (tracking.tracking_number, tracking.tracking_url) = (None, None);
-            }
-            match known.iter().find(|known| known.external_shipment_id == number) {
-                Some(known) => self.track(erp, known, tracking, only_missed).await?,
-                None if matches!(&contents, Contents::Lines(items) if items.is_empty()) => {
-                    if !std::mem::replace(has_warned, true) {
-                        log::warn!(
-                            tenant = erp.tenant_id.as_str(), order = row.order_id.as_str(), shipment = number.as_str();
-                            "skipped a shipment without an open line that has a lineId, and any others like it"
-                        );
-                    }
-                }
-                None => self.ship(erp, &row.order_id, (number, tracking, contents)).await?,
-            }
-        }
-        // While our own export or cancellation is under way, its attempt finds the cancelled sale.
-        if cancelled && row.status == Status::Confirmed {
-            let request = CommandRequest {
-                parameters: vec![(ORDER_ID.to_owned(), row.order_id.clone())],
-                ..CommandRequest::default()
-            };
-            self.submit::<CancelledAtErp>(erp, &format!("{}:cancelled", row.order_id), request).await?;
-        }
-        Ok(())
+        self.pools.writes.run(store).await.map_err(|error| error.problem(""))
     }
 
-    async fn ship(
+    /// Returns the issue that the action is or leads to.
+    async fn perform(
         &self,
         erp: &Connection,
-        order_id: &str,
-        (number, tracking, contents): (String, Tracking, Contents),
-    ) -> Result<(), Problem> {
-        let items = match contents {
-            Contents::Rest => Vec::new(),
-            Contents::Lines(items) => items,
+        Ours { row, shipments, .. }: &Ours,
+        action: Action,
+        only_missed: bool,
+    ) -> Result<Option<Issue>, Problem> {
+        let order_id = &row.order_id;
+        let of_order =
+            CommandRequest { parameters: vec![(ORDER_ID.to_owned(), order_id.clone())], ..CommandRequest::default() };
+        // What happens again after a reopening needs a new key, and is a new issue.
+        let life = row.reopened_version.map(|version| format!("-{version}")).unwrap_or_default();
+        let (number, rejection) = match action {
+            Action::Raise(issue) if issue.subject.is_empty() => return Ok(Some(issue.subject(&life))),
+            Action::Raise(issue) => return Ok(Some(issue)),
+            Action::Cancel => {
+                self.submit::<CancelledAtErp>(erp, &format!("{order_id}:cancelled{life}"), of_order).await?;
+                return Ok(None);
+            }
+            Action::Fulfil => {
+                self.submit::<FulfilOrder>(erp, &format!("{order_id}:fulfilled-{}", row.version), of_order).await?;
+                return Ok(None);
+            }
+            Action::Ship(shipment) => {
+                let (request, number) = (with_body(&shipment.to_json()), shipment.external_shipment_id);
+                let rejection = self.submit::<CreateShipment>(erp, &format!("{order_id}:{number}"), request).await?;
+                (number, rejection)
+            }
+            Action::Track(number, tracking) => {
+                let Some(known) = shipments.iter().find(|known| known.external_shipment_id == number) else {
+                    return Ok(None);
+                };
+                (number, self.track(erp, known, &tracking, only_missed).await?)
+            }
         };
-        let (name, order_id) = (format!("{order_id}:{number}"), order_id.to_owned());
-        let Tracking { carrier, tracking_number, tracking_url, shipped_at } = tracking;
-        let shipment = Shipment {
-            order_id,
-            external_shipment_id: number,
-            carrier,
-            tracking_number,
-            tracking_url,
-            shipped_at,
-            items,
-        };
-        self.submit::<CreateShipment>(erp, &name, with_body(&shipment.to_json())).await
+        let issue = Issue::new(IssueCode::ParcelNotRecorded).subject(&number).value(&number);
+        Ok(rejection.map(|reason| issue.detail(&reason)))
     }
 
     async fn track(
         &self,
         erp: &Connection,
         known: &ShipmentRow,
-        tracking: Tracking,
+        tracking: &Tracking,
         only_missed: bool,
-    ) -> Result<(), Problem> {
+    ) -> Result<Option<String>, Problem> {
         let before: Shipment = order::read(&known.document).map_err(|error| error.problem(""))?;
+        if only_missed && before.tracking_number.is_some() {
+            return Ok(None);
+        }
         let parameters = vec![(SHIPMENT_ID.to_owned(), known.shipment_id.clone())];
         let request = CommandRequest { parameters, ..with_body(&tracking.to_json()) };
-        if (only_missed && before.tracking_number.is_some()) || before.clone().with_tracking(tracking) == before {
-            return Ok(());
-        }
         // The time of the last change gives a new key to a tracking number that was reverted.
         let changed = known.updated_at.and_utc().timestamp_micros();
-        self.submit::<PutShipment>(
-            erp,
-            &format!("{}:{}:{changed}", known.order_id, known.external_shipment_id),
-            request,
-        )
-        .await
+        let name = format!("{}:{}:{changed}", known.order_id, known.external_shipment_id);
+        self.submit::<PutShipment>(erp, &name, request).await
     }
 
     /// Submits a command under the frozen key `name:digest`, such as `ord_…:WH/OUT/00017:9f86d081`.
-    /// A rejection is logged and holds up nothing. A key in progress fails the poll, which retries
-    /// it.
+    /// Returns the reason of a rejection, which holds up nothing. A key in progress fails the poll,
+    /// which retries it.
     async fn submit<C: Command + Clone>(
         &self,
         erp: &Connection,
         name: &str,
         request: CommandRequest,
-    ) -> Result<(), Problem> {
+    ) -> Result<Option<String>, Problem> {
         let tenant_id = erp.tenant_id.clone();
         let principal = self.pools.writes.run(move |db| internal::of_client(db, (&tenant_id, CLIENT), SCOPES)).await;
         let principal = principal.map_err(|error| error.problem(""))?;
@@ -277,16 +285,38 @@ impl ErpPoller {
         let name: String = name.chars().filter(char::is_ascii_graphic).take(200).collect();
         let key = IdempotencyKey::from_headers(&[format!("{name}:{}", hex::encode(&digest[..4])).as_bytes()])?;
         let request = CommandRequest { trace_id: uuid::Uuid::new_v4().simple().to_string(), ..request };
-        match self.service.submit::<C>(&principal, &key, request).await? {
-            Outcome::Replay { .. } | Outcome::Expired(_) => {}
-            outcome => {
-                if let Some(rejection) = outcome.into_stored_response()?.rejection() {
-                    log::warn!(tenant = erp.tenant_id.as_str(), command = C::SPEC.name, key:%, detail:% = rejection.detail; "a change in the ERP was rejected");
-                }
-            }
-        }
-        Ok(())
+        let rejection = match self.service.submit::<C>(&principal, &key, request).await? {
+            // A command that had succeeded would not be planned again.
+            Outcome::Expired(_) => return Ok(Some("It was rejected earlier.".to_owned())),
+            Outcome::Replay { response, .. } => response.rejection(),
+            outcome => outcome.into_stored_response()?.rejection().inspect(|rejection| {
+                log::warn!(tenant = erp.tenant_id.as_str(), command = C::SPEC.name, key:%, detail:% = rejection.detail; "a change in the ERP was rejected");
+            }),
+        };
+        // After a duplicate, another process has recorded the parcel.
+        Ok(rejection.filter(|rejection| rejection.code != Code::DuplicateShipment).map(|rejection| rejection.detail))
     }
+}
+
+fn load(db: &mut Db, tenant_id: &str, reference: &str, read_at: Timestamp) -> Result<Option<Ours>, DbError> {
+    db.snapshot(|db| {
+        let Some(row) = order::by_reference(db, tenant_id, reference)? else { return Ok(None) };
+        let shipments = shipment::of_orders(db, tenant_id, &[&row.order_id])?;
+        let refunds = refund::read(&refund::of_order(db, tenant_id, &row.order_id)?)?;
+        let facts = Facts {
+            order_id: row.order_id.clone(),
+            order: order::whole(db, tenant_id, &row)?,
+            status: row.status,
+            fulfilment: row.fulfilment,
+            ledger: Ledger { shipments: shipment::read(&shipments)?, refunds },
+            erased: row.erased_at.is_some(),
+            is_current: row.updated_at <= read_at && !lifecycle::has_pending_change(db, tenant_id, &row)?,
+        };
+        let issues = issues::of_order(db, &OrderKey::of_issues(tenant_id, &row))?;
+        let has_issues =
+            issues.iter().any(|(issue, state)| *state == State::Open && IssueCode::POLLED.contains(&issue.code));
+        Ok(Some(Ours { row, shipments, facts, has_issues }))
+    })
 }
 
 fn with_body(body: &impl ToString) -> CommandRequest {

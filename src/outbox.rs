@@ -29,6 +29,7 @@ mod destination;
 pub mod due;
 mod enqueue;
 pub mod lease;
+pub mod lifecycle;
 mod message;
 mod ordering;
 mod policy;

@@ -133,6 +133,13 @@ impl OrderKey {
         }
     }
 
+    /// The key under which the issues of one of our orders are stored. Our own id stands in for a
+    /// missing external one.
+    #[must_use]
+    pub fn of_issues(tenant_id: &str, order: &OrderRow) -> OrderKey {
+        OrderKey::new(tenant_id, &order.channel, order.external_order_id.as_ref().unwrap_or(&order.order_id))
+    }
+
     /// The key of one of our orders, if it has an external id.
     #[must_use]
     pub fn of(tenant_id: &str, order: &OrderRow) -> Option<OrderKey> {
@@ -193,6 +200,14 @@ pub fn save(db: &mut Db, mut shop: Shop) -> Result<(), DbError> {
 pub fn find(db: &mut Db, tenant_id: &str, channel: &str) -> Result<Option<Shop>, DbError> {
     let row = shops::table.find((tenant_id, channel));
     Ok(on_db!(db, conn => row.select(Shop::as_select()).first(conn).optional())?)
+}
+
+/// Queues a fetch of an order from its shop. Returns `false` if there is no shop with an API.
+pub fn request_fetch(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<bool, DbError> {
+    let has_api = find(db, tenant_id, &order.channel)?.is_some_and(|shop| shop.url.is_some());
+    let Some(key) = OrderKey::of(tenant_id, order).filter(|_| has_api) else { return Ok(false) };
+    events::enqueue(db, &key, events::Source::Fetch, String::new())?;
+    Ok(true)
 }
 
 /// The shop with this webhook path.
@@ -332,18 +347,18 @@ pub fn next_open_orders(db: &mut Db, shop: &Shop, max_age: Duration, limit: u8) 
     Ok(found.into_iter().map(|(_, id)| id).collect())
 }
 
-/// When a client other than the shop replaced the order, if that is the order's current content.
-/// `command` is the name of the command that replaces orders.
+/// When a client other than the shop changed the order, if that is the order's current content.
+/// `commands` are the names of the commands that change orders.
 pub fn corrected_at(
     db: &mut Db,
     key: &OrderKey,
     order: &OrderRow,
-    command: &str,
+    commands: &[&str],
 ) -> Result<Option<Timestamp>, DbError> {
     Ok(on_db!(db, conn => operations::table
         .find((&key.tenant_id, &order.operation_id))
         .filter(operations::client_id.ne(&key.channel))
-        .filter(operations::command.eq(command))
+        .filter(operations::command.eq_any(commands))
         .select(operations::created_at)
         .first(conn)
         .optional())?)

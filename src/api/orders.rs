@@ -40,7 +40,7 @@ use crate::on_db;
 use crate::problem::{Code, Links};
 use crate::search::{self, Filter, Keys};
 use crate::store::order::{self, Fulfilment, Status, order_path};
-use crate::store::shipment::{self, ShipmentRow};
+use crate::store::shipment::{self, Ledger, ShipmentRow};
 
 /// Create an order
 ///
@@ -425,10 +425,7 @@ impl Row {
             paid_amount: self.paid_amount,
             refunded_amount: self.refunded_amount,
             fulfilment: self.fulfilment.as_str(),
-            open_items: match (self.fulfilment, lines) {
-                (Fulfilment::Partly, Some(lines)) => shipments::open_items(lines, &shipped)?,
-                _ => Vec::new(),
-            },
+            open_items: Vec::new(),
             shipments: shipped.into_iter().map(shipments::ShipmentView::from_row).collect::<Result<_, _>>()?,
             operation_id: self.operation_id,
             created_at: db::rfc3339(self.created_at),
@@ -464,7 +461,11 @@ fn find(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<(i64, Str
         let Some(order) = row else { return Ok(None) };
         let lines = order::lines(db, tenant_id, order_id)?;
         let shipped = load_shipments(db, tenant_id, slice::from_ref(&order))?;
-        Ok(Some((order.version, to_json(&order.view(Some(&lines), shipped)?))))
+        let open_items = match order.fulfilment {
+            Fulfilment::Partly => shipments::open_items(&lines, &Ledger::load(db, tenant_id, order_id)?)?,
+            Fulfilment::Open | Fulfilment::Shipped => Vec::new(),
+        };
+        Ok(Some((order.version, to_json(&OrderView { open_items, ..order.view(Some(&lines), shipped)? }))))
     })
 }
 

@@ -23,8 +23,8 @@ use crate::db::{self, DbError};
 use crate::idempotency::response::operation_path;
 use crate::json::Json;
 use crate::problem::{Code, Links};
-use crate::store::order::{self, Fulfilment, order_path};
-use crate::store::shipment::{self, Shipment, ShipmentRow};
+use crate::store::order::{self, order_path};
+use crate::store::shipment::{self, Ledger, Shipment, ShipmentRow};
 
 /// Record a shipment
 ///
@@ -193,7 +193,7 @@ impl ShipmentView {
     }
 }
 
-/// The unshipped quantity of an order line.
+/// The quantity of an order line that is neither shipped nor refunded.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct OpenItem {
@@ -208,11 +208,11 @@ pub(super) struct OpenItem {
 }
 
 /// The unshipped quantities of a partly shipped order, from its stored lines.
-pub(super) fn open_items(lines: &[String], shipped: &[ShipmentRow]) -> Result<Vec<OpenItem>, DbError> {
-    let (shipped, mut open) = (shipment::read(shipped)?, Vec::new());
+pub(super) fn open_items(lines: &[String], ledger: &Ledger) -> Result<Vec<OpenItem>, DbError> {
+    let mut open = Vec::new();
     for line in lines {
         let line: OrderLine = order::read(line)?;
-        let qty = shipment::open_of(&line, &shipped, Fulfilment::Partly);
+        let qty = ledger.open_of(&line);
         if !qty.is_zero() {
             open.push(OpenItem { line_id: line.line_id, sku: line.sku, qty: qty.normalize().to_string() });
         }

@@ -4,7 +4,7 @@
 
 use model::order::id::ORDER_ID;
 
-use super::{Command, Method, Spec, cause, lock_order};
+use super::{Command, Method, Spec, cause, lock_order, order_output};
 use crate::body::{Body, Text};
 use crate::connection;
 use crate::connectors::MessageType;
@@ -13,9 +13,9 @@ use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::operation;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::json::Json;
-use crate::outbox;
+use crate::outbox::{self, lifecycle};
 use crate::problem::{Code, Problem};
-use crate::store::order::{self, Change, OrderRow, Status};
+use crate::store::order::{self, CancelledBy, Change, OrderRow, Status};
 use crate::store::stock::reservation;
 use crate::tx::Tx;
 
@@ -88,18 +88,13 @@ impl Command for CancelOrder {
             )?;
         }
         let state = if is_queued { Status::Cancelling } else { Status::Cancelled };
-        let change = Change { status: Some(state), ..Change::default() };
+        let is_shop = [&order.client_id, &order.channel].contains(&&tx.request.client_id);
+        let cancelled_by = if is_shop { CancelledBy::Shop } else { CancelledBy::Operator };
+        let change = Change { status: Some(state), cancelled_by: Some(Some(cancelled_by)), ..Change::default() };
         order::change(tx.db, &tx.request.tenant_id, &order, &change, tx.now)?;
         reservation::release_of_order(tx.db, &tx.request.tenant_id, &order.order_id, tx.now)?;
-        Ok(CommandOutput {
-            status: 200,
-            state: state.as_str(),
-            id_field: "orderId",
-            path: order::order_path(&order.order_id),
-            order_id: Some(order.order_id.clone()),
-            id: order.order_id,
-            has_message: state == Status::Cancelling,
-        })
+        let has_message = is_queued || (!is_shop && lifecycle::announce_cancellation(tx.db, cause(tx), &order)?);
+        Ok(order_output(order.order_id, state, has_message))
     }
 }
 

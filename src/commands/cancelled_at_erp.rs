@@ -4,13 +4,13 @@
 
 use model::order::id::ORDER_ID;
 
-use super::{Command, Method, Spec, cause, lock_order};
+use super::{Command, Method, Spec, cause, lock_order, order_output};
 use crate::body::{Body, Nothing};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
-use crate::outbox::{self, Kind};
+use crate::outbox::lifecycle;
 use crate::problem::{Code, Problem};
-use crate::store::order::{self, Change, Status};
+use crate::store::order::{self, CancelledBy, Change, Status};
 use crate::store::stock::reservation;
 use crate::tx::Tx;
 
@@ -42,19 +42,11 @@ impl Command for CancelledAtErp {
             return Err(Problem::about_order(Code::OrderAlreadyCancelled, detail, &order.order_id).into());
         }
         // A cancellation that is still queued for the ERP will find nothing left to do.
-        let change = Change { status: Some(Status::Cancelled), ..Change::default() };
+        let cancelled_by = Some(Some(CancelledBy::Erp));
+        let change = Change { status: Some(Status::Cancelled), cancelled_by, ..Change::default() };
         order::change(tx.db, &tx.request.tenant_id, &order, &change, tx.now)?;
         reservation::release_of_order(tx.db, &tx.request.tenant_id, &order.order_id, tx.now)?;
-        let content = [("fulfilment", &order.fulfilment.as_str().into())];
-        let has_message = outbox::enqueue_shop_notification(tx.db, cause(tx), Kind::CancelledAtErp, &order, &content)?;
-        Ok(CommandOutput {
-            status: 200,
-            state: Status::Cancelled.as_str(),
-            id_field: "orderId",
-            path: order::order_path(&order.order_id),
-            order_id: Some(order.order_id.clone()),
-            id: order.order_id,
-            has_message,
-        })
+        let has_message = lifecycle::announce_cancellation(tx.db, cause(tx), &order)?;
+        Ok(order_output(order.order_id, Status::Cancelled, has_message))
     }
 }

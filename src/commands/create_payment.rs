@@ -56,10 +56,11 @@ impl Command for CreatePayment {
             created_at: tx.now,
         };
         payment::insert(tx.db, row)?;
+        let releases_hold = order.held && covers_total(&order, paid)?;
         let paid = paid.normalize().to_string();
-        let change = Change { paid_amount: Some(&paid), ..Change::default() };
+        let change = Change { paid_amount: Some(&paid), held: releases_hold.then_some(false), ..Change::default() };
         order::change(tx.db, &tx.request.tenant_id, &order, &change, tx.now)?;
-        let has_message = self.enqueue_for_erp(tx, &order, &payment_id)?;
+        let has_message = self.enqueue_for_erp(tx, &order, &payment_id, releases_hold)?;
         Ok(CommandOutput {
             status: 201,
             state: "received",
@@ -76,6 +77,12 @@ impl Command for CreatePayment {
 #[must_use]
 pub fn payment_path(payment_id: &str) -> String {
     format!("/v1/payments/{payment_id}")
+}
+
+/// Whether `paid` covers what refunds have left of the total. Any payment covers an unknown total.
+fn covers_total(order: &OrderRow, paid: Decimal) -> Result<bool, DbError> {
+    let (_, refunded) = order.paid_and_refunded()?;
+    Ok(order::read::<Order>(&order.document)?.gross().is_none_or(|gross| paid + refunded >= gross))
 }
 
 fn reject_closed(order: &OrderRow) -> Result<(), CommandError> {
@@ -126,10 +133,22 @@ impl CreatePayment {
     }
 
     /// Queues the payment and its id for the ERP. Returns `false` if the order goes to no ERP.
-    fn enqueue_for_erp(&self, tx: &mut Tx<'_>, order: &OrderRow, payment_id: &str) -> Result<bool, DbError> {
+    fn enqueue_for_erp(
+        &self,
+        tx: &mut Tx<'_>,
+        order: &OrderRow,
+        payment_id: &str,
+        releases_hold: bool,
+    ) -> Result<bool, DbError> {
         let mut payment = vec![("paymentId".into(), payment_id.into())];
         payment.extend(self.0.to_json().fields_except("orderId"));
-        let content = Json::Object(payment);
-        outbox::enqueue_notice(tx.db, cause(tx), MessageType::PaymentReceived, order, &[("payment", &content)])
+        let payment = Json::Object(payment);
+        let whole = releases_hold.then(|| order::whole(tx.db, &tx.request.tenant_id, order)).transpose()?;
+        let whole = whole.map(|whole| whole.to_json());
+        let mut content = vec![("payment", &payment)];
+        if let Some(whole) = &whole {
+            content.extend([("releasesHold", &Json::Bool(true)), ("order", whole)]);
+        }
+        outbox::enqueue_notice(tx.db, cause(tx), MessageType::PaymentReceived, order, &content)
     }
 }

@@ -7,6 +7,7 @@ use sha2::{Digest, Sha256};
 
 use super::{Command, Method, Spec, cause, lock_order};
 use crate::body::{Body, Violations, code};
+use crate::connectors::MessageType;
 use crate::db::DbError;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
@@ -14,8 +15,10 @@ use crate::json::Json;
 use crate::money::{exact, sum};
 use crate::outbox;
 use crate::problem::{Code, Links, Problem};
-use crate::store::order::{self, Change, OrderRow};
+use crate::shop::issues::{IssueCode, of_erp};
+use crate::store::order::{self, Change, Fulfilment, OrderRow, Status};
 use crate::store::refund::{self, Refund, RefundRow};
+use crate::store::shipment::{self, Ledger};
 use crate::tx::Tx;
 
 /// Limits per order, because each message to the ERP repeats all earlier refunds.
@@ -66,12 +69,17 @@ impl Command for CreateRefund {
             created_at: tx.now,
         };
         refund::insert(tx.db, row)?;
-        let refunded = refunded.normalize().to_string();
-        let change = Change { refunded_amount: Some(&refunded), ..Change::default() };
-        order::change(tx.db, &tx.request.tenant_id, &order, &change, tx.now)?;
+        self.update_order(tx, &order, &known, refunded)?;
         let mut payload = vec![("refundId".into(), refund_id.as_str().into())];
         payload.extend(self.0.to_json().fields_except("refundId"));
-        let has_message = outbox::enqueue_refund(tx.db, cause(tx), &order, &Json::Object(payload), &earlier)?;
+        let has_message = outbox::enqueue_refund(
+            tx.db,
+            cause(tx),
+            MessageType::RefundCreated,
+            &order,
+            &Json::Object(payload),
+            &earlier,
+        )?;
         Ok(CommandOutput {
             status: 201,
             state: "refunded",
@@ -100,6 +108,42 @@ fn reject_large_messages(tx: &mut Tx<'_>, OrderRow { order_id, .. }: &OrderRow) 
 }
 
 impl CreateRefund {
+    /// Stores the new sum. Refunding the rest of a partly shipped order finishes it, and a refund
+    /// ends the issues that asked for one.
+    fn update_order(
+        &self,
+        tx: &mut Tx<'_>,
+        order: &OrderRow,
+        known: &[RefundRow],
+        refunded: Decimal,
+    ) -> Result<(), DbError> {
+        let tenant_id = tx.request.tenant_id.as_str();
+        let gross = order::read::<Order>(&order.document)?.gross();
+        let is_in_full = gross == Some(refunded);
+        let has_nothing_open = order.fulfilment != Fulfilment::Open && {
+            let shipments = shipment::read(&shipment::of_orders(tx.db, tenant_id, &[&order.order_id])?)?;
+            let refunds = [refund::read(known)?, vec![self.0.clone()]].concat();
+            Ledger { shipments, refunds }.has_nothing_open(&order::whole(tx.db, tenant_id, order)?)
+        };
+        // An order that is refunded in full is called off, not finished.
+        let fulfilment = (has_nothing_open && !is_in_full).then_some(Fulfilment::Shipped);
+        let refunded = refunded.normalize().to_string();
+        let change = Change { refunded_amount: Some(&refunded), fulfilment, ..Change::default() };
+        order::change(tx.db, tenant_id, order, &change, tx.now)?;
+
+        if is_in_full {
+            let ended = [IssueCode::ShortDelivery, IssueCode::GoodsReturned, IssueCode::CancelledAfterShipping];
+            of_erp::set(tx.db, tenant_id, order, &ended, &[])?;
+        } else if has_nothing_open {
+            of_erp::set(tx.db, tenant_id, order, &[IssueCode::ShortDelivery], &[])?;
+        }
+        let (paid, _) = order.paid_and_refunded()?;
+        if order.status == Status::Cancelled || gross.is_some_and(|gross| paid > gross) {
+            of_erp::review_money(tx.db, tenant_id, &order.order_id)?;
+        }
+        Ok(())
+    }
+
     /// The ERP identifies a refund by this id. It is derived from `externalRefundId` if there is
     /// one, so that a resubmission after a restore creates no second credit note.
     fn refund_id(&self, tenant_id: &str, order: &OrderRow) -> String {
@@ -124,7 +168,7 @@ impl CreateRefund {
     /// The earlier refunds, without their reasons, which may hold personal data. Rejects this
     /// refund if the order has reached its limits.
     fn earlier(&self, order: &OrderRow, known: &[RefundRow]) -> Result<Json, CommandError> {
-        let earlier = known.iter().map(|row| order::read(&row.document)).collect::<Result<Vec<Refund>, DbError>>()?;
+        let earlier = refund::read(known)?;
         let lines: usize = earlier.iter().chain([&self.0]).map(|refund| refund.items.len()).sum();
         if earlier.len() >= MAX_REFUNDS || lines > MAX_REFUNDED_LINES {
             let detail = format!(

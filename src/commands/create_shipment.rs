@@ -7,7 +7,8 @@ use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::outbox::{self, Kind};
 use crate::problem::{Code, Links, Problem};
 use crate::store::order::{self, Change, Fulfilment, OrderRow};
-use crate::store::shipment::{self, Shipment, ShipmentRow};
+use crate::store::refund;
+use crate::store::shipment::{self, Ledger, Shipment, ShipmentRow};
 use crate::tx::Tx;
 
 /// The limit per order, because every read of an order loads all its shipments.
@@ -99,23 +100,31 @@ impl CreateShipment {
         known: &[ShipmentRow],
     ) -> Result<(Shipment, Fulfilment), CommandError> {
         let too_much = |detail: &str| Problem::about_order(Code::ShippedTooMuch, detail, &order.order_id);
-        if order.fulfilment == Fulfilment::Shipped {
-            return Err(too_much("The order has already shipped in full.").into());
+        let had_shipped = order.fulfilment == Fulfilment::Shipped;
+        if had_shipped && self.0.last.is_none() {
+            return Err(too_much("The order has already shipped in full. Record a replacement with 'last'.").into());
         }
-        let content = order::whole(tx.db, &tx.request.tenant_id, order)?;
-        let before = shipment::read(known)?;
-        let taken = shipment::taken(&content, &before, self.0.items);
-        let (items, fulfilment) = taken.map_err(|details| {
+        let tenant_id = tx.request.tenant_id.as_str();
+        let content = order::whole(tx.db, tenant_id, order)?;
+        let refunds = if order.refunded_amount == "0" {
+            Vec::new()
+        } else {
+            refund::of_order(tx.db, tenant_id, &order.order_id)?
+        };
+        let ledger = Ledger { shipments: shipment::read(known)?, refunds: refund::read(&refunds)? };
+        let (items, is_last) = shipment::taken(&content, &ledger, &self.0).map_err(|details| {
             let detail = "The lines in 'details' exceed their open quantity.";
             Problem { details, ..too_much(detail) }
         })?;
-        let all_items = items.len() + before.iter().map(|shipment| shipment.items.len()).sum::<usize>();
-        if fulfilment != Fulfilment::Shipped && (known.len() + 1 >= MAX_SHIPMENTS || all_items > MAX_ITEMS) {
+        let all_items = items.len() + ledger.shipments.iter().map(|shipment| shipment.items.len()).sum::<usize>();
+        // The shipment that finishes the order is always accepted.
+        if (had_shipped || !is_last) && (known.len() + 1 >= MAX_SHIPMENTS || all_items > MAX_ITEMS) {
             let detail = format!(
                 "An order can have {MAX_SHIPMENTS} shipments with {MAX_ITEMS} items. Record the rest as one shipment without 'items'."
             );
             return Err(too_much(&detail).into());
         }
+        let fulfilment = if had_shipped || is_last { Fulfilment::Shipped } else { Fulfilment::Partly };
         Ok((Shipment { items, ..self.0 }, fulfilment))
     }
 }

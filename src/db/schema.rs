@@ -99,6 +99,9 @@ diesel::table! {
         erased_at -> Nullable<Timestamp>,
         refunded_amount -> Text,
         fulfilment -> Text,
+        held -> Bool,
+        cancelled_by -> Nullable<Text>,
+        reopened_version -> Nullable<BigInt>,
     }
 }
 

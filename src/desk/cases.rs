@@ -52,7 +52,7 @@ impl CaseData {
             match kind {
                 Kind::Erp(message_type) => Some(gateway.as_ref()?.verification(message_type)),
                 Kind::Mail => None,
-                Kind::Shipped | Kind::CancelledAtErp => {
+                Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp => {
                     let connection = self.connection(Destination::shop(channel)?)?;
                     Some(ToShop::open(gateways, connection).ok()?.verification_of(kind))
                 }

@@ -53,12 +53,15 @@ pub fn subject(kind: Kind) -> &'static str {
     match kind {
         Kind::Erp(MessageType::OrderCreated) => "the order",
         Kind::Erp(MessageType::OrderReplaced) => "the corrected order",
-        Kind::Erp(MessageType::OrderCancelled) => "the cancellation",
         Kind::Erp(MessageType::PaymentReceived) => "the payment",
         Kind::Erp(MessageType::RefundCreated) => "the refund",
+        Kind::Erp(MessageType::OrderReopened) => "the reopening",
+        Kind::Erp(MessageType::OrderAmended) => "the change",
+        Kind::Erp(MessageType::RefundWithdrawn) => "the withdrawal of a refund",
+        Kind::Fulfilled => "the completion",
         Kind::Mail => "the mail",
         Kind::Shipped => "the shipment",
-        Kind::CancelledAtErp => "the ERP's cancellation",
+        Kind::Erp(MessageType::OrderCancelled) | Kind::CancelledAtErp => "the cancellation",
     }
 }
 
@@ -86,6 +89,10 @@ pub fn command(name: &str) -> &str {
         "orders.put" => "Order submitted or corrected",
         "orders.cancel" => "Cancellation requested",
         "orders.cancelled" => "Cancelled in the ERP",
+        "orders.reopen" => "Reopened",
+        "orders.amend" => "Order changed",
+        "orders.fulfil" => "Nothing left to ship",
+        "refunds.withdraw" => "Refund withdrawn",
         "payments.create" => "Payment reported",
         "refunds.create" => "Refund reported",
         "shipments.create" => "Shipment reported",

@@ -19,7 +19,7 @@ use crate::money::Currency;
 use crate::outbox::stuck;
 use crate::problem::{Code, Problem};
 use crate::store::order::{Fulfilment, OrderRow, Status};
-use crate::store::shipment::{self, Shipment};
+use crate::store::shipment::{Ledger, Shipment};
 
 #[derive(Template)]
 #[template(path = "order.html")]
@@ -33,7 +33,7 @@ struct Page {
     lines: Vec<Line>,
     row: OrderRow,
     order: Order,
-    shipments: Vec<Shipment>,
+    ledger: Ledger,
     currency: Option<Currency>,
 }
 
@@ -93,12 +93,12 @@ fn read(
     let erp = cases.connection(Destination::Erp).cloned();
     let cases = cases.into_cases(gateways);
     Ok(Some(Page {
-        headline: headline(&entry, &cases, &events),
+        headline: headline(&entry, row.held, &cases, &events),
         delay: (entry.status == Status::Accepted && cases.is_empty()).then(|| Delay::of(erp)).flatten(),
         may_cancel: layout.may_cancel && matches!(entry.status, Status::Accepted | Status::Confirmed),
         lines: timeline::lines(events),
         currency: Currency::from_code(&order.currency),
-        shipments: shipment::read(&shipment::of_orders(db, tenant_id, &[order_id])?)?,
+        ledger: Ledger::load(db, tenant_id, order_id)?,
         layout,
         entry,
         cases,
@@ -107,11 +107,12 @@ fn read(
     }))
 }
 
-fn headline(entry: &Entry, cases: &[Case], events: &[Event]) -> Headline {
+fn headline(entry: &Entry, is_held: bool, cases: &[Case], events: &[Event]) -> Headline {
     let since = timeline::arrival(events).map(DisplayTime);
     let named = entry.erp_reference.as_ref().map(|name| format!(" as {name}")).unwrap_or_default();
     let open = cases.iter().find(|case| case.is_for_erp());
     let (text, since, is_healthy) = match entry.status {
+        Status::Confirmed if is_held => (format!("The ERP has it{named}, and holds it until it is paid"), since, true),
         Status::Confirmed => (format!("The ERP has it{named}"), since, true),
         Status::Accepted => match open {
             Some(case) => (case.summary(), Some(case.since()), false),
@@ -141,7 +142,7 @@ impl Page {
 
     /// The open quantity of a line, if the order is partly shipped.
     fn open(&self, line: &OrderLine) -> Option<Decimal> {
-        let open = shipment::open_of(line, &self.shipments, self.row.fulfilment);
+        let open = self.ledger.open_of(line);
         (self.row.fulfilment == Fulfilment::Partly && !open.is_zero()).then(|| open.normalize())
     }
 

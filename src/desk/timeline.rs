@@ -84,7 +84,7 @@ fn line(event: Event) -> Line {
             let other = match kind {
                 Kind::Erp(_) => "ERP",
                 Kind::Mail => "Mail server",
-                Kind::Shipped | Kind::CancelledAtErp => "Shop",
+                Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp => "Shop",
             };
             let took = ended_at.map(|end| format!(" ({})", span(end - event.at))).unwrap_or_default();
             Line {

@@ -13,16 +13,18 @@ use connector::shop::{ShopRefund, Snapshot, Stage};
 use model::order::Order;
 use rust_decimal::Decimal;
 
+use crate::connectors::Capabilities;
 use crate::db::Timestamp;
 use crate::problem::Code;
 use crate::shop::issues::{Issue, IssueCode, State};
-use crate::store::order::{Fulfilment, Status};
+use crate::store::order::{CancelledBy, Fulfilment, Status};
 
-mod diff;
+mod changes;
 mod import;
 mod lifecycle;
 mod payment;
 mod refunds;
+mod reopen;
 #[cfg(test)]
 mod tests;
 
@@ -31,6 +33,8 @@ mod tests;
 pub struct Facts {
     /// The shop's settings.
     pub shop: ShopFacts,
+    /// What the tenant's ERP can do.
+    pub erp: Capabilities,
     /// The event that is being processed.
     pub event: EventFacts,
     /// The snapshot that was applied before; the same as `current` if the event brought none.
@@ -60,6 +64,8 @@ pub struct ShopFacts {
     pub channel: String,
     /// Whether its API can be called.
     pub has_api: bool,
+    /// Whether it is notified of shipments.
+    pub is_notified: bool,
     /// Orders purchased before this day (UTC) are not imported.
     pub first_day: Option<NaiveDate>,
     /// For how long idempotency keys, and the refund markers of version 0.1, are kept.
@@ -93,12 +99,15 @@ pub enum EventKind {
     Unreadable(String),
     /// An operator's confirmation that the order was purchased.
     Confirmed,
+    /// Nothing yet: an operator wants the order to be fetched.
+    FetchRequested,
     /// Nothing: something has changed on our side.
     Recheck,
 }
 
 /// Our order.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts, not states of one thing")]
 pub struct OurOrder {
     /// Its id.
     pub order_id: String,
@@ -114,6 +123,16 @@ pub struct OurOrder {
     pub erased: bool,
     /// Its version, for `If-Match`.
     pub version: i64,
+    /// Its number in the ERP.
+    pub erp_reference: Option<String>,
+    /// Whether its goods wait for its payment.
+    pub held: bool,
+    /// Who cancelled it.
+    pub cancelled_by: Option<CancelledBy>,
+    /// Its version when it was last reopened.
+    pub reopened_version: Option<i64>,
+    /// Whether a product was refunded that has not been shipped.
+    pub has_refunded_unshipped: bool,
     /// The sum of its payments.
     pub paid: Decimal,
     /// The sum of its refunds.
@@ -168,8 +187,17 @@ pub enum Step {
     Replace(i64),
     /// `payments.create`.
     Pay,
-    /// `orders.cancel`.
-    Cancel,
+    /// `orders.amend` on this version of the order.
+    Amend(i64),
+    /// `orders.cancel`, with [`OurOrder::reopened_version`]. Unlike the current version, that stays
+    /// the same while the ERP declines, so the cancellation is not submitted over and over.
+    Cancel(Option<i64>),
+    /// `orders.reopen`, with [`OurOrder::reopened_version`].
+    Reopen(Option<i64>),
+    /// `orders.fulfil` on this version of the order.
+    Fulfil(i64),
+    /// `refunds.withdraw` for the shop's refund with this id.
+    WithdrawRefund(String),
     /// `refunds.create` for the shop's refund with this id.
     Refund(String),
 }
@@ -181,7 +209,13 @@ impl fmt::Display for Step {
             Step::Create => formatter.write_str("create"),
             Step::Replace(version) => write!(formatter, "change-{version}"),
             Step::Pay => formatter.write_str("paid"),
-            Step::Cancel => formatter.write_str("cancel"),
+            Step::Amend(version) => write!(formatter, "amend-{version}"),
+            Step::Cancel(None) => formatter.write_str("cancel"),
+            Step::Cancel(Some(version)) => write!(formatter, "cancel-{version}"),
+            Step::Reopen(None) => formatter.write_str("reopen"),
+            Step::Reopen(Some(version)) => write!(formatter, "reopen-{version}"),
+            Step::Fulfil(version) => write!(formatter, "fulfil-{version}"),
+            Step::WithdrawRefund(id) => write!(formatter, "withdraw-{id}"),
             Step::Refund(id) => write!(formatter, "refund-{id}"),
         }
     }
@@ -233,6 +267,7 @@ impl<'a> Plan<'a> {
         match &event.kind {
             EventKind::Unreadable(detail) => self.raise(Issue::new(IssueCode::EventUnreadable).detail(detail)),
             EventKind::Stale(stale) => self.check_stale(stale),
+            EventKind::FetchRequested => self.refetch(),
             _ => {}
         }
         if !matches!(event.kind, EventKind::Placed | EventKind::Updated | EventKind::Fetched) {
@@ -261,7 +296,7 @@ impl<'a> Plan<'a> {
     fn what_it_adds(&self, stale: &Snapshot) -> Option<&'static str> {
         let (current, ours) = (&self.facts.current, self.facts.ours.as_ref());
         let is_cancellation = stale.stage == Stage::Cancelled && current.stage != Stage::Cancelled;
-        if ours.is_none() && stale.stage == Stage::Purchased && current.stage == Stage::Open {
+        if ours.is_none() && stale.stage == Stage::Purchased && matches!(current.stage, Stage::Open | Stage::Failed) {
             Some("a purchase")
         } else if stale.payment.is_some() && current.payment.is_none() {
             Some("a payment")
@@ -298,8 +333,21 @@ impl<'a> Plan<'a> {
             self.actions.push(Action::Submit(step, body.to_string()));
             return None;
         };
-        let detail = if step == Step::Cancel { "The ERP does not cancel it." } else { "The command had no effect." };
+        let detail =
+            if matches!(step, Step::Cancel(_)) { "The ERP does not cancel it." } else { "The command had no effect." };
         Some(rejection.clone().unwrap_or_else(|| Rejection { code: None, detail: detail.to_owned() }))
+    }
+
+    /// Whether a command of this kind was submitted for this event.
+    fn has_submitted(&self, is_meant: impl Fn(&Step) -> bool) -> bool {
+        self.facts.results.commands.iter().any(|(step, _)| is_meant(step))
+    }
+
+    /// Fetches the order once, if the shop has an API.
+    fn refetch(&mut self) {
+        if self.facts.shop.has_api && self.facts.results.refetch.is_none() {
+            self.actions.push(Action::Refetch);
+        }
     }
 
     fn raise(&mut self, issue: Issue) {

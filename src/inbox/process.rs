@@ -6,29 +6,33 @@ use std::time::Duration;
 use connector::shop::{ShopConnector, ShopError, Snapshot, Topic};
 use futures_util::FutureExt;
 use model::order::id::ORDER_ID;
-use rust_decimal::Decimal;
 
 use super::plan::{Action, EventFacts, EventKind, Facts, OurOrder, Rejection, ShopFacts, Step, plan};
 use super::staleness::{self, Applied};
 use super::{Inbox, connector_of};
 use crate::api_key::{Principal, internal};
+use crate::commands::amend_order::AmendOrder;
 use crate::commands::cancel_order::CancelOrder;
 use crate::commands::create_order::CreateOrder;
 use crate::commands::create_payment::CreatePayment;
 use crate::commands::create_refund::CreateRefund;
+use crate::commands::fulfil_order::FulfilOrder;
 use crate::commands::put_order::PutOrder;
+use crate::commands::reopen_order::ReopenOrder;
+use crate::commands::withdraw_refund::WithdrawRefund;
 use crate::commands::{Command, CommandRequest};
-use crate::connection;
+use crate::connection::{self, Destination, NO_ERP};
+use crate::connectors;
 use crate::db::{self, Db, DbError, Timestamp};
 use crate::idempotency::key::IdempotencyKey;
 use crate::idempotency::response::Outcome;
-use crate::money::exact;
 use crate::problem::{Code, Problem};
 use crate::shop::events::{self, Event, Source};
 use crate::shop::issues::{self, Issue, IssueCode, State};
 use crate::shop::snapshots::{self, ShopOrder};
 use crate::shop::{self, OrderKey, Shop};
 use crate::store::order::{self, OrderRow};
+use crate::store::shipment::Ledger;
 use crate::store::{refund, shipment};
 
 /// The most events of one shop that are processed in one call.
@@ -133,9 +137,10 @@ impl Job<'_> {
         let (key_copy, ttl) = (key.clone(), self.inbox.response_ttl);
         let loaded = self.inbox.read(self.shop, move |db, shop| {
             let restored_at = connection::restored_within(db, &shop.tenant_id, ttl)?;
-            Ok((snapshots::find(db, &key_copy)?, events::latest(db, &key_copy)?, restored_at))
+            let peers = (connectors::capabilities(db, &shop.tenant_id)?, is_notified(db, shop)?);
+            Ok((snapshots::find(db, &key_copy)?, events::latest(db, &key_copy)?, restored_at, peers))
         });
-        let (stored, latest, restored_at) = loaded.await.map_err(|error| unavailable(&error))?;
+        let (stored, latest, restored_at, (erp, is_notified)) = loaded.await.map_err(|error| unavailable(&error))?;
         let event = self.event;
         let is_repeat = stored.as_ref().is_some_and(|row| row.snapshot.as_ref() == Some(&event.body));
         let stored = stored.map(|row| {
@@ -148,11 +153,13 @@ impl Job<'_> {
             shop: ShopFacts {
                 channel: self.shop.channel.clone(),
                 has_api: self.shop.url.is_some(),
+                is_notified,
                 first_day,
                 key_retention: self.inbox.key_retention,
             },
             event: EventFacts { id: event.event_id.clone(), external_order_id: key.external_order_id.clone(), kind },
             queued: latest.and_then(|latest| self.queued_snapshot(&latest, &current)),
+            erp,
             previous,
             current,
             received_at: row.received_at,
@@ -243,16 +250,21 @@ impl Job<'_> {
     async fn submit(&self, step: &Step, body: String, ours: Option<&OurOrder>) -> Result<Option<Rejection>, Problem> {
         let trace_id = self.event.trace_id().to_owned();
         let request = CommandRequest { body: body.into_bytes(), trace_id, ..CommandRequest::default() };
-        let parameters = ours.iter().map(|ours| (ORDER_ID.to_owned(), ours.order_id.clone())).collect();
+        let of_order = |request, version: Option<&i64>| CommandRequest {
+            parameters: ours.iter().map(|ours| (ORDER_ID.to_owned(), ours.order_id.clone())).collect(),
+            if_match: version.map(|version| format!("\"{version}\"")),
+            ..request
+        };
         match step {
             Step::Create => self.submit_as::<CreateOrder>(step, request).await,
             Step::Pay => self.submit_as::<CreatePayment>(step, request).await,
             Step::Refund(_) => self.submit_as::<CreateRefund>(step, request).await,
-            Step::Cancel => self.submit_as::<CancelOrder>(step, CommandRequest { parameters, ..request }).await,
-            Step::Replace(version) => {
-                let if_match = Some(format!("\"{version}\""));
-                self.submit_as::<PutOrder>(step, CommandRequest { parameters, if_match, ..request }).await
-            }
+            Step::Replace(version) => self.submit_as::<PutOrder>(step, of_order(request, Some(version))).await,
+            Step::Amend(version) => self.submit_as::<AmendOrder>(step, of_order(request, Some(version))).await,
+            Step::Cancel(_) => self.submit_as::<CancelOrder>(step, of_order(request, None)).await,
+            Step::Reopen(_) => self.submit_as::<ReopenOrder>(step, of_order(request, None)).await,
+            Step::Fulfil(_) => self.submit_as::<FulfilOrder>(step, of_order(request, None)).await,
+            Step::WithdrawRefund(_) => self.submit_as::<WithdrawRefund>(step, of_order(request, None)).await,
         }
     }
 
@@ -394,6 +406,11 @@ fn wants_poll(facts: &Facts, stored: &[(Issue, State)]) -> bool {
     facts.shop.has_api && if facts.event.kind == EventKind::Fetched { waited && !waits } else { waits && !waited }
 }
 
+fn is_notified(db: &mut Db, shop: &Shop) -> Result<bool, DbError> {
+    let Some(destination) = Destination::shop(&shop.channel) else { return Ok(false) };
+    Ok(connection::find(db, &shop.tenant_id, destination)?.is_some_and(|connection| connection.kind != NO_ERP))
+}
+
 fn load_our_order(
     db: &mut Db,
     key: &OrderKey,
@@ -401,30 +418,36 @@ fn load_our_order(
     identity: Option<String>,
     now: Timestamp,
 ) -> Result<OurOrder, DbError> {
-    let amount = |text: &str| -> Result<Decimal, DbError> {
-        exact(text).ok_or_else(|| DbError::Bug(format!("an amount of order {} is not a number", row.order_id)))
-    };
-    let refunds = refund::of_order(db, &key.tenant_id, &row.order_id)?.into_iter();
-    let refunds = refunds.filter_map(|refund| Some((refund.external_refund_id?, refund.client_id == key.channel)));
+    let (content, (paid, refunded)) = (order::whole(db, &key.tenant_id, &row)?, row.paid_and_refunded()?);
+    let refund_rows = refund::of_order(db, &key.tenant_id, &row.order_id)?;
     let shipment_rows = shipment::of_orders(db, &key.tenant_id, &[&row.order_id])?;
+    let ledger = Ledger { shipments: shipment::read(&shipment_rows)?, refunds: refund::read(&refund_rows)? };
+    let refunds = refund_rows
+        .into_iter()
+        .filter_map(|refund| Some((refund.external_refund_id?, refund.client_id == key.channel)));
     // The later of the ERP's time and ours, so that in doubt the operator is told.
-    let shipped_at = shipment::read(&shipment_rows)?.into_iter().zip(&shipment_rows).map(|(shipment, row)| {
+    let shipped_at = ledger.shipments.iter().zip(&shipment_rows).map(|(shipment, row)| {
         shipment.shipped_at.filter(|at| *at <= now).map_or(row.created_at, |at| at.max(row.created_at))
     });
     Ok(OurOrder {
         identity,
-        content: order::whole(db, &key.tenant_id, &row)?,
+        has_refunded_unshipped: ledger.has_refunded_unshipped(&content),
+        content,
+        erp_reference: row.erp_reference.clone(),
+        held: row.held,
+        cancelled_by: row.cancelled_by,
+        reopened_version: row.reopened_version,
         status: row.status,
         awaits_decision: row.has_open_rejection(),
         erased: row.erased_at.is_some(),
         version: row.version,
-        paid: amount(&row.paid_amount)?,
-        refunded: amount(&row.refunded_amount)?,
+        paid,
+        refunded,
         refunds: refunds.collect(),
         fulfilment: row.fulfilment,
         created_at: row.created_at,
         shipped_at: shipped_at.min(),
-        corrected_at: shop::corrected_at(db, key, &row, PutOrder::SPEC.name)?,
+        corrected_at: shop::corrected_at(db, key, &row, &[PutOrder::SPEC.name, AmendOrder::SPEC.name])?,
         order_id: row.order_id,
     })
 }

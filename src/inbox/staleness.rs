@@ -42,6 +42,7 @@ pub(super) fn apply(
                 Some(Ok(stale)) => EventKind::Stale(Box::new(stale)),
                 Some(Err(detail)) => EventKind::Unreadable(detail),
                 None if event.source == Source::Import => EventKind::Confirmed,
+                None if event.source == Source::Fetch => EventKind::FetchRequested,
                 None => EventKind::Recheck,
             };
             return Applied { row, previous, current: known, kind };

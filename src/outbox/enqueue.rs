@@ -56,7 +56,7 @@ pub fn enqueue_notice(
 ) -> Result<bool, DbError> {
     let is_wanted = goes_to_erp(db, cause, order)?;
     if is_wanted {
-        let to = if message_type == MessageType::RefundCreated { Destination::Refunds } else { Destination::Erp };
+        let to = if message_type.is_refund() { Destination::Refunds } else { Destination::Erp };
         append(
             db,
             cause,
@@ -74,11 +74,12 @@ fn goes_to_erp(db: &mut Db, cause: Cause<'_>, order: &OrderRow) -> Result<bool, 
     Ok(cause.has_erp && (order.status != Status::Accepted || has_open_export(db, cause.tenant_id, &order.order_id)?))
 }
 
-/// Enqueues a refund, which waits until the ERP has the order. Returns `false` and writes nothing
-/// if no ERP has the order or will get it.
+/// Enqueues a refund or its withdrawal, which waits until the ERP has the order. Returns `false`
+/// and writes nothing if no ERP has the order or will get it.
 pub fn enqueue_refund(
     db: &mut Db,
     cause: Cause<'_>,
+    message_type: MessageType,
     order: &OrderRow,
     refund: &Json,
     earlier: &Json,
@@ -91,7 +92,7 @@ pub fn enqueue_refund(
     enqueue_notice(
         db,
         cause,
-        MessageType::RefundCreated,
+        message_type,
         order,
         &[("refund", refund), ("earlierRefunds", earlier), ("order", &whole)],
     )

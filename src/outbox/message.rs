@@ -60,7 +60,9 @@ pub enum Kind {
     Mail,
     /// To the shop: a shipment left, or its tracking data changed.
     Shipped,
-    /// To the shop: the order was cancelled in the ERP.
+    /// To the shop: nothing is left to ship, although there is no new shipment.
+    Fulfilled,
+    /// To the shop: the order was cancelled in the ERP, or by an operator.
     CancelledAtErp,
 }
 
@@ -74,7 +76,7 @@ impl Kind {
             .iter()
             .copied()
             .map(Kind::Erp)
-            .chain([Kind::Mail, Kind::Shipped, Kind::CancelledAtErp])
+            .chain([Kind::Mail, Kind::Shipped, Kind::Fulfilled, Kind::CancelledAtErp])
             .collect()
     }
 
@@ -83,7 +85,7 @@ impl Kind {
     pub fn is_export(self) -> bool {
         match self {
             Kind::Erp(message_type) => message_type.is_export(),
-            Kind::Mail | Kind::Shipped | Kind::CancelledAtErp => false,
+            Kind::Mail | Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp => false,
         }
     }
 
@@ -100,6 +102,7 @@ impl Kind {
             Kind::Erp(message_type) => message_type.as_str(),
             Kind::Mail => "message.requested",
             Kind::Shipped => "order.shipped",
+            Kind::Fulfilled => "order.fulfilled",
             Kind::CancelledAtErp => "order.cancelled_at_erp",
         }
     }
@@ -113,7 +116,7 @@ impl Kind {
     /// Whether it goes to a shop.
     #[must_use]
     pub fn is_for_shop(self) -> bool {
-        matches!(self, Kind::Shipped | Kind::CancelledAtErp)
+        matches!(self, Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp)
     }
 }
 

@@ -38,7 +38,7 @@ impl OpenMessage {
     /// A rejected payment or refund needs an operator, but blocks nothing: the ERP certainly does
     /// not have it.
     fn is_rejected_money(&self) -> bool {
-        matches!(MessageType::from_text(&self.kind), Some(MessageType::PaymentReceived | MessageType::RefundCreated))
+        MessageType::from_text(&self.kind).is_some_and(|kind| kind == MessageType::PaymentReceived || kind.is_refund())
             && (self.state, self.last_outcome) == (State::DeadLetter, Some(Outcome::Rejected))
     }
 }

@@ -162,6 +162,8 @@ fn record(
             destination: leased.destination,
             state: plan.state,
             erp_reference: result.as_ref().ok().and_then(|receipt| receipt.erp_reference.as_deref()),
+            trace_id: &leased.trace_id,
+            failure: result.as_ref().err(),
         });
     }
     transition::apply(db, &transitions, policy.retention, now)?;

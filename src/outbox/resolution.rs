@@ -5,8 +5,8 @@ use diesel::prelude::*;
 
 use super::audit_log::{self, Entry};
 use super::message::{Kind, State};
-use super::rejected;
 use super::transition::{self, Transition};
+use super::{lifecycle, rejected};
 use crate::connection::Destination;
 use crate::db::schema::{operations, outbox};
 use crate::db::{self, Db, DbError};
@@ -154,6 +154,8 @@ impl Target {
             destination: self.message.destination,
             state,
             erp_reference,
+            trace_id: &request.trace_id,
+            failure: None,
         };
         transition::apply(tx.db, &[transition], request.retention, tx.now)?;
         Ok(status)
@@ -166,6 +168,7 @@ impl Target {
             Decision::Retry => {
                 let order = order::whole(tx.db, &tx.request.tenant_id, &self.order)?;
                 let has_message = rejected::reexport(tx, &self.order, &order)?;
+                lifecycle::fetch_before_export(tx, &self.order)?;
                 return Ok((if has_message { Status::Processing } else { Status::Succeeded }, has_message));
             }
             Decision::Delivered(name) => rejected::confirm(tx, &self.order, name)?,

@@ -68,9 +68,13 @@ pub(super) fn plan(attempt: &FinishedAttempt, policy: &DeliveryPolicy, jitter: J
 }
 
 /// Whether the message reports a fact that stays true when it is rejected: money has moved, or the
-/// ERP has acted. No client can send it again, so a rejection needs an operator.
+/// ERP or the shop has acted. No client can send it again, so a rejection needs an operator.
 fn has_happened(kind: Kind) -> bool {
-    kind.is_for_shop() || matches!(kind, Kind::Erp(MessageType::PaymentReceived | MessageType::RefundCreated))
+    match kind {
+        Kind::Erp(MessageType::PaymentReceived | MessageType::OrderReopened) => true,
+        Kind::Erp(message_type) => message_type.is_refund(),
+        other => other.is_for_shop(),
+    }
 }
 
 /// Whether the retry budget is used up. The time limit applies only once the backoff has reached

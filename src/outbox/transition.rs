@@ -1,21 +1,23 @@
 //! Updates the order and the operation when a message changes state, after an attempt or an
 //! operator's decision. An export makes its order `confirmed` or `rejected`. A cancellation makes
-//! it `cancelled`, or `confirmed` again. Mails and shop notifications change no order.
+//! it `cancelled`, or `confirmed` again, and an abandoned reopening `cancelled` again. Mails and
+//! shop notifications change no order.
 
 use diesel::dsl::case_when;
 use diesel::prelude::*;
 use diesel::sql_types::{Nullable, Text};
 
 use super::message::{Kind, State};
-use super::{enqueue, ordering};
+use super::{enqueue, lifecycle, ordering};
 use crate::connection::Destination;
-use crate::connectors::MessageType;
+use crate::connectors::{Failure, MessageType};
 use crate::db::schema::orders;
 use crate::db::{self, Db, DbError};
 use crate::idempotency::Retention;
 use crate::idempotency::operation::{self, Status};
 use crate::problem::Code;
-use crate::store::order::{self, Change, FIRST_VERSION, OrderRow, names};
+use crate::shop::issues;
+use crate::store::order::{self, CancelledBy, Change, FIRST_VERSION, OrderRow, names};
 use crate::{message, on_db};
 
 /// A message with a new state.
@@ -34,6 +36,10 @@ pub(super) struct Transition<'a> {
     pub(super) state: State,
     /// The ERP's number for the order, if it returned one.
     pub(super) erp_reference: Option<&'a str>,
+    /// The W3C trace id that a follow-up message continues.
+    pub(super) trace_id: &'a str,
+    /// Why the attempt failed.
+    pub(super) failure: Option<&'a Failure>,
 }
 
 /// Applies the new states of messages that the caller's transaction has already written. They share
@@ -47,19 +53,25 @@ pub(super) fn apply(
     let Some(Transition { tenant_id, destination, .. }) = transitions.first() else { return Ok(()) };
     let mut succeeded = Vec::new();
     for transition in transitions {
-        let mut context = Context { db: &mut *db, tenant_id, order: transition.order, retention, now };
+        let Transition { order, trace_id, .. } = *transition;
+        let mut context = Context { db: &mut *db, tenant_id, order, trace_id, retention, now };
         let operation_id = transition.operation_id.to_owned();
         let (status, error) = of_operation(transition.kind, transition.state);
-        // Nearly all messages succeed; one statement below completes all their operations.
-        if transition.state == State::Delivered {
+        let continues = match transition.kind {
+            Kind::Mail => {
+                message::set_status(context.db, (tenant_id, transition.message_id), of_mail(status), now)?;
+                false
+            }
+            Kind::Erp(message_type) => context.update_order(message_type, transition)?,
+            Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp => false,
+        };
+        if continues {
+            context.update(&[operation_id], Status::Processing, None)?;
+        } else if transition.state == State::Delivered {
+            // Nearly all messages succeed; one statement below completes all their operations.
             succeeded.push(operation_id);
         } else {
             context.update(&[operation_id], status, error)?;
-        }
-        match transition.kind {
-            Kind::Mail => message::set_status(context.db, (tenant_id, transition.message_id), of_mail(status), now)?,
-            Kind::Erp(message_type) => context.update_order(message_type, transition.state, transition.operation_id)?,
-            Kind::Shipped | Kind::CancelledAtErp => {}
         }
     }
     operation::update(db, (tenant_id, &succeeded), (Status::Succeeded, None), retention, now)?;
@@ -132,11 +144,19 @@ fn of_operation(kind: Kind, state: State) -> (Status, Option<Code>) {
                 Kind::Mail => Code::RefusedByMailServer,
                 // A rejection of these makes a dead letter, so only an operator fails them.
                 Kind::Shipped
+                | Kind::Fulfilled
                 | Kind::CancelledAtErp
-                | Kind::Erp(MessageType::PaymentReceived | MessageType::RefundCreated) => Code::Abandoned,
+                | Kind::Erp(
+                    MessageType::PaymentReceived
+                    | MessageType::RefundCreated
+                    | MessageType::RefundWithdrawn
+                    | MessageType::OrderReopened,
+                ) => Code::Abandoned,
                 // An ERP rejects a cancellation when it is too late.
                 Kind::Erp(MessageType::OrderCancelled) => Code::OrderNotCancellable,
-                Kind::Erp(MessageType::OrderCreated | MessageType::OrderReplaced) => Code::RefusedByErp,
+                Kind::Erp(MessageType::OrderCreated | MessageType::OrderReplaced | MessageType::OrderAmended) => {
+                    Code::RefusedByErp
+                }
             }),
         ),
     }
@@ -157,31 +177,57 @@ struct Context<'a> {
     db: &'a mut Db,
     tenant_id: &'a str,
     order: &'a OrderRow,
+    trace_id: &'a str,
     retention: Retention,
     now: db::Timestamp,
 }
 
 impl Context<'_> {
-    /// Updates the order's status. A delivered export is left to [`confirm_orders`].
-    fn update_order(&mut self, message_type: MessageType, state: State, operation_id: &str) -> Result<(), DbError> {
-        if (message_type, state) == (MessageType::OrderCancelled, State::Rejected) {
-            crate::shop::issues::on_cancel_rejected(self.db, self.tenant_id, self.order, operation_id)?;
-        }
+    /// Updates the order's status. A delivered export is left to [`confirm_orders`]. Returns
+    /// whether the operation continues with another message.
+    fn update_order(&mut self, message_type: MessageType, transition: &Transition<'_>) -> Result<bool, DbError> {
+        use MessageType::{OrderAmended, OrderCancelled, OrderCreated, OrderReopened, OrderReplaced};
+        let Transition { state, operation_id, message_id, failure, .. } = *transition;
         match (message_type, state) {
-            (_, State::Waiting | State::Leased | State::DeadLetter)
-            | (MessageType::PaymentReceived | MessageType::RefundCreated, _)
-            | (MessageType::OrderCreated | MessageType::OrderReplaced, State::Delivered | State::Withdrawn) => Ok(()),
-            (MessageType::OrderCreated | MessageType::OrderReplaced, State::Rejected) => self.reject_order(None),
-            (MessageType::OrderCreated | MessageType::OrderReplaced, State::Abandoned) => {
-                self.reject_order(Some(self.now))
+            (OrderCreated | OrderReplaced, State::Rejected) => self.reject_order(None)?,
+            (OrderCreated | OrderReplaced, State::Abandoned) => self.reject_order(Some(self.now))?,
+            (OrderCancelled, State::Delivered | State::Withdrawn) => {
+                return self.complete_cancellation(Some(operation_id));
             }
-            (MessageType::OrderCancelled, State::Delivered | State::Withdrawn) => {
-                self.set_order(order::Status::Cancelled)
+            (OrderCancelled, State::Rejected) => {
+                issues::on_cancel_rejected(self.db, self.tenant_id, self.order, operation_id)?;
+                self.set_order(order::Status::Confirmed)?;
             }
-            (MessageType::OrderCancelled, State::Rejected | State::Abandoned) => {
-                self.set_order(order::Status::Confirmed)
+            (OrderCancelled, State::Abandoned) => self.set_order(order::Status::Confirmed)?,
+            (OrderReopened, State::Abandoned) if self.order.status == order::Status::Confirmed => {
+                let (status, cancelled_by) = (Some(order::Status::Cancelled), Some(Some(CancelledBy::Erp)));
+                self.change(&Change { status, cancelled_by, ..Change::default() })?;
+                issues::of_erp::review_money(self.db, self.tenant_id, &self.order.order_id)?;
             }
+            // The poll of the ERP discards what it read before the order's last change.
+            (OrderReopened | OrderAmended, State::Delivered) => self.change(&Change::default())?,
+            (OrderAmended, State::Rejected) => {
+                let reason = failure.map(ToString::to_string).unwrap_or_default();
+                lifecycle::report_rejected_change(self.db, (self.tenant_id, message_id), self.order, &reason)?;
+            }
+            _ => {}
         }
+        Ok(false)
+    }
+
+    /// Cancels the order. The operation of an operator's cancellation goes on to notify the shop,
+    /// only now that the ERP can no longer decline. Returns whether it does.
+    fn complete_cancellation(&mut self, operation_id: Option<&str>) -> Result<bool, DbError> {
+        self.set_order(order::Status::Cancelled)?;
+        let is_news = self.order.cancelled_by == Some(CancelledBy::Operator);
+        let Some(operation_id) = operation_id.filter(|_| is_news) else { return Ok(false) };
+        let (tenant_id, trace_id, now) = (self.tenant_id, self.trace_id, self.now);
+        let cause = enqueue::Cause { tenant_id, operation_id, trace_id, now, has_erp: true };
+        lifecycle::announce_cancellation(self.db, cause, self.order)
+    }
+
+    fn change(&mut self, change: &Change<'_>) -> Result<(), DbError> {
+        order::change(self.db, self.tenant_id, self.order, change, self.now)
     }
 
     fn update(&mut self, operation_ids: &[String], status: Status, error: Option<Code>) -> Result<(), DbError> {
@@ -192,8 +238,7 @@ impl Context<'_> {
         if status == self.order.status {
             return Ok(());
         }
-        let change = Change { status: Some(status), ..Change::default() };
-        order::change(self.db, self.tenant_id, self.order, &change, self.now)
+        self.change(&Change { status: Some(status), ..Change::default() })
     }
 
     /// Handles an order that the ERP will not get. A pending cancellation succeeds, and the other
@@ -205,9 +250,12 @@ impl Context<'_> {
             let rest = enqueue::withdraw_rest(self.db, self.tenant_id, &self.order.order_id)?;
             let is_cancel = |(_, kind): &(String, String)| kind == MessageType::OrderCancelled.as_str();
             let (cancels, others): (Vec<_>, Vec<_>) = rest.into_iter().partition(is_cancel);
-            self.update(&operation_ids(cancels), Status::Succeeded, None)?;
             self.update(&operation_ids(others), Status::Failed, Some(Code::OrderWithdrawn))?;
-            return self.set_order(order::Status::Cancelled);
+            let cancels = operation_ids(cancels);
+            if !self.complete_cancellation(cancels.last().map(String::as_str))? {
+                self.update(&cancels, Status::Succeeded, None)?;
+            }
+            return Ok(());
         }
         let order = (self.tenant_id, self.order.order_id.as_str());
         if given_up_at.is_some() {

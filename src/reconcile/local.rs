@@ -5,14 +5,16 @@ use std::collections::HashMap;
 use diesel::prelude::*;
 use rust_decimal::Decimal;
 
+use crate::body::Body;
 use crate::connectors::MessageType;
 use crate::db::schema::{order_lines, orders, outbox};
 use crate::db::{self, Db, DbError};
-use crate::json::Json;
+use crate::json::{self, Json};
 use crate::on_db;
 use crate::outbox::Kind;
 use crate::reconcile::reexport::{ExportState, export_states};
 use crate::store::order::{self, Identity, Status, identity};
+use crate::store::shipment::Ledger;
 
 /// A keyset pagination cursor over a tenant's orders.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -129,17 +131,26 @@ fn with_details(db: &mut Db, tenant_id: &str, rows: Vec<Row>) -> Result<Vec<Orde
         .collect()
 }
 
-/// The message id and the payload of an order's latest export.
+/// The message id and the payload of an order's latest export, with the order as it is now: its
+/// sale follows amendments and refunds.
 pub(super) fn latest_export(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<(String, String)>, DbError> {
-    let found = on_db!(db, conn => outbox::table
+    let found: Option<(String, String)> = on_db!(&mut *db, conn => outbox::table
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq(order_id))
         .filter(outbox::kind.eq_any(Kind::exports()))
         .order(outbox::message_id.desc())
         .select((outbox::message_id, outbox::payload))
         .first(conn)
-        .optional());
-    Ok(found?)
+        .optional())?;
+    let Some((message_id, payload)) = found else { return Ok(None) };
+    let export = json::parse(payload.as_bytes()).ok().filter(|export| export.get("order").is_some());
+    let row = export.as_ref().and_then(|export| export.text("reference"));
+    let row = row.map(|reference| order::by_reference(db, tenant_id, reference)).transpose()?.flatten();
+    let Some((export, row)) = export.zip(row) else { return Ok(Some((message_id, payload))) };
+    let mut fields = export.fields_except("order");
+    fields.push(("order".into(), order::whole(db, tenant_id, &row)?.to_json()));
+    fields.push(("hasRefundedGoods".into(), Json::Bool(Ledger::load(db, tenant_id, order_id)?.has_refunded_goods())));
+    Ok(Some((message_id, Json::Object(fields).to_string())))
 }
 
 /// A message id and payload for an order whose export has expired. They are enough for a lookup,

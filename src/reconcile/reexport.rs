@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use diesel::prelude::*;
 
+use crate::connectors::MessageType;
 use crate::db::schema::{claims, operations, orders, outbox};
 use crate::db::{Db, DbError};
 use crate::on_db;
@@ -31,7 +32,8 @@ pub enum ExportState {
     Unresolved,
     /// Delivered as the message with this id, which can be repeated.
     Delivered(String),
-    /// No export can be repeated: it expired with its idempotency key, or was never delivered.
+    /// No export can be repeated: it expired with its idempotency key, was never delivered, or
+    /// the order was amended since.
     NotRepeatable,
 }
 
@@ -44,18 +46,19 @@ pub fn export_states(
     order_ids: &[String],
 ) -> Result<BTreeMap<String, ExportState>, DbError> {
     let its_order = orders::tenant_id.eq(outbox::tenant_id).and(orders::order_id.eq(outbox::order_id));
-    let exports: Vec<(String, String, State)> = on_db!(db, conn => outbox::table
+    let exports: Vec<(String, String, Kind, State)> = on_db!(db, conn => outbox::table
         .inner_join(orders::table.on(its_order))
         .filter(orders::erased_at.is_null())
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::order_id.eq_any(order_ids))
-        .filter(outbox::kind.eq_any(Kind::exports()))
+        .filter(outbox::kind.eq_any([Kind::exports(), vec![Kind::Erp(MessageType::OrderAmended)]].concat()))
         // Message ids are time-ordered.
         .order(outbox::message_id)
-        .select((outbox::order_id, outbox::message_id, outbox::state))
+        .select((outbox::order_id, outbox::message_id, outbox::kind, outbox::state))
         .load(conn))?;
-    let export_states = exports.into_iter().map(|(order_id, message_id, state)| {
+    let export_states = exports.into_iter().map(|(order_id, message_id, kind, state)| {
         let export_state = match state {
+            _ if !kind.is_export() => ExportState::NotRepeatable,
             State::Waiting | State::Leased => ExportState::Pending,
             State::DeadLetter => ExportState::Unresolved,
             State::Delivered => ExportState::Delivered(message_id),

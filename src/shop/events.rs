@@ -22,7 +22,7 @@ text_enum! {
         Webhook = "webhook",
         /// It was in the shop's list of changed orders.
         Poll = "poll",
-        /// The order was requested by its id.
+        /// The order was requested by its id. Without a body, it is still to be requested.
         Fetch = "fetch",
         /// Something changed on our side, so the stored snapshot is evaluated again. No body.
         Recheck = "recheck",

@@ -21,6 +21,7 @@ use crate::store::order::OrderRow;
 use crate::{on_db, text_enum};
 
 mod code;
+pub mod of_erp;
 
 pub use code::{Issue, IssueCode, Params, refund_subject};
 
@@ -122,9 +123,9 @@ pub fn of_order(db: &mut Db, key: &OrderKey) -> Result<Vec<(Issue, State)>, DbEr
 
 /// Makes `raised` the issues of the event's order, inside the caller's transaction.
 ///
-/// A closed issue stays closed. One that is not raised any more is deleted, unless it is closed and
-/// permanent. `checked_at` is when the facts were read: a later change of the order triggers a
-/// recheck.
+/// Only the inbox's own codes are affected. A closed issue stays closed. One that is not raised any
+/// more is deleted, unless it is closed and permanent. `checked_at` is when the facts were read: a
+/// later change of the order triggers a recheck.
 pub fn replace(
     db: &mut Db,
     event: &Event,
@@ -133,7 +134,8 @@ pub fn replace(
     checked_at: Timestamp,
 ) -> Result<(), DbError> {
     let Some(key) = event.order_key() else { return Ok(()) };
-    let stored = rows_of_order(db, &key)?;
+    let mut stored = rows_of_order(db, &key)?;
+    stored.retain(|row| row.code.is_of_inbox());
     for row in &stored {
         match (raised.iter().find(|issue| row.is(issue)), row.state) {
             (Some(issue), State::Open) => {
@@ -150,7 +152,8 @@ pub fn replace(
             (None, _) => delete(db, row)?,
         }
     }
-    let new: Vec<&Issue> = raised.iter().filter(|issue| !stored.iter().any(|row| row.is(issue))).collect();
+    let new: Vec<&Issue> =
+        raised.iter().filter(|issue| issue.code.is_of_inbox() && !stored.iter().any(|row| row.is(issue))).collect();
     if new.is_empty() {
         return Ok(());
     }
@@ -205,14 +208,22 @@ pub fn resolve(
     };
     let forget_at = db.now()? + retention;
     match (resolution, row.order_key()) {
-        (Resolution::Retry, Some(key)) => events::enqueue(db, &key, Source::Recheck, String::new())?,
-        (Resolution::Import, Some(key)) => events::enqueue(db, &key, Source::Import, String::new())?,
+        (Resolution::Retry, Some(key)) => evaluate_again(db, &key, Source::Recheck)?,
+        (Resolution::Import, Some(key)) => evaluate_again(db, &key, Source::Import)?,
         (Resolution::Close, Some(key)) => return close_order(db, &key, row.created_at, forget_at),
         (Resolution::Close, None) => return close(db, &row, forget_at),
         // Without an order there is nothing to evaluate.
         (Resolution::Retry | Resolution::Import, None) => {}
     }
     Ok(true)
+}
+
+/// Queues an event about an order, unless its channel has no shop that would process it.
+fn evaluate_again(db: &mut Db, key: &OrderKey, source: Source) -> Result<(), DbError> {
+    match super::find(db, &key.tenant_id, &key.channel)? {
+        Some(_) => events::enqueue(db, key, source, String::new()),
+        None => Ok(()),
+    }
 }
 
 /// Closes the open issues of an order, except those raised after `shown_at`: the operator has not
@@ -317,7 +328,7 @@ pub fn recheck(db: &mut Db, key: &OrderKey) -> Result<(), DbError> {
     db.transaction(crate::db::LOCK_WAIT, |db| {
         let (now, open) = (db.now()?, of_order!(issues, key).filter(is_open()));
         on_db!(&mut *db, conn => diesel::update(open).set(issues::checked_at.eq(now)).execute(conn))?;
-        events::enqueue(db, key, Source::Recheck, String::new())
+        evaluate_again(db, key, Source::Recheck)
     })
 }
 

@@ -2,11 +2,13 @@
 
 use diesel::prelude::*;
 use model::order::Order;
+use rust_decimal::Decimal;
 
 use crate::body::Body;
 use crate::db::schema::{order_lines, orders};
 use crate::db::{self, Db, DbError, Unprepared};
 use crate::json::{self, Json};
+use crate::money::exact;
 use crate::problem::{Code, Problem};
 use crate::{locked_on_db, on_db};
 
@@ -14,7 +16,7 @@ pub mod excerpt;
 pub mod names;
 mod state;
 
-pub use state::{Fulfilment, Status};
+pub use state::{CancelledBy, Fulfilment, Status};
 
 /// The first version of every order.
 pub const FIRST_VERSION: i64 = 1;
@@ -56,6 +58,7 @@ struct NewRow {
     status: Status,
     reference: String,
     paid_amount: &'static str,
+    held: bool,
     document: String,
     version: i64,
     created_at: db::Timestamp,
@@ -94,6 +97,7 @@ pub fn insert(db: &mut Db, new: &NewOrder<'_>) -> Result<(), DbError> {
         status: Status::Accepted,
         reference: reference(new.order_id, order),
         paid_amount: "0",
+        held: order.waits_for_payment(),
         document: head(content),
         version: FIRST_VERSION,
         created_at: new.now,
@@ -199,6 +203,8 @@ pub fn duplicate(db: &mut Db, tenant_id: &str, order: &Order) -> Result<Option<P
 pub struct OrderRow {
     /// Its id.
     pub order_id: String,
+    /// The client that sent it.
+    pub client_id: String,
     /// The operation that exports it.
     pub operation_id: String,
     /// The sales channel, or empty.
@@ -219,6 +225,13 @@ pub struct OrderRow {
     pub refunded_amount: String,
     /// How much of it is shipped.
     pub fulfilment: Fulfilment,
+    /// Whether its goods wait for its payment. The ERP then has only a quotation.
+    pub held: bool,
+    /// Who last cancelled it, unless it was reopened since.
+    pub cancelled_by: Option<CancelledBy>,
+    /// Its version when it was last reopened. Derived idempotency keys include it, so that a second
+    /// cancellation is not mistaken for a retry of the first.
+    pub reopened_version: Option<i64>,
     /// The normalised request body, without the lines.
     pub document: String,
     /// Incremented with every visible change; the `ETag`.
@@ -234,6 +247,12 @@ pub struct OrderRow {
 }
 
 impl OrderRow {
+    /// The sums of its payments and of its refunds.
+    pub fn paid_and_refunded(&self) -> Result<(Decimal, Decimal), DbError> {
+        let sums = exact(&self.paid_amount).zip(exact(&self.refunded_amount));
+        sums.ok_or_else(|| DbError::Bug(format!("an amount of order {} is not a number", self.order_id)))
+    }
+
     /// Whether the ERP rejected it and no operator has decided yet.
     #[must_use]
     pub fn has_open_rejection(&self) -> bool {
@@ -316,6 +335,12 @@ pub struct Change<'a> {
     pub refunded_amount: Option<&'a str>,
     /// How much of it is shipped.
     pub fulfilment: Option<Fulfilment>,
+    /// Whether its goods wait for its payment.
+    pub held: Option<bool>,
+    /// Who cancelled it. An inner `None` clears it.
+    pub cancelled_by: Option<Option<CancelledBy>>,
+    /// Its version when it was reopened.
+    pub reopened_version: Option<i64>,
     /// When an operator decided that it stays `rejected`. An inner `None` clears it.
     pub given_up_at: Option<Option<db::Timestamp>>,
 }
@@ -343,6 +368,7 @@ pub fn replace(db: &mut Db, old: &OrderRow, new: &NewOrder<'_>) -> Result<(), Db
             orders::customer_id.eq(&order.customer_id),
             orders::currency.eq(&order.currency),
             orders::status.eq(Status::Accepted),
+            orders::held.eq(order.waits_for_payment() && (old.held || old.paid_amount == "0")),
             orders::document.eq(head(order.to_json())),
             orders::version.eq(old.version + 1),
             orders::updated_at.eq(new.now),

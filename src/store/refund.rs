@@ -1,12 +1,13 @@
 //! The `refunds` table.
 
 use diesel::prelude::*;
-pub use model::refund::{Refund, RefundedLine};
+pub use model::refund::{Refund, RefundedLine, refunded_of};
 
 use crate::body::Body;
 use crate::db::schema::refunds;
 use crate::db::{self, Db, DbError};
 use crate::on_db;
+use crate::store::order;
 
 /// A row of `refunds`.
 #[derive(Clone, Debug, Queryable, Selectable, Insertable)]
@@ -43,6 +44,12 @@ pub fn replace(db: &mut Db, old: &RefundRow, new: &Refund) -> Result<(), DbError
     Ok(())
 }
 
+/// Deletes a refund. The order must be locked.
+pub fn delete(db: &mut Db, refund: &RefundRow) -> Result<(), DbError> {
+    on_db!(db, conn => diesel::delete(refunds::table.find((&refund.tenant_id, &refund.refund_id))).execute(conn))?;
+    Ok(())
+}
+
 /// Finds a refund by id.
 pub fn find(db: &mut Db, tenant_id: &str, refund_id: &str) -> Result<Option<RefundRow>, DbError> {
     let found = on_db!(db, conn => refunds::table
@@ -62,4 +69,9 @@ pub fn of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<Refu
         .select(RefundRow::as_select())
         .load(conn));
     Ok(found?)
+}
+
+/// Parses the documents of refund rows.
+pub fn read(rows: &[RefundRow]) -> Result<Vec<Refund>, DbError> {
+    rows.iter().map(|row| order::read(&row.document)).collect()
 }

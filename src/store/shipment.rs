@@ -11,10 +11,12 @@ use crate::body::{Body, Violation, Violations, code};
 use crate::db::schema::shipments;
 use crate::db::{self, Db, DbError, Unprepared};
 use crate::on_db;
-use crate::store::order::{self, Fulfilment};
+use crate::store::order;
+use crate::store::refund::{self, Refund, refunded_of};
 
 /// The quantity of a line that is already shipped.
-fn shipped_of(line: &OrderLine, before: &[Shipment]) -> Decimal {
+#[must_use]
+pub fn shipped_of(line: &OrderLine, before: &[Shipment]) -> Decimal {
     let Some(line_id) = &line.line_id else { return Decimal::ZERO };
     before
         .iter()
@@ -24,36 +26,73 @@ fn shipped_of(line: &OrderLine, before: &[Shipment]) -> Decimal {
         .sum()
 }
 
-/// The quantity of a line that is still to be shipped. Only products are shipped, and a line
-/// without a `lineId` ships with the rest of its order.
-#[must_use]
-pub fn open_of(line: &OrderLine, before: &[Shipment], fulfilment: Fulfilment) -> Decimal {
-    if line.kind != LineKind::Product || fulfilment == Fulfilment::Shipped {
-        return Decimal::ZERO;
-    }
-    (line.qty - shipped_of(line, before)).max(Decimal::ZERO)
+/// What has become of an order's goods so far.
+#[derive(Clone, Debug, Default)]
+pub struct Ledger {
+    /// Its shipments.
+    pub shipments: Vec<Shipment>,
+    /// Its refunds.
+    pub refunds: Vec<Refund>,
 }
 
-/// The items of a new shipment, and the order's fulfilment after it. An empty `wanted` means
-/// everything that is open.
+impl Ledger {
+    /// Loads the ledger of an order.
+    pub fn load(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Ledger, DbError> {
+        let shipments = read(&of_orders(db, tenant_id, &[order_id])?)?;
+        Ok(Ledger { shipments, refunds: refund::read(&refund::of_order(db, tenant_id, order_id)?)? })
+    }
+
+    /// The quantity of a line that is neither shipped nor refunded. Only products are shipped, and
+    /// a line without a `lineId` ships with the rest of its order.
+    #[must_use]
+    pub fn open_of(&self, line: &OrderLine) -> Decimal {
+        (self.unshipped_of(line) - refunded_of(line, &self.refunds)).max(Decimal::ZERO)
+    }
+
+    /// Whether a product was refunded that has not been shipped.
+    #[must_use]
+    pub fn has_refunded_unshipped(&self, order: &Order) -> bool {
+        order.items.iter().any(|line| self.open_of(line) < self.unshipped_of(line))
+    }
+
+    /// Whether a refund names a quantity, by which the ERP may have reduced the sale.
+    #[must_use]
+    pub fn has_refunded_goods(&self) -> bool {
+        self.refunds.iter().flat_map(|refund| &refund.items).any(|item| !item.qty.is_zero())
+    }
+
+    /// Whether every product is shipped or refunded.
+    #[must_use]
+    pub fn has_nothing_open(&self, order: &Order) -> bool {
+        order.items.iter().all(|line| self.open_of(line).is_zero())
+    }
+
+    fn unshipped_of(&self, line: &OrderLine) -> Decimal {
+        if line.kind != LineKind::Product {
+            return Decimal::ZERO;
+        }
+        (line.qty - shipped_of(line, &self.shipments)).max(Decimal::ZERO)
+    }
+}
+
+/// The items of a new shipment, and whether nothing is left to ship after it. Without `items` and
+/// `last` it has everything that is open.
 ///
 /// # Errors
-/// A violation for each item that is unknown or exceeds the open quantity.
-pub fn taken(
-    order: &Order,
-    before: &[Shipment],
-    wanted: Vec<ShippedLine>,
-) -> Result<(Vec<ShippedLine>, Fulfilment), Vec<Violation>> {
-    if wanted.is_empty() {
+/// A violation for each item that is unknown or exceeds the unshipped quantity. A refunded piece is
+/// not one, because it may have left before the refund.
+pub fn taken(order: &Order, ledger: &Ledger, new: &Shipment) -> Result<(Vec<ShippedLine>, bool), Vec<Violation>> {
+    let (wanted, before) = (&new.items, &ledger.shipments);
+    if wanted.is_empty() && new.last.is_none() {
         let open = order.items.iter().filter_map(|line| {
-            let qty = open_of(line, before, Fulfilment::Open);
+            let qty = ledger.open_of(line);
             let line_id = line.line_id.clone()?;
             (!qty.is_zero()).then_some(ShippedLine { line_id, qty })
         });
-        return Ok((open.collect(), Fulfilment::Shipped));
+        return Ok((open.collect(), true));
     }
     let mut sums: HashMap<&str, Decimal> = HashMap::new();
-    for item in &wanted {
+    for item in wanted {
         *sums.entry(&item.line_id).or_default() += item.qty;
     }
     let mut violations = Violations::default();
@@ -76,10 +115,9 @@ pub fn taken(
     }
     let is_open = |line: &OrderLine| {
         let now = line.line_id.as_deref().and_then(|line_id| sums.get(line_id)).copied().unwrap_or_default();
-        open_of(line, before, Fulfilment::Open) > now
+        ledger.open_of(line) > now
     };
-    let fulfilment = if order.items.iter().any(is_open) { Fulfilment::Partly } else { Fulfilment::Shipped };
-    Ok((wanted, fulfilment))
+    Ok((wanted.clone(), new.last.unwrap_or_else(|| !order.items.iter().any(is_open))))
 }
 
 /// A row of `shipments`.

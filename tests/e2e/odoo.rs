@@ -3,6 +3,7 @@
 
 mod books;
 mod failures;
+mod lifecycle;
 mod sales;
 mod server;
 mod tenant;

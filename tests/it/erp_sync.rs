@@ -39,6 +39,7 @@ fn sale(id: u32, state: &str, transfers: &[(&str, &str, [f64; 3])]) -> Value {
     let service = json!({"id": 3, "product_uom_qty": 1.0, "product_id": {"default_code": "ABC", "type": "service"}, "move_ids": []});
     let pickings = (1..).zip(transfers).map(|(id, (usage, number, _))| {
         json!({"id": id, "name": format!("Výdej {id}"), "state": "done", "date_done": "2026-03-04 16:20:00", "location_dest_id": {"usage": usage},
+            "location_id": {"usage": if *usage == "customer" { "internal" } else { "customer" }},
             "carrier_id": {"name": "DHL"}, "carrier_tracking_ref": if number.is_empty() { json!(false) } else { json!(number) }, "carrier_tracking_url": false})
     });
     json!({"id": id, "origin": format!("web/{id}"), "state": state, "write_date": "2999-01-01 00:00:00", "picking_ids": pickings.collect::<Value>(),
@@ -84,12 +85,14 @@ on_both_databases! {
             assert_eq!(poll(&world, &odoo, &[sale(1, "sale", &[first(number)])]).await, [json!([number, items])]);
         }
         assert_eq!(world.count("orders WHERE fulfilment = 'partly'"), 1);
-        // A return, the rest, and a replacement when nothing is open.
+        // A return, the rest, and a replacement.
         let all = [first("JD1"), ("internal", "", [0.0, 2.0, 0.0]), ("customer", "JD2,JD3", [2.0, 0.0, 0.3]), ("customer", "JD4", [1.0, 0.0, 0.0])];
-        let rest = json!([{"lineId": "a", "qty": "2"}, {"lineId": "c", "qty": "300"}, {"lineId": "d", "qty": "1"}]);
-        assert_eq!(poll(&world, &odoo, &[sale(1, "sale", &all)]).await, [json!(["JD1", items]), json!(["JD2, JD3", rest])]);
+        let (rest, service) = (json!([{"lineId": "a", "qty": "2"}, {"lineId": "c", "qty": "300"}]), json!([{"lineId": "d", "qty": "1"}]));
+        let mut finished = sale(1, "sale", &all);
+        finished["delivery_status"] = json!("full");
+        assert_eq!(poll(&world, &odoo, &[finished]).await, [json!(["JD1", items]), json!(["JD2, JD3", rest]), json!(["JD4", service])]);
         assert_eq!(world.count("orders WHERE fulfilment = 'shipped'"), 1);
-        assert_eq!(world.count("operations WHERE status = 'failed'"), 1);
+        assert_eq!(world.rows("SELECT code FROM issues"), [json!({"code": "goods_returned"})]);
     }
 
     async fn revoked_key_stops_polls_until_erp_set(world: World) {

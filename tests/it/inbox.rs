@@ -1,6 +1,7 @@
 //! The inbox, from webhook to command, with what a real WooCommerce sent. The decision table itself
 //! is tested without a database in `src/inbox/plan/tests.rs`.
 
+mod after_export;
 mod any_order;
 mod concurrency;
 mod docs;

@@ -9,6 +9,7 @@ mod erp;
 mod erp_sync;
 mod idempotency;
 mod inbox;
+mod lifecycle;
 mod mail;
 mod order;
 mod outbox;

@@ -32,7 +32,7 @@ pub mod units;
 pub mod value;
 pub mod webhook;
 
-pub use changes::{ChangedSale, Changes, Contents};
+pub use changes::{ChangedSale, Changes};
 pub use listing::{Listed, Listing};
 pub use sale_options::Target;
 
@@ -57,6 +57,11 @@ pub trait Driver: Send + Sync {
         false
     }
 
+    /// What the ERP can do with an order after its export.
+    fn capabilities(&self) -> Capabilities {
+        Capabilities::default()
+    }
+
     /// Adds the driver's options, a struct that derives [`clap::Args`], to `erp set`.
     fn declare(&self, command: Command) -> Command {
         command
@@ -73,6 +78,33 @@ pub trait Driver: Send + Sync {
     /// # Errors
     /// [`Failure::Misconfigured`], with a message that says what to change.
     fn open(&self, settings: Settings<'_>, access: &Access) -> Result<Box<dyn Gateway>, Failure>;
+}
+
+/// The parts of the order lifecycle in which ERPs differ. A gateway gets no message that its ERP
+/// cannot act on; the order gets an issue instead.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts, not states of one thing")]
+pub struct Capabilities {
+    /// Whether it accepts [`MessageType::OrderAmended`].
+    pub amends: bool,
+    /// Whether it accepts [`MessageType::OrderReopened`].
+    pub reopens: bool,
+    /// Whether it accepts [`MessageType::RefundWithdrawn`].
+    pub withdraws_refunds: bool,
+    /// Whether goods that are refunded before shipping stay on its delivery.
+    pub ships_refunded_goods: bool,
+}
+
+impl Capabilities {
+    /// Those of an ERP that follows the whole lifecycle.
+    pub const ALL: Capabilities =
+        Capabilities { amends: true, reopens: true, withdraws_refunds: true, ships_refunded_goods: false };
+}
+
+/// The failure of a message that was queued for another kind of ERP. See [`Capabilities`].
+#[must_use]
+pub fn unsupported(message_type: MessageType) -> Failure {
+    Failure::Rejected(format!("this kind of ERP does not support {}; do it there by hand", message_type.as_str()))
 }
 
 /// The boxed future of a call to a gateway.
@@ -113,8 +145,8 @@ pub trait Gateway: Send + Sync {
         Box::pin(async { Ok(Listing::CannotList) })
     }
 
-    /// Lists one page of our sales that were shipped or cancelled from `since` on. `after` is 0, or
-    /// [`Changes::next`] of the previous page.
+    /// Lists one page of our sales whose state or deliveries changed from `since` on. `after` is 0,
+    /// or [`Changes::next`] of the previous page.
     fn changes(&self, since: Timestamp, after: i64) -> Pending<'_, Changes> {
         let _ = (since, after);
         Box::pin(async { Ok(Changes::default()) })
@@ -130,10 +162,18 @@ model::token_enum! {
         OrderReplaced = "order.replaced",
         /// The order was cancelled.
         OrderCancelled = "order.cancelled",
+        /// A cancelled order is to be delivered after all. The payload includes the order, and
+        /// `held` if it still waits for its payment.
+        OrderReopened = "order.reopened",
+        /// The order changed after its export. The payload has `order` and `previous`.
+        OrderAmended = "order.amended",
         /// The order was paid in full or in part.
         PaymentReceived = "payment.received",
         /// The order was refunded in full or in part. The payload includes the order.
         RefundCreated = "refund.created",
+        /// The shop deleted a refund. The payload is that of the refund, with the remaining ones as
+        /// `earlierRefunds`.
+        RefundWithdrawn = "refund.withdrawn",
     }
 }
 
@@ -141,10 +181,19 @@ impl MessageType {
     /// Whether the message exports a whole order.
     #[must_use]
     pub fn is_export(self) -> bool {
-        match self {
-            MessageType::OrderCreated | MessageType::OrderReplaced => true,
-            MessageType::OrderCancelled | MessageType::PaymentReceived | MessageType::RefundCreated => false,
-        }
+        matches!(self, MessageType::OrderCreated | MessageType::OrderReplaced)
+    }
+
+    /// Whether the message is about a refund, which has a queue of its own.
+    #[must_use]
+    pub fn is_refund(self) -> bool {
+        matches!(self, MessageType::RefundCreated | MessageType::RefundWithdrawn)
+    }
+
+    /// Whether only ERPs with a [capability](Capabilities) get the message.
+    #[must_use]
+    pub fn needs_capability(self) -> bool {
+        matches!(self, MessageType::OrderReopened | MessageType::OrderAmended | MessageType::RefundWithdrawn)
     }
 }
 
@@ -223,6 +272,26 @@ impl Outgoing {
             }
             other => other,
         }
+    }
+
+    /// Whether a reopened order still waits for its payment.
+    #[must_use]
+    pub fn is_held(&self) -> bool {
+        self.document.get("held").and_then(Json::as_bool) == Some(true)
+    }
+
+    /// Whether goods of the order were refunded, so that its sale may have lower quantities. Only
+    /// an amendment and the lookup of `erp reconcile` say so.
+    #[must_use]
+    pub fn has_refunded_goods(&self) -> bool {
+        self.document.get("hasRefundedGoods").and_then(Json::as_bool) == Some(true)
+    }
+
+    /// Whether this payment or amendment ends the order's wait for its payment. The payload then
+    /// includes the order.
+    #[must_use]
+    pub fn releases_hold(&self) -> bool {
+        self.document.get("releasesHold").and_then(Json::as_bool) == Some(true)
     }
 
     /// The order in the payload, with its taxes [restated](line_taxes::restated) for an ERP.

@@ -110,6 +110,9 @@ pub enum Stage {
     Open,
     /// Purchased, and to be delivered.
     Purchased,
+    /// A payment has failed. The customer may pay again, and a late message of the provider can set
+    /// this on a paid order, so it cancels nothing.
+    Failed,
     /// Not to be delivered.
     Cancelled,
     /// Refunded in full.

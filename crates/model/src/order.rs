@@ -11,6 +11,7 @@ use crate::body::{
 };
 use crate::token_enum;
 
+pub mod diff;
 pub mod id;
 mod rules;
 mod totals;
@@ -201,10 +202,20 @@ crate::body! {
         reference: Option<Name>,
         /// The amount of the payment.
         amount: Option<Amount>,
+        /// Whether the goods wait for the money. The ERP gets the order at once as a quotation, and
+        /// the payment that completes the total confirms it.
+        hold_until_paid: Option<bool>,
     }
 }
 
 impl Order {
+    /// Whether the goods wait for the payment. An order that costs nothing never gets one.
+    #[must_use]
+    pub fn waits_for_payment(&self) -> bool {
+        self.payment.as_ref().is_some_and(|payment| payment.hold_until_paid == Some(true))
+            && self.gross() != Some(Decimal::ZERO)
+    }
+
     /// The sales channel; `""` when the order names none, as in the permanent identity (tenant,
     /// channel, external id).
     #[must_use]

@@ -1,9 +1,11 @@
 //! A refund of an order, as the shop reports it.
 
+use rust_decimal::Decimal;
+
 use crate::body::{CurrencyCode, Instant, List, PositiveDecimal, Text, UnsignedDecimal, Violations};
 use crate::json::Json;
 use crate::money::{Currency, exact};
-use crate::order::MAX_LINES;
+use crate::order::{MAX_LINES, OrderLine};
 
 crate::body! {
     /// A refund of an order, or of a part of it.
@@ -31,7 +33,7 @@ crate::body! {
     pub struct RefundedLine {
         /// The `lineId` of the order's line.
         line_id: Text<1, 64>,
-        /// The quantity returned, or 0 if the customer keeps the goods.
+        /// The quantity that is returned or no longer shipped, or 0 if the customer keeps it.
         qty: UnsignedDecimal<9, 6>,
         /// The amount refunded for the line, including tax.
         amount: Option<UnsignedDecimal<15, 6>>,
@@ -49,4 +51,11 @@ fn check_amounts(body: &Json, violations: &mut Violations) {
     for (index, line) in body.get("items").and_then(Json::as_array).unwrap_or_default().iter().enumerate() {
         check(&format!("/items/{index}/amount"), line);
     }
+}
+
+/// The quantity of a line that these refunds name.
+#[must_use]
+pub fn refunded_of(line: &OrderLine, refunds: &[Refund]) -> Decimal {
+    let items = refunds.iter().flat_map(|refund| &refund.items);
+    items.filter(|item| line.line_id.as_ref() == Some(&item.line_id)).map(|item| item.qty).sum()
 }

@@ -35,8 +35,12 @@ crate::body! {
         tracking_url: Option<TrackingUrl>,
         /// When it left the warehouse.
         shipped_at: Option<Instant>,
-        /// The shipped lines. If omitted, everything that is still open.
+        /// The shipped lines. If both this and `last` are omitted, everything that is still open.
         items: List<ShippedLine, 0, MAX_LINES>,
+        /// Whether nothing is left to ship after this shipment. If omitted, the quantities decide.
+        /// With it, `items` may be empty, as for a part of a kit or a replacement, and the order
+        /// may already have shipped.
+        last: Option<bool>,
     }
 
     /// What was shipped of a line of the order.

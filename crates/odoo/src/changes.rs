@@ -1,7 +1,7 @@
-//! Polling for sales orders that were shipped or cancelled.
+//! Polling for sales orders whose state or deliveries have changed.
 
 use connector::Failure;
-use connector::erp::changes::{self, PAGE, Parcel, SoldLine};
+use connector::erp::changes::{PAGE, Parcel, SoldLine};
 use connector::erp::value::{id, quantity, records, text};
 use connector::erp::{ChangedSale, Changes, text};
 use model::json::Json;
@@ -9,8 +9,10 @@ use model::time::Timestamp;
 use serde_json::{Value, json};
 
 use super::api::Reply;
+use super::external_id::ExternalId;
+use super::lines::SALE_LINE;
 use super::lookup::{ids, is_named};
-use super::{SALE, Session, state};
+use super::{SALE, Session, is_draft, state};
 
 /// Odoo's datetime format, in UTC.
 const TIME: &str = "%Y-%m-%d %H:%M:%S";
@@ -20,38 +22,33 @@ impl Session<'_> {
         // Without this right the list is silently incomplete, and the cursor would skip the rest.
         self.check_sees_all_sales().await?;
         let changed = json!(["write_date", ">=", since.format(TIME).to_string()]);
-        let shipped = json!(["picking_ids", "any", [["state", "=", "done"], changed]]);
         let domain =
-            json!([["id", ">", after], ["origin", "!=", false], "|", shipped, "&", ["state", "=", "cancel"], changed]);
-        let line = json!({"product_uom_qty": {}, "product_id": {"fields": {"default_code": {}, "type": {}}},
-            "move_ids": {"fields": {"picking_id": {}, "quantity": {}, "state": {}}}});
+            json!([["id", ">", after], ["origin", "!=", false], "|", changed, ["picking_ids", "any", [changed]]]);
+        let line = json!({"product_uom_qty": {}, "qty_delivered": {}, "product_id": {"fields": {"default_code": {}, "type": {}}},
+            "move_ids": {"fields": {"picking_id": {}, "product_id": {}, "quantity": {}, "state": {}}}});
         let sale = json!({"origin": {}, "delivery_status": {}, "state": {}, "order_line": {"fields": line}, "picking_ids": {"fields": self.parcel_fields().await?}});
         let query = json!({"domain": domain, "specification": sale, "order": "id", "limit": PAGE, "count_limit": PAGE});
         let (response, erp_time) = self.read_dated((SALE, "web_search_read"), &query).await?;
         let rows = response.get("records").and_then(Json::as_array).filter(|rows| rows.len() <= PAGE);
         let rows = rows.ok_or_else(|| Failure::NotDelivered("the ERP's response is not a list of sales".to_owned()))?;
         let names = self.names_of(SALE, &ids(rows)).await?;
-        let mut sales = Vec::new();
-        for row in rows {
-            let reference = row.text("origin").unwrap_or_default();
-            // A copy of the sale, or another tenant's sale, can have the same origin.
-            if id(row, &["id"]).is_some_and(|id| is_named(&names, id, &self.external_id(reference))) {
-                sales.push(ChangedSale {
-                    reference: reference.to_owned(),
-                    cancelled: state(row) == "cancel",
-                    is_shipped: row.text("delivery_status") == Some("full"),
-                    lines: records(row, "order_line").iter().filter_map(sold_line).collect(),
-                    parcels: records(row, "picking_ids").iter().filter_map(parcel).collect(),
-                });
-            }
-        }
+        // A copy of the sale, or another tenant's sale, can have the same origin.
+        let is_ours = |row: &&Json| {
+            let name = self.external_id(row.text("origin").unwrap_or_default());
+            id(row, &["id"]).is_some_and(|id| is_named(&names, id, &name))
+        };
+        let ours: Vec<&Json> = rows.iter().filter(is_ours).collect();
+        let line_ids: Vec<i64> = ours.iter().flat_map(|row| ids(records(row, "order_line"))).collect();
+        let line_names = self.names_of(SALE_LINE, &line_ids).await?;
+        let sales = ours.into_iter().map(|row| changed_sale(row, self.tenant, &line_names)).collect();
         Ok(Changes::page(rows, sales, erp_time))
     }
 
     /// The fields to fetch of a delivery. The carrier exists only if delivery methods are enabled.
     async fn parcel_fields(&self) -> Result<Value, Failure> {
+        let place = json!({"fields": {"usage": {}}});
         let mut fields =
-            json!({"name": {}, "state": {}, "date_done": {}, "location_dest_id": {"fields": {"usage": {}}}});
+            json!({"name": {}, "state": {}, "date_done": {}, "location_id": place, "location_dest_id": place});
         let query = json!({"allfields": ["carrier_id"], "attributes": ["type"]});
         if self.read_dated(("stock.picking", "fields_get"), &query).await?.0.get("carrier_id").is_some() {
             fields["carrier_id"] = json!({"fields": {"name": {}}});
@@ -70,14 +67,67 @@ impl Session<'_> {
     }
 }
 
-fn sold_line(line: &Json) -> Option<SoldLine> {
-    let done = records(line, "move_ids").iter().filter(|one| state(one) == "done");
+/// `line_names` has the external ids of the sale's lines.
+fn changed_sale(sale: &Json, tenant: &str, line_names: &Json) -> ChangedSale {
+    let reference = sale.text("origin").unwrap_or_default();
+    let pickings = records(sale, "picking_ids");
+    let parcels: Vec<Parcel> = pickings.iter().filter_map(parcel).collect();
+    let with_line_id = |sold: SoldLine| {
+        let name = line_names.text(&sold.id.to_string());
+        SoldLine { line_id: name.and_then(|name| ExternalId::last_part(name, &[tenant, "line", reference])), ..sold }
+    };
+    let is_return =
+        |picking: &&Json| state(picking) == "done" && text(picking, &["location_id", "usage"]) == Some("customer");
+    ChangedSale {
+        reference: reference.to_owned(),
+        cancelled: state(sale) == "cancel",
+        is_finished: is_finished(sale),
+        lines: records(sale, "order_line")
+            .iter()
+            .filter_map(|line| sold_line(line, &parcels))
+            .map(with_line_id)
+            .collect(),
+        returns: pickings
+            .iter()
+            .filter(is_return)
+            .filter_map(|picking| picking.text("name"))
+            .map(str::to_owned)
+            .collect(),
+        parcels,
+    }
+}
+
+/// Odoo has no delivery status for a sale whose deliveries are all cancelled, or that has none.
+fn is_finished(sale: &Json) -> bool {
+    let has_no_open_delivery = sale.text("delivery_status") == Some("full")
+        || records(sale, "picking_ids").iter().all(|picking| state(picking) == "cancel");
+    // Drop-shipped goods get their delivery only when the purchase is confirmed.
+    let awaits_delivery = |line: &Json| {
+        !is_service(line)
+            && records(line, "move_ids").is_empty()
+            && quantity(line, "product_uom_qty").is_some_and(|qty| !qty.is_zero())
+    };
+    !is_draft(sale) && has_no_open_delivery && !records(sale, "order_line").iter().any(awaits_delivery)
+}
+
+fn is_service(line: &Json) -> bool {
+    text(line, &["product_id", "type"]) != Some("consu")
+}
+
+fn sold_line(line: &Json, parcels: &[Parcel]) -> Option<SoldLine> {
+    let (product, moves) = (id(line, &["product_id", "id"]), records(line, "move_ids"));
+    // The moves of a kit are those of its components.
+    let is_kit = moves.iter().any(|one| id(one, &["product_id"]) != product);
+    let done = moves.iter().filter(|one| state(one) == "done");
+    let done = done.filter_map(|one| id(one, &["picking_id"]).zip(quantity(one, "quantity")));
     Some(SoldLine {
         id: id(line, &["id"])?,
-        sku: text(line, &["product_id", "default_code"])?.to_owned(),
+        line_id: None,
+        sku: text(line, &["product_id", "default_code"]).map(str::to_owned),
         qty: quantity(line, "product_uom_qty")?,
-        is_service: text(line, &["product_id", "type"]) == Some("service"),
-        moves: done.filter_map(|one| id(one, &["picking_id"]).zip(quantity(one, "quantity"))).collect(),
+        is_service: is_service(line),
+        moves: done.filter(|(picking, _)| parcels.iter().any(|parcel| parcel.id == *picking)).collect(),
+        kits_delivered: is_kit.then(|| quantity(line, "qty_delivered").unwrap_or_default()),
     })
 }
 
@@ -87,9 +137,12 @@ fn parcel(picking: &Json) -> Option<Parcel> {
         return None;
     }
     let numbers = picking.text("carrier_tracking_ref").unwrap_or_default();
-    let numbers: Vec<&str> = numbers.split(',').filter_map(text::non_blank).collect();
-    let left = picking.text("date_done").and_then(|time| Timestamp::parse_from_str(time, TIME).ok());
-    let (carrier, url) = (text(picking, &["carrier_id", "name"]), picking.text("carrier_tracking_url"));
-    let tracking = changes::tracking(carrier, &numbers, url, left);
-    Some(Parcel { id: id(picking, &["id"])?, number: picking.text("name").unwrap_or_default().to_owned(), tracking })
+    Some(Parcel {
+        id: id(picking, &["id"])?,
+        number: picking.text("name").unwrap_or_default().to_owned(),
+        carrier: text(picking, &["carrier_id", "name"]).map(str::to_owned),
+        tracking_numbers: numbers.split(',').filter_map(text::non_blank).map(str::to_owned).collect(),
+        tracking_url: picking.text("carrier_tracking_url").map(str::to_owned),
+        shipped_at: picking.text("date_done").and_then(|time| Timestamp::parse_from_str(time, TIME).ok()),
+    })
 }

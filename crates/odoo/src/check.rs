@@ -6,7 +6,8 @@ use model::json::Json;
 use serde_json::json;
 
 use super::api::Reply;
-use super::{CANCEL_FIELDS, SALE, Session};
+use super::cancel::PROGRESS_FIELDS;
+use super::{SALE, Session};
 
 /// Without this group, Odoo hides and rejects the orders of customers who have a salesperson.
 const ALL_SALES: &str = "sales_team.group_sale_salesman_all_leads";
@@ -18,7 +19,7 @@ const RIGHTS: [(&str, &str); 2] = [(SALE, ALL_SALES), ("res.partner", "base.grou
 const REQUIRED_FIELDS: [(&str, &[&str], &str); 2] = [
     // Odoo reads it when it stores a customer's address.
     ("res.partner", &["credit_limit"], "add the group account.group_account_invoice to the API user"),
-    (SALE, CANCEL_FIELDS, "install the Inventory app, which tracks shipments"),
+    (SALE, PROGRESS_FIELDS, "install the Inventory app, which tracks shipments"),
 ];
 
 impl Session<'_> {
@@ -73,14 +74,22 @@ impl Session<'_> {
 
     /// Verifies that the API user has [`ALL_SALES`].
     pub(super) async fn check_sees_all_sales(&self) -> Result<(), Failure> {
-        let Reply::Done(user) = self.api.call_read_only(("res.users", "context_get"), &json!({})).await? else {
-            return Ok(());
-        };
-        let query = json!({"ids": [value::id(&user, &["uid"])], "group_ext_id": ALL_SALES});
-        if self.api.call_read_only(("res.users", "has_group"), &query).await? == Reply::Done(Json::Bool(false)) {
+        if self.has_group(ALL_SALES).await? == Some(false) {
             let text = format!("the API user sees only its own sales; add the group {ALL_SALES} to it");
             return Err(Failure::Misconfigured(text));
         }
         Ok(())
+    }
+
+    /// Whether the API user has a group, if Odoo tells.
+    pub(super) async fn has_group(&self, group: &str) -> Result<Option<bool>, Failure> {
+        let Reply::Done(user) = self.api.call_read_only(("res.users", "context_get"), &json!({})).await? else {
+            return Ok(None);
+        };
+        let query = json!({"ids": [value::id(&user, &["uid"])], "group_ext_id": group});
+        Ok(match self.api.call_read_only(("res.users", "has_group"), &query).await? {
+            Reply::Done(has) => has.as_bool(),
+            Reply::Rejected(_) => None,
+        })
     }
 }

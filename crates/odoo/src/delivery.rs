@@ -10,7 +10,7 @@ use super::api::Reply;
 use super::lookup::ids;
 use super::{SALE, Session, html, is_transient, unavailable};
 
-const PICKING: &str = "stock.picking";
+pub(super) const PICKING: &str = "stock.picking";
 
 impl Session<'_> {
     /// The delivery method that has the name of the order's shipping line. Odoo copies it from the

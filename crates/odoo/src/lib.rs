@@ -6,8 +6,9 @@
 
 use clap::{ArgMatches, Args, Command};
 use connector::erp::options::GatewayOptions;
-use connector::erp::sale_options::Target;
-use connector::erp::{Changes, Driver, Gateway, MessageType, Outgoing, Pending, Verification, comparison, value};
+use connector::erp::{
+    Capabilities, Changes, Driver, Gateway, MessageType, Outgoing, Pending, Verification, comparison, value,
+};
 use connector::{Access, Failure, Receipt, Settings};
 use model::json::Json;
 use model::money;
@@ -16,25 +17,29 @@ use model::time::Timestamp;
 use rust_decimal::Decimal;
 use serde_json::json;
 
+mod amend;
 mod api;
 mod cancel;
 mod catalogue;
 mod changes;
 mod check;
+mod confirm;
 mod customer;
 mod delivery;
 mod external_id;
 mod lines;
+mod lock;
 mod lookup;
 mod options;
 mod payment;
 mod price;
 mod refund;
+mod refunded_goods;
 mod sale;
 mod setup;
 mod transient;
 
-use api::{Api, Reply};
+use api::{Api, Reply, Row};
 use catalogue::{Catalogue, Units};
 use external_id::ExternalId;
 use options::Options;
@@ -42,13 +47,6 @@ use sale::{FIELDS, Mapping};
 use transient::is_transient;
 
 const SALE: &str = "sale.order";
-
-/// The fields that show whether an order can still be cancelled.
-const CANCEL_FIELDS: &[&str] = &["name", "state", "locked", "delivery_status", "invoice_status", "invoice_ids"];
-
-/// Attempts in which a rejected confirmation may mean that an earlier attempt confirmed the order
-/// and a read replica still shows the draft.
-const MAY_BE_CONFIRMED: std::ops::Range<i32> = 2..8;
 
 /// The first attempt in which a rejection is final. Odoo reports a lost race the same way.
 const FINAL_ATTEMPT: i32 = 3;
@@ -67,6 +65,10 @@ impl Driver for OdooDriver {
 
     fn cancel_may_overtake_payment(&self) -> bool {
         true
+    }
+
+    fn capabilities(&self) -> Capabilities {
+        Capabilities::ALL
     }
 
     fn declare(&self, command: Command) -> Command {
@@ -108,13 +110,15 @@ impl Odoo {
 
 impl Session<'_> {
     /// Finds the sales order and verifies that it matches, allowing for rounding in a draft.
-    async fn find_order(&self, reference: &str, order: &Order) -> Result<Option<Receipt>, Failure> {
-        let Some(id) = self.lookup_sale(reference).await?.visible() else { return Ok(None) };
+    async fn find_order(&self, delivery: &Outgoing, order: &Order) -> Result<Option<Receipt>, Failure> {
+        let Some(id) = self.lookup_sale(&delivery.reference).await?.visible() else { return Ok(None) };
         let Some(sale) = self.api.read(SALE, id, FIELDS).await? else { return Ok(None) };
         if state(&sale) == "cancel" {
             return Err(cancelled(&sale));
         }
-        sale::rounding(&sale, order)?;
+        if !delivery.has_refunded_goods() {
+            sale::rounding(&sale, order)?;
+        }
         Ok(Some(Receipt::already_there(sale::name(&sale))))
     }
 
@@ -132,7 +136,7 @@ impl Session<'_> {
 
     async fn create_once(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let (order, reference) = (delivery.order()?, &delivery.reference);
-        if let Some(receipt) = self.find_order(reference, &order).await? {
+        if let Some(receipt) = self.find_order(delivery, &order).await? {
             return Ok(receipt);
         }
         let catalogue = Catalogue::fetch(&self.api).await?;
@@ -151,7 +155,7 @@ impl Session<'_> {
         // The first line shares the order's row.
         rows[0].splice(0..0, head);
         let reply = self.api.load(SALE, &rows).await?;
-        imported(delivery, reply, self.find_order(reference, &order).await)
+        imported(delivery, reply, self.find_order(delivery, &order).await)
     }
 
     /// The price list of a currency; `None` for the company's currency if it has no list.
@@ -169,7 +173,7 @@ impl Session<'_> {
     /// Adds a rounding line if needed, confirms the draft (Odoo's "quotation") if configured, and
     /// returns the order's name.
     async fn advance(&self, delivery: &Outgoing) -> Result<Option<String>, Failure> {
-        let (order, target) = (delivery.order()?, self.options.sales.target);
+        let order = delivery.order()?;
         let id = self.id_of(&delivery.reference).await?.ok_or_else(not_visible)?;
         let read = async || self.api.read(SALE, id, FIELDS).await?.ok_or_else(not_visible);
         let mut sale = read().await?;
@@ -183,32 +187,7 @@ impl Session<'_> {
                 return Err(Failure::Conflict(format!("the ERP's sale ({name}) still lacks {remainder} of its total")));
             }
         }
-        let mut message = String::new();
-        if target == Target::Confirmed && is_draft(&sale) {
-            // Odoo rejects this if someone else has just confirmed it, so read the state back.
-            let reply = self.api.call((SALE, "action_confirm"), &json!({"ids": [id]})).await?;
-            sale = read().await?;
-            if is_draft(&sale) {
-                message = rejection_reason(reply)?;
-                if MAY_BE_CONFIRMED.contains(&delivery.number) {
-                    return Err(Failure::Unknown(format!(
-                        "the ERP still shows a draft after the confirmation: {message}"
-                    )));
-                }
-            }
-        }
-        if state(&sale) == "sale" {
-            self.note_deliveries(id, &order).await?;
-        }
-        let name = sale::name(&sale);
-        match state(&sale) {
-            "cancel" => Err(cancelled(&sale)),
-            _ if target == Target::Confirmed && is_draft(&sale) => {
-                let shown = name.unwrap_or_default();
-                Err(Failure::Conflict(format!("the ERP has the sale ({shown}) and does not confirm it: {message}")))
-            }
-            _ => Ok(name),
-        }
+        self.confirm((id, sale), delivery, order.waits_for_payment()).await
     }
 
     /// Adds the single line of `rounding` to a sales order or credit note. Its external id makes a
@@ -234,15 +213,36 @@ impl Session<'_> {
         } else {
             ("move_id/.id", refund::of_credit_note(rows.concat()))
         };
-        let mut row = vec![("id", own.to_string()), (parent, id.to_string())];
-        let of_line = |column: &'static str| column.split_once('/').map_or(column, |(_, own)| own);
-        row.extend(line.into_iter().map(|(column, text)| (of_line(column), text)));
+        let row = [vec![("id", own.to_string()), (parent, id.to_string())], as_own_row(line)].concat();
         match self.api.load(&format!("{model}.line"), &[row]).await? {
             Reply::Done(_) => Ok(()),
             Reply::Rejected(text) if is_transient(&text) => Err(unavailable(text)),
             Reply::Rejected(text) => Err(why(&text)),
         }
     }
+}
+
+/// Strips the parent's field from the columns of a line, to import the line on its own.
+fn as_own_row(line: Row) -> Row {
+    line.into_iter().map(|(column, text)| (column.split_once('/').map_or(column, |(_, own)| own), text)).collect()
+}
+
+/// Turns the rejection of a write into a failure. `what` completes "the ERP did not".
+fn accepted(reply: Reply, what: &str) -> Result<(), Failure> {
+    match reply {
+        Reply::Done(_) => Ok(()),
+        Reply::Rejected(text) if is_transient(&text) => Err(unavailable(text)),
+        Reply::Rejected(text) => Err(Failure::Rejected(format!("the ERP did not {what}: {text}"))),
+    }
+}
+
+/// A decimal as a JSON number, which `write` needs where an import takes text.
+fn number(decimal: &impl ToString) -> serde_json::Value {
+    serde_json::from_str(&decimal.to_string()).expect("a decimal is a JSON number")
+}
+
+fn gone() -> Failure {
+    Failure::Rejected("the order's sale no longer exists in the ERP".to_owned())
 }
 
 /// Combines the reply to an import with the lookup that followed it.
@@ -325,10 +325,13 @@ fn html(text: &str) -> String {
 impl Gateway for Odoo {
     fn verification(&self, message_type: MessageType) -> Verification {
         match message_type {
-            // External ids are unique, and cancelling is idempotent.
+            // External ids are unique, and the other messages name a state, not a step.
             MessageType::OrderCreated
             | MessageType::OrderReplaced
             | MessageType::OrderCancelled
+            | MessageType::OrderReopened
+            | MessageType::OrderAmended
+            | MessageType::RefundWithdrawn
             | MessageType::RefundCreated => Verification::LookupThenSend,
             MessageType::PaymentReceived => self.options.sales.payment_verification(),
         }
@@ -349,11 +352,13 @@ impl Gateway for Odoo {
             let session = self.session(delivery.now);
             match delivery.message_type {
                 MessageType::OrderCreated | MessageType::OrderReplaced => {
-                    session.find_order(&delivery.reference, &delivery.order()?).await
+                    session.find_order(delivery, &delivery.order()?).await
                 }
                 MessageType::PaymentReceived => session.find_payment(delivery).await,
                 MessageType::RefundCreated => session.find_refund(delivery).await,
                 MessageType::OrderCancelled => session.find_cancel(&delivery.reference).await,
+                // Sending them again skips the steps that are done.
+                MessageType::OrderReopened | MessageType::OrderAmended | MessageType::RefundWithdrawn => Ok(None),
             }
         })
     }
@@ -364,7 +369,14 @@ impl Gateway for Odoo {
             match delivery.message_type {
                 MessageType::OrderCreated | MessageType::OrderReplaced => session.create(delivery).await,
                 MessageType::OrderCancelled => session.cancel(&delivery.reference).await,
-                MessageType::PaymentReceived => session.pay(delivery).await,
+                MessageType::OrderReopened => session.reopen(delivery).await,
+                MessageType::OrderAmended => session.amend(delivery).await,
+                MessageType::RefundWithdrawn => session.withdraw_refund(delivery).await,
+                MessageType::PaymentReceived => {
+                    // Before the payment, so that finding the payment proves both.
+                    session.release_hold(delivery).await?;
+                    session.pay(delivery).await
+                }
                 MessageType::RefundCreated => session.refund(delivery).await,
             }
         })

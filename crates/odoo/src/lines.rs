@@ -18,7 +18,7 @@ use super::{Session, linked_id, linked_name};
 /// The model of a sales order's lines.
 pub(super) const SALE_LINE: &str = "sale.order.line";
 
-const FIELDS: &[&str] = &["product_id", "product_uom_id", "product_uom_qty", "price_unit"];
+const FIELDS: &[&str] = &["product_id", "product_uom_id", "product_uom_qty", "qty_delivered", "price_unit", "discount"];
 
 impl Session<'_> {
     /// The external id of the sales order line for a `lineId`.

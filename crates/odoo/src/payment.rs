@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::api::Reply;
 use super::external_id::ExternalId;
-use super::{SALE, Session, html, is_transient, linked_id, not_visible, state};
+use super::{SALE, Session, gone, html, is_transient, linked_id, not_visible, state};
 
 const PAYMENT: &str = "account.payment";
 
@@ -27,7 +27,6 @@ impl Session<'_> {
     }
 
     pub(super) async fn pay(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
-        let gone = || Failure::Rejected("the order's sale no longer exists in the ERP".to_owned());
         match entry(delivery, &self.options.sales)? {
             Entry::Booking(booking) => {
                 let sale = self.find(&delivery.reference, &["name", "partner_id", "currency_id"]).await?;

@@ -1,7 +1,8 @@
 //! Refunds become draft credit notes, which an accountant posts. External ids make that idempotent.
 //!
 //! A credit note names the sales order as its origin but is not linked to its lines, because Odoo
-//! would then invoice them again. A missing permission stops refunds only, never orders.
+//! would then invoice them again; [`refunded_goods`] wants just that. A missing permission stops
+//! refunds only, never orders.
 
 use connector::erp::comparison;
 use connector::erp::refund::{self, CreditNote};
@@ -15,8 +16,9 @@ use super::api::Row;
 use super::catalogue::{Catalogue, Units};
 use super::external_id::ExternalId;
 use super::lookup::ids;
+use super::refunded_goods::{self, TakenOff};
 use super::sale::{self, Mapping};
-use super::{Session, html, imported, linked_id, not_visible};
+use super::{Session, accepted, gone, html, imported, linked_id, not_visible};
 
 const MODEL: &str = "account.move";
 
@@ -52,7 +54,7 @@ impl Session<'_> {
         let sale = self
             .find(&delivery.reference, &["name", "state", "invoice_ids", "partner_invoice_id", "currency_id"])
             .await?;
-        let sale = sale.ok_or_else(|| Failure::Rejected("the order's sale no longer exists in the ERP".to_owned()))?;
+        let sale = sale.ok_or_else(gone)?;
         let (order, sale_id) = (&credit.order, value::id(&sale, &["id"]).ok_or_else(not_visible)?);
         let ordered = delivery.order()?;
         let sold = self.sale_lines(sale_id, &delivery.reference, &ordered).await?;
@@ -61,7 +63,13 @@ impl Session<'_> {
         let invoice = self.invoice_of(&sale).await?;
         let mapping =
             Mapping { order, products: &products, units: &units, catalogue: &catalogue, options: self.options };
-        let mut rows: Vec<Row> = mapping.lines()?.into_iter().map(of_credit_note).collect();
+        let rows: Vec<Row> = mapping.lines()?.into_iter().map(of_credit_note).collect();
+        // Before the credit note, so that finding the credit note proves both.
+        let taken_off = match sale.text("state") {
+            Some("cancel") => TakenOff::new(),
+            _ => self.take_off_delivery(sale_id, credit, &sold, &mapping).await?,
+        };
+        let mut rows = refunded_goods::link(rows, &order.items, taken_off);
         let text = |field: &str| sale.text(field).unwrap_or_default().to_owned();
         let linked = |field: &str| linked_id(&sale, field).map(|id| id.to_string()).unwrap_or_default();
         let is_void = text("state") == "cancel" && value::records(&sale, "invoice_ids").is_empty();
@@ -82,6 +90,33 @@ impl Session<'_> {
         imported(delivery, reply, self.credit_note(credit).await.map(|found| found.map(|(_, receipt, _)| receipt)))
     }
 
+    /// Undoes a refund that the shop has deleted: its goods are due again, and its draft is
+    /// cancelled.
+    pub(super) async fn withdraw_refund(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
+        self.check_accounting_right(MODEL, "credit notes").await?;
+        let (credit, order) = (refund::read(delivery)?, &delivery.order()?);
+        let sale_id = self.id_of(&delivery.reference).await?.ok_or_else(gone)?;
+        let sold = self.sale_lines(sale_id, &delivery.reference, order).await?;
+        let products = self.products_as_sold(order, &sold).await?;
+        let (units, catalogue) = (Units::fetch(&self.api, order, &products, self.options).await?, Catalogue::default());
+        let mapping =
+            Mapping { order, products: &products, units: &units, catalogue: &catalogue, options: self.options };
+        self.put_back_on_delivery(sale_id, &credit, &sold, &mapping).await?;
+
+        let Some((id, note)) = self.read_credit_note(&credit).await? else { return Ok(Receipt::already_there(None)) };
+        match note.text("state") {
+            Some("cancel") => Ok(Receipt::already_there(None)),
+            Some("draft") => {
+                let reply = self.api.call((MODEL, "button_cancel"), &json!({"ids": [id]})).await?;
+                accepted(reply, "cancel the credit note").map(|()| Receipt::created(None))
+            }
+            _ => Err(Failure::Rejected(format!(
+                "the shop has deleted the refund, but its credit note {} is posted; reverse it in the ERP",
+                note.text("name").unwrap_or_default()
+            ))),
+        }
+    }
+
     /// The sale's newest invoice that is not cancelled. Odoo reconciles a credit note with the
     /// invoice that it reverses.
     async fn invoice_of(&self, sale: &Json) -> Result<Option<i64>, Failure> {
@@ -97,14 +132,18 @@ impl Session<'_> {
         ExternalId::of(&[self.tenant, "refund", &credit.refund_id])
     }
 
-    /// Finds the credit note and verifies that it matches. Also returns its id, and the rounding
-    /// difference of a draft.
-    async fn credit_note(&self, credit: &CreditNote) -> Result<Option<(i64, Receipt, Option<Decimal>)>, Failure> {
+    async fn read_credit_note(&self, credit: &CreditNote) -> Result<Option<(i64, Json)>, Failure> {
         // Version 0.1 used the refund's id as the reference.
         let former = credit.refund.external_refund_id.as_deref().unwrap_or(&credit.refund_id);
         let likely = json!([["ref", "in", [order_number(credit), former]]]);
         let Some(id) = self.lookup(MODEL, &self.refund_id(credit), likely).await?.visible() else { return Ok(None) };
-        let Some(note) = self.api.read(MODEL, id, FIELDS).await? else { return Ok(None) };
+        Ok(self.api.read(MODEL, id, FIELDS).await?.map(|note| (id, note)))
+    }
+
+    /// Finds the credit note and verifies that it matches. Also returns its id, and the rounding
+    /// difference of a draft.
+    async fn credit_note(&self, credit: &CreditNote) -> Result<Option<(i64, Receipt, Option<Decimal>)>, Failure> {
+        let Some((id, note)) = self.read_credit_note(credit).await? else { return Ok(None) };
         let theirs = sale::totals(&note, "invoice_line_ids", &credit.order);
         // A draft has no number yet.
         let name = note.text("name").filter(|name| !["", "/"].contains(name)).map(str::to_owned);

@@ -150,7 +150,7 @@ impl Mapping<'_> {
         Ok(row)
     }
 
-    fn product(&self, line: &OrderLine) -> Result<&Product, Failure> {
+    pub(super) fn product(&self, line: &OrderLine) -> Result<&Product, Failure> {
         let Some(code) = self.options.sales.skus.code_of(line) else {
             let kind = line.kind.as_str();
             let option = format!("set a product for such lines with --{}-sku", kind.replace('_', "-"));

@@ -1,8 +1,8 @@
 //! Advances a sale to its target state, after verifying that its total matches the order.
 
-use connector::Failure;
-use connector::erp::comparison;
 use connector::erp::sale_options::Target;
+use connector::erp::{Outgoing, comparison};
+use connector::{Failure, Receipt};
 use model::json::Json;
 use model::order::Order;
 
@@ -33,7 +33,7 @@ impl Session<'_> {
         }
     }
 
-    /// Adds a rounding line if needed, advances the sale state by state, and returns its name.
+    /// Adds a rounding line if needed, advances the sale, and returns its name.
     pub(super) async fn advance(
         &self,
         reference: &str,
@@ -51,7 +51,45 @@ impl Session<'_> {
                 return Err(Failure::Conflict(format!("the ERP's sale ({name}) still lacks {remainder} of its total")));
             }
         }
-        while let Some(button) = next_step(&sale, self.options.sales.target)? {
+        self.advance_to(self.options.sales.target_of(order.waits_for_payment()), sale, reference, attempt).await
+    }
+
+    /// Confirms the quotation of an order that was held for its payment.
+    pub(super) async fn release_hold(&self, delivery: &Outgoing) -> Result<(), Failure> {
+        // Reporting a missing sale is left to the payment.
+        let Some(sale) = self.find(&delivery.reference).await? else { return Ok(()) };
+        if state(&sale) != "cancelled" {
+            self.advance_to(self.options.sales.target, sale, &delivery.reference, delivery.number).await?;
+        }
+        Ok(())
+    }
+
+    /// Resets a cancelled sale to a draft, and advances it again. Each step is skipped if it is
+    /// done.
+    pub(super) async fn reopen(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
+        let find = async || self.find(&delivery.reference).await?.ok_or_else(gone);
+        let mut sale = find().await?;
+        if state(&sale) == "cancelled" {
+            self.rest.press((SALE, value::id(&sale, &["id"]).ok_or_else(no_id)?), "draft", FIELDS).await?;
+            sale = find().await?;
+        }
+        if self.is_cancelled(&sale).await? {
+            let name = sale::name(&sale).unwrap_or_default();
+            return Err(Failure::Rejected(format!("the ERP cannot reopen the sale {name}; enter a new one there")));
+        }
+        let target = self.options.sales.target_of(delivery.is_held());
+        Ok(Receipt::created(self.advance_to(target, sale, &delivery.reference, delivery.number).await?))
+    }
+
+    /// Advances the sale state by state, and returns its name.
+    async fn advance_to(
+        &self,
+        target: Target,
+        mut sale: Json,
+        reference: &str,
+        attempt: i32,
+    ) -> Result<Option<String>, Failure> {
+        while let Some(button) = next_step(&sale, target)? {
             let id = value::id(&sale, &["id"]).ok_or_else(no_id)?;
             let reply = self.rest.press((SALE, id), button, FIELDS).await?;
             let before = state(&sale).to_owned();

@@ -1,7 +1,7 @@
 //! Polling for sales that were shipped or cancelled.
 
 use connector::Failure;
-use connector::erp::changes::{self, PAGE, Parcel, SoldLine};
+use connector::erp::changes::{PAGE, Parcel, SoldLine};
 use connector::erp::{ChangedSale, Changes};
 use model::json::Json;
 use model::time::Timestamp;
@@ -62,12 +62,15 @@ impl Session<'_> {
 }
 
 fn changed_sale(sale: &Json) -> Option<ChangedSale> {
-    let lines = records(sale, "lines");
+    let lines: Vec<SoldLine> = records(sale, "lines").iter().filter_map(sold_line).collect();
+    let has_only_services = ["processing", "done"].contains(&state(sale)) && lines.iter().all(|line| line.is_service);
     Some(ChangedSale {
         reference: sale.text("web_id")?.to_owned(),
         cancelled: state(sale) == "cancelled" || is_abandoned(sale),
-        is_shipped: sale.text("shipment_state") == Some("sent"),
-        lines: lines.iter().filter_map(sold_line).collect(),
+        is_finished: sale.text("shipment_state") == Some("sent") || has_only_services,
+        lines,
+        // A return is a sale of its own in Tryton, which does not have our reference.
+        returns: Vec::new(),
         parcels: records(sale, "shipments")
             .iter()
             .filter(|one| SHIPPED_STATES.contains(&state(one)))
@@ -81,7 +84,9 @@ fn sold_line(line: &Json) -> Option<SoldLine> {
     let moves = records(line, "moves").iter().filter(|one| state(one) != "cancelled");
     Some(SoldLine {
         id: id(line, &["id"])?,
-        sku: text(line, &["product", "code"])?.to_owned(),
+        line_id: None,
+        sku: Some(text(line, &["product", "code"])?.to_owned()),
+        kits_delivered: None,
         qty: quantity(line, "quantity")?,
         is_service: text(line, &["product", "type"]) == Some("service"),
         moves: moves.filter_map(|one| shipment(one).zip(quantity(one, "quantity"))).collect(),
@@ -96,6 +101,12 @@ fn parcel(shipment: &Json) -> Option<Parcel> {
         numbers.extend(text(shipment, &["shipping_reference"]));
     }
     let url = packages.iter().find_map(|one| text(one, &["shipping_tracking_url"]));
-    let tracking = changes::tracking(text(shipment, &["carrier", "party", "name"]), &numbers, url, None);
-    Some(Parcel { id: id(shipment, &["id"])?, number: shipment.text("number")?.to_owned(), tracking })
+    Some(Parcel {
+        id: id(shipment, &["id"])?,
+        number: shipment.text("number")?.to_owned(),
+        carrier: text(shipment, &["carrier", "party", "name"]).map(str::to_owned),
+        tracking_numbers: numbers.into_iter().map(str::to_owned).collect(),
+        tracking_url: url.map(str::to_owned),
+        shipped_at: None,
+    })
 }

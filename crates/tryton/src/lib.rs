@@ -11,7 +11,9 @@ use std::sync::Arc;
 use clap::{ArgMatches, Args, Command};
 use connector::erp::options::GatewayOptions;
 use connector::erp::payment::{Entry, entry};
-use connector::erp::{Changes, Driver, Gateway, Listing, MessageType, Outgoing, Pending, Verification, tax};
+use connector::erp::{
+    Capabilities, Changes, Driver, Gateway, Listing, MessageType, Outgoing, Pending, Verification, tax, unsupported,
+};
 use connector::{Access, Failure, Receipt, Settings};
 use futures_util::{FutureExt, TryFutureExt};
 use model::json::Json;
@@ -57,6 +59,11 @@ impl Driver for TrytonDriver {
 
     fn is_polled(&self) -> bool {
         true
+    }
+
+    fn capabilities(&self) -> Capabilities {
+        // A confirmed sale is read-only in Tryton.
+        Capabilities { amends: false, reopens: true, withdraws_refunds: false, ships_refunded_goods: true }
     }
 
     fn declare(&self, command: Command) -> Command {
@@ -306,10 +313,13 @@ fn cancelled(sale: &Json) -> Failure {
 impl Gateway for Tryton {
     fn verification(&self, message_type: MessageType) -> Verification {
         match message_type {
-            // References are unique, and cancelling is idempotent.
+            // References are unique, and cancelling and reopening are idempotent.
             MessageType::OrderCreated
             | MessageType::OrderReplaced
             | MessageType::OrderCancelled
+            | MessageType::OrderReopened
+            | MessageType::OrderAmended
+            | MessageType::RefundWithdrawn
             | MessageType::RefundCreated => Verification::LookupThenSend,
             MessageType::PaymentReceived => self.options.sales.payment_verification(),
         }
@@ -336,6 +346,7 @@ impl Gateway for Tryton {
                 }
                 MessageType::PaymentReceived => session.find_payment(delivery).await,
                 MessageType::RefundCreated => session.find_refund(delivery).await,
+                MessageType::OrderReopened | MessageType::OrderAmended | MessageType::RefundWithdrawn => Ok(None),
                 MessageType::OrderCancelled => {
                     let sale = session.find(&delivery.reference).await?.filter(|sale| state(sale) == "cancelled");
                     Ok(sale.map(|_| Receipt::CANCELLED_BEFORE))
@@ -346,6 +357,10 @@ impl Gateway for Tryton {
 
     fn send<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Receipt> {
         Box::pin(async {
+            // Before the payment, so that finding the payment proves both.
+            if delivery.message_type == MessageType::PaymentReceived && delivery.releases_hold() {
+                self.session(Some(delivery.now)).await?.release_hold(delivery).await?;
+            }
             if delivery.message_type == MessageType::PaymentReceived
                 && matches!(entry(delivery, &self.options.sales)?, Entry::Nothing)
             {
@@ -357,6 +372,8 @@ impl Gateway for Tryton {
                 MessageType::OrderCancelled => session.cancel(&delivery.reference).await,
                 MessageType::PaymentReceived => session.pay(delivery).await,
                 MessageType::RefundCreated => session.refund(delivery).await,
+                MessageType::OrderReopened => session.reopen(delivery).await,
+                other @ (MessageType::OrderAmended | MessageType::RefundWithdrawn) => Err(unsupported(other)),
             };
             match result {
                 Ok(receipt) if receipt == Receipt::NOTHING_TO_CANCEL => self.session(None).await.and(Ok(receipt)),

@@ -103,8 +103,10 @@ impl Notifier {
                 _ => Ok((path, vec![("POST", String::new(), Some(json!({ "status": "cancelled" })))])),
             };
         }
+        // An order that is finished without a new parcel only has to be completed.
+        let Some(shipment) = message.document.get("shipment") else { return Ok((api::one(order_id), Vec::new())) };
         let unreadable = || Failure::Conflict("the stored message cannot be read".to_owned());
-        let shipment = message.document.get("shipment").and_then(Shipment::read).ok_or_else(unreadable)?;
+        let shipment = Shipment::read(shipment).ok_or_else(unreadable)?;
         let replaced = message.document.text("replacedTrackingNumber");
         for list in ShownIn::fitting(&shipment, replaced) {
             let path = list.path(order_id);

@@ -68,7 +68,7 @@ pub(super) fn body(shop: &Json, channel: &str, settings: &Settings) -> Result<Va
         "discounts": list(shop, "coupon_lines").into_iter().map(discount).collect::<Vec<_>>(),
         "billingAddress": address(billing, None),
         "shippingAddress": address(shipping, pickup_point.as_deref()),
-        "payment": filled(json!({ "method": text(shop, "payment_method") })),
+        "payment": payment(shop, settings),
         "note": text(shop, "customer_note"),
     });
     let extra = [
@@ -77,6 +77,16 @@ pub(super) fn body(shop: &Json, channel: &str, settings: &Settings) -> Result<Va
     ];
     fit(&mut body, extra.into_iter().filter_map(|(name, text)| Some((name.to_owned(), text?.into()))).collect());
     Ok(body)
+}
+
+fn payment(shop: &Json, settings: &Settings) -> Value {
+    let method = text(shop, "payment_method");
+    let is_listed = settings.hold_until_paid.iter().any(|listed| method.as_deref() == Some(listed.as_str()));
+    let mut payment = json!({ "method": method });
+    if is_listed && text(shop, "date_paid_gmt").is_none() {
+        payment["holdUntilPaid"] = true.into();
+    }
+    filled(payment)
 }
 
 fn item(line: &Line) -> Value {

@@ -14,15 +14,16 @@ pub(super) fn parse(refund: &Json, currency: Currency) -> Option<ShopRefund> {
     let mut lines = Vec::new();
     for line in ["line_items", "shipping_lines", "fee_lines"].into_iter().flat_map(|name| list(refund, name)) {
         let amount = payable(-(number(line, "total")? + number(line, "total_tax")?), currency);
-        // A reversed discount returns no money. The refund's amount already accounts for it.
-        if amount <= Decimal::ZERO {
+        // Shipping and fees have no quantity.
+        let qty = if line.get("quantity").is_some() { number(line, "quantity")?.abs() } else { Decimal::ZERO };
+        // A reversed discount returns no money. The refund's amount already accounts for it. A free
+        // piece, such as a part of a bundle, still has to leave the delivery.
+        if amount < Decimal::ZERO || (amount.is_zero() && qty.is_zero()) {
             continue;
         }
         let origin =
             list(line, "meta_data").into_iter().find(|entry| entry.text("key") == Some("_refunded_item_id"))?;
-        // Shipping and fees have no quantity.
-        let qty = if line.get("quantity").is_some() { number(line, "quantity")?.abs() } else { Decimal::ZERO };
-        lines.push(ShopRefundLine { line_id: id_in(origin, "value")?, qty, amount });
+        lines.push(ShopRefundLine { line_id: id_in(origin, "value")?, qty, amount: amount.abs() });
     }
     Some(ShopRefund {
         id: id(refund)?,

@@ -12,14 +12,13 @@ const OPEN: [&str; 6] = ["checkout-draft", "auto-draft", "draft", "pending", "pe
 /// The default of `bought`. The last two belong to an order whose deposit is paid.
 const PURCHASED: [&str; 5] = ["processing", "on-hold", "completed", "partial-payment", "partially-paid"];
 
-const CANCELLED: [&str; 2] = ["cancelled", "failed"];
-
 /// What differs between shops. `docs/guides/woocommerce.md` describes each field.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub(super) struct Settings {
     bought: Option<Vec<String>>,
     pub(super) since: Option<NaiveDate>,
+    pub(super) hold_until_paid: Vec<String>,
     pub(super) registration_number: Vec<String>,
     pub(super) tax_number: Vec<String>,
     pub(super) vat_number: Vec<String>,
@@ -40,7 +39,8 @@ impl Settings {
         match status {
             "refunded" => Stage::Refunded,
             _ if is_purchased => Stage::Purchased,
-            _ if CANCELLED.contains(&status) => Stage::Cancelled,
+            "cancelled" => Stage::Cancelled,
+            "failed" => Stage::Failed,
             _ if OPEN.contains(&status) => Stage::Open,
             _ => Stage::Unknown,
         }

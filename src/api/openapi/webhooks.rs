@@ -3,7 +3,7 @@
 use model::order::Order;
 use utoipa::openapi::path::{HttpMethod, Operation, OperationBuilder, Parameter, PathsBuilder};
 use utoipa::openapi::request_body::RequestBodyBuilder;
-use utoipa::openapi::schema::{ArrayBuilder, ObjectBuilder};
+use utoipa::openapi::schema::{ArrayBuilder, ObjectBuilder, Type};
 use utoipa::openapi::security::SecurityRequirement;
 use utoipa::openapi::{Content, PathItem, Paths, Ref, Required, Response};
 
@@ -58,7 +58,12 @@ fn erp_events(schemas: &mut Schemas) -> [Event; 5] {
             body.property("reason", text("The reason, if the client gave one."))
         }),
         Event::new("payment.received", "To the ERP: a payment", |body| {
-            body.property("payment", payment).required("payment")
+            let releases = ObjectBuilder::new().schema_type(Type::Boolean).description(Some(
+                "Present if this payment completes an order with `payment.holdUntilPaid`: its goods may ship now. \
+                 The event then includes `order`.",
+            ));
+            let body = body.property("payment", payment).required("payment");
+            body.property("releasesHold", releases).property("order", order.clone())
         }),
         Event::new("refund.created", "To the ERP: a refund", |body| {
             let body = body.property("refund", refund).required("refund");
@@ -68,7 +73,7 @@ fn erp_events(schemas: &mut Schemas) -> [Event; 5] {
     ]
 }
 
-fn shop_events(schemas: &mut Schemas) -> [Event; 2] {
+fn shop_events(schemas: &mut Schemas) -> [Event; 3] {
     let shipment = snapshot(schemas, "ShipmentSnapshot", Shipment::SCHEMA);
     let with_shop_fields = |body: ObjectBuilder| {
         let fulfilment = "How much of the order has shipped. Absent if only a shipment's tracking changed.";
@@ -84,7 +89,12 @@ fn shop_events(schemas: &mut Schemas) -> [Event; 2] {
                 .required("shipment")
                 .property("replacedTrackingNumber", replaced)
         }),
-        Event::new("order.cancelled_at_erp", "To the shop: the order was cancelled in the ERP", with_shop_fields),
+        Event::new("order.fulfilled", "To the shop: nothing is left to ship, without a new shipment", with_shop_fields),
+        Event::new(
+            "order.cancelled_at_erp",
+            "To the shop: the ERP or an operator cancelled the order",
+            with_shop_fields,
+        ),
     ]
 }
 

@@ -157,6 +157,8 @@ pub fn of_operations(
         .filter(outbox::tenant_id.eq(tenant_id))
         .filter(outbox::operation_id.eq_any(operation_ids))
         .filter(outbox::destination.eq_any(Destination::FIXED).or(outbox::destination.like("shop:%")))
+        // An operator's cancellation goes to the ERP and then to the shop. The later one is shown.
+        .order(outbox::message_id)
         .select((MessageRow::as_select(), orders::reference, orders::erp_reference))
         .load(conn))?;
     if messages.is_empty() {

@@ -29,8 +29,11 @@ fn is_sale(snapshot: &Snapshot) -> bool {
     snapshot.stage == Stage::Purchased || (snapshot.stage == Stage::Refunded && snapshot.completed)
 }
 
-fn is_called_off(snapshot: &Snapshot) -> bool {
-    snapshot.deleted || snapshot.stage == Stage::Cancelled || (snapshot.stage == Stage::Refunded && !snapshot.completed)
+/// A failed order is not imported until it is paid after all.
+pub(super) fn is_called_off(snapshot: &Snapshot) -> bool {
+    snapshot.deleted
+        || matches!(snapshot.stage, Stage::Cancelled | Stage::Failed)
+        || (snapshot.stage == Stage::Refunded && !snapshot.completed)
 }
 
 impl Plan<'_> {
@@ -73,18 +76,16 @@ impl Plan<'_> {
     /// off.
     fn check_same_second(&mut self) -> bool {
         const SUBJECT: &str = "same-second";
-        let Facts { current, previous, event, shop, results, .. } = self.facts;
+        let Facts { current, previous, event, .. } = self.facts;
         let earlier = previous.as_ref().filter(|previous| previous.modified_at == current.modified_at);
         let contradicted = match (earlier.map(|earlier| earlier.stage), current.stage) {
             _ if current.modified_at.is_none() || event.kind == EventKind::Fetched => None,
-            (Some(Stage::Purchased), Stage::Cancelled) => Some("a purchase"),
-            (Some(Stage::Cancelled), Stage::Purchased) => Some("a cancellation"),
+            (Some(Stage::Purchased), Stage::Cancelled | Stage::Failed) => Some("a purchase"),
+            (Some(Stage::Cancelled | Stage::Failed), Stage::Purchased) => Some("a cancellation"),
             _ => None,
         };
         if let Some(what) = contradicted {
-            if shop.has_api && results.refetch.is_none() {
-                self.actions.push(Action::Refetch);
-            }
+            self.refetch();
             let detail = "Both versions have the same date, so either may be the newer one.";
             self.raise(Issue::new(IssueCode::StaleSnapshot).subject(SUBJECT).value(what).detail(detail));
         }

@@ -1,17 +1,15 @@
-//! What follows for an order that we have: changes, cancellation, deletion and reopening.
+//! What follows for an order that we have: cancellation, deletion, a failed payment, completion.
 
 use connector::shop::Stage;
-use model::order::{LineKind, Order};
+use model::order::LineKind;
 use serde_json::json;
 
+use super::changes::CHANGE_ISSUES;
 use super::refunds::Refunds;
-use super::{Facts, OurOrder, Plan, Step, diff};
-use crate::body::Body;
+use super::{Facts, OurOrder, Plan, Step};
 use crate::db::Timestamp;
 use crate::shop::issues::{Issue, IssueCode, State};
 use crate::store::order::{Fulfilment, Status};
-
-const CHANGE_ISSUES: &[IssueCode] = &[IssueCode::OrderChanged, IssueCode::ChangeConflict];
 
 impl Plan<'_> {
     pub(super) fn update(&mut self, ours: &OurOrder) {
@@ -27,13 +25,14 @@ impl Plan<'_> {
             self.pay(ours, &refunds);
         }
         self.refund(ours, refunds);
+        self.complete(ours);
     }
 
     /// Only a cancellation does not wait, because the goods may leave meanwhile.
     fn wait_for_complete_order(&mut self, ours: &OurOrder) {
         let current = &self.facts.current;
         if current.stage == Stage::Cancelled && ours.is_active() {
-            self.cancel();
+            self.cancel(ours);
         }
         let detail = current.order.as_ref().err().map_or("The shop sent an incomplete order.", String::as_str);
         self.raise(Issue::new(IssueCode::OrderIncomplete).detail(detail));
@@ -64,9 +63,14 @@ impl Plan<'_> {
             self.pay(ours, refunds);
         }
         if cancels {
-            self.cancel();
+            self.cancel(ours);
         } else if current.deleted {
             self.check_deleted(ours);
+        } else if current.stage == Stage::Failed && !ours.held {
+            self.raise(Issue::new(IssueCode::PaymentFailed).erp_reference(ours.erp_reference.as_deref()));
+        }
+        if !cancels && current.stage != Stage::Refunded {
+            self.check_refunded_goods(ours);
         }
     }
 
@@ -80,7 +84,7 @@ impl Plan<'_> {
         current.stage == Stage::Refunded && !is_return && refunds.any_is_ours && !self.are_refunds_hidden()
     }
 
-    fn cancel(&mut self) {
+    fn cancel(&mut self, ours: &OurOrder) {
         if self.find(IssueCode::CancelRejected, State::Closed).is_some() {
             return self.keep(&[IssueCode::CancelRejected]);
         }
@@ -89,7 +93,7 @@ impl Plan<'_> {
             Stage::Refunded => "It was refunded in the shop.",
             _ => "It was cancelled in the shop.",
         };
-        if let Some(rejection) = self.submit(Step::Cancel, &json!({ "reason": reason })) {
+        if let Some(rejection) = self.submit(Step::Cancel(ours.reopened_version), &json!({ "reason": reason })) {
             self.raise(Issue::new(IssueCode::CancelRejected).detail(&rejection.detail));
         }
     }
@@ -102,83 +106,36 @@ impl Plan<'_> {
         }
     }
 
-    fn check_reopened(&mut self, ours: &OurOrder) {
-        let Facts { current, previous, received_at, .. } = self.facts;
-        if current.deleted || ours.erased {
-            return;
-        }
-        // An order that is cancelled only here, while the shop has not changed its mind, is no
-        // news.
-        let is_news = match previous {
-            Some(previous) => previous.stage != Stage::Purchased,
-            None => *received_at > ours.created_at,
-        };
-        if matches!(current.stage, Stage::Purchased | Stage::Unknown) && self.has(IssueCode::OrderReopened) {
-            self.keep(&[IssueCode::OrderReopened]);
-        } else if current.stage == Stage::Purchased && is_news {
-            self.raise(Issue::new(IssueCode::OrderReopened));
+    /// The issue stays until an operator closes it, because the goods may leave meanwhile.
+    fn check_refunded_goods(&mut self, ours: &OurOrder) {
+        self.keep(&[IssueCode::RefundedGoodsOpen]);
+        if self.facts.erp.ships_refunded_goods && ours.has_refunded_unshipped {
+            self.raise(Issue::new(IssueCode::RefundedGoodsOpen).subject(&ours.refunds.len().to_string()));
         }
     }
 
-    /// Replaces our order if the shop has changed it. A correction made here stays for as long as
-    /// the shop's order does not change.
-    fn revise(&mut self, ours: &OurOrder) {
-        let wanted = match &self.facts.current.order {
-            Ok(wanted) => wanted,
-            Err(detail) => {
-                self.keep(CHANGE_ISSUES);
-                return self.raise(Issue::new(IssueCode::OrderUnreadable).detail(detail));
-            }
-        };
-        if ours.erased {
-            return;
-        }
-        let event_id = &self.facts.event.id;
-        let baseline = self.baseline(ours);
-        let shop_has_changed = baseline.is_none_or(|baseline| !diff::between(baseline, wanted).is_empty());
-        let changes = diff::between(&ours.content, wanted).join("; ");
-        if changes.is_empty() {
-            let was_changed_by_hand = self.find(IssueCode::OrderChanged, State::Closed).is_some();
-            if was_changed_by_hand && shop_has_changed && ours.status == Status::Confirmed {
-                self.raise(Issue::new(IssueCode::ChangeReverted).subject(event_id));
-            }
-            return;
-        }
-
-        self.keep_where(|issue, state| CHANGE_ISSUES.contains(&issue.code) && state == State::Closed);
-        let conflict = self.find(IssueCode::ChangeConflict, State::Open);
-        // Each change is an issue of its own, so that closing one does not hide the next.
-        let subject = match conflict.or(self.find(IssueCode::OrderChanged, State::Open)) {
-            _ if shop_has_changed => event_id,
-            Some(open) => &open.subject,
-            None => return,
-        };
-        let issue = |code| Issue::new(code).subject(subject).value(&changes);
-        let would_undo_correction =
-            ours.corrected_at.is_some_and(|at| at > self.facts.received_at || baseline.is_none());
-        if conflict.is_some() || would_undo_correction {
-            self.raise(issue(IssueCode::ChangeConflict));
-        } else if ours.status == Status::Confirmed {
-            self.raise(issue(IssueCode::OrderChanged).detail("The ERP has it as it was before."));
-        } else if let Some(rejection) = self.submit(Step::Replace(ours.version), &wanted.to_json()) {
-            self.raise(issue(IssueCode::OrderChanged).detail(&rejection.detail));
+    /// The shop was not ready to complete an unpaid order when it shipped, and no shipment follows
+    /// the refund of an order's rest.
+    fn complete(&mut self, ours: &OurOrder) {
+        let Facts { shop, current, previous, .. } = self.facts;
+        let is_due = shop.is_notified
+            && ours.fulfilment == Fulfilment::Shipped
+            && matches!(ours.status, Status::Accepted | Status::Confirmed)
+            && current.stage == Stage::Purchased
+            && current.payment.is_some()
+            && !(current.completed || current.deleted);
+        // The snapshots show it, too, in case the process died after the payment or the refund.
+        let is_news = self.has_submitted(|step| matches!(step, Step::Pay | Step::Refund(_)))
+            || previous.as_ref().is_some_and(|was| was.payment.is_none() || was.refund_ids != current.refund_ids);
+        if is_due && is_news && !self.has_submitted(|step| matches!(step, Step::Fulfil(_))) {
+            self.submit(Step::Fulfil(ours.version), &json!({}));
         }
     }
 }
 
-impl<'a> Plan<'a> {
-    /// The shop's order as it was when it was last compared with ours.
-    fn baseline(&self, ours: &OurOrder) -> Option<&'a Order> {
-        let previous = self.facts.previous.as_ref()?;
-        // Changes are not compared while a cancellation is under way, which the ERP may then
-        // reject.
-        let was_skipped = previous.stage == Stage::Cancelled || self.has(IssueCode::OrderReopened);
-        previous.order.as_ref().ok().filter(|_| !(was_skipped && ours.status == Status::Confirmed))
-    }
-}
-
+/// An order of virtual products has no shipment, and so no date.
 fn was_shipped_by(ours: &OurOrder, moment: Timestamp) -> bool {
-    ours.fulfilment == Fulfilment::Shipped && ours.shipped_at.is_some_and(|at| at <= moment)
+    ours.fulfilment == Fulfilment::Shipped && ours.shipped_at.is_none_or(|at| at <= moment)
 }
 
 /// Why an operator has to decide whether a fully refunded order is cancelled.

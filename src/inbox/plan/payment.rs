@@ -69,7 +69,7 @@ impl Plan<'_> {
     /// that is still open when the shop's change makes the order fit.
     fn is_payment_left_to_operator(&self, ours: &OurOrder) -> bool {
         let fits = |(amount, currency): (Decimal, Currency)| {
-            ours.status == Status::Accepted
+            matches!(ours.status, Status::Accepted | Status::Confirmed)
                 && ours.content.currency == currency.code()
                 && ours.content.gross().is_some_and(|gross| amount <= gross)
         };

@@ -142,7 +142,7 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// Reports the refunds that were sent, and that the order does not list any more.
+    /// Withdraws or reports the refunds that were sent, and that the order does not list any more.
     fn check_deleted_refunds(&mut self, ours: &OurOrder) {
         let Facts { current, shop, .. } = self.facts;
         for (id, _) in ours.refunds.iter().filter(|(id, by_inbox)| *by_inbox && !current.refund_ids.contains(id)) {
@@ -155,6 +155,12 @@ impl<'a> Plan<'a> {
             // An order can arrive without a part of it, so the shop has to confirm.
             match self.fetch_refunds() {
                 Ok(fetched) if fetched.iter().any(|refund| refund.id == *id) => {}
+                Ok(_) if self.facts.erp.withdraws_refunds => {
+                    let body = json!({ "externalRefundId": id });
+                    if let Some(rejection) = self.submit(Step::WithdrawRefund(id.clone()), &body) {
+                        self.raise(deleted.detail(&rejection.detail));
+                    }
+                }
                 Ok(_) => self.raise(deleted),
                 Err(error) => {
                     self.raise(Issue::new(IssueCode::RefundMissing).subject(&self.subject("missing")).detail(error));

@@ -24,7 +24,7 @@ fn order(total: u32) -> Order {
     let total = total.to_string();
     let body = json!({
         "customerId": "c", "currency": "EUR", "channel": "shop", "externalOrderId": "7",
-        "items": [{"lineId": "1", "sku": "MUG", "qty": 1, "total": total}],
+        "items": [{"lineId": "1", "sku": "MUG", "name": "Mug", "qty": 1, "total": total}],
         "totals": {"net": total, "tax": "0", "gross": total},
     });
     Order::parse(&crate::json::parse(body.to_string().as_bytes()).unwrap()).unwrap()
@@ -53,6 +53,11 @@ fn in_sync() -> Facts {
         awaits_decision: false,
         erased: false,
         version: 1,
+        erp_reference: None,
+        held: false,
+        cancelled_by: None,
+        reopened_version: None,
+        has_refunded_unshipped: false,
         paid: Decimal::ZERO,
         refunded: Decimal::ZERO,
         refunds: Vec::new(),
@@ -63,7 +68,12 @@ fn in_sync() -> Facts {
     };
     let key_retention = Duration::from_hours(1_000);
     Facts {
-        shop: ShopFacts { channel: "shop".to_owned(), has_api: false, first_day: Some(at(0).date()), key_retention },
+        shop: ShopFacts {
+            channel: "shop".to_owned(),
+            first_day: Some(at(0).date()),
+            key_retention,
+            ..ShopFacts::default()
+        },
         event: EventFacts { id: "event".to_owned(), external_order_id: "7".to_owned(), kind: EventKind::Updated },
         current: Snapshot { modified_at: Some(at(5)), ..previous.clone() },
         previous: Some(previous),
@@ -351,9 +361,8 @@ fn cancellation_and_deletion() {
         ("paid, refunded and cancelled at once", cancelled().paid(false).refund("9", 5), "paid(20) cancel refund-9"),
         ("a cancellation that is already taken back", cancelled().queued(Stage::Purchased), ""),
         ("the ERP is being asked", cancelled().status(Status::Cancelling), ""),
-        ("the ERP has said no", cancelled().submitted(Step::Cancel, None), "!cancel_rejected"),
+        ("the ERP has said no", cancelled().submitted(Step::Cancel(None), None), "!cancel_rejected"),
         ("and an operator has dealt with it", cancelled().closed(C::CancelRejected), ""),
-        ("reopened", cancelled().then().stage(Stage::Purchased).status(Status::Cancelled), "!order_reopened"),
         ("then a custom status", in_sync().stage(Stage::Unknown).status(Status::Cancelled).open(C::OrderReopened), "!order_reopened"),
         ("cancelled only here", in_sync().status(Status::Cancelled), ""),
         ("refunded in full", in_sync().fully_refunded(), "cancel refund-9"),
@@ -371,6 +380,51 @@ fn cancellation_and_deletion() {
         ("the trash hides a full refund", in_sync().stage(Stage::Refunded).deleted(), "!refunds_hidden !order_deleted"),
         ("an incomplete order waits", incomplete(in_sync().fully_refunded()), "!order_incomplete"),
         ("except for its cancellation", incomplete(cancelled()), "cancel !order_incomplete"),
+    ]);
+}
+
+/// The states themselves are enumerated in `tests/it/lifecycle/table.rs`.
+#[test]
+#[rustfmt::skip]
+fn reopening() {
+    let again = || in_sync().status(Status::Cancelled).with(|facts| facts.erp = Capabilities::ALL);
+    let reopened = || again().here(|ours| ours.cancelled_by = Some(CancelledBy::Shop));
+    let same_second = || reopened().stage(Stage::Cancelled).then().stage(Stage::Purchased);
+    let in_doubt = || reopened().then().issue(Issue::new(C::ReopenWaiting).subject("same-second"), State::Open);
+    let second_life = |facts: Facts| facts.here(|ours| ours.reopened_version = Some(4));
+    let forgotten = |facts: Facts| facts.with(|facts| facts.previous = None);
+    check(vec![
+        ("long after its snapshot has expired", forgotten(reopened()), "reopen"),
+        ("the shop may not know of our cancellation", forgotten(again()), "!order_reopened"),
+        ("the second time", second_life(reopened()), "reopen-4"),
+        ("the second cancellation", second_life(in_sync().stage(Stage::Cancelled)), "cancel-4"),
+        ("its next cancellation is queued", reopened().queued(Stage::Cancelled), ""),
+        ("rejected", reopened().submitted(Step::Reopen(None), Some(Code::OrderClosed)), "!order_reopened"),
+        ("left to an operator", reopened().closed(C::OrderReopened), ""),
+        ("in the second of its cancellation", same_second(), "!reopen_waiting"),
+        ("with an API", same_second().api(), "Refetch"),
+        ("a recheck does not settle that", in_doubt().kind(EventKind::Recheck), "!reopen_waiting"),
+        ("a fetched snapshot does", in_doubt().kind(EventKind::Fetched), "reopen"),
+        ("edited while it was cancelled", second_life(in_sync().total(25).stage(Stage::Cancelled).then().stage(Stage::Purchased)), "change-1"),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn goods() {
+    let renamed = || in_sync().with(|facts| facts.current.order.as_mut().unwrap().items[0].sku = Some("CUP".to_owned()));
+    let shipped = || in_sync().shipped(2).with(|facts| facts.shop.is_notified = true);
+    let refunded_early = || in_sync().here(|ours| ours.has_refunded_unshipped = true);
+    let on_the_delivery = || refunded_early().with(|facts| facts.erp.ships_refunded_goods = true);
+    check(vec![
+        ("a new SKU before the export", renamed(), "change-1"),
+        ("a new SKU after it", renamed().status(Status::Confirmed), ""),
+        ("paid after shipping", shipped().paid(true), "paid(20) fulfil-1"),
+        ("only once", shipped().paid(true).here(|ours| ours.paid = 20.into()).submitted(Step::Fulfil(0), None), ""),
+        ("refunded before shipping", refunded_early(), ""),
+        ("and the ERP keeps the goods on the delivery", on_the_delivery(), "!refunded_goods_open"),
+        ("and has shipped them since", in_sync().shipped(6).open(C::RefundedGoodsOpen), "!refunded_goods_open"),
+        ("an operator resends the order", in_sync().then().api().kind(EventKind::FetchRequested), "Refetch"),
     ]);
 }
 

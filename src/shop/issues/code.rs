@@ -1,6 +1,7 @@
 //! The codes of shop issues, and the texts that are rendered from them. Only codes and parameters
 //! are stored, so a text can be reworded freely.
 
+use model::order::diff::{self, Difference};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -46,6 +47,12 @@ text_enum! {
         OrderDeleted = "order_deleted",
         /// The shop reopened an order that is cancelled here.
         OrderReopened = "order_reopened",
+        /// A reopening follows when something else is settled.
+        ReopenWaiting = "reopen_waiting",
+        /// A payment failed, and the goods are not held.
+        PaymentFailed = "payment_failed",
+        /// Goods were refunded before shipping, and the ERP keeps them on the delivery.
+        RefundedGoodsOpen = "refunded_goods_open",
         /// The shop's cancellation was rejected.
         CancelRejected = "cancel_rejected",
         /// An order was refunded in full, and goods have been shipped.
@@ -72,6 +79,20 @@ text_enum! {
         RefundMissing = "refund_missing",
         /// The shop deleted a refund that was sent.
         RefundDeleted = "refund_deleted",
+        /// The ERP did not apply a change of the order.
+        ChangeRejected = "change_rejected",
+        /// The customer has paid for something that is not delivered.
+        PaidNotRefunded = "paid_not_refunded",
+        /// The ERP will ship nothing more, and goods are neither shipped nor refunded.
+        ShortDelivery = "short_delivery",
+        /// The ERP has received a return.
+        GoodsReturned = "goods_returned",
+        /// The sale is cancelled in the ERP, and goods have left.
+        CancelledAfterShipping = "cancelled_after_shipping",
+        /// The sale of a cancelled order is active in the ERP.
+        ReopenedInErp = "reopened_in_erp",
+        /// A parcel or its tracking number could not be recorded.
+        ParcelNotRecorded = "parcel_not_recorded",
     }
 }
 
@@ -96,6 +117,21 @@ impl IssueCode {
         IssueCode::RefundAwaitingDetails,
         IssueCode::RefundMissing,
     ];
+
+    /// Issues that the poll of the ERP raises and ends.
+    pub const POLLED: &[IssueCode] = &[
+        IssueCode::ShortDelivery,
+        IssueCode::GoodsReturned,
+        IssueCode::CancelledAfterShipping,
+        IssueCode::ReopenedInErp,
+        IssueCode::ParcelNotRecorded,
+    ];
+
+    /// Whether the inbox raises and ends the issue. The others do not depend on a shop's snapshot.
+    #[must_use]
+    pub fn is_of_inbox(self) -> bool {
+        !IssueCode::POLLED.contains(&self) && !matches!(self, IssueCode::ChangeRejected | IssueCode::PaidNotRefunded)
+    }
 
     /// Whether the event is still pending, and is retried.
     #[must_use]
@@ -143,6 +179,12 @@ pub struct Params {
     /// The message of the shop, the connector or the rejected command.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
+    /// The old and new values of a changed order.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<Difference>,
+    /// The ERP's number of the order.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub erp_reference: Option<String>,
     /// The whole text of an issue migrated from version 0.1, which stored no parameters.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub text: Option<String>,
@@ -200,6 +242,25 @@ impl Issue {
         self
     }
 
+    /// Sets [`Params::changes`] to the first 50, and [`Params::value`] to their description.
+    #[must_use]
+    pub fn changes(mut self, changes: &[Difference]) -> Issue {
+        let limited = |change: &Difference| Difference {
+            old: truncated(&change.old),
+            new: truncated(&change.new),
+            ..change.clone()
+        };
+        self.params.changes = changes.iter().take(50).map(limited).collect();
+        self.value(&diff::describe(changes))
+    }
+
+    /// Sets [`Params::erp_reference`].
+    #[must_use]
+    pub fn erp_reference(mut self, erp_reference: Option<&str>) -> Issue {
+        self.params.erp_reference = erp_reference.map(str::to_owned);
+        self
+    }
+
     /// Sets [`Params::amount`] and [`Params::currency`].
     #[must_use]
     pub fn amount(mut self, amount: rust_decimal::Decimal, currency: crate::money::Currency) -> Issue {
@@ -211,7 +272,7 @@ impl Issue {
     /// Tells the operator what happened and what to do.
     #[must_use]
     pub fn text(&self) -> String {
-        let Params { amount, currency, value, detail, text } = &self.params;
+        let Params { amount, currency, value, detail, changes: _, erp_reference, text } = &self.params;
         if let Some(text) = text {
             return text.clone();
         }
@@ -225,7 +286,8 @@ impl Issue {
         let (what, advice) = template(self.code);
         let what = what.replace("{amount}", &amount.unwrap_or_default());
         let what = what.replace("{value}", value.as_deref().unwrap_or("?"));
-        let parts = [what.as_str(), detail.as_deref().unwrap_or_default(), advice];
+        let sale = erp_reference.as_ref().map(|name| format!("The sale is {name}.")).unwrap_or_default();
+        let parts = [what.as_str(), detail.as_deref().unwrap_or_default(), advice, &sale];
         parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(" ")
     }
 }
@@ -287,6 +349,33 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "The order is active in the shop again, but cancelled here.",
             "If it is to be delivered, create a new order in the shop. If not, return any payment.",
         ),
+        C::ReopenWaiting => ("The order is active in the shop again, and is not reopened yet.", ""),
+        C::PaymentFailed => (
+            "The payment has failed in the shop, and the order is still being delivered.",
+            "Check the payment. To stop the goods, cancel the order in the shop.",
+        ),
+        C::RefundedGoodsOpen => (
+            "The shop has refunded goods that have not shipped, and the ERP still has them on the delivery.",
+            "Remove them from the delivery, and make sure that they are credited only once.",
+        ),
+        C::ChangeRejected => ("The ERP did not apply a change: {value}.", "Make it in the ERP by hand."),
+        C::PaidNotRefunded => ("The customer has paid for something that is not delivered{amount}.", ""),
+        C::ShortDelivery => {
+            ("The ERP has nothing left to ship, but has not shipped {value}.", "Refund that in the shop, or ship it.")
+        }
+        C::GoodsReturned => (
+            "The ERP has received the return {value}.",
+            "Refund or cancel the order in the shop, or send a replacement.",
+        ),
+        C::CancelledAfterShipping => (
+            "The sale is cancelled in the ERP, but goods have been shipped.",
+            "Refund in the shop what the customer does not keep.",
+        ),
+        C::ReopenedInErp => (
+            "The order is cancelled, but its sale is active in the ERP.",
+            "Reopen the order in the shop, or cancel the sale again.",
+        ),
+        C::ParcelNotRecorded => ("The parcel {value} did not reach the shop.", "Enter it in the shop by hand."),
         C::CancelRejected => ("The shop has called the order off, but it could not be cancelled.", STOP_THE_GOODS),
         C::RefundedButShipped => ("The order is refunded in the shop, and goods have been shipped.", STOP_THE_GOODS),
         C::RefundedExceptGiftCard => {

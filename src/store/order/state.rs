@@ -25,7 +25,19 @@ text_enum! {
         Open = "open",
         /// A part.
         Partly = "partly",
-        /// Everything.
+        /// Nothing is left to ship.
         Shipped = "shipped",
+    }
+}
+
+text_enum! {
+    /// Where a cancellation came from.
+    pub enum CancelledBy {
+        /// The client that sent the order, so the shop knows of it.
+        Shop = "shop",
+        /// Any other client, such as an operator at the desk.
+        Operator = "operator",
+        /// The ERP's staff.
+        Erp = "erp",
     }
 }

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use order_service::commands::Command;
 use order_service::config::{Config, Secrets};
 use order_service::connection::{Connection, Destination};
 use serde_json::{Value, json};
@@ -9,7 +10,8 @@ use serde_json::{Value, json};
 use super::server::Odoo;
 use support::http::Caller;
 use support::lossy_proxy::LossyProxy;
-use support::relay::{ManualRelay, SECRET, poll_erps, relay_config, remote, set};
+use support::process;
+use support::relay::{FAST, ManualRelay, SECRET, poll_erps, relay_config, remote, set, submit};
 use support::world::{TENANT, World};
 
 /// Odoo takes its time on a busy machine. No test lets a request run on, so a doubt need not
@@ -20,7 +22,7 @@ const SETTINGS: &[(&str, &str)] = &[("ORDERS_ERP_TIMEOUT", "4m"), ("ORDERS_LEASE
 pub struct Tenant<'a> {
     world: &'a World,
     config: Config,
-    shop: Caller,
+    pub shop: Caller,
     pub relay: ManualRelay,
     pub proxy: LossyProxy,
     pub odoo: Odoo,
@@ -71,6 +73,22 @@ impl<'a> Tenant<'a> {
             .expect(200);
     }
 
+    /// Submits a command that has no route, about the current version of an order.
+    pub async fn submit<C: Command + Clone>(&self, order_id: &str, body: &Value) {
+        submit::<C>(self.world, order_id, body).await;
+    }
+
+    /// Runs `erp reconcile`, which must find no difference.
+    pub fn reconcile(&self) {
+        let settings = [&FAST[..1], SETTINGS, &[(SECRET.0, Odoo::key())]].concat();
+        let output = process::run(
+            self.world.database().url(),
+            &["erp", "reconcile", "--tenant", TENANT, "--since", "2020-01-01"],
+            &settings,
+        );
+        assert!(output.status.success(), "{output:?}");
+    }
+
     /// Lets the relay work until it finds nothing to do. Every message must be delivered then.
     pub async fn deliver(&self) {
         self.relay.drain(self.world).await;
@@ -88,8 +106,10 @@ impl<'a> Tenant<'a> {
     pub fn ship(&self, number: &str, qty: u32, tracking_number: &str) {
         let sale = self.odoo.id(&format!("sale_order WHERE origin = 'web/{number}'"));
         let picking = self.odoo.id(&format!("stock_picking WHERE sale_id = {sale}"));
-        let goods = self.odoo.id(&format!("stock_move WHERE picking_id = {picking}"));
-        self.odoo.staff("stock.move/write", &json!({"ids": [goods], "vals": {"quantity": qty}}));
+        let goods = self
+            .odoo
+            .staff("stock.move/search", &json!({"domain": [["picking_id", "=", picking], ["state", "!=", "cancel"]]}));
+        self.odoo.staff("stock.move/write", &json!({"ids": goods, "vals": {"quantity": qty}}));
         self.odoo.staff(
             "stock.picking/write",
             &json!({"ids": [picking], "vals": {"carrier_tracking_ref": tracking_number}}),

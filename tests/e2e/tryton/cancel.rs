@@ -1,5 +1,6 @@
 //! Cancelling before the export, while the sale is unconfirmed, and after its confirmation.
 
+use order_service::commands::reopen_order::ReopenOrder;
 use order_service::connectors::Target;
 use serde_json::{Value, json};
 
@@ -7,7 +8,7 @@ use super::server::Tryton;
 use super::tenant::{create, order, relay, shop, shop_at};
 use support::http::Caller;
 use support::lossy_proxy::LossyProxy;
-use support::relay::{operation, outcomes};
+use support::relay::{operation, outcomes, submit};
 use support::world::{World, on_both_databases};
 
 async fn cancel(shop: &Caller, order_id: &str) -> (String, String) {
@@ -52,6 +53,28 @@ on_both_databases! {
         assert_eq!((states(&tryton), status(&shop, &order_id).await), (vec![json!("cancelled")], json!("cancelled")));
         assert_eq!(operation(&shop, &operation_id).await["status"], "succeeded", "what was done stays done");
         assert_eq!(proxy.posts("/cancel"), 1);
+    }
+
+    async fn held_quotation_is_cancelled_reopened_and_confirmed_by_its_payment(world: World) {
+        let tryton = Tryton::start();
+        let (proxy, relay) = (LossyProxy::to(tryton.address()), relay(&world, &tryton, &[]));
+        let shop = shop_at(&world, &tryton, proxy.address(), Target::Confirmed);
+        let mut held = order("1");
+        held["payment"] = json!({"method": "bacs", "holdUntilPaid": true});
+        let (order_id, _) = create(&shop, &held).await;
+        relay.drain(&world).await;
+        cancel(&shop, &order_id).await;
+        relay.drain(&world).await;
+        assert_eq!(states(&tryton), ["cancelled"]);
+
+        submit::<ReopenOrder>(&world, &order_id, &json!({})).await;
+        proxy.lose_response_to("/draft");
+        relay.drain(&world).await;
+        assert_eq!((proxy.faults(), states(&tryton)), (1, vec![json!("quotation")]));
+        let payment = json!({"orderId": order_id, "amount": "47.36", "currency": "EUR", "method": "bacs"});
+        shop.post("/v1/payments", "paid", &payment).await.expect(201);
+        relay.drain(&world).await;
+        assert_eq!((states(&tryton), world.count("outbox WHERE state <> 'delivered'")), (vec![json!("processing")], 0));
     }
 
     async fn confirmed_sale_cannot_be_cancelled(world: World) {

@@ -31,6 +31,7 @@ async function take(shop, ctx, webhookId, { type, externalOrderId, fulfilment, s
     if (order.state !== 'Cancelled') accepted(await orders.cancelOrder(ctx, { orderId: order.id, cancelShipping: true }));
     return;
   }
+  if (type !== 'order.shipped') return;
   const { externalShipmentId: erpName, carrier: method = '', trackingNumber: trackingCode = '', items } = shipment;
   let parcel = order.fulfillments.find(known => known.customFields.erpName === erpName);
   if (!parcel) {

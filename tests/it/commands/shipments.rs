@@ -118,7 +118,7 @@ on_both_databases! {
 
         ship(&warehouse, "s5", &order_id, "OUT/3", &json!(null)).await.expect(201);
         let nothing_left = ship(&warehouse, "s6", &order_id, "OUT/4", &json!(null)).await.expect(409);
-        assert_eq!(nothing_left.json()["detail"], "The order has already shipped in full.");
+        assert_eq!(nothing_left.json()["detail"], "The order has already shipped in full. Record a replacement with 'last'.");
     }
 
     async fn lines_without_an_id_ship_with_the_rest_of_the_order(world: World) {

@@ -202,7 +202,6 @@ async fn shipped_or_invoiced_sale_is_not_cancelled() {
         ("delivery_status", json!("full"), json!("pending"), "on its way to the customer"),
         ("invoice_status", json!("invoiced"), json!("no"), "invoiced"),
         ("invoice_ids", json!([7]), json!([]), "invoiced"),
-        ("locked", json!(true), json!(false), "locked"),
     ] {
         odoo.with(|odoo| odoo.orders[0][member] = value);
         let said = format!("the sale S00001 is {why} in the ERP");

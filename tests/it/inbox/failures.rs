@@ -317,9 +317,8 @@ on_both_databases! {
             shop.send_order(&at(hour, status, false)).await;
             work(&world, &inbox(&world, &[])).await;
         }
-        assert!(has_only(&world, "order_reopened"));
         send_paid(&world, &shop, 12, "Here").await;
-        assert_eq!(codes(&world), ["order_reopened", "payment_not_sent"]);
+        assert_eq!((orders(&world), codes(&world)), (vec![json!(["1001", "accepted", "12.5"])], Vec::new()));
     }
 
     async fn a_revoked_key_loses_no_refund_and_no_cancel(world: World) {

@@ -209,7 +209,7 @@ on_both_databases! {
         let inbox = inbox(&world, &[]);
         inbox.recheck_once().await.expect("the database works");
         work(&world, &inbox).await;
-        assert_eq!(codes(&world), Vec::<String>::new());
+        assert!(has_only(&world, "paid_not_refunded"), "the deletion is no longer an issue, but the money is");
     }
 
     async fn a_cancellation_that_the_erp_rejects_is_an_issue(world: World) {
@@ -255,10 +255,10 @@ on_both_databases! {
         by_courier["shipping_lines"][0]["method_title"] = json!("Express");
         send(&world, &shop, &by_courier).await;
         assert_eq!(world.rows("SELECT version FROM orders"), [json!({"version": 3})]);
-        for status in ["failed", "pending", "processing"] {
+        for status in ["cancelled", "pending", "processing"] {
             send(&world, &shop, &order("05b", json!({"status": status}))).await;
         }
-        assert!(has_only(&world, "order_reopened"));
+        assert_eq!((orders(&world), codes(&world)), (vec![json!(["30", "accepted", "0"])], Vec::new()));
     }
 
     async fn deletion_issue_ends_when_order_is_restored(world: World) {

@@ -102,11 +102,12 @@ impl<'a> Sold<'a> {
     }
 
     async fn the_echo_changes_nothing(&self) {
-        let all = || (self.world.rows("SELECT * FROM orders"), self.world.count("operations"));
+        let all =
+            || (self.world.rows("SELECT * FROM orders"), self.world.count("operations"), self.world.count("issues"));
         let before = all();
         self.webhooks.send_order(&self.shop.with(|shop| shop.order.clone())).await;
         work(self.world, &inbox(self.world, &[])).await;
-        assert_eq!((all(), self.world.count("issues")), (before, 0));
+        assert_eq!((all(), self.world.count("issues WHERE code <> 'paid_not_refunded'")), (before, 0));
     }
 
     async fn step(&self) -> usize {
@@ -185,6 +186,7 @@ on_both_databases! {
         sold.relay.drain(&world).await;
         assert_eq!((sold.status().as_str(), sold.shop.requests("PUT order")), ("cancelled", 1));
         sold.the_echo_changes_nothing().await;
+        assert_eq!(world.count("issues WHERE code = 'paid_not_refunded'"), 1);
         let history = sold.erp.get(&format!("/v1/orders/{}/history", sold.order_id)).await.expect(200).json().to_string();
         assert!(history.contains("orders.cancelled") && history.contains("order.cancelled_at_erp"), "{history}");
         let page = page_at(&world, &format!("/desk/orders/{}", sold.order_id)).await;

@@ -26,7 +26,10 @@ impl Trial<'_> {
     pub fn delivery(&self, message_type: MessageType, number: u32) -> Outgoing {
         let (reference, sku) = (self.reference(number), self.sku);
         let (name, content) = match message_type {
-            MessageType::OrderCreated | MessageType::OrderReplaced => (
+            MessageType::OrderCreated
+            | MessageType::OrderReplaced
+            | MessageType::OrderReopened
+            | MessageType::OrderAmended => (
                 "order",
                 format!(r#""order":{{"customerId":"cus_1","items":[{{"sku":"{sku}","qty":2}}],"currency":"EUR"}}"#),
             ),
@@ -35,7 +38,7 @@ impl Trial<'_> {
                 "payment",
                 r#""payment":{"paymentId":"pay_1","amount":"19","currency":"EUR","method":"card"}"#.to_owned(),
             ),
-            MessageType::RefundCreated => (
+            MessageType::RefundCreated | MessageType::RefundWithdrawn => (
                 "refund",
                 r#""refund":{"refundId":"ref_1","orderId":"ord_1","amount":"19","currency":"EUR"}"#.to_owned(),
             ),

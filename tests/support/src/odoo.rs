@@ -209,7 +209,7 @@ impl Odoo {
             "web_search_read" if self.pages_left == Some(0) => Ok(json!("too many requests")),
             "web_search_read" => {
                 self.pages_left = self.pages_left.map(|left| left - 1);
-                let (after, since) = (sent["domain"][0][2].as_u64(), text(&sent["domain"][6][2]));
+                let (after, since) = (sent["domain"][0][2].as_u64(), text(&sent["domain"][3][2]));
                 let is_wanted = |sale: &&Value| sale["id"].as_u64() > after && text(&sale["write_date"]) >= since;
                 Ok(json!({"records": self.changed.iter().filter(is_wanted).take(10).collect::<Vec<_>>()}))
             }

@@ -3,11 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use order_service::api_key::internal;
+use order_service::commands::{Command, CommandRequest, Service};
 use order_service::config::{Config, Secrets};
 use order_service::connection::Connection;
 use order_service::connection::Destination;
 use order_service::db::{Db, Pool, Pools};
 use order_service::erp_sync::ErpPoller;
+use order_service::idempotency::key::IdempotencyKey;
+use order_service::idempotency::response::Outcome;
 use order_service::outbox;
 use order_service::outbox::lease::{self, LeasePolicy};
 use order_service::outbox::{Leased, Queue, Relay};
@@ -218,6 +222,26 @@ pub fn shop_with(world: &World, erp: &FakeErp, unknown_outcome: &str) -> Caller 
     );
     connect(world, TENANT, erp, unknown_outcome);
     shop
+}
+
+/// Submits a command about the current version of an order as the inbox does, without HTTP. It must
+/// succeed.
+pub async fn submit<C: Command + Clone>(world: &World, order_id: &str, body: &Value) {
+    let config = relay_config(world.database(), &[]);
+    let mut db = Db::open(&config.database).expect("the database opens");
+    let client = internal::of_client(&mut db, (TENANT, "web"), &["orders:write", "payments:write"]).expect("a key");
+    let version = &world.rows(&format!("SELECT version FROM orders WHERE order_id = '{order_id}'"))[0]["version"];
+    let request = CommandRequest {
+        parameters: vec![("orderId".to_owned(), order_id.to_owned())],
+        if_match: Some(format!("\"{version}\"")),
+        body: body.to_string().into(),
+        trace_id: "0".repeat(32),
+        ..CommandRequest::default()
+    };
+    let key = IdempotencyKey::from_headers(&[format!("{order_id}:{version}").as_bytes()]).expect("it is a key");
+    let pools = Pools::single(&config.database, Duration::from_secs(10)).expect("the database opens");
+    let outcome = Service::new(&config, &pools).submit::<C>(&client, &key, request).await;
+    assert!(matches!(outcome, Ok(Outcome::First { rejected: false, .. })), "{outcome:?}");
 }
 
 /// The operation as a client sees it.

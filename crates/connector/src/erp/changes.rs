@@ -3,7 +3,7 @@
 
 use model::json::Json;
 use model::order::{LineKind, Order, OrderLine};
-use model::shipment::{MAX_SHIPMENT_NAME, MAX_TRACKING_TEXT, MAX_TRACKING_URL, ShippedLine, Tracking};
+use model::shipment::{MAX_SHIPMENT_NAME, MAX_TRACKING_TEXT, MAX_TRACKING_URL, Tracking};
 use model::time::Timestamp;
 use rust_decimal::Decimal;
 use url::Url;
@@ -13,9 +13,6 @@ use super::value;
 
 /// The number of sales per page.
 pub const PAGE: usize = 10;
-
-/// An order accepts no more shipments than this.
-const MAX_PARCELS: usize = 100;
 
 /// One page of changed sales.
 #[derive(Clone, Debug, Default)]
@@ -38,33 +35,40 @@ impl Changes {
 }
 
 /// The current state of a sale.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct ChangedSale {
     /// The order's reference.
     pub reference: String,
     /// Whether the sale is cancelled.
     pub cancelled: bool,
-    /// Whether the ERP has nothing more to ship.
-    pub is_shipped: bool,
+    /// Whether the ERP has nothing left to ship, which it may also decide after shipping less than
+    /// was ordered, or nothing.
+    pub is_finished: bool,
     /// Its lines that have a product.
     pub lines: Vec<SoldLine>,
     /// Everything that has left the warehouse.
     pub parcels: Vec<Parcel>,
+    /// The ERP's numbers of the returns that it has received.
+    pub returns: Vec<String>,
 }
 
 /// A line of a sale.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct SoldLine {
     /// Its id in the ERP.
     pub id: i64,
-    /// The product's code.
-    pub sku: String,
+    /// The `lineId` of the order's line, if the ERP has stored it.
+    pub line_id: Option<String>,
+    /// The product's code, which may have changed since the export.
+    pub sku: Option<String>,
     /// The quantity sold, in the ERP's unit.
     pub qty: Decimal,
     /// Services are never shipped.
     pub is_service: bool,
-    /// The quantity in each parcel, by parcel id.
+    /// The quantity in each parcel, by parcel id. For a kit these are its components.
     pub moves: Vec<(i64, Decimal)>,
+    /// For a kit, how many complete ones the ERP counts as delivered.
+    pub kits_delivered: Option<Decimal>,
 }
 
 /// A shipment in the ERP.
@@ -74,85 +78,86 @@ pub struct Parcel {
     pub id: i64,
     /// The ERP's shipment number.
     pub number: String,
-    /// The carrier and tracking number.
-    pub tracking: Tracking,
+    /// The carrier's name.
+    pub carrier: Option<String>,
+    /// One tracking number for each package.
+    pub tracking_numbers: Vec<String>,
+    /// The carrier's tracking page.
+    pub tracking_url: Option<String>,
+    /// When it left the warehouse.
+    pub shipped_at: Option<Timestamp>,
 }
 
 impl Parcel {
-    /// The `externalShipmentId`: the number, or the id if the number is empty or too long.
-    fn name(&self) -> String {
-        let fits = (1..=MAX_SHIPMENT_NAME).contains(&self.number.chars().count());
-        if fits { self.number.clone() } else { self.id.to_string() }
+    /// The `externalShipmentId` and the tracking data of each shipment that the parcel becomes.
+    /// That is one, unless its tracking numbers do not fit into one.
+    #[must_use]
+    pub fn shipments(&self) -> Vec<(String, Tracking)> {
+        let mut groups: Vec<String> = Vec::new();
+        for number in &self.tracking_numbers {
+            match groups.last_mut().filter(|group| group.len() + ", ".len() + number.len() <= MAX_TRACKING_TEXT) {
+                Some(group) => group.extend([", ", number.as_str()]),
+                None => groups.push(number.clone()),
+            }
+        }
+        let mut groups = groups.into_iter();
+        let first = (self.name(""), self.tracking(groups.next()));
+        let more =
+            (2..).zip(groups).map(|(part, group)| (self.name(&format!(" ({part})")), self.tracking(Some(group))));
+        [first].into_iter().chain(more).collect()
+    }
+
+    /// The number, or the id if the number is empty or too long.
+    fn name(&self, suffix: &str) -> String {
+        let fits = (1..=MAX_SHIPMENT_NAME - suffix.len()).contains(&self.number.chars().count());
+        if fits { format!("{}{suffix}", self.number) } else { format!("{}{suffix}", self.id) }
+    }
+
+    /// A carrier or URL beyond the API's limits is cut or left out, so that the shop still gets the
+    /// tracking number.
+    fn tracking(&self, tracking_number: Option<String>) -> Tracking {
+        let is_address = |text: &String| Url::parse(text).is_ok_and(|url| ["https", "http"].contains(&url.scheme()));
+        Tracking {
+            carrier: self.carrier.as_ref().map(|name| name.chars().take(MAX_TRACKING_TEXT).collect()),
+            tracking_number,
+            tracking_url: self.tracking_url.clone().filter(is_address).filter(|url| url.len() <= MAX_TRACKING_URL),
+            shipped_at: self.shipped_at,
+        }
     }
 }
 
-/// The part of an order that a parcel contains.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Contents {
-    /// Everything that was still open.
-    Rest,
-    /// These lines. Lines without a `lineId` and goods that were not ordered are left out.
-    Lines(Vec<ShippedLine>),
-}
-
 impl ChangedSale {
-    /// The number, tracking and contents of each parcel, oldest first. Quantities are capped at
-    /// what was still open.
+    /// Each product line of the order, with the sale's line unless staff have deleted it.
+    ///
+    /// Lines match by id. Without ids they match by SKU and occurrence, not by position, because
+    /// staff may add and delete lines.
     #[must_use]
-    pub fn shipments(mut self, order: &Order) -> Vec<(String, Tracking, Contents)> {
-        self.lines.sort_by_key(|sold| sold.id);
-        self.parcels.sort_by_key(|parcel| (parcel.tracking.shipped_at, parcel.id));
-        self.parcels.truncate(MAX_PARCELS);
-        // Staff may add and delete lines, so match by SKU and occurrence, not by position.
-        let mut goods = Vec::new();
-        for line in order.items.iter().filter(|line| line.kind == LineKind::Product && line.sku.is_some()) {
-            let place = self.lines.iter().position(|sold| line.sku.as_ref() == Some(&sold.sku));
-            let sold = place.map(|place| self.lines.remove(place));
-            if !sold.as_ref().is_some_and(|sold| sold.is_service) {
-                goods.push((line, sold, line.qty));
-            }
-        }
-        let last = self.parcels.last().filter(|_| self.is_shipped).map(|parcel| parcel.id);
-        let shipment = |parcel: Parcel| {
-            let mut items = Vec::new();
-            for (line, sold, open) in &mut goods {
-                let qty = sold.as_ref().and_then(|sold| sold.shipped(parcel.id, line)).unwrap_or_default().min(*open);
-                if qty > Decimal::ZERO {
-                    *open -= qty;
-                    items.extend(line.line_id.clone().map(|line_id| ShippedLine { line_id, qty }));
-                }
-            }
-            // A last parcel without any ordered goods contains substitutes.
-            let is_last =
-                (items.is_empty() && last == Some(parcel.id)) || goods.iter().all(|(.., open)| open.is_zero());
-            (parcel.name(), parcel.tracking, if is_last { Contents::Rest } else { Contents::Lines(items) })
+    pub fn match_lines<'a>(&'a self, order: &'a Order) -> Vec<(&'a OrderLine, Option<&'a SoldLine>)> {
+        let mut unnamed: Vec<&SoldLine> = self.lines.iter().filter(|sold| sold.line_id.is_none()).collect();
+        unnamed.sort_by_key(|sold| sold.id);
+        let products = order.items.iter().filter(|line| line.kind == LineKind::Product && line.sku.is_some());
+        let with_sold = |line: &'a OrderLine| {
+            let by_id = self.lines.iter().find(|sold| sold.line_id.is_some() && sold.line_id == line.line_id);
+            let by_sku = || unnamed.iter().position(|sold| sold.sku == line.sku).map(|place| unnamed.remove(place));
+            (line, by_id.or_else(by_sku))
         };
-        self.parcels.into_iter().map(shipment).collect()
+        products.map(with_sold).collect()
     }
 }
 
 impl SoldLine {
-    /// The quantity in a parcel, in the order line's unit: the ERP may count kg where the shop sold
-    /// g.
-    fn shipped(&self, parcel: i64, line: &OrderLine) -> Option<Decimal> {
-        let mut moves = self.moves.iter().filter(|(id, _)| *id == parcel);
-        let qty = moves.try_fold(Decimal::ZERO, |sum, (_, qty)| sum.checked_add(*qty))?;
-        let qty = if counts_pieces(&line.unit) { qty } else { qty.checked_mul(line.qty)?.checked_div(self.qty)? };
-        Some(qty.round_dp(6).normalize())
-    }
-}
-
-/// Builds tracking data within the API's limits. What is too long or invalid is cut or left out, so
-/// that the shop is still notified of the parcel.
-#[must_use]
-pub fn tracking(carrier: Option<&str>, numbers: &[&str], url: Option<&str>, shipped_at: Option<Timestamp>) -> Tracking {
-    let first = (1..=numbers.len()).map(|count| numbers[..count].join(", "));
-    let is_address = |text: &&str| Url::parse(text).is_ok_and(|url| ["https", "http"].contains(&url.scheme()));
-    Tracking {
-        carrier: carrier.map(|name| name.chars().take(MAX_TRACKING_TEXT).collect()),
-        tracking_number: first.take_while(|text| text.len() <= MAX_TRACKING_TEXT).last(),
-        tracking_url: url.filter(is_address).filter(|url| url.len() <= MAX_TRACKING_URL).map(str::to_owned),
-        shipped_at,
+    /// The quantity in one parcel, or in all, in the order line's unit: the ERP may count kg where
+    /// the shop sold g. A kit counts only as a whole, so a single parcel has none.
+    #[must_use]
+    pub fn shipped(&self, parcel: Option<i64>, line: &OrderLine) -> Decimal {
+        let mut moves = self.moves.iter().filter(|(id, _)| parcel.is_none_or(|parcel| parcel == *id));
+        let qty = match self.kits_delivered {
+            Some(kits) => parcel.is_none().then_some(kits),
+            None => moves.try_fold(Decimal::ZERO, |sum, (_, qty)| sum.checked_add(*qty)),
+        };
+        let convert = |qty: Decimal| qty.checked_mul(line.qty)?.checked_div(self.qty);
+        let qty = if counts_pieces(&line.unit) { qty } else { qty.and_then(convert) };
+        qty.unwrap_or_default().round_dp(6).normalize()
     }
 }
 
@@ -160,17 +165,21 @@ pub fn tracking(carrier: Option<&str>, numbers: &[&str], url: Option<&str>, ship
 mod tests {
     use super::*;
 
+    fn parcel(number: &str) -> Parcel {
+        let number = number.to_owned();
+        Parcel { id: 17, number, carrier: None, tracking_numbers: Vec::new(), tracking_url: None, shipped_at: None }
+    }
+
     #[test]
-    fn overlong_tracking_data_is_cut_or_dropped() {
-        let long = format!("https://carrier.example/{}", "1".repeat(MAX_TRACKING_URL));
-        let parcel = tracking(Some(&long), &["1"], Some(&long), None);
-        assert_eq!((parcel.carrier.map(|name| name.len()), parcel.tracking_url), (Some(MAX_TRACKING_TEXT), None));
+    fn an_overlong_carrier_is_cut_and_an_overlong_url_dropped() {
+        let long = Some(format!("https://carrier.example/{}", "1".repeat(MAX_TRACKING_URL)));
+        let tracking = Parcel { carrier: long.clone(), tracking_url: long, ..parcel("OUT") }.tracking(None);
+        assert_eq!((tracking.carrier.map(|name| name.len()), tracking.tracking_url), (Some(MAX_TRACKING_TEXT), None));
     }
 
     #[test]
     fn parcel_name_falls_back_to_its_id() {
-        let name =
-            |length| Parcel { id: 17, number: "ü".repeat(length), tracking: tracking(None, &[], None, None) }.name();
+        let name = |length| parcel(&"ü".repeat(length)).name("");
         assert_eq!([0, 1, MAX_SHIPMENT_NAME + 1].map(name), ["17", "ü", "17"]);
         assert_eq!(name(MAX_SHIPMENT_NAME), "ü".repeat(MAX_SHIPMENT_NAME));
     }

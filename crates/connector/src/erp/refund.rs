@@ -25,6 +25,8 @@ pub struct CreditNote {
     pub refund_id: String,
     /// The refund as the shop reported it.
     pub refund: Refund,
+    /// The order's other refunds.
+    pub earlier: Vec<Refund>,
     /// What is credited. A line that the refund names keeps its `lineId`, and has the quantity
     /// returned, or 1 if only money is.
     pub order: Order,
@@ -37,8 +39,9 @@ pub fn read(delivery: &Outgoing) -> Result<CreditNote, Failure> {
     let refund = stored.and_then(Refund::read).ok_or_else(unreadable)?;
     let refund_id = stored.and_then(|stored| stored.text("refundId")).ok_or_else(unreadable)?.to_owned();
     let earlier: Option<Vec<Refund>> = records(&delivery.document, "earlierRefunds").iter().map(Refund::read).collect();
-    let order = credited_order(&refund, &earlier.ok_or_else(unreadable)?, &delivery.order()?)?;
-    Ok(CreditNote { refund_id, refund, order })
+    let earlier = earlier.ok_or_else(unreadable)?;
+    let order = credited_order(&refund, &earlier, &delivery.order()?)?;
+    Ok(CreditNote { refund_id, refund, earlier, order })
 }
 
 /// The line total including tax.

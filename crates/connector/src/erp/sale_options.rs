@@ -51,6 +51,12 @@ impl SaleOptions {
         self.skus.check()
     }
 
+    /// The state to which a sale is advanced. One that is held for its payment is not confirmed.
+    #[must_use]
+    pub fn target_of(&self, is_held: bool) -> Target {
+        if is_held && self.target == Target::Confirmed { Target::Quotation } else { self.target }
+    }
+
     /// How an unknown outcome of a payment is resolved. Notes, and payments in Tryton, are not
     /// unique, so "not found" counts only after the settle window.
     #[must_use]

@@ -10,7 +10,7 @@ use model::order::Order;
 use model::time::Timestamp;
 use sha2::{Digest, Sha256};
 
-use super::{Access, Driver, Failure, Gateway, MessageType, Outgoing, Pending, Receipt, Verification};
+use super::{Access, Capabilities, Driver, Failure, Gateway, MessageType, Outgoing, Pending, Receipt, Verification};
 use crate::Settings;
 
 /// The connection kind.
@@ -41,6 +41,10 @@ impl Driver for SandboxDriver {
 
     fn is_remote(&self) -> bool {
         false
+    }
+
+    fn capabilities(&self) -> Capabilities {
+        Capabilities::ALL
     }
 
     fn open(&self, settings: Settings<'_>, _: &Access) -> Result<Box<dyn Gateway>, Failure> {
@@ -152,12 +156,7 @@ fn number_of(delivery: &Outgoing) -> String {
 
 impl Gateway for Sandbox {
     fn verification(&self, message_type: MessageType) -> Verification {
-        match message_type {
-            MessageType::OrderCreated | MessageType::OrderReplaced => Verification::LookupThenSend,
-            MessageType::OrderCancelled | MessageType::PaymentReceived | MessageType::RefundCreated => {
-                Verification::Resend
-            }
-        }
+        if message_type.is_export() { Verification::LookupThenSend } else { Verification::Resend }
     }
 
     fn ping(&self, now: Timestamp) -> Pending<'_, String> {
@@ -174,7 +173,11 @@ impl Gateway for Sandbox {
             match delivery.message_type {
                 MessageType::OrderCreated | MessageType::OrderReplaced => self.create_order(delivery).await,
                 MessageType::OrderCancelled => Ok(self.cancel(delivery)),
-                MessageType::PaymentReceived | MessageType::RefundCreated => Ok(Receipt::created(None)),
+                MessageType::OrderReopened => Ok(Receipt::created(self.store(delivery).erp_reference)),
+                MessageType::OrderAmended
+                | MessageType::PaymentReceived
+                | MessageType::RefundCreated
+                | MessageType::RefundWithdrawn => Ok(Receipt::created(None)),
             }
         })
     }

@@ -14,7 +14,7 @@ pub fn comment(order: &Order) -> Option<String> {
     let pick_up = addresses.into_iter().flatten().find_map(|address| address.pickup_point_id.as_ref());
     let payment = order.payment.as_ref().and_then(|payment| {
         // The amount is the order's total; actual payments are separate messages.
-        let OrderPayment { method, status, reference, amount: _ } = payment;
+        let OrderPayment { method, status, reference, amount: _, hold_until_paid: _ } = payment;
         let parts = [method, status, reference].into_iter().flatten();
         let parts = parts.filter(|part| !part.is_empty()).map(String::as_str).collect::<Vec<_>>().join(", ");
         (!parts.is_empty()).then(|| format!("Payment: {parts}"))

@@ -11,7 +11,7 @@ use url::Url;
 
 use super::options::GatewayOptions;
 use super::signature::SigningKey;
-use super::{Driver, Failure, Gateway, MessageType, Outgoing, Pending, Receipt, Verification};
+use super::{Driver, Failure, Gateway, MessageType, Outgoing, Pending, Receipt, Verification, unsupported};
 use crate::http::{Client, Request, Response, retry_after};
 use crate::outcome::shortened;
 use crate::{Access, Settings};
@@ -155,6 +155,10 @@ impl Webhook {
     }
 
     async fn deliver(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
+        // A receiver that does not know the type might acknowledge it as a duplicate of the order.
+        if delivery.message_type.needs_capability() {
+            return Err(unsupported(delivery.message_type));
+        }
         let response = self.post(delivery).await?;
         let is_cancel = delivery.message_type == MessageType::OrderCancelled;
         match response.status {
@@ -243,8 +247,7 @@ impl Gateway for Webhook {
                 Verification::LookupAndWait
             }
             // The lookup finds orders, but not payments or refunds.
-            (UnknownOutcome::Lookup, MessageType::PaymentReceived | MessageType::RefundCreated)
-            | (UnknownOutcome::Hold, _) => Verification::Manual,
+            (UnknownOutcome::Lookup | UnknownOutcome::Hold, _) => Verification::Manual,
         }
     }
 

@@ -14,7 +14,11 @@ use support::world::prove;
 fn every_outgoing_event_type_is_documented() {
     let document = made();
     let documented = document["webhooks"].as_object().expect("the spec has webhooks").keys().map(String::as_str);
-    let sent = Kind::known().into_iter().filter(|kind| *kind != Kind::Mail).map(Kind::as_str);
+    let is_webhook = |kind: &Kind| match kind {
+        Kind::Erp(message_type) => !message_type.needs_capability(),
+        other => other.is_for_shop(),
+    };
+    let sent = Kind::known().into_iter().filter(is_webhook).map(Kind::as_str);
     assert_eq!(documented.collect::<BTreeSet<_>>(), sent.collect());
 }
 

@@ -1,0 +1,189 @@
+//! How two versions of an order differ. Only what makes the ERP do something else counts: goods,
+//! money and addresses, but not the payment method, the customer's account or a plugin's note.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Address, Attribute, LineKind, Order, OrderLine};
+use crate::money::Currency;
+
+/// What a [`Difference`] is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Field {
+    /// A line's quantity. It is empty on the side that lacks the line.
+    Quantity,
+    /// A line's total.
+    Price,
+    /// What a line sells: another product, shipping method or kind.
+    Product,
+    /// The code of the same product.
+    Sku,
+    /// The options that the customer chose for a line.
+    Options,
+    /// What the customer pays.
+    Total,
+    /// The shipping address.
+    ShippingAddress,
+    /// The billing address.
+    BillingAddress,
+    /// The customer's name, e-mail address or phone.
+    Contact,
+    /// The company's registration, tax or VAT number.
+    CompanyNumbers,
+    /// The pickup point.
+    PickupPoint,
+    /// The customer's note.
+    Note,
+    /// The goods no longer wait for the payment. The values are the payment methods.
+    Hold,
+}
+
+/// One change, with both values as display text.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Difference {
+    /// What changed.
+    pub field: Field,
+    /// The name of the line; empty for a field of the order.
+    pub line: String,
+    /// The value before.
+    pub old: String,
+    /// The value after.
+    pub new: String,
+}
+
+impl fmt::Display for Difference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Difference { field, line, old, new } = self;
+        let what = match field {
+            Field::Quantity if new.is_empty() => return write!(f, "{line} is gone"),
+            Field::Quantity if old.is_empty() => return write!(f, "{new} of {line} is new"),
+            Field::Quantity => return write!(f, "{new} of {line} instead of {old}"),
+            Field::Total => return write!(f, "the customer pays {new} instead of {old}"),
+            Field::Hold => return write!(f, "the goods no longer wait for a payment by {old}"),
+            Field::Price => &format!("the price of {line}"),
+            Field::Product => "a line",
+            Field::Sku => &format!("the SKU of {line}"),
+            Field::Options => &format!("the options of {line}"),
+            Field::ShippingAddress => "the shipping address",
+            Field::BillingAddress => "the billing address",
+            Field::Contact => "the customer's name, e-mail address or phone",
+            Field::CompanyNumbers => "the company's numbers",
+            Field::PickupPoint => "the pickup point",
+            Field::Note => "the customer's note",
+        };
+        write!(f, "{what} (now '{new}', was '{old}')")
+    }
+}
+
+/// All differences in one phrase.
+#[must_use]
+pub fn describe(differences: &[Difference]) -> String {
+    differences.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
+}
+
+/// The changes from `old` to `new`; empty if the ERP would do the same for both.
+#[must_use]
+pub fn between(old: &Order, new: &Order) -> Vec<Difference> {
+    if old == new {
+        return Vec::new();
+    }
+    let mut changes = Vec::new();
+    for line in &old.items {
+        match new.items.iter().find(|other| is_same_line(line, other)) {
+            Some(other) => changes.extend(line_changes(line, other)),
+            None => changes.push(of_line(Field::Quantity, line, [quantity(line), String::new()])),
+        }
+    }
+    let added = new.items.iter().filter(|line| !old.items.iter().any(|other| is_same_line(other, line)));
+    changes.extend(added.map(|line| of_line(Field::Quantity, line, [String::new(), quantity(line)])));
+
+    let mut compare = |field, counts: bool, value: fn(&Order) -> String| {
+        let (old, new) = (value(old), value(new));
+        if counts && (old != new || field == Field::Hold) {
+            changes.push(Difference { field, line: String::new(), old, new });
+        }
+    };
+    compare(Field::Total, old.gross().is_some() && new.gross().is_some(), total);
+    compare(Field::ShippingAddress, true, |order| postal(order.shipping_address.as_ref()));
+    compare(Field::BillingAddress, true, |order| postal(order.billing_address.as_ref()));
+    compare(Field::Contact, true, contact);
+    compare(Field::CompanyNumbers, true, company_numbers);
+    compare(Field::PickupPoint, true, |order| joined(order.shipping_address.iter().map(|to| &to.pickup_point_id)));
+    compare(Field::Note, true, |order| joined([&order.note]));
+    let is_released = old.waits_for_payment() && !new.waits_for_payment();
+    compare(Field::Hold, is_released, |order| joined(order.payment.iter().map(|payment| &payment.method)));
+    changes
+}
+
+fn is_same_line(one: &OrderLine, other: &OrderLine) -> bool {
+    one.line_id == other.line_id && (one.line_id.is_some() || one.name == other.name)
+}
+
+fn line_changes(old: &OrderLine, new: &OrderLine) -> Vec<Difference> {
+    let mut changes = Vec::new();
+    let mut add = |field, value: fn(&OrderLine) -> String| changes.push(of_line(field, new, [old, new].map(value)));
+    if old.qty != new.qty {
+        add(Field::Quantity, quantity);
+    } else if old.total != new.total {
+        add(Field::Price, |line| line.total.map(|total| total.normalize().to_string()).unwrap_or_default());
+    }
+    // A product that has left the catalogue has no SKU any more.
+    let has_other_sku = new.sku.is_some() && old.sku != new.sku;
+    // A shop stores a line's name with the order, but shows the product's current SKU.
+    if old.kind != new.kind || (name(old) != name(new) && (has_other_sku || new.kind == LineKind::Shipping)) {
+        add(Field::Product, |line| format!("{} {}", line.kind.as_str(), joined([&line.name, &line.sku])));
+    } else if has_other_sku {
+        add(Field::Sku, |line| joined([&line.sku]));
+    }
+    // Plugins add attributes for their own use, so only a lost or changed one counts.
+    if new.kind == LineKind::Product && !old.attributes.iter().all(|attribute| new.attributes.contains(attribute)) {
+        add(Field::Options, options);
+    }
+    changes
+}
+
+fn of_line(field: Field, line: &OrderLine, [old, new]: [String; 2]) -> Difference {
+    Difference { field, line: name(line), old, new }
+}
+
+fn name(line: &OrderLine) -> String {
+    let name = line.name.as_deref().or(line.sku.as_deref());
+    name.map_or_else(|| line.kind.as_str().to_owned(), |name| format!("'{name}'"))
+}
+
+fn quantity(line: &OrderLine) -> String {
+    line.qty.normalize().to_string()
+}
+
+fn options(line: &OrderLine) -> String {
+    let option = |Attribute { name, value }: &Attribute| format!("{name}: {value}");
+    line.attributes.iter().map(option).collect::<Vec<_>>().join(", ")
+}
+
+fn total(order: &Order) -> String {
+    let amount = order.gross().unwrap_or_default();
+    Currency::from_code(&order.currency).map_or_else(|| amount.to_string(), |currency| currency.format_amount(amount))
+}
+
+fn postal(address: Option<&Address>) -> String {
+    let Some(address) = address else { return String::new() };
+    let Address { first_name, last_name, company, lines, city, postal_code, region, country, pickup_point_id: _ } =
+        address;
+    let street = (!lines.is_empty()).then(|| lines.join(", "));
+    joined([company, first_name, last_name, &street, postal_code, city, region, country])
+}
+
+fn contact(order: &Order) -> String {
+    joined(order.customer.iter().flat_map(|who| [&who.first_name, &who.last_name, &who.email, &who.phone]))
+}
+
+fn company_numbers(order: &Order) -> String {
+    let business = order.customer.iter().filter_map(|customer| customer.business.as_ref());
+    joined(business.flat_map(|business| [&business.registration_number, &business.tax_number, &business.vat_number]))
+}
+
+fn joined<'a>(parts: impl IntoIterator<Item = &'a Option<String>>) -> String {
+    parts.into_iter().filter_map(Option::as_deref).collect::<Vec<_>>().join(", ")
+}

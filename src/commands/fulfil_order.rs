@@ -1,0 +1,52 @@
+//! `orders.fulfil`: records that nothing is left to ship although no shipment says so, and notifies
+//! the shop. That is so for virtual products, or when the rest of a delivery is cancelled.
+//!
+//! This command has no route. The ERP poller submits it, and so does the inbox when a shipped order
+//! can be completed in the shop only after a later payment or refund.
+
+use model::order::id::ORDER_ID;
+
+use super::{Command, Method, Spec, cause, check_message_limit, lock_order, order_output};
+use crate::body::{Body, Nothing};
+use crate::idempotency::fingerprint::Intent;
+use crate::idempotency::response::{CommandError, CommandOutput};
+use crate::outbox::{self, Kind};
+use crate::problem::{Code, Problem};
+use crate::store::order::{self, Change, Fulfilment, Status};
+use crate::tx::Tx;
+
+/// The order that has nothing left to ship.
+#[derive(Clone, Debug)]
+pub struct FulfilOrder {
+    order_id: String,
+}
+
+impl Command for FulfilOrder {
+    const SPEC: Spec = Spec {
+        name: "orders.fulfil",
+        method: Method::Post,
+        route: "/v1/orders/{orderId}/fulfil",
+        scope: "orders:write",
+        body: Nothing::SCHEMA,
+        body_may_be_empty: true,
+    };
+
+    fn parse(intent: &Intent) -> Result<FulfilOrder, Problem> {
+        let Nothing {} = intent.parse()?;
+        Ok(FulfilOrder { order_id: intent.parameter(ORDER_ID).to_owned() })
+    }
+
+    fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
+        let order = lock_order(tx, &self.order_id)?;
+        if !matches!(order.status, Status::Accepted | Status::Confirmed) {
+            let detail = format!("The order is {}.", order.status);
+            return Err(Problem::about_order(Code::OrderClosed, detail, &order.order_id).into());
+        }
+        check_message_limit(tx, &order)?;
+        let change = Change { fulfilment: Some(Fulfilment::Shipped), ..Change::default() };
+        order::change(tx.db, &tx.request.tenant_id, &order, &change, tx.now)?;
+        let content = [("fulfilment", &Fulfilment::Shipped.as_str().into())];
+        let has_message = outbox::enqueue_shop_notification(tx.db, cause(tx), Kind::Fulfilled, &order, &content)?;
+        Ok(order_output(order.order_id, order.status, has_message))
+    }
+}

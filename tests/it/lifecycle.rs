@@ -1,0 +1,428 @@
+//! The lifecycle as a table, which docs/lifecycle.md summarises. Every combination of states
+//! matches exactly one row, and the two planners must return that row's result: a command, an issue
+//! (`!code`), or nothing.
+
+use std::fmt::Debug;
+use std::time::Duration;
+
+use connector::erp::changes::{Parcel, SoldLine};
+use connector::erp::{Capabilities, ChangedSale};
+use connector::shop::{ShopPayment, ShopRefund, Snapshot, Stage};
+use model::body::Body;
+use model::money::Currency;
+use model::order::Order;
+use order_service::db::Timestamp;
+use order_service::erp_sync::plan as erp;
+use order_service::inbox::plan::{self as inbox, OurOrder, ShopFacts};
+use order_service::store::order::{CancelledBy, Fulfilment, Status};
+use order_service::store::shipment::Ledger;
+use rust_decimal::Decimal;
+use serde_json::{Value, json};
+
+/// Declares an enum with a list of its variants.
+macro_rules! dimension {
+    ($(#[$doc:meta])* $name:ident { $($variant:ident),+ $(,)? }) => {
+        $(#[$doc])*
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        enum $name { $($variant),+ }
+
+        impl $name {
+            const ALL: &[$name] = &[$($name::$variant),+];
+        }
+    };
+}
+
+dimension! {
+    /// What the shop shows. From `Processing` to `RefundDeleted` the order is purchased.
+    Shop { Pending, Processing, Edited, Paid, RefundAdded, RefundDeleted, Failed, Cancelled, Refunded, Custom, Deleted }
+}
+dimension! {
+    /// Our order, and so the state of the ERP.
+    Ours { Missing, Accepted, Rejected, Held, Confirmed, Cancelling, CancelledByShop, CancelledElsewhere }
+}
+dimension! {
+    /// What the ERP shows.
+    Sale { Open, FirstParcel, LastParcel, Replacement, Virtual, RestDropped, AllDropped, Returned, Cancelled, CancelledLate }
+}
+dimension! {
+    /// How much was refunded before.
+    Refunds { None, Part, Full }
+}
+
+#[derive(Clone, Copy, Debug)]
+struct ShopCase {
+    shop: Shop,
+    ours: Ours,
+    paid: bool,
+    refunds: Refunds,
+    shipped: Fulfilment,
+    /// Whether the ERP has all capabilities, like Odoo, or none, like a webhook.
+    capable: bool,
+}
+
+/// A condition, and its result.
+type Row<Case> = (fn(Case) -> bool, &'static str);
+
+#[rustfmt::skip]
+const FROM_THE_SHOP: &[Row<ShopCase>] = &[
+    (|c| c.ours == Ours::Missing && c.is_purchased(), "create"),
+    (|c| c.ours == Ours::Missing && c.shop == Shop::Custom, "!unknown_status"),
+    (|c| c.ours == Ours::Missing && c.shop == Shop::Deleted, "!deleted_before_import"),
+    (|c| c.ours == Ours::Missing && matches!(c.shop, Shop::Pending | Shop::Failed | Shop::Cancelled | Shop::Refunded), ""),
+
+    (|c| c.is_active() && matches!(c.shop, Shop::Pending | Shop::Processing | Shop::Custom), ""),
+    (|c| c.shop == Shop::Edited && matches!(c.ours, Ours::Accepted | Ours::Rejected), "change"),
+    (|c| c.shop == Shop::Edited && matches!(c.ours, Ours::Held | Ours::Confirmed) && c.capable, "amend"),
+    (|c| c.shop == Shop::Edited && matches!(c.ours, Ours::Held | Ours::Confirmed) && !c.capable, "!order_changed"),
+    (|c| c.shop == Shop::Paid && c.is_active() && c.ours != Ours::Rejected, "paid"),
+    (|c| c.shop == Shop::Paid && c.ours == Ours::Rejected, "!payment_awaiting_order"),
+    (|c| c.shop == Shop::RefundAdded && (c.is_active() || c.ours == Ours::CancelledElsewhere), "refund"),
+    (|c| c.shop == Shop::RefundDeleted && c.ours != Ours::Missing && c.capable, "withdraw"),
+    (|c| c.shop == Shop::RefundDeleted && c.ours != Ours::Missing && !c.capable, "!refund_deleted"),
+    (|c| c.shop == Shop::Failed && c.is_active() && c.ours != Ours::Held, "!payment_failed"),
+    (|c| c.shop == Shop::Failed && c.ours == Ours::Held, ""),
+    (|c| c.shop == Shop::Cancelled && c.is_active(), "cancel"),
+    (|c| c.shop == Shop::Refunded && c.is_active() && c.shipped == Fulfilment::Open, "cancel"),
+    (|c| c.shop == Shop::Refunded && c.is_active() && c.shipped == Fulfilment::Partly, "!refunded_but_shipped"),
+    (|c| c.shop == Shop::Deleted && c.is_active() && c.shipped != Fulfilment::Shipped, "!order_deleted"),
+    (|c| matches!(c.shop, Shop::Refunded | Shop::Deleted) && c.is_active() && c.shipped == Fulfilment::Shipped, ""),
+
+    (|c| c.ours != Ours::Missing && !c.is_active() && !c.is_purchased(), ""),
+    (|c| c.ours == Ours::CancelledElsewhere && matches!(c.shop, Shop::Processing | Shop::Edited), ""),
+    (|c| c.ours == Ours::CancelledElsewhere && c.shop == Shop::Paid, "!payment_not_sent"),
+    (|c| c.is_reopened() && !c.reopening_has_obstacle(), "reopen"),
+    (|c| c.is_reopened() && c.reopening_has_obstacle() && c.capable, "!reopen_waiting"),
+    (|c| c.is_reopened() && c.reopening_has_obstacle() && !c.capable, "!order_reopened"),
+];
+
+#[derive(Clone, Copy, Debug)]
+struct ErpCase {
+    sale: Sale,
+    status: Status,
+    /// `Part` is one of the two pieces.
+    refunds: Refunds,
+    /// Whether the sale was read after our last change of it.
+    is_current: bool,
+}
+
+#[rustfmt::skip]
+const FROM_THE_ERP: &[Row<ErpCase>] = &[
+    (|c| c.sale == Sale::FirstParcel && !c.is(Status::Cancelled), "ship 1"),
+    (|c| c.sale == Sale::LastParcel && !c.is(Status::Cancelled), "ship 1 last"),
+    (|c| c.sale == Sale::Replacement && !c.is(Status::Cancelled), "ship 0 last"),
+    (|c| c.sale == Sale::Open && c.is(Status::Confirmed), ""),
+    (|c| c.sale == Sale::Virtual && c.is(Status::Confirmed) && c.refunds != Refunds::Full, "fulfil"),
+    (|c| c.sale == Sale::RestDropped && c.is(Status::Confirmed) && c.refunds == Refunds::None, "fulfil !short_delivery"),
+    (|c| c.sale == Sale::RestDropped && c.is(Status::Confirmed) && c.refunds == Refunds::Part, "fulfil"),
+    (|c| c.sale == Sale::AllDropped && c.is(Status::Confirmed) && c.refunds != Refunds::Full, "!short_delivery"),
+    (|c| matches!(c.sale, Sale::Virtual | Sale::RestDropped | Sale::AllDropped) && c.is(Status::Confirmed) && c.refunds == Refunds::Full, ""),
+    (|c| c.sale == Sale::Returned && c.is_current && !c.is(Status::Cancelled) && c.refunds != Refunds::Full, "!goods_returned"),
+    (|c| c.sale == Sale::Returned && !c.is(Status::Cancelled) && (!c.is_current || c.refunds == Refunds::Full), ""),
+    (|c| c.sale == Sale::Cancelled && c.is(Status::Confirmed), "cancel"),
+    (|c| c.sale == Sale::Cancelled && c.is(Status::Cancelled), ""),
+    (|c| c.sale == Sale::CancelledLate && c.is_settled() && c.refunds != Refunds::Full, "!cancelled_after_shipping"),
+    (|c| c.sale == Sale::CancelledLate && c.is_settled() && c.refunds == Refunds::Full, ""),
+
+    (|c| c.is(Status::Cancelled) && matches!(c.sale, Sale::Open | Sale::Virtual | Sale::RestDropped | Sale::AllDropped), "!reopened_in_erp"),
+    (|c| c.is(Status::Cancelled) && c.sale == Sale::FirstParcel, "ship 1 !reopened_in_erp"),
+    (|c| c.is(Status::Cancelled) && c.sale == Sale::LastParcel, "ship 1 last !reopened_in_erp"),
+    (|c| c.is(Status::Cancelled) && c.sale == Sale::Replacement, "ship 0 last !reopened_in_erp"),
+    (|c| c.is(Status::Cancelled) && c.sale == Sale::Returned && c.refunds != Refunds::Full, "!reopened_in_erp !goods_returned"),
+    (|c| c.is(Status::Cancelled) && c.sale == Sale::Returned && c.refunds == Refunds::Full, "!reopened_in_erp"),
+    (|c| !c.is_settled() && !matches!(c.sale, Sale::FirstParcel | Sale::LastParcel | Sale::Replacement | Sale::Returned), ""),
+];
+
+/// Checks that each case matches one row and has its result, and that no row is unused.
+fn check<Case: Copy + Debug>(table: &[Row<Case>], cases: &[Case], result: impl Fn(Case) -> String) {
+    for &case in cases {
+        let expected: Vec<&str> = table.iter().filter(|(matches, _)| matches(case)).map(|(_, row)| *row).collect();
+        assert_eq!([result(case)], expected[..], "{case:?}");
+    }
+    let unused = table.iter().position(|(matches, _)| !cases.iter().any(|case| matches(*case)));
+    assert_eq!(unused, None, "this row matches no case");
+}
+
+#[test]
+fn every_state_of_the_shop_has_exactly_one_result() {
+    let mut cases = Vec::new();
+    for (shop, ours) in pairs(Shop::ALL, Ours::ALL) {
+        for (refunds, shipped) in pairs(Refunds::ALL, Fulfilment::ALL) {
+            let flags = pairs(&[false, true], &[false, true]).into_iter();
+            cases.extend(flags.map(|(paid, capable)| ShopCase { shop, ours, paid, refunds, shipped, capable }));
+        }
+    }
+    cases.retain(|case| case.is_possible());
+    // The inbox performs the first action, and plans again.
+    check(FROM_THE_SHOP, &cases, |case| match inbox::plan(&case.facts()).first() {
+        None => String::new(),
+        Some(inbox::Action::Submit(step, _)) => step.to_string().split('-').take(1).collect(),
+        Some(inbox::Action::Raise(issue)) => format!("!{}", issue.code),
+        Some(lookup) => format!("{lookup:?}"),
+    });
+}
+
+#[test]
+fn every_state_of_the_erp_has_exactly_one_result() {
+    let mut cases = Vec::new();
+    for (sale, status) in pairs(Sale::ALL, Status::ALL) {
+        let rest = pairs(Refunds::ALL, &[false, true]).into_iter();
+        cases.extend(rest.map(|(refunds, is_current)| ErpCase { sale, status, refunds, is_current }));
+    }
+    check(FROM_THE_ERP, &cases, |case| describe(&case.changed_sale(), &case.facts()));
+}
+
+#[test]
+fn a_kit_counts_when_it_is_complete_and_does_not_finish_the_order_early() {
+    let case = ErpCase { sale: Sale::FirstParcel, status: Status::Confirmed, refunds: Refunds::None, is_current: true };
+    // Two kits are ordered, and the first parcel has four components.
+    for (complete_kits, expected) in [(0, "ship 0"), (1, "ship 1")] {
+        let mut sale = case.changed_sale();
+        (sale.lines[0].moves, sale.lines[0].kits_delivered) = (vec![(1, 4.into())], Some(complete_kits.into()));
+        assert_eq!(describe(&sale, &case.facts()), expected);
+    }
+}
+
+#[test]
+fn no_tracking_number_or_parcel_is_dropped_without_an_issue() {
+    let case = ErpCase { sale: Sale::FirstParcel, status: Status::Confirmed, refunds: Refunds::None, is_current: true };
+    let mut sale = case.changed_sale();
+    sale.parcels[0].tracking_numbers = (0..40).map(|number| format!("{number:020}")).collect();
+    let numbers = erp::plan(&sale, &case.facts()).into_iter().map(|action| match action {
+        erp::Action::Ship(shipment) => shipment.tracking_number.expect("each has numbers"),
+        other => panic!("{other:?}"),
+    });
+    assert_eq!(numbers.collect::<Vec<_>>().join(", "), sale.parcels[0].tracking_numbers.join(", "));
+
+    sale.parcels = (1..=102).map(parcel).collect();
+    let actions = erp::plan(&sale, &case.facts());
+    let Some(erp::Action::Raise(issue)) = actions.get(100) else { panic!("{:?}", actions.last()) };
+    assert!(issue.text().starts_with("The parcel OUT/101, OUT/102 did not reach the shop."), "{}", issue.text());
+}
+
+fn pairs<A: Copy, B: Copy>(one: &[A], other: &[B]) -> Vec<(A, B)> {
+    one.iter().flat_map(|a| other.iter().map(|b| (*a, *b))).collect()
+}
+
+fn read<T: Body>(body: &Value) -> T {
+    T::parse(&model::json::parse(body.to_string().as_bytes()).expect("JSON")).expect("a valid body")
+}
+
+/// An order of mugs at 10 EUR each.
+fn order(qty: u32) -> Order {
+    let total = (10 * qty).to_string();
+    let items = [json!({"lineId": "1", "sku": "MUG", "qty": qty, "total": total})];
+    read(&json!({"customerId": "c", "currency": "EUR", "items": items, "totals": {"gross": total}}))
+}
+
+fn at(hours: i64) -> Timestamp {
+    Timestamp::default() + chrono::TimeDelta::hours(hours)
+}
+
+impl Refunds {
+    fn amount(self) -> Option<Decimal> {
+        match self {
+            Refunds::None => None,
+            Refunds::Part => Some(10.into()),
+            Refunds::Full => Some(20.into()),
+        }
+    }
+}
+
+impl ShopCase {
+    fn is_purchased(self) -> bool {
+        matches!(self.shop, Shop::Processing | Shop::Edited | Shop::Paid | Shop::RefundAdded | Shop::RefundDeleted)
+    }
+
+    fn is_active(self) -> bool {
+        matches!(self.ours, Ours::Accepted | Ours::Rejected | Ours::Held | Ours::Confirmed)
+    }
+
+    fn was_cancelled_in_shop(self) -> bool {
+        matches!(self.ours, Ours::Cancelling | Ours::CancelledByShop)
+    }
+
+    fn is_reopened(self) -> bool {
+        self.was_cancelled_in_shop() && self.is_purchased() && self.shop != Shop::RefundDeleted
+    }
+
+    fn reopening_has_obstacle(self) -> bool {
+        self.ours == Ours::Cancelling || self.refunds != Refunds::None || self.shop == Shop::RefundAdded
+    }
+
+    /// Whether the parts of the case do not contradict each other.
+    fn is_possible(self) -> bool {
+        match self.shop {
+            Shop::Paid => !self.paid,
+            Shop::RefundAdded => self.refunds != Refunds::Full,
+            Shop::RefundDeleted => self.refunds != Refunds::None,
+            Shop::Refunded => self.refunds == Refunds::Full,
+            _ => true,
+        }
+    }
+
+    /// The shop's order before and after its change.
+    fn snapshots(self) -> (Snapshot, Snapshot) {
+        let payment = ShopPayment { paid_at: at(1), method: "card".into(), reference: "pi_1".into(), deferred: false };
+        let refund =
+            |id: &str, amount| ShopRefund { id: id.into(), amount, reason: None, refunded_at: None, lines: Vec::new() };
+        let with_refunds = |refunds: Vec<ShopRefund>, snapshot| Snapshot {
+            refund_ids: refunds.iter().map(|refund| refund.id.clone()).collect(),
+            refunds: Some(refunds),
+            ..snapshot
+        };
+        let earlier = Vec::from_iter(self.refunds.amount().map(|amount| refund("8", amount)));
+        let before = Snapshot {
+            stage: if self.was_cancelled_in_shop() { Stage::Cancelled } else { Stage::Purchased },
+            status: "any".to_owned(),
+            modified_at: Some(at(1)),
+            order: Ok(order(2)),
+            total: Currency::from_code("EUR").map(|euro| (20.into(), euro)),
+            payment: self.paid.then(|| payment.clone()),
+            ..with_refunds(earlier.clone(), Snapshot::default())
+        };
+        let now = Snapshot { stage: Stage::Purchased, modified_at: Some(at(5)), ..before.clone() };
+        let now = match self.shop {
+            Shop::Processing => now,
+            Shop::Edited => Snapshot { order: Ok(order(3)), ..now },
+            Shop::Paid => Snapshot { payment: Some(payment), ..now },
+            Shop::RefundAdded => with_refunds([earlier, vec![refund("9", 5.into())]].concat(), now),
+            Shop::RefundDeleted => with_refunds(Vec::new(), now),
+            Shop::Deleted => Snapshot { deleted: true, ..now },
+            Shop::Pending => Snapshot { stage: Stage::Open, ..now },
+            Shop::Failed => Snapshot { stage: Stage::Failed, ..now },
+            Shop::Cancelled => Snapshot { stage: Stage::Cancelled, ..now },
+            Shop::Refunded => Snapshot { stage: Stage::Refunded, ..now },
+            Shop::Custom => Snapshot { stage: Stage::Unknown, ..now },
+        };
+        (before, now)
+    }
+
+    fn our_order(self) -> Option<OurOrder> {
+        let (status, cancelled_by) = match self.ours {
+            Ours::Missing => return None,
+            Ours::Accepted => (Status::Accepted, None),
+            Ours::Rejected => (Status::Rejected, None),
+            Ours::Held | Ours::Confirmed => (Status::Confirmed, None),
+            Ours::Cancelling => (Status::Cancelling, Some(CancelledBy::Shop)),
+            Ours::CancelledByShop => (Status::Cancelled, Some(CancelledBy::Shop)),
+            Ours::CancelledElsewhere => (Status::Cancelled, Some(CancelledBy::Operator)),
+        };
+        Some(OurOrder {
+            order_id: "ord_1".to_owned(),
+            identity: None,
+            content: order(2),
+            status,
+            awaits_decision: status == Status::Rejected,
+            erased: false,
+            version: 1,
+            erp_reference: None,
+            held: self.ours == Ours::Held,
+            cancelled_by,
+            reopened_version: None,
+            has_refunded_unshipped: false,
+            paid: if self.paid { 20.into() } else { Decimal::ZERO },
+            refunded: self.refunds.amount().unwrap_or_default(),
+            refunds: Vec::from_iter(self.refunds.amount().map(|_| ("8".to_owned(), true))),
+            fulfilment: self.shipped,
+            created_at: at(1),
+            shipped_at: (self.shipped != Fulfilment::Open).then(|| at(2)),
+            corrected_at: None,
+        })
+    }
+
+    fn facts(self) -> inbox::Facts {
+        let ((before, current), ours) = (self.snapshots(), self.our_order());
+        let key_retention = Duration::from_hours(1_000);
+        inbox::Facts {
+            shop: ShopFacts { has_api: true, is_notified: true, key_retention, ..ShopFacts::default() },
+            erp: if self.capable { Capabilities::ALL } else { Capabilities::default() },
+            results: inbox::Results { refunds: current.refunds.clone().map(Ok), ..inbox::Results::default() },
+            previous: ours.as_ref().map(|_| before),
+            current,
+            ours,
+            received_at: at(5),
+            now: at(5),
+            ..inbox::Facts::default()
+        }
+    }
+}
+
+fn parcel(id: i64) -> Parcel {
+    let number = format!("OUT/{id}");
+    Parcel { id, number, carrier: None, tracking_numbers: Vec::new(), tracking_url: None, shipped_at: None }
+}
+
+/// The plan for a sale. A shipment is described by its number of pieces.
+fn describe(sale: &ChangedSale, facts: &erp::Facts) -> String {
+    let actions = erp::plan(sale, facts).into_iter().map(|action| match action {
+        erp::Action::Ship(shipment) => {
+            let pieces: Decimal = shipment.items.iter().map(|item| item.qty).sum();
+            format!("ship {pieces}{}", if shipment.last == Some(true) { " last" } else { "" })
+        }
+        erp::Action::Raise(issue) => format!("!{}", issue.code),
+        other => format!("{other:?}").to_lowercase(),
+    });
+    actions.collect::<Vec<_>>().join(" ")
+}
+
+impl ErpCase {
+    fn is(self, status: Status) -> bool {
+        self.is_current && self.status == status
+    }
+
+    /// Whether nothing of ours is on its way to the ERP.
+    fn is_settled(self) -> bool {
+        self.is(Status::Confirmed) || self.is(Status::Cancelled)
+    }
+
+    /// How many parcels of one piece the ERP has, and how many of them we have recorded.
+    fn parcels(self) -> (i64, i64) {
+        match self.sale {
+            Sale::Open | Sale::Virtual | Sale::AllDropped | Sale::Cancelled => (0, 0),
+            Sale::FirstParcel => (1, 0),
+            Sale::RestDropped | Sale::CancelledLate => (1, 1),
+            Sale::LastParcel => (2, 1),
+            Sale::Returned => (2, 2),
+            Sale::Replacement => (3, 2),
+        }
+    }
+
+    fn changed_sale(self) -> ChangedSale {
+        let ids = 1..=self.parcels().0;
+        let line = SoldLine {
+            line_id: Some("1".to_owned()),
+            sku: Some("RENAMED".to_owned()),
+            qty: 2.into(),
+            is_service: self.sale == Sale::Virtual,
+            moves: ids.clone().map(|id| (id, Decimal::ONE)).collect(),
+            ..SoldLine::default()
+        };
+        ChangedSale {
+            cancelled: matches!(self.sale, Sale::Cancelled | Sale::CancelledLate),
+            is_finished: !matches!(self.sale, Sale::Open | Sale::FirstParcel),
+            lines: vec![line],
+            parcels: ids.map(parcel).collect(),
+            returns: Vec::from_iter((self.sale == Sale::Returned).then(|| "IN/1".to_owned())),
+            ..ChangedSale::default()
+        }
+    }
+
+    fn facts(self) -> erp::Facts {
+        let (recorded, items) = (self.parcels().1, json!([{"lineId": "1", "qty": 1}]));
+        let shipment = |id| read(&json!({"orderId": "o", "externalShipmentId": format!("OUT/{id}"), "items": items}));
+        let refund = |amount: Decimal| {
+            read(&json!({"orderId": "o", "currency": "EUR", "amount": amount.to_string(), "items": items}))
+        };
+        let refunds = Vec::from_iter(self.refunds.amount().map(refund));
+        erp::Facts {
+            order_id: "o".to_owned(),
+            order: order(2),
+            status: self.status,
+            fulfilment: [Fulfilment::Open, Fulfilment::Partly, Fulfilment::Shipped]
+                [usize::try_from(recorded).expect("0 to 2")],
+            ledger: Ledger { shipments: (1..=recorded).map(shipment).collect(), refunds },
+            erased: false,
+            is_current: self.is_current,
+        }
+    }
+}
