@@ -71,8 +71,11 @@ pub struct ExistingClaim {
     reply_content_type: String,
     reply_location: Option<String>,
     reply_body: Option<String>,
+    /// The column `member_digests`.
     field_digests: Option<String>,
+    /// The end of the response TTL; `None` until the operation is final.
     replay_until: Option<Timestamp>,
+    /// The end of the key retention; `None` until the operation is final.
     remember_until: Option<Timestamp>,
     now: Timestamp,
 }
@@ -80,8 +83,8 @@ pub struct ExistingClaim {
 /// Loads the claim that made [`try_insert`] return `None`.
 ///
 /// # Errors
-/// [`DbError::ClaimStale`] if the claim is past its retention, or the retention job has deleted it
-/// since the insert. The caller deletes what is left and tries again.
+/// [`DbError::ClaimStale`] if the claim is past its retention, or the cleaner has deleted it since
+/// the insert. The caller deletes what is left and tries again.
 pub fn load(db: &mut Db, request: &RequestContext) -> Result<ExistingClaim, DbError> {
     let (tenant_id, id) = (&request.tenant_id, &request.operation_id);
     let operation = operations::tenant_id.eq(claims::tenant_id).and(operations::operation_id.eq(id));

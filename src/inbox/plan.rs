@@ -137,7 +137,7 @@ pub struct OurOrder {
     pub paid: Decimal,
     /// The sum of its refunds.
     pub refunded: Decimal,
-    /// Its refunds that have an id of the shop, and whether the inbox sent each.
+    /// The shop's ids of its refunds, and whether the inbox submitted each.
     pub refunds: Vec<(String, bool)>,
     /// How much of it is shipped.
     pub fulfilment: Fulfilment,
@@ -150,7 +150,7 @@ pub struct OurOrder {
 }
 
 impl OurOrder {
-    /// Whether it is being delivered, or still may be.
+    /// Whether the order is still to be fulfilled, or may be once an operator has decided.
     fn is_active(&self) -> bool {
         matches!(self.status, Status::Accepted | Status::Confirmed) || self.awaits_decision
     }
@@ -317,7 +317,7 @@ impl<'a> Plan<'a> {
     /// A cancellation or refund of the new order would hit the old order's customer.
     fn block_reused_id(&mut self) {
         let current = &self.facts.current;
-        // The purchase is a new issue, even if the operator has closed that of the checkout.
+        // A purchase raises a new issue, even if an operator closed the one raised at checkout.
         let subject = if current.stage == Stage::Purchased { "purchased" } else { "" };
         let is_known = self.all(IssueCode::OrderIdReused).any(|(issue, _)| issue.subject == subject);
         if !is_known && (current.stage == Stage::Purchased || !self.has(IssueCode::OrderIdReused)) {

@@ -425,7 +425,7 @@ fn load_our_order(
     let refunds = refund_rows
         .into_iter()
         .filter_map(|refund| Some((refund.external_refund_id?, refund.client_id == key.channel)));
-    // The later of the ERP's time and ours, so that in doubt the operator is told.
+    // The later of the ERP's time and ours, so that a doubtful case raises an issue.
     let shipped_at = ledger.shipments.iter().zip(&shipment_rows).map(|(shipment, row)| {
         shipment.shipped_at.filter(|at| *at <= now).map_or(row.created_at, |at| at.max(row.created_at))
     });

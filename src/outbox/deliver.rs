@@ -1,6 +1,9 @@
 //! One delivery attempt: check whether an earlier attempt arrived, send if that is safe, and
 //! report.
 //!
+//! A request whose response was lost may still commit, above all at a *frozen* destination: one
+//! that accepts requests but has stalled. The *settle window* is how long that is assumed possible.
+//!
 //! Nothing here touches the database. The local monotonic clock only bounds requests, so that none
 //! outlives its lease. The settle window is compared with the database time of the lease.
 
@@ -125,7 +128,7 @@ impl<T: Transport> Attempt<'_, T> {
         let is_needed = match self.verification {
             // The destination is probably still down, and a lost response would need an operator.
             Verification::Manual => is_probe && (unknown_since.is_none() || resend_asked),
-            // Another lost response could not tell an outage from a poisoned message, and would
+            // Another lost response could not tell an outage from a poison message, and would
             // use up the retry budget.
             Verification::Resend => unknown_since.is_some(),
             Verification::LookupThenSend | Verification::LookupAndWait => false,

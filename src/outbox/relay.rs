@@ -1,7 +1,8 @@
 //! The relay delivers the messages of all tenants. Any number of relays can share one database.
 //!
 //! Everything it does to a queue goes through [`Relay::tick`]: one transaction that records the
-//! attempts that have finished, and leases the messages that may be sent next.
+//! attempts that have finished, and leases the messages that may be sent next. A queue holds one
+//! tenant's messages for one destination.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -34,7 +35,7 @@ const BATCH_WINDOW: Duration = Duration::from_millis(2);
 /// The delay between two tries to record an attempt.
 const RECORD_RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// How often due times are checked against a wrong clock.
+/// How often to reset due times that a wrong database clock has set too far ahead.
 const CLAMP_INTERVAL: Duration = Duration::from_mins(1);
 
 /// How long startup and shutdown wait for the database to resume misconfigured connections.
