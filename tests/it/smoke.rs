@@ -180,7 +180,7 @@ fn a_test_that_fails_leaves_nothing_behind() {
 }
 
 #[test]
-#[should_panic(expected = "in vain until pigs fly")]
+#[should_panic(expected = "waiting until pigs fly")]
 fn a_condition_that_never_holds_fails() {
     until(Duration::from_millis(50), "pigs fly", || false);
 }

@@ -161,7 +161,12 @@ on_both_databases! {
             drop(leaving);
         }
         for number in 0..20 {
-            shop.post("/v1/orders", &format!("key-{number}"), &smallest()).await.expect(201);
+            // The abandoned requests may still be queued for the only connection.
+            let retry = async || {
+                let response = shop.post("/v1/orders", &format!("key-{number}"), &smallest()).await;
+                (response.json()["retry"]["advised"] != true).then_some(response)
+            };
+            eventually(Duration::from_mins(3), "a final response", retry).await.expect(201);
         }
         shop.post("/v1/orders", "last", &smallest()).await.expect(201);
         assert_eq!(Tally::of(world.database()), Tally::orders(21));
