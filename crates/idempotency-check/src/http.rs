@@ -76,7 +76,12 @@ impl Endpoint {
 pub fn unreachable(url: &Url, cause: &io::Error) -> Error {
     // A socket timeout reads "Resource temporarily unavailable" on Unix.
     let cause = if cause.kind() == io::ErrorKind::WouldBlock { "timed out".to_owned() } else { cause.to_string() };
-    Error::Unreachable { url: url.to_string(), cause }
+    Error::Unreachable { url: without_query(url), cause }
+}
+
+/// The URL as it is printed. Its query may hold an API key.
+pub fn without_query(url: &Url) -> String {
+    url[..Position::AfterPath].to_owned()
 }
 
 fn tls_config(options: &Options) -> Result<Arc<ClientConfig>, Box<dyn std::error::Error>> {

@@ -94,5 +94,5 @@ pub fn check(options: &Options, hooks: &Hooks<'_>, progress: impl Fn(usize, usiz
             evidence: session.take_evidence(),
         });
     }
-    Ok(Report { url: options.url.to_string(), effects_counted: hooks.count.is_some(), findings })
+    Ok(Report { url: http::without_query(&options.url), effects_counted: hooks.count.is_some(), findings })
 }

@@ -9,7 +9,7 @@ use crate::client::Credential;
 /// The results of one run.
 #[derive(Debug, Serialize)]
 pub struct Report {
-    /// The endpoint that was tested.
+    /// The endpoint that was tested, without its query.
     pub url: String,
     /// Whether effects were counted with `--count`, rather than inferred from responses.
     pub effects_counted: bool,

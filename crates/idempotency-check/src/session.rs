@@ -179,7 +179,7 @@ impl<'a> Session<'a> {
         }
         let exchange = Exchange {
             step,
-            request: format!("{} {}", self.options.method, self.client.endpoint(request).target()),
+            request: format!("{} {}", self.options.method, self.client.endpoint(request).url.path()),
             key: request.key.clone(),
             credential: request.credential,
             payload: http::excerpt(&request.body),

@@ -112,10 +112,10 @@ pub fn crash_in_flight(session: &mut Session<'_>) -> RuleResult {
             session.expect_effects(keys)?;
         }
     }
-    require_count(session)?;
     if interrupted == 0 {
         return not_tested("--restart interrupted no request; it must use SIGKILL, and a rate limit must be off");
     }
+    require_count(session)?;
     Ok(format!("{CRASHES} crashes interrupted {interrupted} of {keys} requests, 1 effect each"))
 }
 

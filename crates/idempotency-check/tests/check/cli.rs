@@ -88,6 +88,14 @@ fn header_names_can_be_changed() {
 }
 
 #[test]
+fn a_credential_in_the_query_is_not_printed() {
+    // `run` fails if the output holds a secret.
+    let url = format!("{}?api_key=secret-a", url(&Server::start(None, None)));
+    assert_eq!(run(&url, &[AUTH, "--json", "--only", "replay"]).code, 0);
+    assert_eq!(run("http://127.0.0.1:1/orders?api_key=secret-a", &[]).code, 2);
+}
+
+#[test]
 fn an_error_is_never_a_verdict() {
     let url = url(&Server::start(None, None));
     let not_json = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");

@@ -107,4 +107,9 @@ fn a_restart_that_interrupts_nothing_proves_nothing() {
     let hooks = Hooks { restart: Some(Box::new(|| Ok(String::new()))), ..server.hooks() };
     let report = run(&server, &hooks, &["--only", "crash-in-flight"]).expect("a verdict");
     assert_eq!(report.safety_rules(Verdict::NotTested), ["crash-in-flight"], "{report}");
+
+    // This is the only sign that `crash-replay` saw no crash, so it must not depend on `--count`.
+    let hooks = Hooks { count: None, ..hooks };
+    let report = run(&server, &hooks, &["--only", "crash-in-flight"]).expect("a verdict");
+    assert!(report.to_string().contains("interrupted no request"), "{report}");
 }
