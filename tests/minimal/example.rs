@@ -151,3 +151,14 @@ fn a_rejection_by_the_command_is_replayed_and_an_invalid_request_is_not() {
     assert_eq!(example.send("POST /v1/orders/1/cancel", "alice", "late", "").0, 200);
     assert_eq!(example.send("GET /v1/orders/1", "alice", "", "").1["status"], "cancelled");
 }
+
+#[test]
+fn the_same_key_and_body_on_another_path_is_a_conflict() {
+    let example = Example::start();
+    for key in ["first", "second"] {
+        assert_eq!(example.send("POST /v1/orders", "alice", key, ORDER).0, 201);
+    }
+    assert_eq!(example.send("POST /v1/orders/1/cancel", "alice", "k", "").0, 200);
+    assert_eq!(example.send("POST /v1/orders/2/cancel", "alice", "k", "").0, 409);
+    assert_eq!(example.send("GET /v1/orders/2", "alice", "", "").1["status"], "accepted");
+}
