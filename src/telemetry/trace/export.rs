@@ -29,8 +29,14 @@ pub(super) fn tracer() -> Option<&'static SdkTracer> {
 
 /// The `OTEL_EXPORTER_OTLP_*` variables are invalid.
 #[derive(Debug, thiserror::Error)]
-#[error("OTEL_EXPORTER_OTLP_*: {0}")]
+#[error("OTEL_EXPORTER_OTLP_*: {}", without_credentials(.0))]
 pub struct ExportError(#[from] opentelemetry_otlp::ExporterBuildError);
+
+/// The SDK quotes an invalid endpoint, which may contain a password.
+fn without_credentials(error: &opentelemetry_otlp::ExporterBuildError) -> String {
+    let message = error.to_string();
+    if message.contains('@') { "the endpoint is not a valid URL".to_owned() } else { message }
+}
 
 /// The export of spans over OTLP. Dropping it sends the remaining ones.
 #[derive(Debug)]
