@@ -246,8 +246,8 @@ fn close_order(db: &mut Db, key: &OrderKey, shown_at: Timestamp, forget_at: Time
 }
 
 fn close(db: &mut Db, row: &Row, forget_at: Timestamp) -> Result<bool, DbError> {
-    if row.code.is_failure() {
-        // Skips the event that fails. The next snapshot of the order makes up for it.
+    if row.code == IssueCode::InternalError {
+        // The way out of an event that can never succeed. One that only lacks a key is retried.
         events::complete(db, &row.tenant_id, &row.subject, Some(forget_at))?;
     }
     // A closed issue may be kept for ever, so it must not name the customer.

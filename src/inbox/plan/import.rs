@@ -18,6 +18,7 @@ const IMPORT_ISSUES: &[IssueCode] = &[
     IssueCode::PurchaseBackdated,
     IssueCode::DeletedBeforeImport,
     IssueCode::MissingAfterRestore,
+    IssueCode::ImportUnconfirmed,
 ];
 
 /// For this long after the first day begins, a webhook of the day before may just be late.
@@ -42,9 +43,10 @@ impl Plan<'_> {
         if event.kind == EventKind::Confirmed && !is_called_off(current) {
             return self.create();
         }
+        // An operator who closed such an issue may have entered the order in the ERP by hand.
+        self.keep_where(|issue, state| state == State::Closed && IMPORT_ISSUES.contains(&issue.code));
         let state = |snapshot: &Snapshot| (snapshot.modified_at, snapshot.stage, snapshot.deleted);
         if self.was_handled_by_operator() && previous.as_ref().map(state) == Some(state(current)) {
-            // The operator may have entered the order in the ERP by hand.
             return self.keep(IMPORT_ISSUES);
         }
         if self.check_same_second() {
@@ -63,7 +65,12 @@ impl Plan<'_> {
             return;
         }
         if current.stage == Stage::Unknown && !self.was_purchased() {
+            self.keep(&[IssueCode::ImportUnconfirmed]);
             return self.raise(Issue::new(IssueCode::UnknownStatus).value(&current.status));
+        }
+        if self.was_handled_by_operator() {
+            let status = &current.status;
+            return self.raise(Issue::new(IssueCode::ImportUnconfirmed).subject(status).value(status));
         }
         // After an outage, an order that is already called off need not reach the ERP.
         if queued.as_ref().is_none_or(|queued| !is_called_off(queued)) || self.is_early(self.began_at()) {

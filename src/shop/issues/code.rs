@@ -37,6 +37,9 @@ text_enum! {
         /// An order that ended in the shop is not in the restored database, but the ERP may have
         /// it.
         MissingAfterRestore = "missing_after_restore",
+        /// An operator closed an issue that blocked the import, and may have entered the order in
+        /// the ERP by hand.
+        ImportUnconfirmed = "import_unconfirmed",
         /// The shop changed an order that cannot be replaced.
         OrderChanged = "order_changed",
         /// The shop changed an order that was also corrected here.
@@ -142,8 +145,8 @@ impl IssueCode {
     /// Whether an operator can resolve the issue by importing the order as it is.
     #[must_use]
     pub fn allows_import(self) -> bool {
-        use IssueCode::{PurchaseBackdated, PurchaseDateUnknown, StaleSnapshot, UnknownStatus};
-        matches!(self, UnknownStatus | PurchaseDateUnknown | PurchaseBackdated | StaleSnapshot)
+        use IssueCode::{ImportUnconfirmed, PurchaseBackdated, PurchaseDateUnknown, StaleSnapshot, UnknownStatus};
+        matches!(self, UnknownStatus | PurchaseDateUnknown | PurchaseBackdated | StaleSnapshot | ImportUnconfirmed)
     }
 
     /// Whether a closed issue is kept for ever, because it prevents a command: the operator has
@@ -303,7 +306,7 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
     match code {
         C::InternalError => (
             "Internal error (trace {value}). It will be retried automatically.",
-            "Enter nothing in the ERP by hand: it would arrive twice.",
+            "Enter nothing in the ERP by hand: it would arrive twice. Done discards the webhook.",
         ),
         C::ShopKeyRevoked => (
             "The shop's key was revoked. Run 'shop set' to issue a new one.",
@@ -322,7 +325,7 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
         C::ImportRejected => ("The order could not be imported.", ""),
         C::UnknownStatus => (
             "The order has the custom status '{value}'. Was it purchased?",
-            "If so, import it, and add the status to 'bought' with 'shop set --settings'.",
+            "If so, import it, and add the status to 'bought' with 'shop set --settings'. If not, choose Done.",
         ),
         C::PurchaseDateUnknown => {
             ("The checkout began before the first day of imports, and the purchase date is unknown.", IMPORT)
@@ -338,6 +341,10 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
         C::MissingAfterRestore => (
             "The shop has cancelled, refunded or deleted this order, and the restored backup does not contain it.",
             "If the ERP has it, cancel it or write the credit note there.",
+        ),
+        C::ImportUnconfirmed => (
+            "The order (now '{value}') was not imported, because an operator closed its issue. Does the ERP have it?",
+            "If not, import it. If it was entered by hand, make any change there too, and choose Done.",
         ),
         C::OrderChanged => ("The shop has changed the order: {value}.", CHANGE_BY_HAND),
         C::ChangeConflict => ("The shop has changed the order: {value}. It was also corrected here.", CHANGE_BY_HAND),

@@ -335,6 +335,20 @@ on_both_databases! {
         assert_eq!((orders(&world)[0][1].as_str(), world.count("refunds"), codes(&world)), (Some("cancelled"), 1, Vec::new()));
     }
 
+    async fn closing_the_issue_of_a_revoked_key_keeps_the_webhook(world: World) {
+        let shop = Woo::connect(&world, &[]).await;
+        world.database().execute("UPDATE api_keys SET revoked_at = created_at");
+        shop.send_order(&at(8, "processing", true)).await;
+        work(&world, &inbox(&world, &[])).await;
+        assert!(has_only(&world, "shop_key_revoked"));
+        close_all(&world);
+        Woo::connect(&world, &[]).await;
+        // Skips the delay before the next retry.
+        world.database().execute("UPDATE inbox_events SET due_at = received_at WHERE due_at IS NOT NULL");
+        work(&world, &inbox(&world, &[])).await;
+        assert_eq!((world.count("orders"), codes(&world)), (1, Vec::new()));
+    }
+
     async fn queued_cancellation_applies_unless_reverted(world: World) {
         let shop = Woo::connect(&world, &[]).await;
         send_unpaid(&world, &shop).await;

@@ -1,8 +1,9 @@
 //! An order is one entry in the list of issues. The entry says what to do, and ends with its cause.
 
+use order_service::shop::issues::Resolution;
 use serde_json::{Value, json};
 
-use super::{close_all, codes, expire, figure, has, has_only, orders, text};
+use super::{close_all, codes, expire, figure, has, has_only, orders, resolve, text};
 use support::erp::{FakeErp, Step};
 use support::relay::{ManualRelay, connect};
 use support::woocommerce::{Capture, Woo, inbox, work};
@@ -164,7 +165,11 @@ on_both_databases! {
         send(&world, &shop, &empty).await;
         assert_eq!(codes(&world), Vec::<String>::new(), "it does not come back");
         send(&world, &shop, &order("23a", json!({"date_modified_gmt": "2026-12-24T16:50:00"}))).await;
-        assert_eq!(orders(&world), [json!(["64", "accepted", "0"])]);
+        assert_eq!(world.count("orders"), 0, "the ERP may have it, entered by hand");
+        assert_eq!(codes(&world), ["import_unconfirmed"]);
+        resolve(&world, "TRUE", Resolution::Import);
+        work(&world, &inbox(&world, &[])).await;
+        assert_eq!((orders(&world), codes(&world)), (vec![json!(["64", "accepted", "0"])], Vec::new()));
     }
 
     async fn refunds_and_changes_of_an_order_are_one_entry_and_one_decision(world: World) {
