@@ -45,7 +45,7 @@ pub enum DbError {
     CommitUnknown(#[source] DieselError),
     /// The database stopped responding. The work may still commit.
     #[error("the database does not respond")]
-    Unanswered,
+    NoResponse,
     /// A broken invariant in the code or the data, or a panic.
     #[error("{0}")]
     Bug(String),
@@ -112,7 +112,7 @@ impl DbError {
             DbError::CommitUnknown(_) => {
                 unavailable("The database failed during commit, so the outcome is not known. Retry with the same key.")
             }
-            DbError::Unanswered => {
+            DbError::NoResponse => {
                 unavailable("The database is not responding, so the outcome is not known. Retry with the same key.")
             }
             DbError::AlreadyExists(_) | DbError::Bug(_) => {

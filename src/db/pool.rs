@@ -88,7 +88,7 @@ impl Pool {
     /// # Errors
     /// - [`DbError::Busy`] or [`DbError::Unreachable`] if no connection was available within the
     ///   pool timeout. `work` has not run.
-    /// - [`DbError::Unanswered`] if the database stopped responding. `work` may still complete, or
+    /// - [`DbError::NoResponse`] if the database stopped responding. `work` may still complete, or
     ///   hang forever with everything that it captured.
     /// - [`DbError::Bug`] if `work` panicked, and any error that it returns.
     pub async fn run<T: Send + 'static>(
@@ -116,7 +116,7 @@ impl Pool {
                 Err(_) => Err(DbError::Busy),
             },
             // An error means that the generation is gone, and the task is about to finish.
-            Ok(_) = abandoned.wait_for(|abandoned| *abandoned) => Err(DbError::Unanswered),
+            Ok(_) = abandoned.wait_for(|abandoned| *abandoned) => Err(DbError::NoResponse),
         };
         if result.as_ref().is_err_and(DbError::is_disk_full) {
             *self.disk_full_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
@@ -308,7 +308,7 @@ mod tests {
 
         pool.reset();
 
-        assert!(matches!(running.await.unwrap(), Err(DbError::Unanswered)));
+        assert!(matches!(running.await.unwrap(), Err(DbError::NoResponse)));
         assert!(matches!(queued.now_or_never(), Some(Err(DbError::Busy))));
         pool.run(Db::now).await.unwrap();
         assert_eq!(pool.generation(), 1);

@@ -143,7 +143,7 @@ impl Relay {
 
     async fn resume_misconfigured(&self) {
         let resumed = timeout(RESUME_TIMEOUT, self.pool.run(connect::resume_misconfigured)).await;
-        if let Err(error) = resumed.unwrap_or(Err(DbError::Unanswered)) {
+        if let Err(error) = resumed.unwrap_or(Err(DbError::NoResponse)) {
             log::warn!(error:%; "cannot resume misconfigured connections early");
         }
     }

@@ -1,4 +1,4 @@
-//! Drives Chromium through WebDriver. Elements are selected by their visible text.
+//! Drives Chromium through `WebDriver`. Elements are selected by their visible text.
 
 use std::fmt::Display;
 use std::net::SocketAddr;

@@ -279,7 +279,7 @@ on_postgres! {
 
             proxy.set(Mode::Hang);
             for result in join_all(both.map(|pool| pool.run(Db::now))).await {
-                assert!(matches!(result, Err(DbError::Unanswered)), "{result:?}");
+                assert!(matches!(result, Err(DbError::NoResponse)), "{result:?}");
             }
             for pool in both {
                 pool.run(Db::now).await.expect("new connections work");
