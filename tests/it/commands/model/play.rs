@@ -103,7 +103,7 @@ impl<'a, 'b> Play<'a, 'b> {
     /// The cleaner asks every tenant, so those that are done with are taken from its way.
     fn end(&self) {
         let [one, other] = &self.names.tenants;
-        let deletes = ["api_keys", "clients", "tenants"]
+        let deletes = ["issues", "api_keys", "clients", "tenants"]
             .map(|table| format!("DELETE FROM {table} WHERE tenant_id IN ('{one}', '{other}')"));
         self.ground.database.execute(&deletes.join("; "));
     }
