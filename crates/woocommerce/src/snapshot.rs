@@ -22,6 +22,11 @@ const DEFERRED_METHODS: [&str; 3] = ["bacs", "cheque", "cod"];
 /// How marketplace plugins begin the `created_via` of a sub-order.
 const MARKETPLACES: [&str; 4] = ["dokan", "wcmp", "mvx", "yith_wcmv"];
 
+/// WooCommerce builds a webhook's body with its REST API, which the block checkout does not load.
+const NO_ROUTE: &str = "The shop sent an error instead of an order, because its REST API was not loaded. Remove the \
+    plugin or snippet that delivers webhooks synchronously (woocommerce_webhook_deliver_async). Until then, only \
+    polling finds new orders.";
+
 pub(super) fn parse_json(payload: &str) -> Result<Json, json::Malformed> {
     json::parse_up_to(payload.as_bytes(), MAX_VALUES)
 }
@@ -84,6 +89,9 @@ fn as_sub_order(snapshot: Snapshot, parent: &str) -> Snapshot {
 
 /// Returns the order's id, unless the payload is an error or too large to process.
 fn check_limits(body: &Json) -> Result<String, String> {
+    if body.text("code") == Some("rest_no_route") {
+        return Err(NO_ROUTE.to_owned());
+    }
     let Some(order_id) = id(body) else {
         return Err(format!(
             "The shop sent an error instead of an order: {} Either the order was deleted before it was sent, or the \
@@ -161,5 +169,20 @@ fn summary(body: &Json, order_id: &str, totals: Option<&Totals>) -> Summary {
         customer: customer.map(|name| shortened(&name)),
         amount: totals.map(|totals| totals.currency.format_amount(totals.gross)),
         link: home.map(|(home, _)| shortened(&format!("{home}/wp-admin/post.php?post={order_id}&action=edit"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_instead_of_an_order_names_its_cause() {
+        for (code, cause) in [("rest_no_route", "synchronously"), ("woocommerce_rest_cannot_view", "no longer exists")]
+        {
+            let payload = format!(r#"{{"code":"{code}","message":"Sorry.","data":{{"status":404}}}}"#);
+            let error = parse(&payload, "web", &Settings::default()).unwrap_err();
+            assert!(error.contains(cause), "{error}");
+        }
     }
 }
