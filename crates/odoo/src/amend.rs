@@ -19,7 +19,7 @@ use super::catalogue::{Catalogue, Units};
 use super::delivery::{PICKING, instructions};
 use super::lines::SALE_LINE;
 use super::sale::{self, FIELDS, Mapping};
-use super::{SALE, Session, accepted, as_own_row, gone, html, not_visible, number, state};
+use super::{SALE, Session, accepted, as_own_row, gone, html, linked_id, not_visible, number, state};
 
 const LINE_FIELDS: &[Field] = &[Field::Quantity, Field::Price, Field::Options, Field::Total];
 const BUYER_FIELDS: &[Field] = &[Field::ShippingAddress, Field::BillingAddress, Field::Contact, Field::CompanyNumbers];
@@ -88,6 +88,12 @@ impl Session<'_> {
             values.insert("partner_id".to_owned(), buyer.customer.into());
             values.insert("partner_invoice_id".to_owned(), buyer.invoice.unwrap_or(buyer.customer).into());
             values.insert("partner_shipping_id".to_owned(), buyer.delivery.unwrap_or(buyer.customer).into());
+            // Odoo would give a quotation the customer's price list, and with it another currency.
+            let sale = self.api.read(SALE, *sale_id, &["state", "pricelist_id"]).await?.ok_or_else(gone)?;
+            if state(&sale) == "draft" {
+                let pricelist = linked_id(&sale, "pricelist_id").map_or(Value::Bool(false), Value::from);
+                values.insert("pricelist_id".to_owned(), pricelist);
+            }
         }
         if !lines.updates.is_empty() {
             values.insert("order_line".to_owned(), lines.updates.into());

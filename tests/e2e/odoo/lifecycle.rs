@@ -176,6 +176,22 @@ on_postgres! {
         assert_eq!((&params["changes"][0], &params["erp_reference"]), (&values, &json!("S00001")));
     }
 
+    async fn a_quotation_keeps_its_price_list_when_its_address_changes(world: World) {
+        let tenant = Tenant::of(&world);
+        let held = |city: &str| {
+            let mut held = order("1", &[line("a", "MUG-01", 2)], city);
+            held["payment"] = json!({"method": "bacs", "holdUntilPaid": true});
+            held
+        };
+        let order_id = tenant.order("1", held("Bonn")).await;
+        tenant.deliver().await;
+        let before = tenant.odoo.lines("pricelist_id, currency_id", "sale_order");
+        tenant.create("product.pricelist", &json!({"name": "The new default", "sequence": 1}));
+        tenant.submit::<AmendOrder>(&order_id, &held("Mainz")).await;
+        tenant.deliver().await;
+        assert_eq!(tenant.odoo.lines("pricelist_id, currency_id", "sale_order"), before);
+    }
+
     async fn goods_refunded_before_shipping_leave_the_delivery_and_are_credited_once(world: World) {
         let tenant = Tenant::of(&world);
         let mugs = [line("a", "MUG-01", 3)];
