@@ -72,7 +72,8 @@ impl Session<'_> {
         let mut rows = refunded_goods::link(rows, &order.items, taken_off);
         let text = |field: &str| sale.text(field).unwrap_or_default().to_owned();
         let linked = |field: &str| linked_id(&sale, field).map(|id| id.to_string()).unwrap_or_default();
-        let is_void = text("state") == "cancel" && value::records(&sale, "invoice_ids").is_empty();
+        // `invoice_ids` also lists the credit notes of goods that were refunded before shipping.
+        let is_void = text("state") == "cancel" && invoice.is_none();
         let warning = if is_void { "The sale was cancelled and never invoiced: do not post this draft.\n" } else { "" };
         let head = [
             ("id", self.refund_id(credit).to_string()),

@@ -223,6 +223,10 @@ on_postgres! {
         assert_eq!((tenant.poll().await, issues(&world)), (None, Vec::new()));
         tenant.reconcile();
         assert_eq!(["refunded-first", "invoiced-first"].map(|number| fulfilment(&world, number)), ["shipped", "shipped"]);
+
+        // The cancelled sale has a credit note, but no invoice that the next one could reverse.
+        tenant.refund_pieces(&order_id, ("5", 2), "account.move/load").await;
+        assert_eq!(tenant.odoo.database.count("account_move WHERE narration::text LIKE '%do not post%'"), 1);
     }
 
     async fn fulfilment_follows_the_deliveries(world: World) {
