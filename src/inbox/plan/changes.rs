@@ -69,8 +69,9 @@ impl<'a> Plan<'a> {
         differences.retain(|difference| match difference.field {
             // The sale's line has its product, whatever that is called now.
             Field::Sku => ours.status != Status::Confirmed,
-            // A payment ends the hold by itself, but a switch to cash on delivery does not.
-            Field::Hold => ours.held && self.facts.current.payment.is_none(),
+            // A payment ends the hold by itself, but a switch to cash on delivery does not. Nor does
+            // a payment that is lower by a refund which we have not stored.
+            Field::Hold => ours.held && (self.facts.current.payment.is_none() || !ours.paid.is_zero()),
             _ => true,
         });
         differences

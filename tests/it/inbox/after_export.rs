@@ -123,6 +123,18 @@ on_both_databases! {
         assert_eq!([&order["order"]["payment"]["holdUntilPaid"], &payment["releasesHold"]], [true, true]);
     }
 
+    async fn a_hold_ends_if_the_payment_and_an_earlier_refund_arrive_together(world: World) {
+        let settings = r#"{"since":"2026-12-17","holdUntilPaid":["bacs"]}"#;
+        let shop = Woo::connect(&world, &["--settings", settings]).await;
+        connect_sandbox(&world, TENANT);
+        for mut order in [at(1, "on-hold", false), with_refund(at(8, "processing", true), "5.00")] {
+            order["payment_method"] = json!("bacs");
+            save(&world, &shop, &order).await;
+        }
+        assert_eq!(orders(&world), [json!(["1001", "confirmed", "7.5"])]);
+        assert_eq!((world.count("orders WHERE held"), world.count("refunds")), (0, 1));
+    }
+
     async fn a_failed_payment_cancels_nothing(world: World) {
         let (shop, erp) = (Woo::connect(&world, &[]).await, FakeErp::start());
         relay::connect(&world, TENANT, &erp, "resend");
