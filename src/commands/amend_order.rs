@@ -14,7 +14,7 @@ use crate::connectors::{self, MessageType};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::json::Json;
-use crate::outbox;
+use crate::outbox::{self, lifecycle};
 use crate::precondition::Precondition;
 use crate::problem::{Code, Problem};
 use crate::shop::issues::of_erp;
@@ -57,11 +57,13 @@ impl Command for AmendOrder {
         let previous = order::whole(tx.db, tenant_id, &row)?;
         let ledger = Ledger::load(tx.db, tenant_id, &row.order_id)?;
 
+        let has_refunded_goods =
+            ledger.has_refunded_goods() || lifecycle::has_pending_withdrawal(tx.db, tenant_id, &row)?;
         let held = row.held && self.order.waits_for_payment();
         let content = [
             ("order", &self.order.to_json()),
             ("previous", &previous.to_json()),
-            ("hasRefundedGoods", &Json::Bool(ledger.has_refunded_goods())),
+            ("hasRefundedGoods", &Json::Bool(has_refunded_goods)),
             ("releasesHold", &Json::Bool(row.held && !held)),
         ];
         let has_message = outbox::enqueue_notice(tx.db, cause(tx), MessageType::OrderAmended, &row, &content)?;

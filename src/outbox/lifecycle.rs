@@ -60,6 +60,13 @@ pub fn has_pending_change(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Res
     Ok(states(db, tenant_id, order, &kinds)?.iter().any(|state| State::open().contains(state)))
 }
 
+/// Whether the ERP has yet to withdraw a refund of the order. An amendment overtakes that message,
+/// which would then restore the quantities from before the amendment.
+pub fn has_pending_withdrawal(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<bool, DbError> {
+    let kinds = [Kind::Erp(MessageType::RefundWithdrawn)];
+    Ok(states(db, tenant_id, order, &kinds)?.iter().any(|state| State::open().contains(state)))
+}
+
 /// Whether a refund of the order needs an operator.
 pub fn has_stuck_refund(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<bool, DbError> {
     Ok(states(db, tenant_id, order, &[Kind::Erp(MessageType::RefundCreated)])?.contains(&State::DeadLetter))

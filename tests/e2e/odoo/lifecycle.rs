@@ -229,6 +229,16 @@ on_postgres! {
         assert_eq!(tenant.odoo.database.count("account_move WHERE narration::text LIKE '%do not post%'"), 1);
     }
 
+    async fn the_withdrawal_of_a_refund_does_not_undo_an_edit_in_silence(world: World) {
+        let tenant = Tenant::of(&world);
+        let order_id = tenant.sell("1", &[line("a", "MUG-01", 3)]).await;
+        tenant.refund_pieces(&order_id, ("1", 1), "account.move/load").await;
+        tenant.submit::<WithdrawRefund>(&order_id, &json!({"externalRefundId": "1"})).await;
+        tenant.submit::<AmendOrder>(&order_id, &order("1", &[line("a", "MUG-01", 2)], "Bonn")).await;
+        tenant.relay.drain(&world).await;
+        assert_eq!((tenant.sale(), issues(&world)), ("sale 35.70 3".to_owned(), vec![json!("change_rejected")]));
+    }
+
     async fn fulfilment_follows_the_deliveries(world: World) {
         let tenant = Tenant::of(&world);
         let state = async |number| (tenant.poll().await, fulfilment(&world, number), issues(&world));
