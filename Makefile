@@ -5,7 +5,7 @@
 CARGO ?= cargo
 
 .DEFAULT_GOAL := help
-.PHONY: help run demo build test test-erp test-odoo test-shop test-server package test-breaks test-clients test-desk bench bench-growth release chaos bench-faults lint lint-format lint-code lint-scripts lint-alerts lint-docs lint-dependencies openapi schema settings check-licences check-contract fuzz fuzz-api fmt
+.PHONY: help run demo build test test-erp test-odoo test-shop test-server package test-breaks test-clients test-desk bench bench-growth bench-stock release chaos bench-faults lint lint-format lint-code lint-scripts lint-alerts lint-docs lint-dependencies openapi schema settings check-licences check-contract fuzz fuzz-api fmt
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -35,6 +35,9 @@ bench: release ## run the benchmarks and update docs/benchmarks.md (options: QUI
 
 bench-growth: release ## benchmark large tables, retention and long polls (option: ROWS=100000)
 	python3 -B tests/perf/growth.py $(if $(ROWS),--rows $(ROWS))
+
+bench-stock: release ## benchmark a stock round over 10,000 SKUs
+	python3 -B tests/perf/stock.py
 
 # The release build and the tools of the benchmarks.
 release:

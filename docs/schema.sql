@@ -394,9 +394,25 @@ CREATE TABLE stock (
     on_hand    BIGINT NOT NULL,
     created_at TIMESTAMP NOT NULL,
     updated_at TIMESTAMP NOT NULL,
+    read_at    TIMESTAMP,
     PRIMARY KEY (tenant_id, sku),
     CHECK (on_hand >= 0)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
+
+CREATE TABLE stock_syncs (
+    tenant_id      TEXT COLLATE "C" NOT NULL,
+    channel        TEXT COLLATE "C" NOT NULL,
+    enabled        BOOLEAN NOT NULL,
+    enabled_at     TIMESTAMP NOT NULL,
+    buffer         INTEGER NOT NULL,
+    next_round_at  TIMESTAMP NOT NULL,
+    lease_token    TEXT,
+    synced_at      TIMESTAMP,
+    error          TEXT,
+    lost_responses BIGINT NOT NULL DEFAULT 0,
+    PRIMARY KEY (tenant_id, channel),
+    FOREIGN KEY (tenant_id) REFERENCES tenants(tenant_id)
+);
 
 CREATE TABLE tenants (
     tenant_id  TEXT COLLATE "C" NOT NULL,

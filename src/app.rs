@@ -27,6 +27,7 @@ use crate::inbox::Inbox;
 use crate::outbox;
 use crate::outbox::{Relay, ToShop};
 use crate::retention::Cleaner;
+use crate::stock_sync::StockSyncer;
 use crate::telemetry::metrics::{Metrics, PoolConnections};
 
 mod background;
@@ -180,6 +181,7 @@ impl App {
         if self.relay.is_some() {
             tasks.push(("the inbox", Box::pin(Inbox::new(config, pools).run())));
             tasks.push(("ERP sync", Box::pin(ErpPoller::new(config, pools).run())));
+            tasks.push(("stock sync", Box::pin(StockSyncer::new(config, pools).run())));
         }
         tasks
     }

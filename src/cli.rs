@@ -9,6 +9,7 @@ pub(crate) mod mail;
 pub(crate) mod migrate;
 pub(crate) mod reconcile;
 pub(crate) mod shop;
+pub(crate) mod stock;
 
 use std::fmt::Display;
 use std::io::{Write, stderr, stdout};

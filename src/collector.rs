@@ -74,6 +74,12 @@ pub fn read(db: &mut Db) -> Result<Vec<Sample>, DbError> {
     for (tenant_id, until) in poll::progress(db)? {
         samples.extend(until.map(|until| sample(&gauge::ERP_POLLED, [names.of(&tenant_id)], seconds(until))));
     }
+    for sync in shop::stock_syncs::all(db)? {
+        let labels = [names.of(&sync.tenant_id), sync.channel];
+        let synced_at = sync.synced_at.map_or(sync.enabled_at, |at| at.max(sync.enabled_at));
+        samples.push(sample(&gauge::STOCK_SYNCED, labels.clone(), seconds(synced_at)));
+        samples.push(sample(&gauge::STOCK_LOST, labels, sync.lost_responses));
+    }
     // Every tenant's first channel gets a label before any tenant's second.
     channels.sort_by_key(|(rank, ..)| *rank);
     for (index, (_, tenant_id, channel)) in channels.into_iter().enumerate() {

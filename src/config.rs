@@ -147,6 +147,11 @@ pub struct Config {
     #[arg(env = "ORDERS_SHOP_INTERVAL", default_value = "5m", value_parser = duration("5s", "5m"))]
     pub shop_interval: Duration,
 
+    /// The pause between two rounds of the stock sync of a shop. A round costs the shop one request
+    /// for every 100 products, and two for every 50 changes.
+    #[arg(env = "ORDERS_STOCK_INTERVAL", default_value = "2m", value_parser = duration("1s", "15m"))]
+    pub stock_interval: Duration,
+
     /// Maximum messages in flight to one ERP or mail server, across all relays.
     #[arg(env = "ORDERS_RELAY_PARALLEL", default_value = "4", value_parser = integer(1_u32, 64))]
     pub relay_parallel: u32,

@@ -17,6 +17,9 @@ pub mod app;
 // The operator UI.
 pub mod desk;
 
+// Copies stock levels from the ERP to shops. It uses the inbox to catch up with their orders.
+pub mod stock_sync;
+
 // Entry points: HTTP requests and background jobs.
 pub mod api; // routes, handlers, the OpenAPI spec
 pub mod collector; // metrics that need a query

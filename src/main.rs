@@ -66,6 +66,9 @@ enum Command {
     /// Configure shops that send orders by webhook.
     #[command(subcommand)]
     Shop(cli::shop::Command),
+    /// Sync stock levels from the ERP to shops.
+    #[command(subcommand)]
+    Stock(cli::stock::Command),
     /// Delete expired responses and idempotency keys.
     #[command(subcommand)]
     Retention(Retention),
@@ -120,7 +123,10 @@ fn run(command: Command) -> Result<ExitCode, CliError> {
     for warning in &config.warnings {
         log::warn!("{warning}");
     }
-    if matches!(command, Command::Serve | Command::Relay | Command::Erp(_) | Command::Mail(_) | Command::Shop(_)) {
+    if matches!(
+        command,
+        Command::Serve | Command::Relay | Command::Erp(_) | Command::Mail(_) | Command::Shop(_) | Command::Stock(_)
+    ) {
         order_service::connectors::require_root_certificates()?;
     }
     match command {
@@ -133,6 +139,7 @@ fn run(command: Command) -> Result<ExitCode, CliError> {
         Command::Erp(command) => return cli::erp::run(&config, command),
         Command::Mail(command) => cli::mail::run(&config, command)?,
         Command::Shop(command) => cli::shop::run(&config, command)?,
+        Command::Stock(command) => cli::stock::run(&config, command)?,
         Command::Retention(Retention::Run { dry_run, force }) => clean(&config, dry_run, force)?,
         Command::Erase(args) => cli::erase::run(&config, &args)?,
         Command::Key(command) => cli::key::run(&config, command)?,

@@ -16,6 +16,7 @@ pub mod issues;
 mod missed;
 pub mod retention;
 pub mod snapshots;
+pub mod stock_syncs;
 
 pub use missed::Missed;
 pub(crate) use missed::make_due;

@@ -85,6 +85,18 @@ groups:
             ERP's clock is behind. Nothing is lost: polling resumes where it stopped.
           runbook: docs/runbook.md#alerts
 
+      - alert: OrdersStockStale
+        expr: time() - max by (tenant, channel) (orders_stock_synced_timestamp_seconds) > 1800
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.tenant }}: the stock of '{{ $labels.channel }}' has not been synced for {{ $value | humanizeDuration }}"
+          description: >-
+            The shop still counts its own sales, but misses receipts and the sales of other
+            channels. `order-service stock status` shows the cause. If it shows none, check that a
+            relay is running.
+          runbook: docs/runbook.md#alerts
+
       - alert: OrdersChannelSilent
         expr: time() - max by (tenant, channel) (orders_channel_last_order_timestamp_seconds) > 86400
         labels:

@@ -34,6 +34,7 @@ fn endpoints() -> Vec<Endpoint> {
         get("/v1/shipments/{shipmentId}", shipments::get_shipment),
         put("/v1/stock/{sku}", stock::put_stock),
         get("/v1/stock/{sku}", stock::get_stock),
+        get("/v1/stock", stock::list_stock),
         post("/v1/reservations", reservations::create_reservation),
         get("/v1/reservations/{reservationId}", reservations::get_reservation),
         post("/v1/reservations/{reservationId}/release", reservations::release_reservation),

@@ -1,4 +1,4 @@
-//! Stock levels: set and read.
+//! Stock levels: set, read and list.
 
 use actix_web::HttpResponse;
 use actix_web::web::Data;
@@ -12,17 +12,18 @@ use super::annotations::headers::IdempotencyHeaders;
 use super::annotations::schemas::{self, SchemaFn, command_schemas, decimal_text};
 use super::error::ApiError;
 use super::idempotent::{CommandResponse, Idempotent};
-use super::path;
+use super::page::{self, Parameter, Query, Values, query_parameters};
 use super::reader::Reader;
 use super::state::AppState;
 use crate::commands::put_stock::{PutStock, stock_path};
+use crate::db::{self, Cursor};
 use crate::problem::{Code, Links};
-use crate::store::stock;
+use crate::store::stock::{self, Level};
 
 /// Set the stock of a SKU
 ///
-/// Replaces the on-hand quantity, which cannot be less than the reserved quantity. A SKU has 1 to
-/// 255 Unicode characters.
+/// Replaces the on-hand quantity, which cannot be less than the reserved quantity. An ERP reports
+/// its figure with `asOf`, and that is never rejected. A SKU has 1 to 255 Unicode characters.
 #[utoipa::path(
     put,
     path = "/v1/stock/{sku}",
@@ -37,6 +38,7 @@ use crate::store::stock;
         examples(
             ("1-pieces" = (summary = "Pieces", value = json!({"onHand": 12}))),
             ("2-weight" = (summary = "Weight", value = json!({"onHand": "1.5"}))),
+            ("3-erp" = (summary = "An ERP's figure", value = json!({"onHand": 7, "asOf": "2026-03-02T08:15:31Z"}))),
         ),
     ),
     responses(
@@ -52,7 +54,8 @@ pub async fn put_stock(app: Data<AppState>, request: Idempotent<PutStock>) -> Re
 
 /// Get the stock of a SKU
 ///
-/// Returns the on-hand, reserved and available quantities. Expired reservations do not count.
+/// Returns the on-hand, reserved and available quantities. Expired reservations do not count. For
+/// an ERP's figure it also returns what is pending, and when each was read.
 #[utoipa::path(
     get,
     path = "/v1/stock/{sku}",
@@ -65,14 +68,55 @@ pub async fn put_stock(app: Data<AppState>, request: Idempotent<PutStock>) -> Re
 pub async fn get_stock(reader: Reader) -> Result<HttpResponse, ApiError> {
     reader.require("stock:read")?;
     let level = reader.find(stock::read, Code::SkuNotFound, "No stock has been set for this SKU.").await?;
-    let sku = path::param(&reader.request)?;
-    Ok(HttpResponse::Ok().json(StockView {
-        on_hand: level.on_hand.to_string(),
-        reserved: level.reserved.to_string(),
-        available: level.available().to_string(),
-        links: Links::default().with("self", stock_path(&sku)),
-        sku,
-    }))
+    Ok(HttpResponse::Ok().json(StockView::from(level)))
+}
+
+/// List stock levels
+///
+/// Returns the levels in byte order of their SKUs. A shop polls it with `changedSince`.
+#[utoipa::path(
+    get,
+    path = "/v1/stock",
+    operation_id = "stockList",
+    tag = "stock",
+    params(StockFilters),
+    responses((status = 200, description = "A page of levels.", body = StockPage, example = page_example), ListStockErrors),
+    security(("apiKey" = ["stock:read"])),
+)]
+pub async fn list_stock(reader: Reader) -> Result<HttpResponse, ApiError> {
+    reader.require("stock:read")?;
+    let mut query = Query::parse(&reader.request, StockFilters::ALL);
+    let after = query.cursor().map_or(Some(String::new()), |cursor| sku_of(&cursor));
+    if after.is_none() {
+        query.reject(page::CURSOR.name, "NotACursor", "Use the previous page's nextCursor, unchanged.");
+    }
+    let (query, after) = (query.validate()?, after.unwrap_or_default());
+    let (since, limit) = (query.timestamp("changedSince"), query.limit());
+    let mut levels = reader.query(move |db, tenant_id| stock::list(db, tenant_id, since, &after, limit + 1)).await?;
+    let next_cursor = query.truncate(&mut levels, cursor_of);
+    Ok(HttpResponse::Ok().json(StockPage { stock: levels.into_iter().map(StockView::from).collect(), next_cursor }))
+}
+
+/// The id in a cursor must be ASCII, and this list is not ordered by time.
+fn cursor_of(level: &Level) -> Cursor {
+    Cursor { created_at: db::Timestamp::default(), id: hex::encode(&level.sku) }
+}
+
+fn sku_of(cursor: &Cursor) -> Option<String> {
+    String::from_utf8(hex::decode(&cursor.id).ok()?).ok().filter(|sku| !sku.contains('\0'))
+}
+
+query_parameters! {
+    StockFilters = [
+        page::LIMIT,
+        page::CURSOR,
+        Parameter {
+            name: "changedSince",
+            doc: "Only SKUs whose figure, orders or reservations have changed at or after this time. When polling, \
+                overlap the previous poll by a minute: a change is visible only once it commits.",
+            values: Values::Timestamp,
+        },
+    ]
 }
 
 command_schemas! {
@@ -82,6 +126,7 @@ command_schemas! {
 error_responses! {
     PutStockErrors = Command + [StockBelowReserved];
     GetStockErrors = Read + [Forbidden, MalformedRequest, SkuNotFound];
+    ListStockErrors = Read + [Forbidden, InvalidParameter];
 }
 
 /// The stock level of one SKU.
@@ -95,13 +140,51 @@ struct StockView {
     on_hand: String,
     #[schema(schema_with = QUANTITY)]
     reserved: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(schema_with = PENDING)]
+    pending: Option<String>,
     #[schema(schema_with = QUANTITY)]
     available: String,
+    /// When the ERP's figure in `onHand` was read. Absent if `onHand` is not an ERP's figure.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(format = DateTime, nullable = false)]
+    as_of: Option<String>,
+    /// When `reserved`, `pending` and `available` were computed. Present with `asOf`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(format = DateTime, nullable = false)]
+    computed_at: Option<String>,
     #[schema(schema_with = LINKS)]
     links: Links,
 }
 
+impl From<Level> for StockView {
+    fn from(level: Level) -> StockView {
+        StockView {
+            on_hand: level.on_hand.to_string(),
+            reserved: level.reserved.to_string(),
+            pending: level.read_at.map(|_| level.pending.to_string()),
+            available: level.available().to_string(),
+            as_of: level.read_at.map(db::rfc3339),
+            computed_at: level.read_at.map(|_| db::rfc3339(level.computed_at)),
+            links: Links::default().with("self", stock_path(&level.sku)),
+            sku: level.sku,
+        }
+    }
+}
+
+/// A page of stock levels.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+struct StockPage {
+    /// The levels.
+    stock: Vec<StockView>,
+    /// The cursor of the next page, or `null` on the last.
+    #[schema(required)]
+    next_cursor: Option<String>,
+}
+
 const QUANTITY: SchemaFn = || decimal_text("A quantity.");
+const PENDING: SchemaFn = || decimal_text("The quantity in orders that the ERP's figure lacks. Present with `asOf`.");
 const LINKS: SchemaFn = || schemas::links(&["self"]);
 
 const EXAMPLE_SKU: &str = "ABC";
@@ -115,7 +198,14 @@ fn stock_example() -> Value {
         "sku": EXAMPLE_SKU,
         "onHand": "12",
         "reserved": "2.5",
-        "available": "9.5",
+        "pending": "1",
+        "available": "8.5",
+        "asOf": "2026-03-02T08:15:31.000Z",
+        "computedAt": "2026-03-02T08:16:02.000Z",
         "links": { "self": stock_path(EXAMPLE_SKU) },
     })
+}
+
+fn page_example() -> Value {
+    json!({ "stock": [stock_example()], "nextCursor": null })
 }

@@ -19,6 +19,7 @@ use crate::erp_sync::ErpPoller;
 use crate::inbox::Inbox;
 use crate::outbox::Relay;
 use crate::shop::Missed;
+use crate::stock_sync::StockSyncer;
 
 /// The standalone relay, ready to run. On SQLite it competes with the serving process for the write
 /// lock.
@@ -60,6 +61,7 @@ impl StandaloneRelay {
         let tasks: Vec<Task> = vec![
             ("the inbox", Box::pin(self.inbox.run())),
             ("ERP sync", Box::pin(ErpPoller::new(&self.config, &self.pools).run())),
+            ("stock sync", Box::pin(StockSyncer::new(&self.config, &self.pools).run())),
         ];
         // Another relay must repeat the shop polls that shutdown interrupts. They are rescheduled
         // before the drain as well as after it, because Docker may kill the process in between.

@@ -1,9 +1,10 @@
-//! `stock.put`: sets the on-hand quantity of a SKU, which cannot be below the reserved quantity.
+//! `stock.put`: sets the on-hand quantity of a SKU, or reports an ERP's figure for it.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::{Command, Method, Spec};
-use crate::body::{Body, UnsignedDecimal, Violation, code};
+use crate::body::{Body, Instant, UnsignedDecimal, Violation, code};
+use crate::db::Timestamp;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::problem::{Code, Links, Problem};
@@ -15,6 +16,7 @@ use crate::tx::Tx;
 pub struct PutStock {
     sku: String,
     on_hand: Quantity,
+    as_of: Option<Timestamp>,
 }
 
 crate::body! {
@@ -23,6 +25,11 @@ crate::body! {
         /// The quantity in the warehouse, including reserved stock. At most 9 digits before and 6
         /// after the decimal point.
         on_hand: UnsignedDecimal<9, 6>,
+        /// Makes `onHand` an ERP's figure, read at this time: its stock less the goods of every
+        /// order that it had acknowledged by then. Later orders count as pending. Such a figure may
+        /// be below the reserved quantity, and is ignored if a newer one is stored. A future time
+        /// means now.
+        as_of: Option<Instant>,
     }
 }
 
@@ -42,7 +49,9 @@ impl Command for PutStock {
         let too_long = || format!("The SKU in the path has {length} characters; at most {MAX_SKU} are allowed.");
         let too_long = (length > MAX_SKU).then(|| Violation::new("", code::TOO_LONG, too_long()));
         match (intent.parse(), too_long) {
-            (Ok(StockOnHand { on_hand }), None) => Ok(PutStock { sku: sku.to_owned(), on_hand: on_hand.into() }),
+            (Ok(StockOnHand { on_hand, as_of }), None) => {
+                Ok(PutStock { sku: sku.to_owned(), on_hand: on_hand.into(), as_of })
+            }
             (body, too_long) => {
                 let body_violations = body.err().into_iter().flat_map(|problem| problem.details);
                 Err(Problem::invalid(body_violations.chain(too_long).collect()))
@@ -53,7 +62,8 @@ impl Command for PutStock {
     fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
         tx.extend_lock_timeout()?;
         let path = stock_path(&self.sku);
-        let status = match stock::put(tx.db, &tx.request.tenant_id, &self.sku, self.on_hand, tx.now)? {
+        let read_at = self.as_of.map(|as_of| as_of.min(tx.now));
+        let status = match stock::put(tx.db, (&tx.request.tenant_id, &self.sku), self.on_hand, read_at, tx.now)? {
             Put::Created => 201,
             Put::Changed => 200,
             Put::BelowReserved(reserved) => {

@@ -209,6 +209,22 @@ diesel::table! {
         on_hand -> BigInt,
         created_at -> Timestamp,
         updated_at -> Timestamp,
+        read_at -> Nullable<Timestamp>,
+    }
+}
+
+diesel::table! {
+    stock_syncs (tenant_id, channel) {
+        tenant_id -> Text,
+        channel -> Text,
+        enabled -> Bool,
+        enabled_at -> Timestamp,
+        buffer -> Integer,
+        next_round_at -> Timestamp,
+        lease_token -> Nullable<Text>,
+        synced_at -> Nullable<Timestamp>,
+        error -> Nullable<Text>,
+        lost_responses -> BigInt,
     }
 }
 

@@ -101,6 +101,26 @@ impl Inbox {
         .await
     }
 
+    /// Queues every order that the shop has changed until now, and processes them as far as it can.
+    ///
+    /// # Errors
+    /// Why some of those orders may not be stored yet, for the operator.
+    pub async fn catch_up(&self, shop: &Shop, api: &dyn ShopApi) -> Result<(), String> {
+        let connector = connector_of(shop).map_err(|error| error.message)?;
+        let now = self.pools.reads.run(Db::now).await.map_err(|error| error.to_string())?;
+        if shop.seen_until > now + OVERLAP {
+            return Err("the cursor of the shop's poll is in the future".to_owned());
+        }
+        let poll = Poll { inbox: self, shop, connector, api };
+        if poll.read_changes().await.map_err(|error| error.to_string())? {
+            return Err("the shop has more changed orders than one poll reads".to_owned());
+        }
+        if let Err(problem) = self.process_shop(shop).await {
+            log::debug!(tenant = shop.tenant_id.as_str(), detail:% = problem.detail; "inbox events stay pending");
+        }
+        Ok(())
+    }
+
     /// Fetches an order by its id and queues it.
     pub(super) async fn fetch_order(
         &self,

@@ -22,6 +22,7 @@ use crate::{on_db, text_enum};
 
 mod code;
 pub mod of_erp;
+pub mod of_shop;
 
 pub use code::{Issue, IssueCode, Params, refund_subject};
 

@@ -1,20 +1,26 @@
-//! Stock: the quantity on hand and the quantity reserved of each SKU.
+//! Stock: the quantity on hand, and the quantities reserved and pending, of each SKU.
 //!
 //! There is no counter that could drift: the reserved quantity is the sum of the reservation lines
 //! that are active at the database time. A command that changes the stock or reserves it first
 //! locks the SKUs' rows in byte order, then reads that sum. This serialises concurrent requests for
 //! the last item.
+//!
+//! A row with `read_at` holds an ERP's figure. Only such a row has a pending quantity.
 
 use std::collections::BTreeMap;
 
 use diesel::dsl::sql;
 use diesel::prelude::*;
-use diesel::sql_types::BigInt;
+use diesel::sql_query;
+use diesel::sql_types::{BigInt, Text, Timestamp};
+use rust_decimal::Decimal;
 
 use crate::db::schema::{reservation_lines, stock};
 use crate::db::{self, Db, DbError};
 use crate::{locked_on_db, on_db};
 
+pub mod figures;
+mod pending;
 mod quantity;
 pub mod reservation;
 
@@ -23,36 +29,122 @@ pub use quantity::Quantity;
 /// The maximum length of a SKU, in characters.
 pub const MAX_SKU: usize = 255;
 
+/// The most SKUs that a query names. For more, it reads those of the whole tenant.
+const MAX_NAMED: usize = 1_000;
+
 /// The stock level of one SKU.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Level {
-    /// The quantity in the warehouse.
+    /// The stock keeping unit.
+    pub sku: String,
+    /// The quantity in the warehouse, or the ERP's figure.
     pub on_hand: Quantity,
     /// The quantity in active reservations.
     pub reserved: Quantity,
+    /// The quantity in orders that the ERP's figure does not count.
+    pub pending: Quantity,
+    /// When the ERP's figure was read; `None` if `on_hand` is not one.
+    pub read_at: Option<db::Timestamp>,
+    /// When `reserved` and `pending` were summed.
+    pub computed_at: db::Timestamp,
 }
 
 impl Level {
-    /// The quantity that can still be reserved.
+    /// The quantity that can still be sold or reserved.
     #[must_use]
-    pub fn available(self) -> Quantity {
-        self.on_hand.minus(self.reserved)
+    pub fn available(&self) -> Quantity {
+        self.on_hand.minus(self.reserved).minus(self.pending)
     }
+
+    /// Like [`Level::available`], but negative if more is promised than on hand.
+    fn balance(&self) -> Decimal {
+        Decimal::from(self.on_hand) - Decimal::from(self.reserved) - Decimal::from(self.pending)
+    }
+}
+
+#[derive(Queryable, QueryableByName, Selectable)]
+#[diesel(table_name = stock)]
+struct Row {
+    sku: String,
+    on_hand: i64,
+    read_at: Option<db::Timestamp>,
 }
 
 /// The level of a SKU; `None` if its stock was never set.
 pub fn read(db: &mut Db, tenant_id: &str, sku: &str) -> Result<Option<Level>, DbError> {
     db.snapshot(|db| {
-        let on_hand = on_db!(&mut *db, conn => stock::table
-            .find((tenant_id, sku))
-            .select(stock::on_hand)
-            .first(conn)
-            .optional())?;
-        let Some(on_hand) = on_hand else { return Ok(None) };
+        let rows = on_db!(&mut *db, conn => stock::table.find((tenant_id, sku)).select(Row::as_select()).load(conn))?;
         let now = db.now()?;
-        let reserved = reserved(db, tenant_id, &[sku], now)?.remove(sku).unwrap_or(Quantity::ZERO);
-        Ok(Some(Level { on_hand: Quantity(on_hand), reserved }))
+        Ok(levels(db, tenant_id, rows, now, None)?.pop())
     })
+}
+
+/// The first `$5` rows of the tenant `$1` after the SKU `$2` whose figure, orders or reservations
+/// have changed between `$3` and `$4`.
+const CHANGED: &str = "\
+    SELECT sku, on_hand, read_at FROM stock WHERE tenant_id = $1 AND sku > $2 AND (updated_at >= $3 \
+    OR (read_at IS NOT NULL AND sku IN (SELECT sku FROM order_lines WHERE tenant_id = $1 AND order_id IN ( \
+        SELECT order_id FROM orders WHERE tenant_id = $1 AND created_at >= $3 \
+        UNION SELECT order_id FROM orders WHERE tenant_id = $1 AND version > 1 AND updated_at >= $3))) \
+    OR sku IN (SELECT sku FROM reservation_lines WHERE tenant_id = $1 AND reservation_id IN ( \
+        SELECT reservation_id FROM reservations WHERE tenant_id = $1 \
+        AND (created_at >= $3 OR released_at >= $3 OR expires_at BETWEEN $3 AND $4))) \
+    ) ORDER BY sku LIMIT $5";
+
+/// Up to `limit` levels after the SKU `after`, in byte order. With `changed_since`, only those that
+/// may have changed from then on.
+pub fn list(
+    db: &mut Db,
+    tenant_id: &str,
+    changed_since: Option<db::Timestamp>,
+    after: &str,
+    limit: i64,
+) -> Result<Vec<Level>, DbError> {
+    db.snapshot(|db| {
+        let now = db.now()?;
+        let rows: Vec<Row> = on_db!(&mut *db, conn => match changed_since {
+            Some(since) => sql_query(CHANGED)
+                .bind::<Text, _>(tenant_id)
+                .bind::<Text, _>(after)
+                .bind::<Timestamp, _>(since)
+                .bind::<Timestamp, _>(now)
+                .bind::<BigInt, _>(limit)
+                .load(conn),
+            None => stock::table
+                .filter(stock::tenant_id.eq(tenant_id))
+                .filter(stock::sku.gt(after))
+                .order(stock::sku)
+                .limit(limit)
+                .select(Row::as_select())
+                .load(conn),
+        })?;
+        levels(db, tenant_id, rows, now, None)
+    })
+}
+
+/// Adds the sums at `now` to these rows. The order `except` does not count as pending.
+fn levels(
+    db: &mut Db,
+    tenant_id: &str,
+    rows: Vec<Row>,
+    now: db::Timestamp,
+    except: Option<&str>,
+) -> Result<Vec<Level>, DbError> {
+    let skus: Vec<&str> = rows.iter().map(|row| row.sku.as_str()).collect();
+    let reserved = reserved(db, tenant_id, (skus.len() <= MAX_NAMED).then_some(&skus[..]), now)?;
+    let pending = match rows.iter().filter_map(|row| row.read_at).min() {
+        Some(oldest) => pending::sums(db, tenant_id, oldest, except)?,
+        None => BTreeMap::new(),
+    };
+    let level = |Row { sku, on_hand, read_at }| Level {
+        on_hand: Quantity(on_hand),
+        reserved: reserved.get(&sku).copied().unwrap_or(Quantity::ZERO),
+        pending: read_at.and(pending.get(&sku).copied()).unwrap_or(Quantity::ZERO),
+        sku,
+        read_at,
+        computed_at: now,
+    };
+    Ok(rows.into_iter().map(level).collect())
 }
 
 /// The result of [`put`].
@@ -60,28 +152,39 @@ pub fn read(db: &mut Db, tenant_id: &str, sku: &str) -> Result<Option<Level>, Db
 pub enum Put {
     /// The SKU is new.
     Created,
-    /// The quantity on hand was replaced.
+    /// The quantity on hand was replaced, unless a newer figure of the ERP is stored.
     Changed,
     /// Rejected, because this larger quantity is reserved. Nothing was written.
     BelowReserved(Quantity),
 }
 
-/// Sets the quantity on hand of a SKU.
-pub fn put(db: &mut Db, tenant_id: &str, sku: &str, on_hand: Quantity, now: db::Timestamp) -> Result<Put, DbError> {
-    if lock(db, tenant_id, &[sku])?.is_empty() {
-        if insert(db, tenant_id, sku, on_hand, now)? {
+/// Sets the quantity on hand of a SKU. With `read_at` it is an ERP's figure, which states a fact
+/// and is never rejected.
+pub fn put(
+    db: &mut Db,
+    (tenant_id, sku): (&str, &str),
+    on_hand: Quantity,
+    read_at: Option<db::Timestamp>,
+    now: db::Timestamp,
+) -> Result<Put, DbError> {
+    let row = NewStock::new((tenant_id, sku), on_hand, read_at, now);
+    let mut locked = lock(db, tenant_id, &[sku])?;
+    if locked.is_empty() {
+        if row.insert(db)? {
             return Ok(Put::Created);
         }
         // A concurrent request inserted the row and committed, so it can be locked now.
-        lock(db, tenant_id, &[sku])?;
+        locked = lock(db, tenant_id, &[sku])?;
     }
-    let reserved = reserved(db, tenant_id, &[sku], now)?.remove(sku).unwrap_or(Quantity::ZERO);
-    if on_hand < reserved {
-        return Ok(Put::BelowReserved(reserved));
+    if read_at.is_none() {
+        let reserved = reserved(db, tenant_id, Some(&[sku]), now)?.remove(sku).unwrap_or(Quantity::ZERO);
+        if on_hand < reserved {
+            return Ok(Put::BelowReserved(reserved));
+        }
+    } else if locked.iter().any(|old| old.read_at > read_at) {
+        return Ok(Put::Changed);
     }
-    on_db!(db, conn => diesel::update(stock::table.find((tenant_id, sku)))
-        .set((stock::on_hand.eq(on_hand.0), stock::updated_at.eq(now)))
-        .execute(conn))?;
+    row.update(db)?;
     Ok(Put::Changed)
 }
 
@@ -91,48 +194,68 @@ struct NewStock<'a> {
     tenant_id: &'a str,
     sku: &'a str,
     on_hand: i64,
+    read_at: Option<db::Timestamp>,
     created_at: db::Timestamp,
     updated_at: db::Timestamp,
 }
 
-fn insert(db: &mut Db, tenant_id: &str, sku: &str, on_hand: Quantity, now: db::Timestamp) -> Result<bool, DbError> {
-    let row = NewStock { tenant_id, sku, on_hand: on_hand.0, created_at: now, updated_at: now };
-    let inserted = on_db!(db, conn => diesel::insert_into(stock::table)
-        .values(&row)
-        .on_conflict_do_nothing()
-        .execute(conn))?;
-    Ok(inserted == 1)
+impl<'a> NewStock<'a> {
+    fn new(
+        (tenant_id, sku): (&'a str, &'a str),
+        on_hand: Quantity,
+        read_at: Option<db::Timestamp>,
+        now: db::Timestamp,
+    ) -> NewStock<'a> {
+        NewStock { tenant_id, sku, on_hand: on_hand.0, read_at, created_at: now, updated_at: now }
+    }
+
+    /// Returns `false` if the SKU exists.
+    fn insert(&self, db: &mut Db) -> Result<bool, DbError> {
+        let inserted = on_db!(db, conn => diesel::insert_into(stock::table)
+            .values(self)
+            .on_conflict_do_nothing()
+            .execute(conn))?;
+        Ok(inserted == 1)
+    }
+
+    fn update(&self, db: &mut Db) -> Result<(), DbError> {
+        on_db!(db, conn => diesel::update(stock::table.find((self.tenant_id, self.sku)))
+            .set((stock::on_hand.eq(self.on_hand), stock::read_at.eq(self.read_at), stock::updated_at.eq(self.updated_at)))
+            .execute(conn))?;
+        Ok(())
+    }
 }
 
-/// Locks the rows of these SKUs, and returns the quantity on hand of those that exist.
-fn lock(db: &mut Db, tenant_id: &str, skus: &[&str]) -> Result<BTreeMap<String, Quantity>, DbError> {
+/// Locks and returns the rows of those of these SKUs that exist.
+fn lock(db: &mut Db, tenant_id: &str, skus: &[&str]) -> Result<Vec<Row>, DbError> {
     let query = stock::table
         .filter(stock::tenant_id.eq(tenant_id))
         .filter(stock::sku.eq_any(skus))
         .order(stock::sku)
-        .select((stock::sku, stock::on_hand));
-    let rows = locked_on_db!(db, query, (conn, rows) => rows.load::<(String, i64)>(conn))?;
-    Ok(by_sku(rows))
+        .select((stock::sku, stock::on_hand, stock::read_at));
+    Ok(locked_on_db!(db, query, (conn, rows) => rows.load::<Row>(conn))?)
 }
 
-/// The reserved quantities at `now`. SKUs without a reservation are omitted.
+/// The reserved quantities at `now` of these SKUs, or of all. SKUs without a reservation are
+/// omitted.
 fn reserved(
     db: &mut Db,
     tenant_id: &str,
-    skus: &[&str],
+    skus: Option<&[&str]>,
     now: db::Timestamp,
 ) -> Result<BTreeMap<String, Quantity>, DbError> {
-    // On PostgreSQL, the sum of BIGINTs is a NUMERIC.
-    let rows = on_db!(db, conn => reservation_lines::table
+    let held = reservation_lines::table
         .filter(reservation_lines::tenant_id.eq(tenant_id))
-        .filter(reservation_lines::sku.eq_any(skus))
-        .filter(reservation_lines::held_until.gt(now))
-        .group_by(reservation_lines::sku)
-        .select((reservation_lines::sku, sql::<BigInt>("CAST(SUM(qty) AS BIGINT)")))
-        .load::<(String, i64)>(conn))?;
-    Ok(by_sku(rows))
-}
-
-fn by_sku(rows: Vec<(String, i64)>) -> BTreeMap<String, Quantity> {
-    rows.into_iter().map(|(sku, millionths)| (sku, Quantity(millionths))).collect()
+        .filter(reservation_lines::held_until.gt(now));
+    // On PostgreSQL, the sum of BIGINTs is a NUMERIC.
+    let sums = (reservation_lines::sku, sql::<BigInt>("CAST(SUM(qty) AS BIGINT)"));
+    let rows = on_db!(db, conn => match skus {
+        Some(skus) => held
+            .filter(reservation_lines::sku.eq_any(skus))
+            .group_by(reservation_lines::sku)
+            .select(sums)
+            .load::<(String, i64)>(conn),
+        None => held.group_by(reservation_lines::sku).select(sums).load::<(String, i64)>(conn),
+    })?;
+    Ok(rows.into_iter().map(|(sku, millionths)| (sku, Quantity(millionths))).collect())
 }

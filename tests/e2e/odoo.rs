@@ -6,4 +6,5 @@ mod failures;
 mod lifecycle;
 mod sales;
 mod server;
+mod stock;
 mod tenant;

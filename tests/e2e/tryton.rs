@@ -10,5 +10,6 @@ mod money;
 mod poll;
 mod reconcile;
 pub mod server;
+mod stock;
 mod tenant;
 mod unknown_outcomes;

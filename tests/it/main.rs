@@ -16,4 +16,5 @@ mod outbox;
 mod readme;
 mod retention;
 mod smoke;
+mod stock_sync;
 mod tidy;

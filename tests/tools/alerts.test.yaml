@@ -13,6 +13,7 @@ tests:
       - { series: 'orders_messages_oldest_timestamp_seconds{instance="a",tenant="acme",destination="erp"}', values: "0+60x1500" }
       - { series: 'orders_channel_last_order_timestamp_seconds{instance="a",tenant="acme",channel="web"}', values: "0+60x1500" }
       - { series: 'orders_erp_polled_timestamp_seconds{instance="a",tenant="acme"}', values: "0+60x1500" }
+      - { series: 'orders_stock_synced_timestamp_seconds{instance="a",tenant="acme",channel="web"}', values: "0+60x1500" }
       - { series: 'orders_cleaner_oldest_due_timestamp_seconds{instance="a"}', values: "600000x1500" }
       - { series: 'orders_http_requests_total{instance="a",method="POST",route="/v1/orders",status="201"}', values: "0+60x1500" }
       - { series: 'orders_pool_connections{instance="a",state="in_use"}', values: "7x1500" }
@@ -50,6 +51,7 @@ tests:
       - { series: 'orders_messages_oldest_timestamp_seconds{instance="a",tenant="acme",destination="erp"}', values: "0x1500" }
       - { series: 'orders_channel_last_order_timestamp_seconds{instance="a",tenant="acme",channel="web"}', values: "0x1500" }
       - { series: 'orders_erp_polled_timestamp_seconds{instance="a",tenant="acme"}', values: "0x1500" }
+      - { series: 'orders_stock_synced_timestamp_seconds{instance="a",tenant="acme",channel="web"}', values: "0x1500" }
       - { series: 'orders_cleaner_oldest_due_timestamp_seconds{instance="a"}', values: "0x1500" }
       - { series: 'orders_http_requests_total{instance="a",method="POST",route="/v1/orders",status="503"}', values: "0+60x1500" }
       - { series: 'orders_pool_connections{instance="a",state="in_use"}', values: "8x1500" }
@@ -78,4 +80,5 @@ tests:
           - { labels: '{alertname="OrdersPoolExhausted"}', value: 1 }
           - { labels: '{alertname="OrdersRetriedTooLate"}', value: 1 }
           - { labels: '{alertname="OrdersShopFault"}', value: 1 }
+          - { labels: '{alertname="OrdersStockStale"}', value: 1 }
           - { labels: '{alertname="OrdersWaitTooLong"}', value: 1 }

@@ -12,6 +12,7 @@ use model::json::{self, Json};
 use model::order::Order;
 use model::time::Timestamp;
 
+use crate::stock::{Figures, Progress};
 use crate::{Access, Failure, Receipt, Settings};
 
 pub mod changes;
@@ -150,6 +151,13 @@ pub trait Gateway: Send + Sync {
     fn changes(&self, since: Timestamp, after: i64) -> Pending<'_, Changes> {
         let _ = (since, after);
         Box::pin(async { Ok(Changes::default()) })
+    }
+
+    /// Reads the stock figures of all products. Once an order is delivered, they must count it.
+    /// `None` if the ERP cannot be read, and reports its figures through the API instead.
+    fn stock<'a>(&'a self, progress: Progress<'a>) -> Pending<'a, Option<Figures>> {
+        let _ = progress;
+        Box::pin(async { Ok(None) })
     }
 }
 

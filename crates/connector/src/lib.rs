@@ -13,6 +13,7 @@ mod secrets;
 mod settings;
 pub mod shop;
 pub mod socket;
+pub mod stock;
 pub mod traceparent;
 
 pub use outcome::{Failure, Receipt};

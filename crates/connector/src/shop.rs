@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::erp::Gateway;
 use crate::http::Client;
+use crate::stock::{Adjusted, Product, Progress};
 use crate::{Access, Failure, Settings};
 
 /// A shop platform. Implementations are stateless.
@@ -54,6 +55,9 @@ pub trait ShopConnector: Send + Sync {
     /// A message for the operator, if the payload is not an order at all. An order that cannot be
     /// imported is a snapshot, with the reason in [`Snapshot::order`].
     fn snapshot(&self, payload: &str, channel: &str, settings: &str) -> Result<Snapshot, String>;
+
+    /// The SKU and quantity of each product line that is readable, even if the order is not.
+    fn ordered(&self, payload: &str, settings: &str) -> Vec<(String, Decimal)>;
 
     /// Builds a client of one shop's API, without contacting it.
     ///
@@ -248,7 +252,7 @@ pub struct ApiAccess<'a> {
 /// The result of a request to a shop's API.
 pub type ShopResult<'a, T> = Pin<Box<dyn Future<Output = Result<T, ShopError>> + Send + 'a>>;
 
-/// Read access to one shop. Orders are returned as payloads for [`ShopConnector::snapshot`].
+/// The API of one shop. Orders are returned as payloads for [`ShopConnector::snapshot`].
 pub trait ShopApi: Send + Sync {
     /// The latest time, not after `wanted`, from which [`ShopApi::changed_orders`] is reliable.
     fn safe_cursor(&self, wanted: Timestamp) -> ShopResult<'_, Timestamp>;
@@ -276,6 +280,20 @@ pub trait ShopApi: Send + Sync {
 
     /// The numbers of the orders created on `day` or later, oldest first.
     fn order_numbers(&self, day: NaiveDate) -> ShopResult<'_, Vec<String>>;
+
+    /// All products and variations, each once.
+    fn products<'a>(&'a self, progress: Progress<'a>) -> ShopResult<'a, Vec<Product>>;
+
+    /// Those of these products (at most 100) that still exist. They have one `parent`.
+    fn products_by_id<'a>(&'a self, parent: Option<i64>, ids: &'a [i64]) -> ShopResult<'a, Vec<Product>>;
+
+    /// Adds a quantity to the stock of each `(id, delta)`, and returns their results in order. The
+    /// products (at most 100) have one `parent`.
+    ///
+    /// # Errors
+    /// After [`ShopErrorKind::Overloaded`] and [`ShopErrorKind::BadResponse`] any of the deltas may
+    /// have been applied. They must never be sent again.
+    fn adjust_stock<'a>(&'a self, parent: Option<i64>, deltas: &'a [(i64, i64)]) -> ShopResult<'a, Vec<Adjusted>>;
 }
 
 /// A webhook as it is configured in the shop.

@@ -216,7 +216,7 @@ fn rejection(message: String) -> Result<Reply, Failure> {
     if is_crash(&message) { Err(Failure::Crashed(message)) } else { Ok(Reply::Rejected(message)) }
 }
 
-fn records(reply: Reply, model: &str) -> Result<Vec<Json>, Failure> {
+pub(super) fn records(reply: Reply, model: &str) -> Result<Vec<Json>, Failure> {
     match reply {
         Reply::Done(Json::Array(records)) => Ok(records),
         Reply::Done(_) => Err(Failure::NotDelivered(format!("the ERP's response is not a list of {model}"))),

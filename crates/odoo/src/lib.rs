@@ -9,6 +9,7 @@ use connector::erp::options::GatewayOptions;
 use connector::erp::{
     Capabilities, Changes, Driver, Gateway, MessageType, Outgoing, Pending, Verification, comparison, value,
 };
+use connector::stock::{Figures, Progress};
 use connector::{Access, Failure, Receipt, Settings};
 use model::json::Json;
 use model::money;
@@ -37,6 +38,7 @@ mod refund;
 mod refunded_goods;
 mod sale;
 mod setup;
+mod stock;
 mod transient;
 
 use api::{Api, Reply, Row};
@@ -384,6 +386,11 @@ impl Gateway for Odoo {
 
     fn changes(&self, since: Timestamp, after: i64) -> Pending<'_, Changes> {
         Box::pin(async move { self.session(since).changes(since, after).await })
+    }
+
+    fn stock<'a>(&'a self, progress: Progress<'a>) -> Pending<'a, Option<Figures>> {
+        let session = Session { api: self.api.clone(), options: &self.options, tenant: &self.tenant };
+        Box::pin(async move { session.stock(progress).await.map(Some) })
     }
 
     fn advance<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<String>> {

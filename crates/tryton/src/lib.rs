@@ -14,6 +14,7 @@ use connector::erp::payment::{Entry, entry};
 use connector::erp::{
     Capabilities, Changes, Driver, Gateway, Listing, MessageType, Outgoing, Pending, Verification, tax, unsupported,
 };
+use connector::stock::{Figures, Progress};
 use connector::{Access, Failure, Receipt, Settings};
 use futures_util::{FutureExt, TryFutureExt};
 use model::json::Json;
@@ -31,6 +32,7 @@ mod payment;
 mod refund;
 mod rest;
 mod sale;
+mod stock;
 #[cfg(test)]
 mod tests;
 mod value;
@@ -385,6 +387,10 @@ impl Gateway for Tryton {
 
     fn changes(&self, since: Timestamp, after: i64) -> Pending<'_, Changes> {
         Box::pin(async move { self.session(None).await?.changes(since, after).await })
+    }
+
+    fn stock<'a>(&'a self, progress: Progress<'a>) -> Pending<'a, Option<Figures>> {
+        Box::pin(async move { self.session(None).await?.stock(progress).await.map(Some) })
     }
 
     fn advance<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<String>> {

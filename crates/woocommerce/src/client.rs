@@ -1,10 +1,13 @@
-//! Read access to a shop's REST API, with error messages that tell an operator what to do.
+//! The client of a shop's REST API, with error messages that tell an operator what to do.
+
+use std::collections::BTreeMap;
 
 use chrono::NaiveDate;
 use connector::Failure;
 use connector::http::{Client, Response, retry_after};
 use connector::outcome::shortened;
 use connector::shop::{ApiAccess, ShopApi, ShopError, ShopErrorKind, ShopRefund, ShopResult, Stage, WebhookStatus};
+use connector::stock::{Adjusted, Product, Progress};
 use model::json::Json;
 use model::money::Currency;
 use model::time::Timestamp;
@@ -12,6 +15,7 @@ use serde_json::json;
 use url::Url;
 
 use super::auth::ApiKey;
+use super::stock::{self, Listed};
 use super::{Settings, api, refund};
 
 /// The response size limit in bytes: a page of large orders.
@@ -19,6 +23,8 @@ const MAX_RESPONSE: usize = 16 * 1024 * 1024;
 
 /// The most pages that [`ShopApi::order_numbers`] reads.
 const MAX_PAGES: u32 = 100;
+
+const NO_WRITE_ACCESS: &str = "the key has no write access: change it in WooCommerce > Settings > Advanced > REST API";
 
 pub(super) struct RestClient {
     client: Client,
@@ -45,16 +51,17 @@ impl RestClient {
         })
     }
 
-    async fn send(&self, path: &str) -> Result<(Url, Response), ShopError> {
+    /// Sends a GET, or a POST if there is a body.
+    async fn send(&self, path: &str, json: Option<String>) -> Result<(Url, Response), ShopError> {
         let url = self.client.check(&format!("{}{path}", self.home)).map_err(|failure| transport_error(&failure))?;
-        let request = ("GET", url.clone(), None);
+        let request = (if json.is_some() { "POST" } else { "GET" }, url.clone(), json);
         let response = self.key.send(&self.client, request, MAX_RESPONSE).await;
         Ok((url, response.map_err(|failure| transport_error(&failure))?))
     }
 
     /// Sends a GET and parses its body with `parse`, which returns `None` for an unexpected one.
     async fn get<T>(&self, path: &str, parse: impl FnOnce(&str) -> Option<T>) -> Result<T, ShopError> {
-        let (url, response) = self.send(path).await?;
+        let (url, response) = self.send(path, None).await?;
         check_status(&url, &response)?;
         parse(&response.body).ok_or_else(|| unexpected_body(&response.body))
     }
@@ -62,7 +69,7 @@ impl RestClient {
     /// Returns `None` if WooCommerce itself says that the order does not exist. A proxy's 404 is
     /// an error.
     async fn find_order(&self, order_id: &str) -> Result<Option<String>, ShopError> {
-        let (url, response) = self.send(&api::one(order_id)).await?;
+        let (url, response) = self.send(&api::one(order_id), None).await?;
         if response.status == 404 && response.body.contains(api::NO_ORDER) {
             return Ok(None);
         }
@@ -72,6 +79,32 @@ impl RestClient {
             _ => error,
         })?;
         api::order(&response.body).map(Some).ok_or_else(|| unexpected_body(&response.body))
+    }
+
+    /// Adds all pages of a collection to `catalogue`. Pages shift when a product is deleted, and a
+    /// product that was listed twice would get its delta twice.
+    async fn list_products(
+        &self,
+        collection: &str,
+        catalogue: &mut BTreeMap<i64, Listed>,
+        progress: Progress<'_>,
+    ) -> Result<(), ShopError> {
+        let mut page = 1;
+        loop {
+            let path = stock::listing(collection, &format!("page={page}"));
+            let listed = self.get(&path, |body| stock::parse(body, &self.settings)).await?;
+            let (is_last, known) = (listed.len() < stock::PAGE, catalogue.len());
+            catalogue.extend(listed.into_iter().map(|listed| (listed.product.id.id, listed)));
+            progress(catalogue.len());
+            if is_last {
+                return Ok(());
+            }
+            if catalogue.len() == known {
+                let message = "the shop returns the same products for every page".to_owned();
+                return Err(ShopError { kind: ShopErrorKind::BadResponse, message });
+            }
+            page += 1;
+        }
     }
 }
 
@@ -156,6 +189,54 @@ impl ShopApi for RestClient {
                 }
             }
             Ok(numbers)
+        })
+    }
+
+    fn products<'a>(&'a self, progress: Progress<'a>) -> ShopResult<'a, Vec<Product>> {
+        Box::pin(async move {
+            let mut catalogue = BTreeMap::new();
+            self.list_products(&stock::collection(None), &mut catalogue, progress).await?;
+            let parents: Vec<i64> =
+                catalogue.iter().filter(|(_, listed)| listed.is_variable).map(|(id, _)| *id).collect();
+            if parents.is_empty() {
+                return Ok(stock::products(catalogue));
+            }
+            match self.list_products(stock::ALL_VARIATIONS, &mut catalogue, progress).await {
+                // An older shop responds with 404, and takes one request for each product.
+                Err(error) if error.kind == ShopErrorKind::BadResponse => {
+                    for parent in parents {
+                        self.list_products(&stock::collection(Some(parent)), &mut catalogue, progress).await?;
+                    }
+                }
+                listed => listed?,
+            }
+            Ok(stock::products(catalogue))
+        })
+    }
+
+    fn products_by_id<'a>(&'a self, parent: Option<i64>, ids: &'a [i64]) -> ShopResult<'a, Vec<Product>> {
+        Box::pin(async move {
+            let ids: Vec<String> = ids.iter().map(i64::to_string).collect();
+            let path = stock::listing(&stock::collection(parent), &format!("include={}", ids.join(",")));
+            let listed = self.get(&path, |body| stock::parse(body, &self.settings)).await?;
+            Ok(listed.into_iter().map(|listed| listed.product).collect())
+        })
+    }
+
+    fn adjust_stock<'a>(&'a self, parent: Option<i64>, deltas: &'a [(i64, i64)]) -> ShopResult<'a, Vec<Adjusted>> {
+        Box::pin(async move {
+            let path = format!("{}/batch", stock::collection(parent));
+            let (url, response) = self.send(&path, Some(stock::batch(deltas))).await?;
+            check_status(&url, &response).map_err(|error| match error.kind {
+                ShopErrorKind::Denied => ShopError { message: NO_WRITE_ACCESS.to_owned(), ..error },
+                // The usual advice promises a retry.
+                ShopErrorKind::Overloaded => {
+                    let (status, quote) = (response.status, quote(&response.body));
+                    ShopError { message: format!("the shop responds with the status {status}{quote}"), ..error }
+                }
+                _ => error,
+            })?;
+            stock::adjusted(&response.body, deltas).ok_or_else(|| unexpected_body(&response.body))
         })
     }
 }

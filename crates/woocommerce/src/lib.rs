@@ -7,6 +7,7 @@ use chrono::NaiveDate;
 use connector::erp::Gateway;
 use connector::shop::{ApiAccess, Authentication, ShopApi, ShopConnector, ShopError, Snapshot, Topic, Webhook};
 use connector::{Access, Failure};
+use rust_decimal::Decimal;
 
 mod api;
 mod auth;
@@ -19,6 +20,7 @@ mod read;
 mod refund;
 mod settings;
 mod snapshot;
+mod stock;
 mod totals;
 mod webhook;
 
@@ -82,6 +84,11 @@ impl ShopConnector for WooCommerce {
 
     fn snapshot(&self, payload: &str, channel: &str, settings: &str) -> Result<Snapshot, String> {
         snapshot::parse(payload, channel, &Settings::parse(settings)?)
+    }
+
+    fn ordered(&self, payload: &str, settings: &str) -> Vec<(String, Decimal)> {
+        let parsed = snapshot::parse_json(payload).ok().zip(Settings::parse(settings).ok());
+        parsed.map(|(order, settings)| stock::ordered(&order, &settings)).unwrap_or_default()
     }
 
     fn api(&self, access: ApiAccess<'_>) -> Result<Box<dyn ShopApi>, ShopError> {

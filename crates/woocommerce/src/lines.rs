@@ -134,11 +134,9 @@ fn parent(of: &Json) -> Option<String> {
     names.into_iter().find_map(|name| id_in(of, name).filter(|id| id != "0"))
 }
 
-fn sku(line: &Json, settings: &Settings) -> Option<String> {
-    let own = text(line, "sku").map(String::from);
-    let numbered = ["variation_id", "product_id"].into_iter().filter_map(|name| id_in(line, name));
-    let mut names = own.clone().into_iter().chain(numbered.map(|id| format!("#{id}")));
-    names.find_map(|name| settings.skus.get(&name).cloned()).or(own)
+pub(super) fn sku(line: &Json, settings: &Settings) -> Option<String> {
+    let ids = ["variation_id", "product_id"].into_iter().filter_map(|name| id_in(line, name));
+    settings.mapped_sku(text(line, "sku").map(String::from), ids)
 }
 
 /// Sets the rate of each tax, in percent. The shop omits a rate or reports 0 after concurrent

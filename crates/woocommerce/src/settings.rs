@@ -23,12 +23,18 @@ pub(super) struct Settings {
     pub(super) tax_number: Vec<String>,
     pub(super) vat_number: Vec<String>,
     pub(super) buyer_order_number: Vec<String>,
-    pub(super) skus: BTreeMap<String, String>,
+    skus: BTreeMap<String, String>,
 }
 
 impl Settings {
     pub(super) fn parse(json: &str) -> Result<Settings, String> {
         serde_json::from_str(json).map_err(|error| error.to_string())
+    }
+
+    /// The ERP's SKU of a product, by its own SKU or else by the first of its `ids` that is mapped.
+    pub(super) fn mapped_sku(&self, own: Option<String>, ids: impl Iterator<Item = String>) -> Option<String> {
+        let mut names = own.clone().into_iter().chain(ids.map(|id| format!("#{id}")));
+        names.find_map(|name| self.skus.get(&name).cloned()).or(own)
     }
 
     pub(super) fn stage_of(&self, status: &str) -> Stage {

@@ -96,6 +96,10 @@ text_enum! {
         ReopenedInErp = "reopened_in_erp",
         /// A parcel or its tracking number could not be recorded.
         ParcelNotRecorded = "parcel_not_recorded",
+        /// The stock sync has no figure for products whose stock the shop manages.
+        StockUnknown = "stock_unknown",
+        /// The shop did not change the stock of some products.
+        StockRejected = "stock_rejected",
     }
 }
 
@@ -121,6 +125,24 @@ impl IssueCode {
         IssueCode::RefundMissing,
     ];
 
+    /// Issues of an order that may have taken goods in the shop which the ERP does not know of.
+    pub const NOT_IN_ERP: &[IssueCode] = &[
+        IssueCode::StaleSnapshot,
+        IssueCode::OrderIdReused,
+        IssueCode::OrderUnreadable,
+        IssueCode::ImportRejected,
+        IssueCode::UnknownStatus,
+        IssueCode::PurchaseDateUnknown,
+        IssueCode::PurchaseBackdated,
+        IssueCode::ImportUnconfirmed,
+        IssueCode::OrderChanged,
+        IssueCode::ChangeConflict,
+        IssueCode::ChangeReverted,
+        IssueCode::ChangeRejected,
+        IssueCode::OrderReopened,
+        IssueCode::ReopenWaiting,
+    ];
+
     /// Issues that the poll of the ERP raises and ends.
     pub const POLLED: &[IssueCode] = &[
         IssueCode::ShortDelivery,
@@ -133,7 +155,9 @@ impl IssueCode {
     /// Whether the inbox raises and ends the issue. The others do not depend on a shop's snapshot.
     #[must_use]
     pub fn is_of_inbox(self) -> bool {
-        !IssueCode::POLLED.contains(&self) && !matches!(self, IssueCode::ChangeRejected | IssueCode::PaidNotRefunded)
+        use IssueCode::{ChangeRejected, PaidNotRefunded, StockRejected, StockUnknown};
+        !IssueCode::POLLED.contains(&self)
+            && !matches!(self, ChangeRejected | PaidNotRefunded | StockUnknown | StockRejected)
     }
 
     /// Whether the event is still pending, and is retried.
@@ -383,6 +407,14 @@ fn template(code: IssueCode) -> (&'static str, &'static str) {
             "Reopen the order in the shop, or cancel the sale again.",
         ),
         C::ParcelNotRecorded => ("The parcel {value} did not reach the shop.", "Enter it in the shop by hand."),
+        C::StockUnknown => (
+            "The stock of some products is not synced ({value} in all).",
+            "Correct their SKUs, or switch off their stock management in the shop. 'stock preview' lists them all.",
+        ),
+        C::StockRejected => (
+            "The shop did not change the stock of some products ({value} in all).",
+            "Check these products in the shop, and that its stock management is enabled. Each round tries again.",
+        ),
         C::CancelRejected => ("The shop has called the order off, but it could not be cancelled.", STOP_THE_GOODS),
         C::RefundedButShipped => ("The order is refunded in the shop, and goods have been shipped.", STOP_THE_GOODS),
         C::RefundedExceptGiftCard => {

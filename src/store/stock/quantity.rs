@@ -38,10 +38,16 @@ impl From<Decimal> for Quantity {
     }
 }
 
+impl From<Quantity> for Decimal {
+    fn from(quantity: Quantity) -> Decimal {
+        Decimal::new(quantity.0, FRACTION_DIGITS).normalize()
+    }
+}
+
 /// Decimal text without trailing zeros: `2`, `0.5`.
 impl fmt::Display for Quantity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", Decimal::new(self.0, FRACTION_DIGITS).normalize())
+        write!(f, "{}", Decimal::from(*self))
     }
 }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use chrono::{NaiveDate, NaiveDateTime, NaiveTime};
 use diesel::prelude::*;
 
-use super::{Quantity, lock, reserved};
+use super::{Level, Quantity, levels, lock};
 use crate::db::schema::{reservation_lines, reservations};
 use crate::db::{self, Db, DbError, Unprepared};
 use crate::{locked_on_db, on_db};
@@ -63,12 +63,11 @@ pub fn reserve(db: &mut Db, wanted: &Wanted<'_>, now: db::Timestamp) -> Result<R
 fn shortage(db: &mut Db, wanted: &Wanted<'_>, now: db::Timestamp) -> Result<Shortage, DbError> {
     let requested = sums(wanted.lines);
     let skus: Vec<&str> = requested.keys().copied().collect();
-    let on_hand = lock(db, wanted.tenant_id, &skus)?;
-    let reserved = reserved(db, wanted.tenant_id, &skus, now)?;
-    let available = |sku: &str| {
-        let on_hand = *on_hand.get(sku)?;
-        Some(on_hand.minus(reserved.get(sku).copied().unwrap_or(Quantity::ZERO)))
-    };
+    let rows = lock(db, wanted.tenant_id, &skus)?;
+    // An order must not compete with itself for the last piece.
+    let levels = levels(db, wanted.tenant_id, rows, now, wanted.order_id)?;
+    let levels: BTreeMap<&str, &Level> = levels.iter().map(|level| (level.sku.as_str(), level)).collect();
+    let available = |sku: &str| levels.get(sku).map(|level| level.available());
     Ok(requested
         .into_iter()
         .map(|(sku, qty)| (sku, qty, available(sku)))

@@ -74,6 +74,14 @@ gauges! {
     ERP_POLLED = "orders_erp_polled_timestamp_seconds",
         "Until when the shipments and cancelled sales of an ERP are known; no value for an ERP that is not polled.",
         ["tenant"], i64::min;
+    /// The progress of the stock sync.
+    STOCK_SYNCED = "orders_stock_synced_timestamp_seconds",
+        "When a shop's stock sync last completed a round without an error, or was enabled.",
+        ["tenant", "channel"], i64::min;
+    /// Stock writes with an unknown outcome.
+    STOCK_LOST = "orders_stock_lost_responses",
+        "How many stock writes to a shop have ever had an unknown outcome. None of them is resent.",
+        ["tenant", "channel"], i64::saturating_add;
     /// The last order of each channel.
     LAST_ORDER = "orders_channel_last_order_timestamp_seconds",
         "Creation time of a channel's latest order.",

@@ -10,6 +10,8 @@ const LAYERS: &[(&str, u8)] = &[
     ("app", 16),
     // Shares the API's state and request handling.
     ("desk", 15),
+    // Has the inbox catch up with a shop.
+    ("stock_sync", 15),
     ("api", 14),
     ("inbox", 14),
     ("erp_sync", 14),

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::options::Named;
 use super::{Verification, tax};
+use crate::Failure;
 
 /// How orders become sales. Each driver adds its own options.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args, Serialize, Deserialize)]
@@ -35,6 +36,11 @@ pub struct SaleOptions {
     #[arg(long = "tax", value_name = "[COUNTRY:]RATE=ID")]
     #[serde(skip_serializing_if = "Vec::is_empty", with = "Named")]
     pub taxes: Vec<Named>,
+    /// A warehouse whose stock is offered to shops; may be repeated. Default: all of the company in
+    /// Odoo, and those of the web shop in Tryton.
+    #[arg(long = "warehouse", value_name = "ID", value_parser = clap::value_parser!(u32).range(1..))]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warehouses: Vec<u32>,
     /// The products for lines that are not goods.
     #[command(flatten)]
     #[serde(skip_serializing_if = "Skus::is_empty")]
@@ -49,6 +55,16 @@ impl SaleOptions {
         check_names("--tax", &self.taxes)?;
         tax::check(&self.taxes)?;
         self.skus.check()
+    }
+
+    /// Checks that the chosen warehouses are among the ERP's, because an unknown one looks empty.
+    pub fn check_warehouses(&self, known: &[i64]) -> Result<(), Failure> {
+        match self.warehouses.iter().find(|id| !known.contains(&i64::from(**id))) {
+            Some(id) => {
+                Err(Failure::Misconfigured(format!("--warehouse {id} names no warehouse; the ERP has {known:?}")))
+            }
+            None => Ok(()),
+        }
     }
 
     /// The state to which a sale is advanced. One that is held for its payment is not confirmed.

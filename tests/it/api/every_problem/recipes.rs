@@ -118,6 +118,12 @@ pub const READS: &[ReadRecipe] = &[
         "/v1/reservations/{reservationId}",
         ("reservations", "operation_id"),
     ),
+    read(
+        "stockList",
+        &[Step::Call(put("/v1/stock/LISTED", &[], r#"{"onHand":5}"#))],
+        "/v1/stock",
+        ("stock", "on_hand"),
+    ),
     read("messagesGet", &[AN_ORDER, A_MESSAGE], "/v1/messages/{messageId}", ("messages", "template")),
     read("stuckList", &[AN_ORDER, Step::Sql(UNRESOLVED)], "/v1/stuck", ("operations", "updated_at")),
     read("connectionsList", &[], "/v1/connections", ("api_keys", "client_id")),

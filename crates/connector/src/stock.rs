@@ -1,0 +1,62 @@
+//! The stock figures that ERPs report, and the products that shops keep stock of.
+
+use std::collections::BTreeMap;
+
+use rust_decimal::Decimal;
+
+/// Called after each page of a catalogue, with the number of products read so far.
+pub type Progress<'a> = &'a (dyn Fn(usize) + Sync);
+
+/// What an ERP says about the stock of one SKU.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Figure {
+    /// The quantity on hand, less what sales have claimed, in the product's unit. Drafts that this
+    /// service created have a claim too. It is negative if more is sold than on hand.
+    Quantity(Decimal),
+    /// The ERP keeps no stock of the product, as for a service.
+    Untracked,
+    /// Several products have this code.
+    Ambiguous,
+}
+
+/// The figures of an ERP, by SKU.
+pub type Figures = BTreeMap<String, Figure>;
+
+/// Adds the figure of one product. A second product with the same code makes it ambiguous.
+pub fn add(figures: &mut Figures, sku: &str, figure: Figure) {
+    figures.entry(sku.to_owned()).and_modify(|known| *known = Figure::Ambiguous).or_insert(figure);
+}
+
+/// Identifies a product or a variation in its shop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ProductId {
+    /// The product that this is a variation of. One request covers only products with one parent.
+    pub parent: Option<i64>,
+    /// Its own id.
+    pub id: i64,
+}
+
+/// A product or a variation in a shop.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Product {
+    /// Its id in the shop.
+    pub id: ProductId,
+    /// The SKU that its order lines get, after the shop's mapping.
+    pub sku: Option<String>,
+    /// How the shop counts it.
+    pub stock: ShopStock,
+}
+
+/// How a shop counts the stock of a product.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ShopStock {
+    /// The shop has this quantity of it.
+    Quantity(Decimal),
+    /// The shop does not count it, and would ignore a write.
+    Unmanaged,
+    /// Variations with other SKUs draw on its quantity, so no figure of the ERP describes it.
+    Shared,
+}
+
+/// The result of changing one product: its new quantity, or the shop's reason for a rejection.
+pub type Adjusted = Result<Decimal, String>;

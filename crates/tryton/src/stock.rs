@@ -1,0 +1,135 @@
+//! Reading stock figures.
+//!
+//! The figure is `quantity`, less the open moves to customers and our sales that have no moves yet.
+//! `stock_assign` ignores moves that are not assigned, and `forecast_quantity` includes goods that
+//! a supplier has yet to deliver.
+
+use std::collections::HashMap;
+
+use connector::Failure;
+use connector::stock::{self, Figure, Figures, Progress};
+use model::json::Json;
+use rust_decimal::Decimal;
+
+use super::rest::{Fields, Rest};
+use super::value::{self, condition, id, integer, list, quantity};
+use super::{SHOP, Session};
+
+/// The records in one request.
+const PAGE: usize = 500;
+
+const LINE: &str = "sale.line";
+const MOVE: &str = "stock.move";
+
+impl Session<'_> {
+    pub(super) async fn stock(&self, progress: Progress<'_>) -> Result<Figures, Failure> {
+        // Tryton silently omits what the user may not read.
+        self.require(&[LINE, MOVE], &["read"], "Sales").await?;
+        let warehouses = list(self.warehouses().await?.into_iter().map(integer));
+        // In the order in which goods pass: what advances in between counts twice, which errs low.
+        let mut claimed = HashMap::new();
+        self.add_claims(&mut claimed, (LINE, "quantity"), &self.lines_without_moves()).await?;
+        self.add_claims(&mut claimed, (MOVE, "internal_quantity"), &open_moves(&warehouses)).await?;
+
+        let rest = self.rest.with("locations", warehouses).with("with_childs", Json::Bool(true));
+        let (domain, fields) = ([condition("code", "!=", Json::Null)], ["code", "type", "consumable", "quantity"]);
+        let (mut figures, mut after) = (Figures::new(), Some(0));
+        while let Some(last) = after {
+            let (rows, next) = page(&rest, ("product.product", &domain), &fields, last).await?;
+            for row in &rows {
+                let claimed = id(row, &["id"]).and_then(|id| claimed.get(&id)).copied().unwrap_or_default();
+                let (sku, figure) = row.text("code").zip(figure(row, claimed)).ok_or_else(unreadable)?;
+                stock::add(&mut figures, sku, figure);
+            }
+            progress(figures.len());
+            after = next;
+        }
+        Ok(figures)
+    }
+
+    /// The chosen warehouses, or those of the web shop.
+    async fn warehouses(&self) -> Result<Vec<i64>, Failure> {
+        let sales = &self.options.sales;
+        if sales.warehouses.is_empty() {
+            let shop = self.rest.record(SHOP, i64::from(self.options.web_shop), &["warehouses"]).await?;
+            let ids = shop.and_then(|shop| value::ids(&shop, &["warehouses"])).filter(|ids| !ids.is_empty());
+            let text = "the web shop has no warehouse; add one in Tryton, or give 'erp set' a --warehouse";
+            return ids.ok_or_else(|| Failure::Misconfigured(text.to_owned()));
+        }
+        let domain = list([condition("type", "=", Json::from("warehouse"))]);
+        let known = self.rest.search("stock.location", domain, &["type"]).await?;
+        sales.check_warehouses(&known.iter().filter_map(|row| id(row, &["id"])).collect::<Vec<_>>())?;
+        Ok(sales.warehouses.iter().copied().map(i64::from).collect())
+    }
+
+    /// The lines of our sales that are not processed yet, or whose shipment waits for a payment.
+    fn lines_without_moves(&self) -> Vec<Json> {
+        let unprocessed = condition("sale.state", "in", list(["draft", "quotation", "confirmed"].map(Json::from)));
+        let unpaid = list([
+            condition("sale.state", "=", Json::from("processing")),
+            condition("sale.shipment_state", "=", Json::from("none")),
+            condition("sale.shipment_method", "!=", Json::from("order")),
+        ]);
+        vec![
+            condition("sale.web_shop", "=", integer(i64::from(self.options.web_shop))),
+            condition("product.type", "=", Json::from("goods")),
+            condition("quantity", ">", integer(0)),
+            list([Json::from("OR"), unprocessed, unpaid]),
+        ]
+    }
+
+    /// Adds a quantity field of the matching records to the sums by product id.
+    async fn add_claims(
+        &self,
+        claimed: &mut HashMap<i64, Decimal>,
+        (model, field): (&str, &str),
+        domain: &[Json],
+    ) -> Result<(), Failure> {
+        let mut after = Some(0);
+        while let Some(last) = after {
+            let (rows, next) = page(&self.rest, (model, domain), &["product.id", field], last).await?;
+            for row in &rows {
+                let (product, qty) = id(row, &["product", "id"]).zip(quantity(row, field)).ok_or_else(unreadable)?;
+                *claimed.entry(product).or_default() += qty;
+            }
+            after = next;
+        }
+        Ok(())
+    }
+}
+
+fn open_moves(warehouses: &Json) -> Vec<Json> {
+    vec![
+        condition("state", "in", list(["staging", "draft", "assigned"].map(Json::from))),
+        condition("to_location.type", "=", Json::from("customer")),
+        list([Json::from("from_location"), Json::from("child_of"), warehouses.clone(), Json::from("parent")]),
+    ]
+}
+
+/// The records after an id, and the id after which the next page begins if there is one.
+async fn page(
+    rest: &Rest,
+    (model, domain): (&str, &[Json]),
+    fields: Fields<'_>,
+    after: i64,
+) -> Result<(Vec<Json>, Option<i64>), Failure> {
+    let domain = list([domain, &[condition("id", ">", integer(after))]].concat());
+    let (rows, _) = rest.page(model, domain, fields, Some(PAGE)).await?;
+    if rows.len() < PAGE {
+        return Ok((rows, None));
+    }
+    let last = rows.last().and_then(|row| id(row, &["id"])).filter(|last| *last > after).ok_or_else(unreadable)?;
+    Ok((rows, Some(last)))
+}
+
+/// `None` if a field is missing, which must not pass for zero.
+fn figure(product: &Json, claimed: Decimal) -> Option<Figure> {
+    if product.text("type")? != "goods" || product.get("consumable").and_then(Json::as_bool) == Some(true) {
+        return Some(Figure::Untracked);
+    }
+    Some(Figure::Quantity(quantity(product, "quantity")? - claimed))
+}
+
+fn unreadable() -> Failure {
+    Failure::NotDelivered("the ERP's response about its stock is incomplete".to_owned())
+}

@@ -1,0 +1,114 @@
+//! The paths of products and variations, and the parsing of their stock.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
+
+use connector::outcome::shortened;
+use connector::stock::{Adjusted, Product, ProductId, ShopStock};
+use model::json::Json;
+use rust_decimal::Decimal;
+use serde_json::json;
+
+use super::read::{id, list, number, text};
+use super::{Settings, api, lines};
+
+/// The most products that the shop returns at once.
+pub(super) const PAGE: usize = 100;
+
+/// The path of the variations of all products, since WooCommerce 10.3.
+pub(super) const ALL_VARIATIONS: &str = "/wp-json/wc/v3/variations";
+
+/// The path of the products, or of the variations of one.
+pub(super) fn collection(parent: Option<i64>) -> String {
+    let variations = parent.map(|id| format!("/{id}/variations")).unwrap_or_default();
+    format!("/wp-json/wc/v3/products{variations}")
+}
+
+/// The path that lists a collection. `selection` is `page=…` or `include=…`.
+///
+/// The random parameter defeats caches: a cached quantity would get the same delta in every round.
+pub(super) fn listing(collection: &str, selection: &str) -> String {
+    let (fields, nonce) = ("id,parent_id,type,sku,manage_stock,stock_quantity", RandomState::new().hash_one(()));
+    format!("{collection}?{selection}&per_page={PAGE}&orderby=id&order=asc&_fields={fields}&_={nonce}")
+}
+
+/// A product or a variation as the shop lists it.
+#[derive(Clone, Debug)]
+pub(super) struct Listed {
+    pub(super) product: Product,
+    /// Whether it has variations.
+    pub(super) is_variable: bool,
+    /// Whether it is a variation that draws on its parent's quantity.
+    uses_parent: bool,
+}
+
+/// Parses a listing. `None` if it or any of its entries is unreadable.
+pub(super) fn parse(body: &str, settings: &Settings) -> Option<Vec<Listed>> {
+    api::read(body)?.as_array()?.iter().map(|entry| listed(entry, settings)).collect()
+}
+
+fn listed(entry: &Json, settings: &Settings) -> Option<Listed> {
+    let id: i64 = id(entry)?.parse().ok()?;
+    let kind = entry.text("type").unwrap_or("variation");
+    let parent = connector::erp::value::id(entry, &["parent_id"]).filter(|id| *id != 0 && kind.ends_with("variation"));
+    let stock = if entry.get("manage_stock").and_then(Json::as_bool) == Some(true) {
+        // The shop adds a delta to an empty quantity as if it were zero.
+        ShopStock::Quantity(if entry.get("stock_quantity")?.is_null() { Decimal::ZERO } else { quantity(entry)? })
+    } else {
+        ShopStock::Unmanaged
+    };
+    let ids = [Some(id), parent].into_iter().flatten().map(|id| id.to_string());
+    let sku = settings.mapped_sku(text(entry, "sku").map(String::from), ids);
+    Some(Listed {
+        product: Product { id: ProductId { parent, id }, sku, stock },
+        is_variable: kind.starts_with("variable"),
+        uses_parent: entry.text("manage_stock") == Some("parent"),
+    })
+}
+
+fn quantity(entry: &Json) -> Option<Decimal> {
+    number(entry, "stock_quantity")
+}
+
+/// The products of a whole catalogue. A variation that draws on its parent's quantity is left out,
+/// and so is a parent that has no quantity.
+pub(super) fn products(mut catalogue: BTreeMap<i64, Listed>) -> Vec<Product> {
+    let sharing: Vec<Product> =
+        catalogue.values().filter(|listed| listed.uses_parent).map(|listed| listed.product.clone()).collect();
+    for variation in sharing {
+        let parent = variation.id.parent.and_then(|id| catalogue.get_mut(&id));
+        if let Some(parent) = parent.filter(|parent| parent.product.sku != variation.sku) {
+            parent.product.stock = ShopStock::Shared;
+        }
+    }
+    let is_container = |listed: &Listed| listed.is_variable && listed.product.stock == ShopStock::Unmanaged;
+    let counted = catalogue.into_values().filter(|listed| !listed.uses_parent && !is_container(listed));
+    counted.map(|listed| listed.product).collect()
+}
+
+/// The body of a batch. The shop adds each delta to the quantity that it has at that moment, so a
+/// concurrent sale is kept.
+pub(super) fn batch(deltas: &[(i64, i64)]) -> String {
+    let update: Vec<_> = deltas.iter().map(|(id, delta)| json!({"id": id, "inventory_delta": delta})).collect();
+    json!({ "update": update }).to_string()
+}
+
+/// Parses the response to a batch. `None` unless it has a result for each delta.
+pub(super) fn adjusted(body: &str, deltas: &[(i64, i64)]) -> Option<Vec<Adjusted>> {
+    let body = api::read(body)?;
+    let entries = list(&body, "update");
+    let result = |(wanted, _): &(i64, i64)| {
+        let entry = entries.iter().find(|entry| id(entry) == Some(wanted.to_string()))?;
+        Some(match entry.get("error") {
+            Some(error) => Err(shortened(error.text("message").unwrap_or("it gave no reason"))),
+            None => quantity(entry).ok_or_else(|| "it keeps no stock of the product".to_owned()),
+        })
+    };
+    deltas.iter().map(result).collect()
+}
+
+/// The SKU and quantity of each readable product line of an order.
+pub(super) fn ordered(order: &Json, settings: &Settings) -> Vec<(String, Decimal)> {
+    let line = |line: &Json| lines::sku(line, settings).zip(number(line, "quantity"));
+    list(order, "line_items").into_iter().filter_map(line).collect()
+}

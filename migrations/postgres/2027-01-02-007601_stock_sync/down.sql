@@ -1,0 +1,4 @@
+DO $$ BEGIN
+    DROP TABLE stock_syncs;
+    ALTER TABLE stock DROP COLUMN read_at;
+END $$;

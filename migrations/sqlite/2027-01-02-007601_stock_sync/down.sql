@@ -1,0 +1,2 @@
+DROP TABLE stock_syncs;
+ALTER TABLE stock DROP COLUMN read_at;

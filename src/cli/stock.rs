@@ -1,0 +1,120 @@
+//! `order-service stock`: previews, enables and disables the sync of stock levels.
+
+use std::io::{Write, stdout};
+
+use clap::{Args, Subcommand};
+use order_service::api_key;
+use order_service::config::Config;
+use order_service::db::{self, Db, Pools};
+use order_service::shop::stock_syncs::{self, StockSync};
+use order_service::shop::{self, Shop};
+use order_service::stock_sync::StockSyncer;
+use order_service::stock_sync::plan::{Change, Plan};
+
+use super::{CliError, hint, open_existing, printable};
+
+#[derive(Subcommand)]
+pub(crate) enum Command {
+    /// Show what a round would change, and which SKUs exist on only one side. Writes nothing.
+    Preview(Settings),
+    /// Sync a shop's stock from now on, or change its buffer. Its API key needs write access.
+    Enable(Settings),
+    /// Stop the sync. The shop keeps its quantities.
+    Disable(SyncName),
+    /// List the syncs: tenant, channel, buffer, last complete round and last error.
+    Status,
+}
+
+#[derive(Args)]
+pub(crate) struct SyncName {
+    /// The tenant.
+    #[arg(long)]
+    tenant: String,
+    /// The shop's channel. Without it the ERP's figures are only read, for GET /v1/stock.
+    #[arg(long)]
+    channel: Option<String>,
+}
+
+impl SyncName {
+    fn key(&self) -> (&str, &str) {
+        (&self.tenant, self.channel.as_deref().unwrap_or_default())
+    }
+}
+
+#[derive(Args)]
+pub(crate) struct Settings {
+    #[command(flatten)]
+    name: SyncName,
+    /// The pieces of each SKU that the shop is not offered.
+    #[arg(long, default_value_t = 0, requires = "channel", value_parser = clap::value_parser!(i32).range(0..))]
+    buffer: i32,
+}
+
+pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
+    let mut db = open_existing(config)?;
+    match command {
+        Command::Preview(Settings { name, buffer }) => {
+            let shop = find_shop(&mut db, &name)?.ok_or("a preview needs the shop's --channel")?;
+            print_plan(&preview(config, &shop, buffer)?)?;
+        }
+        Command::Enable(Settings { name, buffer }) => {
+            find_shop(&mut db, &name)?;
+            stock_syncs::enable(&mut db, name.key(), buffer)?;
+            hint("Enabled. The running service does the rounds; 'stock status' shows the result.");
+        }
+        Command::Disable(name) => {
+            if !stock_syncs::disable(&mut db, name.key())? {
+                return Err("this sync is not enabled; 'stock status' lists those that are".into());
+            }
+        }
+        Command::Status => {
+            for StockSync { tenant_id, channel, buffer, synced_at, error, .. } in stock_syncs::all(&mut db)? {
+                let synced = synced_at.map_or_else(|| "never".to_owned(), db::rfc3339);
+                let error = printable(&error.unwrap_or_default());
+                writeln!(stdout(), "{tenant_id}\t{channel}\tbuffer {buffer}\tsynced {synced}\t{error}")?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The shop that a sync names, if it names one.
+fn find_shop(db: &mut Db, SyncName { tenant, channel }: &SyncName) -> Result<Option<Shop>, CliError> {
+    if !api_key::tenant_exists(db, tenant)? {
+        return Err(format!("there is no tenant '{tenant}'; 'key add' creates one").into());
+    }
+    let Some(channel) = channel else { return Ok(None) };
+    let shop = shop::find(db, tenant, channel)?;
+    let shop = shop.ok_or_else(|| format!("tenant '{tenant}' has no shop '{channel}'; 'shop list' shows them"))?;
+    if shop.url.is_none() {
+        return Err("the sync needs the shop's API: give 'shop set' --url and --api-key-env".into());
+    }
+    Ok(Some(shop))
+}
+
+fn preview(config: &Config, shop: &Shop, buffer: i32) -> Result<Plan, CliError> {
+    let syncer = StockSyncer::new(config, &Pools::single(&config.database, config.pool_timeout)?);
+    let of_shop = |count: usize| hint(format!("Read {count} products from the shop"));
+    let of_erp = |count: usize| hint(format!("Read {count} products from the ERP"));
+    let plan = actix_web::rt::System::new().block_on(syncer.preview(shop, buffer, (&of_shop, &of_erp)));
+    Ok(plan.map_err(|error| printable(&error.to_string()))?)
+}
+
+fn print_plan(plan: &Plan) -> Result<(), CliError> {
+    let line = |sku: &str, text: &str| writeln!(stdout(), "{}\t{text}", printable(sku));
+    for Change { sku, from, to, .. } in &plan.changes {
+        line(sku, &format!("{} -> {}", from.normalize(), to.normalize()))?;
+    }
+    for (sku, reason) in &plan.unknown {
+        line(sku, &format!("skipped: {}", reason.text()))?;
+    }
+    for sku in &plan.unmanaged {
+        line(sku, "the shop does not manage its stock")?;
+    }
+    for sku in &plan.only_in_erp {
+        line(sku, "only in the ERP")?;
+    }
+    let (changes, unknown) = (plan.changes.len(), plan.unknown.len());
+    hint(format!("Would change {changes}, skip {unknown} and keep {}. Nothing was written.", plan.unchanged));
+    Ok(())
+}

@@ -1,0 +1,154 @@
+//! The table `stock_syncs`: which shops get stock levels, and the lease of each one's round.
+
+use std::time::Duration;
+
+use diesel::prelude::*;
+
+use super::issues::{self, IssueCode};
+use super::{Shop, events, snapshots};
+use crate::db::schema::{inbox_events, stock_syncs as syncs};
+use crate::db::{Db, DbError, Timestamp};
+use crate::on_db;
+
+/// A row of `stock_syncs`, without its lease.
+#[derive(Clone, Debug, PartialEq, Eq, Queryable, Selectable)]
+#[diesel(table_name = syncs)]
+pub struct StockSync {
+    /// The tenant.
+    pub tenant_id: String,
+    /// The shop's channel. If it is empty, rounds only read the ERP, for clients of the API.
+    pub channel: String,
+    /// The pieces of each SKU that the shop is not offered.
+    pub buffer: i32,
+    /// When it was last enabled.
+    pub enabled_at: Timestamp,
+    /// When a round last completed without an error.
+    pub synced_at: Option<Timestamp>,
+    /// Why the last round failed, for the operator.
+    pub error: Option<String>,
+    /// How many writes have had no response.
+    pub lost_responses: i64,
+}
+
+impl StockSync {
+    /// Identifies the sync among those of all tenants.
+    #[must_use]
+    pub fn name(&self) -> String {
+        format!("{}/{}", self.tenant_id, self.channel)
+    }
+}
+
+/// The right to run a round.
+#[derive(Clone, Debug)]
+pub struct Lease {
+    /// The row when the lease began.
+    pub sync: StockSync,
+    token: String,
+}
+
+/// How a round ended.
+#[derive(Clone, Debug)]
+pub struct Ending {
+    /// Why it failed.
+    pub error: Option<String>,
+    /// How many of its writes had no response.
+    pub lost_responses: i64,
+    /// The time until the next round.
+    pub pause: Duration,
+}
+
+/// Enables a sync, or changes its buffer. The time of the next round stays, because it may be the
+/// end of a lease or of a settle window.
+pub fn enable(db: &mut Db, (tenant_id, channel): (&str, &str), buffer: i32) -> Result<(), DbError> {
+    let now = db.now()?;
+    let settings = (syncs::buffer.eq(buffer), syncs::enabled.eq(true), syncs::enabled_at.eq(now));
+    on_db!(db, conn => diesel::insert_into(syncs::table)
+        .values((syncs::tenant_id.eq(tenant_id), syncs::channel.eq(channel), syncs::next_round_at.eq(now), settings))
+        .on_conflict((syncs::tenant_id, syncs::channel))
+        .do_update()
+        .set(settings)
+        .execute(conn))?;
+    Ok(())
+}
+
+/// Disables a sync and ends its issues. A running round stops before its next write. Returns
+/// `false` if it was not enabled.
+pub fn disable(db: &mut Db, (tenant_id, channel): (&str, &str)) -> Result<bool, DbError> {
+    let row = syncs::table.find((tenant_id, channel)).filter(syncs::enabled.eq(true));
+    let disabled = on_db!(&mut *db, conn => diesel::update(row).set(syncs::enabled.eq(false)).execute(conn))?;
+    if let Some(shop) = super::find(db, tenant_id, channel)? {
+        issues::of_shop::set(db, &shop, IssueCode::StockUnknown, None)?;
+        issues::of_shop::set(db, &shop, IssueCode::StockRejected, None)?;
+    }
+    Ok(disabled == 1)
+}
+
+/// The enabled syncs, ordered by tenant and channel.
+pub fn all(db: &mut Db) -> Result<Vec<StockSync>, DbError> {
+    let enabled = syncs::table.filter(syncs::enabled.eq(true)).order((syncs::tenant_id, syncs::channel));
+    Ok(on_db!(db, conn => enabled.select(StockSync::as_select()).load(conn))?)
+}
+
+/// The syncs whose next round is due.
+pub fn due(db: &mut Db) -> Result<Vec<StockSync>, DbError> {
+    let due = syncs::table.filter(syncs::enabled.eq(true)).filter(syncs::next_round_at.le(db.now()?));
+    Ok(on_db!(db, conn => due.select(StockSync::as_select()).load(conn))?)
+}
+
+/// Claims a due round for the time `hold`. Returns `None` if another process was first.
+pub fn claim(db: &mut Db, sync: &StockSync, hold: Duration) -> Result<Option<Lease>, DbError> {
+    let (now, token) = (db.now()?, uuid::Uuid::new_v4().simple().to_string());
+    let row = syncs::table.find((&sync.tenant_id, &sync.channel));
+    let due = row.filter(syncs::enabled.eq(true)).filter(syncs::next_round_at.le(now));
+    let claimed: Option<StockSync> = on_db!(db, conn => diesel::update(due)
+        .set((syncs::lease_token.eq(&token), syncs::next_round_at.eq(now + hold)))
+        .returning(StockSync::as_select())
+        .get_result(conn)
+        .optional())?;
+    Ok(claimed.map(|sync| Lease { sync, token }))
+}
+
+/// Extends a lease to `hold` from now. Returns `false` if it is lost, or the sync is disabled.
+pub fn renew(db: &mut Db, Lease { sync, token }: &Lease, hold: Duration) -> Result<bool, DbError> {
+    let until = db.now()? + hold;
+    let row = syncs::table.find((&sync.tenant_id, &sync.channel));
+    let leased = row.filter(syncs::lease_token.eq(token)).filter(syncs::enabled.eq(true));
+    Ok(on_db!(db, conn => diesel::update(leased).set(syncs::next_round_at.eq(until)).execute(conn))? == 1)
+}
+
+/// Records the end of a round and schedules the next, unless the lease is lost.
+pub fn release(db: &mut Db, Lease { sync, token }: &Lease, ending: &Ending) -> Result<(), DbError> {
+    let now = db.now()?;
+    let held = syncs::table.find((&sync.tenant_id, &sync.channel)).filter(syncs::lease_token.eq(token));
+    on_db!(db, conn => diesel::update(held)
+        .set((
+            syncs::lease_token.eq(None::<String>),
+            syncs::next_round_at.eq(now + ending.pause),
+            syncs::synced_at.eq(if ending.error.is_none() { Some(now) } else { sync.synced_at }),
+            syncs::error.eq(ending.error.as_deref().map(connector::outcome::storable)),
+            syncs::lost_responses.eq(sync.lost_responses + ending.lost_responses),
+        ))
+        .execute(conn))?;
+    Ok(())
+}
+
+/// The payloads of the shop's orders that may have taken stock without being imported as they are:
+/// those that wait in the inbox, and those with an issue about it. If there are more than `limit`,
+/// it returns at least that many.
+pub fn orders_in_doubt(db: &mut Db, shop: &Shop, limit: usize) -> Result<Vec<String>, DbError> {
+    let limit = i64::try_from(limit).unwrap_or(i64::MAX);
+    db.snapshot(|db| {
+        let mut payloads: Vec<String> = on_db!(&mut *db, conn => inbox_events::table
+            .filter(inbox_events::tenant_id.eq(&shop.tenant_id))
+            .filter(inbox_events::channel.eq(&shop.channel))
+            .filter(events::is_pending())
+            .select(inbox_events::body)
+            .limit(limit)
+            .load(conn))?;
+        for order_id in issues::orders_with(db, shop, IssueCode::NOT_IN_ERP, limit)? {
+            let row = snapshots::find(db, &shop.order_key(&order_id))?;
+            payloads.push(row.and_then(|row| row.snapshot).unwrap_or_default());
+        }
+        Ok(payloads)
+    })
+}

@@ -1,0 +1,82 @@
+//! The figures of an ERP in the table `stock`, as the stock sync writes and reads them.
+
+use std::collections::BTreeMap;
+
+use connector::stock::{Figure, Figures};
+use diesel::prelude::*;
+use rust_decimal::Decimal;
+
+use super::{MAX_SKU, NewStock, Quantity, Row, levels, lock, pending, reserved};
+use crate::db::schema::stock;
+use crate::db::{self, Db, DbError};
+use crate::on_db;
+
+/// By SKU, what has to be subtracted from figures that are read after `now`: the pending and the
+/// reserved quantities. The caller should hold a snapshot.
+pub fn claims(db: &mut Db, tenant_id: &str, now: db::Timestamp) -> Result<BTreeMap<String, Decimal>, DbError> {
+    let mut claims = BTreeMap::<String, Decimal>::new();
+    for (sku, qty) in pending::sums(db, tenant_id, now, None)?.into_iter().chain(reserved(db, tenant_id, None, now)?) {
+        *claims.entry(sku).or_default() += Decimal::from(qty);
+    }
+    Ok(claims)
+}
+
+/// The figures that an ERP has reported through the API, less what is pending and reserved. A
+/// quantity without `asOf` is not among them, because nothing says which sales it counts.
+pub fn reported(db: &mut Db, tenant_id: &str) -> Result<Figures, DbError> {
+    db.snapshot(|db| {
+        let rows: Vec<Row> = on_db!(&mut *db, conn => stock::table
+            .filter(stock::tenant_id.eq(tenant_id))
+            .filter(stock::read_at.is_not_null())
+            .select(Row::as_select())
+            .load(conn))?;
+        let now = db.now()?;
+        let levels = levels(db, tenant_id, rows, now, None)?;
+        Ok(levels.into_iter().map(|level| (level.sku.clone(), Figure::Quantity(level.balance()))).collect())
+    })
+}
+
+/// The figures as the table holds them, ordered by SKU. A negative one becomes zero.
+#[must_use]
+pub fn storable(figures: &Figures) -> Vec<(String, Quantity)> {
+    let storable = |(sku, figure): (&String, &Figure)| match figure {
+        Figure::Quantity(quantity) if sku.chars().count() <= MAX_SKU => {
+            Some((sku.clone(), Quantity::from((*quantity).max(Decimal::ZERO))))
+        }
+        _ => None,
+    };
+    figures.iter().filter_map(storable).collect()
+}
+
+/// Stores figures that were read at `read_at`, in one transaction. A newer one is not replaced.
+pub fn record(
+    db: &mut Db,
+    tenant_id: &str,
+    figures: &[(String, Quantity)],
+    read_at: db::Timestamp,
+) -> Result<(), DbError> {
+    db.transaction(db::LOCK_WAIT, |db| {
+        let skus: Vec<&str> = figures.iter().map(|(sku, _)| sku.as_str()).collect();
+        let (known, now) = (lock(db, tenant_id, &skus)?, db.now()?);
+        let known: BTreeMap<&str, &Row> = known.iter().map(|row| (row.sku.as_str(), row)).collect();
+        // What was pending may be in the new figure, so the available quantity can change even if
+        // the figure does not.
+        let oldest = known.values().filter_map(|row| row.read_at).min().unwrap_or(read_at);
+        let was_pending = pending::sums(db, tenant_id, oldest, None)?;
+        let mut confirmed = Vec::new();
+        for (sku, on_hand) in figures {
+            let row = NewStock::new((tenant_id, sku), *on_hand, Some(read_at), now);
+            match known.get(sku.as_str()) {
+                None => drop(row.insert(db)?),
+                Some(old) if old.read_at > Some(read_at) => {}
+                Some(old) if old.on_hand != on_hand.0 || old.read_at.is_none() || was_pending.contains_key(sku) => {
+                    row.update(db)?;
+                }
+                Some(_) => confirmed.push(sku),
+            }
+        }
+        let confirmed = stock::table.filter(stock::tenant_id.eq(tenant_id)).filter(stock::sku.eq_any(&confirmed));
+        on_db!(db, conn => diesel::update(confirmed).set(stock::read_at.eq(read_at)).execute(conn))?;
+        Ok(())
+    })
+}

@@ -1,0 +1,83 @@
+//! Pending stock: the goods in orders that an ERP's figure does not count yet.
+//!
+//! Like the reserved quantity it is a sum, so a new order writes nothing here and locks no SKU.
+
+use std::collections::BTreeMap;
+
+use diesel::prelude::*;
+use diesel::sql_query;
+use diesel::sql_types::{Text, Timestamp};
+
+use super::Quantity;
+use crate::db::{self, Db, DbError};
+use crate::money::exact;
+use crate::on_db;
+
+/// The pending lines of the tenant `$1`, except those of the order `$2`. `$3` is the time of the
+/// oldest figure in question.
+///
+/// The first part has the orders whose goods have yet to reach the ERP: queued, parked or rejected.
+/// The second has those that reached it after a SKU's figure was read: by their export, by a
+/// reopening, or by an operator's hand. Each condition repeats the predicate of a partial index,
+/// and `CROSS JOIN` keeps SQLite from starting with a large table.
+const LINES: &str = "\
+    SELECT l.order_id, l.line_no, l.sku, l.qty FROM ( \
+        SELECT tenant_id, order_id FROM outbox \
+        WHERE tenant_id = $1 AND destination = 'erp' AND state IN ('waiting', 'leased') \
+        AND kind IN ('order.created', 'order.replaced', 'order.reopened', 'order.amended') \
+        UNION SELECT m.tenant_id, m.order_id FROM operations AS p CROSS JOIN outbox AS m \
+        WHERE p.tenant_id = $1 AND p.status = 'unresolved' AND m.tenant_id = p.tenant_id \
+        AND m.operation_id = p.operation_id \
+        AND m.kind IN ('order.created', 'order.replaced', 'order.reopened', 'order.amended') \
+        UNION SELECT tenant_id, order_id FROM orders \
+        WHERE tenant_id = $1 AND status = 'rejected' AND given_up_at IS NULL \
+    ) AS unsent CROSS JOIN orders AS o CROSS JOIN order_lines AS l \
+    WHERE o.tenant_id = $1 AND o.tenant_id = unsent.tenant_id AND o.order_id = unsent.order_id \
+    AND o.order_id <> $2 AND o.status <> 'cancelled' \
+    AND l.tenant_id = o.tenant_id AND l.order_id = o.order_id AND l.kind = 'product' AND l.sku IS NOT NULL \
+    UNION SELECT l.order_id, l.line_no, l.sku, l.qty FROM ( \
+        SELECT tenant_id, order_id, operation_id, status FROM orders \
+        WHERE tenant_id = $1 AND version > 1 AND updated_at >= $3 \
+        UNION SELECT tenant_id, order_id, operation_id, status FROM orders \
+        WHERE tenant_id = $1 AND created_at >= $3 \
+    ) AS o CROSS JOIN operations AS p CROSS JOIN order_lines AS l CROSS JOIN stock AS s \
+    WHERE o.order_id <> $2 AND o.status NOT IN ('cancelled', 'rejected') \
+    AND p.tenant_id = $1 AND p.tenant_id = o.tenant_id AND p.operation_id = o.operation_id \
+    AND l.tenant_id = o.tenant_id AND l.order_id = o.order_id AND l.kind = 'product' \
+    AND s.tenant_id = l.tenant_id AND s.sku = l.sku AND ( \
+        (p.completed_at >= s.read_at AND p.completed_at >= $3) \
+        OR EXISTS (SELECT 1 FROM operations AS r WHERE r.tenant_id = $1 AND r.order_id = o.order_id \
+            AND r.command = 'orders.reopen' AND r.completed_at >= s.read_at AND r.completed_at >= $3) \
+        OR EXISTS (SELECT 1 FROM interventions AS i WHERE i.tenant_id = $1 \
+            AND i.target_operation_id = o.operation_id AND i.created_at >= s.read_at AND i.created_at >= $3))";
+
+#[derive(QueryableByName)]
+struct Line {
+    #[diesel(sql_type = Text)]
+    sku: String,
+    #[diesel(sql_type = Text)]
+    qty: String,
+}
+
+/// The pending quantities by SKU, without those of the order `except`. They are complete for the
+/// figures that were read at `since` or later.
+pub(super) fn sums(
+    db: &mut Db,
+    tenant_id: &str,
+    since: db::Timestamp,
+    except: Option<&str>,
+) -> Result<BTreeMap<String, Quantity>, DbError> {
+    let lines: Vec<Line> = on_db!(db, conn => sql_query(LINES)
+        .bind::<Text, _>(tenant_id)
+        .bind::<Text, _>(except.unwrap_or_default())
+        .bind::<Timestamp, _>(since)
+        .load(conn))?;
+    let mut sums = BTreeMap::new();
+    for Line { sku, qty } in lines {
+        let qty =
+            exact(&qty).ok_or_else(|| DbError::Bug("the quantity of a stored line is not a number".to_owned()))?;
+        let sum = sums.entry(sku).or_insert(Quantity::ZERO);
+        *sum = sum.plus(qty.into());
+    }
+    Ok(sums)
+}

@@ -1,0 +1,209 @@
+//! A WooCommerce that keeps stock, and the fake Odoo with a warehouse.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Barrier};
+
+use serde_json::{Value, json};
+
+use support::erp::{Request, http_response};
+use support::odoo::Odoo;
+use support::scripted::Behaviour;
+
+/// The names of the shop's requests in a script.
+pub const WRITE: &str = "batch";
+pub const ORDERS: &str = "orders";
+
+/// The first request of a reading of the ERP's stock.
+pub const ERP_STOCK: &str = "stock.warehouse/search_read";
+
+/// A shop. As in WooCommerce 10.5, one bad product of a batch fails alone.
+#[derive(Default)]
+pub struct Store {
+    /// Products and variations, by id.
+    pub products: BTreeMap<i64, Value>,
+    pub orders: Vec<Value>,
+    /// The product whose update is rejected.
+    pub locked: Option<i64>,
+    /// The product whose update ends the request with a fatal error.
+    pub crashing: Option<i64>,
+    /// Whether it lacks the list of all variations, as before version 10.3.
+    pub is_old: bool,
+    /// Happens when the orders are next listed, which is after a round has read the products.
+    pub meanwhile: Option<fn(&mut Store)>,
+    /// The next list of orders waits here twice.
+    pub gate: Option<Arc<Barrier>>,
+}
+
+impl Store {
+    /// Adds a simple product whose stock is managed.
+    pub fn add(&mut self, id: i64, sku: &str, quantity: i64) {
+        self.add_with(id, sku, &json!({"stock_quantity": quantity}));
+    }
+
+    /// Like [`Store::add`], with these fields.
+    pub fn add_with(&mut self, id: i64, sku: &str, fields: &Value) {
+        let mut product =
+            json!({"id": id, "parent_id": 0, "type": "simple", "sku": sku, "manage_stock": true, "stock_quantity": 0});
+        for (name, value) in fields.as_object().expect("an object") {
+            product[name] = value.clone();
+        }
+        self.products.insert(id, product);
+    }
+
+    pub fn quantity(&self, id: i64) -> i64 {
+        self.products[&id]["stock_quantity"].as_i64().expect("its stock is managed")
+    }
+
+    fn adjust(&mut self, id: i64, delta: i64) {
+        let quantity = self.quantity(id) + delta;
+        self.products.get_mut(&id).expect("it exists")["stock_quantity"] = quantity.into();
+    }
+
+    /// Sells one piece of product 1 if there is one, and returns the order.
+    pub fn sell(&mut self) -> Option<Value> {
+        if self.quantity(1) < 1 {
+            return None;
+        }
+        self.adjust(1, -1);
+        let id = 100 + self.orders.len();
+        let address = json!({"first_name": "Ada", "last_name": "Lovelace", "address_1": "Musterweg 1", "city": "Berlin",
+            "postcode": "10115", "country": "DE", "email": "ada@example.com"});
+        let line = json!({"id": id, "name": "Mug", "product_id": 1, "sku": "ABC", "quantity": 1, "total": "10.00",
+            "total_tax": "1.90", "taxes": [{"id": 1, "total": "1.90"}]});
+        self.orders.push(json!({
+            "id": id, "number": id.to_string(), "order_key": format!("wc_order_{id}"), "status": "on-hold",
+            "currency": "EUR", "total": "11.90", "total_tax": "1.90", "payment_method": "bacs", "billing": address,
+            "line_items": [line], "tax_lines": [{"rate_id": 1, "rate_percent": 19, "tax_total": "1.90"}],
+            "date_created_gmt": "2026-12-18T10:00:00", "date_modified_gmt": "2026-12-18T10:00:00",
+        }));
+        self.orders.last().cloned()
+    }
+
+    /// Cancels the last order, which restocks its piece.
+    pub fn cancel(&mut self) {
+        let order = self.orders.last_mut().expect("something was sold");
+        (order["status"], order["date_modified_gmt"]) = (json!("cancelled"), json!("2026-12-18T11:00:00"));
+        self.adjust(1, 1);
+    }
+
+    fn list(&self, url: &url::Url, parent: impl Fn(i64) -> bool) -> Vec<&Value> {
+        let parameter = |name: &str| url.query_pairs().find(|(known, _)| known == name).map(|(_, value)| value);
+        let is_included =
+            |id: i64| parameter("include").is_none_or(|ids| ids.split(',').any(|one| one == id.to_string()));
+        let page: usize = parameter("page").map_or(1, |page| page.parse().expect("a number"));
+        let found =
+            self.products.iter().filter(|(id, product)| is_included(**id) && parent(number(&product["parent_id"])));
+        found.map(|(_, product)| product).skip(100 * (page - 1)).take(100).collect()
+    }
+
+    fn batch(&mut self, parent: i64, body: &str) -> String {
+        let body: Value = serde_json::from_str(body).expect("JSON");
+        let mut results = Vec::new();
+        for update in body["update"].as_array().filter(|updates| updates.len() <= 100).expect("at most 100 updates") {
+            let id = number(&update["id"]);
+            if self.crashing == Some(id) {
+                return http_response(500, "", "<title>Fatal error</title>");
+            }
+            if self.locked == Some(id) || self.products[&id]["parent_id"] != parent {
+                results.push(json!({"id": id, "error": {"code": "invalid_id", "message": "Invalid ID."}}));
+            } else {
+                self.adjust(id, number(&update["inventory_delta"]));
+                results.push(self.products[&id].clone());
+            }
+        }
+        ok(&json!({ "update": results }))
+    }
+}
+
+impl Behaviour for Store {
+    fn name(request: &Request) -> String {
+        let path = request.path.split('?').next().unwrap_or_default();
+        path.rsplit('/').next().unwrap_or_default().to_owned()
+    }
+
+    fn execute(&mut self, request: &Request) -> String {
+        let url = url::Url::parse(&format!("http://shop{}", request.path)).expect("it is a path");
+        let segments: Vec<&str> = url.path().trim_start_matches("/wp-json/wc/v3/").split('/').collect();
+        let id = |text: &str| text.parse::<i64>().expect("an id");
+        match segments[..] {
+            ["products"] => ok(&json!(self.list(&url, |parent| parent == 0))),
+            ["variations"] if !self.is_old => ok(&json!(self.list(&url, |parent| parent != 0))),
+            ["products", of, "variations"] => ok(&json!(self.list(&url, |parent| parent == id(of)))),
+            ["products", "batch"] => self.batch(0, &request.body),
+            ["products", of, "variations", "batch"] => self.batch(id(of), &request.body),
+            ["orders"] => {
+                if let Some(gate) = self.gate.take() {
+                    gate.wait();
+                    gate.wait();
+                }
+                if let Some(event) = self.meanwhile.take() {
+                    event(self);
+                }
+                ok(&json!(self.orders))
+            }
+            _ => http_response(404, "", r#"{"code":"rest_no_route"}"#),
+        }
+    }
+
+    fn rejection(_: &str) -> String {
+        http_response(401, "", r#"{"code":"woocommerce_rest_authentication_error"}"#)
+    }
+
+    fn not_found() -> String {
+        ok(&json!([]))
+    }
+}
+
+/// An Odoo in which every confirmed sale is for one piece of `ABC`.
+#[derive(Default)]
+pub struct Warehouse {
+    pub odoo: Odoo,
+    pub on_hand: BTreeMap<String, i64>,
+    /// While it is set, a proxy responds to every request with 502.
+    pub is_down: bool,
+}
+
+impl Warehouse {
+    pub fn confirmed_sales(&self) -> i64 {
+        self.odoo.orders.iter().map(|sale| i64::from(sale["state"] == "sale")).sum()
+    }
+}
+
+impl Behaviour for Warehouse {
+    fn name(request: &Request) -> String {
+        Odoo::name(request)
+    }
+
+    fn execute(&mut self, request: &Request) -> String {
+        if self.is_down {
+            return http_response(502, "", "<title>Bad gateway</title>");
+        }
+        if !request.body.contains("qty_available") {
+            return self.odoo.execute(request);
+        }
+        let query: Value = serde_json::from_str(&request.body).expect("JSON");
+        let product = |(id, (sku, on_hand)): (i64, (&String, &i64))| {
+            let outgoing = if sku == "ABC" { self.confirmed_sales() } else { 0 };
+            json!({"id": id, "default_code": sku, "is_storable": true, "qty_available": on_hand,
+                "outgoing_qty": outgoing, "virtual_available": on_hand - outgoing})
+        };
+        let later = (1..).zip(&self.on_hand).filter(|(id, _)| *id > number(&query["domain"][0][2]));
+        ok(&later.take(number(&query["limit"]).try_into().expect("it is positive")).map(product).collect())
+    }
+
+    fn rejection(name: &str) -> String {
+        Odoo::rejection(name)
+    }
+
+    fn not_found() -> String {
+        Odoo::not_found()
+    }
+}
+
+fn number(value: &Value) -> i64 {
+    value.as_i64().expect("an integer")
+}
+
+fn ok(body: &Value) -> String {
+    http_response(200, "content-type: application/json\r\n", &body.to_string())
+}
