@@ -30,7 +30,7 @@ pub const SCOPES: &[(&str, &str)] = &[
     ("messages:read", "read messages to customers"),
     ("messages:write", "send messages to customers"),
     ("operations:read", "read the operations of every client of the tenant"),
-    ("operations:manage", "retry and resolve operations"),
+    ("operations:manage", "retry and resolve operations; at the desk, also map products and pause connections"),
 ];
 
 /// The prefix of every key, so that readers and secret scanners recognise one.

@@ -7,7 +7,7 @@
 use crate::body;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
-use crate::outbox::{self, cause};
+use crate::outbox::{self, audit_log, cause};
 use crate::problem::{Code, Problem};
 use crate::store::order::{self, OrderRow, Status};
 use crate::tx::Tx;
@@ -30,6 +30,7 @@ pub mod resolve_delivery;
 pub mod resolve_operation;
 pub mod retry_operation;
 pub mod send_message;
+pub mod set_mapping;
 mod submit;
 pub mod withdraw_refund;
 
@@ -96,6 +97,30 @@ fn order_output(order_id: String, state: Status, has_message: bool) -> CommandOu
         id: order_id,
         has_message,
     }
+}
+
+/// Writes the audit log entry of a command. `target` is the id of what it changed, and `value` the
+/// ERP's name for that.
+fn audit(
+    tx: &mut Tx<'_>,
+    decision: &'static str,
+    (target, value): (&str, Option<&str>),
+    reason: Option<&str>,
+) -> Result<(), CommandError> {
+    // Not the operation id, which a key gets again when it is reused after its retention.
+    let decision_id = format!("dec_{}", uuid::Uuid::now_v7().simple());
+    let entry = audit_log::Entry {
+        tenant_id: &tx.request.tenant_id,
+        decision_id: &decision_id,
+        target,
+        who: &tx.request.client_id,
+        decision,
+        erp_reference: value,
+        reason,
+        trace_id: &tx.request.trace_id,
+        now: tx.now,
+    };
+    Ok(audit_log::record(tx.db, &entry)?)
 }
 
 /// Caps the outbox messages of an order, for commands that can add them without bound.

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use connector::erp::mapping::Mappings;
 use diesel::prelude::*;
 
 use crate::connection::outcome::Outcome;
@@ -35,6 +36,8 @@ pub struct Connection {
     pub secret_name: Option<String>,
     /// The connector's options, as a JSON object.
     pub options: String,
+    /// The stored [`Mappings`] of an ERP.
+    pub mappings: String,
     /// The circuit breaker's count of consecutive failures.
     pub failures: i32,
     /// Until when the circuit breaker is open.
@@ -66,6 +69,7 @@ impl<'a> From<&'a Connection> for connector::Settings<'a> {
             url: connection.url.as_deref(),
             secret_name: connection.secret_name.as_deref(),
             options: &connection.options,
+            mappings: &connection.mappings,
         }
     }
 }
@@ -159,6 +163,7 @@ impl Connection {
             url: None,
             secret_name: None,
             options: "{}".to_owned(),
+            mappings: "{}".to_owned(),
             failures: 0,
             paused_until: None,
             pause_reason: None,
@@ -171,10 +176,15 @@ impl Connection {
             created_at: db::Timestamp::default(),
         }
     }
+
+    /// Parses its mappings.
+    pub fn read_mappings(&self) -> Result<Mappings, DbError> {
+        Mappings::read(&self.mappings).map_err(|failure| DbError::Bug(failure.to_string()))
+    }
 }
 
-/// Replaces the connection in the caller's transaction, and closes its circuit breaker. Returns
-/// whether the old connection had a different address.
+/// Replaces the connection in the caller's transaction, and closes its circuit breaker. Its mappings
+/// stay, unless its kind changes. Returns whether the old connection had a different address.
 pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, DbError> {
     // On SQLite a transaction must begin with a write, so the clock is read afterwards.
     let row = connections::table.find((&wanted.tenant_id, wanted.destination));
@@ -191,6 +201,7 @@ pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, DbError> {
         connections::url.eq(&wanted.url),
         connections::secret_name.eq(&wanted.secret_name),
         connections::options.eq(&wanted.options),
+        connections::mappings.eq(&same_kind.unwrap_or(wanted).mappings),
         connections::resting_since.eq(before.as_ref().and_then(|before| before.resting_since)),
         connections::stalled_at.eq(before.as_ref().and_then(|before| before.stalled_at)),
         connections::restored_at.eq(before.as_ref().and_then(|before| before.restored_at)),
@@ -206,6 +217,14 @@ pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, DbError> {
 fn database(options: &str) -> Option<String> {
     let options: serde_json::Value = serde_json::from_str(options).ok()?;
     options.get("database")?.as_str().map(ToOwned::to_owned)
+}
+
+/// Stores the mappings of a tenant's ERP connection, whose row must be locked.
+pub fn save_mappings(db: &mut Db, tenant_id: &str, mappings: &Mappings) -> Result<(), DbError> {
+    on_db!(db, conn => diesel::update(connections::table.find((tenant_id, Destination::Erp)))
+        .set(connections::mappings.eq(mappings.to_json()))
+        .execute(conn))?;
+    Ok(())
 }
 
 /// Stores the state of the circuit breaker.

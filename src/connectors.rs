@@ -24,10 +24,15 @@ pub fn drivers() -> Vec<Box<dyn Driver>> {
     ]
 }
 
+/// The driver of this kind of ERP.
+#[must_use]
+pub fn driver(kind: &str) -> Option<Box<dyn Driver>> {
+    drivers().into_iter().find(|driver| driver.name() == kind)
+}
+
 /// What a tenant's ERP can do with an order after its export. Nothing, if there is no ERP yet.
 pub fn capabilities(db: &mut Db, tenant_id: &str) -> Result<Capabilities, DbError> {
-    let kind = connection::find(db, tenant_id, Destination::Erp)?.map(|connection| connection.kind);
-    let driver = drivers().into_iter().find(|driver| kind.as_deref() == Some(driver.name()));
+    let driver = connection::find(db, tenant_id, Destination::Erp)?.and_then(|erp| driver(&erp.kind));
     Ok(driver.map(|driver| driver.capabilities()).unwrap_or_default())
 }
 

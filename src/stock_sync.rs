@@ -16,7 +16,8 @@ use connector::stock::{Figure, Figures, Progress};
 use sha2::{Digest, Sha256};
 
 use crate::config::Config;
-use crate::connection::{self, Destination};
+use crate::connection::{self, Connection, Destination};
+use crate::connectors::mapping::Source;
 use crate::connectors::{self, Gateways};
 use crate::db::{Db, DbError, Pools};
 use crate::inbox::{Inbox, ShopApis};
@@ -215,6 +216,7 @@ impl StockSyncer {
             })
         };
         let (erp, claims, read_at) = self.pools.reads.run(before).await?;
+        let mappings = erp.as_ref().map(Connection::read_mappings).transpose()?.unwrap_or_default();
         let read = match erp {
             Some(erp) => self.gateways.open(&erp)?.stock(progress).await?,
             None => None,
@@ -230,7 +232,8 @@ impl StockSyncer {
             }
         }
         for (sku, claimed) in claims {
-            if let Some(Figure::Quantity(quantity)) = available.get_mut(&sku) {
+            let code = mappings.get(&Source::Sku(sku.clone())).unwrap_or(&sku);
+            if let Some(Figure::Quantity(quantity)) = available.get_mut(code) {
                 *quantity -= claimed;
             }
         }

@@ -38,7 +38,17 @@ pub(super) fn set(config: &Config, db: &mut Db, wanted: &Connection) -> Result<(
     if let Some(name) = &wanted.secret_name {
         report(format!("restart the service if it was already running when {name} was set"));
     }
-    print_choices(config, wanted);
+    let Some(saved) = connection::find(db, tenant, wanted.destination)? else { return Ok(()) };
+    print_operator_settings(&saved)?;
+    print_choices(config, &saved);
+    Ok(())
+}
+
+/// Prints what operators have set at the desk, which `set` keeps.
+fn print_operator_settings(connection: &Connection) -> Result<(), CliError> {
+    for (source, target) in connection.read_mappings()?.all() {
+        report(printable(&format!("mapped at the desk, which overrides the options: {} to {target}", source.label())));
+    }
     Ok(())
 }
 
@@ -77,6 +87,7 @@ pub(super) fn check(config: &Config, db: &mut Db, (tenant, destination): (&str, 
     if let (Some(until), Some(reason)) = (found.paused_until, &found.pause_reason) {
         report(format!("paused until {}: {}", db::rfc3339(until), printable(reason)));
     }
+    print_operator_settings(&found)?;
     if let Some(error) = &found.poll_fault {
         report(printable(error));
     }

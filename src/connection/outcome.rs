@@ -33,8 +33,8 @@ impl Outcome {
         match result {
             Ok(receipt) if receipt.before => Outcome::AlreadyThere,
             Ok(_) => Outcome::Delivered,
-            Err(Failure::Rejected(_)) => Outcome::Rejected,
-            Err(Failure::Conflict(_)) => Outcome::Conflict,
+            Err(Failure::Rejected(_) | Failure::Unmapped { kind: FailureKind::Rejected, .. }) => Outcome::Rejected,
+            Err(Failure::Conflict(_) | Failure::Unmapped { .. }) => Outcome::Conflict,
             Err(Failure::Misconfigured(_) | Failure::Unauthorized(_) | Failure::Unreachable(_)) => {
                 Outcome::Misconfigured
             }

@@ -162,6 +162,7 @@ diesel::table! {
         detail -> Nullable<Text>,
         trace_id -> Text,
         code -> Nullable<Text>,
+        unmapped -> Nullable<Text>,
     }
 }
 
@@ -185,6 +186,7 @@ diesel::table! {
         polled_until -> Nullable<Timestamp>,
         poll_fault -> Nullable<Text>,
         stalled_at -> Nullable<Timestamp>,
+        mappings -> Text,
     }
 }
 

@@ -113,6 +113,7 @@ mod tests {
             detail: String::new(),
             unknown_since: in_doubt.then(Timestamp::default),
             elsewhere: false,
+            unmapped: None,
         }
     }
 

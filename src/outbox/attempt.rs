@@ -50,12 +50,18 @@ pub(super) struct Ending {
     pub(super) outcome: Outcome,
     pub(super) code: Option<AttemptCode>,
     pub(super) detail: String,
+    /// The source whose mapping is missing, in its stored form.
+    pub(super) unmapped: Option<String>,
 }
 
 impl Ending {
     pub(super) fn of(result: &Result<Receipt, Failure>, code: Option<AttemptCode>) -> Ending {
         let detail = outcome::detail(result).chars().take(MAX_DETAIL).collect();
-        Ending { outcome: Outcome::of(result), code, detail }
+        let unmapped = match result {
+            Err(Failure::Unmapped { missing, .. }) => Some(missing.to_string()),
+            _ => None,
+        };
+        Ending { outcome: Outcome::of(result), code, detail, unmapped }
     }
 }
 

@@ -1,4 +1,4 @@
-//! The audit log: who decided what about a message, when and why.
+//! The audit log: who decided what, when and why.
 
 use diesel::prelude::*;
 
@@ -6,20 +6,20 @@ use crate::db::schema::interventions;
 use crate::db::{self, Db, DbError};
 use crate::on_db;
 
-/// A decision about the delivery of one operation.
+/// An operator's decision.
 #[derive(Clone, Copy, Debug)]
 pub struct Entry<'a> {
     /// The tenant.
     pub tenant_id: &'a str,
     /// The decision's operation id, or another unique id.
     pub decision_id: &'a str,
-    /// The operation that the decision is about.
+    /// What the decision is about: the id of an operation, order, issue, connection or mapping.
     pub target: &'a str,
     /// The client, or the component of this service.
     pub who: &'a str,
     /// The decision, as one word.
     pub decision: &'static str,
-    /// The ERP's number for the order, if it was found there.
+    /// The ERP's number for an order that was found there, or the target of a mapping.
     pub erp_reference: Option<&'a str>,
     /// Why.
     pub reason: Option<&'a str>,

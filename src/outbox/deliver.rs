@@ -165,8 +165,10 @@ impl<T: Transport> Attempt<'_, T> {
                 Report { has_stalled, ..Report::failed(failure) }
             }
         };
-        if let (Err(Failure::Rejected(detail)), Some(window_end)) = (&report.result, window_end) {
-            return self.distrust_rejection(detail, window_end).unwrap_or(report);
+        if let (Err(failure), Some(window_end)) = (&report.result, window_end)
+            && failure.kind() == FailureKind::Rejected
+        {
+            return self.distrust_rejection(&failure.to_string(), window_end).unwrap_or(report);
         }
         if self.verification == Verification::Manual && matches!(report.result, Err(Failure::Unknown(_))) {
             return Report { next: Next::Operator, ..report };

@@ -221,6 +221,7 @@ fn take_over(db: &mut Db, connection: &Connection, lost: Candidate, now: Timesta
         outcome: Outcome::Unknown,
         code: Some(AttemptCode::TakenOver),
         detail: "the relay stopped before it knew the outcome".to_owned(),
+        unmapped: None,
     };
     attempt::end(db, tenant_id, slice::from_ref(&lost.message_id), &ending, lease_end)?;
     // The outcome is unknown from now, not from the end of the lease: if the clock jumped ahead,

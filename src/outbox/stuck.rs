@@ -11,6 +11,7 @@ use diesel::sql_types::Bool;
 use super::Kind;
 use crate::connection::outcome::Outcome;
 use crate::connectors::MessageType;
+use crate::connectors::mapping::Source;
 use crate::db::schema::{attempts, operations, orders, outbox};
 use crate::db::{self, Db, DbError};
 use crate::on_db;
@@ -67,6 +68,8 @@ pub struct Stuck {
     pub unknown_since: Option<db::Timestamp>,
     /// Whether it may have arrived at a previously connected ERP, which only an operator can check.
     pub elsewhere: bool,
+    /// What the last attempt found no product or tax for.
+    pub unmapped: Option<Source>,
 }
 
 impl Stuck {
@@ -222,8 +225,9 @@ fn rejected(db: &mut Db, tenant_id: &str, selection: Filter<'_>) -> Result<Vec<F
     Ok(found.collect())
 }
 
-/// A message's kind, `unknown_since` and `elsewhere`, and its last attempt's outcome and detail.
-type Message = (Kind, Option<db::Timestamp>, i32, Option<Outcome>, Option<String>);
+/// A message's kind, `unknown_since` and `elsewhere`, and its last attempt's outcome, detail and
+/// missing mapping.
+type Message = (Kind, Option<db::Timestamp>, i32, Option<Outcome>, Option<String>, Option<String>);
 
 /// The messages of these operations.
 fn messages(db: &mut Db, tenant_id: &str, operation_ids: &[&str]) -> Result<HashMap<String, Message>, DbError> {
@@ -238,7 +242,14 @@ fn messages(db: &mut Db, tenant_id: &str, operation_ids: &[&str]) -> Result<Hash
         .filter(outbox::kind.eq_any(Kind::known()))
         .select((
             outbox::operation_id,
-            (outbox::kind, outbox::unknown_since, outbox::elsewhere, attempts::outcome.nullable(), attempts::detail.nullable()),
+            (
+                outbox::kind,
+                outbox::unknown_since,
+                outbox::elsewhere,
+                attempts::outcome.nullable(),
+                attempts::detail.nullable(),
+                attempts::unmapped.nullable(),
+            ),
         ))
         .load(conn))?;
     Ok(rows.into_iter().collect())
@@ -248,14 +259,14 @@ impl Found {
     fn stuck(self, message: Option<Message>) -> Stuck {
         let Found { since, reason, operation_id, order_id } = self;
         // A rejected order outlives its idempotency key, but its message is deleted with the key.
-        let (kind, unknown_since, elsewhere, last_outcome, detail) = message.unwrap_or_else(|| {
+        let (kind, unknown_since, elsewhere, last_outcome, detail, unmapped) = message.unwrap_or_else(|| {
             let detail = "the ERP rejected it; its error message expired with the idempotency key";
-            (Kind::Erp(MessageType::OrderCreated), None, 0, Some(Outcome::Rejected), Some(detail.to_owned()))
+            (Kind::Erp(MessageType::OrderCreated), None, 0, Some(Outcome::Rejected), Some(detail.to_owned()), None)
         });
         // Only a message that is held back by a failed export is listed without an attempt.
         let held_back = || "it was not sent, because the ERP does not have its order".to_owned();
         let detail = detail.unwrap_or_else(held_back);
-        let elsewhere = elsewhere != 0;
-        Stuck { since, reason, order_id, operation_id, kind, last_outcome, detail, unknown_since, elsewhere }
+        let (elsewhere, unmapped) = (elsewhere != 0, unmapped.as_deref().and_then(Source::from_text));
+        Stuck { since, reason, order_id, operation_id, kind, last_outcome, detail, unknown_since, elsewhere, unmapped }
     }
 }

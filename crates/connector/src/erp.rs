@@ -11,6 +11,7 @@ use model::body::Body;
 use model::json::{self, Json};
 use model::order::Order;
 use model::time::Timestamp;
+use url::Url;
 
 use crate::stock::{Figures, Progress};
 use crate::{Access, Failure, Receipt, Settings};
@@ -19,6 +20,7 @@ pub mod changes;
 pub mod comparison;
 pub mod line_taxes;
 mod listing;
+pub mod mapping;
 pub mod none;
 pub mod options;
 pub mod payment;
@@ -35,6 +37,7 @@ pub mod webhook;
 
 pub use changes::{ChangedSale, Changes};
 pub use listing::{Listed, Listing};
+use mapping::{Candidate, Source};
 pub use sale_options::Target;
 
 /// One kind of ERP: declares its `erp set` options and opens gateways. A driver lives as long as
@@ -50,6 +53,16 @@ pub trait Driver: Send + Sync {
 
     /// Whether the gateway implements [`Gateway::changes`]. Other ERPs send shipments as commands.
     fn is_polled(&self) -> bool {
+        false
+    }
+
+    /// Whether the gateway applies [`mapping`]s, and implements [`Gateway::candidates`].
+    fn has_mappings(&self) -> bool {
+        false
+    }
+
+    /// Whether the gateway implements [`Gateway::link`].
+    fn has_links(&self) -> bool {
         false
     }
 
@@ -124,6 +137,19 @@ pub trait Gateway: Send + Sync {
     /// options that do so.
     fn choices(&self) -> Pending<'_, Vec<String>> {
         Box::pin(async { Ok(Vec::new()) })
+    }
+
+    /// What `source` can be mapped to: the taxes of its rate, or up to
+    /// [`MAX_CANDIDATES`](mapping::MAX_CANDIDATES) products with `search` in their code or name.
+    fn candidates<'a>(&'a self, source: &'a Source, search: &'a str) -> Pending<'a, Vec<Candidate>> {
+        let _ = (source, search);
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
+    /// The page of an order in the ERP's web interface. `None` if the ERP does not show the order.
+    fn link<'a>(&'a self, reference: &'a str) -> Pending<'a, Option<Url>> {
+        let _ = reference;
+        Box::pin(async { Ok(None) })
     }
 
     /// Looks up the effect of a message. `None` means that the ERP does not show it yet or at all.

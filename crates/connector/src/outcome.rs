@@ -2,6 +2,10 @@
 
 use std::time::Duration;
 
+use model::order::OrderLine;
+
+use crate::erp::mapping::Source;
+
 /// The destination has the message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Receipt {
@@ -66,6 +70,16 @@ pub enum Failure {
     /// message is unreadable.
     #[error("{0}")]
     Conflict(String),
+    /// The ERP has no single product or tax for something in the order. An operator can map it.
+    #[error("{detail}")]
+    Unmapped {
+        /// What needs a mapping.
+        missing: Source,
+        /// [`FailureKind::Rejected`] or [`FailureKind::Conflict`].
+        kind: FailureKind,
+        /// The explanation.
+        detail: String,
+    },
     /// A setting or a permission is wrong, on either side.
     #[error("{0}")]
     Misconfigured(String),
@@ -109,6 +123,7 @@ impl Failure {
         match self {
             Failure::Rejected(_) => FailureKind::Rejected,
             Failure::Conflict(_) => FailureKind::Conflict,
+            Failure::Unmapped { kind, .. } => *kind,
             Failure::Misconfigured(_) | Failure::Unauthorized(_) | Failure::Unreachable(_) => {
                 FailureKind::Misconfigured
             }
@@ -118,6 +133,15 @@ impl Failure {
             | Failure::StaleLookup
             | Failure::NoDestination => FailureKind::NotSent,
             Failure::Unknown(_) => FailureKind::Unknown,
+        }
+    }
+
+    /// The rejection of a line for which the ERP has no single product.
+    #[must_use]
+    pub fn no_product(line: &OrderLine, detail: String) -> Failure {
+        match Source::of_line(line) {
+            Some(missing) => Failure::Unmapped { missing, kind: FailureKind::Rejected, detail },
+            None => Failure::Rejected(detail),
         }
     }
 }

@@ -18,6 +18,8 @@ pub struct Settings<'a> {
     pub secret_name: Option<&'a str>,
     /// The connector's own options, as a JSON object.
     pub options: &'a str,
+    /// The stored [`Mappings`](crate::erp::mapping::Mappings).
+    pub mappings: &'a str,
 }
 
 /// The resources that all HTTP connectors of a process share.

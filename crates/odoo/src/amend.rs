@@ -67,7 +67,7 @@ impl Session<'_> {
                 Ok(Receipt::created(None))
             }
             // A conflict would hold up the order's later messages, such as its cancellation.
-            Err(Failure::Rejected(reason) | Failure::Conflict(reason)) => {
+            Err(Failure::Rejected(reason) | Failure::Conflict(reason) | Failure::Unmapped { detail: reason, .. }) => {
                 let text = format!("The order was changed: {what}.\nThis was not applied here, because {reason}.");
                 self.log_once(&amendment, &text).await?;
                 Err(Failure::Rejected(reason))

@@ -75,6 +75,18 @@ impl Api {
         Api { now: Some(now), ..self.clone() }
     }
 
+    /// The page of a record in Odoo's web interface.
+    pub(super) fn page(&self, model: &str, id: i64) -> Result<Url, Failure> {
+        self.url(&["odoo", model, &id.to_string()])
+    }
+
+    fn url(&self, path: &[&str]) -> Result<Url, Failure> {
+        let mut url = self.base.clone();
+        let no_path = |()| Failure::Misconfigured("the connection's URL has no path".to_owned());
+        url.path_segments_mut().map_err(no_path)?.pop_if_empty().extend(path);
+        Ok(url)
+    }
+
     /// Calls a method that may write. Fails with [`Failure::Unknown`] if it may have.
     pub(super) async fn call(&self, method: (&str, &str), arguments: &Value) -> Result<Reply, Failure> {
         Ok(self.call_dated(method, arguments).await?.0)
@@ -86,10 +98,7 @@ impl Api {
         (model, method): (&str, &str),
         arguments: &Value,
     ) -> Result<(Reply, Option<Timestamp>), Failure> {
-        let mut url = self.base.clone();
-        let no_path = |()| Failure::Misconfigured("the connection's URL has no path".to_owned());
-        url.path_segments_mut().map_err(no_path)?.pop_if_empty().extend(["json", "2", model, method]);
-        let request = Request::new("POST", url)
+        let request = Request::new("POST", self.url(&["json", "2", model, method])?)
             .header("authorization", format!("bearer {}", self.key))
             .header("content-type", "application/json")
             .header("x-odoo-database", &self.database)

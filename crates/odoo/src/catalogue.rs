@@ -4,6 +4,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use connector::Failure;
+use connector::erp::mapping::{Candidate, MAX_CANDIDATES, Source};
 use connector::erp::options::Named;
 use connector::erp::tax::{self, Tax};
 use connector::erp::units::{counts_pieces, odoo_name};
@@ -14,7 +15,7 @@ use model::order::Order;
 use rust_decimal::Decimal;
 use serde_json::json;
 
-use super::api::{Api, Cached};
+use super::api::{Api, Cached, records};
 use super::options::Options;
 use super::{decimal, linked_id, linked_name};
 
@@ -108,6 +109,29 @@ pub(super) async fn products(
         }
     }
     Ok(products)
+}
+
+/// What `source` can be mapped to. Lines other than goods need a service, because Odoo would wait to
+/// ship anything else.
+pub(super) async fn candidates(api: &Api, source: &Source, search: &str) -> Result<Vec<Candidate>, Failure> {
+    let types: &[&str] = match source {
+        Source::Tax(name) => return Ok(tax::candidates(&Catalogue::fetch(api).await?.taxes, name)),
+        Source::Sku(_) => &["consu", "service"],
+        Source::Line(_) => &["service"],
+    };
+    let domain = json!([
+        ["type", "in", types],
+        ["default_code", "!=", false],
+        "|",
+        ["default_code", "ilike", search],
+        ["name", "ilike", search],
+    ]);
+    let query = json!({"domain": domain, "fields": ["default_code", "name"], "limit": MAX_CANDIDATES});
+    let rows = records(api.call_read_only(("product.product", "search_read"), &query).await?, "product.product")?;
+    let candidate = |row: &Json| {
+        Some(Candidate { target: row.text("default_code")?.to_owned(), name: shortened(row.text("name")?) })
+    };
+    Ok(rows.iter().filter_map(candidate).collect())
 }
 
 /// A unit of measure.

@@ -5,10 +5,12 @@
 //! compare, confirm. Reads and the customer come first, so a failure there has created no order.
 
 use clap::{ArgMatches, Args, Command};
+use connector::erp::mapping::{Candidate, Source};
 use connector::erp::options::GatewayOptions;
 use connector::erp::{
     Capabilities, Changes, Driver, Gateway, MessageType, Outgoing, Pending, Verification, comparison, value,
 };
+use connector::outcome::FailureKind;
 use connector::stock::{Figures, Progress};
 use connector::{Access, Failure, Receipt, Settings};
 use model::json::Json;
@@ -17,6 +19,7 @@ use model::order::Order;
 use model::time::Timestamp;
 use rust_decimal::Decimal;
 use serde_json::json;
+use url::Url;
 
 mod amend;
 mod api;
@@ -65,6 +68,14 @@ impl Driver for OdooDriver {
         true
     }
 
+    fn has_mappings(&self) -> bool {
+        true
+    }
+
+    fn has_links(&self) -> bool {
+        true
+    }
+
     fn cancel_may_overtake_payment(&self) -> bool {
         true
     }
@@ -83,7 +94,8 @@ impl Driver for OdooDriver {
 
     fn open(&self, settings: Settings<'_>, access: &Access) -> Result<Box<dyn Gateway>, Failure> {
         let (url, key) = access.of(settings)?;
-        let options = Options::read(settings.options)?;
+        let mut options = Options::read(settings.options)?;
+        options.sales.apply(settings.mappings)?;
         let api = Api::new(&access.client, url, &options.database, key)?;
         Ok(Box::new(Odoo { api, options, tenant: settings.tenant_id.to_owned() }))
     }
@@ -108,6 +120,11 @@ impl Odoo {
     fn session(&self, now: Timestamp) -> Session<'_> {
         Session { api: self.api.at(now), options: &self.options, tenant: &self.tenant }
     }
+
+    /// A session for reads that belong to no attempt.
+    fn undated_session(&self) -> Session<'_> {
+        Session { api: self.api.clone(), options: &self.options, tenant: &self.tenant }
+    }
 }
 
 impl Session<'_> {
@@ -126,7 +143,7 @@ impl Session<'_> {
 
     async fn create(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let created = self.create_once(delivery).await;
-        if let Err(Failure::Rejected(_)) = created {
+        if created.as_ref().is_err_and(|failure| failure.kind() == FailureKind::Rejected) {
             self.check_rights().await?;
             // A permission may have been restored between the rejection and the check.
             if delivery.number >= FINAL_ATTEMPT {
@@ -205,10 +222,14 @@ impl Session<'_> {
         let (products, units, catalogue) = (&products, &units, &catalogue);
         let mapping = Mapping { order: rounding, products, units, catalogue, options: self.options };
         let amount = rounding.gross().unwrap_or_default();
-        let why = |text: &str| {
-            Failure::Conflict(format!("the ERP's {name} lacks a line of {amount} for the rounding: {text}"))
-        };
-        let rows = mapping.lines().map_err(|failure| why(&failure.to_string()))?;
+        let why = |text: &str| format!("the ERP's {name} lacks a line of {amount} for the rounding: {text}");
+        // The ERP has the record by now, so this is no rejection.
+        let rows = mapping.lines().map_err(|failure| match failure {
+            Failure::Unmapped { missing, detail, .. } => {
+                Failure::Unmapped { missing, kind: FailureKind::Conflict, detail: why(&detail) }
+            }
+            other => Failure::Conflict(why(&other.to_string())),
+        })?;
         let own = ExternalId::of(&[self.tenant, "rounding", reference, &amount.to_string()]);
         let (parent, line) = if model == SALE {
             ("order_id/.id", rows.concat())
@@ -219,7 +240,7 @@ impl Session<'_> {
         match self.api.load(&format!("{model}.line"), &[row]).await? {
             Reply::Done(_) => Ok(()),
             Reply::Rejected(text) if is_transient(&text) => Err(unavailable(text)),
-            Reply::Rejected(text) => Err(why(&text)),
+            Reply::Rejected(text) => Err(Failure::Conflict(why(&text))),
         }
     }
 }
@@ -344,9 +365,15 @@ impl Gateway for Odoo {
     }
 
     fn choices(&self) -> Pending<'_, Vec<String>> {
-        Box::pin(async {
-            Session { api: self.api.clone(), options: &self.options, tenant: &self.tenant }.advice().await
-        })
+        Box::pin(async { self.undated_session().advice().await })
+    }
+
+    fn candidates<'a>(&'a self, source: &'a Source, search: &'a str) -> Pending<'a, Vec<Candidate>> {
+        Box::pin(catalogue::candidates(&self.api, source, search))
+    }
+
+    fn link<'a>(&'a self, reference: &'a str) -> Pending<'a, Option<Url>> {
+        Box::pin(async { self.undated_session().id_of(reference).await?.map(|id| self.api.page(SALE, id)).transpose() })
     }
 
     fn find<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<Receipt>> {
@@ -389,8 +416,7 @@ impl Gateway for Odoo {
     }
 
     fn stock<'a>(&'a self, progress: Progress<'a>) -> Pending<'a, Option<Figures>> {
-        let session = Session { api: self.api.clone(), options: &self.options, tenant: &self.tenant };
-        Box::pin(async move { session.stock(progress).await.map(Some) })
+        Box::pin(async move { self.undated_session().stock(progress).await.map(Some) })
     }
 
     fn advance<'a>(&'a self, delivery: &'a Outgoing) -> Pending<'a, Option<String>> {

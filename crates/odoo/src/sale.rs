@@ -155,13 +155,14 @@ impl Mapping<'_> {
             let kind = line.kind.as_str();
             let option = format!("set a product for such lines with --{}-sku", kind.replace('_', "-"));
             let advice = if kind == "product" { "give it a SKU" } else { &option };
-            return Err(rejected(format!("the ERP requires a product on every line; {advice}")));
+            return Err(Failure::no_product(line, format!("the ERP requires a product on every line; {advice}")));
         };
-        match self.products.get(code).map(Vec::as_slice) {
-            Some([product]) => Ok(product),
-            None | Some([]) => Err(rejected(format!("unknown SKU {code}: the ERP has no product with this code"))),
-            Some(several) => Err(rejected(format!("the ERP has {} products with the code {code}", several.len()))),
-        }
+        let detail = match self.products.get(code).map(Vec::as_slice) {
+            Some([product]) => return Ok(product),
+            None | Some([]) => format!("unknown SKU {code}: the ERP has no product with this code"),
+            Some(several) => format!("the ERP has {} products with the code {code}", several.len()),
+        };
+        Err(Failure::no_product(line, detail))
     }
 
     /// The unit price, including tax if Odoo's taxes are included in prices. `None` leaves the price

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use connector::Failure;
+use connector::erp::mapping::{Candidate, MAX_CANDIDATES, Source};
 use connector::erp::options::Named;
 use connector::erp::tax::{self, Tax};
 use connector::erp::units;
@@ -166,6 +167,23 @@ impl Fetcher<'_> {
             })
         };
         Ok(found.into_iter().map(|(code, rows)| (code, rows.iter().filter_map(product).collect())).collect())
+    }
+
+    /// What `source` can be mapped to.
+    pub(super) async fn candidates(&self, source: &Source, search: &str) -> Result<Vec<Candidate>, Failure> {
+        if let Source::Tax(name) = source {
+            return Ok(tax::candidates(&self.taxes().await?, name));
+        }
+        let contains = |field| value::condition(field, "ilike", Json::Text(format!("%{search}%")));
+        let domain = value::list([
+            value::condition("salable", "=", Json::Bool(true)),
+            value::condition("code", "!=", Json::Null),
+            value::list([Json::from("OR"), contains("code"), contains("name")]),
+        ]);
+        let (rows, _) = self.rest.page("product.product", domain, &["code", "name"], Some(MAX_CANDIDATES)).await?;
+        let candidate =
+            |row: &Json| Some(Candidate { target: row.text("code")?.to_owned(), name: shortened(row.text("name")?) });
+        Ok(rows.iter().filter_map(candidate).collect())
     }
 
     /// The units that match a UN/ECE code. Pieces match none unless the options name one.

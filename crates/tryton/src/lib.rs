@@ -9,17 +9,20 @@
 use std::sync::Arc;
 
 use clap::{ArgMatches, Args, Command};
+use connector::erp::mapping::{Candidate, Source};
 use connector::erp::options::GatewayOptions;
 use connector::erp::payment::{Entry, entry};
 use connector::erp::{
     Capabilities, Changes, Driver, Gateway, Listing, MessageType, Outgoing, Pending, Verification, tax, unsupported,
 };
+use connector::outcome::FailureKind;
 use connector::stock::{Figures, Progress};
 use connector::{Access, Failure, Receipt, Settings};
 use futures_util::{FutureExt, TryFutureExt};
 use model::json::Json;
 use model::order::Order;
 use model::time::Timestamp;
+use url::Url;
 
 mod advance;
 mod cancel;
@@ -63,6 +66,14 @@ impl Driver for TrytonDriver {
         true
     }
 
+    fn has_mappings(&self) -> bool {
+        true
+    }
+
+    fn has_links(&self) -> bool {
+        true
+    }
+
     fn capabilities(&self) -> Capabilities {
         // A confirmed sale is read-only in Tryton.
         Capabilities { amends: false, reopens: true, withdraws_refunds: false, ships_refunded_goods: true }
@@ -79,11 +90,9 @@ impl Driver for TrytonDriver {
     fn open(&self, settings: Settings<'_>, access: &Access) -> Result<Box<dyn Gateway>, Failure> {
         let (url, key) = access.of(settings)?;
         let place = format!("{} {url} {}", settings.tenant_id, settings.options);
-        Ok(Box::new(Tryton {
-            rest: Rest::new(&access.client, url, key)?,
-            options: Options::read(settings.options)?,
-            cache: self.caches.of(&place),
-        }))
+        let mut options = Options::read(settings.options)?;
+        options.sales.apply(settings.mappings)?;
+        Ok(Box::new(Tryton { rest: Rest::new(&access.client, url, key)?, options, cache: self.caches.of(&place) }))
     }
 }
 
@@ -161,7 +170,7 @@ impl Tryton {
     /// a company that the user lacks. Also clears the cache, since the fix is often a new tax or
     /// price.
     async fn verify_rejection(&self, failure: Failure) -> Failure {
-        if !matches!(failure, Failure::Rejected(_) | Failure::Conflict(_)) {
+        if !matches!(failure.kind(), FailureKind::Rejected | FailureKind::Conflict) {
             return failure;
         }
         self.cache.clear();
@@ -233,7 +242,9 @@ impl Session<'_> {
 
     async fn create(&self, delivery: &Outgoing) -> Result<Receipt, Failure> {
         let created = self.create_once(delivery).await;
-        if let Err(Failure::Rejected(text)) = &created {
+        if let Err(Failure::Rejected(text) | Failure::Unmapped { kind: FailureKind::Rejected, detail: text, .. }) =
+            &created
+        {
             self.check_rights().await?;
             // Some orders need further permissions, such as creating a phone number.
             if text.contains("You are not allowed to access") {
@@ -336,6 +347,17 @@ impl Gateway for Tryton {
         Box::pin(async {
             let session = self.session(None).await?;
             Ok(tax::choices(&session.fetcher().taxes().await?, &self.options.sales.taxes))
+        })
+    }
+
+    fn candidates<'a>(&'a self, source: &'a Source, search: &'a str) -> Pending<'a, Vec<Candidate>> {
+        Box::pin(async move { self.session(None).await?.fetcher().candidates(source, search).await })
+    }
+
+    fn link<'a>(&'a self, reference: &'a str) -> Pending<'a, Option<Url>> {
+        Box::pin(async {
+            let sale = self.session(None).await?.find(reference).await?;
+            Ok(sale.and_then(|sale| self.rest.web_page(SALE, value::id(&sale, &["id"])?)))
         })
     }
 

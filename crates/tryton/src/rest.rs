@@ -69,6 +69,15 @@ impl Rest {
         Rest { now: Some(now), ..self.clone() }
     }
 
+    /// The page of a record in Tryton's web client, which names the database in the fragment.
+    pub(super) fn web_page(&self, model: &str, id: i64) -> Option<Url> {
+        let (root, database) = self.base.path().trim_end_matches('/').rsplit_once('/')?;
+        let mut url = self.base.clone();
+        url.set_path(&format!("{root}/"));
+        url.set_fragment(Some(&format!("{database}/model/{model}/{id}")));
+        Some(url)
+    }
+
     /// The records that match a domain.
     pub(super) async fn search(&self, model: &str, domain: Json, fields: Fields<'_>) -> Result<Vec<Json>, Failure> {
         Ok(self.page(model, domain, fields, None).await?.0)

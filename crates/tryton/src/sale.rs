@@ -154,11 +154,12 @@ impl LineMapping<'_, '_> {
 
     fn product(&self) -> Result<Option<&Product>, Failure> {
         let Some(code) = self.mapping.options.sales.skus.code_of(self.line) else { return Ok(None) };
-        match self.mapping.catalogue.products.get(code).map(Vec::as_slice) {
-            Some([product]) => Ok(Some(product)),
-            None | Some([]) => Err(rejected(format!("unknown SKU {code}: the ERP has no product with this code"))),
-            Some(several) => Err(rejected(format!("the ERP has {} products with the code {code}", several.len()))),
-        }
+        let detail = match self.mapping.catalogue.products.get(code).map(Vec::as_slice) {
+            Some([product]) => return Ok(Some(product)),
+            None | Some([]) => format!("unknown SKU {code}: the ERP has no product with this code"),
+            Some(several) => format!("the ERP has {} products with the code {code}", several.len()),
+        };
+        Err(Failure::no_product(self.line, detail))
     }
 
     fn unit(&self, product: Option<&Product>) -> Result<Option<Unit>, Failure> {

@@ -4,7 +4,7 @@ use clap::builder::PossibleValuesParser;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, Error, FromArgMatches};
 use order_service::connection::{Connection, Destination};
-use order_service::connectors::{Driver, drivers};
+use order_service::connectors::{Driver, driver, drivers};
 
 use crate::cli::CliError;
 use crate::cli::connection::reject_unsupported;
@@ -84,8 +84,7 @@ impl ErpOptions {
         });
         let unsupported = unsupported.filter_map(|(option, _)| option.get_long().map(str::to_owned));
         reject_unsupported(&kind, unsupported.collect())?;
-        let driver = drivers().into_iter().find(|driver| driver.name() == kind);
-        let options = driver.ok_or("unknown kind of ERP")?.options(&self.0)?;
+        let options = driver(&kind).ok_or("unknown kind of ERP")?.options(&self.0)?;
         let bare = Connection::new(tenant, Destination::Erp, &kind);
         Ok(Connection { url: text(URL), secret_name: text(SECRET_ENV), options, ..bare })
     }

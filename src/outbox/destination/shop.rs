@@ -122,6 +122,7 @@ fn reword_for_shop(mut failure: Failure) -> Failure {
         | Failure::Unreachable(detail)
         | Failure::NotDelivered(detail)
         | Failure::Crashed(detail)
+        | Failure::Unmapped { detail, .. }
         | Failure::Unavailable { detail, .. }
         | Failure::Unknown(detail) => *detail = detail.replace("the ERP", "the shop"),
         Failure::NoDestination | Failure::StaleLookup => {}

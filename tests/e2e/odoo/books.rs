@@ -98,7 +98,10 @@ async fn each_order_gets_its_configured_tax() {
 
     let (intra_eu, outside) = (tax("EU", 0, "tax_excluded"), tax("EX", 0, "tax_excluded"));
     let unmapped = sell(json!({}), order(EXEMPT, |_| ())).await;
-    assert!(matches!(&unmapped, Err(Failure::Conflict(text)) if text.contains("--tax EU:0=")), "{unmapped:?}");
+    assert!(
+        matches!(&unmapped, Err(Failure::Unmapped { missing, .. }) if missing.to_string() == "tax:EU:0"),
+        "{unmapped:?}"
+    );
     let zero = json!({"EU:0": intra_eu, "EXPORT:0": outside});
     let exempt = sell(zero.clone(), order(EXEMPT, |_| ())).await.expect("it is sold");
     assert_eq!(exempt, ["0.00 191.32", "10.84 EU", "7.47 EU", "8.25 EU"]);
@@ -129,7 +132,10 @@ async fn each_order_gets_its_configured_tax() {
     assert_eq!(gross, ["4.90 30.70", "12.90 incl", "4.90 incl"]);
     odoo.staff("account.tax/action_archive", &json!({"ids": [included["19"]]}));
     let archived = sell(included, order(TAXED, |_| ())).await;
-    assert!(matches!(&archived, Err(Failure::Conflict(text)) if text.contains("no active sales tax")), "{archived:?}");
+    assert!(
+        matches!(&archived, Err(Failure::Unmapped { detail, .. }) if detail.contains("no active sales tax")),
+        "{archived:?}"
+    );
 }
 
 #[actix_web::test]

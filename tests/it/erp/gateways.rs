@@ -133,7 +133,7 @@ async fn webhook_responses_are_classified() {
         let said = match gateway.send(&trial("webhook").delivery(MessageType::OrderCreated, number)).await {
             Ok(_) => "taken",
             Err(Failure::Rejected(_)) => "refused",
-            Err(Failure::Conflict(_)) => "conflict",
+            Err(Failure::Conflict(_) | Failure::Unmapped { .. }) => "conflict",
             Err(Failure::Misconfigured(_)) => "misconfigured",
             Err(Failure::Unauthorized(_)) => "unauthorized",
             Err(Failure::Unreachable(_)) => "unreachable",

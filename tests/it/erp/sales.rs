@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use connector::outcome::FailureKind;
 use order_service::config::Secrets;
 use order_service::connection::{Connection, Destination};
 use order_service::connectors::{Failure, Gateway, Gateways, MessageType, Outgoing};
@@ -50,8 +51,8 @@ pub fn small(qty: u32) -> Value {
 /// What a failure is, for tables.
 pub fn name_of(failure: &Failure) -> &'static str {
     match failure {
-        Failure::Rejected(_) => "refused",
-        Failure::Conflict(_) => "conflict",
+        Failure::Rejected(_) | Failure::Unmapped { kind: FailureKind::Rejected, .. } => "refused",
+        Failure::Conflict(_) | Failure::Unmapped { .. } => "conflict",
         Failure::Misconfigured(_) => "misconfigured",
         Failure::Unauthorized(_) => "unauthorized",
         Failure::Unreachable(_) => "unreachable",

@@ -1,11 +1,12 @@
 //! The options shared by all ERPs that have sales.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Args, ValueEnum};
 use model::order::{LineKind, OrderLine};
 use serde::{Deserialize, Serialize};
 
+use super::mapping::{Mappings, Source};
 use super::options::Named;
 use super::{Verification, tax};
 use crate::Failure;
@@ -55,6 +56,22 @@ impl SaleOptions {
         check_names("--tax", &self.taxes)?;
         tax::check(&self.taxes)?;
         self.skus.check()
+    }
+
+    /// Overrides these options with a connection's stored [`Mappings`].
+    pub fn apply(&mut self, mappings: &str) -> Result<(), Failure> {
+        for (source, target) in Mappings::read(mappings)?.all() {
+            match source {
+                Source::Sku(sku) => drop(self.skus.aliases.insert(sku, target.to_owned())),
+                Source::Line(kind) => self.skus.set(kind, target),
+                Source::Tax(name) => {
+                    let invalid = |_| Failure::Misconfigured(format!("the mapping of the tax {name} is not an id"));
+                    let id = target.parse().map_err(invalid)?;
+                    tax::choose(&mut self.taxes, Named(name, id));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Checks that the chosen warehouses are among the ERP's, because an unknown one looks empty.
@@ -138,16 +155,33 @@ pub struct Skus {
     #[arg(long = "rounding-sku", value_name = "CODE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     rounding: Option<String>,
+    /// The codes of goods whose SKU is mapped, by SKU.
+    #[arg(skip)]
+    #[serde(skip)]
+    aliases: BTreeMap<String, String>,
 }
 
 impl Skus {
-    /// The product code of a line: the SKU for goods, otherwise the configured one.
+    /// The product code of a line: the SKU or its mapping for goods, otherwise the configured one.
     #[must_use]
     pub fn code_of<'a>(&'a self, line: &'a OrderLine) -> Option<&'a str> {
         if line.kind == LineKind::Product {
-            return line.sku.as_deref();
+            return line.sku.as_ref().map(|sku| self.aliases.get(sku).unwrap_or(sku).as_str());
         }
         self.all().find(|(known, _)| *known == line.kind.as_str()).map(|(_, sku)| sku)
+    }
+
+    fn set(&mut self, kind: LineKind, code: &str) {
+        let field = match kind {
+            LineKind::Product => return,
+            LineKind::Shipping => &mut self.shipping,
+            LineKind::Fee => &mut self.fee,
+            LineKind::Discount => &mut self.discount,
+            LineKind::GiftCard => &mut self.gift_card,
+            LineKind::Deposit => &mut self.deposit,
+            LineKind::Rounding => &mut self.rounding,
+        };
+        *field = Some(code.to_owned());
     }
 
     fn check(&self) -> Result<(), String> {

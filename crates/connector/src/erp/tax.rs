@@ -14,8 +14,10 @@ use rust_decimal::Decimal;
 
 use super::Failure;
 use super::line_taxes::{EXPORT, INTRA_EU, country};
+use super::mapping::{Candidate, Source};
 use super::options::Named;
 use super::price::tax_rates;
+use crate::outcome::FailureKind;
 
 /// Bounds the work, since each rate of an order is compared with all taxes.
 const MAX_TAXES: usize = 5_000;
@@ -110,7 +112,7 @@ impl<'a> TaxResolver<'a> {
     /// The ERP's taxes for a line.
     ///
     /// # Errors
-    /// [`Failure::Rejected`] if the ERP has no tax of a rate, and [`Failure::Conflict`] if an
+    /// [`Failure::Rejected`] if the ERP has no tax of a rate, and [`Failure::Unmapped`] if an
     /// operator has to choose one.
     pub fn of_line(&self, line: &OrderLine) -> Result<Vec<&'a Tax>, Failure> {
         if self.taxes.len() > MAX_TAXES {
@@ -128,7 +130,8 @@ impl<'a> TaxResolver<'a> {
             let tax = match self.found.borrow_mut().entry(wanted) {
                 Entry::Occupied(known) => *known.get(),
                 Entry::Vacant(new) => {
-                    *new.insert(of_rate(self.taxes, wanted, self.country, self.choices).map_err(Failure::Conflict)?)
+                    let tax = of_rate(self.taxes, wanted, self.country, self.choices);
+                    *new.insert(tax.map_err(|detail| self.unmapped(wanted, detail))?)
                 }
             };
             if tax.is_none() && !rate.is_zero() {
@@ -138,6 +141,28 @@ impl<'a> TaxResolver<'a> {
         }
         Ok(taxes)
     }
+
+    /// Asks for a choice in the narrowest scope, so that it does not decide for other countries.
+    fn unmapped(&self, (rate, exemption): Wanted, detail: String) -> Failure {
+        let overriding = self.country.filter(|country| chosen(self.choices, Some(country), rate).is_some());
+        let scope = overriding.or(exemption).or(self.country).map(|scope| format!("{scope}:")).unwrap_or_default();
+        let missing = Source::Tax(format!("{scope}{}", rate.normalize()));
+        Failure::Unmapped { missing, kind: FailureKind::Conflict, detail }
+    }
+}
+
+/// Adds a choice, in place of any other for the same scope and rate.
+pub(super) fn choose(choices: &mut Vec<Named>, choice: Named) {
+    let (scope, rate) = key(&choice.0);
+    choices.retain(|Named(name, _)| key(name).0 != scope || exact(key(name).1) != exact(rate));
+    choices.push(choice);
+}
+
+/// The taxes that can be chosen for `name`, such as `DE:19`.
+#[must_use]
+pub fn candidates(taxes: &[Tax], name: &str) -> Vec<Candidate> {
+    let matching = taxes.iter().filter(|tax| Some(tax.rate) == exact(key(name).1));
+    matching.map(|tax| Candidate { target: tax.id.to_string(), name: tax.name.clone() }).collect()
 }
 
 /// The most specific choice, or else the only tax of the rate. The error says what to choose.

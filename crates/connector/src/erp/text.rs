@@ -83,6 +83,9 @@ pub fn each_line<T>(order: &Order, make: impl Fn(&OrderLine) -> Result<T, Failur
         make(line).map_err(|failure| match failure {
             Failure::Rejected(text) => Failure::Rejected(format!("item {number}: {text}")),
             Failure::Conflict(text) => Failure::Conflict(format!("item {number}: {text}")),
+            Failure::Unmapped { missing, kind, detail } => {
+                Failure::Unmapped { missing, kind, detail: format!("item {number}: {detail}") }
+            }
             other => other,
         })
     };

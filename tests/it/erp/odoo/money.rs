@@ -1,5 +1,6 @@
 //! Totals, taxes and payments in Odoo. A mismatch is reported before the sale is confirmed.
 
+use connector::outcome::FailureKind;
 use order_service::connectors::{Failure, MessageType};
 use serde_json::{Value, json};
 
@@ -102,7 +103,11 @@ async fn total_mismatch_is_reported_before_confirmation() {
     let cent = json!({"customerId": "c", "currency": "EUR", "items": [{"sku": "ABC", "qty": 1, "total": "9.99"}], "totals": {"gross": "10"}});
     let cent = delivery(MessageType::OrderCreated, "web/2", &cent);
     gateway.send(&cent).await.expect("it is taken");
-    let Err(Failure::Conflict(said)) = gateway.advance(&cent).await else { panic!("it is told") };
+    let failure = gateway.advance(&cent).await;
+    let Err(Failure::Unmapped { missing, kind: FailureKind::Conflict, detail: said }) = failure else {
+        panic!("{failure:?}")
+    };
+    assert_eq!(missing.to_string(), "line:rounding");
     assert!(said.contains("lacks a line of 0.01 for the rounding") && said.contains("--rounding-sku"), "{said}");
 }
 

@@ -1,0 +1,2 @@
+ALTER TABLE attempts DROP COLUMN unmapped;
+ALTER TABLE connections DROP COLUMN mappings;
