@@ -88,7 +88,7 @@ fn find(db: &mut Db, tenant_id: &str, target: Target<'_>) -> Result<Vec<String>,
         Target::Order(order_id) => return Ok(vec![order_id.to_owned()]),
         Target::Customer(customer) => customer,
     };
-    // `order_names` also holds order numbers, which must not match, so only email addresses are
+    // `order_names` also holds names and numbers, which must not match, so only email addresses are
     // looked up there. Some shops use the address as the customer id.
     let addresses = if customer.contains('@') { email::spellings(customer) } else { BTreeSet::new() };
     let mut found = BTreeSet::new();

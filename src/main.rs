@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Parser, Subcommand};
-use order_service::api;
 use order_service::app::{self, App, DemoKeys, StandaloneRelay};
 use order_service::config::{self, Config};
 use order_service::db::{self, Db, Pool};
 use order_service::retention::{self, Cleaner, Due, Step};
 use order_service::telemetry::{COMMIT, VERSION, logging, trace};
+use order_service::{api, api_key, search};
 
 mod cli;
 
@@ -74,6 +74,9 @@ enum Command {
     Retention(Retention),
     /// Permanently remove personal data from finished orders.
     Erase(cli::erase::Erase),
+    /// Make the orders of version 0.1 searchable by name, SKU, tracking number and payment
+    /// reference. Run it once after the upgrade. Safe while the service runs.
+    Reindex,
     /// Manage API keys.
     #[command(subcommand)]
     Key(cli::key::Command),
@@ -142,6 +145,7 @@ fn run(command: Command) -> Result<ExitCode, CliError> {
         Command::Stock(command) => cli::stock::run(&config, command)?,
         Command::Retention(Retention::Run { dry_run, force }) => clean(&config, dry_run, force)?,
         Command::Erase(args) => cli::erase::run(&config, &args)?,
+        Command::Reindex => reindex(&config)?,
         Command::Key(command) => cli::key::run(&config, command)?,
         Command::Openapi | Command::Settings => unreachable!("handled before the settings are read"),
     }
@@ -226,6 +230,15 @@ fn print_first_steps(address: std::net::SocketAddr, DemoKeys { shop: key, desk }
          Follow it at the desk. This link contains a separate API key:\n\n  http://{address}/desk/sign-in#{desk}\n",
         intent = uuid::Uuid::new_v4(),
     );
+}
+
+fn reindex(config: &Config) -> Result<(), CliError> {
+    let mut db = cli::open_existing(config)?;
+    for tenant_id in api_key::tenants(&mut db)? {
+        let orders = search::reindex(&mut db, &tenant_id)?;
+        cli::report(format!("{tenant_id}\t{orders} orders indexed"));
+    }
+    Ok(())
 }
 
 fn clean(config: &Config, dry_run: bool, force: bool) -> Result<(), CliError> {

@@ -9,7 +9,8 @@ use crate::db::schema::{clients, operations, orders};
 use crate::db::{self, Cursor, Db, DbError, Unprepared};
 use crate::idempotency::claim;
 use crate::idempotency::operation::retained;
-use crate::store::order::{Status, names};
+use crate::store::order::{self, Status, names};
+use crate::store::{payment, shipment};
 use crate::{after_cursor, on_db, up_to_cursor};
 
 /// Whose operations and idempotency keys a search may use.
@@ -167,10 +168,10 @@ fn partial_index_predicate(status: Status) -> &'static str {
     if status == Status::Confirmed { "1 = 1" } else { "orders.status <> 'confirmed'" }
 }
 
-/// The distinct ids of the orders that match `term` exactly. It can be an order id, an operation
-/// id, the shop's order id or number, the ERP's order number, the shop's customer id, the
-/// customer's email address (case-insensitive) or an idempotency key. At most the newest 1,000
-/// matches are returned.
+/// The distinct ids of the orders that have `term` as a whole value: an id or number of the order
+/// in any system, the customer's id, email address, full name, surname or company, a SKU, a
+/// tracking number, a payment reference, an operation id or an idempotency key. Case matters only
+/// in a key. At most the newest 1,000 matches of each kind are returned.
 pub fn orders(db: &mut Db, tenant_id: &str, term: &str, keys: Keys<'_>) -> Result<Vec<String>, DbError> {
     let mut found = names::find(db, tenant_id, term)?;
     found.extend(of_operations(db, tenant_id, term, keys)?);
@@ -202,6 +203,44 @@ fn of_operations(db: &mut Db, tenant_id: &str, term: &str, keys: Keys<'_>) -> Re
         .select(operations::order_id))
         .load(conn))?;
     Ok(found.into_iter().flatten().collect())
+}
+
+/// Orders per transaction of [`reindex`]. They are locked meanwhile.
+const REINDEX_BATCH: i64 = 100;
+
+/// Adds the search terms that a tenant's orders lack, because an earlier version stored them.
+/// Returns the number of orders. It is idempotent, and safe while the service runs.
+pub fn reindex(db: &mut Db, tenant_id: &str) -> Result<usize, DbError> {
+    let (mut after, mut count) = (String::new(), 0);
+    loop {
+        let ids: Vec<String> = on_db!(&mut *db, conn => orders::table
+            .filter(orders::tenant_id.eq(tenant_id))
+            .filter(orders::order_id.gt(&after))
+            .order(orders::order_id)
+            .select(orders::order_id)
+            .limit(REINDEX_BATCH)
+            .load(conn))?;
+        let Some(last) = ids.last() else { return Ok(count) };
+        let batch: Vec<&str> = ids.iter().map(String::as_str).collect();
+        db.transaction(db::LOCK_WAIT, |db| reindex_batch(db, tenant_id, &batch))?;
+        after.clone_from(last);
+        count += ids.len();
+    }
+}
+
+fn reindex_batch(db: &mut Db, tenant_id: &str, order_ids: &[&str]) -> Result<(), DbError> {
+    // Without the lock, this could restore a name that `erase` is removing.
+    let rows = order::lock_all(db, tenant_id, order_ids)?;
+    let mut terms = Vec::new();
+    for row in &rows {
+        let content = names::of(&order::whole(db, tenant_id, row)?);
+        let payments = payment::of_order(db, tenant_id, &row.order_id)?.into_iter().filter_map(|paid| paid.reference);
+        let values = content.into_iter().chain(payments).chain(row.erp_reference.clone());
+        terms.extend(values.map(|value| (row.order_id.as_str(), value)));
+    }
+    names::add(db, tenant_id, terms)?;
+    let shipments = shipment::of_orders(db, tenant_id, order_ids)?;
+    shipment::index(db, &shipments)
 }
 
 /// The first `limit` channel names; a client could invent one per order. A loose index scan skips

@@ -280,9 +280,10 @@ query_parameters! {
         page::CURSOR,
         Parameter {
             name: "q",
-            doc: "Exact match on the order id, an operation id, the shop's order id or number, the ERP's order number, \
-                the `customerId`, the customer's email address (case-insensitive), or an idempotency key. Considers \
-                the newest 1,000 matches. Other clients' operations and keys match only with the scope \
+            doc: "Matches a whole value, ignoring case: the order id, the shop's order id or number, the ERP's order \
+                number, the `customerId`, the customer's email address, full name, surname or company, a SKU, a \
+                tracking number, a payment reference, an operation id, or (in its own case) an idempotency key. \
+                Considers the newest 1,000 matches. Other clients' operations and keys match only with the scope \
                 `operations:read`.",
             values: Values::Text,
         },

@@ -26,7 +26,7 @@ pub struct Postgres {
 }
 
 /// An insert statement with its values.
-pub(super) type Insert = Box<dyn QueryFragment<Pg> + Send>;
+pub(crate) type Insert = Box<dyn QueryFragment<Pg> + Send>;
 
 impl Postgres {
     pub(super) fn new(connection: PgConnection, is_behind_pooler: bool) -> Postgres {
@@ -44,7 +44,7 @@ impl Postgres {
     }
 
     /// Buffers an insert. Outside a transaction it is sent at once, since no COMMIT will follow.
-    pub(super) fn buffer(&mut self, insert: Insert) -> QueryResult<()> {
+    pub(crate) fn buffer(&mut self, insert: Insert) -> QueryResult<()> {
         self.buffer.push(insert);
         if self.is_in_transaction() { Ok(()) } else { self.flush() }
     }

@@ -353,10 +353,10 @@ pub fn change(
     change: &Change<'_>,
     now: db::Timestamp,
 ) -> Result<(), DbError> {
-    on_db!(db, conn => diesel::update(orders::table.find((tenant_id, &order.order_id)))
+    on_db!(&mut *db, conn => diesel::update(orders::table.find((tenant_id, &order.order_id)))
         .set((change, orders::version.eq(order.version + 1), orders::updated_at.eq(now)))
         .execute(conn))?;
-    Ok(())
+    names::add(db, tenant_id, change.erp_reference.map(|name| (order.order_id.as_str(), name.to_owned())))
 }
 
 /// Replaces a locked order with a new version, which the operation of `new` exports.
@@ -379,12 +379,13 @@ pub fn replace(db: &mut Db, old: &OrderRow, new: &NewOrder<'_>) -> Result<(), Db
 
 /// Replaces the lines and search terms of a locked order.
 pub fn replace_content(db: &mut Db, tenant_id: &str, old: &OrderRow, new: &Order) -> Result<(), DbError> {
+    let previous = whole(db, tenant_id, old)?;
     on_db!(&mut *db, conn => diesel::delete(order_lines::table
         .filter(order_lines::tenant_id.eq(tenant_id))
         .filter(order_lines::order_id.eq(&old.order_id)))
         .execute(conn))?;
     insert_lines(db, (tenant_id, &old.order_id), stored_lines(new, &new.to_json()))?;
-    names::replace(db, (tenant_id, &old.order_id), &read(&old.document)?, new)
+    names::replace(db, (tenant_id, &old.order_id), &previous, new)
 }
 
 /// The stored JSON of each line, in order.

@@ -6,6 +6,7 @@ pub use model::payment::Payment;
 use crate::db::schema::payments;
 use crate::db::{self, Db, DbError};
 use crate::on_db;
+use crate::store::order::names;
 
 /// A row of `payments`.
 #[derive(Clone, Debug, Queryable, Selectable, Insertable)]
@@ -31,6 +32,8 @@ pub struct PaymentRow {
 
 /// Inserts a payment. The order must be locked, and the reference new to it.
 pub fn insert(db: &mut Db, payment: PaymentRow) -> Result<(), DbError> {
+    let terms = payment.reference.clone().map(|reference| (payment.order_id.as_str(), reference));
+    names::add(db, &payment.tenant_id, terms)?;
     db.insert(payments::table, payment)
 }
 
@@ -48,6 +51,17 @@ pub fn with_reference(
         .select(payments::payment_id)
         .first(conn)
         .optional());
+    Ok(found?)
+}
+
+/// The payments of an order, oldest first.
+pub fn of_order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Vec<PaymentRow>, DbError> {
+    let found = on_db!(db, conn => payments::table
+        .filter(payments::tenant_id.eq(tenant_id))
+        .filter(payments::order_id.eq(order_id))
+        .order(payments::created_at)
+        .select(PaymentRow::as_select())
+        .load(conn));
     Ok(found?)
 }
 

@@ -11,7 +11,7 @@ use crate::body::{Body, Violation, Violations, code};
 use crate::db::schema::shipments;
 use crate::db::{self, Db, DbError, Unprepared};
 use crate::on_db;
-use crate::store::order;
+use crate::store::order::{self, names};
 use crate::store::refund::{self, Refund, refunded_of};
 
 /// The quantity of a line that is already shipped.
@@ -146,15 +146,31 @@ pub struct ShipmentRow {
 
 /// Inserts a shipment. The order must be locked, and the ERP's number new to it.
 pub fn insert(db: &mut Db, shipment: ShipmentRow) -> Result<(), DbError> {
+    index(db, std::slice::from_ref(&shipment))?;
     db.insert(shipments::table, shipment)
+}
+
+/// Makes the tracking numbers of these shipments searchable.
+pub fn index(db: &mut Db, rows: &[ShipmentRow]) -> Result<(), DbError> {
+    for row in rows {
+        names::add(db, &row.tenant_id, terms(row)?.into_iter().map(|term| (row.order_id.as_str(), term)))?;
+    }
+    Ok(())
+}
+
+fn terms(row: &ShipmentRow) -> Result<Vec<String>, DbError> {
+    Ok(names::of_tracking(order::read::<Shipment>(&row.document)?.tracking_number.as_deref()).collect())
 }
 
 /// Replaces a shipment's document. The order must be locked.
 pub fn replace(db: &mut Db, old: &ShipmentRow, new: &Shipment, now: db::Timestamp) -> Result<(), DbError> {
-    on_db!(db, conn => diesel::update(shipments::table.find((&old.tenant_id, &old.shipment_id)))
+    on_db!(&mut *db, conn => diesel::update(shipments::table.find((&old.tenant_id, &old.shipment_id)))
         .set((shipments::document.eq(new.to_json().to_string()), shipments::updated_at.eq(now)))
         .execute(conn))?;
-    Ok(())
+    names::remove(db, (&old.tenant_id, &old.order_id), terms(old)?)?;
+    // Another shipment of the order may have the old number too.
+    let all = of_orders(db, &old.tenant_id, &[&old.order_id])?;
+    index(db, &all)
 }
 
 /// Finds a shipment by id.

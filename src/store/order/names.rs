@@ -1,60 +1,96 @@
-//! The `order_names` table: the search terms of an order (the shop's number, the ERP's number and
-//! the customer's email address). The ids are indexed in `orders` itself.
+//! The `order_names` table: the search terms of an order, in lower case. They are written in the
+//! same transaction as their values. Ids are indexed in `orders` itself.
 
 use std::collections::BTreeSet;
 
 use diesel::prelude::*;
 use diesel::sql_query;
-use diesel::sql_types::Text;
+use diesel::sql_types::{Array, Text};
 use model::order::Order;
 
 use crate::db::schema::{order_names, orders};
-use crate::db::{Db, DbError};
+use crate::db::{Db, DbError, Unprepared};
 use crate::{email, on_db};
 
-/// Only the newest matches are returned: a shop's till may sell everything to one customer.
-const MAX_MATCHES: i64 = 1_000;
+/// Only the newest matches are returned, because a SKU may be in every order.
+pub const MAX_MATCHES: i64 = 1_000;
 
 /// Each term takes three bind parameters, and SQLite allows 32,766 per statement.
 const BATCH_SIZE: usize = 10_000;
 
-/// The search terms of an order.
+/// The search terms of an order's content: its number, the customer's email address and names, the
+/// SKUs and the payment reference.
 #[must_use]
 pub fn of(order: &Order) -> BTreeSet<String> {
-    let email = order.customer.as_ref().and_then(|customer| customer.email.as_deref());
-    [order.external_order_number.as_deref(), email]
-        .into_iter()
-        .flatten()
-        .filter(|name| !name.is_empty())
-        .map(folded)
-        .collect()
+    let mut values = vec![order.external_order_number.clone()];
+    if let Some(customer) = &order.customer {
+        values.push(customer.email.clone());
+        values.extend(person(customer.first_name.as_deref(), customer.last_name.as_deref()));
+        values.extend(
+            customer.name.iter().flat_map(|name| [name.as_str(), last_word(name)]).map(|name| Some(name.to_owned())),
+        );
+        values.push(customer.business.as_ref().and_then(|business| business.name.clone()));
+    }
+    for address in [&order.billing_address, &order.shipping_address].into_iter().flatten() {
+        values.extend(person(address.first_name.as_deref(), address.last_name.as_deref()));
+        values.push(address.company.clone());
+    }
+    values.extend(order.items.iter().map(|line| line.sku.clone()));
+    values.push(order.payment.as_ref().and_then(|payment| payment.reference.clone()));
+    // The indexes of `orders` find an id that is in lower case anyway.
+    let ids = [&order.external_order_id, &order.customer_id].into_iter().flatten();
+    values.extend(ids.filter(|id| fold(id) != **id).cloned().map(Some));
+    values.iter().flatten().map(|value| fold(value)).filter(|term| !term.is_empty()).collect()
 }
 
-/// Email addresses are compared case-insensitively.
-fn folded(name: &str) -> String {
-    if name.contains('@') { name.to_lowercase() } else { name.to_owned() }
+/// The full name and the surname.
+fn person(first: Option<&str>, last: Option<&str>) -> [Option<String>; 2] {
+    [Some(format!("{} {}", first.unwrap_or_default(), last.unwrap_or_default())), last.map(str::to_owned)]
+}
+
+fn last_word(name: &str) -> &str {
+    name.split_whitespace().next_back().unwrap_or_default()
+}
+
+/// The search terms of a tracking number. Odoo joins those of several parcels with commas.
+pub fn of_tracking(number: Option<&str>) -> impl Iterator<Item = String> {
+    let parts = number.into_iter().flat_map(|number| number.split(',').chain([number]));
+    parts.map(fold).filter(|term| !term.is_empty())
+}
+
+/// A value as it is stored and searched: in lower case, with single spaces between its words.
+fn fold(value: &str) -> String {
+    value.split_whitespace().collect::<Vec<_>>().join(" ").to_lowercase()
+}
+
+diesel::define_sql_function! {
+    /// Expands an array to rows.
+    fn unnest(terms: Array<Text>) -> Text;
 }
 
 /// Inserts the terms of a new order.
 pub fn insert(db: &mut Db, (tenant_id, order_id): (&str, &str), order: &Order) -> Result<(), DbError> {
-    of(order).into_iter().try_for_each(|name| {
-        let row = (
-            order_names::tenant_id.eq(tenant_id.to_owned()),
-            order_names::name.eq(name),
-            order_names::order_id.eq(order_id.to_owned()),
-        );
-        db.insert(order_names::table, row)
-    })
+    let terms: Vec<String> = of(order).into_iter().collect();
+    let text = |text: &str| text.to_owned().into_sql::<Text>();
+    if let Db::Postgres(postgres) = db {
+        // With an array, the batched statement of a new order is the same for any number of terms,
+        // and is prepared once.
+        let insert = diesel::select((text(tenant_id), unnest(terms), text(order_id)))
+            .insert_into(order_names::table)
+            .into_columns((order_names::tenant_id, order_names::name, order_names::order_id));
+        return Ok(postgres.buffer(Box::new(insert))?);
+    }
+    add(db, tenant_id, terms.into_iter().map(|term| (order_id, term)))
 }
 
-/// Inserts `(order id, term)` pairs, ignoring those that exist.
+/// Inserts `(order id, value)` pairs, ignoring those that exist.
 pub fn add<'a>(
     db: &mut Db,
     tenant_id: &str,
     names: impl IntoIterator<Item = (&'a str, String)>,
 ) -> Result<(), DbError> {
     let row = |(order_id, name): (&'a str, String)| {
-        (order_names::tenant_id.eq(tenant_id), order_names::name.eq(folded(&name)), order_names::order_id.eq(order_id))
+        (order_names::tenant_id.eq(tenant_id), order_names::name.eq(fold(&name)), order_names::order_id.eq(order_id))
     };
     let rows: Vec<_> = names.into_iter().map(row).collect();
     for rows in rows.chunks(BATCH_SIZE) {
@@ -69,14 +105,22 @@ pub fn add<'a>(
 /// Replaces the terms of `old` with those of `new`, so that erased personal data is removed here
 /// too. The order must be locked.
 pub fn replace(db: &mut Db, (tenant_id, order_id): (&str, &str), old: &Order, new: &Order) -> Result<(), DbError> {
-    let (old, new) = (of(old), of(new));
-    let over: Vec<&String> = old.difference(&new).collect();
-    on_db!(&mut *db, conn => diesel::delete(order_names::table
-        .filter(order_names::tenant_id.eq(tenant_id))
-        .filter(order_names::name.eq_any(over))
-        .filter(order_names::order_id.eq(order_id)))
-        .execute(conn))?;
+    // The payment reference stays, because a recorded payment may have it too.
+    let (mut ended, new) = (of(&Order { payment: None, ..old.clone() }), of(new));
+    // Version 0.1 kept the spaces around an address.
+    ended.extend(old.customer.iter().filter_map(|customer| Some(customer.email.as_ref()?.to_lowercase())));
+    remove(db, (tenant_id, order_id), ended.difference(&new).cloned().collect())?;
     add(db, tenant_id, new.into_iter().map(|name| (order_id, name)))
+}
+
+/// Deletes terms of a locked order.
+pub fn remove(db: &mut Db, (tenant_id, order_id): (&str, &str), terms: Vec<String>) -> Result<(), DbError> {
+    on_db!(db, conn => Unprepared(diesel::delete(order_names::table
+        .filter(order_names::tenant_id.eq(tenant_id))
+        .filter(order_names::name.eq_any(terms))
+        .filter(order_names::order_id.eq(order_id))))
+        .execute(conn))?;
+    Ok(())
 }
 
 /// A skip scan over the index (channel, shop id), which saves a second index. It stops after 2,000
@@ -106,21 +150,27 @@ pub fn by_shop_id(db: &mut Db, tenant_id: &str, first: &str, external_order_id: 
     Ok(found.into_iter().map(|found| found.order_id).collect())
 }
 
-/// The ids of the orders that match this term exactly: the newest 1,000 of each kind of term.
-pub fn find(db: &mut Db, tenant_id: &str, name: &str) -> Result<Vec<String>, DbError> {
+/// The ids of the orders that have this value, ignoring case: the newest 1,000 of each kind of
+/// value.
+pub fn find(db: &mut Db, tenant_id: &str, value: &str) -> Result<Vec<String>, DbError> {
     let of_tenant = || orders::table.filter(orders::tenant_id.eq(tenant_id)).select(orders::order_id);
-    let mut found: Vec<String> = on_db!(&mut *db, conn => of_tenant().filter(orders::order_id.eq(name)).load(conn))?;
-    found.extend(by_shop_id(db, tenant_id, "", name)?);
-    found.extend(on_db!(&mut *db, conn => of_tenant()
-        .filter(orders::customer_id.eq(name))
-        .order(orders::created_at.desc())
-        .limit(MAX_MATCHES)
-        .load::<String>(conn))?);
-    let spellings = if name.contains('@') { email::spellings(name) } else { [name.to_owned()].into() };
-    for name in spellings {
+    // Version 0.1 stored order numbers in their own case.
+    let mut spellings = BTreeSet::from([value.to_owned(), fold(value)]);
+    if value.contains('@') {
+        spellings.extend(email::spellings(value));
+    }
+    let mut found = Vec::new();
+    for value in &spellings {
+        found.extend(on_db!(&mut *db, conn => of_tenant().filter(orders::order_id.eq(value)).load::<String>(conn))?);
+        found.extend(by_shop_id(db, tenant_id, "", value)?);
+        found.extend(on_db!(&mut *db, conn => of_tenant()
+            .filter(orders::customer_id.eq(value))
+            .order(orders::created_at.desc())
+            .limit(MAX_MATCHES)
+            .load::<String>(conn))?);
         found.extend(on_db!(&mut *db, conn => order_names::table
             .filter(order_names::tenant_id.eq(tenant_id))
-            .filter(order_names::name.eq(name))
+            .filter(order_names::name.eq(value))
             // Generated ids are time-ordered.
             .order(order_names::order_id.desc())
             .limit(MAX_MATCHES)

@@ -1,5 +1,5 @@
-//! `GET /v1/orders?q=` finds an order by an exact match on any of its identifiers, only for callers
-//! who may see that identifier, and without a full table scan.
+//! `GET /v1/orders?q=` finds an order by the whole value of an identifier, name, SKU or reference, only
+//! for callers who may see that value, and without a full table scan.
 
 use diesel::RunQueryDsl;
 use diesel::dsl::sql;
@@ -65,7 +65,7 @@ fn names(world: &World) -> Vec<Value> {
 }
 
 on_both_databases! {
-    async fn every_identifier_matches_exactly(world: World) {
+    async fn every_identifier_matches_as_a_whole(world: World) {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = world.shop();
         connect_erp(&world, TENANT, &erp, "lookup");
@@ -79,17 +79,54 @@ on_both_databases! {
         let operations = [text(&made["operationId"]), text(&cancelled["operationId"])];
         for name in [
             order_id.as_str(), &operations[0], &operations[1], "id-1", "2026/1", &number, "cus-1",
-            "Jana1@Customer.example", "jana1@customer.EXAMPLE", "the-key", "cancel-key",
+            "Jana1@Customer.example", "jana1@customer.EXAMPLE", "ID-1", "CUS-1", &number.to_lowercase(), "the-key", "cancel-key",
         ] {
             assert_eq!(found(&shop, name).await, [order_id.as_str()], "{name}");
         }
-        for name in ["", "id", "ID-1", "2026/", "CUS-1", "jana", "customer.example", "%", "the", "web", "' OR 1=1 --"] {
+        for name in ["", "id", "THE-KEY", "2026/", "jana", "customer.example", "%", "the", "web", "' OR 1=1 --"] {
             assert_eq!(found(&shop, name).await, [] as [String; 0], "{name}");
         }
         let other_tenant = world.caller("other", "shop", &["orders:read", "operations:read"]);
         for name in [order_id.as_str(), &operations[0], "id-1", &number, "cus-1", "jana1@customer.example", "the-key"] {
             assert_eq!(found(&other_tenant, name).await, [] as [String; 0], "{name}");
         }
+    }
+
+    async fn names_skus_tracking_numbers_and_payment_references_are_found(world: World) {
+        let shop = world.caller(TENANT, "shop", &["orders:read", "orders:write", "payments:write", "shipments:write"]);
+        let order = with(&json!({
+            "externalOrderId": "Web-7a", "customer": {"name": "Ľubomíra  Šťastná", "business": {"name": "Büro GmbH"}},
+            "shippingAddress": {"firstName": "Jan", "lastName": "van Dijk"}, "payment": {"reference": "Cart-9"},
+            "items": [{"sku": "Чашка-01", "qty": 1}],
+        }));
+        let order_id = text(&shop.post("/v1/orders", "k", &order).await.expect(201).json()["orderId"]);
+        shop.post("/v1/orders", "other", &with(&json!({}))).await.expect(201);
+        let payment = json!({"orderId": order_id, "amount": "1", "currency": "RUB", "method": "card", "reference": "pi_3Qx"});
+        shop.post("/v1/payments", "p", &payment).await.expect(201);
+        let parcel = json!({"orderId": order_id, "externalShipmentId": "OUT/1", "trackingNumber": "JD01, JD02"});
+        let parcel = text(&shop.post("/v1/shipments", "s", &parcel).await.expect(201).json()["shipmentId"]);
+        let values = [
+            "ľubomíra šťastná", "ŠŤASTNÁ", "büro gmbh", "Jan van Dijk", "VAN DIJK", "чашка-01", "cart-9", "PI_3QX", "jd02", "WEB-7A",
+        ];
+        for value in values {
+            assert_eq!(found(&shop, value).await, [order_id.as_str()], "{value}");
+        }
+        for part in ["šťast", "ľubomíra", "büro", "чашка", "JD0"] {
+            assert_eq!(found(&shop, part).await, [""; 0], "{part}");
+        }
+
+        // As after an upgrade from 0.1.
+        let indexed = names(&world);
+        world.database().execute("DELETE FROM order_names");
+        for _ in 0..2 {
+            let output = support::process::run(world.database().url(), &["reindex"], &[]);
+            assert_eq!(String::from_utf8_lossy(&output.stdout), "acme\t2 orders indexed\n", "{output:?}");
+            assert_eq!(names(&world), indexed);
+        }
+
+        let corrected = json!({"trackingNumber": "JD03"});
+        support::http::send(shop.command(reqwest::Method::PUT, &format!("/v1/shipments/{parcel}"), "t", &corrected)).await.expect(200);
+        assert_eq!([found(&shop, "JD01").await.len(), found(&shop, "JD03").await.len()], [0, 1]);
     }
 
     async fn a_client_cannot_search_other_clients_operations(world: World) {
@@ -127,7 +164,7 @@ on_both_databases! {
         for name in ["jana1@customer.example", "2026/1"] {
             assert_eq!(found(&shop, name).await, [] as [String; 0], "{name}");
         }
-        assert_eq!(names(&world).len(), 2, "no address stays behind");
+        assert_eq!(names(&world).len(), 3, "the number, the address and the SKU");
     }
 
     async fn search_results_are_filtered_and_paged(world: World) {
