@@ -15,6 +15,7 @@ use crate::tx::Tx;
 pub mod amend_order;
 pub mod cancel_order;
 pub mod cancelled_at_erp;
+pub mod correct_address;
 pub mod create_order;
 pub mod create_payment;
 pub mod create_refund;

@@ -81,6 +81,9 @@ pub fn erase(db: &mut Db, tenant_id: &str, target: Target<'_>, reason: &str) -> 
     })?
 }
 
+/// The decision in the audit log.
+const ERASE: &str = "erase";
+
 const UNPROCESSED_EVENT: &str = "a webhook event or an issue about it is not dealt with yet";
 
 fn find(db: &mut Db, tenant_id: &str, target: Target<'_>) -> Result<Vec<String>, DbError> {
@@ -257,9 +260,13 @@ fn erase_free_text(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<(),
         .filter(operations::tenant_id.eq(tenant_id))
         .filter(operations::order_id.eq(&order.order_id))
         .select(operations::operation_id);
-    on_db!(db, conn => diesel::update(interventions::table
-        .filter(interventions::tenant_id.eq(tenant_id))
-        .filter(interventions::target_operation_id.eq_any(of_order)))
+    let decisions = || interventions::table.filter(interventions::tenant_id.eq(tenant_id));
+    on_db!(&mut *db, conn => diesel::update(decisions().filter(interventions::target_operation_id.eq_any(of_order)))
+        .set(interventions::reason.eq(None::<String>))
+        .execute(conn))?;
+    on_db!(db, conn => diesel::update(decisions()
+        .filter(interventions::target_operation_id.eq(&order.order_id))
+        .filter(interventions::decision.ne(ERASE)))
         .set(interventions::reason.eq(None::<String>))
         .execute(conn))?;
     Ok(())
@@ -273,7 +280,7 @@ fn audit(db: &mut Db, (tenant_id, order_id): (&str, &str), reason: &str, now: db
         decision_id: &format!("erase_{id}"),
         target: order_id,
         who: "command line",
-        decision: "erase",
+        decision: ERASE,
         erp_reference: None,
         reason: Some(reason),
         trace_id: &id,

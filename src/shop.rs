@@ -364,3 +364,13 @@ pub fn corrected_at(
         .first(conn)
         .optional())?)
 }
+
+/// Whether a command with this name has changed the order, as far as its key is still retained.
+pub fn has_executed(db: &mut Db, key: &OrderKey, order: &OrderRow, command: &str) -> Result<bool, DbError> {
+    let executed = operations::table
+        .filter(operations::tenant_id.eq(&key.tenant_id))
+        .filter(operations::order_id.eq(&order.order_id))
+        .filter(operations::command.eq(command))
+        .filter(operations::reply_status.lt(400));
+    Ok(on_db!(db, conn => diesel::select(diesel::dsl::exists(executed)).get_result(conn))?)
+}

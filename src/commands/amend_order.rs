@@ -25,9 +25,9 @@ use crate::tx::Tx;
 /// The new content of an exported order, and the version that it is based on.
 #[derive(Clone, Debug)]
 pub struct AmendOrder {
-    order_id: String,
-    precondition: Precondition,
-    order: Box<Order>,
+    pub(super) order_id: String,
+    pub(super) precondition: Precondition,
+    pub(super) order: Box<Order>,
 }
 
 impl Command for AmendOrder {

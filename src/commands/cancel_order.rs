@@ -4,7 +4,7 @@
 
 use model::order::id::ORDER_ID;
 
-use super::{Command, Method, Spec, cause, lock_order, order_output};
+use super::{Command, Method, Spec, audit, cause, lock_order, order_output};
 use crate::body::{Body, Text};
 use crate::connection;
 use crate::connectors::MessageType;
@@ -74,7 +74,7 @@ impl Command for CancelOrder {
                 return Err(Problem::about_order(Code::OrderNotCancellable, detail, &order.order_id).into());
             }
         }
-        let reason = self.reason.map(Json::Text);
+        let reason = self.reason.clone().map(Json::Text);
         let content = reason.as_ref().map(|reason| ("reason", reason));
         let is_queued = !withdraw(tx, &order)?
             && outbox::enqueue_notice(tx.db, cause(tx), MessageType::OrderCancelled, &order, content.as_slice())?;
@@ -94,6 +94,9 @@ impl Command for CancelOrder {
         order::change(tx.db, &tx.request.tenant_id, &order, &change, tx.now)?;
         reservation::release_of_order(tx.db, &tx.request.tenant_id, &order.order_id, tx.now)?;
         let has_message = is_queued || (!is_shop && lifecycle::announce_cancellation(tx.db, cause(tx), &order)?);
+        if !is_shop {
+            audit(tx, "cancel", (&order.order_id, None), self.reason.as_deref())?;
+        }
         Ok(order_output(order.order_id, state, has_message))
     }
 }

@@ -24,9 +24,9 @@ use crate::tx::Tx;
 /// The desired order, and the precondition for storing it.
 #[derive(Clone, Debug)]
 pub struct PutOrder {
-    order_id: String,
-    precondition: Precondition,
-    order: Order,
+    pub(super) order_id: String,
+    pub(super) precondition: Precondition,
+    pub(super) order: Order,
 }
 
 impl Command for PutOrder {

@@ -147,6 +147,8 @@ pub struct OurOrder {
     pub shipped_at: Option<Timestamp>,
     /// When another client replaced it, if that is its current content.
     pub corrected_at: Option<Timestamp>,
+    /// Whether an operator has corrected one of its addresses.
+    pub has_corrected_address: bool,
 }
 
 impl OurOrder {

@@ -13,6 +13,7 @@ use super::{Inbox, connector_of};
 use crate::api_key::{Principal, internal};
 use crate::commands::amend_order::AmendOrder;
 use crate::commands::cancel_order::CancelOrder;
+use crate::commands::correct_address::CorrectAddress;
 use crate::commands::create_order::CreateOrder;
 use crate::commands::create_payment::CreatePayment;
 use crate::commands::create_refund::CreateRefund;
@@ -429,6 +430,7 @@ fn load_our_order(
     let shipped_at = ledger.shipments.iter().zip(&shipment_rows).map(|(shipment, row)| {
         shipment.shipped_at.filter(|at| *at <= now).map_or(row.created_at, |at| at.max(row.created_at))
     });
+    let correction = CorrectAddress::SPEC.name;
     Ok(OurOrder {
         identity,
         has_refunded_unshipped: ledger.has_refunded_unshipped(&content),
@@ -447,7 +449,8 @@ fn load_our_order(
         fulfilment: row.fulfilment,
         created_at: row.created_at,
         shipped_at: shipped_at.min(),
-        corrected_at: shop::corrected_at(db, key, &row, &[PutOrder::SPEC.name, AmendOrder::SPEC.name])?,
+        corrected_at: shop::corrected_at(db, key, &row, &[PutOrder::SPEC.name, AmendOrder::SPEC.name, correction])?,
+        has_corrected_address: shop::has_executed(db, key, &row, correction)?,
         order_id: row.order_id,
     })
 }

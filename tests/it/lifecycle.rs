@@ -327,6 +327,7 @@ impl ShopCase {
             created_at: at(1),
             shipped_at: (self.shipped != Fulfilment::Open).then(|| at(2)),
             corrected_at: None,
+            has_corrected_address: false,
         })
     }
 

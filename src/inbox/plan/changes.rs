@@ -27,7 +27,8 @@ impl<'a> Plan<'a> {
         }
         let event_id = &self.facts.event.id;
         let baseline = self.baseline(ours);
-        let shop_has_changed = baseline.is_none_or(|baseline| !self.differences(ours, baseline, wanted).is_empty());
+        let by_shop = baseline.map(|baseline| self.differences(ours, baseline, wanted));
+        let shop_has_changed = by_shop.as_ref().is_none_or(|changes| !changes.is_empty());
         let changes = self.differences(ours, &ours.content, wanted);
         if changes.is_empty() {
             let was_changed_by_hand = self.find(IssueCode::OrderChanged, State::Closed).is_some()
@@ -49,7 +50,8 @@ impl<'a> Plan<'a> {
         let issue =
             |code| Issue::new(code).subject(subject).changes(&changes).erp_reference(ours.erp_reference.as_deref());
         let would_undo_correction =
-            ours.corrected_at.is_some_and(|at| at > self.facts.received_at || baseline.is_none());
+            ours.corrected_at.is_some_and(|at| at > self.facts.received_at || baseline.is_none())
+                || (ours.has_corrected_address && restores_address(&changes, by_shop.as_deref().unwrap_or_default()));
         let step = match ours.status {
             _ if conflict.is_some() || would_undo_correction => return self.raise(issue(IssueCode::ChangeConflict)),
             Status::Confirmed if self.facts.erp.amends => Step::Amend(ours.version),
@@ -87,4 +89,11 @@ impl<'a> Plan<'a> {
         let is_back = ours.status == Status::Confirmed || ours.reopened_version.is_some();
         previous.order.as_ref().ok().filter(|_| !(was_skipped && is_back))
     }
+}
+
+/// Whether `changes` would bring back an address that the shop has not touched.
+fn restores_address(changes: &[Difference], by_shop: &[Difference]) -> bool {
+    let has = |changes: &[Difference], field| changes.iter().any(|change| change.field == field);
+    let fields = [Field::ShippingAddress, Field::BillingAddress, Field::PickupPoint];
+    fields.into_iter().any(|field| has(changes, field) && !has(by_shop, field))
 }

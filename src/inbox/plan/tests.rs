@@ -65,6 +65,7 @@ fn in_sync() -> Facts {
         created_at: at(1),
         shipped_at: None,
         corrected_at: None,
+        has_corrected_address: false,
     };
     let key_retention = Duration::from_hours(1_000);
     Facts {

@@ -1,0 +1,96 @@
+//! `orders.correct_address`: an operator replaces one address of an order. An order that the ERP
+//! lacks is sent with it, as by `orders.put`. One that the ERP has is changed there, as by
+//! `orders.amend`.
+//!
+//! Only the desk submits this command. It needs `If-Match`.
+
+use model::order::id::ORDER_ID;
+use model::order::{Address, Order};
+
+use super::amend_order::AmendOrder;
+use super::put_order::PutOrder;
+use super::{Command, Method, Spec, audit, lock_order};
+use crate::body::{Body, Text, Violation, code};
+use crate::idempotency::fingerprint::Intent;
+use crate::idempotency::response::{CommandError, CommandOutput};
+use crate::precondition::Precondition;
+use crate::problem::Problem;
+use crate::store::order::{self, Status};
+use crate::tx::Tx;
+
+/// The corrected address, and the version of the order that it is based on.
+#[derive(Clone, Debug)]
+pub struct CorrectAddress {
+    order_id: String,
+    precondition: Precondition,
+    correction: Box<Correction>,
+}
+
+crate::token_enum! {
+    /// One of an order's two addresses.
+    pub enum AddressKind {
+        /// Where the goods go.
+        Shipping = "shipping",
+        /// Where the invoice goes.
+        Billing = "billing",
+    }
+}
+
+impl AddressKind {
+    /// This address of an order.
+    pub fn of(self, order: &mut Order) -> &mut Option<Address> {
+        match self {
+            AddressKind::Shipping => &mut order.shipping_address,
+            AddressKind::Billing => &mut order.billing_address,
+        }
+    }
+}
+
+crate::body! {
+    /// The body of the command.
+    struct Correction {
+        /// Which address to replace.
+        kind: AddressKind,
+        /// The whole new address.
+        address: Address,
+        /// The reason, for the audit log.
+        reason: Option<Text<1, 500>>,
+    }
+}
+
+impl Command for CorrectAddress {
+    const SPEC: Spec = Spec {
+        name: "orders.correct_address",
+        method: Method::Post,
+        route: "/desk/orders/{orderId}/address",
+        scope: "orders:write",
+        body: Correction::SCHEMA,
+        body_may_be_empty: false,
+    };
+
+    fn parse(intent: &Intent) -> Result<CorrectAddress, Problem> {
+        Ok(CorrectAddress {
+            precondition: Precondition::read(intent.if_match.as_deref(), intent.if_none_match.as_deref())?,
+            order_id: intent.parameter(ORDER_ID).to_owned(),
+            correction: Box::new(intent.parse()?),
+        })
+    }
+
+    fn execute(self, tx: &mut Tx<'_>) -> Result<CommandOutput, CommandError> {
+        let CorrectAddress { order_id, precondition, correction } = self;
+        let Correction { kind, address, reason } = *correction;
+        let row = lock_order(tx, &order_id)?;
+        let mut order = order::whole(tx.db, &tx.request.tenant_id, &row)?;
+        if kind.of(&mut order).replace(address.clone()) == Some(address) {
+            let unchanged = Violation::new("/address", code::NOT_UNIQUE, "The order already has this address.");
+            return Err(Problem::invalid(vec![unchanged]).into());
+        }
+        let output = if row.status == Status::Confirmed {
+            AmendOrder { order_id, precondition, order: Box::new(order) }.execute(tx)?
+        } else {
+            PutOrder { order_id, precondition, order }.execute(tx)?
+        };
+        audit(tx, "correct address", (&row.order_id, None), reason.as_deref())?;
+        Ok(output)
+    }
+}
