@@ -187,15 +187,6 @@ impl App {
     }
 }
 
-/// Checks that a connection's remote system is reachable and accepts the credentials.
-pub async fn ping(config: &Config, connection: &Connection, now: db::Timestamp) -> Result<String, Failure> {
-    match connection.destination {
-        Destination::Erp | Destination::Refunds => gateway(config, connection)?.ping(now).await,
-        Destination::Mail => mailers(config).open(connection)?.ping(config.erp_timeout).await,
-        Destination::Shop(_) => ToShop::open(&gateways(config), connection)?.ping(now).await,
-    }
-}
-
 /// Delivers the messages of one queue until none is due.
 pub async fn deliver(config: &Config, tenant_id: &str, destination: Destination) -> Result<(), db::DbError> {
     let pool = Pool::single(&config.database, config.pool_timeout);

@@ -22,6 +22,7 @@ pub mod create_refund;
 pub mod create_reservation;
 pub mod create_shipment;
 pub mod fulfil_order;
+pub mod pause_connection;
 pub mod put_order;
 pub mod put_shipment;
 pub mod put_stock;

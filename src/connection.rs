@@ -38,6 +38,8 @@ pub struct Connection {
     pub options: String,
     /// The stored [`Mappings`] of an ERP.
     pub mappings: String,
+    /// Since when an operator has paused it. Nothing is sent or polled meanwhile.
+    pub paused_at: Option<db::Timestamp>,
     /// The circuit breaker's count of consecutive failures.
     pub failures: i32,
     /// Until when the circuit breaker is open.
@@ -48,6 +50,10 @@ pub struct Connection {
     pub pause_outcome: Option<Outcome>,
     /// When the outage began. A delivery clears this; new settings do not.
     pub resting_since: Option<db::Timestamp>,
+    /// The last failure that counted against the connection. It stays after an outage.
+    pub last_error: Option<String>,
+    /// When that was.
+    pub last_error_at: Option<db::Timestamp>,
     /// When a probe last timed out. The destination may have been frozen until then, holding
     /// earlier requests.
     pub stalled_at: Option<db::Timestamp>,
@@ -59,6 +65,8 @@ pub struct Connection {
     pub poll_fault: Option<String>,
     /// When an operator created or last changed it.
     pub created_at: db::Timestamp,
+    /// When its settings, its pause or its circuit breaker last changed.
+    pub updated_at: db::Timestamp,
 }
 
 impl<'a> From<&'a Connection> for connector::Settings<'a> {
@@ -164,16 +172,20 @@ impl Connection {
             secret_name: None,
             options: "{}".to_owned(),
             mappings: "{}".to_owned(),
+            paused_at: None,
             failures: 0,
             paused_until: None,
             pause_reason: None,
             pause_outcome: None,
             resting_since: None,
+            last_error: None,
+            last_error_at: None,
             stalled_at: None,
             restored_at: None,
             polled_until: None,
             poll_fault: None,
             created_at: db::Timestamp::default(),
+            updated_at: db::Timestamp::default(),
         }
     }
 
@@ -184,7 +196,7 @@ impl Connection {
 }
 
 /// Replaces the connection in the caller's transaction, and closes its circuit breaker. Its mappings
-/// stay, unless its kind changes. Returns whether the old connection had a different address.
+/// and its pause stay, unless its kind changes. Returns whether the old connection had a different address.
 pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, DbError> {
     // On SQLite a transaction must begin with a write, so the clock is read afterwards.
     let row = connections::table.find((&wanted.tenant_id, wanted.destination));
@@ -202,6 +214,7 @@ pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, DbError> {
         connections::secret_name.eq(&wanted.secret_name),
         connections::options.eq(&wanted.options),
         connections::mappings.eq(&same_kind.unwrap_or(wanted).mappings),
+        connections::paused_at.eq(same_kind.and_then(|before| before.paused_at)),
         connections::resting_since.eq(before.as_ref().and_then(|before| before.resting_since)),
         connections::stalled_at.eq(before.as_ref().and_then(|before| before.stalled_at)),
         connections::restored_at.eq(before.as_ref().and_then(|before| before.restored_at)),
@@ -217,6 +230,18 @@ pub fn replace(db: &mut Db, wanted: &Connection) -> Result<bool, DbError> {
 fn database(options: &str) -> Option<String> {
     let options: serde_json::Value = serde_json::from_str(options).ok()?;
     options.get("database")?.as_str().map(ToOwned::to_owned)
+}
+
+/// Pauses a connection since a time, or resumes it. Returns `false` if there is none.
+pub fn set_paused(
+    db: &mut Db,
+    (tenant_id, destination): (&str, Destination),
+    paused_at: Option<db::Timestamp>,
+    now: db::Timestamp,
+) -> Result<bool, DbError> {
+    let row = connections::table.find((tenant_id, destination)).filter(connections::kind.ne(NO_ERP));
+    let values = (connections::paused_at.eq(paused_at), connections::updated_at.eq(now));
+    Ok(on_db!(db, conn => diesel::update(row).set(values).execute(conn))? == 1)
 }
 
 /// Stores the mappings of a tenant's ERP connection, whose row must be locked.
@@ -237,6 +262,8 @@ pub fn save_breaker(db: &mut Db, connection: &Connection, now: db::Timestamp) ->
             connections::pause_reason.eq(&connection.pause_reason),
             connections::pause_outcome.eq(connection.pause_outcome),
             connections::resting_since.eq(connection.resting_since),
+            connections::last_error.eq(&connection.last_error),
+            connections::last_error_at.eq(connection.last_error_at),
             connections::stalled_at.eq(connection.stalled_at),
             connections::updated_at.eq(now),
         ))

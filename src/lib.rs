@@ -35,6 +35,7 @@ pub mod commands;
 
 // Queries and maintenance that span several tables.
 pub mod erase; // removes personal data
+pub mod health; // the state of a tenant's connections
 pub mod history; // the events of an order
 pub mod issues; // what needs an operator
 pub mod key_expiry; // deletes expired idempotency keys

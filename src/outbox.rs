@@ -43,10 +43,12 @@ pub mod stuck;
 mod transition;
 
 pub use connect::connect;
+pub use destination::ping;
 pub use destination::shop::ToShop;
 pub use enqueue::{
-    Backlog, Cause, backlog, cause, delete_expired, enqueue_mail, enqueue_notice, enqueue_order, enqueue_refund,
-    enqueue_shop_notification, has_open_export, payload, repeat, waiting, withdraw_export, withdraw_rest,
+    Backlog, Cause, backlog, cause, count_pending, delete_expired, enqueue_mail, enqueue_notice, enqueue_order,
+    enqueue_refund, enqueue_shop_notification, has_open_export, oldest_pending, payload, repeat, waiting,
+    withdraw_export, withdraw_rest,
 };
 pub use message::{Kind, Leased, Queue, State};
 pub use ordering::{bytes_of_refunds, count_of_order, make_next_due};

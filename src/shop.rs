@@ -197,6 +197,17 @@ pub fn save(db: &mut Db, mut shop: Shop) -> Result<(), DbError> {
     })
 }
 
+/// Pauses a shop's import since a time, or resumes it. Returns `false` if there is no such shop.
+pub fn set_paused(
+    db: &mut Db,
+    (tenant_id, channel): (&str, &str),
+    paused_at: Option<Timestamp>,
+) -> Result<bool, DbError> {
+    // It is polled as soon as it is resumed: the polls after an outage skip paused shops.
+    let values = (shops::paused_at.eq(paused_at), shops::next_look_at.eq(db.now()?));
+    Ok(on_db!(db, conn => diesel::update(shops::table.find((tenant_id, channel))).set(values).execute(conn))? == 1)
+}
+
 /// The shop of a channel.
 pub fn find(db: &mut Db, tenant_id: &str, channel: &str) -> Result<Option<Shop>, DbError> {
     let row = shops::table.find((tenant_id, channel));

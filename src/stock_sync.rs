@@ -59,7 +59,10 @@ pub enum SyncError {
     /// The shop cannot be synced as it is configured.
     #[error("the shop is paused, or 'shop set' had no --url")]
     NoApi,
-    /// Another process has taken over, or an operator has disabled the sync.
+    /// The ERP must not be contacted.
+    #[error("the ERP is paused")]
+    ErpPaused,
+    /// Another process has taken over, or an operator has disabled or paused the sync.
     #[error("the round has lost its lease")]
     LeaseLost,
     /// The database failed.
@@ -218,6 +221,7 @@ impl StockSyncer {
         let (erp, claims, read_at) = self.pools.reads.run(before).await?;
         let mappings = erp.as_ref().map(Connection::read_mappings).transpose()?.unwrap_or_default();
         let read = match erp {
+            Some(erp) if erp.paused_at.is_some() => return Err(SyncError::ErpPaused),
             Some(erp) => self.gateways.open(&erp)?.stock(progress).await?,
             None => None,
         };

@@ -121,6 +121,11 @@ struct View {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     poll_fault: Option<String>,
+    /// Since when an operator has paused it at the desk. Absent if it is not paused. Its messages
+    /// stay queued meanwhile.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(format = DateTime, nullable = false)]
+    paused_since: Option<String>,
 }
 
 const WAY: SchemaFn =
@@ -160,6 +165,7 @@ fn view(destination: Destination, connection: Option<&Connection>) -> View {
         reason: unavailable.and_then(|connection| connection.pause_reason.clone()),
         next_attempt_at: unavailable.and_then(|connection| connection.paused_until).map(db::rfc3339),
         poll_fault: connection.and_then(|connection| connection.poll_fault.clone()),
+        paused_since: connection.and_then(|connection| connection.paused_at).map(db::rfc3339),
     }
 }
 

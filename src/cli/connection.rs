@@ -46,6 +46,9 @@ pub(super) fn set(config: &Config, db: &mut Db, wanted: &Connection) -> Result<(
 
 /// Prints what operators have set at the desk, which `set` keeps.
 fn print_operator_settings(connection: &Connection) -> Result<(), CliError> {
+    if let Some(since) = connection.paused_at {
+        report(format!("paused at the desk since {}; nothing is sent until it is resumed there", db::rfc3339(since)));
+    }
     for (source, target) in connection.read_mappings()?.all() {
         report(printable(&format!("mapped at the desk, which overrides the options: {} to {target}", source.label())));
     }
@@ -92,7 +95,7 @@ pub(super) fn check(config: &Config, db: &mut Db, (tenant, destination): (&str, 
         report(printable(error));
     }
     let now = db.now()?;
-    let status = actix_web::rt::System::new().block_on(app::ping(config, &found, now));
+    let status = actix_web::rt::System::new().block_on(outbox::ping(config, &found, now));
     report(printable(&status.map_err(|failure| printable(&failure.to_string()))?));
     print_choices(config, &found);
     Ok(())

@@ -127,12 +127,11 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
         }
         Command::Pause(shop_name) => {
             let (known, now) = (find(&mut db, &shop_name)?, db.now()?);
-            shop::save(&mut db, Shop { paused_at: known.paused_at.or(Some(now)), ..known })?;
+            shop::set_paused(&mut db, (&known.tenant_id, &known.channel), known.paused_at.or(Some(now)))?;
         }
         Command::Resume(shop_name) => {
-            // Poll at once: paused shops are skipped by the polls after an outage.
-            let (known, next_look_at) = (find(&mut db, &shop_name)?, db.now()?);
-            shop::save(&mut db, Shop { paused_at: None, next_look_at, ..known })?;
+            let known = find(&mut db, &shop_name)?;
+            shop::set_paused(&mut db, (&known.tenant_id, &known.channel), None)?;
         }
     }
     Ok(())

@@ -68,9 +68,11 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
             }
         }
         Command::Status => {
-            for StockSync { tenant_id, channel, buffer, synced_at, error, .. } in stock_syncs::all(&mut db)? {
+            for StockSync { tenant_id, channel, buffer, synced_at, error, paused_at, .. } in stock_syncs::all(&mut db)?
+            {
                 let synced = synced_at.map_or_else(|| "never".to_owned(), db::rfc3339);
-                let error = printable(&error.unwrap_or_default());
+                let paused = paused_at.map(|at| format!("paused at the desk since {}", db::rfc3339(at)));
+                let error = printable(&paused.or(error).unwrap_or_default());
                 writeln!(stdout(), "{tenant_id}\t{channel}\tbuffer {buffer}\tsynced {synced}\t{error}")?;
             }
         }

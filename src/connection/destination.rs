@@ -43,6 +43,12 @@ impl Destination {
         Destination::from_text(&format!("{SHOP}{channel}"))
     }
 
+    /// The channel, if it is a shop.
+    #[must_use]
+    pub fn channel(&self) -> Option<&str> {
+        self.as_str().strip_prefix(SHOP)
+    }
+
     /// Whether it is a shop.
     #[must_use]
     pub fn is_shop(self) -> bool {

@@ -6,7 +6,9 @@ use std::time::Duration;
 use diesel::prelude::*;
 
 use super::{Connection, Destination};
-use crate::db::schema::connections::{destination, kind, next_poll_at, poll_fault, polled_until, table, tenant_id};
+use crate::db::schema::connections::{
+    destination, kind, next_poll_at, paused_at, poll_fault, polled_until, table, tenant_id,
+};
 use crate::db::{Db, DbError, Timestamp};
 use crate::on_db;
 
@@ -29,6 +31,7 @@ fn is_due(now: Timestamp) -> _ {
 pub fn due(db: &mut Db, kinds: &[&str]) -> Result<Vec<Connection>, DbError> {
     let now = db.now()?;
     let all = table.filter(destination.eq(Destination::Erp)).filter(kind.eq_any(kinds)).filter(is_due(now));
+    let all = all.filter(paused_at.is_null());
     Ok(on_db!(db, conn => all.select(Connection::as_select()).load(conn))?)
 }
 

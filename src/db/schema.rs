@@ -187,6 +187,9 @@ diesel::table! {
         poll_fault -> Nullable<Text>,
         stalled_at -> Nullable<Timestamp>,
         mappings -> Text,
+        paused_at -> Nullable<Timestamp>,
+        last_error -> Nullable<Text>,
+        last_error_at -> Nullable<Timestamp>,
     }
 }
 
@@ -227,6 +230,7 @@ diesel::table! {
         synced_at -> Nullable<Timestamp>,
         error -> Nullable<Text>,
         lost_responses -> BigInt,
+        paused_at -> Nullable<Timestamp>,
     }
 }
 

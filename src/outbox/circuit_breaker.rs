@@ -155,6 +155,10 @@ pub(super) fn update(
             // An outage that began before the connection was reconfigured counts as a new one.
             earlier => after.open_until.map(|_| now).or(earlier),
         };
+        if signal != Signal::Responded {
+            (connection.last_error, connection.last_error_at) =
+                (Some(outcome::detail(&attempt.report.result)), Some(now));
+        }
         if shows_frozen_destination(attempt) {
             connection.stalled_at = Some(now);
         }

@@ -11,6 +11,7 @@ use crate::config::Config;
 use crate::connection::outcome::Failure;
 use crate::connection::{Connection, Destination};
 use crate::connectors::{Gateways, Mailers};
+use crate::db::Timestamp;
 
 mod erp;
 mod mail;
@@ -52,6 +53,17 @@ impl Destinations {
                 shop::ToShop::open(&self.gateways, connection).map(Arc::new).map(AnyTransport::Shop)
             }
         }
+    }
+}
+
+/// Checks that a connection's remote system is reachable and accepts the credentials. It changes
+/// nothing there.
+pub async fn ping(config: &Config, connection: &Connection, now: Timestamp) -> Result<String, Failure> {
+    let Destinations { gateways, mailers } = Destinations::new(config);
+    match connection.destination {
+        Destination::Erp | Destination::Refunds => gateways.open(connection)?.ping(now).await,
+        Destination::Mail => mailers.open(connection)?.ping(config.erp_timeout).await,
+        Destination::Shop(_) => shop::ToShop::open(&gateways, connection)?.ping(now).await,
     }
 }
 

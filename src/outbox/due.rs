@@ -29,13 +29,15 @@ struct HasDue {
     has_due: bool,
 }
 
-/// The queues of all tenants that have a due message, and whose circuit breaker is not open.
+/// The queues of all tenants that have a due message, unless their connection is paused or its
+/// circuit breaker is open.
 pub fn queues(db: &mut Db) -> Result<Vec<Queue>, DbError> {
     let now = db.clock(Duration::ZERO);
     let select = |destination: &str| {
         format!(
             "SELECT connections.tenant_id, {destination} AS destination FROM connections \
-             WHERE (connections.paused_until IS NULL OR connections.paused_until <= {now}) AND ({})",
+             WHERE connections.paused_at IS NULL \
+             AND (connections.paused_until IS NULL OR connections.paused_until <= {now}) AND ({})",
             has_due_sql("connections.tenant_id", destination, &now)
         )
     };

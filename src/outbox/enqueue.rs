@@ -339,6 +339,33 @@ pub fn waiting(db: &mut Db, tenant_id: &str, destination: Destination) -> Result
     Ok(waiting?)
 }
 
+/// The number of messages that wait for a connection or are in flight.
+pub fn count_pending(db: &mut Db, tenant_id: &str, destination: Destination) -> Result<i64, DbError> {
+    let count = on_db!(db, conn => outbox::table
+        .filter(outbox::tenant_id.eq(tenant_id))
+        .filter(outbox::destination.eq_any(destination.sharing()))
+        .filter(sql::<Bool>(PENDING))
+        .count()
+        .get_result(conn));
+    Ok(count?)
+}
+
+/// Since when a message has been due in a queue that has no connection.
+pub fn oldest_pending(
+    db: &mut Db,
+    tenant_id: &str,
+    destination: Destination,
+) -> Result<Option<db::Timestamp>, DbError> {
+    let oldest = on_db!(db, conn => outbox::table
+        .filter(outbox::tenant_id.eq(tenant_id))
+        .filter(outbox::destination.eq(destination))
+        .filter(sql::<Bool>(PENDING))
+        .filter(outbox::state.eq(State::Waiting))
+        .select(min(outbox::next_attempt_at))
+        .get_result(conn));
+    Ok(oldest?)
+}
+
 /// The pending messages of one queue.
 #[derive(Debug, Queryable)]
 pub struct Backlog {

@@ -96,7 +96,7 @@ pub(super) fn take(
     now: Timestamp,
 ) -> Result<Vec<Leased>, DbError> {
     let breaker = CircuitBreaker::of(connection, now);
-    if breaker.state == BreakerState::Open {
+    if breaker.state == BreakerState::Open || connection.paused_at.is_some() {
         return Ok(Vec::new());
     }
     let is_probe = breaker.state == BreakerState::HalfOpen;

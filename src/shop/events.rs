@@ -118,6 +118,16 @@ pub fn enqueue(db: &mut Db, key: &OrderKey, source: Source, body: String) -> Res
     insert(db, &Event { external_order_id: Some(key.external_order_id.clone()), body, ..event })
 }
 
+/// The number of a shop's events that are not processed yet.
+pub fn count_pending(db: &mut Db, shop: &Shop) -> Result<i64, DbError> {
+    Ok(on_db!(db, conn => events::table
+        .filter(events::tenant_id.eq(&shop.tenant_id))
+        .filter(events::channel.eq(&shop.channel))
+        .filter(is_pending())
+        .count()
+        .get_result(conn))?)
+}
+
 /// The tenants and channels that have an event due.
 pub(super) fn channels_due(db: &mut Db) -> Result<Vec<(String, String)>, DbError> {
     let now = db.now()?;

@@ -28,6 +28,8 @@ pub struct StockSync {
     pub error: Option<String>,
     /// How many writes have had no response.
     pub lost_responses: i64,
+    /// Since when an operator has paused it.
+    pub paused_at: Option<Timestamp>,
 }
 
 impl StockSync {
@@ -57,11 +59,16 @@ pub struct Ending {
     pub pause: Duration,
 }
 
-/// Enables a sync, or changes its buffer. The time of the next round stays, because it may be the
+/// Enables or resumes a sync, or changes its buffer. The time of the next round stays, because it may be the
 /// end of a lease or of a settle window.
 pub fn enable(db: &mut Db, (tenant_id, channel): (&str, &str), buffer: i32) -> Result<(), DbError> {
     let now = db.now()?;
-    let settings = (syncs::buffer.eq(buffer), syncs::enabled.eq(true), syncs::enabled_at.eq(now));
+    let settings = (
+        syncs::buffer.eq(buffer),
+        syncs::enabled.eq(true),
+        syncs::enabled_at.eq(now),
+        syncs::paused_at.eq(None::<Timestamp>),
+    );
     on_db!(db, conn => diesel::insert_into(syncs::table)
         .values((syncs::tenant_id.eq(tenant_id), syncs::channel.eq(channel), syncs::next_round_at.eq(now), settings))
         .on_conflict((syncs::tenant_id, syncs::channel))
@@ -83,6 +90,29 @@ pub fn disable(db: &mut Db, (tenant_id, channel): (&str, &str)) -> Result<bool, 
     Ok(disabled == 1)
 }
 
+/// Pauses an enabled sync since a time, or resumes it. A running round stops before its next write.
+/// Returns `false` if there is no such sync.
+pub fn set_paused(
+    db: &mut Db,
+    (tenant_id, channel): (&str, &str),
+    paused_at: Option<Timestamp>,
+) -> Result<bool, DbError> {
+    let row = syncs::table.find((tenant_id, channel)).filter(syncs::enabled.eq(true));
+    Ok(on_db!(db, conn => diesel::update(row).set(syncs::paused_at.eq(paused_at)).execute(conn))? == 1)
+}
+
+/// Selects the syncs that are enabled and not paused.
+#[diesel::dsl::auto_type(no_type_alias)]
+fn is_active() -> _ {
+    syncs::enabled.eq(true).and(syncs::paused_at.is_null())
+}
+
+/// The enabled syncs of a tenant, ordered by channel.
+pub fn of_tenant(db: &mut Db, tenant_id: &str) -> Result<Vec<StockSync>, DbError> {
+    let enabled = syncs::table.filter(syncs::tenant_id.eq(tenant_id)).filter(syncs::enabled.eq(true));
+    Ok(on_db!(db, conn => enabled.order(syncs::channel).select(StockSync::as_select()).load(conn))?)
+}
+
 /// The enabled syncs, ordered by tenant and channel.
 pub fn all(db: &mut Db) -> Result<Vec<StockSync>, DbError> {
     let enabled = syncs::table.filter(syncs::enabled.eq(true)).order((syncs::tenant_id, syncs::channel));
@@ -91,7 +121,7 @@ pub fn all(db: &mut Db) -> Result<Vec<StockSync>, DbError> {
 
 /// The syncs whose next round is due.
 pub fn due(db: &mut Db) -> Result<Vec<StockSync>, DbError> {
-    let due = syncs::table.filter(syncs::enabled.eq(true)).filter(syncs::next_round_at.le(db.now()?));
+    let due = syncs::table.filter(is_active()).filter(syncs::next_round_at.le(db.now()?));
     Ok(on_db!(db, conn => due.select(StockSync::as_select()).load(conn))?)
 }
 
@@ -99,7 +129,7 @@ pub fn due(db: &mut Db) -> Result<Vec<StockSync>, DbError> {
 pub fn claim(db: &mut Db, sync: &StockSync, hold: Duration) -> Result<Option<Lease>, DbError> {
     let (now, token) = (db.now()?, uuid::Uuid::new_v4().simple().to_string());
     let row = syncs::table.find((&sync.tenant_id, &sync.channel));
-    let due = row.filter(syncs::enabled.eq(true)).filter(syncs::next_round_at.le(now));
+    let due = row.filter(is_active()).filter(syncs::next_round_at.le(now));
     let claimed: Option<StockSync> = on_db!(db, conn => diesel::update(due)
         .set((syncs::lease_token.eq(&token), syncs::next_round_at.eq(now + hold)))
         .returning(StockSync::as_select())
@@ -108,11 +138,12 @@ pub fn claim(db: &mut Db, sync: &StockSync, hold: Duration) -> Result<Option<Lea
     Ok(claimed.map(|sync| Lease { sync, token }))
 }
 
-/// Extends a lease to `hold` from now. Returns `false` if it is lost, or the sync is disabled.
+/// Extends a lease to `hold` from now. Returns `false` if it is lost, or the sync is disabled
+/// or paused.
 pub fn renew(db: &mut Db, Lease { sync, token }: &Lease, hold: Duration) -> Result<bool, DbError> {
     let until = db.now()? + hold;
     let row = syncs::table.find((&sync.tenant_id, &sync.channel));
-    let leased = row.filter(syncs::lease_token.eq(token)).filter(syncs::enabled.eq(true));
+    let leased = row.filter(syncs::lease_token.eq(token)).filter(is_active());
     Ok(on_db!(db, conn => diesel::update(leased).set(syncs::next_round_at.eq(until)).execute(conn))? == 1)
 }
 

@@ -25,6 +25,7 @@ const LAYERS: &[(&str, u8)] = &[
     ("key_expiry", 11),
     ("erase", 11),
     // Read models of the API and the desk.
+    ("health", 11),
     ("history", 11),
     ("issues", 11),
     // Finishing a message also completes its operation.
