@@ -25,6 +25,7 @@ CREATE TABLE attempts (
     detail     TEXT,
     trace_id   TEXT NOT NULL,
     code       TEXT,
+    unmapped   TEXT,
     PRIMARY KEY (tenant_id, message_id, number),
     FOREIGN KEY (tenant_id, message_id) REFERENCES outbox(tenant_id, message_id) ON DELETE CASCADE
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
@@ -67,6 +68,10 @@ CREATE TABLE connections (
     polled_until  TIMESTAMP,
     poll_fault    TEXT,
     stalled_at    TIMESTAMP,
+    mappings      TEXT NOT NULL DEFAULT '{}',
+    paused_at     TIMESTAMP,
+    last_error    TEXT,
+    last_error_at TIMESTAMP,
     PRIMARY KEY (tenant_id, destination),
     FOREIGN KEY (tenant_id) REFERENCES tenants(tenant_id)
 );
@@ -285,6 +290,19 @@ CREATE TABLE payments (
     FOREIGN KEY (tenant_id, order_id) REFERENCES orders(tenant_id, order_id)
 ) WITH (autovacuum_analyze_threshold = 500, autovacuum_analyze_scale_factor = 0.002);
 
+CREATE TABLE recipients (
+    tenant_id     TEXT COLLATE "C" NOT NULL,
+    address       TEXT COLLATE "C" NOT NULL,
+    channel       TEXT NOT NULL,
+    desk_url      TEXT,
+    announced     TEXT NOT NULL DEFAULT '{}',
+    next_check_at TIMESTAMP NOT NULL,
+    sent_at       TIMESTAMP,
+    error         TEXT,
+    PRIMARY KEY (tenant_id, address),
+    FOREIGN KEY (tenant_id) REFERENCES tenants(tenant_id)
+);
+
 CREATE TABLE refunds (
     tenant_id          TEXT COLLATE "C" NOT NULL,
     refund_id          TEXT COLLATE "C" NOT NULL,
@@ -410,6 +428,7 @@ CREATE TABLE stock_syncs (
     synced_at      TIMESTAMP,
     error          TEXT,
     lost_responses BIGINT NOT NULL DEFAULT 0,
+    paused_at      TIMESTAMP,
     PRIMARY KEY (tenant_id, channel),
     FOREIGN KEY (tenant_id) REFERENCES tenants(tenant_id)
 );

@@ -24,6 +24,7 @@ use crate::db::{self, Db, MigrateError, OpenError, Pool, Pools, Usage};
 use crate::desk;
 use crate::erp_sync::ErpPoller;
 use crate::inbox::Inbox;
+use crate::notify::Notifier;
 use crate::outbox;
 use crate::outbox::{Relay, ToShop};
 use crate::retention::Cleaner;
@@ -182,6 +183,7 @@ impl App {
             tasks.push(("the inbox", Box::pin(Inbox::new(config, pools).run())));
             tasks.push(("ERP sync", Box::pin(ErpPoller::new(config, pools).run())));
             tasks.push(("stock sync", Box::pin(StockSyncer::new(config, pools).run())));
+            tasks.push(("the notifier", Box::pin(Notifier::new(config, pools).run())));
         }
         tasks
     }

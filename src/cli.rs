@@ -7,6 +7,7 @@ pub(crate) mod erp;
 pub(crate) mod key;
 pub(crate) mod mail;
 pub(crate) mod migrate;
+pub(crate) mod notify;
 pub(crate) mod reconcile;
 pub(crate) mod shop;
 pub(crate) mod stock;

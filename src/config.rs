@@ -182,6 +182,17 @@ pub struct Config {
     #[command(flatten)]
     pub retry: RetryPolicy,
 
+    /// How long an issue or an outage must last before the recipients of `order-service notify` are
+    /// told of it.
+    #[arg(help_heading = "Notifications")]
+    #[arg(env = "ORDERS_NOTIFY_DELAY", default_value = "5m", value_parser = duration("0s", "1d"))]
+    pub notify_delay: Duration,
+
+    /// The least time between two notifications to one recipient. What happens in between is
+    /// reported together.
+    #[arg(env = "ORDERS_NOTIFY_INTERVAL", default_value = "15m", value_parser = duration("1s", "1d"))]
+    pub notify_interval: Duration,
+
     /// Whether the first start on an empty database creates the tenant `demo` and prints its API
     /// keys. `auto` does so only with SQLite and only on a terminal.
     #[arg(help_heading = "First start")]

@@ -25,6 +25,7 @@ pub mod api; // routes, handlers, the OpenAPI spec
 pub mod collector; // metrics that need a query
 pub mod erp_sync; // polls ERPs for shipments and cancellations
 pub mod inbox; // turns shop webhook events into commands
+pub mod notify; // tells operators about issues and outages
 pub mod retention; // deletes expired responses and keys
 
 // Order search and pagination.

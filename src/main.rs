@@ -69,6 +69,9 @@ enum Command {
     /// Sync stock levels from the ERP to shops.
     #[command(subcommand)]
     Stock(cli::stock::Command),
+    /// Notify operators when orders need attention or a connection is down.
+    #[command(subcommand)]
+    Notify(cli::notify::Command),
     /// Delete expired responses and idempotency keys.
     #[command(subcommand)]
     Retention(Retention),
@@ -128,7 +131,13 @@ fn run(command: Command) -> Result<ExitCode, CliError> {
     }
     if matches!(
         command,
-        Command::Serve | Command::Relay | Command::Erp(_) | Command::Mail(_) | Command::Shop(_) | Command::Stock(_)
+        Command::Serve
+            | Command::Relay
+            | Command::Erp(_)
+            | Command::Mail(_)
+            | Command::Shop(_)
+            | Command::Stock(_)
+            | Command::Notify(_)
     ) {
         order_service::connectors::require_root_certificates()?;
     }
@@ -143,6 +152,7 @@ fn run(command: Command) -> Result<ExitCode, CliError> {
         Command::Mail(command) => cli::mail::run(&config, command)?,
         Command::Shop(command) => cli::shop::run(&config, command)?,
         Command::Stock(command) => cli::stock::run(&config, command)?,
+        Command::Notify(command) => cli::notify::run(&config, command)?,
         Command::Retention(Retention::Run { dry_run, force }) => clean(&config, dry_run, force)?,
         Command::Erase(args) => cli::erase::run(&config, &args)?,
         Command::Reindex => reindex(&config)?,

@@ -17,6 +17,7 @@ use crate::config::Config;
 use crate::db::Pools;
 use crate::erp_sync::ErpPoller;
 use crate::inbox::Inbox;
+use crate::notify::Notifier;
 use crate::outbox::Relay;
 use crate::shop::Missed;
 use crate::stock_sync::StockSyncer;
@@ -62,6 +63,7 @@ impl StandaloneRelay {
             ("the inbox", Box::pin(self.inbox.run())),
             ("ERP sync", Box::pin(ErpPoller::new(&self.config, &self.pools).run())),
             ("stock sync", Box::pin(StockSyncer::new(&self.config, &self.pools).run())),
+            ("the notifier", Box::pin(Notifier::new(&self.config, &self.pools).run())),
         ];
         // Another relay must repeat the shop polls that shutdown interrupts. They are rescheduled
         // before the drain as well as after it, because Docker may kill the process in between.

@@ -385,6 +385,19 @@ diesel::table! {
     }
 }
 
+diesel::table! {
+    recipients (tenant_id, address) {
+        tenant_id -> Text,
+        address -> Text,
+        channel -> Text,
+        desk_url -> Nullable<Text>,
+        announced -> Text,
+        next_check_at -> Timestamp,
+        sent_at -> Nullable<Timestamp>,
+        error -> Nullable<Text>,
+    }
+}
+
 diesel::allow_tables_to_appear_in_same_query!(tenants, clients, api_keys, desk_sessions);
 diesel::allow_tables_to_appear_in_same_query!(orders, inbox_events, shop_orders, issues);
 diesel::allow_tables_to_appear_in_same_query!(api_keys, connections, claims, operations);

@@ -22,6 +22,21 @@ pub struct Email {
 }
 
 impl Email {
+    /// A mail that is not a stored message. Control characters in its subject become spaces.
+    ///
+    /// # Errors
+    /// [`Failure::Misconfigured`] if the address is invalid.
+    pub fn new(message_id: &str, to: &str, (subject, text): (&str, &str), date: Timestamp) -> Result<Email, Failure> {
+        let invalid = |_| Failure::Misconfigured(format!("'{to}' is not an email address"));
+        Ok(Email {
+            message_id: message_id.to_owned(),
+            to: Mailbox::new(None, email::in_ascii(to).parse().map_err(invalid)?),
+            subject: subject.replace(char::is_control, " "),
+            text: text.to_owned(),
+            date,
+        })
+    }
+
     /// Parses a stored message.
     ///
     /// # Errors

@@ -15,6 +15,7 @@ const LAYERS: &[(&str, u8)] = &[
     ("api", 14),
     ("inbox", 14),
     ("erp_sync", 14),
+    ("notify", 14),
     ("retention", 14),
     ("collector", 14),
     // Tries the keys of every command.
@@ -66,6 +67,7 @@ const STORAGE: &[&str] = &[
     "commands",
     "desk",
     "api",
+    "notify",
     "retention",
     "collector",
 ];

@@ -1,0 +1,115 @@
+//! `order-service notify`: who is told when orders need attention or a connection is down.
+
+use std::io::{Write, stdout};
+
+use clap::{Args, Subcommand};
+use order_service::api_key;
+use order_service::config::{Config, SECRET_PREFIX};
+use order_service::connection::{self, Destination};
+use order_service::db::{self, Db, Pools};
+use order_service::notify::Notifier;
+use order_service::notify::plan::Notification;
+use order_service::notify::recipients::{self, Channel, Recipient};
+use url::Url;
+
+use super::{CliError, hint, open_existing, printable};
+
+#[derive(Subcommand)]
+pub(crate) enum Command {
+    /// Add a recipient, or change its link. It is saved only if a test notification is accepted.
+    Add {
+        #[command(flatten)]
+        name: RecipientName,
+        /// The desk's public address, to link to, such as <https://orders.example/desk>.
+        #[arg(long, value_name = "URL")]
+        desk_url: Option<Url>,
+    },
+    /// Stop notifying a recipient.
+    Remove(RecipientName),
+    /// List the recipients: tenant, address, last notification and last error.
+    List,
+}
+
+#[derive(Args)]
+pub(crate) struct RecipientName {
+    /// The tenant.
+    #[arg(long)]
+    tenant: String,
+    #[command(flatten)]
+    address: Address,
+}
+
+#[derive(Args)]
+#[group(required = true, multiple = false)]
+struct Address {
+    /// An email address. Mail goes through the tenant's server; see 'mail set'.
+    #[arg(long, value_name = "ADDRESS")]
+    email: Option<String>,
+    /// The variable that holds the URL of a Slack-compatible incoming webhook; its name begins with
+    /// `ORDERS_SECRET_`.
+    #[arg(long, value_name = "NAME")]
+    webhook_env: Option<String>,
+}
+
+impl Address {
+    fn get(&self) -> (Channel, &str) {
+        match &self.email {
+            Some(address) => (Channel::Email, address),
+            None => (Channel::Webhook, self.webhook_env.as_deref().unwrap_or_default()),
+        }
+    }
+}
+
+pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
+    let mut db = open_existing(config)?;
+    match command {
+        Command::Add { name, desk_url } => add(config, &mut db, &name, desk_url.map(String::from))?,
+        Command::Remove(RecipientName { tenant, address }) => {
+            if !recipients::remove(&mut db, &tenant, address.get().1)? {
+                return Err("there is no such recipient; 'notify list' shows them".into());
+            }
+        }
+        Command::List => {
+            for tenant_id in api_key::tenants(&mut db)? {
+                for Recipient { address, sent_at, error, .. } in recipients::of_tenant(&mut db, &tenant_id)? {
+                    let sent = sent_at.map_or_else(|| "never".to_owned(), db::rfc3339);
+                    let error = printable(&error.unwrap_or_default());
+                    writeln!(stdout(), "{tenant_id}\t{address}\tnotified {sent}\t{error}")?;
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+fn add(config: &Config, db: &mut Db, name: &RecipientName, desk_url: Option<String>) -> Result<(), CliError> {
+    let (tenant, (channel, address)) = (&name.tenant, name.address.get());
+    if !api_key::tenant_exists(db, tenant)? {
+        return Err(format!("there is no tenant '{tenant}'; 'key add' creates one").into());
+    }
+    if channel == Channel::Webhook && !address.starts_with(SECRET_PREFIX) {
+        return Err(format!("--webhook-env must name a variable that begins with {SECRET_PREFIX}").into());
+    }
+    let recipient = Recipient {
+        tenant_id: tenant.clone(),
+        address: address.to_owned(),
+        channel,
+        desk_url,
+        announced: String::new(),
+        sent_at: None,
+        error: None,
+    };
+    let text = "You will be notified here when orders need attention or a connection is down, and when that is over.";
+    let trial = Notification { subject: "Test notification".to_owned(), paragraphs: vec![text.to_owned()] };
+    let (mail, now) = (connection::find(db, tenant, Destination::Mail)?, db.now()?);
+    let notifier = Notifier::new(config, &Pools::single(&config.database, config.pool_timeout)?);
+    let sent = actix_web::rt::System::new().block_on(notifier.send(&recipient, mail.as_ref(), &trial, now));
+    sent.map_err(|failure| format!("the test notification failed: {}", printable(&failure.to_string())))?;
+
+    recipients::add(db, tenant, (channel, address), recipient.desk_url.as_deref())?;
+    hint("Added, and a test notification was sent.");
+    if channel == Channel::Webhook {
+        hint(format!("Restart the service if it was already running when {address} was set."));
+    }
+    Ok(())
+}

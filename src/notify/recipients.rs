@@ -1,0 +1,112 @@
+//! The table `recipients`: who is notified about a tenant, and what each has been told.
+
+use std::time::Duration;
+
+use diesel::prelude::*;
+
+use crate::db::schema::recipients;
+use crate::db::{Db, DbError, Timestamp};
+use crate::{on_db, text_enum};
+
+text_enum! {
+    /// How a recipient is notified.
+    pub enum Channel {
+        /// Through the tenant's mail server.
+        Email = "email",
+        /// By a POST of `{"text": …}`, as Slack's incoming webhooks expect it.
+        Webhook = "webhook",
+    }
+}
+
+/// A row of `recipients`, without its schedule.
+#[derive(Clone, Debug, PartialEq, Eq, Queryable, Selectable)]
+#[diesel(table_name = recipients)]
+pub struct Recipient {
+    /// The tenant.
+    pub tenant_id: String,
+    /// An email address, or the name of the variable that holds a webhook's URL.
+    pub address: String,
+    /// Which of the two it is.
+    pub channel: Channel,
+    /// The link that ends each notification.
+    pub desk_url: Option<String>,
+    /// The stored [`Announced`](super::plan::Announced).
+    pub announced: String,
+    /// When the last notification was sent.
+    pub sent_at: Option<Timestamp>,
+    /// Why the last notification failed.
+    pub error: Option<String>,
+}
+
+impl Recipient {
+    /// Identifies the recipient among those of all tenants.
+    #[must_use]
+    pub fn name(&self) -> String {
+        format!("{}/{}", self.tenant_id, self.address)
+    }
+}
+
+/// Adds a recipient, or changes its link. It is checked at once.
+pub fn add(
+    db: &mut Db,
+    tenant_id: &str,
+    (channel, address): (Channel, &str),
+    desk_url: Option<&str>,
+) -> Result<(), DbError> {
+    let key = (recipients::tenant_id.eq(tenant_id), recipients::address.eq(address));
+    let settings = (
+        recipients::desk_url.eq(desk_url),
+        recipients::next_check_at.eq(db.now()?),
+        recipients::error.eq(None::<String>),
+    );
+    on_db!(db, conn => diesel::insert_into(recipients::table)
+        .values((key, recipients::channel.eq(channel), settings.clone()))
+        .on_conflict((recipients::tenant_id, recipients::address))
+        .do_update()
+        .set(settings)
+        .execute(conn))?;
+    Ok(())
+}
+
+/// Removes a recipient. Returns `false` if there is none with this address.
+pub fn remove(db: &mut Db, tenant_id: &str, address: &str) -> Result<bool, DbError> {
+    Ok(on_db!(db, conn => diesel::delete(recipients::table.find((tenant_id, address))).execute(conn))? == 1)
+}
+
+/// The recipients of a tenant, ordered by address.
+pub fn of_tenant(db: &mut Db, tenant_id: &str) -> Result<Vec<Recipient>, DbError> {
+    let rows = recipients::table.filter(recipients::tenant_id.eq(tenant_id)).order(recipients::address);
+    Ok(on_db!(db, conn => rows.select(Recipient::as_select()).load(conn))?)
+}
+
+/// The recipients whose next check is due.
+pub(super) fn due(db: &mut Db) -> Result<Vec<Recipient>, DbError> {
+    let due = recipients::table.filter(recipients::next_check_at.le(db.now()?));
+    Ok(on_db!(db, conn => due.select(Recipient::as_select()).load(conn))?)
+}
+
+/// Claims a due check for the time `hold`. Returns the current row, or `None` if another process
+/// was first.
+pub(super) fn claim(db: &mut Db, recipient: &Recipient, hold: Duration) -> Result<Option<Recipient>, DbError> {
+    let now = db.now()?;
+    let row = recipients::table.find((&recipient.tenant_id, &recipient.address));
+    Ok(on_db!(db, conn => diesel::update(row.filter(recipients::next_check_at.le(now)))
+        .set(recipients::next_check_at.eq(now + hold))
+        .returning(Recipient::as_select())
+        .get_result(conn)
+        .optional())?)
+}
+
+/// Stores the result of a check, and schedules the next after `pause`.
+pub(super) fn release(db: &mut Db, recipient: &Recipient, pause: Duration) -> Result<(), DbError> {
+    let now = db.now()?;
+    on_db!(db, conn => diesel::update(recipients::table.find((&recipient.tenant_id, &recipient.address)))
+        .set((
+            recipients::announced.eq(&recipient.announced),
+            recipients::sent_at.eq(recipient.sent_at),
+            recipients::error.eq(recipient.error.as_deref().map(connector::outcome::storable)),
+            recipients::next_check_at.eq(now + pause),
+        ))
+        .execute(conn))?;
+    Ok(())
+}
