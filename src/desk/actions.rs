@@ -1,95 +1,79 @@
-//! Form handlers. Each submits a command with the idempotency key embedded in the form. The command
-//! checks the scope and writes the audit log.
+//! The forms that decide about one issue or one order.
 
 use actix_web::HttpResponse;
 use model::order::id::ORDER_ID;
-use serde_json::{Map, Value};
 
-use super::layout::with_done;
-use super::request::{DeskContext, desk_path, redirect};
+use super::cases::{self, Case};
+use super::command;
+use super::queries;
+use super::request::DeskContext;
+use super::retry_safety::RetrySafety;
+use crate::commands::Command;
 use crate::commands::cancel_order::CancelOrder;
-use crate::commands::resolve_delivery::{DELIVERY_ID, ResolveDelivery};
-use crate::commands::resolve_operation::ResolveOperation;
 use crate::commands::retry_operation::RetryOperation;
-use crate::commands::{Command, CommandRequest};
-use crate::idempotency::key::IdempotencyKey;
-use crate::outbox::resolution::OPERATION_ID;
-use crate::problem::Problem;
+use crate::outbox::stuck;
+use crate::problem::{Code, Problem};
 
-/// `POST /desk/operations/{operationId}/retry`.
+/// `POST /desk/operations/{operationId}/retry`. A retry that could create a duplicate needs a
+/// confirmation and a reason.
 pub async fn retry(context: DeskContext) -> Result<HttpResponse, Problem> {
-    submit_retry(&context, (context.parameter(), context.field("since")), context.field("key")).await?;
-    Ok(back(&context, "retry"))
+    context.who.require(RetryOperation::SPEC.scope)?;
+    let since = context.field("since");
+    if since.is_empty() {
+        return Err(Problem::new(Code::MalformedRequest, "The form does not say which attempt it is about."));
+    }
+    // The command rejects a form that is about an earlier attempt.
+    let case = find_case(&context).await?.filter(|case| case.seen_at() == since);
+    match case.map(|case| case.safety) {
+        Some(safety) if safety.needs_confirmation() => require_confirmation(&context)?,
+        Some(RetrySafety::OrderFirst) => return Err(Problem::new(Code::OrderClosed, RetrySafety::OrderFirst.text())),
+        _ => {}
+    }
+    command::retry(&context, context.field("key"), context.parameter(), since).await?;
+    Ok(context.back("retry"))
 }
 
-/// Retries an operation, but only if it has needed attention `since` that time. The advice that the
-/// operator saw does not hold after another attempt.
-pub async fn submit_retry(
-    context: &DeskContext,
-    (operation_id, since): (&str, &str),
-    key: &str,
-) -> Result<(), Problem> {
-    let fields = [("reason", context.field("reason")), ("since", since)];
-    submit::<RetryOperation>(context, (OPERATION_ID, operation_id), key, &fields).await
+/// The open issue of the operation in the path.
+async fn find_case(context: &DeskContext) -> Result<Option<Case>, Problem> {
+    let (operation_id, gateways) = (context.parameter().to_owned(), context.gateways());
+    let found = context.read(move |db, tenant_id| {
+        let Some(order_id) = queries::order_of_operation(db, tenant_id, &operation_id)? else { return Ok(None) };
+        let mut stuck = stuck::of_order(db, tenant_id, &order_id)?;
+        stuck.retain(|stuck| stuck.operation_id == operation_id);
+        Ok(cases::read(db, tenant_id, stuck, &gateways)?.pop())
+    });
+    found.await
+}
+
+fn require_confirmation(context: &DeskContext) -> Result<(), Problem> {
+    if context.field("confirmed") == "yes" && !context.field("reason").is_empty() {
+        return Ok(());
+    }
+    let detail = "This could create a duplicate. Confirm that you have checked, and give a reason.";
+    Err(Problem::new(Code::InvalidRequest, detail))
 }
 
 /// `POST /desk/operations/{operationId}/resolve`.
 pub async fn resolve(context: DeskContext) -> Result<HttpResponse, Problem> {
-    let operation = (OPERATION_ID, context.parameter());
-    submit::<ResolveOperation>(
-        &context,
-        operation,
-        context.field("key"),
-        &form_fields(&context, ["outcome", "erpReference", "reason"]),
-    )
-    .await?;
-    Ok(back(&context, "resolve"))
+    command::resolve(&context, context.field("key"), context.parameter(), context.field("outcome")).await?;
+    Ok(context.back("resolve"))
 }
 
-/// `POST /desk/deliveries/{deliveryId}/resolve`.
-pub async fn resolve_delivery(context: DeskContext) -> Result<HttpResponse, Problem> {
-    let delivery = (DELIVERY_ID, context.parameter());
-    submit::<ResolveDelivery>(&context, delivery, context.field("key"), &form_fields(&context, ["outcome", "reason"]))
-        .await?;
-    Ok(back(&context, "resolve"))
+/// `POST /desk/deliveries/{deliveryId}/resolve`. An import needs a confirmation and a reason, because
+/// the order may have been entered in the ERP by hand.
+pub async fn resolve_shop_issue(context: DeskContext) -> Result<HttpResponse, Problem> {
+    let outcome = context.field("outcome");
+    if outcome == "take" {
+        require_confirmation(&context)?;
+    }
+    command::resolve_shop_issue(&context, context.field("key"), context.parameter(), outcome).await?;
+    Ok(context.back(if outcome == "done" { "resolve" } else { "recheck" }))
 }
 
 /// `POST /desk/orders/{orderId}/cancel`.
 pub async fn cancel(context: DeskContext) -> Result<HttpResponse, Problem> {
-    submit::<CancelOrder>(
-        &context,
-        (ORDER_ID, context.parameter()),
-        context.field("key"),
-        &form_fields(&context, ["reason"]),
-    )
-    .await?;
-    Ok(back(&context, "cancel"))
-}
-
-fn back(context: &DeskContext, done: &str) -> HttpResponse {
-    redirect(&with_done(desk_path(context.field("back")), done))
-}
-
-fn form_fields<'a, const N: usize>(context: &'a DeskContext, names: [&'a str; N]) -> [(&'a str, &'a str); N] {
-    names.map(|name| (name, context.field(name)))
-}
-
-/// Submits a command whose body consists of the non-empty `fields`.
-async fn submit<C: Command + Clone>(
-    context: &DeskContext,
-    (name, value): (&str, &str),
-    key: &str,
-    fields: &[(&str, &str)],
-) -> Result<(), Problem> {
-    let key = IdempotencyKey::from_headers(&[key.as_bytes()])?;
-    let filled = fields.iter().copied().filter(|(_, value)| !value.is_empty());
-    let body: Map<String, Value> = filled.map(|(name, value)| (name.to_owned(), Value::from(value))).collect();
-    let request = CommandRequest {
-        parameters: vec![(name.to_owned(), value.to_owned())],
-        body: Value::Object(body).to_string().into(),
-        trace_id: context.trace_id(),
-        ..CommandRequest::default()
-    };
-    let recorded = context.state.service.submit::<C>(&context.who, &key, request).await?.into_stored_response()?;
-    recorded.rejection().map_or(Ok(()), Err)
+    let body = command::object(&[("reason", context.field("reason"))]);
+    let request = command::request(Some((ORDER_ID, context.parameter())), body);
+    command::submit::<CancelOrder>(&context, context.field("key"), request).await?;
+    Ok(context.back("cancel"))
 }

@@ -7,7 +7,9 @@ use super::display::{DisplayTime, decision};
 use super::layout::Layout;
 use super::queries::{self, Decided, Entry};
 use super::request::{DeskContext, html};
+use crate::connectors::mapping::Source;
 use crate::db::Cursor;
+use crate::health::ConnectionId;
 use crate::problem::Problem;
 use crate::store::order::excerpt;
 
@@ -28,25 +30,30 @@ struct Row {
     what: String,
     why: String,
     order: Option<Entry>,
+    /// What it is about, if that is no order of ours.
+    subject: String,
 }
 
 /// `GET /desk/journal`.
 pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
     let after = Cursor::decode(context.field("after"));
-    let (layout, (decided, orders, next)) = context
+    let (layout, (decided, orders, shop_orders, next)) = context
         .read_with_layout(move |db, tenant_id| {
             let mut decided = queries::decisions(db, tenant_id, after.as_ref(), LIMIT + 1)?;
             let fitting = i64::try_from(excerpt::fitting(db, tenant_id, &ids(&decided))?).unwrap_or(LIMIT);
             let cursor = |(made, _): &Decided| Cursor { created_at: made.at, id: made.decision_id.clone() };
             let next = Cursor::cut(&mut decided, fitting.min(LIMIT), cursor);
             let orders = queries::entries(db, tenant_id, &ids(&decided))?;
-            Ok((decided, orders, next))
+            let shop_orders = queries::shop_orders(db, tenant_id, &ids(&decided))?;
+            Ok((decided, orders, shop_orders, next))
         })
         .await?;
     let row = |(made, about): Decided| Row {
         at: DisplayTime(made.at),
+        subject: setting(&made.decision, &about).or_else(|| shop_orders.get(&about).cloned()).unwrap_or_default(),
         who: made.client_id,
         what: match &made.erp_reference {
+            Some(target) if made.decision == "map" => format!("mapped to {target}"),
             Some(name) => format!("{} as {name}", decision(&made.decision)),
             None => decision(&made.decision).to_owned(),
         },
@@ -55,6 +62,15 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
     };
     let decisions = decided.into_iter().map(row).collect();
     Ok(html(&Page { layout, decisions, next: next.as_ref().map(Cursor::encode) }))
+}
+
+/// The name of the mapping or connection that a decision is about.
+fn setting(decision: &str, target: &str) -> Option<String> {
+    match decision {
+        "map" | "unmap" => Source::from_text(target).map(|source| source.label()),
+        "pause" | "resume" => ConnectionId::from_text(target).map(|connection| connection.label()),
+        _ => None,
+    }
 }
 
 fn ids(decided: &[Decided]) -> Vec<&str> {

@@ -1,11 +1,12 @@
 //! Outbox issues as the desk shows them: with their order, and whether a retry is safe.
 
 use super::display::{DisplayTime, subject};
+use super::links::{Links, Sites};
 use super::queries::{self, Entry};
 use super::retry_safety::RetrySafety;
-use crate::connection::{self, Connection, Destination};
+use crate::connection::{self, Destination};
 use crate::connectors::{Gateways, Verification};
-use crate::db::{Db, DbError};
+use crate::db::{self, Db, DbError};
 use crate::outbox::stuck::{Reason, Stuck};
 use crate::outbox::{Kind, ToShop};
 
@@ -15,80 +16,62 @@ pub struct Case {
     pub stuck: Stuck,
     /// Its order.
     pub order: Entry,
+    /// The order's pages elsewhere.
+    pub links: Links,
     /// Whether a retry is safe.
     pub safety: RetrySafety,
-    /// The grouping key: the remote system's error message without its numbers.
+    /// Equal for the cases that one repair is likely to end.
     pub cause: String,
     /// Whether it is blocked by an issue of its order, and listed below that one.
     pub is_below: bool,
 }
 
-/// The rows from which cases are built.
-pub struct CaseData {
-    stuck: Vec<(Stuck, Entry)>,
-    connections: Vec<Connection>,
-}
-
-impl CaseData {
-    /// Loads the orders of these issues, and the tenant's connections.
-    pub fn read(db: &mut Db, tenant_id: &str, stuck: Vec<Stuck>) -> Result<CaseData, DbError> {
-        let ids: Vec<&str> = stuck.iter().map(|stuck| stuck.order_id.as_str()).collect();
-        let orders = queries::entries(db, tenant_id, &ids)?;
-        let with_order = |stuck: Stuck| Some((orders.get(&stuck.order_id)?.clone(), stuck));
-        let stuck = stuck.into_iter().filter_map(with_order).map(|(order, stuck)| (stuck, order)).collect();
-        Ok(CaseData { stuck, connections: connection::all(db, tenant_id)? })
-    }
-
-    /// The connection to a destination.
-    pub fn connection(&self, destination: Destination) -> Option<&Connection> {
-        self.connections.iter().find(|connection| connection.destination == destination)
-    }
-
-    /// Builds the cases. Makes no network call: a gateway declares how it resolves unknown
-    /// outcomes.
-    pub fn into_cases(self, gateways: &Gateways) -> Vec<Case> {
-        let gateway = self.connection(Destination::Erp).and_then(|connection| gateways.open(connection).ok());
-        let how = |kind: Kind, channel: &str| -> Option<Verification> {
-            match kind {
-                Kind::Erp(message_type) => Some(gateway.as_ref()?.verification(message_type)),
-                Kind::Mail => None,
-                Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp => {
-                    let connection = self.connection(Destination::shop(channel)?)?;
-                    Some(ToShop::open(gateways, connection).ok()?.verification_of(kind))
-                }
-            }
-        };
-        let case = |(stuck, order): (Stuck, Entry)| {
-            let safety = RetrySafety::of(&stuck, order.status, how(stuck.kind, &order.channel));
-            Case { cause: cause(&stuck.detail), stuck, order, safety, is_below: false }
-        };
-        let all = self.stuck.iter().cloned().map(case);
-        let (followers, mut cases): (Vec<_>, Vec<_>) = all.partition(|case| case.safety == RetrySafety::OrderFirst);
-        for follower in followers {
-            let is_its_order = |case: &Case| case.order.order_id == follower.order.order_id && case.is_for_erp();
-            match cases.iter().position(is_its_order) {
-                Some(at) => {
-                    let below = Case { cause: cases[at].cause.clone(), is_below: true, ..follower };
-                    cases.insert(at + 1, below);
-                }
-                None => cases.push(follower),
+/// Builds the cases of these issues. Makes no network call: a gateway declares how it resolves
+/// unknown outcomes.
+pub fn read(db: &mut Db, tenant_id: &str, stuck: Vec<Stuck>, gateways: &Gateways) -> Result<Vec<Case>, DbError> {
+    let ids: Vec<&str> = stuck.iter().map(|stuck| stuck.order_id.as_str()).collect();
+    let orders = queries::entries(db, tenant_id, &ids)?;
+    let (connections, sites) = (connection::all(db, tenant_id)?, Sites::read(db, tenant_id)?);
+    let connection = |to: Destination| connections.iter().find(|connection| connection.destination == to);
+    let gateway = connection(Destination::Erp).and_then(|erp| gateways.open(erp).ok());
+    let verification = |kind: Kind, channel: &str| -> Option<Verification> {
+        match kind {
+            Kind::Erp(message_type) => Some(gateway.as_ref()?.verification(message_type)),
+            Kind::Mail => None,
+            Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp => {
+                Some(ToShop::open(gateways, connection(Destination::shop(channel)?)?).ok()?.verification_of(kind))
             }
         }
-        cases
-    }
+    };
+    let case = |stuck: Stuck| {
+        let order = orders.get(&stuck.order_id)?.clone();
+        let safety = RetrySafety::of(&stuck, order.status, verification(stuck.kind, &order.channel));
+        let links = sites.links(&order, matches!(stuck.kind, Kind::Erp(_)) && safety.may_have_arrived());
+        Some(Case { cause: cause(&stuck), stuck, order, links, safety, is_below: false })
+    };
+    Ok(nest(stuck.into_iter().filter_map(case)))
 }
 
-/// Replaces each number in an error message with an ellipsis.
-fn cause(detail: &str) -> String {
-    let mut cause = String::new();
-    for character in detail.chars() {
-        match character {
-            '0'..='9' if cause.ends_with('…') => {}
-            '0'..='9' => cause.push('…'),
-            other => cause.push(other),
+/// Moves each blocked payment or refund below the issue of its order.
+fn nest(all: impl Iterator<Item = Case>) -> Vec<Case> {
+    let (blocked, mut cases): (Vec<_>, Vec<_>) = all.partition(|case| case.safety == RetrySafety::OrderFirst);
+    for case in blocked {
+        let is_its_order = |other: &Case| other.order.order_id == case.order.order_id && other.is_for_erp();
+        match cases.iter().position(is_its_order) {
+            Some(at) => cases.insert(at + 1, Case { cause: cases[at].cause.clone(), is_below: true, ..case }),
+            None => cases.push(case),
         }
     }
-    cause
+    cases
+}
+
+/// The missing mapping, or else the error message without its numbers, which differ between orders.
+fn cause(stuck: &Stuck) -> String {
+    if let Some(source) = &stuck.unmapped {
+        return source.to_string();
+    }
+    let words: String = stuck.detail.chars().filter(|character| !character.is_ascii_digit()).collect();
+    format!("{} {} {words}", stuck.code().as_str(), subject(stuck.kind))
 }
 
 impl Case {
@@ -112,6 +95,16 @@ impl Case {
         DisplayTime(self.stuck.since)
     }
 
+    /// The same time for a form. It identifies the attempt that the operator saw.
+    pub fn seen_at(&self) -> String {
+        db::rfc3339(self.stuck.since)
+    }
+
+    /// The value of its checkbox, which changes with each new attempt.
+    pub fn token(&self) -> String {
+        format!("{}@{}", self.stuck.operation_id, self.seen_at())
+    }
+
     /// Whether the ERP rejected the order, which can then be resent or closed.
     pub fn is_rejected(&self) -> bool {
         self.stuck.reason == Reason::Rejected
@@ -120,5 +113,15 @@ impl Case {
     /// Whether the message is for the ERP. Only then does it have an ERP reference.
     pub fn is_for_erp(&self) -> bool {
         matches!(self.stuck.kind, Kind::Erp(_))
+    }
+
+    /// Where the operator looks for a message that may have arrived.
+    pub fn receiver(&self) -> &'static str {
+        match self.stuck.kind {
+            Kind::Erp(_) if self.stuck.elsewhere => "the previous ERP",
+            Kind::Erp(_) => "the ERP",
+            Kind::Mail => "the mail server's log",
+            Kind::Shipped | Kind::Fulfilled | Kind::CancelledAtErp => "the shop",
+        }
     }
 }

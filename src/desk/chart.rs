@@ -55,7 +55,7 @@ impl Histogram {
     }
 }
 
-/// One column of a sparkline, in SVG units.
+/// One column of a column chart, in SVG units.
 pub struct Column {
     /// The left edge.
     pub x: i64,
@@ -63,19 +63,27 @@ pub struct Column {
     pub y: i64,
     /// Its height.
     pub height: i64,
+    /// The value that it stands for.
+    pub count: i64,
 }
 
-/// The height of the tallest column.
-const HEIGHT: i64 = 24;
+/// The height of the chart.
+const HEIGHT: i64 = 100;
 
-/// Lays out one column per count. `max` is the count at full height, so that several charts can
-/// share a scale.
+/// Lays out one column per count, ten units apart. `max` is the count at full height, so that several
+/// charts can share a scale.
 pub fn columns(counts: &[i64], max: i64) -> Vec<Column> {
-    let column = |(x, count): (i64, &i64)| {
+    let column = |(index, count): (i64, &i64)| {
         let height = scale(*count, max.max(1), HEIGHT);
-        Column { x: x * 8, y: HEIGHT - height, height }
+        Column { x: index * 10 + 1, y: HEIGHT - height, height, count: *count }
     };
     (0..).zip(counts).map(column).collect()
+}
+
+/// The top of an axis that reaches `max`: a round number with a whole half.
+pub fn axis_top(max: i64) -> i64 {
+    let mut round = (0..18).flat_map(|exponent| [2, 4, 6, 8, 10].map(|digit| digit * 10_i64.pow(exponent)));
+    round.find(|top| *top >= max).unwrap_or(max)
 }
 
 /// Scales `count` from `0..=max` to `0..=whole`. A non-zero count is always visible.
@@ -100,6 +108,11 @@ mod tests {
     #[test]
     fn one_order_among_thousands_can_be_seen() {
         let heights: Vec<i64> = columns(&[0, 1, 5_000], 5_000).iter().map(|column| column.height).collect();
-        assert_eq!(heights, [0, 1, 24]);
+        assert_eq!(heights, [0, 1, 100]);
+    }
+
+    #[test]
+    fn an_axis_ends_at_a_round_number() {
+        assert_eq!([0, 2, 7, 11, 430].map(super::axis_top), [2, 2, 8, 20, 600]);
     }
 }

@@ -1,4 +1,4 @@
-// Progressive enhancement: local times, keyboard shortcuts and auto-refresh. Every page works without it.
+// Progressive enhancement: local times, keyboard shortcuts, "select all" and auto-refresh. Every page works without it.
 "use strict";
 
 const REFRESH_INTERVAL = 10_000;
@@ -19,7 +19,7 @@ function localise(root) {
 // Whether the user is interacting with this part of the page, which is then not refreshed.
 function isInUse(part) {
   const selection = getSelection();
-  const edited = (field) => field.value !== field.defaultValue && field.type !== "hidden";
+  const edited = (field) => field.value !== field.defaultValue && !["hidden", "checkbox"].includes(field.type);
   return part.contains(document.activeElement)
     || (!selection.isCollapsed && selection.containsNode(part, true))
     || part.querySelector("details[open], input:checked") !== null
@@ -79,6 +79,18 @@ function onKey(event) {
   event.preventDefault();
 }
 
+// The checkbox in a group's header selects all of its issues, including the collapsed ones.
+function onSelect({ target }) {
+  const group = target.closest(".group");
+  if (!group || !target.matches(".all, [name=issue]")) return;
+  const [all, issues] = [group.querySelector(".all"), [...group.querySelectorAll("[name=issue]")]];
+  if (target === all) issues.forEach((issue) => (issue.checked = all.checked));
+  all.checked = issues.every((issue) => issue.checked);
+  all.indeterminate = !all.checked && issues.some((issue) => issue.checked);
+  const count = document.querySelectorAll("[name=issue]:checked").length;
+  document.getElementById("selected").textContent = count ? `${count} selected` : "";
+}
+
 // Date filters use local time, like the times on the page: each date is sent with its UTC offset.
 function sendOffsets({ formData }) {
   for (const [name, time] of [["from", "00:00"], ["to", "23:59"]]) {
@@ -103,6 +115,7 @@ function prefillKey(form) {
 
 localise(document);
 document.addEventListener("keydown", onKey);
+document.addEventListener("change", onSelect);
 document.getElementById("filters")?.addEventListener("formdata", sendOffsets);
 const signIn = document.getElementById("sign-in");
 if (signIn) prefillKey(signIn);

@@ -1,9 +1,10 @@
-//! Display text for times, durations, message kinds, outcomes, commands and decisions.
+//! Display text for times, durations, addresses, message kinds, outcomes, commands and decisions.
 
 use std::fmt;
 
 use askama::filters::HtmlSafe;
 use chrono::TimeDelta;
+use model::order::Address;
 
 use crate::connection::outcome::Outcome;
 use crate::connectors::MessageType;
@@ -33,6 +34,38 @@ pub fn capped_count(count: i64) -> String {
     format!("{count}{}", if count < MAX_COUNT { "" } else { "+" })
 }
 
+/// A number with its noun: `1 issue`, `2 issues`.
+#[must_use]
+pub fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// An error message as a sentence, with a capital letter and a full stop.
+#[must_use]
+pub fn sentence(message: &str) -> String {
+    let mut characters = message.trim_end().chars();
+    let first: String = characters.next().into_iter().flat_map(char::to_uppercase).collect();
+    let rest = characters.as_str();
+    format!("{first}{rest}{}", if rest.ends_with(['.', '?', '!']) { "" } else { "." })
+}
+
+/// The lines of a postal address.
+#[must_use]
+pub fn address_lines(address: &Address) -> Vec<String> {
+    let joined = |parts: [&Option<String>; 2]| {
+        let parts: Vec<&str> = parts.iter().filter_map(|part| part.as_deref()).collect();
+        parts.join(" ")
+    };
+    let mut lines =
+        vec![address.company.clone().unwrap_or_default(), joined([&address.first_name, &address.last_name])];
+    lines.extend(address.lines.iter().cloned());
+    lines.push(joined([&address.postal_code, &address.city]));
+    lines.push(joined([&address.region, &address.country]));
+    lines.extend(address.pickup_point_id.as_ref().map(|id| format!("Pickup point {id}")));
+    lines.retain(|line| !line.is_empty());
+    lines
+}
+
 /// Formats a duration in its largest one or two units: `40 s`, `5 min`, `3 h 20 min`, `12 days`.
 #[must_use]
 pub fn span(span: TimeDelta) -> String {
@@ -52,7 +85,7 @@ pub fn span(span: TimeDelta) -> String {
 pub fn subject(kind: Kind) -> &'static str {
     match kind {
         Kind::Erp(MessageType::OrderCreated) => "the order",
-        Kind::Erp(MessageType::OrderReplaced) => "the corrected order",
+        Kind::Erp(MessageType::OrderReplaced) => "the resent order",
         Kind::Erp(MessageType::PaymentReceived) => "the payment",
         Kind::Erp(MessageType::RefundCreated) => "the refund",
         Kind::Erp(MessageType::OrderReopened) => "the reopening",
@@ -91,6 +124,7 @@ pub fn command(name: &str) -> &str {
         "orders.cancelled" => "Cancelled in the ERP",
         "orders.reopen" => "Reopened",
         "orders.amend" => "Order changed",
+        "orders.correct_address" => "Address corrected",
         "orders.fulfil" => "Nothing left to ship",
         "refunds.withdraw" => "Refund withdrawn",
         "payments.create" => "Payment reported",
@@ -113,6 +147,13 @@ pub fn decision(name: &str) -> &str {
         "retry" => "retried",
         "delivered" => "marked as delivered",
         "done" => "handled manually",
+        "take" => "imported",
+        "cancel" => "cancelled",
+        "correct address" => "address corrected",
+        "map" => "mapped",
+        "unmap" => "mapping removed",
+        "pause" => "paused",
+        "resume" => "resumed",
         "hand over" => "resent by reconciliation",
         "erase" => "personal data erased",
         other => other,

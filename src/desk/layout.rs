@@ -11,10 +11,10 @@ pub struct Layout {
     pub who: String,
     /// The tenant id.
     pub tenant: String,
-    /// Whether the key may retry and resolve.
+    /// Whether the key may retry, resolve, map and pause.
     pub may_decide: bool,
-    /// Whether the key may cancel orders.
-    pub may_cancel: bool,
+    /// Whether the key may cancel orders and correct their addresses.
+    pub may_write: bool,
     /// The number of issues.
     pub stuck: i64,
     /// The database time.
@@ -32,7 +32,17 @@ const NOTICES: &[(&str, &str)] = &[
     ("retry", "Retry scheduled. This page updates automatically."),
     ("resolve", "Resolved, and recorded in the audit log."),
     ("cancel", "The order is cancelled, or its cancellation is being sent to the ERP."),
-    ("bulk", "Retries scheduled. The remaining issues need individual review."),
+    ("recheck", "The order is being checked again. This page updates automatically."),
+    ("retries", "Retries scheduled. An issue that fails again will reappear here."),
+    ("closed", "Closed, and recorded in the audit log."),
+    ("partly", "Done in part. The remaining issues need a decision of their own."),
+    ("nothing", "No open issue was selected."),
+    ("map", "Mapping saved. The orders that waited for it are being resent."),
+    ("saved", "Mapping saved."),
+    ("unmap", "Mapping removed."),
+    ("address", "Address saved. The history shows when the ERP has it."),
+    ("pause", "Paused. It stays so until someone resumes it."),
+    ("resume", "Resumed."),
 ];
 
 impl Layout {
@@ -43,7 +53,7 @@ impl Layout {
             who: who.client_id.clone(),
             tenant: who.tenant_id.clone(),
             may_decide: who.has_scope("operations:manage"),
-            may_cancel: who.has_scope("orders:write"),
+            may_write: who.has_scope("orders:write"),
             stuck,
             now,
             q: q.to_owned(),

@@ -1,47 +1,57 @@
-//! `/desk/orders/{orderId}`: an order's status, issues, history and content.
+//! `/desk/orders/{orderId}`: an order's status, issues, content, money, parcels and history.
 
 use actix_web::HttpResponse;
 use askama::Template;
 use model::order::{Address, Order, OrderLine};
 use rust_decimal::Decimal;
 
-use super::cases::{Case, CaseData};
+use super::cases::{self, Case};
 use super::display::DisplayTime;
 use super::layout::Layout;
+use super::links::{Links, Sites};
 use super::queries::{self, Entry};
 use super::request::{DeskContext, ok, render};
+use super::shop_cases::{self, ShopCase};
 use super::timeline::{self, Line};
-use crate::connection::{Connection, Destination};
-use crate::connectors::Gateways;
+use super::totals;
+use crate::connection::{self, Connection, Destination};
+use crate::connectors::{self, Gateways};
 use crate::db::{Db, DbError};
-use crate::history::{self, Event};
+use crate::history::{self, Event, EventData};
 use crate::money::Currency;
 use crate::outbox::stuck;
-use crate::problem::{Code, Problem};
-use crate::store::order::{Fulfilment, OrderRow, Status};
+use crate::problem::Problem;
+use crate::shop::{OrderKey, issues};
+use crate::store::order::{self, Fulfilment, OrderRow, Status};
 use crate::store::shipment::{Ledger, Shipment};
+
+/// Each issue has three forms, so only the newest are shown. The others appear as these are resolved.
+const MAX_CASES: usize = 50;
 
 #[derive(Template)]
 #[template(path = "order.html")]
 struct Page {
     layout: Layout,
     entry: Entry,
+    links: Links,
     headline: Headline,
     delay: Option<Delay>,
     cases: Vec<Case>,
+    shop_cases: Vec<ShopCase>,
     may_cancel: bool,
+    may_correct: bool,
+    totals: Vec<totals::Row>,
+    transactions: Vec<Transaction>,
     lines: Vec<Line>,
     row: OrderRow,
     order: Order,
     ledger: Ledger,
-    currency: Option<Currency>,
 }
 
 /// The order's status in one sentence.
 struct Headline {
     text: String,
     since: Option<DisplayTime>,
-    is_healthy: bool,
 }
 
 /// Why a pending order cannot be delivered now.
@@ -50,19 +60,42 @@ struct Delay {
     until: Option<DisplayTime>,
 }
 
+/// A payment, or a refund with a negative amount.
+struct Transaction {
+    at: DisplayTime,
+    kind: &'static str,
+    detail: String,
+    amount: Decimal,
+}
+
 impl Delay {
     fn of(erp: Option<Connection>) -> Option<Delay> {
-        let Some(erp) = erp else {
-            return Some(Delay {
-                text: "No ERP is connected. The order is stored and will be sent once one is".to_owned(),
-                until: None,
-            });
+        let (text, until) = match erp {
+            None => ("No ERP is connected. The order is stored, and will be sent once one is".to_owned(), None),
+            Some(Connection { paused_at: Some(_), .. }) => (
+                "The ERP connection is paused. The order is stored, and will be sent when it is resumed".to_owned(),
+                None,
+            ),
+            Some(Connection { paused_until, pause_reason, .. }) => {
+                let reason = pause_reason.unwrap_or_default();
+                (format!("The ERP is unavailable ({reason}). Next attempt:"), Some(DisplayTime(paused_until?)))
+            }
         };
-        let reason = erp.pause_reason.unwrap_or_default();
-        erp.paused_until.map(|until| Delay {
-            text: format!("The ERP is unavailable ({reason}). Next attempt:"),
-            until: Some(DisplayTime(until)),
-        })
+        Some(Delay { text, until })
+    }
+}
+
+impl Transaction {
+    fn of(event: &Event) -> Option<Transaction> {
+        let (kind, details, amount) = match &event.data {
+            EventData::Payment { payment, .. } => {
+                ("Payment", [Some(&payment.method), payment.reference.as_ref()], payment.amount)
+            }
+            EventData::Refund { refund, .. } => ("Refund", [refund.reason.as_ref(), None], -refund.amount),
+            _ => return None,
+        };
+        let detail = details.into_iter().flatten().map(String::as_str).collect::<Vec<_>>().join(", ");
+        Some(Transaction { at: DisplayTime(event.at), kind, detail, amount })
     }
 }
 
@@ -72,7 +105,7 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
     let page = context.build_page(move |db, tenant_id, layout| {
         Ok(read(db, (tenant_id, &order_id), layout, &gateways)?.as_ref().map(render))
     });
-    page.await?.map(ok).ok_or_else(|| Problem::new(Code::OrderNotFound, "There is no order with this id."))
+    page.await?.map(ok).ok_or_else(order::not_found)
 }
 
 fn read(
@@ -85,19 +118,29 @@ fn read(
     let Some((row, order)) = queries::order(db, tenant_id, order_id)? else { return Ok(None) };
     let Some(entry) = queries::entries(db, tenant_id, &[order_id])?.remove(order_id) else { return Ok(None) };
     let mut stuck = stuck::of_order(db, tenant_id, order_id)?;
-    // Show the newest 50 issues and that of the order's own delivery. Each has three forms; the
-    // others appear as these are resolved.
-    let rest = stuck.split_off(stuck.len().min(50));
+    let rest = stuck.split_off(stuck.len().min(MAX_CASES));
     stuck.extend(rest.into_iter().filter(|one| one.operation_id == row.operation_id));
-    let cases = CaseData::read(db, tenant_id, stuck)?;
-    let erp = cases.connection(Destination::Erp).cloned();
-    let cases = cases.into_cases(gateways);
+    let cases = cases::read(db, tenant_id, stuck, gateways)?;
+    let from_shop = issues::entry_of_order(db, &OrderKey::of_issues(tenant_id, &row))?;
+
+    let may_be_in_erp = cases.iter().any(|case| case.is_for_erp() && case.safety.may_have_arrived());
+    let is_active = matches!(row.status, Status::Accepted | Status::Confirmed) || row.has_open_rejection();
+    let may_change = layout.may_write && is_active && row.fulfilment == Fulfilment::Open;
+    let takes_address = match row.status {
+        Status::Confirmed => connectors::capabilities(db, tenant_id)?.amends,
+        _ => !may_be_in_erp,
+    };
+    let erp = connection::find(db, tenant_id, Destination::Erp)?;
     Ok(Some(Page {
-        headline: headline(&entry, row.held, &cases, &events),
+        links: Sites::read(db, tenant_id)?.links(&entry, may_be_in_erp),
+        headline: headline(&entry, &cases, &events),
         delay: (entry.status == Status::Accepted && cases.is_empty()).then(|| Delay::of(erp)).flatten(),
-        may_cancel: layout.may_cancel && matches!(entry.status, Status::Accepted | Status::Confirmed),
+        shop_cases: shop_cases::read(db, tenant_id, from_shop.into_iter().collect())?,
+        may_cancel: may_change,
+        may_correct: may_change && takes_address && row.erased_at.is_none(),
+        totals: totals::of(&order, row.paid_and_refunded()?, is_active),
+        transactions: events.iter().filter_map(Transaction::of).collect(),
         lines: timeline::lines(events),
-        currency: Currency::from_code(&order.currency),
         ledger: Ledger::load(db, tenant_id, order_id)?,
         layout,
         entry,
@@ -107,37 +150,34 @@ fn read(
     }))
 }
 
-fn headline(entry: &Entry, is_held: bool, cases: &[Case], events: &[Event]) -> Headline {
-    let since = timeline::arrival(events).map(DisplayTime);
+fn headline(entry: &Entry, cases: &[Case], events: &[Event]) -> Headline {
+    let arrival = timeline::arrival(events).map(DisplayTime);
     let named = entry.erp_reference.as_ref().map(|name| format!(" as {name}")).unwrap_or_default();
-    let open = cases.iter().find(|case| case.is_for_erp());
-    let (text, since, is_healthy) = match entry.status {
-        Status::Confirmed if is_held => (format!("The ERP has it{named}, and holds it until it is paid"), since, true),
-        Status::Confirmed => (format!("The ERP has it{named}"), since, true),
-        Status::Accepted => match open {
-            Some(case) => (case.summary(), Some(case.since()), false),
-            None => ("Being sent to the ERP".to_owned(), Some(DisplayTime(entry.created_at)), true),
-        },
-        Status::Rejected => match open {
-            Some(case) => (case.summary(), Some(case.since()), false),
-            None => ("Not in the ERP: delivery was abandoned".to_owned(), None, true),
-        },
-        Status::Cancelling => (format!("Being cancelled in the ERP{named}"), None, open.is_none()),
-        Status::Cancelled => ("Cancelled".to_owned(), None, true),
+    let has_issue = cases.iter().any(Case::is_for_erp);
+    let (text, since) = match entry.status {
+        Status::Confirmed if entry.is_held => {
+            (format!("The ERP has it{named}, and holds it until it is paid"), arrival)
+        }
+        Status::Confirmed => (format!("The ERP has it{named}"), arrival),
+        Status::Accepted | Status::Rejected if has_issue => ("Waiting for your decision".to_owned(), None),
+        Status::Accepted => ("Being sent to the ERP".to_owned(), Some(entry.created())),
+        Status::Rejected => ("Not in the ERP: delivery was abandoned".to_owned(), None),
+        Status::Cancelling => (format!("Being cancelled in the ERP{named}"), None),
+        Status::Cancelled => ("Cancelled".to_owned(), None),
     };
-    Headline { text, since, is_healthy }
+    Headline { text, since }
 }
 
 impl Page {
     /// Formats an amount in the order's currency.
     fn money(&self, amount: &Decimal) -> String {
-        self.currency.map_or_else(|| amount.to_string(), |currency| currency.format_amount(*amount))
+        let currency = Currency::from_code(&self.order.currency);
+        currency.map_or_else(|| amount.to_string(), |currency| currency.format_amount(*amount))
     }
 
-    /// Formats a stored sum, such as the amount paid, unless it is zero.
-    fn sum(&self, amount: &str) -> Option<String> {
-        let amount: Decimal = amount.parse().ok()?;
-        (!amount.is_zero()).then(|| self.money(&amount))
+    /// Whether any line has a unit price. WooCommerce sends only totals.
+    fn has_prices(&self) -> bool {
+        self.order.items.iter().any(|line| line.unit_price.is_some())
     }
 
     /// The open quantity of a line, if the order is partly shipped.
@@ -146,30 +186,25 @@ impl Page {
         (self.row.fulfilment == Fulfilment::Partly && !open.is_zero()).then(|| open.normalize())
     }
 
-    /// A shipment's number, carrier and tracking number.
-    fn parcel(shipment: &Shipment) -> String {
-        let followed = [&shipment.carrier, &shipment.tracking_number].into_iter().flatten();
-        [&shipment.external_shipment_id].into_iter().chain(followed).map(String::as_str).collect::<Vec<_>>().join(", ")
+    /// What a parcel contains, such as `2 × Mug, 1 × Tea`.
+    fn contents(&self, shipment: &Shipment) -> String {
+        let item = |item: &crate::store::shipment::ShippedLine| {
+            let line = self.order.items.iter().find(|line| line.line_id.as_ref() == Some(&item.line_id));
+            format!("{} × {}", item.qty.normalize(), line.map_or(item.line_id.as_str(), Page::line_name))
+        };
+        shipment.items.iter().map(item).collect::<Vec<_>>().join(", ")
     }
 
-    /// The lines of a postal address.
-    fn address(address: &Address) -> Vec<String> {
-        let joined = |parts: &[&Option<String>]| {
-            let parts: Vec<&str> = parts.iter().filter_map(|part| part.as_deref()).collect();
-            parts.join(" ")
-        };
-        let mut lines =
-            vec![address.company.clone().unwrap_or_default(), joined(&[&address.first_name, &address.last_name])];
-        lines.extend(address.lines.iter().cloned());
-        lines.push(joined(&[&address.postal_code, &address.city]));
-        lines.push(joined(&[&address.region, &address.country]));
-        lines.extend(address.pickup_point_id.as_ref().map(|id| format!("Pick-up point {id}")));
-        lines.retain(|line| !line.is_empty());
-        lines
+    /// Each address with its heading and its `kind` in the form that corrects it.
+    fn addresses(&self) -> [(&'static str, &'static str, Option<&Address>); 2] {
+        [
+            ("Shipping address", "shipping", self.order.shipping_address.as_ref()),
+            ("Billing address", "billing", self.order.billing_address.as_ref()),
+        ]
     }
 
     /// The display name of an order line.
     fn line_name(line: &OrderLine) -> &str {
-        line.name.as_deref().or(line.sku.as_deref()).unwrap_or_default()
+        line.name.as_deref().or(line.sku.as_deref()).unwrap_or(line.kind.as_str())
     }
 }

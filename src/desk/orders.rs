@@ -1,5 +1,6 @@
 //! `/desk/orders`: the order list, with search, filters and CSV export.
 
+use std::collections::HashSet;
 use std::io;
 
 use actix_web::HttpResponse;
@@ -10,10 +11,11 @@ use chrono::{NaiveDate, NaiveTime};
 use futures_util::{StreamExt, stream};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use super::csv;
 use super::layout::Layout;
+use super::links::order_path;
 use super::queries::{self, Entry};
 use super::request::{DeskContext, html, redirect};
+use super::{badge, csv};
 use crate::api::page::parse_timestamp;
 use crate::db::{self, Cursor, Db, DbError};
 use crate::problem::{Code, Problem};
@@ -34,7 +36,10 @@ const BATCH_SIZE: i64 = 500;
 struct Page {
     layout: Layout,
     orders: Vec<Entry>,
-    statuses: &'static [&'static str],
+    /// The ids of the orders that have an open issue.
+    flagged: HashSet<String>,
+    /// The options of the status filter: value and label.
+    statuses: Vec<(&'static str, &'static str)>,
     status: String,
     channel: String,
     from: String,
@@ -61,20 +66,22 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
     let criteria = Criteria::of(&context)?;
     let read = move |db: &mut Db, tenant_id: &str| {
         let page = criteria.page(db, tenant_id, LIMIT)?;
-        Ok((queries::listed(db, tenant_id, &page.ids)?, page.next))
+        let orders = queries::listed(db, tenant_id, &page.ids)?;
+        Ok((queries::needing_attention(db, tenant_id, &orders)?, orders, page.next))
     };
-    let (layout, (orders, next)) = context.read_with_layout(read).await?;
+    let (layout, (flagged, orders, next)) = context.read_with_layout(read).await?;
     if let [only] = orders.as_slice()
         && !layout.q.is_empty()
         && next.is_none()
     {
-        return Ok(redirect(&format!("/desk/orders/{}", utf8_percent_encode(&only.order_id, NON_ALPHANUMERIC))));
+        return Ok(redirect(&order_path(&only.order_id)));
     }
     let field = |name: &str| context.field(name).to_owned();
     let day = |name: &str| context.field(name).chars().take(DAY).collect();
     Ok(html(&Page {
         orders,
-        statuses: Status::TEXTS,
+        flagged,
+        statuses: Status::ALL.iter().map(|status| (status.as_str(), badge::of_status(*status).1)).collect(),
         status: field("status"),
         channel: field("channel"),
         from: day("from"),

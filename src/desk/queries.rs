@@ -1,7 +1,7 @@
 //! Queries that only the desk uses. Each is indexed and bounded, so a page costs the same with a
 //! million orders.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use chrono::TimeDelta;
 use diesel::dsl::sql;
@@ -9,13 +9,15 @@ use diesel::prelude::*;
 use diesel::sql_types::{BigInt, Bool, Text, Timestamp};
 use model::order::Order;
 
+use super::badge::{self, Badge, Tone};
 use super::display::DisplayTime;
-use crate::db::schema::{interventions, operations, orders, outbox};
+use crate::db::schema::{interventions, issues, operations, orders, outbox};
 use crate::db::{self, Cursor, Db, DbError, Unprepared};
-use crate::money::Currency;
+use crate::money::{Currency, exact};
 use crate::outbox::audit_log::Decision;
+use crate::outbox::stuck::UNRESOLVED;
 use crate::store::order::excerpt::excerpt;
-use crate::store::order::{self, OrderRow, Status};
+use crate::store::order::{self, Fulfilment, OrderRow, Status};
 use crate::{after_cursor, on_db};
 
 /// An order as shown in a list.
@@ -24,6 +26,8 @@ pub struct Entry {
     pub order_id: String,
     /// The shop's order number, else the shop's id, else our id.
     pub number: String,
+    /// The shop's id.
+    pub external_order_id: Option<String>,
     /// The customer's display name.
     pub customer: String,
     /// The sales channel, or empty.
@@ -31,6 +35,10 @@ pub struct Entry {
     pub status: Status,
     /// Whether the ERP rejected it and no operator has decided yet.
     pub is_undecided: bool,
+    /// Whether the ERP holds it until it is paid.
+    pub is_held: bool,
+    pub payment: Badge,
+    pub fulfilment: Fulfilment,
     pub erp_reference: Option<String>,
     /// The formatted gross total, or empty if the shop sent none.
     pub total: String,
@@ -41,6 +49,20 @@ impl Entry {
     /// When the order was created.
     pub fn created(&self) -> DisplayTime {
         DisplayTime(self.created_at)
+    }
+
+    /// Where it is on its way to the ERP.
+    pub fn status_badge(&self) -> Badge {
+        match self.status {
+            Status::Rejected if !self.is_undecided => Badge(Tone::Neutral, "Closed"),
+            Status::Confirmed if self.is_held => Badge(Tone::Warning, "On hold"),
+            status => badge::of_status(status),
+        }
+    }
+
+    /// How much of it has shipped.
+    pub fn shipping_badge(&self) -> Badge {
+        badge::of_fulfilment(self.fulfilment)
     }
 }
 
@@ -54,13 +76,22 @@ struct Row {
     document: String,
     created_at: db::Timestamp,
     given_up_at: Option<db::Timestamp>,
+    held: bool,
+    paid_amount: String,
+    refunded_amount: String,
+    fulfilment: Fulfilment,
 }
 
 impl Row {
     fn entry(self) -> Result<Entry, DbError> {
         let order: Order = order::read(&self.document)?;
         let names = [&order.external_order_number, &order.external_order_id];
+        let [paid, refunded] = [&self.paid_amount, &self.refunded_amount].map(|sum| exact(sum).unwrap_or_default());
         Ok(Entry {
+            external_order_id: order.external_order_id.clone(),
+            payment: badge::of_payment(order.gross(), paid, refunded),
+            is_held: self.held,
+            fulfilment: self.fulfilment,
             number: names.into_iter().flatten().next().unwrap_or(&self.order_id).clone(),
             customer: customer(&order),
             total: order
@@ -103,6 +134,10 @@ pub fn entries(db: &mut Db, tenant_id: &str, ids: &[&str]) -> Result<HashMap<Str
             excerpt,
             orders::created_at,
             orders::given_up_at,
+            orders::held,
+            orders::paid_amount,
+            orders::refunded_amount,
+            orders::fulfilment,
         )))
         .load(conn))?;
     rows.into_iter().map(|row| Ok((row.order_id.clone(), row.entry()?))).collect()
@@ -115,14 +150,58 @@ pub fn listed(db: &mut Db, tenant_id: &str, ids: &[String]) -> Result<Vec<Entry>
     Ok(ids.iter().filter_map(|id| found.remove(id)).collect())
 }
 
+/// The ids of those orders that have an open issue.
+pub fn needing_attention(db: &mut Db, tenant_id: &str, orders: &[Entry]) -> Result<HashSet<String>, DbError> {
+    let ids: Vec<&str> = orders.iter().map(|order| order.order_id.as_str()).collect();
+    let unresolved: Vec<Option<String>> = on_db!(&mut *db, conn => Unprepared(operations::table
+        .filter(operations::tenant_id.eq(tenant_id))
+        .filter(operations::order_id.eq_any(&ids))
+        .filter(sql::<Bool>(UNRESOLVED))
+        .select(operations::order_id))
+        .load(conn))?;
+    // Our own id stands in for a missing external one.
+    let key = |order: &Entry| (order.channel.clone(), order.external_order_id.clone().or(Some(order.order_id.clone())));
+    let (channels, external_ids): (HashSet<_>, Vec<_>) = orders.iter().map(key).unzip();
+    let of_shops: Vec<(String, Option<String>)> = on_db!(db, conn => Unprepared(issues::table
+        .filter(issues::tenant_id.eq(tenant_id))
+        .filter(issues::channel.eq_any(&channels))
+        .filter(issues::external_order_id.eq_any(&external_ids))
+        .filter(sql::<Bool>("issues.state = 'open'"))
+        .select((issues::channel, issues::external_order_id)))
+        .load(conn))?;
+    let others = orders.iter().filter(|order| order.is_undecided || of_shops.contains(&key(order)));
+    Ok(others.map(|order| order.order_id.clone()).chain(unresolved.into_iter().flatten()).collect())
+}
+
+/// Loads an order's row.
+pub fn row(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<OrderRow>, DbError> {
+    let row = orders::table.find((tenant_id, order_id));
+    Ok(on_db!(db, conn => row.select(OrderRow::as_select()).first(conn).optional())?)
+}
+
 /// Loads an order with its lines.
 pub fn order(db: &mut Db, tenant_id: &str, order_id: &str) -> Result<Option<(OrderRow, Order)>, DbError> {
-    let row: Option<OrderRow> = on_db!(&mut *db, conn => orders::table
-        .find((tenant_id, order_id))
-        .select(OrderRow::as_select())
-        .first(conn)
-        .optional())?;
-    row.map(|row| order::whole(db, tenant_id, &row).map(|order| (row, order))).transpose()
+    row(db, tenant_id, order_id)?.map(|row| order::whole(db, tenant_id, &row).map(|order| (row, order))).transpose()
+}
+
+/// The id of an operation's order.
+pub fn order_of_operation(db: &mut Db, tenant_id: &str, operation_id: &str) -> Result<Option<String>, DbError> {
+    let row = operations::table.find((tenant_id, operation_id)).select(operations::order_id);
+    Ok(on_db!(db, conn => row.first::<Option<String>>(conn).optional())?.flatten())
+}
+
+/// What these shop issues are about, by issue id: the channel, and the shop's id of the order.
+pub fn shop_orders(db: &mut Db, tenant_id: &str, issue_ids: &[&str]) -> Result<HashMap<String, String>, DbError> {
+    let rows: Vec<(String, String, Option<String>)> = on_db!(db, conn => Unprepared(issues::table
+        .filter(issues::tenant_id.eq(tenant_id))
+        .filter(issues::issue_id.eq_any(issue_ids))
+        .select((issues::issue_id, issues::channel, issues::external_order_id)))
+        .load(conn))?;
+    let name = |channel, order: Option<String>| match order {
+        Some(order) => format!("{order} of {channel}"),
+        None => channel,
+    };
+    Ok(rows.into_iter().map(|(id, channel, order)| (id, name(channel, order))).collect())
 }
 
 /// A decision and its order id. If the operation has been deleted, the id is the decision's target.

@@ -9,7 +9,7 @@ use askama::Template;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::display::MAX_COUNT;
-use super::layout::Layout;
+use super::layout::{Layout, with_done};
 use crate::api::trace_id::TraceId;
 use crate::api::{AppState, body, path};
 use crate::api_key::{Principal, session};
@@ -26,8 +26,8 @@ const COOKIE: &str = "__Host-desk";
 /// The session cookie on localhost, which has no HTTPS.
 const LOCAL_COOKIE: &str = "desk";
 
-/// The maximum size of a form, in bytes.
-const MAX_FORM: usize = 16 * 1024;
+/// The maximum size of a form, in bytes: enough for a whole page of selected issues.
+const MAX_FORM: usize = 64 * 1024;
 
 /// The maximum length of a redirect target. nginx rejects response headers above 4 KiB.
 const MAX_BACK: usize = 1_000;
@@ -44,7 +44,17 @@ pub struct DeskContext {
 impl DeskContext {
     /// A trimmed field of the query or the form; empty if it is missing.
     pub fn field(&self, name: &str) -> &str {
-        self.fields.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value.trim())
+        self.values(name).next().unwrap_or_default()
+    }
+
+    /// Every trimmed value of a field, such as of several checkboxes.
+    pub fn values<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a str> {
+        self.fields.iter().filter(move |(known, _)| known == name).map(|(_, value)| value.trim())
+    }
+
+    /// A redirect to the form's page, with the flash message `done`.
+    pub fn back(&self, done: &str) -> HttpResponse {
+        redirect(&with_done(desk_path(self.field("back")), done))
     }
 
     /// The path parameter.
@@ -155,7 +165,7 @@ where
 
 /// Parses a query string or a form. The number of fields is capped to bound time and memory.
 fn fields_of(text: &[u8]) -> Result<Vec<(String, String)>, Problem> {
-    const MAX_FIELDS: usize = 200;
+    const MAX_FIELDS: usize = 600;
     let too_many = || Problem::new(Code::MalformedRequest, format!("Send at most {MAX_FIELDS} fields."));
     let fields: Vec<_> = url::form_urlencoded::parse(text).into_owned().take(MAX_FIELDS + 1).collect();
     Some(fields).filter(|fields| fields.len() <= MAX_FIELDS).ok_or_else(too_many)
@@ -296,9 +306,9 @@ pub fn finish(request: &HttpRequest, result: Result<HttpResponse, Problem>) -> H
         let assets_version = super::assets::VERSION.as_str();
         let mut response = html(&ProblemPage {
             assets_version,
-            title: entry.title,
+            title: if problem.code == Code::InvalidRequest { "The form is incomplete or invalid" } else { entry.title },
             detail: &problem.detail,
-            advice: entry.advice,
+            advice: advice(entry.status),
             trace_id,
         });
         if let Some(seconds) = problem.after_seconds {
@@ -308,6 +318,16 @@ pub fn finish(request: &HttpRequest, result: Result<HttpResponse, Problem>) -> H
         *response.status_mut() = status.expect("the catalogue holds HTTP status codes");
         response
     })
+}
+
+/// What an operator can do about an error. The catalogue's advice is for API clients.
+fn advice(status: u16) -> &'static str {
+    match status {
+        403 => "Ask your administrator for an API key that allows this.",
+        404 => "Check the link, or search from the desk.",
+        429 | 500.. => "Wait a moment, then reload this page. Sending the same form twice is safe.",
+        _ => "Go back, and reload that page to see the current state.",
+    }
 }
 
 /// The 404 page.

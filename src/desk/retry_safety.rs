@@ -1,5 +1,6 @@
 //! Whether a retry is safe: the advice shown beside every retry button.
 
+use super::badge::{Badge, Tone};
 use crate::connection::outcome::Outcome;
 use crate::connectors::{MessageType, Verification};
 use crate::outbox::Kind;
@@ -34,29 +35,30 @@ impl RetrySafety {
         if is_payment && matches!(order, Status::Accepted | Status::Rejected) {
             return RetrySafety::OrderFirst;
         }
-        if stuck.last_outcome == Some(Outcome::Conflict) {
-            return RetrySafety::Conflict;
-        }
-        match (stuck.unknown_since, how) {
-            (None, _) if stuck.last_outcome == Some(Outcome::Rejected) => RetrySafety::Rejected,
-            (None, _) => RetrySafety::Absent,
-            _ if stuck.elsewhere => RetrySafety::CheckManually,
-            (Some(_), Some(Verification::LookupThenSend | Verification::LookupAndWait)) => RetrySafety::LookupFirst,
-            (Some(_), Some(Verification::Resend)) => RetrySafety::Deduplicated,
-            (Some(_), Some(Verification::Manual) | None) => RetrySafety::CheckManually,
+        let is_unknown = stuck.unknown_since.is_some();
+        match (stuck.last_outcome, how) {
+            (_, Some(Verification::Manual) | None) if is_unknown => RetrySafety::CheckManually,
+            _ if is_unknown && stuck.elsewhere => RetrySafety::CheckManually,
+            // A conflict that a mapping ends is not one to fix in the ERP.
+            (Some(Outcome::Conflict), _) if stuck.unmapped.is_some() => RetrySafety::LookupFirst,
+            (Some(Outcome::Conflict), _) => RetrySafety::Conflict,
+            (_, Some(Verification::Resend)) if is_unknown => RetrySafety::Deduplicated,
+            _ if is_unknown => RetrySafety::LookupFirst,
+            (Some(Outcome::Rejected), _) => RetrySafety::Rejected,
+            _ => RetrySafety::Absent,
         }
     }
 
-    /// A short label.
+    /// The advice in short.
     #[must_use]
-    pub fn short(self) -> &'static str {
+    pub fn badge(self) -> Badge {
         match self {
-            RetrySafety::OrderFirst => "Resolve order first",
-            RetrySafety::Conflict => "Fix first",
+            RetrySafety::OrderFirst => Badge(Tone::Neutral, "Resolve order first"),
+            RetrySafety::Conflict => Badge(Tone::Warning, "Fix first"),
             RetrySafety::Rejected | RetrySafety::Absent | RetrySafety::LookupFirst | RetrySafety::Deduplicated => {
-                "Safe"
+                Badge(Tone::Good, "Safe to retry")
             }
-            RetrySafety::CheckManually => "Check first",
+            RetrySafety::CheckManually => Badge(Tone::Bad, "Check first"),
         }
     }
 
@@ -70,9 +72,7 @@ impl RetrySafety {
             RetrySafety::Absent => "It did not arrive. A retry is safe.",
             RetrySafety::LookupFirst => "It may have arrived. A retry is safe: it is looked up before it is resent.",
             RetrySafety::Deduplicated => "It may have arrived. A retry is safe: the receiver ignores duplicates.",
-            RetrySafety::CheckManually => {
-                "It may have arrived, and a retry sends it again. Check the remote system first."
-            }
+            RetrySafety::CheckManually => "It may have arrived, and a retry could create a duplicate.",
         }
     }
 
@@ -83,6 +83,18 @@ impl RetrySafety {
             RetrySafety::Rejected | RetrySafety::Absent | RetrySafety::LookupFirst | RetrySafety::Deduplicated => true,
             RetrySafety::OrderFirst | RetrySafety::Conflict | RetrySafety::CheckManually => false,
         }
+    }
+
+    /// Whether the receiver may have the message, or a part of it.
+    #[must_use]
+    pub fn may_have_arrived(self) -> bool {
+        !matches!(self, RetrySafety::OrderFirst | RetrySafety::Rejected | RetrySafety::Absent)
+    }
+
+    /// Whether a retry needs a confirmation and a reason.
+    #[must_use]
+    pub fn needs_confirmation(self) -> bool {
+        self == RetrySafety::CheckManually
     }
 
     /// Whether a retry is offered at all.
@@ -136,6 +148,7 @@ mod tests {
             (payment, Outcome::NotDelivered, false, Status::Accepted, looks, RetrySafety::OrderFirst),
             (payment, Outcome::NotDelivered, false, Status::Confirmed, looks, RetrySafety::Absent),
             (order, Outcome::Conflict, true, Status::Accepted, looks, RetrySafety::Conflict),
+            (order, Outcome::Conflict, true, Status::Accepted, Some(Verification::Manual), RetrySafety::CheckManually),
             (order, Outcome::Rejected, false, Status::Rejected, looks, RetrySafety::Rejected),
             (order, Outcome::Unknown, true, Status::Accepted, looks, RetrySafety::LookupFirst),
             (

@@ -389,7 +389,7 @@ impl ShopEntry {
 }
 
 /// Up to `limit` entries of a tenant, newest first, after the position `(since, id)`. The caller
-/// should hold a snapshot, because this takes three queries.
+/// should hold a snapshot, because this takes several queries.
 pub fn list(
     db: &mut Db,
     tenant_id: &str,
@@ -408,6 +408,18 @@ pub fn list(
         }
         rows.order((issues::created_at.desc(), issues::issue_id.desc())).limit(limit).load(conn)
     })?;
+    entries(db, tenant_id, &newest)
+}
+
+/// The entry of one order, if it has open issues.
+pub fn entry_of_order(db: &mut Db, key: &OrderKey) -> Result<Option<ShopEntry>, DbError> {
+    let open = rows_of_order(db, key)?.into_iter().filter(|row| row.state == State::Open);
+    let Some(newest) = open.max_by_key(|row| (row.created_at, row.issue_id.clone())) else { return Ok(None) };
+    Ok(entries(db, &key.tenant_id, &[newest])?.pop())
+}
+
+/// The entries that these issues represent.
+fn entries(db: &mut Db, tenant_id: &str, newest: &[Row]) -> Result<Vec<ShopEntry>, DbError> {
     let channels: BTreeSet<&str> = newest.iter().map(|row| row.channel.as_str()).collect();
     let ids: Vec<&str> = newest.iter().filter_map(|row| row.external_order_id.as_deref()).collect();
     let mut open: Vec<Row> = on_db!(&mut *db, conn => Unprepared(issues::table
@@ -417,12 +429,20 @@ pub fn list(
         .select(Row::as_select()))
         .load(conn))?;
     open.sort_by_key(|row| (IssueCode::REFUNDS.contains(&row.code), row.created_at));
-    let order_ids: Vec<((String, Option<String>), String)> = on_db!(db, conn => Unprepared(orders::table
+    let mut order_ids: Vec<((String, Option<String>), String)> = on_db!(&mut *db, conn => Unprepared(orders::table
         .filter(orders::tenant_id.eq(tenant_id))
         .filter(orders::channel.eq_any(&channels))
         .filter(orders::external_order_id.eq_any(&ids))
         .select(((orders::channel, orders::external_order_id), orders::order_id)))
         .load(conn))?;
+    // See `OrderKey::of_issues`.
+    let without_external_id: Vec<((String, Option<String>), String)> = on_db!(db, conn => Unprepared(orders::table
+        .filter(orders::tenant_id.eq(tenant_id))
+        .filter(orders::order_id.eq_any(&ids))
+        .filter(orders::external_order_id.is_null())
+        .select(((orders::channel, orders::order_id.nullable()), orders::order_id)))
+        .load(conn))?;
+    order_ids.extend(without_external_id);
     let order_ids: HashMap<_, _> = order_ids.into_iter().collect();
 
     let entry = |row: &Row| {

@@ -56,6 +56,10 @@ pub trait ShopConnector: Send + Sync {
     /// imported is a snapshot, with the reason in [`Snapshot::order`].
     fn snapshot(&self, payload: &str, channel: &str, settings: &str) -> Result<Snapshot, String>;
 
+    /// The page of an order in the admin of the shop at `shop_url`. `None` if the id is not one of
+    /// this platform's.
+    fn order_page(&self, shop_url: &str, order_id: &str) -> Option<String>;
+
     /// The SKU and quantity of each product line that is readable, even if the order is not.
     fn ordered(&self, payload: &str, settings: &str) -> Vec<(String, Decimal)>;
 

@@ -86,6 +86,10 @@ impl ShopConnector for WooCommerce {
         snapshot::parse(payload, channel, &Settings::parse(settings)?)
     }
 
+    fn order_page(&self, shop_url: &str, order_id: &str) -> Option<String> {
+        order_id.parse::<u64>().is_ok().then(|| snapshot::admin_page(shop_url, order_id))
+    }
+
     fn ordered(&self, payload: &str, settings: &str) -> Vec<(String, Decimal)> {
         let parsed = snapshot::parse_json(payload).ok().zip(Settings::parse(settings).ok());
         parsed.map(|(order, settings)| stock::ordered(&order, &settings)).unwrap_or_default()

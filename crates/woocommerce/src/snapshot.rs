@@ -168,8 +168,13 @@ fn summary(body: &Json, order_id: &str, totals: Option<&Totals>) -> Summary {
         number: text(body, "number").map(|number| shortened(&number)),
         customer: customer.map(|name| shortened(&name)),
         amount: totals.map(|totals| totals.currency.format_amount(totals.gross)),
-        link: home.map(|(home, _)| shortened(&format!("{home}/wp-admin/post.php?post={order_id}&action=edit"))),
+        link: home.map(|(home, _)| shortened(&admin_page(home, order_id))),
     }
+}
+
+/// An order's page in the admin. With the newer order tables, WooCommerce redirects from there.
+pub(super) fn admin_page(home: &str, order_id: &str) -> String {
+    format!("{}/wp-admin/post.php?post={order_id}&action=edit", home.trim_end_matches('/'))
 }
 
 #[cfg(test)]

@@ -332,6 +332,8 @@ fn changes() {
     let edited = || in_sync().total(25);
     let exported = || edited().status(Status::Confirmed);
     let corrected = |hours| in_sync().here(|ours| (ours.content, ours.corrected_at) = (order(30), Some(at(hours))));
+    let address = || Some(model::order::Address::parse(&crate::json::parse(br#"{"city":"Bonn"}"#).unwrap()).unwrap());
+    let moved = || in_sync().here(|ours| (ours.content.shipping_address, ours.has_corrected_address) = (address(), true));
     let rejected = edited().submitted(Step::Replace(1), Some(Code::OrderNotReplaceable));
     check(vec![
         ("no change", in_sync(), ""),
@@ -350,6 +352,8 @@ fn changes() {
         ("until the shop's order changes", corrected(2).total(25), "change-1"),
         ("an edit that waited undoes no correction", corrected(6).total(25), "!change_conflict"),
         ("nor does one that may be old", corrected(2).with(|facts| facts.previous = None), "!change_conflict"),
+        ("nor one that would restore an address", moved().total(25), "!change_conflict"),
+        ("a corrected address stays", moved(), ""),
         ("an edit makes it unreadable", in_sync().unreadable(), "!order_unreadable"),
     ]);
 }

@@ -1,0 +1,159 @@
+//! `/desk/mappings`: maps a SKU, a kind of line or a tax rate to a product or tax of the ERP, and
+//! resends everything that waited for it.
+
+use actix_web::HttpResponse;
+use askama::Template;
+
+use super::cases::{self, Case};
+use super::command::{self, is_settled, key_for};
+use super::display::counted;
+use super::layout::{Layout, with_done};
+use super::request::{DeskContext, html, redirect};
+use super::{queries, remote};
+use crate::commands::Command;
+use crate::commands::set_mapping::SetMapping;
+use crate::connection::{self, Destination};
+use crate::connectors::Gateways;
+use crate::connectors::mapping::{Candidate, MAX_CANDIDATES, Mappings, Source};
+use crate::db::{Db, DbError};
+use crate::outbox::stuck::{self, StuckCursor};
+use crate::problem::{Code, Problem};
+
+/// Issues per query.
+const BATCH_SIZE: i64 = 500;
+
+/// How many of the waiting orders are listed.
+const SHOWN: usize = 20;
+
+#[derive(Template)]
+#[template(path = "mappings.html")]
+struct List {
+    layout: Layout,
+    mappings: Vec<(Source, String)>,
+}
+
+#[derive(Template)]
+#[template(path = "mapping.html")]
+struct Form {
+    layout: Layout,
+    source: Source,
+    /// The name of a line with this SKU or kind, or empty.
+    sold_as: String,
+    current: Option<String>,
+    waiting: Vec<Case>,
+    search: String,
+    /// The ERP's products or taxes, or why it could not be asked.
+    candidates: Result<Vec<Candidate>, String>,
+}
+
+impl Form {
+    fn is_tax(&self) -> bool {
+        matches!(self.source, Source::Tax(_))
+    }
+
+    fn has_more(candidates: &[Candidate]) -> bool {
+        candidates.len() >= MAX_CANDIDATES
+    }
+
+    fn shown(&self) -> &[Case] {
+        &self.waiting[..self.waiting.len().min(SHOWN)]
+    }
+
+    fn button(&self) -> String {
+        match self.waiting.iter().filter(|case| case.safety.is_safe()).count() {
+            0 => "Save mapping".to_owned(),
+            count => format!("Save and resend {}", counted(count, "order")),
+        }
+    }
+}
+
+/// `GET /desk/mappings`.
+pub async fn list(context: DeskContext) -> Result<HttpResponse, Problem> {
+    let (layout, stored) = context.read_with_layout(stored).await?;
+    let mappings = stored.all().map(|(source, target)| (source, target.to_owned())).collect();
+    Ok(html(&List { layout, mappings }))
+}
+
+/// `GET /desk/mappings/edit?source=…`. It searches the ERP for `search`, or else for the name under
+/// which the shop sold the product.
+pub async fn edit(context: DeskContext) -> Result<HttpResponse, Problem> {
+    context.who.require(SetMapping::SPEC.scope)?;
+    let (source, gateways) = (source_of(&context)?, context.gateways());
+    let wanted = source.clone();
+    let read = context.read_with_layout(move |db, tenant_id| {
+        let waiting = waiting_for(db, tenant_id, &wanted, &gateways)?;
+        let order = waiting.first().map(|case| queries::order(db, tenant_id, &case.order.order_id)).transpose()?;
+        let mut lines = order.flatten().into_iter().flat_map(|(_, order)| order.items);
+        let sold_as = lines.find(|line| Source::of_line(line).as_ref() == Some(&wanted)).and_then(|line| line.name);
+        Ok((waiting, sold_as.unwrap_or_default(), stored(db, tenant_id)?.get(&wanted).map(str::to_owned)))
+    });
+    let (layout, (waiting, sold_as, current)) = read.await?;
+
+    let typed = context.values("search").next();
+    // A shop appends the variant to the product's name, as in "Mug - blue".
+    let mut search = typed.or_else(|| sold_as.split(" - ").next()).unwrap_or_default().to_owned();
+    let mut candidates = find_candidates(&context, &source, &search).await?;
+    if typed.is_none() && !search.is_empty() && candidates.as_ref().is_ok_and(Vec::is_empty) {
+        search.clear();
+        candidates = find_candidates(&context, &source, &search).await?;
+    }
+    Ok(html(&Form { layout, source, sold_as, current, waiting, search, candidates }))
+}
+
+async fn find_candidates(
+    context: &DeskContext,
+    source: &Source,
+    search: &str,
+) -> Result<Result<Vec<Candidate>, String>, Problem> {
+    remote::ask_erp(context, async |gateway| gateway.candidates(source, search).await).await
+}
+
+/// `POST /desk/mappings`. Without a `target` it removes the mapping. Each waiting message is resent by
+/// a command of its own, so repeating the form completes an interrupted one.
+pub async fn save(context: DeskContext) -> Result<HttpResponse, Problem> {
+    let (source, target) = (source_of(&context)?, context.field("target"));
+    let body = command::object(&[
+        ("source", context.field("source")),
+        ("target", target),
+        ("reason", context.field("reason")),
+    ]);
+    command::submit::<SetMapping>(&context, context.field("key"), command::request(None, body)).await?;
+    if target.is_empty() {
+        return Ok(redirect(&with_done("/desk/mappings", "unmap")));
+    }
+
+    let gateways = context.gateways();
+    let waiting = context.read(move |db, tenant_id| waiting_for(db, tenant_id, &source, &gateways)).await?;
+    if waiting.is_empty() {
+        return Ok(redirect(&with_done("/desk/mappings", "saved")));
+    }
+    let mut is_complete = true;
+    // Oldest first, so that the ERP gets the orders in their sequence.
+    for case in waiting.iter().rev() {
+        let (id, since) = (&case.stuck.operation_id, case.seen_at());
+        is_complete &=
+            case.safety.is_safe() && is_settled(command::retry(&context, &key_for(&context, id), id, &since).await)?;
+    }
+    Ok(redirect(&with_done("/desk/stuck", if is_complete { "map" } else { "partly" })))
+}
+
+fn source_of(context: &DeskContext) -> Result<Source, Problem> {
+    let unknown = || Problem::new(Code::InvalidParameter, "Only a SKU, a kind of line or a tax can be mapped.");
+    Source::from_text(context.field("source")).ok_or_else(unknown)
+}
+
+fn stored(db: &mut Db, tenant_id: &str) -> Result<Mappings, DbError> {
+    connection::find(db, tenant_id, Destination::Erp)?.map_or(Ok(Mappings::default()), |erp| erp.read_mappings())
+}
+
+/// Every issue whose last attempt lacked this mapping, newest first.
+fn waiting_for(db: &mut Db, tenant_id: &str, source: &Source, gateways: &Gateways) -> Result<Vec<Case>, DbError> {
+    let (mut waiting, mut after) = (Vec::new(), None);
+    loop {
+        let mut batch = stuck::list(db, tenant_id, after.as_ref(), BATCH_SIZE)?;
+        let Some(last) = batch.last() else { return Ok(waiting) };
+        after = Some(StuckCursor { since: last.since, operation_id: last.operation_id.clone() });
+        batch.retain(|stuck| stuck.unmapped.as_ref() == Some(source));
+        waiting.extend(cases::read(db, tenant_id, batch, gateways)?);
+    }
+}

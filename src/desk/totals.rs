@@ -1,0 +1,90 @@
+//! The sums below an order's lines. They are the shop's figures, and a row explains any difference
+//! between them.
+
+use model::money::{Currency, sum};
+use model::order::Order;
+use rust_decimal::Decimal;
+
+/// One sum.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Row {
+    /// What it is.
+    pub label: &'static str,
+    /// The amount in the order's currency.
+    pub amount: Decimal,
+    /// Whether it is the result of the rows above.
+    pub is_result: bool,
+}
+
+/// The rows from the subtotal to the outstanding amount, without those that are unknown.
+/// `is_due` is `false` for an order that nobody has to pay any more.
+pub fn of(order: &Order, (paid, refunded): (Decimal, Decimal), is_due: bool) -> Vec<Row> {
+    let taxes: Vec<_> = order.items.iter().flat_map(|line| &line.taxes).map(|tax| tax.amount).collect();
+    let of_lines = if taxes.is_empty() { None } else { sum(taxes) };
+    let tax = order.totals.as_ref().and_then(|totals| totals.tax).or(of_lines);
+    let (tax_included, tax_on_top) = if order.prices_include_tax { (tax, None) } else { (None, tax) };
+    let net = order.totals.as_ref().and_then(|totals| totals.net).filter(|_| !order.prices_include_tax);
+    let subtotal = sum(order.items.iter().map(|line| line.total)).or(net);
+    let total = order.gross();
+    let rest = total.zip(subtotal).map(|(total, subtotal)| total - subtotal - tax_on_top.unwrap_or_default());
+    let outstanding = total.filter(|_| is_due).map(|total| (total - paid - refunded).max(Decimal::ZERO));
+
+    let unless_zero = |amount: Option<Decimal>| amount.filter(|amount| !amount.is_zero());
+    let rows = [
+        ("Subtotal", subtotal, false),
+        ("Tax", tax_on_top, false),
+        (
+            if is_rounding(order, rest.unwrap_or_default()) { "Rounding" } else { "Not itemised" },
+            unless_zero(rest),
+            false,
+        ),
+        ("Total", total, true),
+        ("Included tax", tax_included, false),
+        ("Paid", unless_zero(Some(paid)), false),
+        ("Refunded", unless_zero(Some(refunded)), false),
+        ("Outstanding", outstanding, true),
+    ];
+    rows.into_iter().filter_map(|(label, amount, is_result)| Some(Row { label, amount: amount?, is_result })).collect()
+}
+
+/// Whether the declared rounding and that of the lines explain a difference.
+fn is_rounding(order: &Order, difference: Decimal) -> bool {
+    let declared = order.totals.as_ref().and_then(|totals| totals.rounding).unwrap_or_default();
+    let tolerance = Currency::from_code(&order.currency).map(|currency| currency.tolerance(order.items.len()));
+    (difference - declared).abs() <= tolerance.unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use model::order::Order;
+    use serde_json::{Value, json};
+
+    use crate::body::Body;
+
+    fn rows(includes_tax: bool, line: &Value, totals: &Value, paid: u32) -> String {
+        let body = json!({
+            "customerId": "c", "currency": "EUR", "pricesIncludeTax": includes_tax, "items": [line], "totals": totals
+        });
+        let order = Order::parse(&crate::json::parse(body.to_string().as_bytes()).unwrap()).unwrap();
+        let rows = super::of(&order, (paid.into(), 0.into()), true);
+        rows.iter().map(|row| format!("{} {}", row.label, row.amount.normalize())).collect::<Vec<_>>().join(", ")
+    }
+
+    #[test]
+    fn the_rows_add_up() {
+        let line = |total: &str| json!({"sku": "A", "qty": 1, "total": total, "taxes": [{"amount": "19"}]});
+        assert_eq!(
+            rows(false, &line("100"), &json!({"net": "100", "tax": "19", "gross": "119"}), 50),
+            "Subtotal 100, Tax 19, Total 119, Paid 50, Outstanding 69"
+        );
+        assert_eq!(
+            rows(true, &line("118.98"), &json!({"gross": "119", "rounding": "0.02"}), 119),
+            "Subtotal 118.98, Rounding 0.02, Total 119, Included tax 19, Paid 119, Outstanding 0"
+        );
+        assert_eq!(
+            rows(false, &json!({"sku": "A", "qty": 1, "total": "100"}), &json!({"gross": "119"}), 0),
+            "Subtotal 100, Not itemised 19, Total 119, Outstanding 119"
+        );
+        assert_eq!(rows(false, &json!({"sku": "A", "qty": 1}), &Value::Null, 0), "");
+    }
+}
