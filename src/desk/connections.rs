@@ -5,7 +5,7 @@ use actix_web::HttpResponse;
 use askama::Template;
 
 use super::badge::{self, Badge};
-use super::display::{DisplayTime, capped_count};
+use super::display::DisplayTime;
 use super::layout::{Layout, with_done};
 use super::request::{DeskContext, html, redirect};
 use super::{command, remote};
@@ -52,10 +52,6 @@ impl Card {
 
     fn badge(&self) -> Badge {
         badge::of_connection(self.health.state)
-    }
-
-    fn backlog(&self) -> Option<String> {
-        self.health.backlog.map(capped_count)
     }
 
     fn is_configured(&self) -> bool {

@@ -41,7 +41,7 @@ struct Page {
     /// The age of the oldest issue.
     oldest: Option<String>,
     /// The number of messages that wait for the ERP.
-    backlog: String,
+    backlog: i64,
     median_delivery_time: Option<String>,
     /// The orders of all channels.
     total: Series,
@@ -99,7 +99,7 @@ pub async fn show(context: DeskContext) -> Result<HttpResponse, Problem> {
     let top = axis_top(found.hourly.iter().copied().max().unwrap_or_default());
     Ok(html(&Page {
         sentence: sentence(found.tally.count, &found.connections),
-        backlog: capped_count(erp.and_then(|erp| erp.backlog).unwrap_or_default()),
+        backlog: erp.and_then(|erp| erp.backlog).unwrap_or_default(),
         connections: found.connections,
         oldest: found.tally.oldest.map(|oldest| span(now - oldest)),
         median_delivery_time: found.delivery_times.get(found.delivery_times.len() / 2).copied().map(span),

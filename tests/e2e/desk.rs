@@ -4,3 +4,4 @@
 mod accessibility;
 mod browser;
 mod decisions;
+mod repairs;

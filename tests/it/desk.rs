@@ -16,6 +16,8 @@ use support::transaction::{OpenTransaction, until_waiting};
 use support::wait::eventually;
 use support::world::{CLIENT, TENANT, World, on_both_databases, on_postgres};
 
+pub mod repairs;
+
 const VIEW_SCOPES: &[&str] = &["orders:read", "operations:read"];
 
 /// A request of a browser to the desk, with a cookie, as a page of the desk itself sends it.
@@ -96,7 +98,7 @@ on_both_databases! {
     async fn large_unauthenticated_forms_are_not_read(world: World) {
         let (browser, long) = (world.anonymous(), "x".repeat(20_000));
         desk_request(&browser, Method::POST, "/desk/sign-in", "", &[("key", &long[..5_000])]).await.expect(400);
-        desk_request(&browser, Method::POST, "/desk/stuck/retry", "", &[("key", &long)]).await.expect(303);
+        desk_request(&browser, Method::POST, "/desk/stuck/apply", "", &[("key", &long)]).await.expect(303);
         let mut raw = world.raw();
         raw.send(b"POST /desk/sign-in HTTP/1.1\r\nHost: localhost\r\nSec-Fetch-Site: same-origin\r\nTransfer-Encoding: chunked\r\n\r\n");
         assert_eq!(raw.response().status, Some(400));
@@ -241,12 +243,12 @@ on_both_databases! {
         relay.drain(&world).await;
         let (browser, cookie) = signed_in(&world, VIEW_SCOPES).await;
         let page = desk_request(&browser, Method::GET, "/desk/stuck", &cookie, &[]).await.expect(200).text();
-        assert_eq!(page.matches(r#"<section class="group">"#).count(), 1, "{page}");
-        let (_, below) = page.split_once(r#"<tr class="below">"#).expect("the payment is below its order");
+        assert_eq!(page.matches(r#"<section class="card group">"#).count(), 1, "{page}");
+        let (_, below) = page.split_once(r#"<li class="below">"#).expect("the payment is below its order");
         assert!(below.contains("Resolve order first") && below.contains(&paid), "{page}");
-        let rows: Vec<&str> = page.split("<tr").filter(|row| row.contains("/desk/orders/ord_")).collect();
+        let rows: Vec<&str> = page.split("<li").filter(|row| row.contains("/desk/orders/ord_")).collect();
         let order = rows.iter().position(|row| row.starts_with(r#" class="below""#)).expect("it was just found") - 1;
-        assert!(rows[order].contains(&paid) && rows[order].contains("rejected the order"), "{page}");
+        assert!(rows[order].contains(&paid) && rows[order].contains("no product 1"), "{page}");
     }
 
     async fn issue_pages_are_shorter_when_orders_are_large(world: World) {
@@ -354,7 +356,7 @@ on_both_databases! {
         let (browser, cookie) = signed_in(&world, VIEW_SCOPES).await;
         let path = format!("/desk/orders/{}", order.json()["orderId"].as_str().expect("it has an id"));
         desk_request(&browser, Method::GET, &path, &cookie, &[]).await.expect(404);
-        for page in ["/desk", "/desk/orders", "/desk/orders.csv", "/desk/stuck", "/desk/journal"] {
+        for page in ["/desk", "/desk/orders", "/desk/orders.csv", "/desk/stuck", "/desk/connections", "/desk/journal"] {
             let text = desk_request(&browser, Method::GET, page, &cookie, &[]).await.expect(200).text();
             assert!(!text.contains("cus_123") && !text.contains("ord_"), "{page}: {text}");
         }

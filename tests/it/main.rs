@@ -11,6 +11,7 @@ mod idempotency;
 mod inbox;
 mod lifecycle;
 mod mail;
+mod notify;
 mod order;
 mod outbox;
 mod readme;

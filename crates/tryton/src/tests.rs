@@ -3,9 +3,11 @@
 use std::collections::HashMap;
 
 use connector::Failure;
+use connector::erp::mapping::Source;
 use connector::erp::options::GatewayOptions;
 use connector::erp::sale_options::{Payments, Target};
 use connector::erp::tax::Tax;
+use connector::outcome::FailureKind;
 use model::body::Body;
 use model::json::{self, Json};
 use model::money::exact;
@@ -120,14 +122,16 @@ fn unmappable_line_is_rejected_with_its_number() {
         (r#"{"sku":"TEE","qty":1,"unitPrice":1,"taxes":[{"amount":1}]}"#, "it has a tax without a rate"),
     ] {
         let order = order(&format!(r#"{{"customerId":"c","currency":"EUR","items":[{first},{line}]}}"#));
-        assert_eq!(mapped(&order), Err(Failure::Rejected(format!("item 2: {reply}"))), "{line}");
+        let failure = mapped(&order).unwrap_err();
+        assert_eq!((failure.kind(), failure.to_string()), (FailureKind::Rejected, format!("item 2: {reply}")));
     }
     let several = order(
         r#"{"customerId":"c","currency":"EUR","items":[{"sku":"TEE","qty":1,"unitPrice":1,"taxes":[{"rate":"7.00"}]}]}"#,
     );
     let reply =
         "item 1: the ERP has several matching taxes; choose one: --tax 7=8 ('Tax 8'), --tax 7=9 ('Tax 9')".to_owned();
-    assert_eq!(mapped(&several), Err(Failure::Conflict(reply)));
+    let missing = Source::Tax("7".to_owned());
+    assert_eq!(mapped(&several), Err(Failure::Unmapped { missing, kind: FailureKind::Conflict, detail: reply }));
     let foreign = order(r#"{"customerId":"c","currency":"CZK","items":[{"sku":"TEE","qty":1}]}"#);
     let reply = "item 1: it has no price, and the ERP's price is in EUR".to_owned();
     assert_eq!(mapped(&foreign), Err(Failure::Rejected(reply)));

@@ -4,37 +4,56 @@ use serde_json::json;
 use thirtyfour::prelude::*;
 
 use super::browser::{Browser, browse};
+use super::decisions::{SCOPES, key_of};
+use super::repairs::{buy, shop_with_odoo};
 use support::database::Dialect;
 use support::erp::{FakeErp, Step};
+use support::odoo::FakeOdoo;
 use support::relay::{ManualRelay, create, shop_with};
 use support::world::prove;
 
 #[test]
 fn every_page_is_accessible() {
     prove(Dialect::Sqlite, |world| async move {
-        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
-        let shop = shop_with(&world, &erp, "hold");
-        erp.script(&[Step::Accept, Step::Cut]);
-        create(&shop, "1").await;
-        let (order_id, _) = create(&shop, "2").await;
+        let (odoo, relay) = (FakeOdoo::start(), ManualRelay::new(&world, &[]));
+        let shop = shop_with_odoo(&world, &odoo).await;
+        buy(&shop, "1", "ABC", "DE").await;
+        let order = buy(&shop, "2", "TEE-2019", "DE").await;
         relay.drain(&world).await;
-        let order = format!("/desk/orders/{order_id}");
-        let pages =
-            ["/desk", "/desk/stuck", "/desk/stuck/retry", "/desk/orders", &order, "/desk/journal", "/desk/nothing"];
+        let address = format!("{order}/address");
+        let pages = [
+            "/desk",
+            "/desk/orders",
+            &order,
+            &address,
+            "/desk/mappings",
+            "/desk/mappings/edit?source=sku:TEE-2019",
+            "/desk/connections",
+            "/desk/journal",
+            "/desk/nothing",
+            "/desk/stuck",
+        ];
         browse(world.address(), async |browser: &Browser| {
+            let check = async |what: &str| {
+                browser.run("document.querySelectorAll('details').forEach((part) => (part.open = true))").await;
+                assert_eq!(browser.accessibility_violations().await, Vec::<String>::new(), "{what}");
+                let too_wide = "return document.documentElement.scrollWidth - document.documentElement.clientWidth";
+                assert_eq!(browser.run(too_wide).await, json!(0), "{what}");
+            };
             browser.go("/desk/sign-in").await;
-            assert_eq!(browser.accessibility_violations().await, Vec::<String>::new(), "the sign-in");
-            browser.sign_in(shop.api_key().expect("it has one")).await;
-            browser.reads("Orders by channel").await;
-            for (scheme, width) in [("light", 1280), ("dark", 390)] {
+            check("the sign-in").await;
+            browser.sign_in(&key_of(&world, "anna", SCOPES)).await;
+            for (scheme, width) in [("light", 1440), ("dark", 390)] {
                 browser.prefers(scheme).await;
-                browser.driver.set_window_rect(0, 0, width, 900).await.expect("a window has a size");
+                browser.has_width(width).await;
                 for page in pages {
                     browser.go(page).await;
-                    assert_eq!(browser.accessibility_violations().await, Vec::<String>::new(), "{page} in {scheme}");
-                    let too_wide = "return document.documentElement.scrollWidth - document.documentElement.clientWidth";
-                    assert_eq!(browser.run(too_wide).await, json!(0), "{page} at {width} pixels");
+                    check(&format!("{page} in {scheme} at {width} pixels")).await;
                 }
+                browser.run("document.querySelector('.all').click()").await;
+                browser.click("Close selected").await;
+                browser.reads("Close 1 issue?").await;
+                check(&format!("the preview in {scheme}")).await;
             }
         })
         .await;
@@ -52,7 +71,7 @@ fn auto_refresh_preserves_user_input() {
         browse(world.address(), async |browser: &Browser| {
             browser.sign_in(shop.api_key().expect("it has one")).await;
             browser.go(&format!("/desk/orders/{order_id}")).await;
-            browser.fill("Reason for retrying", "half a sen").await;
+            browser.fill("How was it verified?", "half a sen").await;
             // Something changes elsewhere, and the list of what happened shows it.
             let body = json!({"orderId": order_id, "amount": "1", "currency": "EUR", "method": "card"});
             shop.post("/v1/payments", "p1", &body).await.expect(201);
@@ -105,7 +124,7 @@ fn keyboard_shortcuts_work() {
             press("?".into()).await;
             browser.reads("Find an order").await;
             press(String::new() + Key::Escape).await;
-            press("4".into()).await;
+            press("5".into()).await;
             browser.reads("Audit log of operator decisions").await;
             press("/".into()).await;
             press(order_id + Key::Enter).await;

@@ -175,6 +175,12 @@ impl Browser {
         field.send_keys(text.to_string()).await.expect("a field takes text");
     }
 
+    /// Ticks the checkbox or radio button that is labelled with these words.
+    pub async fn tick(&self, label: &str) {
+        let path = format!("//label[contains(normalize-space(), {})]//input", quoted(label));
+        self.seen(&path, label).await.click().await.expect("it can be ticked");
+    }
+
     /// Types a name into the search box, and looks for it.
     pub async fn search(&self, name: &str) {
         let field = self.driver.find(By::Css("[role=search] input")).await.expect("every page has the search");
@@ -203,6 +209,12 @@ impl Browser {
     pub async fn is_in(&self, zone: &str) {
         let wish = json!({ "timezoneId": zone });
         self.driver.cdp().send_raw("Emulation.setTimezoneOverride", wish).await.expect("Chromium knows this");
+    }
+
+    /// Sets the width of the viewport, which may be less than a window can have.
+    pub async fn has_width(&self, pixels: u32) {
+        let metrics = json!({"width": pixels, "height": 900, "deviceScaleFactor": 1, "mobile": false});
+        self.driver.cdp().send_raw("Emulation.setDeviceMetricsOverride", metrics).await.expect("Chromium knows this");
     }
 
     /// The colours that the reader's system prefers: `light` or `dark`.

@@ -10,9 +10,9 @@ use support::relay::{ManualRelay, create, shop_with};
 use support::world::{TENANT, World, prove};
 
 /// The scopes of a person who decides.
-const SCOPES: &[&str] = &["orders:read", "orders:write", "operations:read", "operations:manage"];
+pub const SCOPES: &[&str] = &["orders:read", "orders:write", "operations:read", "operations:manage"];
 
-fn key_of(world: &World, person: &str, scopes: &[&str]) -> String {
+pub fn key_of(world: &World, person: &str, scopes: &[&str]) -> String {
     world.caller(TENANT, person, scopes).api_key().expect("it was just made").to_owned()
 }
 
@@ -25,7 +25,7 @@ async fn order_of(shop: &Caller, number: &str, name: &str, email: &str) {
     shop.post("/v1/orders", email, &body).await.expect(201);
 }
 
-fn decisions(world: &World) -> Vec<Value> {
+pub fn decisions(world: &World) -> Vec<Value> {
     world.rows("SELECT client_id, decision, reason FROM interventions ORDER BY created_at")
 }
 
@@ -73,8 +73,7 @@ fn manual_resolution_is_recorded_in_the_audit_log() {
             browser.click("View issues").await;
             browser.reads("Check first").await;
             browser.click("1042").await;
-            browser.reads("It may have arrived, and a retry sends it again.").await;
-            browser.click("Or resolve it manually").await;
+            browser.reads("It may have arrived, and a retry could create a duplicate.").await;
             browser.fill("ERP reference", "SO-77").await;
             browser.fill("How was it verified?", "I saw it there.").await;
             browser.click("Mark as delivered").await;
@@ -135,12 +134,17 @@ fn bulk_retry_covers_safe_cases_and_is_idempotent() {
         }
         browse(world.address(), async |browser: &Browser| {
             browser.sign_in(&key_of(&world, "anna", SCOPES)).await;
-            browser.go("/desk/stuck/retry").await;
-            browser.reads("2 safe to retry, 1 needs review").await;
+            browser.go("/desk/stuck").await;
+            browser.is_complete().await;
+            browser.run("document.querySelectorAll('.all').forEach((group) => group.click())").await;
+            browser.reads("3 selected").await;
+            browser.click("Retry selected").await;
+            browser.reads("Retry 2 issues?").await;
+            browser.reads("could create a duplicate").await;
             browser.fill("Reason for retrying", "It is up.").await;
             // Two requests for one decision, as a double click makes them.
-            let twice = "const form = document.querySelector('.decision');
-                const send = () => fetch(form.action, { method: 'post', body: new URLSearchParams(new FormData(form)) });
+            let twice = "const form = document.querySelector('main form');
+                const send = () => fetch(form.getAttribute('action'), { method: 'post', body: new URLSearchParams(new FormData(form)) });
                 return Promise.all([send(), send()]).then((all) => all.map((answer) => answer.status));";
             assert_eq!(browser.run(twice).await, json!([200, 200]));
             browser.go("/desk/stuck").await;
@@ -149,31 +153,6 @@ fn bulk_retry_covers_safe_cases_and_is_idempotent() {
         .await;
         let one = json!({"client_id": "anna", "decision": "retry", "reason": "It is up."});
         assert_eq!(decisions(&world), [one.clone(), one]);
-    });
-}
-
-#[test]
-fn a_read_only_key_cannot_retry() {
-    prove(Dialect::Sqlite, |world| async move {
-        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
-        let shop = shop_with(&world, &erp, "hold");
-        erp.script(&[Step::Cut]);
-        let (order_id, operation_id) = create(&shop, "1").await;
-        relay.drain(&world).await;
-        browse(world.address(), async |browser: &Browser| {
-            browser.sign_in(&key_of(&world, "guest", &["orders:read", "operations:read"])).await;
-            browser.go(&format!("/desk/orders/{order_id}")).await;
-            browser.reads("Your API key cannot retry or resolve issues").await;
-            assert!(!browser.text().await.contains("Retry"));
-            // A form that was made by hand is refused, too.
-            let forged = format!(
-                "return fetch('/desk/operations/{operation_id}/retry', {{ method: 'post',
-                    body: new URLSearchParams({{ key: 'k1' }}) }}).then((answer) => answer.status)"
-            );
-            assert_eq!(browser.run(&forged).await, json!(403));
-        })
-        .await;
-        assert_eq!(world.count("interventions"), 0);
     });
 }
 

@@ -9,7 +9,9 @@ use serde_json::{Value, json};
 
 use super::server::Odoo;
 use super::tenant::{Tenant, connection, secrets};
-use support::conformance::{Trial, check_conformance, check_payment_notes, check_payments_after_restore};
+use support::conformance::{
+    Trial, check_conformance, check_mappings, check_payment_notes, check_payments_after_restore,
+};
 use support::world::{World, on_both_databases};
 
 #[actix_web::test]
@@ -34,6 +36,9 @@ async fn gateway_passes_the_conformance_suite() {
     let order = trial("race").delivery(MessageType::OrderCreated, 1);
     let taken = join_all((0..4).map(|_| gateway.send(&order))).await;
     assert_eq!(odoo.database.count("sale_order WHERE origin LIKE 'race/%'"), 1, "{taken:?}");
+
+    check_mappings(&gateways, &connection(&odoo, odoo.address()), &trial("mapped")).await;
+    assert_eq!(odoo.database.count("sale_order WHERE origin LIKE 'mapped/%'"), 1);
 }
 
 /// Name, total and the other members of each order.

@@ -10,20 +10,31 @@ use serde_json::json;
 
 use super::server::Tryton;
 use super::tenant::{KEY, connection};
-use support::conformance::{Trial, check_conformance, check_payment_notes, check_payments_after_restore};
+use support::conformance::{
+    Trial, check_conformance, check_mappings, check_payment_notes, check_payments_after_restore,
+};
 
 /// As many as are under way at most on one connection.
 const CONCURRENT_REQUESTS: usize = 4;
 
-fn gateway(tryton: &Tryton, target: Target) -> Box<dyn Gateway> {
+fn gateways(tryton: &Tryton) -> Gateways {
     let secrets = Secrets::from_iter([(KEY.to_owned(), tryton.bearer().to_owned())]);
-    let gateways = Gateways::new(secrets, Duration::from_secs(25), true);
-    gateways.open(&connection(tryton, tryton.address(), target)).expect("it is well configured")
+    Gateways::new(secrets, Duration::from_secs(25), true)
+}
+
+fn gateway(tryton: &Tryton, target: Target) -> Box<dyn Gateway> {
+    gateways(tryton).open(&connection(tryton, tryton.address(), target)).expect("it is well configured")
 }
 
 fn trial(prefix: &str) -> Trial<'_> {
     let midnight = |year| NaiveDate::from_ymd_opt(year, 1, 1).and_then(|day| day.and_hms_opt(0, 0, 0)).expect("a date");
     Trial { kind: "tryton", prefix, sku: "MUG-01", now: midnight(2026), since: midnight(2000) }
+}
+
+#[actix_web::test]
+async fn a_mapped_sku_is_sold_and_the_sale_has_a_page() {
+    let tryton = Tryton::start();
+    check_mappings(&gateways(&tryton), &connection(&tryton, tryton.address(), Target::Draft), &trial("mapped")).await;
 }
 
 #[actix_web::test]

@@ -321,7 +321,8 @@ async fn unmappable_line_is_rejected_without_side_effects() {
     ] {
         let order =
             json!({"customerId": "c", "currency": "EUR", "items": [{"sku": "ABC", "qty": 1, "unitPrice": "1"}, line]});
-        assert_eq!(gateway.send(&created(&order)).await, Err(Failure::Rejected(format!("item 2: {said}"))));
+        let failure = gateway.send(&created(&order)).await.expect_err(said);
+        assert_eq!((name_of(&failure), failure.to_string()), ("refused", format!("item 2: {said}")));
     }
     // In their own units, and with all of Odoo's decimals.
     let units = json!({"customerId": "c", "currency": "EUR", "items": [{"sku": "COFFEE", "qty": 500, "unit": "GRM", "total": "10"},

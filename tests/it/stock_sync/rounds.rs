@@ -36,6 +36,20 @@ fn gauge(world: &World, name: &str) -> Option<i64> {
 }
 
 on_both_databases! {
+    async fn a_pause_of_the_sync_or_of_either_end_stops_the_rounds(world: World) {
+        let scene = Scene::new(&world, 0, 30).await;
+        let clerk = crate::desk::repairs::Clerk::new(&world).await;
+        let channel = support::woocommerce::CHANNEL;
+        for connection in [&format!("stock:{channel}"), &format!("import:{channel}"), "erp"] {
+            clerk.pause(connection, "true").await;
+            scene.round().await;
+            assert_eq!(scene.quantity(1), 0, "{connection}");
+            assert!(clerk.page("/desk").await.contains("A connection is paused"), "{connection}");
+            clerk.pause(connection, "false").await;
+        }
+        assert_eq!((scene.round().await, scene.quantity(1)), (None, 30));
+    }
+
     async fn sixty_buyers_compete_for_forty_pieces(world: World) {
         // Ten of the pieces arrive later, so that the rounds have something to raise.
         let scene = Scene::new(&world, 0, 30).await;

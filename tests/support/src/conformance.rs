@@ -2,7 +2,9 @@
 //! runs against a real ERP.
 
 use chrono::TimeDelta;
-use order_service::connectors::{Failure, Gateway, Listed, Listing, MessageType, Outgoing, Receipt};
+use order_service::connection::Connection;
+use order_service::connectors::mapping::Source;
+use order_service::connectors::{Failure, Gateway, Gateways, Listed, Listing, MessageType, Outgoing, Receipt};
 use order_service::db;
 use serde_json::json;
 
@@ -86,6 +88,30 @@ pub async fn check_conformance(gateway: &dyn Gateway, trial: &Trial<'_>) -> usiz
     assert_eq!(gateway.advance(&other).await, Ok(named), "{kind}: advancing is idempotent");
     lists(gateway, trial).await;
     2
+}
+
+/// For a connector with mappings and links: an unknown SKU is reported as unmapped, its target can be
+/// found, and the mapped order arrives and has a page. Creates one order.
+pub async fn check_mappings(gateways: &Gateways, connection: &Connection, trial: &Trial<'_>) {
+    let (source, reference) = (Source::Sku("NOT-IN-THE-ERP".to_owned()), trial.reference(1));
+    let order = Trial { sku: "NOT-IN-THE-ERP", ..*trial }.delivery(MessageType::OrderCreated, 1);
+    let gateway = gateways.open(connection).expect(trial.kind);
+    let rejection = gateway.send(&order).await;
+    assert!(matches!(&rejection, Err(Failure::Unmapped { missing, .. }) if *missing == source), "{rejection:?}");
+    assert_eq!(gateway.link(&reference).await, Ok(None));
+
+    let found = gateway.candidates(&source, &trial.sku.to_lowercase()).await.expect(trial.kind);
+    assert_eq!(found.iter().map(|product| product.target.as_str()).collect::<Vec<_>>(), [trial.sku]);
+    let by_name = gateway.candidates(&source, &found[0].name).await.expect(trial.kind);
+    assert!(by_name.contains(&found[0]), "{by_name:?}");
+    let taxes = gateway.candidates(&Source::Tax("19".to_owned()), "").await.expect(trial.kind);
+    assert!(!taxes.is_empty(), "{}: it has a tax of 19 %", trial.kind);
+
+    let mappings = json!({ source.to_string(): trial.sku }).to_string();
+    let gateway = gateways.open(&Connection { mappings, ..connection.clone() }).expect(trial.kind);
+    gateway.send(&order).await.expect(trial.kind);
+    let page = gateway.link(&reference).await.expect(trial.kind).expect("the order has a page");
+    assert!(page.as_str().contains("/sale."), "{page}");
 }
 
 /// If the ERP can list orders, each of ours appears exactly once across the pages.

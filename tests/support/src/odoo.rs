@@ -243,7 +243,10 @@ impl Odoo {
     }
 
     fn search(&self, model: &str, domain: &Value) -> Value {
-        let product = |id: u32, code: &str| json!({"id": id, "default_code": code, "uom_id": [1, "Units"]});
+        let product = |id: u32, code: &str| {
+            let name = if code == "TEE" { "Tee shirt" } else { code };
+            json!({"id": id, "default_code": code, "name": name, "uom_id": [1, "Units"]})
+        };
         let unit = |id: u32, family: &str, factor: f64, rounding: f64| json!({"id": id, "parent_path": family, "factor": factor, "rounding": rounding});
         let all = match model {
             "product.product" => json!([
@@ -268,7 +271,10 @@ impl Odoo {
             _ => json!([]),
         };
         let holds = |row: &Value, condition: &Value| match (text(&condition[0]), &condition[2]) {
-            ("default_code", codes) => codes.as_array().is_some_and(|codes| codes.contains(&row["default_code"])),
+            ("default_code", Value::Array(codes)) => codes.contains(&row["default_code"]),
+            ("name", part) if condition[1] == "ilike" => {
+                format!("{} {}", row["name"], row["default_code"]).to_lowercase().contains(&text(part).to_lowercase())
+            }
             ("origin", wanted) => row["sent"][0]["origin"] == *wanted,
             ("ref", any) => any.as_array().is_some_and(|any| any.contains(&row["sent"][0]["ref"])),
             ("res_id", id) => row["res_id"] == *id,

@@ -1,6 +1,7 @@
 //! Totals, taxes and payments in Odoo. A mismatch is reported before the sale is confirmed.
 
 use connector::outcome::FailureKind;
+use order_service::connectors::mapping::Source;
 use order_service::connectors::{Failure, MessageType};
 use serde_json::{Value, json};
 
@@ -121,7 +122,9 @@ async fn tax_is_chosen_by_country() {
     let open = sales::gateway(&connection(&odoo, r#"{"database":"shop"}"#));
     let said = "item 1: the ERP has several matching taxes; choose one: --tax 21=21 ('21%'), --tax 21=22 ('21.0% ES VAT'), \
         --tax 21=23 ('21.0% NL VAT'); for SK only, use --tax SK:21=ID";
-    assert_eq!(open.send(&created(&sold_to("SK", false, 21))).await, Err(Failure::Conflict(said.to_owned())));
+    let missing = Source::Tax("SK:21".to_owned());
+    let unmapped = Failure::Unmapped { missing, kind: FailureKind::Conflict, detail: said.to_owned() };
+    assert_eq!(open.send(&created(&sold_to("SK", false, 21))).await, Err(unmapped));
     let chosen = r#"{"database":"shop","taxes":{"21":21,"SK:21":22,"0":18}}"#;
     let gateway = sales::gateway(&connection(&odoo, chosen));
     for (number, (country, includes_tax, rate, tax, price)) in [

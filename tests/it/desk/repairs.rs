@@ -1,0 +1,277 @@
+//! The desk's repairs: mappings, addresses, confirmed retries, bulk actions and pauses.
+
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use super::{VIEW_SCOPES, desk_request, signed_in};
+use support::erp::{FakeErp, Step};
+use support::http::{Caller, Response};
+use support::odoo::{FakeOdoo, OPTIONS};
+use support::relay::{FAST, ManualRelay, SECRET, create, end_settle_window, order, remote, set, shop_with};
+use support::world::{TENANT, World, on_both_databases};
+
+use order_service::connection::{Connection, Destination};
+
+const ALL_SCOPES: &[&str] = &["orders:read", "orders:write", "operations:read", "operations:manage"];
+
+/// An operator who is signed in.
+pub struct Clerk {
+    browser: Caller,
+    cookie: String,
+}
+
+impl Clerk {
+    /// One who may do everything.
+    pub async fn new(world: &World) -> Clerk {
+        Clerk::with(world, ALL_SCOPES).await
+    }
+
+    async fn with(world: &World, scopes: &[&str]) -> Clerk {
+        let (browser, cookie) = signed_in(world, scopes).await;
+        Clerk { browser, cookie }
+    }
+
+    pub async fn page(&self, path: &str) -> String {
+        desk_request(&self.browser, Method::GET, path, &self.cookie, &[]).await.expect(200).text()
+    }
+
+    /// Submits a form under a new key, unless it has one.
+    pub async fn post(&self, path: &str, form: &[(&str, &str)]) -> Response {
+        let key = uuid::Uuid::new_v4().to_string();
+        let form: Vec<_> = form.iter().copied().chain([("key", key.as_str())]).collect();
+        desk_request(&self.browser, Method::POST, path, &self.cookie, &form).await
+    }
+
+    pub async fn pause(&self, connection: &str, paused: &str) {
+        self.post("/desk/connections/pause", &[("connection", connection), ("paused", paused)]).await.expect(303);
+    }
+}
+
+/// The values of a page's fields with this name.
+fn values<'a>(page: &'a str, name: &str) -> Vec<&'a str> {
+    let field = format!(r#"name="{name}" value=""#);
+    page.split(&field).skip(1).filter_map(|rest| rest.split('"').next()).collect()
+}
+
+fn connect_odoo(world: &World, odoo: &FakeOdoo, options: &str) {
+    set(world, &Connection { options: options.to_owned(), ..remote((TENANT, Destination::Erp), "odoo", &odoo.url()) });
+}
+
+async fn buy(shop: &Caller, number: &str, items: &Value) -> String {
+    let body =
+        json!({"customerId": "c", "currency": "EUR", "channel": "web", "externalOrderId": number, "items": items});
+    shop.post("/v1/orders", number, &body).await.expect(201).json()["orderId"].as_str().expect("an id").to_owned()
+}
+
+fn decisions(world: &World) -> Vec<String> {
+    let rows = world.rows("SELECT decision FROM interventions ORDER BY created_at");
+    rows.iter().map(|row| row["decision"].as_str().expect("text").to_owned()).collect()
+}
+
+on_both_databases! {
+    async fn a_sku_a_fee_and_a_tax_are_mapped_in_turn(world: World) {
+        world.restart(&[FAST[0], SECRET]).await;
+        let (odoo, shop, relay) = (FakeOdoo::start(), world.shop(), ManualRelay::new(&world, &[]));
+        connect_odoo(&world, &odoo, r#"{"database":"shop"}"#);
+        let items = json!([
+            {"sku": "TEE/old", "name": "Tee - blue", "qty": 1, "unitPrice": "10", "taxes": [{"rate": 21}]},
+            {"kind": "fee", "name": "Wrapping", "qty": 1, "unitPrice": "2", "taxes": [{"rate": 21}]},
+        ]);
+        let order_id = buy(&shop, "1", &items).await;
+        let other = buy(&shop, "2", &json!([{"sku": "NOPE", "qty": 1}])).await;
+        let clerk = Clerk::new(&world).await;
+
+        let mut mapped = Vec::new();
+        for _ in 0..3 {
+            // The open choice of a tax is a conflict, after which a rejection is final only later.
+            end_settle_window(&world);
+            relay.drain(&world).await;
+            let page = clerk.page(&format!("/desk/orders/{order_id}")).await;
+            let link = page.split('"').find(|part| part.starts_with("/desk/mappings/edit"));
+            let link = link.unwrap_or_else(|| panic!("no mapping is offered: {page}"));
+            let form = clerk.page(link).await;
+            assert!(form.contains("Save and resend 1 order<"), "{form}");
+            let source = values(&form, "source")[0];
+            let target = match source { "sku:TEE/old" => "TEE", "line:fee" => "SHIP", _ => "21" };
+            assert!(values(&form, "target").contains(&target), "{form}");
+            for _double_click in 0..2 {
+                clerk.post("/desk/mappings", &[("source", source), ("target", target), ("key", source)]).await.expect(303);
+            }
+            mapped.push(source.to_owned());
+        }
+        relay.drain(&world).await;
+        mapped.sort();
+        assert_eq!(mapped, ["line:fee", "sku:TEE/old", "tax:21"]);
+        assert_eq!(decisions(&world), ["map", "retry"].repeat(3));
+        assert_eq!([&order(&shop, &order_id).await["status"], &order(&shop, &other).await["status"]], ["confirmed", "rejected"]);
+
+        // New settings keep the mappings.
+        connect_odoo(&world, &odoo, OPTIONS);
+        buy(&shop, "3", &items).await;
+        relay.drain(&world).await;
+        assert_eq!(odoo.with(|odoo| odoo.orders.len()), 2);
+        clerk.post("/desk/mappings", &[("source", "sku:TEE/old")]).await.expect(303);
+        assert_eq!(values(&clerk.page("/desk/mappings").await, "source"), ["line:fee", "tax:21"]);
+        let log = clerk.page("/desk/journal").await;
+        assert!(log.contains("SKU TEE/old") && log.contains("mapped to TEE") && log.contains("mapping removed"), "{log}");
+
+        let path = format!("/desk/orders/{order_id}/erp");
+        let link = desk_request(&clerk.browser, Method::GET, &path, &clerk.cookie, &[]).await.expect(303);
+        assert_eq!(link.header("location"), Some(format!("{}odoo/sale.order/1", odoo.url()).as_str()));
+    }
+
+    async fn an_invalid_or_stale_address_is_shown_again_and_changes_nothing(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "hold");
+        erp.script(&[Step::Reject("no such city")]);
+        let (order_id, _) = create(&shop, "1").await;
+        relay.drain(&world).await;
+        let (clerk, path) = (Clerk::new(&world).await, format!("/desk/orders/{order_id}/address"));
+        let page = clerk.page(&path).await;
+        let version = values(&page, "version")[0];
+        let form = |country, version| [("kind", "shipping"), ("city", "Köln"), ("lines", "Dom 1\r\n"), ("country", country), ("version", version)];
+
+        for (country, version, status, words) in [("Germany", version, 400, "country"), ("de", "77", 412, "has changed meanwhile")] {
+            let page = clerk.post(&path, &form(country, version)).await.expect(status).text();
+            let error = page.split(r#"class="notice bad""#).nth(1).and_then(|rest| rest.split("</p>").next());
+            assert!(error.is_some_and(|error| error.contains(words)) && values(&page, "city") == ["Köln"], "{page}");
+        }
+        assert_eq!(world.count("interventions"), 0);
+
+        clerk.post(&path, &form("de", version)).await.expect(303);
+        relay.drain(&world).await;
+        let sent: Value = serde_json::from_str(&erp.requests("POST")[1].body).expect("it is JSON");
+        assert_eq!(sent["order"]["shippingAddress"], json!({"lines": ["Dom 1"], "city": "Köln", "country": "DE"}));
+        assert_eq!((erp.orders().len(), decisions(&world)), (1, vec!["correct address".to_owned()]));
+        assert!(!clerk.page(&format!("/desk/orders/{order_id}")).await.contains("/address"), "a webhook ERP takes no changes");
+    }
+
+    async fn an_unsafe_retry_needs_a_confirmation_and_a_reason(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "hold");
+        erp.script(&[Step::Cut]);
+        let (order_id, operation_id) = create(&shop, "1").await;
+        relay.drain(&world).await;
+        let clerk = Clerk::new(&world).await;
+        let page = clerk.page(&format!("/desk/orders/{order_id}")).await;
+        assert!(!page.contains("/address"), "the ERP may have the order");
+        let (since, confirmed, reason) = (("since", values(&page, "since")[0]), ("confirmed", "yes"), ("reason", "checked"));
+        let retry = format!("/desk/operations/{operation_id}/retry");
+        for form in [&[since][..], &[since, confirmed], &[since, reason], &[confirmed, reason]] {
+            clerk.post(&retry, form).await.expect(400);
+        }
+        let issues = clerk.page("/desk/stuck").await;
+        for action in ["retry", "close"] {
+            let form = [("action", action), ("issue", values(&issues, "issue")[0]), confirmed, reason];
+            let response = clerk.post("/desk/stuck/apply", &form).await.expect(303);
+            assert_eq!(response.header("location"), Some("/desk/stuck?done=partly"));
+        }
+        assert_eq!(world.count("interventions"), 0);
+        clerk.post(&retry, &[since, confirmed, reason]).await.expect(303);
+        assert_eq!(decisions(&world), ["retry"]);
+    }
+
+    async fn only_the_selected_issues_are_closed(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "hold");
+        for number in ["1", "2", "3"] {
+            erp.script(&[Step::Reject("no")]);
+            create(&shop, number).await;
+            relay.drain(&world).await;
+        }
+        let clerk = Clerk::new(&world).await;
+        assert_eq!(clerk.page("/desk/orders").await.matches("Needs attention").count(), 3);
+        let page = clerk.page("/desk/stuck").await;
+        let tokens = values(&page, "issue");
+        let form = [("action", "close"), ("issue", tokens[0]), ("issue", tokens[2])];
+        assert!(clerk.post("/desk/stuck", &form).await.expect(200).text().contains("Close 2 issues?"));
+        clerk.post("/desk/stuck/apply", &form).await.expect(400);
+        clerk.post("/desk/stuck/apply", &[&form[..], &[("reason", "test orders")]].concat()).await.expect(303);
+        assert_eq!(values(&clerk.page("/desk/stuck").await, "issue"), [tokens[1]]);
+        assert_eq!(clerk.page("/desk/orders").await.matches("Needs attention").count(), 1);
+    }
+
+    async fn a_paused_erp_gets_nothing_until_it_is_resumed(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "hold");
+        let clerk = Clerk::new(&world).await;
+        assert!(clerk.page("/desk").await.contains("Nothing needs attention"), "the unused mail server is no warning");
+        clerk.pause("erp", "true").await;
+        let (order_id, _) = create(&shop, "1").await;
+        // New settings do not end the pause.
+        support::relay::connect(&world, TENANT, &erp, "hold");
+        support::relay::make_due(&world);
+        assert_eq!((relay.step().await, erp.requests("POST").len()), (0, 0));
+        assert!(clerk.page(&format!("/desk/orders/{order_id}")).await.contains("The ERP connection is paused"));
+        assert!(clerk.page("/desk").await.contains("A connection is paused"));
+        clerk.pause("erp", "false").await;
+        assert_eq!((relay.step().await, erp.orders().len()), (1, 1));
+        assert_eq!(decisions(&world), ["pause", "resume"]);
+        clerk.post("/desk/connections/pause", &[("connection", "mail"), ("paused", "true")]).await.expect(400);
+    }
+
+    async fn a_connection_test_reports_the_remote_error(world: World) {
+        let odoo = FakeOdoo::start();
+        world.shop();
+        connect_odoo(&world, &odoo, OPTIONS);
+        for (key, words) in [(SECRET.1, "ERP: the test passed."), ("wrong", "ERP: the test failed.")] {
+            world.restart(&[FAST[0], (SECRET.0, key)]).await;
+            let page = Clerk::new(&world).await.post("/desk/connections", &[("connection", "erp")]).await.expect(200).text();
+            assert!(page.contains(words) && !page.contains(SECRET.1), "{page}");
+        }
+    }
+
+    async fn a_shipped_order_adds_up_and_cannot_be_cancelled(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "hold");
+        let body = json!({
+            "customerId": "c", "currency": "EUR", "totals": {"net": "100", "tax": "19", "gross": "119"},
+            "items": [{"lineId": "a", "sku": "ABC", "qty": 2, "total": "100", "taxes": [{"rate": 19, "amount": "19"}]}],
+        });
+        let order_id = shop.post("/v1/orders", "k", &body).await.expect(201).json()["orderId"].clone();
+        let payment = json!({"orderId": order_id, "amount": "100", "currency": "EUR", "method": "card", "reference": "pi_1"});
+        shop.post("/v1/payments", "p", &payment).await.expect(201);
+        relay.drain(&world).await;
+        let (clerk, path) = (Clerk::new(&world).await, format!("/desk/orders/{}", order_id.as_str().expect("an id")));
+        assert!(clerk.page(&path).await.contains("Cancel the order"));
+
+        let parcel = json!({"orderId": order_id, "externalShipmentId": "WH/1", "trackingNumber": "JD01"});
+        world.caller(TENANT, "erp", &["shipments:write"]).post("/v1/shipments", "s", &parcel).await.expect(201);
+        let page = clerk.page(&path).await;
+        for words in ["Tax</dt><dd>19.00 EUR", "Total</dt><dd>119.00 EUR", "Outstanding</dt><dd>19.00 EUR", "card, pi_1", "2 × ABC", "JD01"] {
+            assert!(page.contains(words), "{words} is not in {page}");
+        }
+        assert!(!page.contains("Cancel the order"));
+        let list = clerk.page("/desk/orders").await;
+        assert!(list.contains(">Partly paid<") && list.contains(">Shipped<"), "{list}");
+    }
+
+    async fn a_shop_issue_shows_old_and_new_values_on_its_order(world: World) {
+        let (order_id, _) = create(&world.shop(), "7").await;
+        world.database().execute(
+            r#"INSERT INTO issues (tenant_id, issue_id, channel, external_order_id, code, subject, params, state, created_at, checked_at)
+               SELECT tenant_id, 'dlv_1', 'web', '7', 'order_changed', '',
+               '{"changes":[{"field":"quantity","line":"Mug","old":"2","new":"3"}]}', 'open', created_at, created_at FROM tenants"#,
+        );
+        let clerk = Clerk::new(&world).await;
+        for path in ["/desk/stuck", &format!("/desk/orders/{order_id}")] {
+            let page = clerk.page(path).await;
+            assert!(page.contains("Quantity of Mug</th><td><del>2</del></td><td><ins>3</ins>"), "{page}");
+        }
+        assert!(clerk.page("/desk/orders").await.contains("Needs attention"));
+        clerk.post("/desk/deliveries/dlv_1/resolve", &[("outcome", "take")]).await.expect(400);
+    }
+
+    async fn each_repair_needs_its_scope(world: World) {
+        let (order_id, operation_id) = create(&world.shop(), "1").await;
+        let guest = Clerk::with(&world, VIEW_SCOPES).await;
+        let form = [("source", "sku:A"), ("target", "B"), ("connection", "erp"), ("action", "retry"), ("kind", "shipping"), ("version", "1")];
+        for path in [
+            "/desk/mappings", "/desk/connections", "/desk/connections/pause", "/desk/stuck", "/desk/stuck/apply",
+            &format!("/desk/orders/{order_id}/address"), &format!("/desk/orders/{order_id}/cancel"),
+            &format!("/desk/operations/{operation_id}/retry"), &format!("/desk/operations/{operation_id}/resolve"),
+        ] {
+            assert_eq!(guest.post(path, &form).await.status, 403, "{path}");
+        }
+    }
+}
