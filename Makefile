@@ -33,8 +33,8 @@ test: ## run all tests and a short chaos run on both databases (installs Postgre
 bench: release ## run the benchmarks and update docs/benchmarks.md (options: QUICK=1, ONLY=backlog, SECONDS=10)
 	python3 -B tests/perf/bench.py $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY)) $(if $(SECONDS),--seconds $(SECONDS))
 
-bench-growth: release ## benchmark large tables, retention and long polls (option: ROWS=100000)
-	python3 -B tests/perf/growth.py $(if $(ROWS),--rows $(ROWS))
+bench-growth: release ## benchmark large tables, the desk, retention and long polls (options: ROWS=100000, ONLY=desk)
+	python3 -B tests/perf/growth.py $(if $(ROWS),--rows $(ROWS)) $(if $(ONLY),--only $(ONLY))
 
 bench-stock: release ## benchmark a stock round over 10,000 SKUs
 	python3 -B tests/perf/stock.py

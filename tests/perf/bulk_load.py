@@ -8,7 +8,6 @@ import re
 from datetime import datetime
 
 from fixtures import Erp, Service, until
-from load import wrk
 
 TABLES = ("orders", "order_lines", "order_names", "claims", "operations", "outbox", "attempts")
 TIME = r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?:\.\d+)?"
@@ -21,6 +20,23 @@ COPIES = """
     ) AS time"""
 
 
+# The number of the model. Each copy has its own, also in the values that contain it.
+NUMBER = "000000001"
+ORDER = {
+    "channel": "web",
+    "externalOrderId": NUMBER,
+    "externalOrderNumber": f"WEB-{NUMBER}",
+    "customerId": f"cus_{NUMBER}",
+    "customer": {"firstName": f"Jana{NUMBER}", "lastName": "Novak", "email": f"jana{NUMBER}@example.org"},
+    "payment": {"method": "card", "reference": f"pi_{NUMBER}"},
+    "currency": "EUR",
+    "items": [
+        {"sku": "COFFEE-1KG", "name": "Coffee beans", "qty": 1, "unitPrice": "20.00"},
+        {"sku": "MUG-01", "name": "Mug", "qty": 2, "unitPrice": "9.00"},
+    ],
+}
+
+
 class Model:
     """The order that is copied, in a database of its own."""
 
@@ -28,10 +44,14 @@ class Model:
         self.postgres, self.database = postgres, database
         with Service(postgres.url(database)) as service, Erp() as erp:
             service.connect(erp)
-            wrk(service.serve(), 1, 1, "create", 1, 1)
+            service.serve().post("/v1/orders", ORDER)
             until("the order is delivered", lambda: self.query("SELECT status FROM operations") == "succeeded")
         # Most orders are past the response TTL, and the retention job has run.
         self.query("UPDATE operations SET reply_body = NULL, member_digests = NULL")
+        # The search term of a parcel. The parcel itself would need a second operation.
+        self.query(
+            f"INSERT INTO order_names (tenant_id, name, order_id) SELECT tenant_id, 'jd{NUMBER}', order_id FROM orders"
+        )
         # Each table has one order.
         names = "order_id, claims.operation_id, idempotency_key, message_id, external_order_id, orders.created_at"
         found = self.query(f"SELECT orders.{names} FROM orders, claims, outbox")

@@ -14,6 +14,7 @@ import subprocess
 import tempfile
 import time
 import urllib.request
+import uuid
 from glob import glob
 from pathlib import Path
 
@@ -32,7 +33,7 @@ POSTGRES_SETTINGS = (
     "checkpoint_timeout = 1h",
 )
 TENANT = "acme"
-SCOPES = "orders:write,orders:read,operations:read"
+SCOPES = "orders:write,orders:read,operations:read,operations:manage"
 SECRET = {"ORDERS_SECRET_ERP": "whsec_" + "c2VjcmV0" * 4}
 
 # SIGTERM cleans the disk up, as Ctrl-C does.
@@ -256,6 +257,22 @@ class Service(Place):
         )
         with urllib.request.urlopen(request) as response:
             return json.load(response)
+
+    def post(self, path, body):
+        """Submits a command under a new key."""
+        headers = {
+            "Authorization": f"Bearer {self.key}",
+            "Content-Type": "application/json",
+            "Idempotency-Key": str(uuid.uuid4()),
+        }
+        request = urllib.request.Request(f"http://{self.address}{path}", json.dumps(body).encode(), headers)
+        urllib.request.urlopen(request).close()
+
+    def page(self, path, cookie):
+        """The text of a page of the desk, after any redirect."""
+        request = urllib.request.Request(f"http://{self.address}{path}", headers={"Cookie": cookie})
+        with urllib.request.urlopen(request) as response:
+            return response.read().decode()
 
 
 class Erp(Place):

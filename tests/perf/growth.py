@@ -1,11 +1,13 @@
 """`make bench-growth`: large tables, the cost of the retention job, and 1,000 long polls.
 
-Needs PostgreSQL 15 or later, and 3.5 GB of disk per million orders. `ROWS="100000 200000"` sets the sizes.
+Needs PostgreSQL 15 or later, and 5.5 GB of disk per million orders. `ROWS="100000 200000"` sets the sizes, and
+`ONLY=desk` measures only the desk.
 """
 
 import argparse
 import os
 import shutil
+import statistics
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -22,11 +24,13 @@ WATCHED = 240
 POLLS = 1_000
 # The orders behind the desk.
 DESK = 1_000_000
+# Requests per page, one at a time.
+DESK_REQUESTS = 50
 # Of 16 connections that rest for so many milliseconds before each order, some 200 orders per second come.
 PAUSE = 75
 # Where the numbers of new orders begin, a range for each load; the orders that are there have the numbers below.
 FIRSTS = count(100_000_000, 1_000_000)
-BYTES_OF_AN_ORDER = 3_500
+BYTES_OF_AN_ORDER = 5_500
 MEMORY = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
 MORE_SETTINGS = (
     "autovacuum = on",
@@ -76,20 +80,53 @@ def full_tables(postgres, model, sizes):
 
 
 def desk(postgres, model, rows):
-    """The latency of each desk page, with a year of orders."""
+    """The latency of each desk page and each search, with a year of orders of which 500 are rejected."""
     with filled(postgres, model, rows, oldest=365) as database, Service(postgres.url(database)) as service:
-        cookie = f"Cookie: {service.serve().sign_in()}"
-        order = postgres.query(database, "SELECT order_id FROM orders LIMIT 1")
+        postgres.query(
+            database,
+            "UPDATE orders SET status = 'rejected'"
+            " WHERE order_id IN (SELECT order_id FROM orders ORDER BY created_at DESC LIMIT 500)",
+        )
+        cookie = service.serve().sign_in()
+        number = f"{rows // 2:09}"
+        order = postgres.query(database, f"SELECT order_id FROM orders WHERE external_order_id = '{number}'")
+        # Each path, and a text that shows that the page has what was asked for.
         pages = {
-            "overview": "",
-            "needs attention": "/stuck",
-            "the newest orders": "/orders",
-            "rejected orders of a channel": "/orders?status=rejected&channel=web",
-            "an order": f"/orders/{order}",
-            "audit log": "/journal",
+            "overview": ("", "500 issues need attention"),
+            "500 issues": ("/stuck", "Safe to retry"),
+            "the newest orders": ("/orders", "Needs attention"),
+            "rejected orders of a channel": ("/orders?status=rejected&channel=web", "Needs attention"),
+            "an order": (f"/orders/{order}", order),
+            "its address form": (f"/orders/{order}/address", order),
+            "connections": ("/connections", "Mail server"),
+            "mappings": ("/mappings", "Mappings"),
+            "the mapping form, without the ERP's response": ("/mappings/edit?source=sku:A", "Map SKU A"),
+            "audit log": ("/journal", "Audit log"),
+            "search: order number": (f"/orders?q=WEB-{number}", order),
+            "search: full name": (f"/orders?q=JANA{number}+NOVAK", order),
+            "search: e-mail address": (f"/orders?q=Jana{number}@example.org", order),
+            "search: tracking number": (f"/orders?q=JD{number}", order),
+            "search: payment reference": (f"/orders?q=pi_{number}", order),
+            "search: a surname in every order": ("/orders?q=Novak", "Older"),
+            "search: a SKU in every order": ("/orders?q=MUG-01", "Older"),
+            "search: no match": ("/orders?q=Nobody", "No order found"),
         }
-        for name, path in pages.items():
-            yield [name, *report.cells([wrk(service, 1, 10, "read", f"/desk{path}", header=cookie)])]
+        for name, (path, expected) in pages.items():
+            milliseconds = []
+            for _ in range(DESK_REQUESTS):
+                begin = time.monotonic()
+                page = service.page(f"/desk{path}", cookie)
+                milliseconds.append((time.monotonic() - begin) * 1000)
+                if expected not in page:
+                    raise SystemExit(f"/desk{path} lacks '{expected}'")
+            yield [name, *(report.number(figure(milliseconds), " ms") for figure in (statistics.median, max))]
+
+
+def write_desk(postgres, model):
+    """Measures the desk, and writes its section of the page."""
+    table = report.table([f"{DESK:,} orders", "median", "slowest"], desk(postgres, model, DESK))
+    print(table)
+    report.put("make bench-growth ONLY=desk", f"{report.machine(postgres)}.\n\n{table}")
 
 
 def cleaner(postgres, model, keys):
@@ -147,14 +184,18 @@ def main():
     arguments.add_argument(
         "--rows", type=int, nargs="+", default=[1_000_000, 10_000_000], help="orders in the full tables"
     )
-    sizes = arguments.parse_args().rows
+    arguments.add_argument("--only", choices=["desk"], help="measure only this part")
+    options = arguments.parse_args()
+    sizes = options.rows
     with Postgres(*MORE_SETTINGS) as postgres, postgres.database() as database:
         machine, model = report.machine(postgres), Model(postgres, database)
+        write_desk(postgres, model)
+        if options.only:
+            return
         tables = [
             report.table(
                 ["stored orders", "× empty tables", "empty tables", *report.CELLS], full_tables(postgres, model, sizes)
             ),
-            report.table([f"desk, {DESK:,} orders", *report.CELLS], desk(postgres, model, DESK)),
             report.table(
                 ["200 orders per second", "keys deleted per second", *report.CELLS],
                 cleaner(postgres, model, min(SPENT_KEYS, max(sizes))),
