@@ -19,7 +19,7 @@ use crate::commands::fulfil_order::FulfilOrder;
 use crate::commands::put_shipment::{PutShipment, SHIPMENT_ID};
 use crate::commands::{Command, CommandRequest, Service};
 use crate::config::Config;
-use crate::connection::{Connection, poll};
+use crate::connection::{self, Connection, Destination, poll};
 use crate::connectors::{self, ChangedSale, Gateways};
 use crate::db::{self, Db, DbError, Pools, Timestamp};
 use crate::idempotency::key::IdempotencyKey;
@@ -303,7 +303,9 @@ fn load(db: &mut Db, tenant_id: &str, reference: &str, read_at: Timestamp) -> Re
         let Some(row) = order::by_reference(db, tenant_id, reference)? else { return Ok(None) };
         let shipments = shipment::of_orders(db, tenant_id, &[&row.order_id])?;
         let refunds = refund::read(&refund::of_order(db, tenant_id, &row.order_id)?)?;
+        let erp = connection::find(db, tenant_id, Destination::Erp)?;
         let facts = Facts {
+            mappings: erp.as_ref().map(Connection::read_mappings).transpose()?.unwrap_or_default(),
             order_id: row.order_id.clone(),
             order: order::whole(db, tenant_id, &row)?,
             status: row.status,

@@ -9,6 +9,7 @@ use model::order::{Order, OrderLine};
 use rust_decimal::Decimal;
 
 use crate::connectors::ChangedSale;
+use crate::connectors::mapping::Mappings;
 use crate::shop::issues::{Issue, IssueCode};
 use crate::store::order::{Fulfilment, Status};
 use crate::store::refund::refunded_of;
@@ -24,6 +25,8 @@ pub struct Facts {
     pub order_id: String,
     /// Its content.
     pub order: Order,
+    /// The mappings of the ERP's connection.
+    pub mappings: Mappings,
     /// Its status.
     pub status: Status,
     /// How much of it is shipped.
@@ -55,7 +58,7 @@ pub enum Action {
 /// Returns what has to be done about an order, in order.
 #[must_use]
 pub fn plan(sale: &ChangedSale, facts: &Facts) -> Vec<Action> {
-    let lines = sale.match_lines(&facts.order);
+    let lines = sale.match_lines(&facts.order, &facts.mappings);
     let mut actions = shipments(sale, &lines, facts);
     if !facts.is_current {
         return actions;

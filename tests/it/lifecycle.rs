@@ -418,6 +418,7 @@ impl ErpCase {
         erp::Facts {
             order_id: "o".to_owned(),
             order: order(2),
+            mappings: order_service::connectors::mapping::Mappings::default(),
             status: self.status,
             fulfilment: [Fulfilment::Open, Fulfilment::Partly, Fulfilment::Shipped]
                 [usize::try_from(recorded).expect("0 to 2")],

@@ -8,6 +8,7 @@ use model::time::Timestamp;
 use rust_decimal::Decimal;
 use url::Url;
 
+use super::mapping::{Mappings, Source};
 use super::units::counts_pieces;
 use super::value;
 
@@ -130,15 +131,25 @@ impl ChangedSale {
     /// Each product line of the order, with the sale's line unless staff have deleted it.
     ///
     /// Lines match by id. Without ids they match by SKU and occurrence, not by position, because
-    /// staff may add and delete lines.
+    /// staff may add and delete lines. A mapped SKU also matches itself, for a sale that is older
+    /// than its mapping.
     #[must_use]
-    pub fn match_lines<'a>(&'a self, order: &'a Order) -> Vec<(&'a OrderLine, Option<&'a SoldLine>)> {
+    pub fn match_lines<'a>(
+        &'a self,
+        order: &'a Order,
+        mappings: &Mappings,
+    ) -> Vec<(&'a OrderLine, Option<&'a SoldLine>)> {
         let mut unnamed: Vec<&SoldLine> = self.lines.iter().filter(|sold| sold.line_id.is_none()).collect();
         unnamed.sort_by_key(|sold| sold.id);
         let products = order.items.iter().filter(|line| line.kind == LineKind::Product && line.sku.is_some());
         let with_sold = |line: &'a OrderLine| {
             let by_id = self.lines.iter().find(|sold| sold.line_id.is_some() && sold.line_id == line.line_id);
-            let by_sku = || unnamed.iter().position(|sold| sold.sku == line.sku).map(|place| unnamed.remove(place));
+            let by_sku = || {
+                let mapped = Source::of_line(line).and_then(|source| mappings.get(&source));
+                let mut codes = mapped.into_iter().chain(line.sku.as_deref());
+                let place = codes.find_map(|code| unnamed.iter().position(|sold| sold.sku.as_deref() == Some(code)))?;
+                Some(unnamed.remove(place))
+            };
             (line, by_id.or_else(by_sku))
         };
         products.map(with_sold).collect()
@@ -175,6 +186,18 @@ mod tests {
         let long = Some(format!("https://carrier.example/{}", "1".repeat(MAX_TRACKING_URL)));
         let tracking = Parcel { carrier: long.clone(), tracking_url: long, ..parcel("OUT") }.tracking(None);
         assert_eq!((tracking.carrier.map(|name| name.len()), tracking.tracking_url), (Some(MAX_TRACKING_TEXT), None));
+    }
+
+    #[test]
+    fn a_mapped_sku_matches_its_target_or_itself() {
+        let body = br#"{"customerId":"c","currency":"EUR","items":[{"sku":"OLD","qty":1}]}"#;
+        let order = <Order as model::body::Body>::parse(&model::json::parse(body).unwrap()).unwrap();
+        let mappings = Mappings::read(r#"{"sku:OLD":"NEW"}"#).unwrap();
+        for (code, matches) in [("NEW", true), ("OLD", true), ("OTHER", false)] {
+            let lines = vec![SoldLine { sku: Some(code.to_owned()), ..SoldLine::default() }];
+            let sale = ChangedSale { lines, ..ChangedSale::default() };
+            assert_eq!(sale.match_lines(&order, &mappings)[0].1.is_some(), matches, "{code}");
+        }
     }
 
     #[test]
