@@ -153,7 +153,7 @@ impl Mapping<'_> {
     pub(super) fn product(&self, line: &OrderLine) -> Result<&Product, Failure> {
         let Some(code) = self.options.sales.skus.code_of(line) else {
             let kind = line.kind.as_str();
-            let option = format!("set a product for such lines with --{}-sku", kind.replace('_', "-"));
+            let option = format!("map such lines at the desk, or set --{}-sku", kind.replace('_', "-"));
             let advice = if kind == "product" { "give it a SKU" } else { &option };
             return Err(Failure::no_product(line, format!("the ERP requires a product on every line; {advice}")));
         };

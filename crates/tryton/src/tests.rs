@@ -118,7 +118,10 @@ fn unmappable_line_is_rejected_with_its_number() {
         (r#"{"sku":"COFFEE","qty":1}"#, "it has no price, and the product has none in the ERP"),
         (r#"{"sku":"TEE","qty":1,"unit":"KGM"}"#, "it has no price, and the ERP's price is for another unit"),
         (r#"{"name":"Something","qty":1}"#, "it has neither a price nor a product that has one"),
-        (r#"{"sku":"TEE","qty":1,"unitPrice":1,"taxes":[{"rate":23}]}"#, "the ERP has no tax of 23 % on sales"),
+        (
+            r#"{"sku":"TEE","qty":1,"unitPrice":1,"taxes":[{"rate":23}]}"#,
+            "the ERP has no tax of 23 % on sales; create it there",
+        ),
         (r#"{"sku":"TEE","qty":1,"unitPrice":1,"taxes":[{"amount":1}]}"#, "it has a tax without a rate"),
     ] {
         let order = order(&format!(r#"{{"customerId":"c","currency":"EUR","items":[{first},{line}]}}"#));

@@ -302,7 +302,7 @@ async fn unmappable_line_is_rejected_without_side_effects() {
         (json!({"name": "Something", "qty": 1}), "the ERP requires a product on every line; give it a SKU"),
         (
             json!({"kind": "gift_card", "name": "G", "qty": 1}),
-            "the ERP requires a product on every line; set a product for such lines with --gift-card-sku",
+            "the ERP requires a product on every line; map such lines at the desk, or set --gift-card-sku",
         ),
         (
             json!({"sku": "ABC", "qty": "0.3333", "unitPrice": 1}),
@@ -316,7 +316,7 @@ async fn unmappable_line_is_rejected_without_side_effects() {
         (json!({"sku": "ABC", "qty": 1}), "it has no price, and other lines have one"),
         (
             json!({"sku": "ABC", "qty": 1, "unitPrice": 1, "taxes": [{"rate": 23}]}),
-            "the ERP has no tax of 23 % on sales",
+            "the ERP has no tax of 23 % on sales; create it there",
         ),
     ] {
         let order =

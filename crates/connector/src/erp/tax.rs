@@ -135,7 +135,7 @@ impl<'a> TaxResolver<'a> {
                 }
             };
             if tax.is_none() && !rate.is_zero() {
-                return Err(Failure::Rejected(format!("the ERP has no tax of {rate} % on sales")));
+                return Err(Failure::Rejected(format!("the ERP has no tax of {rate} % on sales; create it there")));
             }
             taxes.extend(tax);
         }
