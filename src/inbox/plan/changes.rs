@@ -1,8 +1,8 @@
 //! An order that the shop has edited. Before the export ours is replaced, and after it amended.
 
 use connector::shop::Stage;
-use model::order::Order;
 use model::order::diff::{self, Difference, Field};
+use model::order::{Address, Order};
 
 use super::{OurOrder, Plan, Step};
 use crate::body::Body;
@@ -13,7 +13,7 @@ pub(super) const CHANGE_ISSUES: &[IssueCode] = &[IssueCode::OrderChanged, IssueC
 
 impl<'a> Plan<'a> {
     /// Changes our order if the shop has changed it. A correction made here stays for as long as
-    /// the shop's order does not change.
+    /// the shop's order does not change, and a corrected address for as long as the shop's does not.
     pub(super) fn revise(&mut self, ours: &OurOrder) {
         let wanted = match &self.facts.current.order {
             Ok(wanted) => wanted,
@@ -29,6 +29,12 @@ impl<'a> Plan<'a> {
         let baseline = self.baseline(ours);
         let by_shop = baseline.map(|baseline| self.differences(ours, baseline, wanted));
         let shop_has_changed = by_shop.as_ref().is_none_or(|changes| !changes.is_empty());
+        // While an issue is open, ours also differs by the changes that it is about.
+        let has_issue = CHANGE_ISSUES.iter().any(|code| self.find(*code, State::Open).is_some());
+        let merged = baseline
+            .filter(|_| ours.has_corrected_address && !has_issue)
+            .map(|baseline| with_our_addresses(&ours.content, baseline, wanted));
+        let wanted = merged.as_ref().unwrap_or(wanted);
         let changes = self.differences(ours, &ours.content, wanted);
         if changes.is_empty() {
             let was_changed_by_hand = self.find(IssueCode::OrderChanged, State::Closed).is_some()
@@ -51,9 +57,14 @@ impl<'a> Plan<'a> {
             |code| Issue::new(code).subject(subject).changes(&changes).erp_reference(ours.erp_reference.as_deref());
         let would_undo_correction =
             ours.corrected_at.is_some_and(|at| at > self.facts.received_at || baseline.is_none())
-                || (ours.has_corrected_address && restores_address(&changes, by_shop.as_deref().unwrap_or_default()));
+                || (ours.has_corrected_address && restores_address(&ours.content, baseline.unwrap_or(wanted), wanted));
         let step = match ours.status {
-            _ if conflict.is_some() || would_undo_correction => return self.raise(issue(IssueCode::ChangeConflict)),
+            _ if conflict.is_some() || would_undo_correction => {
+                let issue = issue(IssueCode::ChangeConflict);
+                let advice = "The old address is the corrected one, so check which is right.";
+                let is_about_address = ours.has_corrected_address && restores_address(&ours.content, wanted, wanted);
+                return self.raise(if is_about_address { issue.detail(advice) } else { issue });
+            }
             Status::Confirmed if self.facts.erp.amends => Step::Amend(ours.version),
             Status::Confirmed => {
                 return self.raise(issue(IssueCode::OrderChanged).detail("The ERP has it as it was before."));
@@ -91,9 +102,29 @@ impl<'a> Plan<'a> {
     }
 }
 
-/// Whether `changes` would bring back an address that the shop has not touched.
-fn restores_address(changes: &[Difference], by_shop: &[Difference]) -> bool {
-    let has = |changes: &[Difference], field| changes.iter().any(|change| change.field == field);
-    let fields = [Field::ShippingAddress, Field::BillingAddress, Field::PickupPoint];
-    fields.into_iter().any(|field| has(changes, field) && !has(by_shop, field))
+/// The shop's new order, with our address in place of each that the shop has not touched.
+fn with_our_addresses(ours: &Order, old: &Order, new: &Order) -> Order {
+    let choose = |of: fn(&Order) -> &Option<Address>| of(if of(new) == of(old) { ours } else { new }).clone();
+    Order {
+        shipping_address: choose(|order| &order.shipping_address),
+        billing_address: choose(|order| &order.billing_address),
+        ..new.clone()
+    }
+}
+
+/// Whether the shop's new order has an address field that is corrected in ours, and that the shop
+/// has not touched.
+fn restores_address(ours: &Order, old: &Order, new: &Order) -> bool {
+    let mut fields = address_fields(ours).zip(address_fields(old)).zip(address_fields(new));
+    fields.any(|((ours, old), new)| ours != old && new == old)
+}
+
+fn address_fields(order: &Order) -> impl Iterator<Item = String> {
+    let fields = |address: &Address| {
+        let Address { first_name, last_name, company, lines, city, postal_code, region, country, pickup_point_id } =
+            address.clone();
+        [first_name, last_name, company, Some(lines.join("\n")), city, postal_code, region, country, pickup_point_id]
+    };
+    let addresses = [&order.shipping_address, &order.billing_address].into_iter();
+    addresses.flat_map(move |address| address.as_ref().map(fields).unwrap_or_default()).map(Option::unwrap_or_default)
 }

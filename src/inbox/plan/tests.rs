@@ -332,8 +332,6 @@ fn changes() {
     let edited = || in_sync().total(25);
     let exported = || edited().status(Status::Confirmed);
     let corrected = |hours| in_sync().here(|ours| (ours.content, ours.corrected_at) = (order(30), Some(at(hours))));
-    let address = || Some(model::order::Address::parse(&crate::json::parse(br#"{"city":"Bonn"}"#).unwrap()).unwrap());
-    let moved = || in_sync().here(|ours| (ours.content.shipping_address, ours.has_corrected_address) = (address(), true));
     let rejected = edited().submitted(Step::Replace(1), Some(Code::OrderNotReplaceable));
     check(vec![
         ("no change", in_sync(), ""),
@@ -352,10 +350,36 @@ fn changes() {
         ("until the shop's order changes", corrected(2).total(25), "change-1"),
         ("an edit that waited undoes no correction", corrected(6).total(25), "!change_conflict"),
         ("nor does one that may be old", corrected(2).with(|facts| facts.previous = None), "!change_conflict"),
-        ("nor one that would restore an address", moved().total(25), "!change_conflict"),
-        ("a corrected address stays", moved(), ""),
         ("an edit makes it unreadable", in_sync().unreadable(), "!order_unreadable"),
     ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn corrected_addresses() {
+    let address = |company: &str, city: &str| {
+        let body = json!({"company": company, "city": city}).to_string();
+        Some(model::order::Address::parse(&crate::json::parse(body.as_bytes()).unwrap()).unwrap())
+    };
+    // The shop had Bon, which was corrected to Bonn here.
+    let corrected = |facts: Facts, company, city| {
+        let facts = facts.here(|ours| (ours.content.shipping_address, ours.has_corrected_address) = (address("A", "Bonn"), true));
+        facts.with(|facts| {
+            facts.previous.as_mut().unwrap().order.as_mut().unwrap().shipping_address = address("A", "Bon");
+            facts.current.order.as_mut().unwrap().shipping_address = address(company, city);
+        })
+    };
+    let edited = || corrected(in_sync().total(25), "A", "Bon");
+    check(vec![
+        ("no change", corrected(in_sync(), "A", "Bon"), ""),
+        ("the same correction in the shop", corrected(in_sync(), "A", "Bonn"), ""),
+        ("another one", corrected(in_sync(), "A", "Ulm"), "change-1"),
+        ("an edit of something else", edited(), "change-1"),
+        ("an edit of another field of the address", corrected(in_sync(), "B", "Bon"), "!change_conflict"),
+        ("which stays open", corrected(in_sync(), "B", "Bon").then().open(C::ChangeConflict), "!change_conflict"),
+    ]);
+    let sent = format!("{:?}", plan(&edited()));
+    assert!(sent.contains("Bonn"), "{sent}");
 }
 
 #[test]
