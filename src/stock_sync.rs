@@ -57,11 +57,11 @@ pub enum SyncError {
     #[error("cannot write the shop's stock: {0}")]
     Write(ShopError),
     /// The shop cannot be synced as it is configured.
-    #[error("the shop is paused, or 'shop set' had no --url")]
+    #[error("'shop set' had no --url")]
     NoApi,
-    /// The ERP must not be contacted.
-    #[error("the ERP is paused")]
-    ErpPaused,
+    /// An operator has paused one end of the sync.
+    #[error("the ERP or the shop is paused")]
+    Paused,
     /// Another process has taken over, or an operator has disabled or paused the sync.
     #[error("the round has lost its lease")]
     LeaseLost,
@@ -138,14 +138,15 @@ impl StockSyncer {
             lost = self.keep(&lease) => return lost,
         };
         let (tenant, shop) = (lease.sync.tenant_id.as_str(), lease.sync.channel.as_str());
-        let error = result.err().map(|error| error.to_string());
+        let is_complete = result.is_ok();
+        let error = result.err().filter(|error| !matches!(error, SyncError::Paused)).map(|error| error.to_string());
         if let Some(reason) = &error {
             log::warn!(tenant, shop, reason = reason.as_str(), changed = written.changed; "stock round failed");
         } else if written.changed > 0 {
             log::info!(tenant, shop, changed = written.changed; "stock synced");
         }
         let pause = if written.lost > 0 { self.interval.max(self.settle) } else { self.interval };
-        let ending = Ending { error, lost_responses: written.lost, pause };
+        let ending = Ending { error, is_complete, lost_responses: written.lost, pause };
         self.pools.writes.run(move |db| stock_syncs::release(db, &lease, &ending)).await
     }
 
@@ -172,7 +173,10 @@ impl StockSyncer {
             return self.read_available(&tenant_id, &|_| (), true).await.map(drop);
         }
         let shop = self.pools.reads.run(move |db| shop::find(db, &tenant_id, &channel)).await?;
-        let shop = shop.filter(|shop| shop.url.is_some() && shop.paused_at.is_none()).ok_or(SyncError::NoApi)?;
+        let shop = shop.filter(|shop| shop.url.is_some()).ok_or(SyncError::NoApi)?;
+        if shop.paused_at.is_some() {
+            return Err(SyncError::Paused);
+        }
         let api = self.apis.open(&shop)?;
 
         let products = api.products(&|_| ()).await?;
@@ -221,7 +225,7 @@ impl StockSyncer {
         let (erp, claims, read_at) = self.pools.reads.run(before).await?;
         let mappings = erp.as_ref().map(Connection::read_mappings).transpose()?.unwrap_or_default();
         let read = match erp {
-            Some(erp) if erp.paused_at.is_some() => return Err(SyncError::ErpPaused),
+            Some(erp) if erp.paused_at.is_some() => return Err(SyncError::Paused),
             Some(erp) => self.gateways.open(&erp)?.stock(progress).await?,
             None => None,
         };

@@ -53,6 +53,8 @@ pub struct Lease {
 pub struct Ending {
     /// Why it failed.
     pub error: Option<String>,
+    /// Whether it ran to its end. One that is skipped for a pause has not failed either.
+    pub is_complete: bool,
     /// How many of its writes had no response.
     pub lost_responses: i64,
     /// The time until the next round.
@@ -155,7 +157,7 @@ pub fn release(db: &mut Db, Lease { sync, token }: &Lease, ending: &Ending) -> R
         .set((
             syncs::lease_token.eq(None::<String>),
             syncs::next_round_at.eq(now + ending.pause),
-            syncs::synced_at.eq(if ending.error.is_none() { Some(now) } else { sync.synced_at }),
+            syncs::synced_at.eq(if ending.is_complete { Some(now) } else { sync.synced_at }),
             syncs::error.eq(ending.error.as_deref().map(connector::outcome::storable)),
             syncs::lost_responses.eq(sync.lost_responses + ending.lost_responses),
         ))

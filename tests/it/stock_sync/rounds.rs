@@ -46,6 +46,7 @@ on_both_databases! {
             assert_eq!(scene.quantity(1), 0, "{connection}");
             assert!(clerk.page("/desk").await.contains("A connection is paused"), "{connection}");
             clerk.pause(connection, "false").await;
+            assert!(clerk.page("/desk").await.contains("Nothing needs attention"), "a pause is no outage: {connection}");
         }
         assert_eq!((scene.round().await, scene.quantity(1)), (None, 30));
     }
