@@ -117,21 +117,24 @@ async fn selection(context: &DeskContext) -> Result<(Layout, Action, Vec<Selecte
     let (layout, (cases, shop_cases)) = read.await?;
 
     let tokens: Vec<&str> = context.values("issue").collect();
-    let mut selected = Vec::new();
-    for case in &cases {
-        let is_its_token = |token: &&&str| token.split('@').next() == Some(&case.stuck.operation_id);
-        selected.extend(tokens.iter().find(is_its_token).map(|token| of_case(case, token, action)));
-    }
+    let token_of = |case: &Case| tokens.iter().find(|token| token.split('@').next() == Some(&case.stuck.operation_id));
+    let cases: Vec<(&Case, &str)> = cases.iter().filter_map(|case| Some((case, *token_of(case)?))).collect();
+    let mut selected: Vec<Selected> = cases.iter().map(|(case, token)| of_case(case, token, action, &cases)).collect();
     let shop_cases = shop_cases.iter().filter(|case| tokens.contains(&case.entry.issue_id.as_str()));
     selected.extend(shop_cases.map(|case| of_shop_case(case, action)));
     Ok((layout, action, selected))
 }
 
-fn of_case(case: &Case, token: &str, action: Action) -> Selected {
+fn of_case(case: &Case, token: &str, action: Action, all: &[(&Case, &str)]) -> Selected {
+    let closes_its_order = |(other, token): &(&Case, &str)| {
+        let is_closed = *token == other.token() && !other.safety.may_have_arrived();
+        other.order.order_id == case.order.order_id && other.stuck.kind.is_export() && is_closed
+    };
     let obstacle = match action {
         _ if token != case.token() => Some("It was attempted again after you selected it."),
         Action::Retry if !case.safety.is_safe() => Some(case.safety.text()),
         Action::Close if case.safety.may_have_arrived() => Some("It may have arrived. Decide on the order's page."),
+        Action::Close if case.is_below && !all.iter().any(closes_its_order) => Some(case.safety.text()),
         Action::Retry | Action::Close => None,
     };
     Selected {

@@ -66,7 +66,7 @@ impl RetrySafety {
     #[must_use]
     pub fn text(self) -> &'static str {
         match self {
-            RetrySafety::OrderFirst => "Resolve the order first. A retry would lose this payment.",
+            RetrySafety::OrderFirst => "Resolve the order first. This follows by itself when the order arrives.",
             RetrySafety::Conflict => "Fix the conflict in the ERP that the last attempt reports, then retry.",
             RetrySafety::Rejected => "It was rejected. A retry is safe, and will succeed once the cause is fixed.",
             RetrySafety::Absent => "It did not arrive. A retry is safe.",

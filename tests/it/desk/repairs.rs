@@ -191,6 +191,25 @@ on_both_databases! {
         assert_eq!(clerk.page("/desk/orders").await.matches("Needs attention").count(), 1);
     }
 
+    async fn a_payment_is_closed_only_together_with_its_order(world: World) {
+        let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
+        let shop = shop_with(&world, &erp, "hold");
+        erp.script(&[Step::Reject("no")]);
+        let (order_id, _) = create(&shop, "1").await;
+        let payment = json!({"orderId": order_id, "amount": "5", "currency": "EUR", "method": "card"});
+        shop.post("/v1/payments", "p", &payment).await.expect(201);
+        relay.drain(&world).await;
+        let clerk = Clerk::new(&world).await;
+        let page = clerk.page("/desk/stuck").await;
+        let tokens = values(&page, "issue");
+        for (selected, left) in [(&tokens[1..], 2), (&tokens[..], 0)] {
+            let issues = selected.iter().map(|token| ("issue", *token));
+            let form: Vec<_> = issues.chain([("action", "close"), ("reason", "a test")]).collect();
+            clerk.post("/desk/stuck/apply", &form).await.expect(303);
+            assert_eq!(values(&clerk.page("/desk/stuck").await, "issue").len(), left);
+        }
+    }
+
     async fn a_paused_erp_gets_nothing_until_it_is_resumed(world: World) {
         let (erp, relay) = (FakeErp::start(), ManualRelay::new(&world, &[]));
         let shop = shop_with(&world, &erp, "hold");
