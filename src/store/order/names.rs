@@ -156,6 +156,8 @@ pub fn find(db: &mut Db, tenant_id: &str, value: &str) -> Result<Vec<String>, Db
     let of_tenant = || orders::table.filter(orders::tenant_id.eq(tenant_id)).select(orders::order_id);
     // Version 0.1 stored order numbers in their own case.
     let mut spellings = BTreeSet::from([value.to_owned(), fold(value)]);
+    // Shops print an order number with this sign.
+    spellings.extend(value.strip_prefix('#').map(fold));
     if value.contains('@') {
         spellings.extend(email::spellings(value));
     }

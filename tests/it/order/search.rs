@@ -78,7 +78,7 @@ on_both_databases! {
         let number = text(&shop.get(&format!("/v1/orders/{order_id}")).await.expect(200).json()["erpReference"]);
         let operations = [text(&made["operationId"]), text(&cancelled["operationId"])];
         for name in [
-            order_id.as_str(), &operations[0], &operations[1], "id-1", "2026/1", &number, "cus-1",
+            order_id.as_str(), &operations[0], &operations[1], "id-1", "2026/1", "#2026/1", &number, "cus-1",
             "Jana1@Customer.example", "jana1@customer.EXAMPLE", "ID-1", "CUS-1", &number.to_lowercase(), "the-key", "cancel-key",
         ] {
             assert_eq!(found(&shop, name).await, [order_id.as_str()], "{name}");
