@@ -10,7 +10,7 @@ resources:
 images:
   - name: order-service
     newName: registry.example/order-service
-    newTag: 0.1.0
+    newTag: 0.2.0
 
 # The settings of .env.example. A change restarts the pods.
 configMapGenerator:

@@ -17,7 +17,7 @@ for database in orders orders_before; do
     [ "$(su - postgres -c "psql -At --dbname=$database --command='SELECT count(*) FROM orders'")" = 1 ]
 done
 [ "$(stat --format='%a %U %G' /etc/order-service/env)" = '640 root order-service' ]
-[ "$(dpkg-query --showformat='${Version}' --show order-service)" = 0.1.0-1 ]
+[ "$(dpkg-query --showformat='${Version}' --show order-service)" = 0.2.0-1 ]
 
 # All that was started runs, and the service may do little else.
 systemctl is-active order-service nginx nftables postgresql prometheus order-service-backup.timer
@@ -41,7 +41,7 @@ curl -s http://127.0.0.1:9090/api/v1/rules | grep -q OrdersConnectionRests
 
 # Two servers on one PostgreSQL. One is upgraded and taken back, the other keeps the version before. Meanwhile a shop sends its
 # orders through nginx, and each again to the other server: whichever server responds, it is one order.
-dpkg-deb --extract /root/order-service_0.1.0-1_amd64.deb /srv/other
+dpkg-deb --extract /root/order-service_0.2.0-1_amd64.deb /srv/other
 systemd-run --unit=other --uid=order-service --working-directory=/var/lib/order-service \
     --setenv=ORDERS_BIND=127.0.0.1:8081 --setenv=ORDERS_METRICS_BIND= /srv/other/usr/bin/order-service serve
 sed -i 's/^    server 127.0.0.1:8080\(.*\)/&\n    server 127.0.0.1:8081\1/' /etc/nginx/sites-enabled/order-service
@@ -64,7 +64,7 @@ sell() {
 sold_more() { [ "$(wc -l </root/responses)" -gt "$(($1 + 20))" ]; }
 touch /run/open /root/responses
 (set +x; sell) &
-for version in 0.2.0 0.1.0; do
+for version in 0.3.0 0.2.0; do
     apt-get install -y --allow-downgrades "/root/order-service_$version-1_amd64.deb"
     eventually sh /root/healthy.sh
     eventually sold_more "$(wc -l </root/responses)"

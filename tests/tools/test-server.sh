@@ -26,12 +26,12 @@ rm -rf "$tree"
 cp -a --reflink=auto "$clean" "$tree"
 trap 'rm -rf "$tree" "$place/next"' EXIT
 
-cp "$package" "$tree/root/order-service_0.1.0-1_amd64.deb"
+cp "$package" "$tree/root/order-service_0.2.0-1_amd64.deb"
 # The next release, as far as dpkg can tell.
 rm -rf "$place/next"
 dpkg-deb --raw-extract "$package" "$place/next"
-sed -i 's/^Version: .*/Version: 0.2.0-1/' "$place/next/DEBIAN/control"
-dpkg-deb -Znone --root-owner-group --build "$place/next" "$tree/root/order-service_0.2.0-1_amd64.deb" >/dev/null
+sed -i 's/^Version: .*/Version: 0.3.0-1/' "$place/next/DEBIAN/control"
+dpkg-deb -Znone --root-owner-group --build "$place/next" "$tree/root/order-service_0.3.0-1_amd64.deb" >/dev/null
 
 {
     echo 'set -eux'
