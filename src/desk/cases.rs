@@ -80,6 +80,7 @@ impl Case {
         let what = subject(self.stuck.kind);
         match (self.stuck.reason, self.stuck.unknown_since) {
             _ if self.safety == RetrySafety::Conflict => format!("The ERP reports a conflict with {what}"),
+            _ if self.safety == RetrySafety::NeedsMapping => format!("A mapping is missing for {what}"),
             (_, Some(_)) if self.stuck.kind.is_for_shop() => {
                 format!("It is unknown whether the shop was notified of {what}")
             }

@@ -14,6 +14,9 @@ pub enum RetrySafety {
     OrderFirst,
     /// The remote system has a different record under this reference, or blocks the next step.
     Conflict,
+    /// An operator has to choose a tax or product. The ERP may have a part of the message, which is
+    /// looked up before it is resent.
+    NeedsMapping,
     /// It was rejected, so it is certainly not there.
     Rejected,
     /// It certainly did not arrive.
@@ -39,8 +42,7 @@ impl RetrySafety {
         match (stuck.last_outcome, how) {
             (_, Some(Verification::Manual) | None) if is_unknown => RetrySafety::CheckManually,
             _ if is_unknown && stuck.elsewhere => RetrySafety::CheckManually,
-            // A conflict that a mapping ends is not one to fix in the ERP.
-            (Some(Outcome::Conflict), _) if stuck.unmapped.is_some() => RetrySafety::LookupFirst,
+            (Some(Outcome::Conflict), _) if stuck.unmapped.is_some() => RetrySafety::NeedsMapping,
             (Some(Outcome::Conflict), _) => RetrySafety::Conflict,
             (_, Some(Verification::Resend)) if is_unknown => RetrySafety::Deduplicated,
             _ if is_unknown => RetrySafety::LookupFirst,
@@ -55,9 +57,11 @@ impl RetrySafety {
         match self {
             RetrySafety::OrderFirst => Badge(Tone::Neutral, "Resolve order first"),
             RetrySafety::Conflict => Badge(Tone::Warning, "Fix first"),
-            RetrySafety::Rejected | RetrySafety::Absent | RetrySafety::LookupFirst | RetrySafety::Deduplicated => {
-                Badge(Tone::Good, "Safe to retry")
-            }
+            RetrySafety::NeedsMapping
+            | RetrySafety::Rejected
+            | RetrySafety::Absent
+            | RetrySafety::LookupFirst
+            | RetrySafety::Deduplicated => Badge(Tone::Good, "Safe to retry"),
             RetrySafety::CheckManually => Badge(Tone::Bad, "Check first"),
         }
     }
@@ -69,6 +73,7 @@ impl RetrySafety {
             RetrySafety::OrderFirst => "Resolve the order first. This follows by itself when the order arrives.",
             RetrySafety::Conflict => "Fix the conflict in the ERP that the last attempt reports, then retry.",
             RetrySafety::Rejected => "It was rejected. A retry is safe, and will succeed once the cause is fixed.",
+            RetrySafety::NeedsMapping => "A retry is safe, and will succeed once the mapping is made.",
             RetrySafety::Absent => "It did not arrive. A retry is safe.",
             RetrySafety::LookupFirst => "It may have arrived. A retry is safe: it is looked up before it is resent.",
             RetrySafety::Deduplicated => "It may have arrived. A retry is safe: the receiver ignores duplicates.",
@@ -80,7 +85,11 @@ impl RetrySafety {
     #[must_use]
     pub fn is_safe(self) -> bool {
         match self {
-            RetrySafety::Rejected | RetrySafety::Absent | RetrySafety::LookupFirst | RetrySafety::Deduplicated => true,
+            RetrySafety::NeedsMapping
+            | RetrySafety::Rejected
+            | RetrySafety::Absent
+            | RetrySafety::LookupFirst
+            | RetrySafety::Deduplicated => true,
             RetrySafety::OrderFirst | RetrySafety::Conflict | RetrySafety::CheckManually => false,
         }
     }

@@ -87,6 +87,7 @@ on_both_databases! {
             end_settle_window(&world);
             relay.drain(&world).await;
             let page = clerk.page(&format!("/desk/orders/{order_id}")).await;
+            assert!(page.contains("A retry is safe, and will succeed once"), "{page}");
             let link = page.split('"').find(|part| part.starts_with("/desk/mappings/edit"));
             let link = link.unwrap_or_else(|| panic!("no mapping is offered: {page}"));
             let form = clerk.page(link).await;
