@@ -72,15 +72,24 @@ diesel::define_sql_function! {
 pub fn insert(db: &mut Db, (tenant_id, order_id): (&str, &str), order: &Order) -> Result<(), DbError> {
     let terms: Vec<String> = of(order).into_iter().collect();
     let text = |text: &str| text.to_owned().into_sql::<Text>();
-    if let Db::Postgres(postgres) = db {
-        // With an array, the batched statement of a new order is the same for any number of terms,
-        // and is prepared once.
-        let insert = diesel::select((text(tenant_id), unnest(terms), text(order_id)))
-            .insert_into(order_names::table)
-            .into_columns((order_names::tenant_id, order_names::name, order_names::order_id));
-        return Ok(postgres.buffer(Box::new(insert))?);
+    match db {
+        Db::Postgres(postgres) => {
+            // With an array, the batched statement of a new order is the same for any number of terms,
+            // and is prepared once.
+            let insert = diesel::select((text(tenant_id), unnest(terms), text(order_id)))
+                .insert_into(order_names::table)
+                .into_columns((order_names::tenant_id, order_names::name, order_names::order_id));
+            Ok(postgres.buffer(Box::new(insert))?)
+        }
+        Db::Citus(_) => add(db, tenant_id, terms.into_iter().map(|term| (order_id, term))),
+        // There is no round trip to save, and only a statement for one row is prepared once.
+        Db::Sqlite(conn) => terms.iter().try_for_each(|term| {
+            let row =
+                (order_names::tenant_id.eq(tenant_id), order_names::name.eq(term), order_names::order_id.eq(order_id));
+            diesel::insert_into(order_names::table).values(row).execute(conn)?;
+            Ok(())
+        }),
     }
-    add(db, tenant_id, terms.into_iter().map(|term| (order_id, term)))
 }
 
 /// Inserts `(order id, value)` pairs, ignoring those that exist.
