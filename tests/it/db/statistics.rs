@@ -25,7 +25,10 @@ fn indexes_of_growing_tables_have_statistics() {
          AND tbl_name NOT LIKE '%diesel%' ORDER BY 1",
     );
     let without: Vec<&str> = without.iter().filter_map(|row| row["tbl_name"].as_str()).collect();
-    assert_eq!(without, ["api_keys", "clients", "connections", "desk_sessions", "shops", "stock_syncs", "tenants"]);
+    assert_eq!(
+        without,
+        ["api_keys", "clients", "connections", "desk_sessions", "recipients", "shops", "stock_syncs", "tenants"]
+    );
 }
 
 #[test]
@@ -61,7 +64,7 @@ on_postgres! {
         let without: Vec<&str> = without.iter().filter_map(|row| row["relname"].as_str()).collect();
         assert_eq!(
             without,
-            ["api_keys", "clients", "connections", "desk_sessions", "shops", "stock_syncs", "tenants"]
+            ["api_keys", "clients", "connections", "desk_sessions", "recipients", "shops", "stock_syncs", "tenants"]
         );
     }
 }
