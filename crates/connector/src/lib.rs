@@ -13,6 +13,7 @@ mod secrets;
 mod settings;
 pub mod shop;
 pub mod socket;
+mod source;
 pub mod stock;
 pub mod traceparent;
 

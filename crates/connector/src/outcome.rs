@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use model::order::OrderLine;
 
-use crate::erp::mapping::Source;
+use crate::source::Source;
 
 /// The destination has the message.
 #[derive(Clone, Debug, PartialEq, Eq)]

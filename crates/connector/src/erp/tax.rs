@@ -18,15 +18,11 @@ use super::mapping::{Candidate, Source};
 use super::options::Named;
 use super::price::tax_rates;
 use crate::outcome::FailureKind;
+pub use crate::source::split_tax as key;
+use crate::source::{EU_SCOPE, EXPORT_SCOPE, parse_tax};
 
 /// Bounds the work, since each rate of an order is compared with all taxes.
 const MAX_TAXES: usize = 5_000;
-
-/// The scope of a choice for intra-EU supplies, as in `--tax EU:0=10`.
-const EU_SCOPE: &str = "EU";
-
-/// The scope of a choice for exports, as in `--tax EXPORT:0=11`.
-const EXPORT_SCOPE: &str = "EXPORT";
 
 /// A sales tax in the ERP.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,23 +49,11 @@ impl Tax {
     }
 }
 
-/// Splits the name of a choice, such as `21`, `ES:21` or `EU:0`, into scope and rate.
-#[must_use]
-pub fn key(name: &str) -> (Option<&str>, &str) {
-    name.split_once(':').map_or((None, name), |(scope, rate)| (Some(scope), rate))
-}
-
 /// Checks that each choice is valid and unique, however its rate is spelt.
 pub fn check(choices: &[Named]) -> Result<(), String> {
     let mut known = BTreeMap::new();
     for Named(name, _) in choices {
-        let (scope, rate) = key(name);
-        let rate = exact(rate).ok_or_else(|| format!("'{rate}' is not a rate in percent, such as 19 or 5.5"))?;
-        let is_valid = |scope: &str| is_country(scope) || (rate.is_zero() && [EU_SCOPE, EXPORT_SCOPE].contains(&scope));
-        if let Some(scope) = scope.filter(|scope| !is_valid(scope)) {
-            return Err(format!("'{scope}' is not a country code; expected a value such as ES:21=57 or EU:0=10"));
-        }
-        if let Some(before) = known.insert((scope, rate), name) {
+        if let Some(before) = known.insert(parse_tax(name)?, name) {
             return Err(format!("the rate {before} is given twice, also as {name}; choose one tax for it"));
         }
     }

@@ -1,0 +1,112 @@
+//! What an order names that may need a mapping to the ERP: a SKU, a kind of line or a tax rate.
+
+use std::fmt;
+
+use model::body::is_country;
+use model::money::exact;
+use model::order::{LineKind, OrderLine};
+use rust_decimal::Decimal;
+
+/// The scope of a choice for intra-EU supplies, as in `--tax EU:0=10`.
+pub(crate) const EU_SCOPE: &str = "EU";
+
+/// The scope of a choice for exports, as in `--tax EXPORT:0=11`.
+pub(crate) const EXPORT_SCOPE: &str = "EXPORT";
+
+/// What a mapping maps. Its stored form is `sku:MUG-01`, `line:fee` or `tax:DE:19`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// A shop's SKU, to a product code.
+    Sku(String),
+    /// All lines of a kind other than goods, to a product code.
+    Line(LineKind),
+    /// A tax rate, named as in `--tax`, to the id of a tax.
+    Tax(String),
+}
+
+impl Source {
+    /// What selects the product of a line. `None` for goods without a SKU.
+    #[must_use]
+    pub fn of_line(line: &OrderLine) -> Option<Source> {
+        match line.kind {
+            LineKind::Product => line.sku.clone().map(Source::Sku),
+            kind => Some(Source::Line(kind)),
+        }
+    }
+
+    /// Parses the stored form.
+    #[must_use]
+    pub fn from_text(text: &str) -> Option<Source> {
+        let (kind, name) = text.split_once(':').filter(|(_, name)| !name.is_empty())?;
+        match kind {
+            "sku" => Some(Source::Sku(name.to_owned())),
+            "line" => LineKind::from_text(name).filter(|kind| *kind != LineKind::Product).map(Source::Line),
+            "tax" => parse_tax(name).ok().map(|_| Source::Tax(name.to_owned())),
+            _ => None,
+        }
+    }
+
+    /// Whether `target` has the form of a product code or of a tax id, whichever this needs.
+    #[must_use]
+    pub fn accepts(&self, target: &str) -> bool {
+        match self {
+            Source::Sku(_) | Source::Line(_) => !target.trim().is_empty(),
+            Source::Tax(_) => target.parse::<u32>().is_ok_and(|id| id > 0),
+        }
+    }
+
+    /// A noun phrase for operators: `SKU MUG-01`, `fee lines`, `19 % tax (DE)`.
+    #[must_use]
+    pub fn label(&self) -> String {
+        match self {
+            Source::Sku(sku) => format!("SKU {sku}"),
+            Source::Line(kind) => format!("{} lines", kind.as_str().replace('_', " ")),
+            Source::Tax(name) => match split_tax(name) {
+                (Some(scope), rate) => format!("{rate} % tax ({scope})"),
+                (None, rate) => format!("{rate} % tax"),
+            },
+        }
+    }
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Source::Sku(sku) => write!(f, "sku:{sku}"),
+            Source::Line(kind) => write!(f, "line:{kind}"),
+            Source::Tax(name) => write!(f, "tax:{name}"),
+        }
+    }
+}
+
+/// Splits the name of a tax rate, such as `21`, `ES:21` or `EU:0`, into scope and rate.
+#[must_use]
+pub fn split_tax(name: &str) -> (Option<&str>, &str) {
+    name.split_once(':').map_or((None, name), |(scope, rate)| (Some(scope), rate))
+}
+
+/// Like `split_tax`, and validates both parts.
+pub(crate) fn parse_tax(name: &str) -> Result<(Option<&str>, Decimal), String> {
+    let (scope, rate) = split_tax(name);
+    let rate = exact(rate).ok_or_else(|| format!("'{rate}' is not a rate in percent, such as 19 or 5.5"))?;
+    let is_valid = |scope: &str| is_country(scope) || (rate.is_zero() && [EU_SCOPE, EXPORT_SCOPE].contains(&scope));
+    if let Some(scope) = scope.filter(|scope| !is_valid(scope)) {
+        return Err(format!("'{scope}' is not a country code; expected a value such as ES:21=57 or EU:0=10"));
+    }
+    Ok((scope, rate))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Source;
+
+    #[test]
+    fn sources_round_trip() {
+        for text in ["sku:MUG-01", "sku:a:b c", "line:gift_card", "tax:19", "tax:DE:5.5", "tax:EU:0"] {
+            assert_eq!(Source::from_text(text).map(|source| source.to_string()).as_deref(), Some(text));
+        }
+        for text in ["", "sku:", "MUG-01", "line:product", "line:freight", "tax:high", "tax:XX:19", "unit:KGM"] {
+            assert_eq!(Source::from_text(text), None, "{text}");
+        }
+    }
+}
