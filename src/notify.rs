@@ -2,7 +2,7 @@
 //! connection is down, and again when that is over.
 //!
 //! A notification describes the tenant's state, not an event, so it is no outbox message: one that
-//! fails is composed anew. [`plan`] decides what is news. A crash right after sending repeats it.
+//! fails is composed again. [`plan`] decides what to send. A crash right after sending repeats it.
 
 use std::time::{Duration, Instant};
 
@@ -86,7 +86,7 @@ impl Notifier {
         let mut pause = CHECK_INTERVAL.min(self.interval);
         if let Some((notification, announced)) = plan::plan(&known, &facts) {
             let sent = Box::pin(self.send(&recipient, mail.as_ref(), &notification, facts.now)).await;
-            // After any other failure it may have arrived, or more attempts may lock an account.
+            // Retry soon only if nothing was sent: it could arrive twice, or lock the account.
             if !sent.as_ref().is_err_and(|failure| failure.kind() == FailureKind::NotSent) {
                 pause = self.interval;
             }

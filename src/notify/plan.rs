@@ -1,4 +1,4 @@
-//! Decides what a recipient has yet to be told, and words it. Pure functions.
+//! Decides which notification a recipient is due, and builds its text. Pure functions.
 //!
 //! A notification has counts, issue codes and connection errors. It quotes no order, because a chat
 //! service is no place for personal data.
@@ -55,7 +55,7 @@ pub struct Notification {
 #[must_use]
 pub fn plan(known: &Announced, facts: &Facts) -> Option<(Notification, Announced)> {
     let (mut announced, mut news) = (known.clone(), Vec::new());
-    // A connection that was removed is forgotten in silence.
+    // A removed connection gets no recovery notification.
     announced.down.retain(|id| facts.connections.iter().any(|connection| connection.id.to_string() == *id));
     for connection in &facts.connections {
         let has_lasted = connection.since.is_none_or(|since| since + facts.delay <= facts.now);

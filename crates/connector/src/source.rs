@@ -1,4 +1,4 @@
-//! What an order names that may need a mapping to the ERP: a SKU, a kind of line or a tax rate.
+//! The source of a mapping to the ERP: a SKU, a kind of line or a tax rate.
 
 use std::fmt;
 

@@ -29,7 +29,7 @@ impl<'a> Plan<'a> {
         let baseline = self.baseline(ours);
         let by_shop = baseline.map(|baseline| self.differences(ours, baseline, wanted));
         let shop_has_changed = by_shop.as_ref().is_none_or(|changes| !changes.is_empty());
-        // While an issue is open, ours also differs by the changes that it is about.
+        // Do not merge while an issue is open: that would hide the shop's unapplied changes.
         let has_issue = CHANGE_ISSUES.iter().any(|code| self.find(*code, State::Open).is_some());
         let merged = baseline
             .filter(|_| ours.has_corrected_address && !has_issue)

@@ -37,7 +37,7 @@ pub fn of(order: &Order) -> BTreeSet<String> {
     }
     values.extend(order.items.iter().map(|line| line.sku.clone()));
     values.push(order.payment.as_ref().and_then(|payment| payment.reference.clone()));
-    // The indexes of `orders` find an id that is in lower case anyway.
+    // A lower-case id needs no term, because the indexes of `orders` find it.
     let ids = [&order.external_order_id, &order.customer_id].into_iter().flatten();
     values.extend(ids.filter(|id| fold(id) != **id).cloned().map(Some));
     values.iter().flatten().map(|value| fold(value)).filter(|term| !term.is_empty()).collect()
