@@ -12,13 +12,13 @@ use diesel::dsl::min;
 use diesel::prelude::*;
 
 use crate::connection::outcome::Outcome;
-use crate::connection::poll;
+use crate::connection::{self, poll};
 use crate::db::schema::{operations, tenants};
 use crate::db::{self, Db, DbError, Pool};
+use crate::store::order::channels;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::metrics::gauge::{self, Gauge, Sample};
-use crate::{connection, on_db, search, shop, worker};
-use crate::{issues, outbox};
+use crate::{issues, on_db, outbox, shop, worker};
 
 /// How often the gauges are refreshed.
 const INTERVAL: Duration = Duration::from_mins(1);
@@ -52,7 +52,7 @@ pub fn read(db: &mut Db) -> Result<Vec<Sample>, DbError> {
     }
     let (mut channels, mut due) = (Vec::new(), Vec::new());
     for tenant_id in &names.tenants {
-        let found = search::channels(db, tenant_id, CHANNELS)?;
+        let found = channels::list(db, tenant_id, CHANNELS)?;
         channels.extend(found.into_iter().enumerate().map(|(rank, channel)| (rank, tenant_id, channel)));
         due.extend(oldest_due(db, tenant_id)?);
         let (stuck, labels) = (issues::tally(db, tenant_id, i64::MAX)?, [names.of(tenant_id)]);
@@ -83,7 +83,7 @@ pub fn read(db: &mut Db) -> Result<Vec<Sample>, DbError> {
     // Every tenant's first channel gets a label before any tenant's second.
     channels.sort_by_key(|(rank, ..)| *rank);
     for (index, (_, tenant_id, channel)) in channels.into_iter().enumerate() {
-        let last = search::last_order(db, tenant_id, &channel)?;
+        let last = channels::last_order(db, tenant_id, &channel)?;
         let labels = [names.of(tenant_id), if index < MAX_LABELS { channel } else { OTHER.to_owned() }];
         samples.extend(last.map(|at| sample(&gauge::LAST_ORDER, labels, seconds(at))));
     }

@@ -20,6 +20,9 @@ pub(crate) use connector::deadline;
 pub use connector::erp::none::KIND as NO_ERP;
 pub use destination::Destination;
 
+/// The log target of circuit breaker changes. Operators filter by it.
+const CONNECTION_LOG: &str = "order_service::connection";
+
 /// A destination's settings and circuit breaker.
 #[derive(Clone, Debug, PartialEq, Eq, Queryable, Selectable)]
 #[diesel(table_name = connections)]
@@ -287,12 +290,14 @@ pub fn log_breaker(before: &Connection, after: &Connection) {
     let (tenant_id, destination) = (&after.tenant_id, after.destination.as_str());
     match (before.resting_since, after.resting_since) {
         (since, Some(now)) if since != Some(now) => log::warn!(
+            target: CONNECTION_LOG,
             tenant:% = tenant_id, destination:%, state = "resting",
             until:% = after.paused_until.map(db::rfc3339).unwrap_or_default(),
             reason = after.pause_reason.as_deref().unwrap_or_default();
             "circuit breaker opened"
         ),
         (Some(since), None) => log::info!(
+            target: CONNECTION_LOG,
             tenant:% = tenant_id, destination:%, state = "working", resting_since:% = db::rfc3339(since);
             "circuit breaker closed"
         ),

@@ -11,7 +11,7 @@ use crate::db::schema::{attempts, interventions, operations, order_names, orders
 use crate::db::{self, Db, DbError, LOCK_WAIT};
 use crate::outbox::audit_log::{self, Entry};
 use crate::outbox::{self as messages, Kind, State};
-use crate::shop::{OrderKey, retention as inbox};
+use crate::shop::{OrderKey, events, issues, retention as inbox};
 use crate::store::order::{self, OrderRow};
 use crate::store::refund::{self, Refund};
 use crate::store::shipment::{self, Shipment};
@@ -117,7 +117,7 @@ fn pending_work(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<Option
     if order.has_open_rejection() {
         return Ok(Some("the ERP rejected it, and no operator has resolved that yet".to_owned()));
     }
-    if inbox::is_in_progress(db, &OrderKey::of_issues(tenant_id, order))? {
+    if is_in_progress(db, &OrderKey::of_issues(tenant_id, order))? {
         return Ok(Some(UNPROCESSED_EVENT.to_owned()));
     }
     let open: Option<(String, State)> = on_db!(db, conn => outbox::table
@@ -128,6 +128,12 @@ fn pending_work(db: &mut Db, tenant_id: &str, order: &OrderRow) -> Result<Option
         .first(conn)
         .optional())?;
     Ok(open.map(|(kind, state)| format!("its message '{kind}' is {state}")))
+}
+
+/// Whether an order has a pending event or an open issue.
+fn is_in_progress(db: &mut Db, key: &OrderKey) -> Result<bool, DbError> {
+    Ok(events::first_pending(db, key)?.is_some()
+        || issues::of_order(db, key)?.iter().any(|(_, state)| *state == issues::State::Open))
 }
 
 /// Removes personal data from the order, and marks it as erased so that no later update restores

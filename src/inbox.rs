@@ -16,9 +16,10 @@ use connector::http::Client;
 use connector::shop::{ApiAccess, ShopApi, ShopConnector, ShopError, ShopErrorKind};
 use futures_util::future::join_all;
 
+use crate::api_key::{self, internal};
 use crate::commands::Service;
 use crate::config::{Config, Secrets};
-use crate::db::{Db, DbError, Pools};
+use crate::db::{Db, DbError, LOCK_WAIT, Pools};
 use crate::problem::Problem;
 use crate::shop::{self, Shop, issues};
 use crate::{connectors, worker};
@@ -33,6 +34,9 @@ const POLL_TICK: Duration = Duration::from_secs(5);
 
 /// How often to check for issues whose order has changed on our side.
 const RECHECK_TICK: Duration = Duration::from_secs(10);
+
+/// The scopes of a shop's commands.
+const SCOPES: &[&str] = &["orders:write", "payments:write"];
 
 /// Processes the events of all shops, and polls the shops that have an API.
 pub struct Inbox {
@@ -166,5 +170,20 @@ fn connector_of(shop: &Shop) -> Result<&'static dyn ShopConnector, ShopError> {
     connectors::shop(&shop.kind).ok_or_else(|| ShopError {
         kind: ShopErrorKind::Misconfigured,
         message: format!("this build has no connector for shops of the kind '{}'", shop.kind),
+    })
+}
+
+/// Inserts or replaces a shop, and issues a new API key if it has no valid one. After a new key or
+/// new settings, its orders with open issues are evaluated again.
+pub fn save_shop(db: &mut Db, mut shop: Shop) -> Result<(), DbError> {
+    let needs_key = api_key::find_valid(db, &shop.key_hash)?.is_none();
+    if needs_key {
+        shop.key_hash = internal::issue(db, &shop.tenant_id, &shop.channel, SCOPES)?;
+    }
+    let settings_changed =
+        shop::find(db, &shop.tenant_id, &shop.channel)?.is_some_and(|old| old.settings != shop.settings);
+    db.transaction(LOCK_WAIT, |db| {
+        shop::replace(db, &shop)?;
+        if needs_key || settings_changed { issues::recheck_shop(db, &shop) } else { Ok(()) }
     })
 }

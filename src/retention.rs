@@ -79,6 +79,7 @@ impl Cleaner {
                 clock_trusted_at = Instant::now();
             } else if clock_trusted_at.elapsed() < interval + GRACE_PERIOD {
                 log::warn!(
+                    target: "order_service::retention",
                     "cleanup is postponed for a day: it is days overdue, so the database's clock may have jumped; if the \
                      clock is right, 'order-service retention run --force' cleans now"
                 );

@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use diesel::prelude::*;
 
-use crate::api_key::{self, internal};
 use crate::db::schema::{operations, orders, shops};
-use crate::db::{self, Db, DbError, Timestamp};
+use crate::db::{Db, DbError, Timestamp};
 use crate::store::order::{Fulfilment, OrderRow, Status};
 use crate::{on_db, text_enum};
 
@@ -26,9 +25,6 @@ pub const WEBHOOK_PREFIX: &str = "/v1/shops/";
 
 /// The largest page size of a poll.
 pub const MAX_PAGE: i32 = 100;
-
-/// The scopes of a shop's commands.
-const SCOPES: &[&str] = &["orders:write", "payments:write"];
 
 /// The longest channel in bytes, as in an order.
 const MAX_CHANNEL: usize = 64;
@@ -154,7 +150,7 @@ pub fn is_channel(name: &str) -> bool {
     (1..=MAX_CHANNEL).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
-/// A new shop with a random path. [`save`] stores it and issues its API key.
+/// A new shop with a random path. It is not stored yet, and has no API key.
 pub fn new(db: &mut Db, (tenant_id, channel): (&str, &str), kind: &str, secret_name: &str) -> Result<Shop, DbError> {
     let now = db.now()?;
     Ok(Shop {
@@ -181,20 +177,12 @@ pub fn new(db: &mut Db, (tenant_id, channel): (&str, &str), kind: &str, secret_n
     })
 }
 
-/// Inserts or replaces a shop, and issues a new API key if it has no valid one. After a new key or
-/// new settings, its orders with open issues are evaluated again.
-pub fn save(db: &mut Db, mut shop: Shop) -> Result<(), DbError> {
-    let needs_key = api_key::find_valid(db, &shop.key_hash)?.is_none();
-    if needs_key {
-        shop.key_hash = internal::issue(db, &shop.tenant_id, &shop.channel, SCOPES)?;
-    }
-    let settings_changed = find(db, &shop.tenant_id, &shop.channel)?.is_some_and(|old| old.settings != shop.settings);
-    db.transaction(db::LOCK_WAIT, |db| {
-        let row = shops::table.find((&shop.tenant_id, &shop.channel));
-        on_db!(&mut *db, conn => diesel::delete(row).execute(conn))?;
-        on_db!(&mut *db, conn => diesel::insert_into(shops::table).values(&shop).execute(conn))?;
-        if needs_key || settings_changed { issues::recheck_shop(db, &shop) } else { Ok(()) }
-    })
+/// Inserts or replaces a shop's row, in the caller's transaction.
+pub(crate) fn replace(db: &mut Db, shop: &Shop) -> Result<(), DbError> {
+    let row = shops::table.find((&shop.tenant_id, &shop.channel));
+    on_db!(&mut *db, conn => diesel::delete(row).execute(conn))?;
+    on_db!(db, conn => diesel::insert_into(shops::table).values(shop).execute(conn))?;
+    Ok(())
 }
 
 /// Pauses a shop's import since a time, or resumes it. Returns `false` if there is no such shop.

@@ -21,9 +21,9 @@ use crate::connectors::mapping::Source;
 use crate::connectors::{self, Gateways};
 use crate::db::{Db, DbError, Pools};
 use crate::inbox::{Inbox, ShopApis};
-use crate::shop::issues::{Issue, IssueCode, of_shop};
+use crate::shop::issues::{self, Issue, IssueCode, of_shop};
 use crate::shop::stock_syncs::{self, Ending, Lease, StockSync};
-use crate::shop::{self, Shop};
+use crate::shop::{self, Shop, events, snapshots};
 use crate::store::stock::figures;
 use crate::worker;
 
@@ -204,7 +204,7 @@ impl StockSyncer {
     async fn read_doubts(&self, shop: &Shop, facts: &mut Facts) -> Result<(), SyncError> {
         let connector = connectors::shop(&shop.kind).ok_or(SyncError::NoApi)?;
         let of = shop.clone();
-        let payloads = self.pools.reads.run(move |db| stock_syncs::orders_in_doubt(db, &of, MAX_IN_DOUBT)).await?;
+        let payloads = self.pools.reads.run(move |db| orders_in_doubt(db, &of, MAX_IN_DOUBT)).await?;
         facts.is_caught_up &= payloads.len() < MAX_IN_DOUBT;
         for (sku, qty) in payloads.iter().flat_map(|payload| connector.ordered(payload, &shop.settings)) {
             *facts.in_doubt.entry(sku).or_default() += qty.abs();
@@ -259,4 +259,29 @@ impl StockSyncer {
         let (shop, issue) = (shop.clone(), (!products.is_empty()).then_some(issue));
         self.pools.writes.run(move |db| of_shop::set(db, &shop, code, issue.as_ref())).await
     }
+}
+
+/// Disables a sync and ends its issues. Returns `false` if it was not enabled.
+pub fn disable(db: &mut Db, (tenant_id, channel): (&str, &str)) -> Result<bool, DbError> {
+    let was_enabled = stock_syncs::disable(db, (tenant_id, channel))?;
+    if let Some(shop) = shop::find(db, tenant_id, channel)? {
+        of_shop::set(db, &shop, IssueCode::StockUnknown, None)?;
+        of_shop::set(db, &shop, IssueCode::StockRejected, None)?;
+    }
+    Ok(was_enabled)
+}
+
+/// The payloads of the shop's orders that may have taken stock without being imported as they are:
+/// those that wait in the inbox, and those with an issue about it. If there are more than `limit`,
+/// it returns at least that many.
+fn orders_in_doubt(db: &mut Db, shop: &Shop, limit: usize) -> Result<Vec<String>, DbError> {
+    let limit = i64::try_from(limit).unwrap_or(i64::MAX);
+    db.snapshot(|db| {
+        let mut payloads = events::pending_bodies(db, shop, limit)?;
+        for order_id in issues::orders_with(db, shop, IssueCode::NOT_IN_ERP, limit)? {
+            let row = snapshots::find(db, &shop.order_key(&order_id))?;
+            payloads.push(row.and_then(|row| row.snapshot).unwrap_or_default());
+        }
+        Ok(payloads)
+    })
 }

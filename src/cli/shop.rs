@@ -5,13 +5,12 @@ use std::io::{Write, stdout};
 use chrono::{NaiveDate, NaiveTime};
 use clap::{Args, Subcommand};
 use connector::shop::ShopConnector;
-use order_service::api_key;
 use order_service::config::{Config, SECRET_PREFIX};
 use order_service::connection::{Connection, Destination, NO_ERP};
-use order_service::connectors;
 use order_service::db::{self, Db};
-use order_service::inbox::ShopApis;
+use order_service::inbox::{ShopApis, save_shop};
 use order_service::shop::{self, Shop, events, snapshots};
+use order_service::{api_key, connectors};
 use serde_json::{Value, json};
 
 use super::{CliError, connection, hint, open_existing, printable};
@@ -216,7 +215,7 @@ fn set(config: &Config, db: &mut Db, args: Set) -> Result<(), CliError> {
     if args.from.is_some() && shop.url.is_some() {
         snapshots::delete_skipped(db, &shop)?;
     }
-    shop::save(db, shop)?;
+    save_shop(db, shop)?;
     writeln!(stdout(), "{address}")?;
     Ok(())
 }

@@ -8,8 +8,8 @@ use order_service::config::Config;
 use order_service::db::{self, Db, Pools};
 use order_service::shop::stock_syncs::{self, StockSync};
 use order_service::shop::{self, Shop};
-use order_service::stock_sync::StockSyncer;
 use order_service::stock_sync::plan::{Change, Plan};
+use order_service::stock_sync::{self, StockSyncer};
 
 use super::{CliError, hint, open_existing, printable};
 
@@ -63,7 +63,7 @@ pub(crate) fn run(config: &Config, command: Command) -> Result<(), CliError> {
             hint("Enabled. The running service does the rounds; 'stock status' shows the result.");
         }
         Command::Disable(name) => {
-            if !stock_syncs::disable(&mut db, name.key())? {
+            if !stock_sync::disable(&mut db, name.key())? {
                 return Err("this sync is not enabled; 'stock status' lists those that are".into());
             }
         }

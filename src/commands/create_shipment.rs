@@ -4,7 +4,7 @@ use super::{Command, Method, Spec, cause, lock_order};
 use crate::body::Body;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
-use crate::outbox::{self, Kind};
+use crate::outbox::{Kind, lifecycle};
 use crate::problem::{Code, Links, Problem};
 use crate::store::order::{self, Change, Fulfilment, OrderRow};
 use crate::store::refund;
@@ -57,7 +57,7 @@ impl Command for CreateShipment {
         let change = Change { fulfilment: Some(fulfilment), ..Change::default() };
         order::change(tx.db, tenant_id, &order, &change, tx.now)?;
         let content = [("fulfilment", &fulfilment.as_str().into()), ("shipment", &shipment.to_json())];
-        let has_message = outbox::enqueue_shop_notification(tx.db, cause(tx), Kind::Shipped, &order, &content)?;
+        let has_message = lifecycle::notify_shop(tx.db, cause(tx), Kind::Shipped, &order, &content)?;
         Ok(CommandOutput { has_message, ..output(201, shipment_id, order.order_id) })
     }
 }

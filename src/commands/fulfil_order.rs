@@ -10,7 +10,7 @@ use super::{Command, Method, Spec, cause, check_message_limit, lock_order, order
 use crate::body::{Body, Nothing};
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
-use crate::outbox::{self, Kind};
+use crate::outbox::{Kind, lifecycle};
 use crate::problem::{Code, Problem};
 use crate::store::order::{self, Change, Fulfilment, Status};
 use crate::tx::Tx;
@@ -46,7 +46,7 @@ impl Command for FulfilOrder {
         let change = Change { fulfilment: Some(Fulfilment::Shipped), ..Change::default() };
         order::change(tx.db, &tx.request.tenant_id, &order, &change, tx.now)?;
         let content = [("fulfilment", &Fulfilment::Shipped.as_str().into())];
-        let has_message = outbox::enqueue_shop_notification(tx.db, cause(tx), Kind::Fulfilled, &order, &content)?;
+        let has_message = lifecycle::notify_shop(tx.db, cause(tx), Kind::Fulfilled, &order, &content)?;
         Ok(order_output(order.order_id, order.status, has_message))
     }
 }

@@ -6,7 +6,7 @@ use crate::body::Body;
 use crate::idempotency::fingerprint::Intent;
 use crate::idempotency::response::{CommandError, CommandOutput};
 use crate::json::Json;
-use crate::outbox::{self, Kind};
+use crate::outbox::{Kind, lifecycle};
 use crate::problem::{Code, Problem};
 use crate::store::order::{self, Change};
 use crate::store::shipment::{self, Shipment, Tracking};
@@ -57,7 +57,7 @@ impl Command for PutShipment {
             before.tracking_number.filter(|number| all.iter().all(|one| one.tracking_number.as_ref() != Some(number)));
         let content =
             [("shipment", &after.to_json()), ("replacedTrackingNumber", &replaced.map_or(Json::Null, Json::Text))];
-        let has_message = outbox::enqueue_shop_notification(tx.db, cause(tx), Kind::Shipped, &order, &content)?;
+        let has_message = lifecycle::notify_shop(tx.db, cause(tx), Kind::Shipped, &order, &content)?;
         Ok(CommandOutput { has_message, ..output(200, self.shipment_id, order.order_id) })
     }
 }

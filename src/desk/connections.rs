@@ -17,7 +17,8 @@ use crate::health::{self, ConnectionId, Health, State};
 use crate::inbox::ShopApis;
 use crate::notify::recipients::{self, Channel, Recipient};
 use crate::problem::{Code, Problem};
-use crate::{connectors, outbox, search, shop};
+use crate::store::order::channels;
+use crate::{connectors, outbox, shop};
 
 #[derive(Template)]
 #[template(path = "connections.html")]
@@ -44,7 +45,7 @@ struct Tested {
 impl Card {
     fn read(db: &mut Db, tenant_id: &str, health: Health) -> Result<Card, DbError> {
         let (label, at) = match &health.id {
-            ConnectionId::Import(channel) => ("Last order", search::last_order(db, tenant_id, channel)?),
+            ConnectionId::Import(channel) => ("Last order", channels::last_order(db, tenant_id, channel)?),
             ConnectionId::Stock(_) | ConnectionId::Outgoing(_) => ("Last sync", health.synced_at),
         };
         Ok(Card { health, activity: at.map(|at| (label, DisplayTime(at))) })

@@ -16,7 +16,7 @@ use crate::db::{self, Db, DbError};
 use crate::health::{self, ConnectionId, Health, State};
 use crate::issues::{self, Tally};
 use crate::problem::Problem;
-use crate::search;
+use crate::store::order::channels;
 
 /// The maximum number of channels that are queried.
 const MAX_CHANNELS: usize = 50;
@@ -167,13 +167,13 @@ fn channels(db: &mut Db, tenant_id: &str, counts: Counts, now: db::Timestamp) ->
     let mut busiest = Vec::from_iter(counts);
     busiest.sort_by_key(|(_, counts)| -counts.iter().sum::<i64>());
     let mut counts: BTreeMap<_, _> = busiest.into_iter().take(MAX_CHANNELS).collect();
-    for channel in search::channels(db, tenant_id, MAX_CHANNELS)? {
+    for channel in channels::list(db, tenant_id, MAX_CHANNELS)? {
         counts.entry(channel).or_default();
     }
     let most = counts.values().flatten().copied().max().unwrap_or_default();
     let mut channels = Vec::new();
     for (name, counts) in counts {
-        let last = search::last_order(db, tenant_id, &name)?;
+        let last = channels::last_order(db, tenant_id, &name)?;
         let Some(last) = last.filter(|last| now - *last < TimeDelta::days(8)) else { continue };
         let week = TimeDelta::days(7);
         let is_silent = queries::sold(db, (tenant_id, &name), (last - week, now - week), MISSED)?;

@@ -10,7 +10,7 @@ use model::order::Order;
 
 use super::message::{Kind, PENDING, State};
 use crate::body::Body;
-use crate::connection::{self, Destination, NO_ERP};
+use crate::connection::Destination;
 use crate::connectors::MessageType;
 use crate::db::schema::outbox;
 use crate::db::{self, Db, DbError};
@@ -18,7 +18,6 @@ use crate::idempotency::operation;
 use crate::idempotency::{RequestContext, Retention};
 use crate::json::Json;
 use crate::on_db;
-use crate::shop::issues::{self, IssueCode};
 use crate::store::order::{self, FIRST_VERSION, OrderRow, Status, reference};
 use crate::telemetry::trace::traceparent;
 use crate::tx::Tx;
@@ -138,25 +137,19 @@ pub fn enqueue_mail(db: &mut Db, cause: Cause<'_>, order: &OrderRow, mail: &Json
     )
 }
 
-/// Enqueues a notification to the shop that sold the order. Returns `false` and writes nothing if
-/// the shop has no connection, or has reused the order's id for another order.
+/// Enqueues a notification to the shop that sold the order.
 pub fn enqueue_shop_notification(
     db: &mut Db,
     cause: Cause<'_>,
+    shop: Destination,
     kind: Kind,
     order: &OrderRow,
     content: &[(&str, &Json)],
-) -> Result<bool, DbError> {
-    let Some(shop) = Destination::shop(&order.channel) else { return Ok(false) };
-    if connection::find(db, cause.tenant_id, shop)?.is_none_or(|connection| connection.kind == NO_ERP)
-        || issues::exists_for(db, cause.tenant_id, order, IssueCode::OrderIdReused)?
-    {
-        return Ok(false);
-    }
+) -> Result<(), DbError> {
     let external_id = order.external_order_id.as_deref().map_or(Json::Null, Json::from);
     let content = [&[("externalOrderId", &external_id)], content].concat();
     append(db, cause, (kind, shop), (&order.order_id, &order.reference, order.version + 1), &content)?;
-    Ok(true)
+    Ok(())
 }
 
 /// Enqueues the export of an order. An export always takes the first position, so a waiting payment

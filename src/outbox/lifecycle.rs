@@ -9,24 +9,46 @@ use model::order::{Order, diff};
 use super::enqueue::{Cause, cause, enqueue_shop_notification};
 use super::message::{Kind, State};
 use crate::body::Body;
+use crate::connection::{self, Destination, NO_ERP};
 use crate::connectors::MessageType;
 use crate::db::schema::outbox;
 use crate::db::{Db, DbError};
 use crate::idempotency::operation;
-use crate::shop::issues::{Issue, IssueCode, of_erp};
+use crate::json::{self, Json};
+use crate::on_db;
+use crate::shop;
+use crate::shop::issues::{self, Issue, IssueCode, of_erp};
 use crate::store::order::OrderRow;
 use crate::tx::Tx;
-use crate::{json, on_db, shop};
 
 /// How long a resent order waits for its fetch from the shop.
 const FETCH_HEAD_START: Duration = Duration::from_secs(15);
+
+/// Notifies the shop that sold the order. Returns `false` and writes nothing if the shop has no
+/// connection, or has reused the order's id for another order.
+pub fn notify_shop(
+    db: &mut Db,
+    cause: Cause<'_>,
+    kind: Kind,
+    order: &OrderRow,
+    content: &[(&str, &Json)],
+) -> Result<bool, DbError> {
+    let Some(shop) = Destination::shop(&order.channel) else { return Ok(false) };
+    if connection::find(db, cause.tenant_id, shop)?.is_none_or(|connection| connection.kind == NO_ERP)
+        || issues::exists_for(db, cause.tenant_id, order, IssueCode::OrderIdReused)?
+    {
+        return Ok(false);
+    }
+    enqueue_shop_notification(db, cause, shop, kind, order, content)?;
+    Ok(true)
+}
 
 /// Follows up on a cancellation that did not come from the shop and has just been stored: raises an
 /// issue if the order is paid, and notifies the shop. Returns whether a message was queued.
 pub fn announce_cancellation(db: &mut Db, cause: Cause<'_>, order: &OrderRow) -> Result<bool, DbError> {
     of_erp::review_money(db, cause.tenant_id, &order.order_id)?;
     let content = [("fulfilment", &order.fulfilment.as_str().into())];
-    enqueue_shop_notification(db, cause, Kind::CancelledAtErp, order, &content)
+    notify_shop(db, cause, Kind::CancelledAtErp, order, &content)
 }
 
 /// Withdraws the pending notification of a cancellation, which would cancel a reopened order in the

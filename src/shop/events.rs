@@ -86,7 +86,7 @@ impl Event {
 }
 
 /// A new id of an event or an issue. The API calls both `deliveryId`.
-pub(super) fn new_id() -> String {
+pub(crate) fn new_id() -> String {
     format!("dlv_{}", uuid::Uuid::now_v7().simple())
 }
 
@@ -104,7 +104,7 @@ macro_rules! of_order {
             .filter($table::external_order_id.eq(&$key.external_order_id))
     };
 }
-pub(super) use of_order;
+pub(crate) use of_order;
 
 /// Stores an event.
 pub fn insert(db: &mut Db, event: &Event) -> Result<(), DbError> {
@@ -221,4 +221,15 @@ pub fn defer(db: &mut Db, event: &Event, delay: Duration) -> Result<bool, DbErro
         on_db!(db, conn => diesel::update(pending).set(events::due_at.eq(due_at)).execute(conn))?;
     }
     Ok(true)
+}
+
+/// The bodies of up to `limit` pending events of a shop.
+pub fn pending_bodies(db: &mut Db, shop: &Shop, limit: i64) -> Result<Vec<String>, DbError> {
+    Ok(on_db!(db, conn => events::table
+        .filter(events::tenant_id.eq(&shop.tenant_id))
+        .filter(events::channel.eq(&shop.channel))
+        .filter(is_pending())
+        .select(events::body)
+        .limit(limit)
+        .load(conn))?)
 }

@@ -297,7 +297,7 @@ pub fn on_cancel_rejected(db: &mut Db, tenant_id: &str, order: &OrderRow, operat
 }
 
 /// Has every order of a shop with an open issue evaluated again.
-pub(super) fn recheck_shop(db: &mut Db, shop: &Shop) -> Result<(), DbError> {
+pub(crate) fn recheck_shop(db: &mut Db, shop: &Shop) -> Result<(), DbError> {
     for order_id in orders_with(db, shop, IssueCode::ALL, i64::MAX)? {
         events::enqueue(db, &shop.order_key(&order_id), Source::Recheck, String::new())?;
     }

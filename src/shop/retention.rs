@@ -9,7 +9,6 @@ use diesel::sql_types::{Bool, Text};
 
 use super::OrderKey;
 use super::events::{self, of_order};
-use super::issues::{self as shop_issues, State};
 use crate::db::schema::{inbox_events, issues, shop_orders};
 use crate::db::{Db, DbError, Timestamp};
 use crate::store::order;
@@ -82,12 +81,6 @@ fn drop_snapshot(db: &mut Db, key: &OrderKey) -> Result<(), DbError> {
     Ok(())
 }
 
-/// Whether an order has a pending event or an open issue.
-pub fn is_in_progress(db: &mut Db, key: &OrderKey) -> Result<bool, DbError> {
-    Ok(events::first_pending(db, key)?.is_some()
-        || shop_issues::of_order(db, key)?.iter().any(|(_, state)| *state == State::Open))
-}
-
 /// Finds an order with a pending event or an open issue that mentions an e-mail address. Returns
 /// `channel/id`, because such an order may not have been imported.
 pub fn find_in_progress(db: &mut Db, tenant_id: &str, email: &str) -> Result<Option<String>, DbError> {
@@ -130,8 +123,8 @@ fn json_spellings(text: &str) -> BTreeSet<String> {
     [text, &escaped].into_iter().flat_map(|text| [text.to_owned(), text.replace('/', "\\/")]).collect()
 }
 
-/// Erases what the shop sent about an order that is not [in progress](is_in_progress). Dates and
-/// closed issues stay, so that nothing is sent twice.
+/// Erases what the shop sent about an order that has no pending event and no open issue. Dates
+/// and closed issues stay, so that nothing is sent twice.
 pub fn erase(db: &mut Db, key: &OrderKey) -> Result<(), DbError> {
     on_db!(&mut *db, conn => diesel::update(of_order!(inbox_events, key)).set(inbox_events::body.eq("")).execute(conn))?;
     drop_snapshot(db, key)

@@ -51,7 +51,7 @@ pub fn save(db: &mut Db, key: &OrderKey, row: &ShopOrder) -> Result<(), DbError>
 }
 
 /// Sets when the snapshot of an order is dropped.
-pub(super) fn keep_until(db: &mut Db, key: &OrderKey, forget_at: Timestamp) -> Result<(), DbError> {
+pub(crate) fn keep_until(db: &mut Db, key: &OrderKey, forget_at: Timestamp) -> Result<(), DbError> {
     on_db!(db, conn => diesel::update(of_order!(shop_orders, key))
         .set(shop_orders::forget_at.eq(forget_at))
         .execute(conn))?;

@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use diesel::prelude::*;
 
-use super::issues::{self, IssueCode};
-use super::{Shop, events, snapshots};
-use crate::db::schema::{inbox_events, stock_syncs as syncs};
+use crate::db::schema::stock_syncs as syncs;
 use crate::db::{Db, DbError, Timestamp};
 use crate::on_db;
 
@@ -80,16 +78,11 @@ pub fn enable(db: &mut Db, (tenant_id, channel): (&str, &str), buffer: i32) -> R
     Ok(())
 }
 
-/// Disables a sync and ends its issues. A running round stops before its next write. Returns
-/// `false` if it was not enabled.
-pub fn disable(db: &mut Db, (tenant_id, channel): (&str, &str)) -> Result<bool, DbError> {
+/// Disables a sync. A running round stops before its next write. Returns `false` if it was not
+/// enabled.
+pub(crate) fn disable(db: &mut Db, (tenant_id, channel): (&str, &str)) -> Result<bool, DbError> {
     let row = syncs::table.find((tenant_id, channel)).filter(syncs::enabled.eq(true));
-    let disabled = on_db!(&mut *db, conn => diesel::update(row).set(syncs::enabled.eq(false)).execute(conn))?;
-    if let Some(shop) = super::find(db, tenant_id, channel)? {
-        issues::of_shop::set(db, &shop, IssueCode::StockUnknown, None)?;
-        issues::of_shop::set(db, &shop, IssueCode::StockRejected, None)?;
-    }
-    Ok(disabled == 1)
+    Ok(on_db!(db, conn => diesel::update(row).set(syncs::enabled.eq(false)).execute(conn))? == 1)
 }
 
 /// Pauses an enabled sync since a time, or resumes it. A running round stops before its next write.
@@ -163,25 +156,4 @@ pub fn release(db: &mut Db, Lease { sync, token }: &Lease, ending: &Ending) -> R
         ))
         .execute(conn))?;
     Ok(())
-}
-
-/// The payloads of the shop's orders that may have taken stock without being imported as they are:
-/// those that wait in the inbox, and those with an issue about it. If there are more than `limit`,
-/// it returns at least that many.
-pub fn orders_in_doubt(db: &mut Db, shop: &Shop, limit: usize) -> Result<Vec<String>, DbError> {
-    let limit = i64::try_from(limit).unwrap_or(i64::MAX);
-    db.snapshot(|db| {
-        let mut payloads: Vec<String> = on_db!(&mut *db, conn => inbox_events::table
-            .filter(inbox_events::tenant_id.eq(&shop.tenant_id))
-            .filter(inbox_events::channel.eq(&shop.channel))
-            .filter(events::is_pending())
-            .select(inbox_events::body)
-            .limit(limit)
-            .load(conn))?;
-        for order_id in issues::orders_with(db, shop, IssueCode::NOT_IN_ERP, limit)? {
-            let row = snapshots::find(db, &shop.order_key(&order_id))?;
-            payloads.push(row.and_then(|row| row.snapshot).unwrap_or_default());
-        }
-        Ok(payloads)
-    })
 }

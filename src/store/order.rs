@@ -12,6 +12,7 @@ use crate::money::exact;
 use crate::problem::{Code, Problem};
 use crate::{locked_on_db, on_db};
 
+pub mod channels;
 pub mod excerpt;
 pub mod names;
 mod state;

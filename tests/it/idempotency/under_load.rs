@@ -15,10 +15,10 @@ use diesel::{Connection, PgConnection};
 use futures_util::FutureExt;
 use futures_util::future::{LocalBoxFuture, join, join_all};
 use order_service::api::{self, AppState, limits, trace};
-use order_service::api_key;
 use order_service::db::Db;
+use order_service::inbox::save_shop;
 use order_service::limits::{MAX_MEMORY, MAX_REQUESTS};
-use order_service::shop;
+use order_service::{api_key, shop};
 use serde_json::{Value, json};
 
 use support::database::{Database, Dialect};
@@ -249,7 +249,7 @@ on_both_databases! {
 fn webhook(inside: &Inside) -> TestRequest {
     let mut db = Db::open(&inside.state.config.database).expect("the database opens");
     let woo = shop::new(&mut db, (TENANT, "woo"), "woocommerce", SECRET.0).expect("the shop is valid");
-    shop::save(&mut db, woo.clone()).expect("the shop is stored");
+    save_shop(&mut db, woo.clone()).expect("the shop is stored");
     let Capture { headers, body } = Capture::signed("coupon.created", &json!({}));
     let request = TestRequest::post().uri(&format!("/v1/shops/{}", woo.path)).set_payload(body);
     headers.into_iter().fold(request, TestRequest::insert_header)

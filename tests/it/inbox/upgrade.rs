@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use order_service::db::LOCK_WAIT;
+use order_service::inbox::save_shop;
 use order_service::shop::{self, retention};
 use serde_json::{Value, json};
 
@@ -169,7 +170,7 @@ async fn a_failed_webhook_is_processed_when_its_cause_is_gone() {
         let (database, _) = upgraded(dialect);
         let mut db = connect(&database);
         let revoked = shop::find(&mut db, "acme", "woocommerce/hu").expect("the database works").expect("it exists");
-        shop::save(&mut db, revoked).expect("it gets a new key");
+        save_shop(&mut db, revoked).expect("it gets a new key");
         inbox_on(&database, &[]).process_once().await.expect("the database works");
         let counts =
             ["orders", "issues"].map(|table| database.count(&format!("{table} WHERE external_order_id = '301'")));
